@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 
 use fieldmark_fl::schema::{RecordOutcome, Schema, SchemaParams};
 use fieldmark_fl::synthetic;
-use fieldmark_node_core::compute::{self, Job, JobResult, Shape};
+use fieldmark_node_core::aggregation::jobs::Shape;
+use fieldmark_node_core::compute::{self, Job, JobResult, ModelJob, ShareJob};
 use fieldmark_node_core::io::Dataset;
 use fieldmark_node_core::series::campaigns::Lesson;
 use fieldmark_protocol::aggregation::BatchId;
@@ -116,9 +117,11 @@ impl Ports {
     /// How long a job takes.
     pub(crate) fn duration(&mut self, job: &Job) -> u64 {
         match job {
-            Job::Trial { .. } => self.draws.within([20, 100]),
-            Job::Evaluate { .. } | Job::Learn { .. } => self.draws.within([50, 390]),
-            Job::Fetch { .. } => self.draws.within([50, 800]),
+            Job::Model(ModelJob::Trial { .. }) => self.draws.within([20, 100]),
+            Job::Model(ModelJob::Evaluate { .. }) | Job::Model(ModelJob::Learn { .. }) => {
+                self.draws.within([50, 390])
+            }
+            Job::Fetch(_) => self.draws.within([50, 800]),
             _ => self.draws.within([1, 60]),
         }
     }
@@ -126,26 +129,26 @@ impl Ports {
     /// Does a job that is not [`Job::Fetch`] and notes what the checkers want to know.
     pub(crate) fn run(&mut self, host: HostId, identity: PublicKey, job: &Job) -> Option<JobResult> {
         match job {
-            Job::Trial { .. } => Some(JobResult::Tried(Ok(WORK_MS))),
-            Job::Evaluate {
+            Job::Model(ModelJob::Trial { .. }) => Some(JobResult::Tried(Ok(WORK_MS))),
+            Job::Model(ModelJob::Evaluate {
                 batch,
                 schema,
                 is_held_out,
                 ..
-            } => {
+            }) => {
                 let measured = self.evaluate((host, identity), *batch, schema, *is_held_out);
                 Some(JobResult::Evaluated(measured))
             }
-            Job::Learn { batch, lesson, .. } => {
+            Job::Model(ModelJob::Learn { batch, lesson, .. }) => {
                 Some(JobResult::Evaluated(self.learn(host, identity, *batch, lesson)))
             }
-            Job::Improve(finished) => {
+            Job::Model(ModelJob::Improve(finished)) => {
                 let release = lessons::improve(finished);
                 Some(JobResult::Improved(Ok(Box::new(release))))
             }
-            Job::Noise {
+            Job::Shares(ShareJob::Noise {
                 shape, sigma_squared, ..
-            } => {
+            }) => {
                 let result = compute::run(job);
                 if let Some(JobResult::Noised(Ok(share))) = &result {
                     self.note_noise(host, *sigma_squared, noise_values(shape, job), share);
@@ -223,7 +226,7 @@ impl Ports {
 fn noise_values(shape: &Shape, job: &Job) -> Result<Vec<Vec<i128>>, String> {
     let vdaf = shape.vdaf()?;
     let mut bare = job.clone();
-    if let Job::Noise { sums, .. } = &mut bare {
+    if let Job::Shares(ShareJob::Noise { sums, .. }) = &mut bare {
         sums.clear();
     }
     let Some(JobResult::Noised(noise)) = compute::run(&bare) else {

@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use fieldmark_node_core::NodeCore;
 use fieldmark_node_core::compute::Job;
 use fieldmark_node_core::io::{Input, JobId};
-use fieldmark_node_core::replication::peers::Connections;
+use fieldmark_node_core::kernel::connections::Connections;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{PublicKey, ReportId};

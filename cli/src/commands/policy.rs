@@ -4,7 +4,7 @@ use std::path::Path;
 
 use fieldmark_api::releases::ReleaseDetail;
 use fieldmark_node::home::{Home, read_policy};
-use fieldmark_node_core::privacy::company_policy::{CompanyPolicy, POLICY_FILE, Rules, Subject};
+use fieldmark_node_core::kernel::company_policy::{CompanyPolicy, POLICY_FILE, Rules, Subject};
 use fieldmark_package::Package;
 use fieldmark_pipeline::is_path;
 use fieldmark_protocol::card;

@@ -19,7 +19,7 @@ use fieldmark_ledger_rocks::RocksStore;
 use fieldmark_node::home::{Endpoint, Home, read_policy};
 use fieldmark_node::inference::runners::laid_out as folders;
 use fieldmark_node_core::io::CommandError;
-use fieldmark_node_core::privacy::company_policy::Subject;
+use fieldmark_node_core::kernel::company_policy::Subject;
 use fieldmark_node_core::registry::inventory;
 use fieldmark_package::{Original, Package, PackageError, place};
 use fieldmark_protocol::RecordId;

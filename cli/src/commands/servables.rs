@@ -8,7 +8,7 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use fieldmark_node::inference::drift::{DriftWatch, Features, InputBins};
 use fieldmark_node::services::traffic::Recordable;
-use fieldmark_node_core::privacy::company_policy::Subject;
+use fieldmark_node_core::kernel::company_policy::Subject;
 use fieldmark_package::{Package, RunnerBuilder, Source as Files};
 use fieldmark_prediction::Signature;
 use fieldmark_protocol::manifest::MANIFEST_FILE;

@@ -4,7 +4,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use fieldmark_node_core::compute::{self, Job, JobResult};
+use fieldmark_node_core::compute::{self, Job, JobResult, ShareJob};
 use fieldmark_protocol::report::{Report, SeatReport};
 use fieldmark_protocol::wire;
 use prost::Message;
@@ -58,13 +58,13 @@ fn verify(workload: &Workload, seats: Vec<Vec<SeatReport>>) {
     let (shape, batch) = (workload.shape, workload.batch);
     let mut started = Vec::new();
     for (seat, reports) in seats.into_iter().enumerate() {
-        let job = Job::VerifyInit {
+        let job = Job::Shares(ShareJob::VerifyInit {
             shape,
             seat: seat as u8,
             verify_key: [7; 32],
             hpke: aggregator(seat).keys.hpke,
             reports,
-        };
+        });
         let Some(JobResult::Initiated(results)) = compute::run(&job) else {
             panic!("verification starts");
         };
@@ -80,11 +80,11 @@ fn verify(workload: &Workload, seats: Vec<Vec<SeatReport>>) {
     let reports = (0..count)
         .map(|at| (started[0][at].0.clone(), shares(at)))
         .collect();
-    let Some(JobResult::Combined(combined)) = compute::run(&Job::Combine {
+    let Some(JobResult::Combined(combined)) = compute::run(&Job::Shares(ShareJob::Combine {
         shape,
         batch,
         reports,
-    }) else {
+    })) else {
         panic!("shares combine");
     };
     let messages: Vec<_> = combined
@@ -97,11 +97,11 @@ fn verify(workload: &Workload, seats: Vec<Vec<SeatReport>>) {
             .zip(&messages)
             .map(|((state, _), m)| (state, m.clone()))
             .collect();
-        let Some(JobResult::Finished(outputs)) = compute::run(&Job::VerifyFinish {
+        let Some(JobResult::Finished(outputs)) = compute::run(&Job::Shares(ShareJob::VerifyFinish {
             shape,
             batch,
             reports,
-        }) else {
+        })) else {
             panic!("verification ends");
         };
         assert!(outputs.iter().all(Option::is_some));

@@ -10,7 +10,8 @@ use fieldmark_fl::schema::{Measurement, Schema};
 use fieldmark_fl::seal;
 use fieldmark_ledger::store::MemoryStore;
 use fieldmark_node_core::aggregation::committee::CertifiedCommittee;
-use fieldmark_node_core::compute::{self, Job, JobResult, Shape};
+use fieldmark_node_core::aggregation::jobs::Shape;
+use fieldmark_node_core::compute::{self, Job, JobResult, ShareJob};
 use fieldmark_node_core::kernel::context::{Keys, Policy};
 use fieldmark_node_core::views::simulated::Signer;
 use fieldmark_node_core::{NodeOptions, aggregation::params};
@@ -268,13 +269,13 @@ fn report(workload: &Workload, number: usize, values: Vec<u64>) -> (PublicKey, V
         contributor: identity.public(),
         node_key: node.public(),
     };
-    let job = Job::Shard {
+    let job = Job::Shares(ShareJob::Shard {
         shape: workload.shape,
         metadata,
         values,
         recipients: workload.committee.clone(),
         seed: seed("shard", number),
-    };
+    });
     let Some(JobResult::Sharded(Ok((public, sealed)))) = compute::run(&job) else {
         panic!("a report is sharded");
     };

@@ -1,4 +1,4 @@
-//! The entries for records, reports and changes to budgets.
+//! Turns the records, reports and budget changes of one input into entries of the audit log.
 
 use std::collections::BTreeSet;
 
@@ -7,33 +7,16 @@ use fieldmark_fl::budget::{Charge, ChargeId, ChargeState, Filter};
 use fieldmark_ledger::payload::Body;
 use fieldmark_ledger::{campaigns, catalogue, tasks};
 use fieldmark_protocol::aggregation::BatchId;
-use fieldmark_protocol::machine::{Column, Read, StoreError};
+use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_protocol::task::Task;
-use fieldmark_protocol::{Record, RecordId, wire};
+use fieldmark_protocol::trust::TrustPolicy;
+use fieldmark_protocol::{PublicKey, Record, RecordId, wire};
 
-use super::entry::{Action, Cause, Entry};
+use crate::kernel::audit::{Action, Appender, Cause, Entry, External, Item, Trail, consent_of, settings};
+use crate::kernel::context::Context;
+use crate::kernel::output::Event;
 use crate::series::contributor::{self, Contribution, charge_id};
 use crate::{privacy::budgets, privacy::datasets};
-
-/// The name of the standing consent to a feedback series.
-pub(crate) fn series_consent(name: &str) -> String {
-    format!("feedback series '{name}'")
-}
-
-/// The name of the standing consent to a campaign.
-pub(crate) fn campaign_consent(campaign: &RecordId) -> String {
-    format!("campaign {}", campaign.short())
-}
-
-/// The standing consent under which a node creates or joins a task by itself.
-pub(crate) fn consent_of(task: &Task) -> Option<Cause> {
-    let series = task.recurrence.map(|_| series_consent(&task.name));
-    let campaign = task
-        .training
-        .as_ref()
-        .map(|training| campaign_consent(&training.campaign));
-    campaign.or(series).map(Cause::Consent)
-}
 
 /// A damaged value only costs the entry a name. Whoever needs the value itself has it repaired.
 fn readable<T>(read: Result<Option<T>, StoreError>) -> Result<Option<T>, StoreError> {
@@ -60,7 +43,7 @@ fn task_name(task: &Task) -> String {
 }
 
 /// A record that this node signed.
-pub(super) fn record(store: &dyn Read, record: &Record, user: Option<Cause>) -> Result<Entry, StoreError> {
+fn record(store: &dyn Read, record: &Record, user: Option<Cause>) -> Result<Entry, StoreError> {
     let (kind, body) = (record.header().kind, Body::of(record));
     let task_id = match &body {
         Some(Body::Task(_)) => Some(record.id()),
@@ -162,7 +145,7 @@ fn releases_sums(store: &dyn Read, task: &Task) -> Result<bool, StoreError> {
 }
 
 /// A report that is about to leave for the first time.
-pub(super) fn report(store: &dyn Read, metadata: &wire::ReportMetadata) -> Result<Entry, StoreError> {
+fn report(store: &dyn Read, metadata: &wire::ReportMetadata) -> Result<Entry, StoreError> {
     let (mut view, mut contribution) = (None, None);
     if let Ok(batch) = BatchId::from_wire(&metadata.task, metadata.window) {
         (view, contribution) = (tasks::task(store, &batch.task)?, contributor::kept(store, batch)?);
@@ -188,7 +171,7 @@ pub(super) fn report(store: &dyn Read, metadata: &wire::ReportMetadata) -> Resul
 }
 
 /// The differences between a budget before and after an input.
-pub(super) fn budget(
+fn budget(
     before: &dyn Read,
     after: &dyn Read,
     key: &[u8],
@@ -279,7 +262,7 @@ fn charge(
 }
 
 /// An event that a command reports. Changes to the settings files have their own entries.
-pub(super) fn event(store: &dyn Read, event: &AuditEvent) -> Result<Option<Entry>, StoreError> {
+fn event(store: &dyn Read, event: &AuditEvent) -> Result<Option<Entry>, StoreError> {
     Ok(match event {
         AuditEvent::Settings | AuditEvent::Trust { .. } => None,
         AuditEvent::Backup => Some(Entry::new(
@@ -301,4 +284,84 @@ pub(super) fn event(store: &dyn Read, event: &AuditEvent) -> Result<Option<Entry
             Some(entry)
         }
     })
+}
+
+/// What the log remembers between inputs.
+#[derive(Debug, Default)]
+pub(crate) struct Audit {
+    /// The trust policy that was in effect after the last input; `None` before the first.
+    trust: Option<TrustPolicy>,
+}
+
+impl Audit {
+    /// Appends the entries of one input. `before` is the store without that input's writes.
+    pub(crate) fn flush(&mut self, ctx: &mut Context<'_>, before: &dyn Read) -> Result<(), StoreError> {
+        let Trail { items, budgets, .. } = std::mem::take(&mut ctx.trail);
+        let trust = &ctx.shared.policy.trust;
+        let is_new_trust = self.trust.as_ref() != Some(trust);
+        if !is_new_trust && items.is_empty() && budgets.is_empty() {
+            return Ok(());
+        }
+        let mut log = Appender::open(before, ctx.now, &ctx.identity())?;
+        if is_new_trust {
+            settings::log_trust(&mut log, trust, &Cause::File)?;
+            self.trust = Some(trust.clone());
+        }
+        let mut seen = BTreeSet::new();
+        for (key, user) in budgets.iter().filter(|(key, _)| seen.insert(key)) {
+            for entry in budget(before, &ctx.view, key, user.as_ref())? {
+                log.append(entry.or_cause(user.clone()));
+            }
+        }
+        for (item, user) in items {
+            match item {
+                Item::Entry(entry) => log.append(entry.or_cause(user)),
+                Item::Record(record) => log.append(self::record(&ctx.view, &record, user)?),
+                Item::Report(metadata) => {
+                    // Retries send the same bytes again.
+                    if log.is_first_sending(&metadata.report_id)? {
+                        log.append(report(&ctx.view, &metadata)?);
+                    }
+                }
+                Item::External(external) => log_external(&mut log, &external, user.unwrap_or_default())?,
+            }
+        }
+        let (writes, damage) = log.finish();
+        ctx.persist(writes);
+        if let Some(damage) = damage {
+            ctx.event(Event::SetAside(damage));
+        }
+        Ok(())
+    }
+}
+
+fn log_external(log: &mut Appender<'_>, external: &External, user: Cause) -> Result<(), StoreError> {
+    let External { event, settings } = external;
+    if let Some(trust) = &settings.trust {
+        settings::log_trust(log, trust, &Cause::File)?;
+    }
+    settings::log_policy(log, settings.policy.as_deref())?;
+    if let AuditEvent::Trust { trust } = event {
+        settings::log_trust(log, trust, &user)?;
+    }
+    if let Some(entry) = self::event(log.store(), event)? {
+        log.append(entry.cause(user));
+    }
+    Ok(())
+}
+
+/// The writes that log an event while no node runs.
+///
+/// # Errors
+/// [`StoreError`] when the store fails.
+pub fn external(
+    store: &dyn Read,
+    now_ms: u64,
+    identity: &PublicKey,
+    external: &External,
+    user: Cause,
+) -> Result<Batch, StoreError> {
+    let mut log = Appender::open(store, now_ms, identity)?;
+    log_external(&mut log, external, user)?;
+    Ok(log.finish().0)
 }

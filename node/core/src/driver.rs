@@ -58,7 +58,9 @@ impl<S: Store> Driver<S> {
             match self.core.handle(now, input, &pending.over(&self.store)) {
                 Ok(()) => {}
                 Err(StoreError::Damaged(damage)) => {
-                    let begins = self.core.mend(now, &damage, asked, &pending.over(&self.store))?;
+                    let begins = self
+                        .core
+                        .repair(now, &damage, asked, &pending.over(&self.store))?;
                     begins
                         .into_iter()
                         .rev()

@@ -5,7 +5,6 @@
 use crate::series::feedback;
 use fieldmark_api::challenges::{Mode, ScoredSums};
 pub use fieldmark_api::datasets::Dataset;
-use fieldmark_fl::budget::{CellSketch, RecordSketch};
 pub use fieldmark_ledger::frontier::Holdings;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::challenge::Challenge;
@@ -19,19 +18,22 @@ use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{PublicKey, RecordId, ServedId};
 use fieldmark_results::traffic::Recorded;
 
-use crate::compute::JobResult;
+use crate::compute::{Job, JobResult};
 use crate::series::campaigns;
 use crate::series::contributor::Preview;
 use crate::served::labels::{Given, Prefix};
 use crate::served::prediction::NewRequest;
 use crate::subscriptions::subscription::Channel;
 
-mod phase;
-
 pub use crate::kernel::output::{
-    CommandError, CommandId, Event, InboundId, JobId, Output, Reply, RequestId, Verdict,
+    CommandError, CommandId, Event, InboundId, JobId, Reply, RequestId, Verdict,
 };
-pub use phase::phase_name;
+pub use crate::privacy::budgets::SourceBudget;
+pub use crate::privacy::datasets::DatasetSketch;
+pub use crate::registry::lifecycle::phase_name;
+
+/// Something for a shell to do.
+pub type Output = crate::kernel::output::Output<Box<Job>>;
 
 /// Something that happened.
 #[derive(Debug, Clone)]
@@ -263,7 +265,7 @@ pub enum Command {
     /// The owner changed whom it trusts.
     Trust(TrustPolicy),
     /// The company policy, as its file has it now.
-    CompanyPolicy(crate::privacy::company_policy::CompanyPolicy),
+    CompanyPolicy(crate::kernel::company_policy::CompanyPolicy),
     /// Fetch a release's artifacts.
     Pull { release: RecordId },
     /// Fetch them for a client of the hub. Unlike a pull, this changes no names and does not keep the release for good.
@@ -293,26 +295,4 @@ pub enum Command {
     Holders { release: RecordId },
     /// Dial these nodes, without waiting for them.
     Reach(Vec<PublicKey>),
-}
-
-/// What is kept of a dataset's records, as hashes.
-#[derive(Debug, Clone, Default, PartialEq)]
-pub struct DatasetSketch {
-    /// Of every view, as it is.
-    pub records: RecordSketch,
-    /// Of ids and values, by which records are found whose rows were changed.
-    pub cells: CellSketch,
-}
-
-/// The promise of a data source's budget. It is fixed when the source is made; what is stated for a source that is
-/// known must be what it has.
-#[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub struct SourceBudget {
-    /// ε, above 0 and at most 100; `None` for [`EPSILON_DEFAULT`](crate::privacy::budgets::EPSILON_DEFAULT).
-    pub epsilon: Option<f64>,
-    /// δ, above 0 and below 1; `None` for [`DELTA_DEFAULT`](crate::privacy::budgets::DELTA_DEFAULT).
-    pub delta: Option<f64>,
-    /// The Rényi order that losses are added up at, above 1 and at most 10⁶; `None` for zCDP, which holds at
-    /// every order.
-    pub order: Option<f64>,
 }

@@ -2,9 +2,15 @@
 
 pub mod audit;
 pub mod author;
+pub(crate) mod clocks;
+pub mod company_policy;
+pub mod connections;
 pub mod context;
+pub(crate) mod damage;
 pub mod limits;
 pub(crate) mod machine;
 pub mod output;
+pub mod own_log;
+pub mod retention;
 pub mod rpc;
 pub(crate) mod table;

@@ -5,6 +5,7 @@
 //! simulator drive the very same structs. There is no socket, task, file, clock or entropy here.
 
 pub mod aggregation;
+pub mod audit;
 pub mod compute;
 pub mod driver;
 pub mod io;

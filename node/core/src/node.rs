@@ -17,24 +17,29 @@ use crate::aggregation::leader::Leader;
 use crate::aggregation::member::{self, Concluded};
 use crate::aggregation::reveal::Reveal;
 use crate::aggregation::shares::{self, Shares};
-use crate::compute::JobResult;
+use crate::aggregation::signing;
+use crate::audit::Audit;
+use crate::compute::{Job, JobResult};
 use crate::io::{
     Command, CommandError, CommandId, InboundId, Input, JobId, Output, Reply, RequestId, Verdict,
 };
-use crate::kernel::audit::{Audit, Cause};
-use crate::kernel::author::{self, Introduction};
+use crate::kernel::audit::Cause;
+use crate::kernel::author;
+use crate::kernel::clocks::IDLE_MS_MAX;
+use crate::kernel::connections::{Calls, Connections, Listening};
 use crate::kernel::context::{CommandResult, Context, Keys, Loopback, Policy, Purpose, Shared, Work};
 use crate::kernel::limits::Traffic;
 use crate::kernel::machine::Machine as _;
 use crate::kernel::rpc::{self, RefusalCode};
 use crate::recovery;
 use crate::registry::access::{self, Grants};
+use crate::registry::announce::Introduction;
 use crate::registry::blobs::Blobs;
-use crate::registry::inventory;
 use crate::registry::issues;
-use crate::replication::addresses::{Addresses, Listening};
+use crate::registry::{announce, inventory};
+use crate::replication::addresses::Addresses;
 use crate::replication::own_log::OwnLog;
-use crate::replication::peers::{self, Calls, Connections, Peers};
+use crate::replication::peers::{self, Peers};
 use crate::replication::sync::Sync;
 use crate::series::campaigns::Campaigns;
 use crate::series::consent::Consents;
@@ -46,9 +51,6 @@ use crate::served::{self, NewRequest, labels, traffic};
 use crate::specs::challenges::submissions;
 use crate::subscriptions::Subscriptions;
 use crate::views::marketplace::{first_seen, texts};
-
-/// Longest time a node goes without being called, in milliseconds.
-pub const IDLE_MS_MAX: u64 = 5_000;
 
 /// Who a node is and what its owner decided.
 #[derive(Debug, Clone)]
@@ -149,7 +151,7 @@ impl NodeCore {
     ///
     /// # Errors
     /// [`StoreError`] when the store fails, or nothing could be started without the value.
-    pub(crate) fn mend(
+    pub(crate) fn repair(
         &mut self,
         now: u64,
         damage: &Damage,
@@ -159,19 +161,19 @@ impl NodeCore {
         let connected = self.shared.forget();
         self.machines = Machines::default();
         let mut ctx = Context::new(now, store, &mut self.shared);
-        let mended = recovery::set_aside(&mut ctx, damage)?;
+        let repaired = recovery::set_aside(&mut ctx, damage)?;
         self.machines.audit.flush(&mut ctx, store)?;
         let mut begins = vec![Input::Start];
         match asked {
-            Some(Input::Start) if !mended => return Err(damage.clone().into()),
-            Some(Input::Command { id, .. }) if !mended => {
+            Some(Input::Start) if !repaired => return Err(damage.clone().into()),
+            Some(Input::Command { id, .. }) if !repaired => {
                 let result = Err(CommandError::new("storage", damage.to_string()));
-                self.shared.outputs.push_back(Output::Reply { id, result });
+                ctx.reply(id, result);
             }
             Some(Input::Start) | None => {}
             Some(asked) => begins.push(asked),
         }
-        if mended {
+        if repaired {
             begins.splice(1..1, connected.into_iter().map(|peer| Input::Connected { peer }));
         }
         Ok(begins)
@@ -179,7 +181,8 @@ impl NodeCore {
 
     /// The next output, in the order they are to be done.
     pub fn poll(&mut self) -> Option<Output> {
-        self.shared.outputs.pop_front()
+        let output = self.shared.outputs.pop_front()?;
+        Some(output.map_job(|job| Box::new(Job::downcast(job))))
     }
 }
 
@@ -190,7 +193,7 @@ impl Machines {
         }
         ctx.load_held()?;
         first_seen::start(ctx)?;
-        author::introduce(ctx, introduction)?;
+        announce::introduce(ctx, introduction)?;
         self.own_log.start(ctx)?;
         self.peers.start(ctx)?;
         inventory::name(ctx)?;
@@ -424,11 +427,11 @@ impl Machines {
             Command::Publish(release) => inventory::publish(ctx, &release)?,
             Command::Restrict(release) => inventory::restrict(ctx, &release)?,
             Command::Withdraw { release, reason } => inventory::withdraw(ctx, &release, &reason)?,
-            Command::Remove { release, force } => inventory::remove(ctx, &release, force)?,
+            Command::Remove { release, force } => inventory::remove(ctx, &release, force, &running(&ctx.view)?)?,
             Command::Lost { release } => Ok(inventory::lost(ctx, &release)),
             Command::Tidy { at_once } => self.tidy(ctx, at_once)?,
-            Command::CreateChallenge { task, challenge } => author::create_challenge(ctx, &task, &challenge)?,
-            Command::Abort { batch, detail } => author::abort(ctx, batch, &detail)?,
+            Command::CreateChallenge { task, challenge } => signing::create_challenge(ctx, &task, &challenge)?,
+            Command::Abort { batch, detail } => signing::abort(ctx, batch, &detail)?,
             Command::Stop { series, reason } => scheduler::stop(ctx, &series, reason)?,
             Command::Cosign { challenge } => witness::cosign(ctx, challenge)?,
             Command::BindName { name, operator } => Ok(witness::bind_name(ctx, &name, &operator)),
@@ -467,7 +470,7 @@ impl Machines {
             Command::Audit(external) => Ok(ctx.trail.external(external)),
             Command::SetAside(_) => Ok(Reply::Recorded(Vec::new())),
             Command::Trust(trust) => Ok(self.trust(ctx, trust)),
-            Command::CompanyPolicy(policy) => Ok(crate::privacy::company_policy::set(ctx, policy)),
+            Command::CompanyPolicy(policy) => Ok(crate::kernel::company_policy::set(ctx, policy)),
             Command::Pull { release } => return self.pull(ctx, id, release),
             Command::Cache { release } => return self.cache(ctx, id, release),
             Command::FetchShares { campaign } => return self.shares.fetch(ctx, id, &campaign),
@@ -569,7 +572,9 @@ impl Machines {
     }
 
     fn tick(&mut self, ctx: &mut Context<'_>, introduction: &Introduction) -> Result<(), StoreError> {
-        self.own_log.tick(ctx, introduction)?;
+        if self.own_log.tick(ctx)? {
+            announce::introduce(ctx, introduction)?;
+        }
         self.addresses.tick(ctx)?;
         if self.peers.is_due(ctx.now) {
             let (blobs, reveal, contributor) = (&self.blobs, &self.reveal, &self.contributor);
@@ -677,4 +682,11 @@ fn concerns(record: &Record) -> Option<BatchId> {
             .and_then(|m| batch(&m.task, m.window)),
         _ => None,
     }
+}
+
+/// The tasks whose models this node is evaluating.
+fn running(store: &dyn Read) -> Result<Vec<RecordId>, StoreError> {
+    let mut all = contributor::contributions(store)?;
+    all.retain(|one| one.state == contributor::State::Joined);
+    Ok(all.iter().map(|one| one.task).collect())
 }

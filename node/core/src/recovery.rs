@@ -19,15 +19,15 @@ use fieldmark_protocol::release::Release;
 use fieldmark_protocol::{Kind, PublicKey, Record, RecordId, wire};
 use prost::Message as _;
 
-use crate::io::Event;
 use crate::kernel::author::{self, Signer};
 use crate::kernel::context::Context;
+use crate::kernel::damage::{NOTES, note, note_key};
+use crate::kernel::output::Event;
 use crate::{
     aggregation::shares, privacy::budgets, privacy::datasets, registry::blobs, series::consent,
     series::contributor,
 };
 
-const NOTES: &[u8] = b"unreadable/";
 /// Bytes of a batch in a key: the task's id and the window's number.
 const BATCH_BYTES: usize = 40;
 
@@ -47,20 +47,6 @@ pub fn unreadable(store: &dyn Read) -> Result<Vec<SetAside>, StoreError> {
     Ok(found)
 }
 
-/// Records that were lost here and that others may still have.
-pub(crate) fn lost_records(store: &dyn Read) -> Result<Vec<RecordId>, StoreError> {
-    let prefix = note_key(Column::Records, &[]);
-    let mut lost = Vec::new();
-    for (key, _) in store.scan_all(Column::Meta, &prefix)? {
-        if let Ok(id) = RecordId::from_slice(key.get(prefix.len()..).unwrap_or_default())
-            && store.get(Column::Records, id.as_bytes())?.is_none()
-        {
-            lost.push(id);
-        }
-    }
-    Ok(lost)
-}
-
 /// Whether a value that a reader could not read is still to be set aside.
 pub(crate) fn is_open(store: &dyn Read, damage: &Damage, now: u64) -> Result<bool, StoreError> {
     let noted = store.get(Column::Meta, &note_key(damage.column, &damage.key))?;
@@ -73,29 +59,6 @@ pub(crate) fn is_open(store: &dyn Read, damage: &Damage, now: u64) -> Result<boo
 /// A stored note; one that cannot be read either has nothing to tell.
 fn parse(value: &[u8]) -> Option<SetAside> {
     serde_json::from_slice(value.split(|byte| *byte == b'\n').next()?).ok()
-}
-
-fn note_key(column: Column, key: &[u8]) -> Vec<u8> {
-    [NOTES, column.name().as_bytes(), b"/", key].concat()
-}
-
-fn note(damage: &Damage, meaning: String, found_at_ms: u64) -> SetAside {
-    SetAside {
-        column: damage.column.name().to_owned(),
-        key: hex::encode(&damage.key),
-        detail: damage.detail.clone(),
-        meaning,
-        found_at_ms,
-    }
-}
-
-/// Notes damage that stays where it is, so that `status` and `doctor` report it.
-pub(crate) fn report(writes: &mut Batch, damage: &Damage, meaning: &str, now: u64) -> SetAside {
-    let noted = note(damage, meaning.to_owned(), now);
-    // Serialising plain owned data to memory has no way to fail.
-    let json = serde_json::to_vec(&noted).unwrap_or_default();
-    writes.put(Column::Meta, note_key(damage.column, &damage.key), json);
-    noted
 }
 
 /// Sets a value aside. Returns whether anything changed: if nothing did, the same step would fail again.

@@ -4,5 +4,6 @@ pub mod campaigns;
 pub mod consent;
 pub mod contributor;
 pub mod feedback;
+pub mod jobs;
 pub mod scheduler;
 pub(crate) mod witness;

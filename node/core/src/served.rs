@@ -26,14 +26,15 @@ use fieldmark_protocol::{RecordId, ServedId};
 use fieldmark_results::traffic::{ROWS_MAX, ServedModel};
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::io::Reply;
 use crate::kernel::context::{CommandResult, Context, refuse};
+use crate::kernel::output::Reply;
 use entry::Windows;
 use keep::Counts;
 
+pub use crate::kernel::retention::Keeping;
 pub use entry::Entry;
 pub(crate) use keep::forget;
-pub use prediction::{Keeping, NewRequest, Origin, Prediction, Rating, Truth};
+pub use prediction::{NewRequest, Origin, Prediction, Rating, Truth};
 
 /// Most bytes of an input that is kept for people to look at (as JSON); a larger one is left out.
 pub const INPUT_BYTES_MAX: usize = 64 * 1024;

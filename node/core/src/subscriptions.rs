@@ -24,11 +24,10 @@ use fieldmark_ledger::catalogue::{self};
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_protocol::trust::TrustPolicy;
-use fieldmark_protocol::{RecordId, webhook};
+use fieldmark_protocol::{PublicKey, RecordId, webhook};
 
-use crate::compute::{Cause, Job, Post, Unsent};
-use crate::io::{Event, Reply};
 use crate::kernel::context::{CommandResult, Context, Work, refuse};
+use crate::kernel::output::{Computation, Event, Reply};
 use crate::registry::access;
 use crate::views::news::{self, News};
 
@@ -325,7 +324,7 @@ impl Subscriptions {
                 subscription: subscription.id,
                 item: item.id,
             };
-            ctx.compute(Job::Post(post), work);
+            ctx.compute(post, work);
         }
     }
 
@@ -363,6 +362,50 @@ fn mark(batch: &mut Batch, subscription: &ContentHash, item: &ContentHash, now: 
 /// The trust policy with which this node's owner reads results.
 fn reading(ctx: &Context<'_>) -> TrustPolicy {
     ctx.shared.policy.trust.clone().for_reader(ctx.identity())
+}
+
+/// A signed message for a webhook, as `fieldmark_protocol::webhook` describes it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Post {
+    /// Where, http or https.
+    pub url: String,
+    /// Whether the address may be of this machine or of a private network.
+    pub allow_private: bool,
+    /// The node key that signed.
+    pub key: PublicKey,
+    /// When it was signed.
+    pub timestamp_ms: u64,
+    /// The signature, in hex.
+    pub signature: String,
+    /// The item's id, by which receivers tell repeats.
+    pub item: ContentHash,
+    /// The item as JSON.
+    pub body: Vec<u8>,
+}
+
+impl Computation for Post {}
+
+/// A message that a webhook did not acknowledge.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Unsent {
+    /// What it means for this message and others.
+    pub cause: Cause,
+    /// What happened, for people.
+    pub detail: String,
+}
+
+/// Why a message was not acknowledged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Cause {
+    /// The receiver cannot be reached or has no time, whatever the message is.
+    Away {
+        /// For how long it asks to be left alone, in milliseconds.
+        wait_ms: Option<u64>,
+    },
+    /// The receiver does not take this message.
+    Refused,
+    /// There is no receiver any more.
+    Gone,
 }
 
 #[cfg(test)]

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use fieldmark_api::boards::Disclosures;
+use fieldmark_node_core::registry::lifecycle::Stage;
 use fieldmark_node_core::views::board::Board;
-use fieldmark_node_core::views::lifecycle::Stage;
 use fieldmark_protocol::RecordId;
 use maud::{Markup, html};
 

@@ -1,6 +1,6 @@
 //! The list of challenges.
 
-use fieldmark_node_core::views::lifecycle::Stage;
+use fieldmark_node_core::registry::lifecycle::Stage;
 use maud::{Markup, html};
 
 use crate::identity::Identities;

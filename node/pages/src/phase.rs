@@ -1,7 +1,7 @@
 //! What the phases of a batch mean, in words.
 
+use fieldmark_node_core::registry::lifecycle::Stage;
 use fieldmark_node_core::views::board::Board;
-use fieldmark_node_core::views::lifecycle::Stage;
 use maud::{Markup, html};
 
 use crate::text::plural;

@@ -5,7 +5,7 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use fieldmark_blobs::BlobEndpoint;
-use fieldmark_node_core::compute::{self, Job, JobResult};
+use fieldmark_node_core::compute::{self, FetchJob, Job, JobResult, ModelJob};
 use fieldmark_node_core::io::{Event, Input, JobId, Output};
 use fieldmark_node_core::registry::blobs::Provider;
 use fieldmark_protocol::aggregation::BatchId;
@@ -150,33 +150,36 @@ async fn work_on(
             webhook::post(post, Arc::clone(&handle.authorities)).await,
         ));
     }
-    if let Job::Learn { batch, .. } | Job::Evaluate { batch, .. } = &job {
+    if let Job::Model(ModelJob::Learn { batch, .. }) | Job::Model(ModelJob::Evaluate { batch, .. }) = &job {
         return measure(&job, *batch, handle, slots).await;
     }
-    let port = matches!(job, Job::Trial { .. } | Job::Improve(_) | Job::Fetch { .. });
+    let port = matches!(
+        job,
+        Job::Model(ModelJob::Trial { .. }) | Job::Model(ModelJob::Improve(_)) | Job::Fetch(_)
+    );
     let of = if port { &slots.ports } else { &slots.pure };
     let _slot = of.acquire().await.ok()?;
     Some(match job {
-        Job::Trial {
+        Job::Model(ModelJob::Trial {
             batch,
             dataset,
             statistics,
             lesson,
-        } => {
+        }) => {
             let result = private_eval::trial(handle, (batch, &dataset), &statistics, lesson.as_deref()).await;
             JobResult::Tried(result.map_err(|e| e.message))
         }
-        Job::Improve(finished) => {
+        Job::Model(ModelJob::Improve(finished)) => {
             let result = improve::improve(handle, &finished).await;
             JobResult::Improved(result.map(Box::new).map_err(|e| e.message))
         }
-        Job::Fetch {
+        Job::Fetch(FetchJob {
             blob,
             size,
             providers,
             later,
             route,
-        } => {
+        }) => {
             let fetch = downloads::Fetch {
                 endpoint,
                 counters: &handle.counters,
@@ -201,15 +204,15 @@ async fn measure(job: &Job, batch: BatchId, handle: &NodeHandle, slots: &Slots) 
     loop {
         let slot = slots.ports.acquire().await.ok()?;
         let result = match job {
-            Job::Learn {
+            Job::Model(ModelJob::Learn {
                 dataset,
                 statistics,
                 lesson,
                 ..
-            } => private_eval::learn(handle, (batch, dataset), statistics, lesson)
+            }) => private_eval::learn(handle, (batch, dataset), statistics, lesson)
                 .await
                 .map(|values| JobResult::Evaluated(Ok(values))),
-            Job::Evaluate { dataset, .. } => private_eval::measure(handle, batch, dataset)
+            Job::Model(ModelJob::Evaluate { dataset, .. }) => private_eval::measure(handle, batch, dataset)
                 .await
                 .map(|(values, counts)| JobResult::Counted(values, counts)),
             _ => return None,

@@ -5,8 +5,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use fieldmark_api::audit::AuditEvent;
 use fieldmark_ledger_rocks::RocksStore;
-use fieldmark_node_core::kernel::audit::{self, Cause, External, Settings};
-use fieldmark_node_core::privacy::company_policy::POLICY_FILE;
+use fieldmark_node_core::kernel::audit::{Cause, External, Settings};
+use fieldmark_node_core::kernel::company_policy::POLICY_FILE;
 use fieldmark_protocol::machine::Store as _;
 
 use super::{Home, RestoreError, files, identity};
@@ -45,7 +45,7 @@ impl Home {
                 identity::mark(store, 0)?;
             }
             let (identity, user) = (self.identity.public(), Cause::User(Some(user.to_owned())));
-            let writes = audit::external(store, now_ms(), &identity, &external, user)?;
+            let writes = fieldmark_node_core::audit::external(store, now_ms(), &identity, &external, user)?;
             Ok(store.commit(&writes)?)
         })?
     }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use fieldmark_ledger::catalogue::ReleaseView;
-use fieldmark_node_core::privacy::company_policy::{CompanyPolicy, POLICY_FILE, Subject};
+use fieldmark_node_core::kernel::company_policy::{CompanyPolicy, POLICY_FILE, Subject};
 use fieldmark_protocol::PublicKey;
 use fieldmark_results::CommandError;
 use fieldmark_supervisor::{ConfigError, Isolation, IsolationLevel, IsolationPolicy, SupervisorConfig};

@@ -12,7 +12,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use fieldmark_node_core::compute::{Cause, Post, Unsent};
+use fieldmark_node_core::subscriptions::{Cause, Post, Unsent};
 use fieldmark_protocol::webhook::{HEADER_EVENT, HEADER_KEY, HEADER_SIGNATURE, HEADER_TIMESTAMP};
 use tokio::sync::Semaphore;
 use ureq::config::Config;

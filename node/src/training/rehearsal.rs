@@ -9,7 +9,7 @@ use fieldmark_fl::gradient::{GradientSum, LENGTH_MAX, Shape};
 use fieldmark_fl::noise::{DiscreteGaussian, Ratio};
 use fieldmark_fl::privacy::{Delta, Epsilon, calibrate};
 use fieldmark_fl::training::{Recipe, Training};
-use fieldmark_node_core::compute::gradient_shape;
+use fieldmark_node_core::aggregation::jobs::gradient_shape;
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::series::campaigns::{grid, norm_max};
 use fieldmark_node_data::{Source, Target};

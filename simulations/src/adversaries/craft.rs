@@ -2,7 +2,8 @@
 
 use fieldmark_fl::seal;
 use fieldmark_fl::vdaf::Shares;
-use fieldmark_node_core::compute::{Job, Measured, Shape};
+use fieldmark_node_core::aggregation::jobs::{Measured, Shape};
+use fieldmark_node_core::compute::{Job, ShareJob};
 use fieldmark_node_core::kernel::context::Keys;
 use fieldmark_protocol::ReportId;
 use fieldmark_protocol::report::{Metadata, Report, seal_info};
@@ -33,13 +34,13 @@ pub(super) struct Order {
 impl Order {
     pub(super) fn of(job: &Job) -> Option<Self> {
         match job {
-            Job::Shard {
+            Job::Shares(ShareJob::Shard {
                 shape,
                 metadata,
                 values,
                 recipients,
                 seed,
-            } => Some(Self {
+            }) => Some(Self {
                 shape: *shape,
                 metadata: *metadata,
                 values: values.clone(),

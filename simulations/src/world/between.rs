@@ -2,7 +2,7 @@
 //! secrets.
 
 use fieldmark_ledger::tasks;
-use fieldmark_node_core::compute::{Job, JobResult};
+use fieldmark_node_core::compute::{Job, JobResult, ModelJob};
 use fieldmark_node_core::io::{Input, Output};
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::RPC_BYTES_MAX;
@@ -70,7 +70,11 @@ impl World {
                 .with_adversary(at, |adversary, scene| adversary.works(scene, job, result))
                 .unwrap_or(kept);
         }
-        if let (Job::Evaluate { .. } | Job::Learn { .. }, JobResult::Evaluated(Ok(values))) = (job, &result) {
+        if let (
+            Job::Model(ModelJob::Evaluate { .. }) | Job::Model(ModelJob::Learn { .. }),
+            JobResult::Evaluated(Ok(values)),
+        ) = (job, &result)
+        {
             let whose = self.host(at).participant.identity();
             self.secrets.keep(whose, values);
         }

@@ -1,6 +1,6 @@
 //! What a machine asks for: messages, dials, work, timers, and answers to its user.
 
-use fieldmark_node_core::compute::{Job, JobResult};
+use fieldmark_node_core::compute::{FetchJob, Job, JobResult, ModelJob, ShareJob};
 use fieldmark_node_core::io::{Command, Event, Input, JobId, Output};
 use fieldmark_node_core::registry::blobs::{FetchFailure, Provider};
 use fieldmark_protocol::id::ContentHash;
@@ -115,12 +115,12 @@ impl World {
     pub(super) fn work_done(&mut self, at: HostId, job: JobId, work: &Job) {
         let identity = self.host(at).participant.identity();
         let result = match work {
-            Job::Fetch {
+            Job::Fetch(FetchJob {
                 blob,
                 providers,
                 route,
                 ..
-            } => Some(JobResult::Fetched(self.fetch(
+            }) => Some(JobResult::Fetched(self.fetch(
                 at,
                 (blob, route.release),
                 providers,
@@ -179,17 +179,17 @@ impl World {
 
 fn job_name(job: &Job) -> &'static str {
     match job {
-        Job::Trial { .. } => "try models",
-        Job::Evaluate { .. } => "evaluate",
-        Job::Learn { .. } => "learn",
-        Job::Improve(_) => "improve",
-        Job::Fetch { .. } => "fetch",
+        Job::Model(ModelJob::Trial { .. }) => "try models",
+        Job::Model(ModelJob::Evaluate { .. }) => "evaluate",
+        Job::Model(ModelJob::Learn { .. }) => "learn",
+        Job::Model(ModelJob::Improve(_)) => "improve",
+        Job::Fetch(_) => "fetch",
         Job::Post(_) => "post",
-        Job::Shard { .. } => "shard",
-        Job::VerifyInit { .. } => "verify-init",
-        Job::Combine { .. } => "combine",
-        Job::VerifyFinish { .. } => "verify-finish",
-        Job::Noise { .. } => "noise",
+        Job::Shares(ShareJob::Shard { .. }) => "shard",
+        Job::Shares(ShareJob::VerifyInit { .. }) => "verify-init",
+        Job::Shares(ShareJob::Combine { .. }) => "combine",
+        Job::Shares(ShareJob::VerifyFinish { .. }) => "verify-finish",
+        Job::Shares(ShareJob::Noise { .. }) => "noise",
         _ => "other",
     }
 }

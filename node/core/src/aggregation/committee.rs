@@ -10,8 +10,8 @@ use fieldmark_protocol::address::Roles;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::{Aggregator, Task};
 
-use crate::io::CommandError;
-use crate::replication::own_log;
+use crate::kernel::output::CommandError;
+use crate::kernel::own_log;
 
 /// The error code with which a contributor refuses a committee's keys.
 pub const UNCERTIFIED: &str = "uncertified-committee";

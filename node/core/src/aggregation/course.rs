@@ -16,7 +16,7 @@ use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::{Round, Step, Task, Training};
 use fieldmark_protocol::{PublicKey, RecordId};
 
-use crate::compute::gradient_shape;
+use crate::aggregation::jobs::gradient_shape;
 use crate::{aggregation::member, aggregation::reveal};
 
 /// A round that was released.
@@ -166,7 +166,7 @@ pub fn is_step(store: &dyn Read, task: &TaskView) -> Result<bool, StoreError> {
     Ok(campaign.is_some_and(|campaign| follows(&campaign, task)))
 }
 
-pub(super) fn follows(campaign: &CampaignView, view: &TaskView) -> bool {
+pub(crate) fn follows(campaign: &CampaignView, view: &TaskView) -> bool {
     let task = &view.task;
     let Some(training) = task.training.as_ref().filter(|_| view.author == campaign.author) else {
         return false;
@@ -329,7 +329,7 @@ pub struct Course {
 }
 
 /// Whether a step was released, as far as the ledger shows. A round whose shares do not fit together was not.
-pub(super) fn is_over(step: &TaskView, batch: &BatchView) -> bool {
+pub(crate) fn is_over(step: &TaskView, batch: &BatchView) -> bool {
     batch.phase == Phase::Released && (step.task.round().is_none() || reveal::is_summable(&step.task, batch))
 }
 
@@ -337,7 +337,7 @@ pub(super) fn is_over(step: &TaskView, batch: &BatchView) -> bool {
 ///
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
-pub(super) fn is_compared(store: &dyn Read, steps: &[TaskView]) -> Result<bool, StoreError> {
+pub(crate) fn is_compared(store: &dyn Read, steps: &[TaskView]) -> Result<bool, StoreError> {
     for step in steps.iter().filter(|step| step.task.round().is_none()) {
         if is_over(step, &ledger_batch::batch(store, step.batch())?) {
             return Ok(true);
@@ -350,7 +350,7 @@ pub(super) fn is_compared(store: &dyn Read, steps: &[TaskView]) -> Result<bool, 
 ///
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
-pub(super) fn members(
+pub(crate) fn members(
     store: &dyn Read,
     campaign: &CampaignView,
     now_ms: u64,
@@ -463,7 +463,7 @@ fn compared(
 ///
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
-pub(super) fn result(
+pub(crate) fn result(
     store: &dyn Read,
     campaign: &CampaignView,
     steps: &[TaskView],

@@ -23,12 +23,12 @@ mod look;
 use keys::{key_share, wrong_key};
 use look::{Firsts, Look, look};
 
+use crate::aggregation::jobs::{Fault, Initiated, ShareJob};
 use crate::aggregation::leader::CHUNK;
 use crate::aggregation::member::{self, Concluded};
 use crate::aggregation::params;
-use crate::compute::{Fault, Initiated, Job};
-use crate::io::InboundId;
 use crate::kernel::context::{Context, Work};
+use crate::kernel::output::InboundId;
 use crate::kernel::rpc::RefusalCode;
 
 /// Verification requests worked on at a time; more are told to come again.
@@ -157,7 +157,7 @@ impl Helper {
             return Ok(Ok(Some(outcomes(pending.decided))));
         }
         self.pending.insert(inbound, pending);
-        let job = Job::VerifyInit {
+        let job = ShareJob::VerifyInit {
             shape: params::shape(&task),
             seat: u8::try_from(own).unwrap_or(u8::MAX),
             verify_key,
@@ -250,7 +250,7 @@ impl Helper {
             return Ok(Ok(Some(outcomes(pending.decided))));
         }
         self.pending.insert(inbound, pending);
-        let job = Job::VerifyFinish {
+        let job = ShareJob::VerifyFinish {
             shape: params::shape(&task),
             batch,
             reports: jobs,

@@ -1,7 +1,5 @@
-//! Heavy work that leaves the machines and comes back as an input. Pure jobs are one function that
-//! node and simulator both call; those marked as ports the shell provides.
+//! Pure computations on secret shares, which run outside the state machines.
 
-use fieldmark_api::challenges::LocalCounts;
 use fieldmark_fl::gradient;
 use fieldmark_fl::jobs::{self, InitInput, Recipient, ShardJob, Verifier};
 use fieldmark_fl::privacy::NoiseScale;
@@ -9,16 +7,10 @@ use fieldmark_fl::schema::{Measurement, Schema, SchemaParams};
 use fieldmark_fl::seal::SecretKey as HpkeSecret;
 use fieldmark_fl::vdaf::{AggregateShare, Payload, Vdaf};
 use fieldmark_protocol::aggregation::BatchId;
-use fieldmark_protocol::id::ContentHash;
-use fieldmark_protocol::release::Release;
 use fieldmark_protocol::report::{Metadata, SeatReport, seal_info};
-use fieldmark_protocol::task::{Extra, Statistics};
-use fieldmark_protocol::{PublicKey, RecordId};
 
 use crate::aggregation::committee::CertifiedCommittee;
-use crate::privacy::datasets::Pinned;
-use crate::registry::blobs::{FetchFailure, Provider};
-use crate::series::campaigns::{Finished, Lesson};
+use crate::kernel::output::Computation;
 
 /// What the reports of a task hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -87,7 +79,7 @@ pub enum Measured {
 }
 
 impl Measured {
-    /// Reads the numbers of [`JobResult::Evaluated`].
+    /// Reads the numbers of an evaluation.
     ///
     /// # Errors
     /// They are of another form than the task's reports.
@@ -112,59 +104,9 @@ impl Measured {
     }
 }
 
-/// Work for a shell.
+/// Work on secret shares.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
-pub enum Job {
-    /// Port: run the task's models on their public samples, as they will run on a dataset. Reads none of its rows.
-    Trial {
-        batch: BatchId,
-        dataset: Pinned,
-        /// What the task measures.
-        statistics: Box<Statistics>,
-        /// What is trained, in a round of training.
-        lesson: Option<Box<Lesson>>,
-    },
-    /// Port: run the task's models on a dataset.
-    Evaluate {
-        batch: BatchId,
-        dataset: Pinned,
-        /// The releases, in the task's order.
-        releases: Vec<RecordId>,
-        /// The slices, in the task's order.
-        slices: Vec<String>,
-        /// The statistics to return.
-        schema: SchemaParams,
-        /// The task's classes, groups and ranges behind them.
-        extra: Box<Extra>,
-        /// Whether only records count that never train.
-        is_held_out: bool,
-    },
-    /// Port: sum up the gradients of a dataset's training records, for a round of training.
-    Learn {
-        batch: BatchId,
-        dataset: Pinned,
-        /// What the task measures: its one release, its slices and the most records of a report.
-        statistics: Box<Statistics>,
-        /// What is trained, and how far it is.
-        lesson: Box<Lesson>,
-    },
-    /// Port: make the release that came of a campaign, and keep its artifacts.
-    Improve(Box<Finished>),
-    /// Port: fetch a blob from several providers at once, with resume.
-    Fetch {
-        blob: ContentHash,
-        /// Its size in bytes.
-        size: u64,
-        /// Best first, and never empty. [`Output::Providers`](crate::io::Output::Providers) adds more.
-        providers: Vec<Provider>,
-        /// The release's other missing blobs with their sizes. Those that a reader waits for are fetched meanwhile.
-        later: Vec<(ContentHash, u64)>,
-        /// How all of them are asked for; the default for a public file.
-        route: crate::registry::blobs::provenance::Route,
-    },
-    /// Port: post a signed message to a webhook.
-    Post(Post),
+pub enum ShareJob {
     /// Split a measurement into sealed shares.
     Shard {
         shape: Shape,
@@ -221,78 +163,7 @@ pub enum Job {
     },
 }
 
-/// A signed message for a webhook, as `fieldmark_protocol::webhook` describes it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Post {
-    /// Where, http or https.
-    pub url: String,
-    /// Whether the address may be of this machine or of a private network.
-    pub allow_private: bool,
-    /// The node key that signed.
-    pub key: PublicKey,
-    /// When it was signed.
-    pub timestamp_ms: u64,
-    /// The signature, in hex.
-    pub signature: String,
-    /// The item's id, by which receivers tell repeats.
-    pub item: ContentHash,
-    /// The item as JSON.
-    pub body: Vec<u8>,
-}
-
-/// A message that a webhook did not acknowledge.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Unsent {
-    /// What it means for this message and others.
-    pub cause: Cause,
-    /// What happened, for people.
-    pub detail: String,
-}
-
-/// Why a message was not acknowledged.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Cause {
-    /// The receiver cannot be reached or has no time, whatever the message is.
-    Away {
-        /// For how long it asks to be left alone, in milliseconds.
-        wait_ms: Option<u64>,
-    },
-    /// The receiver does not take this message.
-    Refused,
-    /// There is no receiver any more.
-    Gone,
-}
-
-/// What came of a job.
-#[derive(Debug, Clone)]
-#[non_exhaustive]
-pub enum JobResult {
-    /// How long the work on a dataset takes at most, in milliseconds and whatever its records hold, or why these models
-    /// cannot be evaluated.
-    Tried(Result<u64, String>),
-    /// The measurement's values, or why they are missing. Those of gradients are signed numbers with the same bits.
-    Evaluated(Result<Vec<u64>, String>),
-    /// The values of statistics, with the failures behind them.
-    Counted(Vec<u64>, LocalCounts),
-    /// The release that a campaign ended in, or why there is none.
-    Improved(Result<Box<Release>, String>),
-    /// The blob is here, or why not.
-    Fetched(Result<(), FetchFailure>),
-    /// The webhook acknowledged the message, or why not.
-    Posted(Result<(), Unsent>),
-    /// Public share and sealed shares.
-    Sharded(Result<(Vec<u8>, Vec<Vec<u8>>), String>),
-    /// State and verifier share by report, `None` where the seal or the proof is bad.
-    Initiated(Vec<Initiated>),
-    /// Verifier message and own output share by report, or what is wrong.
-    Combined(Vec<Combined>),
-    /// Own output share by report.
-    Finished(Vec<Option<Vec<u8>>>),
-    /// The encoded sum, or which share is invalid.
-    Added(Result<Vec<u8>, String>),
-    /// The noisy share.
-    Noised(Result<Vec<u8>, String>),
-}
+impl Computation for ShareJob {}
 
 /// Verification state and verifier share of one report, or what is wrong with it.
 pub type Initiated = Result<(Vec<u8>, Vec<u8>), Fault>;
@@ -311,57 +182,12 @@ pub enum Fault {
     VerifierShare { seat: u8 },
 }
 
-/// Runs a pure job; `None` for the ports.
-#[must_use]
-pub fn run(job: &Job) -> Option<JobResult> {
-    Some(match job {
-        Job::Trial { .. }
-        | Job::Evaluate { .. }
-        | Job::Learn { .. }
-        | Job::Improve(_)
-        | Job::Fetch { .. }
-        | Job::Post(_) => return None,
-        Job::Shard {
-            shape,
-            metadata,
-            values,
-            recipients,
-            seed,
-        } => JobResult::Sharded(shard(shape, metadata, values, &recipients.hpke_keys(), *seed)),
-        Job::VerifyInit {
-            shape,
-            seat,
-            verify_key,
-            hpke,
-            reports,
-        } => JobResult::Initiated(verify_init(shape, *seat, verify_key, hpke, reports)),
-        Job::Combine {
-            shape,
-            batch,
-            reports,
-        } => JobResult::Combined(combine(shape, *batch, reports)),
-        Job::VerifyFinish {
-            shape,
-            batch,
-            reports,
-        } => JobResult::Finished(finish(shape, *batch, reports)),
-        Job::Add { shape, sum, outputs } => JobResult::Added(add(shape, sum, outputs)),
-        Job::Noise {
-            shape,
-            sigma_squared,
-            groups,
-            sums,
-            seed,
-        } => JobResult::Noised(noise(shape, *sigma_squared, (*groups, sums), *seed)),
-    })
-}
-
 /// The context that binds every proof to its task.
 fn context(batch: BatchId) -> Vec<u8> {
     batch.key()
 }
 
-fn shard(
+pub(crate) fn shard(
     shape: &Shape,
     metadata: &Metadata,
     values: &[u64],
@@ -388,7 +214,7 @@ fn shard(
     Ok((report.public, report.sealed))
 }
 
-fn verify_init(
+pub(crate) fn verify_init(
     shape: &Shape,
     seat: u8,
     verify_key: &[u8; 32],
@@ -427,7 +253,7 @@ fn verify_init(
     reports.iter().map(one).collect()
 }
 
-fn combine(shape: &Shape, batch: BatchId, reports: &[(Vec<u8>, Vec<Vec<u8>>)]) -> Vec<Combined> {
+pub(crate) fn combine(shape: &Shape, batch: BatchId, reports: &[(Vec<u8>, Vec<Vec<u8>>)]) -> Vec<Combined> {
     let Ok(vdaf) = shape.vdaf() else {
         return reports.iter().map(|_| Err(Fault::Proof)).collect();
     };
@@ -452,7 +278,7 @@ fn culprit(vdaf: &Vdaf, shares: &[Vec<u8>]) -> Fault {
     malformed.map_or(Fault::Proof, |(seat, _)| Fault::VerifierShare { seat })
 }
 
-fn finish(shape: &Shape, batch: BatchId, reports: &[(Vec<u8>, Vec<u8>)]) -> Vec<Option<Vec<u8>>> {
+pub(crate) fn finish(shape: &Shape, batch: BatchId, reports: &[(Vec<u8>, Vec<u8>)]) -> Vec<Option<Vec<u8>>> {
     let Ok(vdaf) = shape.vdaf() else {
         return reports.iter().map(|_| None).collect();
     };
@@ -464,7 +290,7 @@ fn finish(shape: &Shape, batch: BatchId, reports: &[(Vec<u8>, Vec<u8>)]) -> Vec<
     reports.iter().map(one).collect()
 }
 
-fn add(shape: &Shape, sum: &[u8], outputs: &[Vec<u8>]) -> Result<Vec<u8>, String> {
+pub(crate) fn add(shape: &Shape, sum: &[u8], outputs: &[Vec<u8>]) -> Result<Vec<u8>, String> {
     let vdaf = shape.vdaf()?;
     let mut sum = read_sum(&vdaf, sum)?;
     for output in outputs {
@@ -474,7 +300,7 @@ fn add(shape: &Shape, sum: &[u8], outputs: &[Vec<u8>]) -> Result<Vec<u8>, String
     Ok(sum.encode())
 }
 
-fn noise(
+pub(crate) fn noise(
     shape: &Shape,
     sigma_squared: u64,
     (groups, sums): (usize, &[u8]),
@@ -519,7 +345,7 @@ mod tests {
     use super::*;
     use fieldmark_fl::seal;
     use fieldmark_protocol::report::Report;
-    use fieldmark_protocol::{ReportId, SecretKey};
+    use fieldmark_protocol::{PublicKey, RecordId, ReportId, SecretKey};
 
     const SEATS: u8 = 3;
 

@@ -23,10 +23,10 @@ use fieldmark_protocol::report::{Receipt, Report};
 use fieldmark_protocol::wire;
 use fieldmark_protocol::wire::rpc_response;
 
+use crate::aggregation::jobs::{Combined, Initiated};
 use crate::aggregation::member::{self, Concluded};
-use crate::compute::{Combined, Initiated};
-use crate::io::{Event, InboundId};
 use crate::kernel::context::{Ask, Context};
+use crate::kernel::output::{Event, InboundId};
 use crate::kernel::rpc::RefusalCode;
 use inbox::taken;
 use led::{Led, Stage};

@@ -18,15 +18,16 @@
 
 use std::collections::BTreeMap;
 
-use fieldmark_ledger::endorsement::{self, Standing};
 use fieldmark_ledger::identity;
 use fieldmark_protocol::aggregation::{BatchId, RejectionReason, Transcript};
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_protocol::report::Metadata;
-use fieldmark_protocol::task::{CONTRIBUTOR_ROLE, Eligibility, Task};
-use fieldmark_protocol::{PublicKey, ReportId, groups, merkle, wire};
+use fieldmark_protocol::task::Task;
+use fieldmark_protocol::{ReportId, groups, merkle, wire};
 use prost::Message;
+
+pub(crate) use crate::registry::participation::eligible;
 
 pub(crate) const CLOSED: u8 = b'C';
 pub(crate) const KEY_SHARE: u8 = b'K';
@@ -171,27 +172,6 @@ pub(crate) fn id_is_used(store: &dyn Read, metadata: &Metadata) -> Result<bool, 
     Ok(before.is_some_and(|before| before != id_value(metadata)))
 }
 
-/// Whether an identity may contribute to a task; `None` when an endorsement could still arrive.
-pub(crate) fn eligible(
-    store: &dyn Read,
-    task: &Task,
-    contributor: &PublicKey,
-) -> Result<Option<bool>, StoreError> {
-    let endorsers = match (&task.eligibility, task.eligibility.admits(contributor)) {
-        (_, Some(admitted)) => return Ok(Some(admitted)),
-        (Eligibility::EndorsedBy(endorsers), None) => endorsers,
-        _ => return Ok(Some(false)),
-    };
-    let until = task.closes_at_ms;
-    Ok(
-        match endorsement::standing(store, endorsers, contributor, CONTRIBUTOR_ROLE, until)? {
-            Standing::Endorsed => Some(true),
-            Standing::Unknown => None,
-            _ => Some(false),
-        },
-    )
-}
-
 /// Whether a contributor may be counted; `None` when its certificate or endorsement has not arrived here.
 pub(crate) fn admits(
     store: &dyn Read,
@@ -309,6 +289,7 @@ impl Concluded {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use fieldmark_protocol::PublicKey;
     use fieldmark_protocol::RecordId;
 
     fn id(byte: u8) -> ReportId {

@@ -4,9 +4,11 @@ use fieldmark_fl::gradient;
 use fieldmark_fl::privacy::{self, Delta, Epsilon, PrivacyError, Relation, Rho};
 use fieldmark_fl::registry::Ranked;
 use fieldmark_fl::schema::{self, Schema, SchemaError, SchemaParams, Statistics};
+use fieldmark_ledger::tasks::TaskView;
 use fieldmark_protocol::task::{self, Privacy, Task};
 
-use crate::compute::{Form, Shape, gradient_shape};
+use crate::aggregation::jobs::{Form, Shape, gradient_shape};
+use crate::kernel::context::Context;
 
 /// A task whose numbers do not belong together.
 #[derive(Debug, thiserror::Error)]
@@ -245,4 +247,32 @@ pub fn check(task: &Task) -> Result<Rho, ParamsError> {
         });
     }
     Ok(Rho::of_gaussian(changed, task.privacy.sigma_squared)?)
+}
+
+/// Most tasks whose parameters are remembered as checked.
+const SOUND_MAX: usize = 1_024;
+
+impl Context<'_> {
+    /// Whether this node can aggregate a task: it is listed under its own identity, and the noise gives the declared ε.
+    pub(crate) fn sound(&mut self, task: &TaskView) -> Result<(), String> {
+        // Under another identity, nothing that this node signs would count, not even its abort.
+        let own = (self.identity(), self.node_key());
+        if !task
+            .task
+            .committee
+            .iter()
+            .any(|seat| (seat.identity, seat.node_key) == own)
+        {
+            return Err("the task lists this node under another identity".to_owned());
+        }
+        if let Some(known) = self.shared.sound.get(&task.id) {
+            return known.clone();
+        }
+        if self.shared.sound.len() >= SOUND_MAX {
+            self.shared.sound.clear();
+        }
+        let sound = check(&task.task).map(|_| ()).map_err(|error| error.to_string());
+        self.shared.sound.insert(task.id, sound.clone());
+        sound
+    }
 }

@@ -23,11 +23,12 @@ use fieldmark_protocol::machine::{Batch, Column, StoreError};
 use fieldmark_protocol::task::Task;
 use fieldmark_protocol::{Kind, RecordId, ReportId, groups};
 
+use crate::aggregation::jobs::ShareJob;
 use crate::aggregation::member::{self, Concluded};
-use crate::compute::Job;
-use crate::io::{Event, phase_name};
 use crate::kernel::author::{self, Signer};
 use crate::kernel::context::{Context, Work};
+use crate::kernel::output::Event;
+use crate::registry::lifecycle::phase_name;
 use crate::{aggregation::params, aggregation::shares};
 
 mod sums;
@@ -355,11 +356,11 @@ fn noisy_share(
             let each = sums.len() / (group + 1);
             sums.get(group * each..).unwrap_or_default().to_vec()
         };
-        ctx.compute(Job::Add { shape, sum, outputs }, work);
+        ctx.compute(ShareJob::Add { shape, sum, outputs }, work);
         return Ok(None);
     }
     let seed = ctx.random::<32>();
-    let job = Job::Noise {
+    let job = ShareJob::Noise {
         shape,
         sigma_squared: task.privacy.sigma_squared,
         groups,

@@ -24,10 +24,11 @@ use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::wire::rpc_response;
 use fieldmark_protocol::{Kind, PublicKey, Record, RecordId};
 
-use crate::io::{CommandError, CommandId, Reply};
+use crate::aggregation::course;
 use crate::kernel::context::Context;
+use crate::kernel::output::{CommandError, CommandId, Reply};
 use crate::kernel::rpc::RefusalCode;
-use crate::{registry::inventory, series::campaigns};
+use crate::registry::inventory;
 pub use blobs::{is_awaited, missing, withheld};
 pub(crate) use blobs::{is_blob_key, load, serve, store, valid_blob};
 use download::Download;
@@ -154,7 +155,7 @@ impl Shares {
             return Ok(());
         };
         let mut rounds = BTreeSet::new();
-        for round in campaigns::progress(&ctx.view, &view)?.released {
+        for round in course::progress(&ctx.view, &view)?.released {
             rounds.insert(round.task.id);
             self.pinned.insert(round.task.id);
             self.look(ctx, &round.task)?;
@@ -329,7 +330,7 @@ impl Shares {
     }
 }
 
-/// Whether this node aggregates a round, is its author, or is enrolled in its campaign.
+/// Whether this node aggregates a round, is its author, or its identity takes part in the campaign.
 fn takes_part(ctx: &Context<'_>, task: &TaskView) -> Result<bool, StoreError> {
     if task.author == ctx.identity() || task.task.seat(&ctx.node_key()).is_some() {
         return Ok(true);
@@ -338,8 +339,8 @@ fn takes_part(ctx: &Context<'_>, task: &TaskView) -> Result<bool, StoreError> {
         return Ok(false);
     };
     Ok(
-        campaigns::enrolment(&ctx.view, &training.campaign)?.is_some()
-            && campaigns::is_step(&ctx.view, task)?,
+        ledger::participants(&ctx.view, &training.campaign)?.contains(&ctx.identity())
+            && course::is_step(&ctx.view, task)?,
     )
 }
 

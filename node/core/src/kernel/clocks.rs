@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::task::SKEW_MS;
 
-use crate::node::IDLE_MS_MAX;
+/// Longest time a node goes without being called, in milliseconds.
+pub(crate) const IDLE_MS_MAX: u64 = 5_000;
 
 /// A node is called every few seconds. After a longer time by its clock that clock was set, or the machine slept.
 const JUMP_MS: u64 = 2 * IDLE_MS_MAX;

@@ -14,8 +14,8 @@ use fieldmark_protocol::{PublicKey, RecordId, card};
 use fieldmark_results::isolation::{FileAccess, IsolationLevel};
 use serde::{Deserialize, Serialize};
 
-use crate::io::{CommandError, Reply};
 use crate::kernel::context::Context;
+use crate::kernel::output::{CommandError, Reply};
 
 /// Name of the file in a data directory.
 pub const POLICY_FILE: &str = "policy.toml";

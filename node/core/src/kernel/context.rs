@@ -7,7 +7,6 @@ use fieldmark_fl::seal;
 use fieldmark_ledger::addresses;
 use fieldmark_ledger::frontier::{Holdings, RecordIndex};
 use fieldmark_ledger::store::Overlay;
-use fieldmark_ledger::tasks::TaskView;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError, Topic};
@@ -21,16 +20,16 @@ use rand_core::{Rng, SeedableRng};
 
 use fieldmark_protocol::wire;
 
-use crate::compute::Job;
-use crate::io::{CommandError, CommandId, Event, InboundId, JobId, Output, Reply, RequestId, Verdict};
 use crate::kernel::audit::Trail;
+use crate::kernel::clocks::Clocks;
+use crate::kernel::connections::{Calls, Connections, Listening, is_relayed, wait_for_needed};
 use crate::kernel::limits::{Admission, Limiter, Traffic};
-use crate::registry::blobs::Provider;
-use crate::replication::addresses::{Listening, is_relayed};
-use crate::replication::peers::{Calls, Connections};
-use crate::replication::sync::clocks::Clocks;
-use crate::served::prediction::Keeping;
-use crate::{aggregation::params, kernel::rpc, replication::peers};
+use crate::kernel::output::{
+    CommandError, CommandId, Computation, Event, InboundId, JobId, Output, Provider, Reply, RequestId,
+    Verdict,
+};
+use crate::kernel::retention::Keeping;
+use crate::kernel::rpc;
 
 /// The node's keys.
 #[derive(Debug, Clone)]
@@ -51,7 +50,7 @@ pub struct Policy {
     /// Aggregators this node accepts, as contributor and as reader.
     pub trust: TrustPolicy,
     /// Which models and modes the company allows.
-    pub company: crate::privacy::company_policy::CompanyPolicy,
+    pub company: crate::kernel::company_policy::CompanyPolicy,
     /// The isolation level at which this node runs models.
     pub sandbox: fieldmark_results::isolation::Sandbox,
     /// Largest ε of a task it contributes to.
@@ -213,7 +212,7 @@ pub(crate) struct Shared {
     /// Requests and responses between two roles of this very node, which no network carries.
     pub(crate) loopback: VecDeque<Loopback>,
     /// Whether the parameters of tasks hold, by record id: a record never changes, and looking is costly.
-    sound: BTreeMap<RecordId, Result<(), String>>,
+    pub(crate) sound: BTreeMap<RecordId, Result<(), String>>,
     /// How much each peer has asked lately.
     limiter: Limiter,
     next_id: u64,
@@ -241,9 +240,6 @@ impl Shared {
         std::mem::take(&mut self.connected)
     }
 }
-
-/// Most tasks whose parameters are remembered as checked.
-const SOUND_MAX: usize = 1_024;
 
 /// A message of this node to itself.
 #[derive(Debug)]
@@ -312,31 +308,6 @@ impl<'a> Context<'a> {
             fresh: VecDeque::new(),
             trail: Trail::default(),
         }
-    }
-
-    /// Whether this node can aggregate a task: it is listed under its own identity, and the noise gives the declared ε.
-    pub(crate) fn sound(&mut self, task: &TaskView) -> Result<(), String> {
-        // Under another identity, nothing that this node signs would count, not even its abort.
-        let own = (self.identity(), self.node_key());
-        if !task
-            .task
-            .committee
-            .iter()
-            .any(|seat| (seat.identity, seat.node_key) == own)
-        {
-            return Err("the task lists this node under another identity".to_owned());
-        }
-        if let Some(known) = self.shared.sound.get(&task.id) {
-            return known.clone();
-        }
-        if self.shared.sound.len() >= SOUND_MAX {
-            self.shared.sound.clear();
-        }
-        let sound = params::check(&task.task)
-            .map(|_| ())
-            .map_err(|error| error.to_string());
-        self.shared.sound.insert(task.id, sound.clone());
-        sound
     }
 
     pub(crate) fn keys(&self) -> &Keys {
@@ -442,7 +413,7 @@ impl<'a> Context<'a> {
         if self.connected(peer) || *peer == self.node_key() {
             return Ok(true);
         }
-        if self.shared.calls.is_due(self.now, peer, peers::wait_for_needed) {
+        if self.shared.calls.is_due(self.now, peer, wait_for_needed) {
             let has_address = self.call(peer, true)?;
             if self.shared.calls.should_find(self.now, peer, has_address) {
                 self.push(Output::Find { peer: *peer });
@@ -512,7 +483,7 @@ impl<'a> Context<'a> {
         self.push(Output::Verdict { message, verdict });
     }
 
-    pub(crate) fn compute(&mut self, work: Job, purpose: Work) {
+    pub(crate) fn compute(&mut self, work: impl Computation, purpose: Work) {
         let job = self.next_id();
         self.shared.jobs.insert(job, purpose);
         self.push(Output::Compute {

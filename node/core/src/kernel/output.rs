@@ -13,9 +13,6 @@ use fieldmark_protocol::{PublicKey, RecordId, ServedId};
 pub use fieldmark_results::CommandError;
 use fieldmark_results::traffic::FeedbackOutcome;
 
-use crate::compute::Job;
-use crate::registry::blobs::Provider;
-
 /// Names a request this node sent, until its response.
 pub type RequestId = u64;
 /// Names a request a peer sent, until it is answered.
@@ -28,7 +25,7 @@ pub type CommandId = u64;
 /// Something to be done.
 #[derive(Debug)]
 #[non_exhaustive]
-pub enum Output {
+pub enum Output<J = AnyJob> {
     /// Write this before anything that follows leaves.
     Persist(Batch),
     /// Ask a peer; its response comes back as an input.
@@ -79,7 +76,7 @@ pub enum Output {
     Compute {
         /// To tell the result by.
         job: JobId,
-        work: Box<Job>,
+        work: J,
     },
     /// Call again at this time; replaces the call asked for before.
     Timer {
@@ -111,6 +108,41 @@ pub enum Output {
         ahead_ms: Option<i64>,
     },
 }
+
+impl Output {
+    /// The same output with its job, if it has one, converted.
+    pub(crate) fn map_job<J>(self, convert: impl FnOnce(AnyJob) -> J) -> Output<J> {
+        match self {
+            Self::Compute { job, work } => Output::Compute {
+                job,
+                work: convert(work),
+            },
+            Self::Persist(batch) => Output::Persist(batch),
+            Self::Send { peer, request, data } => Output::Send { peer, request, data },
+            Self::Respond { inbound, data } => Output::Respond { inbound, data },
+            Self::Broadcast { topic, data } => Output::Broadcast { topic, data },
+            Self::Verdict { message, verdict } => Output::Verdict { message, verdict },
+            Self::Score { peer, score } => Output::Score { peer, score },
+            Self::Reach { peer, multiaddrs } => Output::Reach { peer, multiaddrs },
+            Self::Find { peer } => Output::Find { peer },
+            Self::Disconnect { peer } => Output::Disconnect { peer },
+            Self::Timer { at_ms } => Output::Timer { at_ms },
+            Self::Cancel { job } => Output::Cancel { job },
+            Self::Providers { job, providers } => Output::Providers { job, providers },
+            Self::Reply { id, result } => Output::Reply { id, result },
+            Self::Transition(transition) => Output::Transition(transition),
+            Self::Event(event) => Output::Event(event),
+            Self::Holdings(holdings) => Output::Holdings(holdings),
+            Self::Clock { ahead_ms } => Output::Clock { ahead_ms },
+        }
+    }
+}
+
+/// A job that a higher layer defines. Each implementor needs a variant in `compute::Job`.
+pub(crate) trait Computation: Any + Send + Sync {}
+
+/// A job whose type the kernel does not know.
+pub type AnyJob = Box<dyn Any + Send + Sync>;
 
 /// What becomes of a gossip message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -218,4 +250,13 @@ impl PartialEq for Payload {
     fn eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
+}
+
+/// A node to ask for a blob.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Provider {
+    /// Its node key.
+    pub node: PublicKey,
+    /// Where its blob plane is, as `host:port`, best first. Empty: only over the connection to the node itself.
+    pub addresses: Vec<String>,
 }

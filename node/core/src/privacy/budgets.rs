@@ -14,8 +14,8 @@ use fieldmark_fl::privacy::{Delta, EPSILON_MAX, Epsilon, Relation, Rho};
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, Column, Damage, Read, StoreError};
 
-use crate::io::{CommandError, Reply, SourceBudget};
 use crate::kernel::context::{CommandResult, Context};
+use crate::kernel::output::{CommandError, Reply};
 
 /// Key of the organisation's promise: names of sources start with a letter or digit.
 pub(crate) const ORGANISATION: &[u8] = b"\0organisation";
@@ -310,6 +310,19 @@ fn decode(key: &[u8], bytes: &[u8]) -> Result<Filter, StoreError> {
         DecodeError::FutureVersion { .. } => StoreError::newer(Column::Budgets, key, error),
         error => StoreError::damaged(Column::Budgets, key, error),
     })
+}
+
+/// The promise of a data source's budget. It is fixed when the source is made; what is stated for a source that is
+/// known must be what it has.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub struct SourceBudget {
+    /// ε, above 0 and at most 100; `None` for [`EPSILON_DEFAULT`].
+    pub epsilon: Option<f64>,
+    /// δ, above 0 and below 1; `None` for [`DELTA_DEFAULT`].
+    pub delta: Option<f64>,
+    /// The Rényi order that losses are added up at, above 1 and at most 10⁶; `None` for zCDP, which holds at
+    /// every order.
+    pub order: Option<f64>,
 }
 
 #[cfg(test)]

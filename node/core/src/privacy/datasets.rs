@@ -15,12 +15,14 @@
 //! `datasets/copies.rs` compares, and says what each source keeps for that. While any of it cannot be read, no data is
 //! added: it could be that source's.
 
+pub use fieldmark_api::datasets::Dataset;
+use fieldmark_fl::budget::{CellSketch, RecordSketch};
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_protocol::text;
 
-use crate::io::{CommandError, Dataset, DatasetSketch, Reply, SourceBudget};
 use crate::kernel::context::{CommandResult, Context};
-use crate::privacy::budgets;
+use crate::kernel::output::{CommandError, Reply};
+use crate::privacy::budgets::{self, SourceBudget};
 
 mod copies;
 
@@ -232,6 +234,15 @@ fn is_unused(store: &dyn Read, known: &[Dataset], dataset: &Dataset) -> Result<b
     let is_alone = others.into_iter().all(|known| known.source != dataset.source);
     let filter = budgets::closed(budgets::filter(store, &dataset.source))?;
     Ok(is_alone && matches!(filter, Ok(Some(filter)) if filter.charges().next().is_none()))
+}
+
+/// What is kept of a dataset's records, as hashes.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct DatasetSketch {
+    /// Of every view, as it is.
+    pub records: RecordSketch,
+    /// Of ids and values, by which records are found whose rows were changed.
+    pub cells: CellSketch,
 }
 
 #[cfg(test)]

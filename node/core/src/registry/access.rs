@@ -31,9 +31,9 @@ use fieldmark_protocol::access::{Acceptance, Body, Content, Decision, Statement}
 pub use fieldmark_protocol::access::{Basis, Claim, Outcome, ReportProof, Request, Subject};
 use fieldmark_protocol::machine::{Batch, Read, StoreError};
 
-use crate::io::Reply;
 use crate::kernel::context::{CommandResult, Context, refuse};
-use crate::replication::own_log;
+use crate::kernel::output::Reply;
+use crate::kernel::own_log;
 
 pub use case::{Case, LICENSES_MAX};
 pub(crate) use commands::command;

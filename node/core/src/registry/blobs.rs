@@ -24,18 +24,17 @@ use fieldmark_protocol::RecordId;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 
-use crate::compute::Job;
-use crate::io::{CommandError, CommandId, Event, Reply};
 use crate::kernel::context::{Context, Work};
+use crate::kernel::output::{CommandError, CommandId, Computation, Event, Reply};
 use downloaders::Downloaders;
 use help::Help;
 use holders::Questions;
 use provenance::{Claim, Route, Sources};
 use ways::Ways;
 
+pub use crate::kernel::output::Provider;
 pub use holders::{ANSWERS_MS, RELEASES_MAX};
 pub use restricted::{NO_ACCESS, refusal};
-pub use ways::Provider;
 pub(crate) use ways::sockets;
 
 /// Wait after a round without a download, in milliseconds; doubles with each up to [`RETRY_MS_MAX`].
@@ -326,7 +325,7 @@ impl Blobs {
                     later.push((*other, *size));
                 }
             }
-            let job = Job::Fetch {
+            let job = FetchJob {
                 blob,
                 size,
                 providers,
@@ -467,6 +466,22 @@ fn wait(rounds: u32) -> u64 {
     }
     (RETRY_MS << rounds.saturating_sub(1).min(10)).min(RETRY_MS_MAX)
 }
+
+/// Fetch a blob from several providers at once, with resume.
+#[derive(Debug, Clone)]
+pub struct FetchJob {
+    pub blob: ContentHash,
+    /// Its size in bytes.
+    pub size: u64,
+    /// Best first, and never empty. [`Output::Providers`](crate::kernel::output::Output::Providers) adds more.
+    pub providers: Vec<Provider>,
+    /// The release's other missing blobs with their sizes. Those that a reader waits for are fetched meanwhile.
+    pub later: Vec<(ContentHash, u64)>,
+    /// How all of them are asked for; the default for a public file.
+    pub route: Route,
+}
+
+impl Computation for FetchJob {}
 
 #[cfg(test)]
 mod tests;

@@ -19,13 +19,12 @@ use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::{Kind, PublicKey, Record, RecordId};
 
-use crate::io::Reply;
 use crate::kernel::author::{self, Signer};
 use crate::kernel::context::{CommandResult, Context, refuse};
-use crate::registry::blobs;
+use crate::kernel::output::Reply;
 use crate::registry::blobs::provenance::{self, Claim, Source};
-use crate::series::contributor::{self, State};
-use crate::views::lifecycle::{Stage, stage};
+use crate::registry::lifecycle::{Stage, stage};
+use crate::registry::{announce, blobs};
 
 /// How long a release that was fetched for a challenge is kept when that is over: a week.
 const LENT_MS_MAX: u64 = 7 * 24 * 3_600_000;
@@ -96,8 +95,8 @@ pub fn signed(store: &dyn Read, id: &RecordId) -> Result<Option<(Record, Release
 pub struct Use {
     /// What, for people: `challenge 'digits-on-tills'`.
     pub by: String,
-    /// Whether this node runs the release for it at the moment.
-    pub runs_here: bool,
+    /// Its Task record.
+    pub task: RecordId,
 }
 
 /// The challenges and feedback windows that measure a release and still take reports.
@@ -120,12 +119,9 @@ pub fn uses(store: &dyn Read, release: &RecordId, now: u64) -> Result<Vec<Use>, 
             Some(_) => "feedback window",
             None => "challenge",
         };
-        let joined = contributor::contributions(store)?;
         uses.push(Use {
             by: format!("{what} '{name}'"),
-            runs_here: joined
-                .iter()
-                .any(|one| one.task == id && one.state == State::Joined),
+            task: id,
         });
     }
     Ok(uses)
@@ -201,7 +197,7 @@ pub(crate) fn restrict(ctx: &mut Context<'_>, release: &Release) -> CommandResul
 
 /// Publishes a release, whose files are in the blob store already, and holds it. A variant leaves the model's name as it is.
 pub(crate) fn publish(ctx: &mut Context<'_>, release: &Release) -> CommandResult {
-    let published = author::publish(ctx, release)?;
+    let published = announce::publish(ctx, release)?;
     if let Ok(Reply::Recorded(ids)) = &published
         && let Some(id) = ids.first()
         && let Some(view) = catalogue::release(&ctx.view, id)?
@@ -284,7 +280,13 @@ pub(crate) fn fetched(ctx: &mut Context<'_>, release: &RecordId) -> Result<(), S
 }
 
 /// Forgets a release here: its names, and that its files are complete. Who removes the files asks what is to be kept.
-pub(crate) fn remove(ctx: &mut Context<'_>, release: &RecordId, force: bool) -> CommandResult {
+/// `running` lists the tasks whose models this node is evaluating.
+pub(crate) fn remove(
+    ctx: &mut Context<'_>,
+    release: &RecordId,
+    force: bool,
+    running: &[RecordId],
+) -> CommandResult {
     let Some((_, signed)) = signed(&ctx.view, release)? else {
         return refuse(
             "not-found",
@@ -293,7 +295,7 @@ pub(crate) fn remove(ctx: &mut Context<'_>, release: &RecordId, force: bool) -> 
     };
     let title = format!("{}@{}", signed.name, signed.version);
     for found in uses(&ctx.view, release, ctx.now)? {
-        if found.runs_here {
+        if running.contains(&found.task) {
             let message = format!(
                 "{title} is running for the {}; remove it after that has finished",
                 found.by

@@ -31,6 +31,21 @@ pub fn stage(task: &Task, phase: Phase, now_ms: u64) -> Stage {
     }
 }
 
+/// Name of a phase in output.
+#[must_use]
+pub fn phase_name(phase: &Phase) -> &'static str {
+    match phase {
+        Phase::Open => "open",
+        Phase::Transcripts => "verifying",
+        Phase::Commitments => "committing",
+        Phase::Shares => "revealing",
+        Phase::Released => "released",
+        Phase::Aborted => "aborted",
+        Phase::Disagreement => "disagreement",
+        _ => "unknown",
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -7,7 +7,7 @@ use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::release::{Access, Artifact, Release};
 use fieldmark_protocol::{PublicKey, RecordId};
 
-use crate::io::CommandError;
+use crate::kernel::output::CommandError;
 use crate::registry::blobs::provenance;
 
 /// Smallest file, besides the largest of a package, that counts as weights.

@@ -12,8 +12,9 @@ use fieldmark_protocol::wire::announcement::Body as Announced;
 use fieldmark_protocol::{PublicKey, wire};
 use prost::Message;
 
-use crate::io::Verdict;
+use crate::kernel::connections::Listening;
 use crate::kernel::context::Context;
+use crate::kernel::output::Verdict;
 
 /// Time between two announcements of an address that stays the same: five days, for every node gets each of them.
 pub const AGAIN_MS: u64 = 5 * 24 * 3_600_000;
@@ -23,47 +24,6 @@ pub const KEPT_MS: u64 = 30 * 24 * 3_600_000;
 pub const PAUSE_MS: u64 = 2_000;
 /// Time between two looks for what is too old: an hour.
 const DROP_MS: u64 = 3_600_000;
-
-/// Where this node is reached.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Listening {
-    /// libp2p multiaddresses, those through relays at the end.
-    pub(crate) multiaddrs: Vec<String>,
-    /// Socket address of the blob plane.
-    pub(crate) blobs: Option<String>,
-}
-
-impl Listening {
-    fn of(address: &NodeAddress) -> Self {
-        Self {
-            multiaddrs: address.multiaddrs.clone(),
-            blobs: address.blobs.clone(),
-        }
-    }
-
-    /// Addresses through relays, and the others.
-    fn relayed_and_direct(&self) -> (Vec<&String>, Vec<&String>) {
-        self.multiaddrs
-            .iter()
-            .partition(|multiaddr| is_relayed(multiaddr))
-    }
-
-    /// Whether a node is where it was, whatever relays it has now.
-    pub(crate) fn is_at(&self, before: &Self) -> bool {
-        self.relayed_and_direct().1 == before.relayed_and_direct().1 && self.blobs == before.blobs
-    }
-
-    /// Whether those who were told `said` need not hear of this.
-    fn is_as_said(&self, said: &Self) -> bool {
-        let (held, known) = (self.relayed_and_direct().0, said.relayed_and_direct().0);
-        self.is_at(said) && (held.is_empty() || known.iter().any(|place| held.contains(place)))
-    }
-}
-
-/// Whether an address leads through a relay.
-pub(crate) fn is_relayed(multiaddr: &str) -> bool {
-    multiaddr.contains("/p2p-circuit")
-}
 
 /// The machine.
 #[derive(Debug, Default)]

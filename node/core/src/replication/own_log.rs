@@ -2,7 +2,7 @@
 //!
 //! A log that has two records for one place has forked, which ends it for everybody. A data folder that was made from
 //! the backup of an identity holds nothing of the identity's log, and one that was put back from a copy an old part of
-//! it: whoever made the folder writes a mark ([`put_back`]). While it stands, the node asks every connected peer for
+//! it: whoever made the folder writes a mark ([`crate::kernel::own_log::put_back`]). While it stands, the node asks every connected peer for
 //! what follows in its logs. It signs again, after the last record that it learned, once
 //! - it holds some of the identity's log, and at least as much as the backup knew of,
 //! - every connected peer has said that it has no more, or has not answered for [`PATIENCE_MS`],
@@ -13,14 +13,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fieldmark_ledger::effect::Effects;
-use fieldmark_ledger::log;
-use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
+use fieldmark_protocol::machine::{Batch, StoreError};
 use fieldmark_protocol::wire::{rpc_request, rpc_response};
 use fieldmark_protocol::{PublicKey, wire};
 
-use crate::kernel::author::{self, Introduction};
 use crate::kernel::context::{Context, Purpose};
+use crate::kernel::own_log::{awaited, length, nothing_missing};
 use crate::replication::sync::RECORDS_MAX;
 
 /// Time without news after which the logs are taken to be whole, in milliseconds.
@@ -29,63 +27,6 @@ pub const SETTLE_MS: u64 = 5_000;
 pub const PATIENCE_MS: u64 = 30_000;
 /// Time between two questions to one peer, in milliseconds.
 const ASK_MS: u64 = 1_000;
-/// The mark in `Column::Meta`: how many records of the identity's log there are at least.
-const MARK: &[u8] = b"put-back";
-
-/// Why nothing is signed while the mark stands.
-const WAITING: &str = "this data directory was restored, and its node has not yet recovered its previously signed records \
-    from other nodes: keep it running and connect it to a node that knows its identity with `fieldmark join LINE`; \
-    `fieldmark identity show` shows the progress";
-/// Why a node with a revoked key signs nothing.
-const REVOKED: &str = "this node's key was revoked by its identity, so the node can no longer sign; to use the identity on \
-    this machine, create a new data directory with `fieldmark identity restore`";
-
-/// Marks a data folder as put back: its identity had signed at least `records` records.
-pub fn put_back(writes: &mut Batch, records: u64) {
-    writes.put(Column::Meta, MARK, records.to_be_bytes());
-}
-
-/// Removes the mark, once nothing that this node signed is missing here.
-pub fn nothing_missing(writes: &mut Batch) {
-    writes.delete(Column::Meta, MARK);
-}
-
-/// How many records of the identity's log are waited for at least; `None` when nothing is.
-///
-/// # Errors
-/// [`StoreError`] when the store fails.
-pub fn awaited(store: &dyn Read) -> Result<Option<u64>, StoreError> {
-    let mark = store.get(Column::Meta, MARK)?;
-    // A mark that cannot be read is one all the same: without it the log would fork.
-    Ok(mark.map(|mark| <[u8; 8]>::try_from(mark.as_slice()).map_or(0, u64::from_be_bytes)))
-}
-
-/// Records held in the chain of a log.
-///
-/// # Errors
-/// [`StoreError`] when the store fails or is damaged.
-pub fn length(store: &dyn Read, log: &PublicKey) -> Result<u64, StoreError> {
-    Ok(log::last(store, log)?.map_or(0, |(seq, _)| seq.saturating_add(1)))
-}
-
-/// Why this node may not sign now, if it may not.
-pub(crate) fn silence(ctx: &Context<'_>) -> Result<Option<&'static str>, StoreError> {
-    if awaited(&ctx.view)?.is_some() {
-        return Ok(Some(WAITING));
-    }
-    let revoked = is_revoked(&ctx.view, &ctx.identity(), &ctx.node_key())?;
-    Ok(revoked.then_some(REVOKED))
-}
-
-/// Whether an identity has certified a node and revoked it since.
-///
-/// # Errors
-/// [`StoreError`] when the store fails or is damaged.
-pub fn is_revoked(store: &dyn Read, identity: &PublicKey, node: &PublicKey) -> Result<bool, StoreError> {
-    let effects = Effects::new(store);
-    let fork = log::fork(store, node)?.unwrap_or(u64::MAX);
-    Ok(effects.certified(identity, node)? && effects.end(identity, node)? < fork)
-}
 
 /// What is known of one peer.
 #[derive(Debug, Default)]
@@ -116,14 +57,10 @@ impl OwnLog {
         Ok(())
     }
 
-    /// Asks all connected peers, and publishes profile and certificate once there is nothing left to learn.
-    pub(crate) fn tick(
-        &mut self,
-        ctx: &mut Context<'_>,
-        introduction: &Introduction,
-    ) -> Result<(), StoreError> {
+    /// Asks all connected peers, and returns whether the logs have just become complete.
+    pub(crate) fn tick(&mut self, ctx: &mut Context<'_>) -> Result<bool, StoreError> {
         if !self.waits {
-            return Ok(());
+            return Ok(false);
         }
         let least = awaited(&ctx.view)?.unwrap_or(0);
         let held = length(&ctx.view, &ctx.identity())?;
@@ -134,13 +71,13 @@ impl OwnLog {
         }
         self.ask(ctx)?;
         if held == 0 || held < least || !self.is_told(ctx.now) {
-            return Ok(());
+            return Ok(false);
         }
         let mut writes = Batch::new();
         nothing_missing(&mut writes);
         ctx.persist(writes);
         self.waits = false;
-        author::introduce(ctx, introduction)
+        Ok(true)
     }
 
     fn ask(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {

@@ -18,13 +18,12 @@ use fieldmark_protocol::wire::announcement::Body as Announced;
 use fieldmark_protocol::wire::{rpc_request, rpc_response};
 use fieldmark_protocol::{Kind, PublicKey, RecordId, decode, wire};
 
-use crate::io::{Event, InboundId, Verdict};
 use crate::kernel::context::{Context, Purpose};
+use crate::kernel::damage;
+use crate::kernel::output::{Event, InboundId, Verdict};
 use crate::kernel::rpc::RefusalCode;
-use crate::recovery;
 use crate::replication::addresses;
 
-pub(crate) mod clocks;
 mod compare;
 mod fetch;
 mod serve;
@@ -72,7 +71,7 @@ pub(crate) struct Sync {
 impl Sync {
     /// Asks again for records that could not be read any more.
     pub(crate) fn start(&mut self, ctx: &Context<'_>) -> Result<(), StoreError> {
-        self.wanted = recovery::lost_records(&ctx.view)?
+        self.wanted = damage::lost_records(&ctx.view)?
             .into_iter()
             .take(WANTED_MAX)
             .collect();

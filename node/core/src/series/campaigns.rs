@@ -16,14 +16,13 @@ use fieldmark_protocol::campaign::Campaign;
 use fieldmark_protocol::machine::StoreError;
 use fieldmark_protocol::task::SKEW_MS;
 
-use crate::io::Event;
 use crate::kernel::context::{CommandResult, Context};
+use crate::kernel::output::Event;
 use crate::registry::blobs::Blobs;
 use crate::series::contributor::Contributor;
 
 mod compose;
 mod cost;
-mod course;
 mod draft;
 mod enrolment;
 #[cfg(test)]
@@ -32,21 +31,20 @@ mod lead;
 mod summary;
 #[cfg(test)]
 mod tests;
-mod verdict;
 
-pub use compose::{ComposeError, HeadWishes, Wishes, compose, grid, norm_max};
-pub use cost::{Cost, epsilon, held_out_needed};
-pub(crate) use course::awaits_outcome;
-pub use course::{
+pub(crate) use crate::aggregation::course::awaits_outcome;
+pub use crate::aggregation::course::{
     Course, Finished, Lesson, Released, Stage, course, finished, is_step, lesson, outcome, progress,
     under_way,
 };
+pub use crate::views::verdict::{verdict, worse_than_parent};
+pub use compose::{ComposeError, HeadWishes, Wishes, compose, grid, norm_max};
+pub use cost::{Cost, epsilon, held_out_needed};
 pub use draft::{Trained, comparison_metric, draft, preview};
 pub use enrolment::{Charged, Enrolment, charges, enrolment, spent};
 pub(crate) use enrolment::{epsilon_max, pays, refusal, unable};
 pub(crate) use lead::next_step;
 pub use summary::{CampaignStep, CampaignSummary, NamedRelease, Origin, Participant, origin, summary};
-pub use verdict::{verdict, worse_than_parent};
 
 /// What a user asks for.
 #[derive(Debug, Clone, PartialEq)]

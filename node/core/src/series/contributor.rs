@@ -33,17 +33,18 @@ use prost::Message;
 use serde::{Deserialize, Serialize};
 
 use crate::aggregation::committee::CertifiedCommittee;
-use crate::compute::Job;
-use crate::io::{CommandError, Event, Reply};
+use crate::aggregation::jobs::ShareJob;
+use crate::aggregation::params;
 use crate::kernel::audit::{self, Cause};
 use crate::kernel::context::{CommandResult, Context, Work};
+use crate::kernel::output::{CommandError, Event, Reply};
+use crate::kernel::own_log;
 use crate::registry::blobs::Blobs;
-use crate::{aggregation::params, replication::own_log, series::campaigns};
+use crate::series::campaigns;
 
 pub(crate) use admission::{affordable, reportable, suited, unchanged};
 pub use admission::{counts, describes, fitting, has_column, measurable, supports, target};
 pub use inclusion::{Included, Proof, proof};
-pub(crate) use inclusion::{report_id, report_proof, verified as verified_inclusion};
 pub(crate) use preview::preview;
 pub use preview::{Preview, Price, prices};
 pub use schedule::{Schedule, available_ms, free_at};
@@ -599,7 +600,7 @@ fn shard(
         contributor: ctx.identity(),
         node_key: ctx.node_key(),
     };
-    let job = Job::Shard {
+    let job = ShareJob::Shard {
         shape: params::shape(task),
         metadata,
         values,

@@ -22,9 +22,11 @@ pub use fieldmark_protocol::task::FIELD_SLICE;
 use fieldmark_protocol::task::{SKEW_MS, Task};
 use fieldmark_protocol::{PublicKey, RecordId, ServedId};
 
-use crate::io::{CommandError, Dataset, DatasetSketch, Event, Reply, SourceBudget};
 use crate::kernel::audit::{self, Action, Entry};
 use crate::kernel::context::{CommandResult, Context, refuse};
+use crate::kernel::output::{CommandError, Event, Reply};
+use crate::privacy::budgets::SourceBudget;
+use crate::privacy::datasets::{Dataset, DatasetSketch};
 use crate::registry::blobs::Blobs;
 use crate::series::contributor::{self, Contributor};
 use crate::served::entry::{self, Windows};

@@ -16,6 +16,7 @@ use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::Task;
 use fieldmark_protocol::{Kind, PublicKey, Record, RecordId};
 
+use crate::aggregation::signing;
 use crate::kernel::author::{self, Signer};
 use crate::kernel::context::{CommandResult, Context, refuse};
 use crate::kernel::machine::Machine;
@@ -203,7 +204,7 @@ pub(crate) fn stop(ctx: &mut Context<'_>, record: &RecordId, reason: String) -> 
     for task in series.tasks(&ctx.view)? {
         // An abort would hide that the aggregators disagreed.
         if batch::batch(&ctx.view, task.batch())?.phase != batch::Phase::Disagreement
-            && author::abort(ctx, task.batch(), &format!("the {noun} was stopped"))?.is_ok()
+            && signing::abort(ctx, task.batch(), &format!("the {noun} was stopped"))?.is_ok()
         {
             ids.push(task.id);
         }
@@ -225,7 +226,7 @@ fn sign(ctx: &mut Context<'_>, task: &Task, challenge: Option<&Challenge>) -> Re
     let Some(challenge) = challenge else {
         return author::say(ctx, Signer::Identity, Kind::Task, task.encode());
     };
-    if let Err(error) = author::create_challenge(ctx, task, challenge)? {
+    if let Err(error) = signing::create_challenge(ctx, task, challenge)? {
         ctx.event(Event::Unsigned {
             kind: Kind::Challenge.name().to_owned(),
             detail: error.message,

@@ -13,9 +13,10 @@ use fieldmark_protocol::cosignature::Cosignature;
 use fieldmark_protocol::machine::StoreError;
 use fieldmark_protocol::{Kind, PublicKey, Record, RecordId};
 
-use crate::io::{Reply, phase_name};
 use crate::kernel::author::{self, Signer};
 use crate::kernel::context::{CommandResult, Context, refuse};
+use crate::kernel::output::Reply;
+use crate::registry::lifecycle::phase_name;
 use crate::views::board::{self, BoardError};
 
 /// Cosigns the results that arrived before this node could, such as under an earlier version.

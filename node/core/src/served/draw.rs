@@ -4,53 +4,8 @@
 //! say in it. Counted are the ids whose hash, read as a fraction, lies below the rate.
 
 use fieldmark_protocol::ServedId;
-use serde::{Deserialize, Serialize};
 
-/// A rate in millionths: 0 to 1,000,000.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(try_from = "u32", into = "u32")]
-pub struct Rate(u32);
-
-/// A rate above 1.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the rate must be between 0 and 1000000 millionths, found {0}")]
-pub struct RateError(u32);
-
-impl Rate {
-    /// Every prediction.
-    pub const ALL: Self = Self(1_000_000);
-
-    /// From millionths.
-    ///
-    /// # Errors
-    /// More than 1,000,000.
-    pub const fn from_ppm(ppm: u32) -> Result<Self, RateError> {
-        if ppm <= Self::ALL.0 {
-            Ok(Self(ppm))
-        } else {
-            Err(RateError(ppm))
-        }
-    }
-
-    /// In millionths.
-    #[must_use]
-    pub const fn ppm(self) -> u32 {
-        self.0
-    }
-}
-
-impl TryFrom<u32> for Rate {
-    type Error = RateError;
-    fn try_from(ppm: u32) -> Result<Self, RateError> {
-        Self::from_ppm(ppm)
-    }
-}
-
-impl From<Rate> for u32 {
-    fn from(rate: Rate) -> Self {
-        rate.0
-    }
-}
+pub use crate::kernel::retention::{Rate, RateError};
 
 /// The draw of a prediction with a random id.
 #[must_use]

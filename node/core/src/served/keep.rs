@@ -5,8 +5,8 @@ use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use serde::{Deserialize, Serialize};
 
 use super::{COUNTS, Keeping, PLACE, PREDICTION, Prediction, decode, entry, key, read, traffic, write};
-use crate::io::Reply;
 use crate::kernel::context::{CommandResult, Context};
+use crate::kernel::output::Reply;
 
 /// Most predictions kept besides those that wait for their window. The oldest go first.
 pub const PREDICTIONS_MAX: u64 = 1_000_000;

@@ -12,8 +12,8 @@ use super::keep::Counts;
 use super::report::is_named;
 use super::traffic::Totals;
 use super::{Prediction, Rating, TRAFFIC, Truth, decode, key, key_of, model, prediction, put, text, view};
-use crate::io::Reply;
 use crate::kernel::context::{CommandResult, Context, refuse};
+use crate::kernel::output::Reply;
 
 /// The most models that an error lists.
 const NAMES_SHOWN_MAX: usize = 20;

@@ -8,34 +8,6 @@ use super::draw::Rate;
 use super::entry::Entry;
 use super::text;
 
-/// What the owner decided about served predictions.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Keeping {
-    /// Most predictions kept with their inputs for people to look at; 0 keeps nothing. Each costs its input (an 8×8
-    /// image takes about 1 KiB) and 200 bytes. Inputs of predictions that enter a feedback window stay besides.
-    pub inputs_max: u64,
-    /// Rate of releases for which none is declared.
-    pub rate: Rate,
-    /// How long the traffic of servers is kept, in milliseconds.
-    pub age_ms_max: u64,
-    /// The most bytes of that traffic; the oldest requests are deleted first.
-    pub bytes_max: u64,
-    /// Whether a shell reads a spool, so that windows must wait after a start until it has caught up.
-    pub has_spool: bool,
-}
-
-impl Default for Keeping {
-    fn default() -> Self {
-        Self {
-            inputs_max: 10_000,
-            rate: Rate::ALL,
-            age_ms_max: 30 * 24 * 3_600_000,
-            bytes_max: 1 << 30,
-            has_spool: false,
-        }
-    }
-}
-
 /// A record that this node is about to pass to a model. Its response follows separately.
 #[derive(Debug, Clone, PartialEq)]
 pub struct NewRequest {

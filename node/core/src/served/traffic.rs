@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 use super::draw::Rate;
 use super::entry::{self, Windows};
 use super::{COUNTS, MODEL, Origin, Prediction, TRAFFIC, key, key_of, prediction, put, read, write};
-use crate::io::Reply;
 use crate::kernel::context::{CommandResult, Context};
+use crate::kernel::output::Reply;
 
 const INPUT: u8 = b'y';
 /// What the keys and fixed fields of a prediction take.

@@ -8,7 +8,7 @@ use fieldmark_protocol::webhook::Received;
 use fieldmark_protocol::{PublicKey, SecretKey};
 
 use super::*;
-use crate::compute::JobResult;
+use crate::compute::{Job, JobResult};
 use crate::driver::Driver;
 use crate::io::{Command, CommandError, Input, JobId, Output};
 use crate::kernel::context::{Keys, Policy};

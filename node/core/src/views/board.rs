@@ -15,7 +15,7 @@ use fieldmark_protocol::{PublicKey, RecordId};
 
 use crate::aggregation::params::{noises, schema_params};
 use crate::aggregation::reveal;
-use crate::io::phase_name;
+use crate::registry::lifecycle::phase_name;
 use crate::specs::challenges::ranking;
 
 mod calibration;
@@ -32,7 +32,6 @@ mod trend;
 mod verify;
 mod weights;
 
-pub(crate) use calibration::provides;
 pub use disclosures::{disclosures, latest};
 pub use fieldmark_api::boards::{
     AgainstParent, Board, Cell, CellOf, Change, ContributorChange, Direction, Disclosures, EntryOf, Estimate,
@@ -492,7 +491,7 @@ fn notices(inputs: &ledger_board::BoardInputs, policy: &TrustPolicy, seats: &[Se
             "The challenge declares the metric '{said}', but its task measures '{measured}', which is the metric shown."
         ));
     }
-    if !crate::kernel::author::has_same_slices(task, &inputs.challenge.challenge) {
+    if !crate::aggregation::signing::has_same_slices(task, &inputs.challenge.challenge) {
         notices.push(
             "The challenge describes different slices than its task measures. The task's slices are shown."
                 .to_owned(),

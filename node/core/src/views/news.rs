@@ -11,8 +11,7 @@
 //! from them: whoever runs a committee of its own could otherwise raise an alarm about any model.
 
 mod comparisons;
-pub mod item;
-mod results;
+pub mod results;
 
 use fieldmark_api::marketplace::fingerprinted;
 use fieldmark_ledger::catalogue::{self, Model, ReleaseView};
@@ -22,7 +21,7 @@ use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::trust::TrustPolicy;
 
-pub use item::{News, NewsKind, news_id};
+pub use crate::registry::news::{News, NewsKind, news_id};
 pub use results::{CHALLENGES_READ_MAX, DRIFT_PSI};
 
 /// Everything that happened to a model, oldest first.

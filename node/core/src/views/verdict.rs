@@ -9,7 +9,7 @@
 //! The reader's trust policy never hides a verdict. It only sets [`Verdict::trusted`].
 
 use fieldmark_api::boards::{Estimate, Fixed};
-use fieldmark_api::campaigns::{Outcome, Verdict};
+use fieldmark_api::campaigns::{NamedRelease, Outcome, Verdict};
 use fieldmark_fl::interval::Release as Aggregate;
 use fieldmark_fl::rank;
 use fieldmark_fl::schema::Schema;
@@ -17,12 +17,12 @@ use fieldmark_ledger::batch::{self as ledger_batch, BatchView};
 use fieldmark_ledger::campaigns::{self as ledger, CampaignView};
 use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_ledger::tasks::{self, TaskView};
+use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::Task;
 use fieldmark_protocol::trust::TrustPolicy;
 
-use super::course;
-use super::summary::named;
+use crate::aggregation::course;
 use crate::aggregation::params::{noises, schema_params};
 use crate::{aggregation::reveal, views::board};
 
@@ -62,7 +62,7 @@ pub fn worse_than_parent(store: &dyn Read, release: &ReleaseView) -> Result<Opti
 }
 
 /// The verdict of a campaign with these steps.
-pub(super) fn of_campaign(
+pub(crate) fn of_campaign(
     store: &dyn Read,
     steps: &[TaskView],
     trust: &TrustPolicy,
@@ -71,7 +71,7 @@ pub(super) fn of_campaign(
 }
 
 /// The campaign whose last round a release names, if both have the same author.
-pub(super) fn campaign_of(
+pub(crate) fn campaign_of(
     store: &dyn Read,
     release: &ReleaseView,
 ) -> Result<Option<CampaignView>, StoreError> {
@@ -165,6 +165,11 @@ fn difference(task: &Task, batch: &BatchView) -> Option<Estimate> {
         lo: Fixed(interval.low.0),
         hi: Fixed(interval.high.0),
     })
+}
+
+pub(crate) fn named(store: &dyn Read, release: RecordId) -> Result<NamedRelease, StoreError> {
+    let name = catalogue::release(store, &release)?.map(|view| view.label());
+    Ok(NamedRelease { release, name })
 }
 
 #[cfg(test)]

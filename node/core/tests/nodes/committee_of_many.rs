@@ -17,7 +17,7 @@ use fieldmark_ledger::log::{self, Ingest};
 use fieldmark_ledger::store::MemoryStore;
 use fieldmark_node_core::aggregation::committee::CertifiedCommittee;
 use fieldmark_node_core::aggregation::leader::{CHUNK, CHUNKS_MAX};
-use fieldmark_node_core::compute::{self, Job, JobResult};
+use fieldmark_node_core::compute::{self, Job, JobResult, ShareJob};
 use fieldmark_node_core::driver::Driver;
 use fieldmark_node_core::io::{Command, Input, Output};
 use fieldmark_node_core::kernel::context::{Keys, Policy};
@@ -301,13 +301,13 @@ fn report(world: &World, number: usize) -> (PublicKey, Report) {
         contributor: identity.public(),
         node_key: node.public(),
     };
-    let job = Job::Shard {
+    let job = Job::Shares(ShareJob::Shard {
         shape: params::shape(&world.task),
         metadata,
         values: values(number),
         recipients: world.committee.clone(),
         seed: seed("shard", number),
-    };
+    });
     let Some(JobResult::Sharded(Ok((public, sealed)))) = compute::run(&job) else {
         panic!("the report is not sharded");
     };

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use fieldmark_api::boards::{Disclosures, Party, Publication};
+use fieldmark_node_core::registry::lifecycle::Stage;
 use fieldmark_node_core::views::board::{
     Board, Cell, Estimate, Expectation, Fixed, MetricCell, ModelRow, Seat,
 };
-use fieldmark_node_core::views::lifecycle::Stage;
 use fieldmark_pages::{
     Author, ChallengePage, ChallengeSummary, ChallengesPage, Identities, SpeedView, StatusPage,
 };

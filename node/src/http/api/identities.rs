@@ -4,7 +4,8 @@ use axum::extract::State;
 use fieldmark_api::identities::{IdentityView, NodeView, RevokeNode, RevokedNode, Spent};
 use fieldmark_ledger::{addresses, identity};
 use fieldmark_node_core::io::Command;
-use fieldmark_node_core::{privacy::spending, replication::own_log};
+use fieldmark_node_core::kernel::own_log;
+use fieldmark_node_core::privacy::spending;
 use fieldmark_protocol::address::{NodeAddress, Roles};
 use fieldmark_protocol::machine::{Read, StoreError};
 

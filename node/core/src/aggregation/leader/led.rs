@@ -18,9 +18,9 @@ use super::verifying::Verifying;
 use super::{CHUNK, CHUNK_BYTES_MAX, RETRY_MS};
 use crate::aggregation::member::{self, Concluded};
 use crate::aggregation::params;
-use crate::io::Event;
 use crate::kernel::author::{self, Signer};
 use crate::kernel::context::{Ask, Context, Purpose};
+use crate::kernel::output::Event;
 use crate::kernel::rpc::RefusalCode;
 
 /// Where a batch stands.

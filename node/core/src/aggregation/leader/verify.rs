@@ -10,9 +10,9 @@ use fieldmark_protocol::machine::{Batch, StoreError};
 use super::CHUNKS_MAX;
 use super::led::{Led, Stage};
 use super::verifying::Step;
+use crate::aggregation::jobs::{Combined, Fault, ShareJob};
 use crate::aggregation::member;
 use crate::aggregation::params;
-use crate::compute::{Combined, Fault, Job};
 use crate::kernel::context::{Ask, Context, Work};
 
 impl Led {
@@ -75,7 +75,7 @@ impl Led {
                 continue;
             };
             let reports = chunk.combine(seats);
-            let job = Job::Combine {
+            let job = ShareJob::Combine {
                 shape,
                 batch,
                 reports,
@@ -107,7 +107,7 @@ impl Led {
                 return Ok(());
             }
             let (chunk, verify_key) = (verifying.numbered, verifying.key);
-            let job = Job::VerifyInit {
+            let job = ShareJob::VerifyInit {
                 shape: params::shape(&self.task),
                 seat: 0,
                 verify_key,

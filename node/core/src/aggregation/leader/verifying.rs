@@ -9,7 +9,7 @@ use fieldmark_protocol::wire::rpc_request;
 use fieldmark_protocol::{PublicKey, ReportId, wire};
 
 use super::inbox::{self, Body};
-use crate::compute::{Fault, Initiated};
+use crate::aggregation::jobs::{Fault, Initiated};
 use crate::kernel::context::{Ask, Context};
 
 /// What a seat said of each report: a verifier share, or why not.

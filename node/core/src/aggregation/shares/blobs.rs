@@ -12,8 +12,8 @@ use fieldmark_protocol::task::{Aggregator, Task};
 use fieldmark_protocol::wire::rpc_response;
 use fieldmark_protocol::{PublicKey, RecordId, wire};
 
-use crate::io::InboundId;
 use crate::kernel::context::Context;
+use crate::kernel::output::InboundId;
 use crate::kernel::rpc::RefusalCode;
 
 const BLOB: u8 = b's';

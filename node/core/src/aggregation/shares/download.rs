@@ -13,8 +13,8 @@ use fieldmark_protocol::wire::rpc_request;
 use fieldmark_protocol::{PublicKey, wire};
 
 use super::blobs::{self, Absent};
-use crate::io::Event;
 use crate::kernel::context::{Context, Purpose};
+use crate::kernel::output::Event;
 
 /// Wait after the first attempt, in milliseconds. It is short because peers are usually fetching the same blob.
 const RETRY_MS: u64 = 20;

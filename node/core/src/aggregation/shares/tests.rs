@@ -2,10 +2,11 @@
 
 use fieldmark_fl::vdaf::AggregateShare as Elements;
 use fieldmark_fl::{gradient, seal};
+use fieldmark_ledger::log::{self, Ingest};
 use fieldmark_protocol::aggregation::{
     AggregateShare, FIELD_BYTES, SHARE_BLOB_BYTES_MAX, Share, ShareCommitment, Transcript, commitment,
 };
-use fieldmark_protocol::campaign::{Campaign, TaskPosition};
+use fieldmark_protocol::campaign::{Campaign, Participation, TaskPosition};
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, Column, Store as _};
 use fieldmark_protocol::release::Release;
@@ -15,7 +16,7 @@ use fieldmark_protocol::wire::{self, rpc_request};
 use prost::Message;
 
 use super::*;
-use crate::compute::{Form, Shape};
+use crate::aggregation::jobs::{Form, Shape};
 use crate::io::{Command, Event, Input, Output};
 use crate::lone_node::Node;
 use crate::views::simulated::Signer;
@@ -107,10 +108,25 @@ impl Round {
     /// The same, on the node of an enrolled company.
     fn enrolled(version: u32, share: impl Fn(usize) -> Share) -> Self {
         let mut round = Self::new(version, share);
-        let id = round.campaign.0;
-        let enrolment = serde_json::json!({ "campaign": id, "dataset": "july", "epsilon_max": 6.0 });
-        let key = [b"c".as_slice(), id.as_bytes()].concat();
-        round.restart_with(Column::Contributions, key, enrolment.to_string().into_bytes());
+        let joined = Participation {
+            campaign: round.campaign.0,
+            leaves: false,
+        };
+        let (mut store, key) = (round.node.store().clone(), &round.node.options.keys.identity);
+        let last = log::last(&store, &key.public()).unwrap();
+        let record = Record::sign(
+            key,
+            key.public(),
+            last,
+            Kind::Participation,
+            joined.encode(),
+            round.node.now,
+        );
+        let Ingest::Stored(writes) = log::ingest(&store, &record).unwrap() else {
+            panic!("the record continues the log")
+        };
+        store.commit(&writes).unwrap();
+        round.node.start_from(store);
         round
     }
 

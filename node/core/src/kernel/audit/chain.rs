@@ -12,22 +12,22 @@ use std::fmt;
 use std::str::FromStr;
 
 use fieldmark_api::audit::AuditEntry;
+use fieldmark_api::node::SetAside;
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::machine::{self, Batch, Column, Damage, Read, StoreError};
 use sha2::{Digest as _, Sha256};
 
 use super::entry::{Action, Entry};
-use crate::recovery::{self, SetAside};
-use crate::replication::own_log;
+use crate::kernel::{damage, own_log};
 
 /// Prefix of the log's keys.
 pub const PREFIX: &[u8] = b"audit/";
-pub(super) const ENTRIES: &[u8] = b"audit/entry/";
-pub(super) const HEAD: &[u8] = b"audit/head";
+pub(crate) const ENTRIES: &[u8] = b"audit/entry/";
+pub(crate) const HEAD: &[u8] = b"audit/head";
 /// Prefix of the ids of reports that are logged. They matter only to the node that sends them, so backups leave them out.
 const REPORTS: &[u8] = b"audited/";
 /// `prev` of the first entry.
-pub(super) const NO_HASH: &str = "0000000000000000000000000000000000000000000000000000000000000000";
+pub(crate) const NO_HASH: &str = "0000000000000000000000000000000000000000000000000000000000000000";
 /// Values that are read at a time.
 const PAGE: usize = 128;
 
@@ -63,20 +63,20 @@ impl FromStr for Head {
     }
 }
 
-pub(super) fn entry_key(seq: u64) -> Vec<u8> {
+pub(crate) fn entry_key(seq: u64) -> Vec<u8> {
     [ENTRIES, &seq.to_be_bytes()].concat()
 }
 
-pub(super) fn seq_of(key: &[u8]) -> Option<u64> {
+pub(crate) fn seq_of(key: &[u8]) -> Option<u64> {
     Some(u64::from_be_bytes(key.strip_prefix(ENTRIES)?.try_into().ok()?))
 }
 
-pub(super) fn sha256(bytes: &[u8]) -> String {
+pub(crate) fn sha256(bytes: &[u8]) -> String {
     hex::encode(Sha256::digest(bytes))
 }
 
 /// The entry of a line, and whether the line matches its hash.
-pub(super) fn decode(line: &[u8]) -> Option<(AuditEntry, bool)> {
+pub(crate) fn decode(line: &[u8]) -> Option<(AuditEntry, bool)> {
     let entry: AuditEntry = serde_json::from_slice(line).ok()?;
     let hashed = line.strip_suffix(line_end(&entry.hash).as_bytes());
     let is_intact = hashed.is_some_and(|hashed| sha256(hashed) == entry.hash);
@@ -88,7 +88,7 @@ fn line_end(hash: &str) -> String {
 }
 
 /// The stored head; `None` if it is missing or unreadable.
-pub(super) fn stored_head(store: &dyn Read) -> Result<Option<Head>, StoreError> {
+pub(crate) fn stored_head(store: &dyn Read) -> Result<Option<Head>, StoreError> {
     let value = store.get(Column::Meta, HEAD)?;
     Ok(value.and_then(|value| String::from_utf8(value).ok()?.parse().ok()))
 }
@@ -115,7 +115,7 @@ pub fn paged<'a>(
 }
 
 /// Collects the writes that extend the chain.
-pub(super) struct Appender<'a> {
+pub(crate) struct Appender<'a> {
     store: &'a dyn Read,
     now: u64,
     last: Option<Head>,
@@ -127,7 +127,7 @@ pub(super) struct Appender<'a> {
 
 impl<'a> Appender<'a> {
     /// Finds the end of the chain. Starts the log if there is none, and logs any damage at its end.
-    pub(super) fn open(store: &'a dyn Read, now: u64, identity: &PublicKey) -> Result<Self, StoreError> {
+    pub(crate) fn open(store: &'a dyn Read, now: u64, identity: &PublicKey) -> Result<Self, StoreError> {
         let mut log = Self {
             store,
             now,
@@ -181,7 +181,7 @@ impl<'a> Appender<'a> {
             detail: what.clone(),
         };
         let meaning = "the log continues after the damage; see `fieldmark audit --verify`";
-        self.damage = Some(recovery::report(&mut self.writes, &damage, meaning, self.now));
+        self.damage = Some(damage::report(&mut self.writes, &damage, meaning, self.now));
         self.append(Entry::new(Action::LogDamage, what));
         Ok(())
     }
@@ -191,11 +191,11 @@ impl<'a> Appender<'a> {
     }
 
     /// The store as it was when the log was opened.
-    pub(super) fn store(&self) -> &'a dyn Read {
+    pub(crate) fn store(&self) -> &'a dyn Read {
         self.store
     }
 
-    pub(super) fn append(&mut self, entry: Entry) {
+    pub(crate) fn append(&mut self, entry: Entry) {
         let seq = self.next_seq();
         let fields = AuditEntry {
             seq,
@@ -220,19 +220,19 @@ impl<'a> Appender<'a> {
     }
 
     /// A value beside the entries.
-    pub(super) fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
+    pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
         match self.state.get(key) {
             Some(value) => Ok(Some(value.clone())),
             None => self.store.get(Column::Meta, key),
         }
     }
 
-    pub(super) fn set(&mut self, key: &[u8], value: Vec<u8>) {
+    pub(crate) fn set(&mut self, key: &[u8], value: Vec<u8>) {
         self.state.insert(key.to_vec(), value);
     }
 
     /// Whether a report has no entry yet. From now on it counts as having one.
-    pub(super) fn is_first_sending(&mut self, report_id: &[u8]) -> Result<bool, StoreError> {
+    pub(crate) fn is_first_sending(&mut self, report_id: &[u8]) -> Result<bool, StoreError> {
         let key = [REPORTS, report_id].concat();
         let is_first = self.get(&key)?.is_none();
         if is_first {
@@ -242,7 +242,7 @@ impl<'a> Appender<'a> {
     }
 
     /// The writes, and the damage that was found.
-    pub(super) fn finish(mut self) -> (Batch, Option<SetAside>) {
+    pub(crate) fn finish(mut self) -> (Batch, Option<SetAside>) {
         for (key, value) in self.state {
             self.writes.put(Column::Meta, key, value);
         }

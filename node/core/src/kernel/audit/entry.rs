@@ -115,7 +115,7 @@ impl Default for Cause {
 #[derive(Debug, Clone)]
 #[must_use]
 pub struct Entry {
-    pub(super) fields: AuditEntry,
+    pub(crate) fields: AuditEntry,
     cause: Option<Cause>,
 }
 
@@ -184,13 +184,13 @@ impl Entry {
     }
 
     /// Sets the cause, unless the entry has one.
-    pub(super) fn or_cause(mut self, cause: Option<Cause>) -> Self {
+    pub(crate) fn or_cause(mut self, cause: Option<Cause>) -> Self {
         self.cause = self.cause.or(cause);
         self
     }
 
     /// The fields with their cause, bounded in length and without characters that a terminal would interpret.
-    pub(super) fn into_fields(self) -> AuditEntry {
+    pub(crate) fn into_fields(self) -> AuditEntry {
         let mut fields = self.fields;
         let cause = match self.cause.unwrap_or(Cause::Node) {
             Cause::User(name) => {

@@ -43,7 +43,7 @@ fn policy_hash(policy: Option<&[u8]>) -> String {
     policy.map(sha256).unwrap_or_default()
 }
 
-pub(super) fn log_trust(log: &mut Appender<'_>, now: &TrustPolicy, cause: &Cause) -> Result<(), StoreError> {
+pub(crate) fn log_trust(log: &mut Appender<'_>, now: &TrustPolicy, cause: &Cause) -> Result<(), StoreError> {
     let before = logged_trust(log.get(TRUST)?);
     if before == *now {
         return Ok(());
@@ -70,7 +70,7 @@ pub(super) fn log_trust(log: &mut Appender<'_>, now: &TrustPolicy, cause: &Cause
     Ok(())
 }
 
-pub(super) fn log_policy(log: &mut Appender<'_>, policy: Option<&[u8]>) -> Result<(), StoreError> {
+pub(crate) fn log_policy(log: &mut Appender<'_>, policy: Option<&[u8]>) -> Result<(), StoreError> {
     let (before, hash) = (log.get(POLICY)?.unwrap_or_default(), policy_hash(policy));
     if before == hash.as_bytes() {
         return Ok(());

@@ -4,10 +4,11 @@ use fieldmark_api::audit::{AuditChain, AuditEntry, AuditQuery};
 use fieldmark_ledger::store::MemoryStore;
 use fieldmark_protocol::issue::Issue;
 use fieldmark_protocol::machine::Store as _;
+use fieldmark_protocol::trust::TrustPolicy;
 
 use super::chain::{HEAD, entry_key};
 use super::*;
-use crate::io::Command;
+use crate::io::{Command, PrivacyCommand, RegistryCommand};
 use crate::lone_node::Node;
 
 const IDENTITY: PublicKey = PublicKey::new([1; 32]);

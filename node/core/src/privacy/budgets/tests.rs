@@ -10,8 +10,8 @@ use rand_chacha::ChaCha20Rng;
 use rand_core::SeedableRng;
 
 use super::*;
-use crate::io::Output;
 use crate::kernel::context::{Keys, Policy, Shared};
+use crate::kernel::output::Output;
 use crate::privacy::spending::{budgets, organisation_budget};
 
 const KIND: Relation = Relation::AddOrRemoveOneRecord;

@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 use fieldmark_fl::budget::{CellSketch, DecodeError, Likeness, RecordSketch};
 use fieldmark_protocol::machine::{Batch, Column, Damage, Read, StoreError};
 
-use crate::io::{CommandError, DatasetSketch};
+use crate::kernel::output::CommandError;
+use crate::privacy::datasets::DatasetSketch;
 
 /// Share of the smaller of two sources from which on they count as one: shared records would lose the sum
 /// of both budgets. Below it, two sources may have a record in common by chance, such as an empty one.

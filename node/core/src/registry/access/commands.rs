@@ -9,9 +9,9 @@ use super::{
     Basis, Case, Outcome, Request, Standing, Subject, accept_license, decide, done, earned, releases,
     request, standing, subject,
 };
-use crate::io::CommandError;
 use crate::kernel::context::{CommandResult, Context, refuse};
-use crate::replication::own_log;
+use crate::kernel::output::CommandError;
+use crate::kernel::own_log;
 
 /// A user's command.
 #[derive(Debug, Clone)]

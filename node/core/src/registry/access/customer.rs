@@ -12,7 +12,7 @@ use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::machine::{Read, StoreError};
 
 use super::{Case, Choice};
-use crate::io::CommandError;
+use crate::kernel::output::CommandError;
 
 /// Most identities that an error lists.
 const CANDIDATES_MAX: usize = 10;

@@ -15,8 +15,9 @@ use fieldmark_protocol::report::Receipt;
 use fieldmark_protocol::task::Task;
 
 use super::{Basis, Case, Claim, ReportProof, Request, Verdict};
+use crate::kernel::audit;
 use crate::kernel::context::Context;
-use crate::{kernel::audit, series::contributor};
+use crate::registry::participation;
 
 /// Length of a first grant while the model has no running series: 30 days, in milliseconds.
 const FIRST_GRANT_MS: u64 = 30 * 86_400_000;
@@ -135,7 +136,7 @@ fn renewal(
     let Some(receipt) = receipt else {
         return deny("the receipt is invalid");
     };
-    if receipt.report_id != contributor::report_id(&case.subject.customer, &proof.opening) {
+    if receipt.report_id != participation::report_id(&case.subject.customer, &proof.opening) {
         return deny("the report belongs to another identity");
     }
     let batch = batch::batch(store, batch)?;
@@ -145,7 +146,7 @@ fn renewal(
             deny("the committee's keys are no longer valid")
         }
         Phase::Released
-            if contributor::verified_inclusion(&view.task, &batch, &receipt.report_id, &proof.inclusion)
+            if participation::verified(&view.task, &batch, &receipt.report_id, &proof.inclusion)
                 .is_some() =>
         {
             Ok(Verdict::Grant { until_ms })
@@ -170,7 +171,7 @@ pub(crate) fn counted(ctx: &mut Context<'_>, view: &TaskView) -> Result<(), Stor
         if !extends || !is_paid || requested_until_ms(&ctx.view, &case)? >= until_ms {
             continue;
         }
-        if let Some(proof) = contributor::report_proof(&ctx.view, view.batch())? {
+        if let Some(proof) = participation::report_proof(&ctx.view, view.batch())? {
             let user = std::mem::replace(&mut ctx.trail.user, audit::consent_of(&view.task));
             let requested = super::request(ctx, &release, "", Some(Claim::Report(proof)));
             ctx.trail.user = user;

@@ -13,10 +13,11 @@ use fieldmark_protocol::{Kind, PublicKey, wire};
 use super::Case;
 use super::machine::{Summary, is_commitment, summarise};
 use super::outbox::{confirmations, is_for_mirrors};
-use crate::io::InboundId;
 use crate::kernel::context::Context;
+use crate::kernel::output::InboundId;
+use crate::kernel::own_log;
 use crate::kernel::rpc::RefusalCode;
-use crate::{registry::blobs, replication::own_log};
+use crate::registry::blobs;
 
 /// Most statements in one message.
 pub const STATEMENTS_MAX: usize = 128;

@@ -9,9 +9,9 @@ use fieldmark_protocol::{PublicKey, Record, wire};
 use super::{
     Basis, Case, Outcome, REQUESTS_WINDOW_MS, Subject, Verdict, decide, earned, grant, inbox, outbox,
 };
-use crate::io::InboundId;
 use crate::kernel::context::Context;
-use crate::replication::own_log;
+use crate::kernel::output::InboundId;
+use crate::kernel::own_log;
 
 /// Time between two polls of this identity's own cases and of deferred decisions, in milliseconds.
 pub const POLL_MS: u64 = 1_000;

@@ -17,7 +17,7 @@ use fieldmark_protocol::{Kind, PublicKey, Record, wire};
 use super::case::subject_key;
 use super::{Case, STATEMENTS_MAX};
 use crate::kernel::context::{Context, Purpose};
-use crate::replication::own_log;
+use crate::kernel::own_log;
 
 /// Shortest time between two messages to a node, in milliseconds: within its rate limit.
 const PACE_MS: u64 = 250;

@@ -13,7 +13,7 @@ use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Read, StoreError};
 
 use super::{Case, outbox};
-use crate::views::news::{News, NewsKind, news_id};
+use crate::registry::news::{News, NewsKind, news_id};
 
 /// Cases as the identity `me` sees them, in the same order.
 ///

@@ -10,8 +10,8 @@ use fieldmark_protocol::wire::rpc_response;
 use fieldmark_protocol::{PublicKey, RecordId};
 
 use super::{Blobs, ROUNDS_BEFORE_REPLY, holders};
-use crate::io::Event;
 use crate::kernel::context::{Context, Purpose};
+use crate::kernel::output::Event;
 
 /// Time without progress before anybody is asked, in milliseconds: holes through routers take some seconds.
 const FIRST_MS: u64 = 4_000;

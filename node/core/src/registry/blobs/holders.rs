@@ -9,8 +9,8 @@ use fieldmark_protocol::wire::{rpc_request, rpc_response};
 use fieldmark_protocol::{PublicKey, RecordId, wire};
 
 use super::{Blobs, Download, restricted};
-use crate::io::{CommandError, CommandId, InboundId, Reply};
 use crate::kernel::context::{Context, Purpose};
+use crate::kernel::output::{CommandError, CommandId, InboundId, Reply};
 use crate::kernel::rpc::RefusalCode;
 
 /// Most releases of one question.

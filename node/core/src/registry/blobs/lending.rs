@@ -107,7 +107,7 @@ impl Blobs {
         let Some(view) = catalogue::release(&ctx.view, id)? else {
             return Ok(Err("it does not know the release yet".to_owned()));
         };
-        if crate::privacy::company_policy::release(ctx, id)?.is_err() {
+        if crate::kernel::company_policy::release(ctx, id)?.is_err() {
             return Ok(Err("its policy does not allow the release".to_owned()));
         }
         if self.lent().count() >= RELEASES_MAX {

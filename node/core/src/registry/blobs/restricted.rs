@@ -11,8 +11,8 @@ use fieldmark_protocol::{Kind, PublicKey, RecordId};
 
 use super::provenance::{self, Claim, Route, Source, Sources};
 use super::{Download, is_complete};
-use crate::io::CommandError;
 use crate::kernel::context::Context;
+use crate::kernel::output::CommandError;
 use crate::{registry::access, registry::inventory};
 
 /// Error code of a pull without access.

@@ -13,7 +13,7 @@ use fieldmark_protocol::{Kind, SecretKey, wire};
 use prost::Message as _;
 
 use super::*;
-use crate::compute::JobResult;
+use crate::compute::{FetchJob, Job, JobResult};
 use crate::driver::Driver;
 use crate::io::{Command, Input, JobId, Output};
 use crate::kernel::context::{Keys, Policy};
@@ -123,12 +123,12 @@ impl Node {
         for output in self.driver.step([(self.now, input)]).unwrap() {
             match output {
                 Output::Compute { job, work } => {
-                    if let Job::Fetch {
+                    if let Job::Fetch(FetchJob {
                         providers,
                         blob,
                         route,
                         ..
-                    } = *work
+                    }) = *work
                     {
                         self.routes.insert(job, (blob, route));
                         self.jobs

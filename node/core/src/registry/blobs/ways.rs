@@ -14,6 +14,7 @@ use fieldmark_protocol::machine::StoreError;
 
 use super::FetchFailure;
 use crate::kernel::context::Context;
+use crate::kernel::output::Provider;
 
 /// Most nodes that a release is looked for at; the worst leave for others.
 const WAYS_MAX: usize = 64;
@@ -62,15 +63,6 @@ pub(super) struct Ways {
     pub(super) introduced: BTreeSet<PublicKey>,
     /// Whether a running fetch may lack a provider.
     pub(super) has_news: bool,
-}
-
-/// A node to ask for a blob.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Provider {
-    /// Its node key.
-    pub node: PublicKey,
-    /// Where its blob plane is, as `host:port`, best first. Empty: only over the connection to the node itself.
-    pub addresses: Vec<String>,
 }
 
 impl Ways {

@@ -9,8 +9,9 @@ use rand_chacha::ChaCha20Rng;
 use rand_core::SeedableRng as _;
 
 use super::*;
-use crate::io::{CommandError, Output};
+use crate::io::CommandError;
 use crate::kernel::context::{Keys, Policy, Shared};
+use crate::kernel::output::Output;
 use crate::testing::{Signer, release};
 
 /// Ada's node, on a store that knows releases of hers and of Bob's.
@@ -72,7 +73,7 @@ impl Node {
     }
 
     fn remove(&mut self, release: RecordId, force: bool) -> Result<Reply, CommandError> {
-        self.step(|ctx| remove(ctx, &release, force))
+        self.step(|ctx| remove(ctx, &release, force, &[]))
     }
 
     /// Versions whose files are to be kept.

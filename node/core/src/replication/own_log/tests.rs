@@ -4,15 +4,16 @@ use std::collections::VecDeque;
 
 use fieldmark_fl::seal;
 use fieldmark_ledger::store::MemoryStore;
-use fieldmark_ledger::{addresses, identity};
+use fieldmark_ledger::{addresses, identity, log};
 use fieldmark_protocol::SecretKey;
 use fieldmark_protocol::address::Roles;
-use fieldmark_protocol::machine::Store as _;
+use fieldmark_protocol::machine::{Column, Store as _};
 
 use super::*;
 use crate::driver::Driver;
 use crate::io::{Command, CommandError, InboundId, Input, Output, Reply, RequestId};
 use crate::kernel::context::{Keys, Policy};
+use crate::kernel::own_log::{MARK, REVOKED, WAITING, put_back};
 use crate::testing::release;
 use crate::{NodeCore, NodeOptions};
 

@@ -11,8 +11,8 @@ use rand_chacha::ChaCha20Rng;
 use rand_core::SeedableRng as _;
 
 use super::*;
-use crate::io::Output;
 use crate::kernel::context::{Keys, Policy, Purpose, Shared};
+use crate::kernel::output::Output;
 
 const DAY_MS: u64 = 24 * 3_600_000;
 

@@ -17,8 +17,8 @@ use rand_core::Rng as _;
 
 use super::serve::{self, Span};
 use super::{PART_BYTES_MAX, PARTS_MAX, QUEUE_MAX, ROUND_MS, ROUND_MS_MAX, Sync};
-use crate::io::InboundId;
 use crate::kernel::context::{Context, Purpose};
+use crate::kernel::output::InboundId;
 use crate::kernel::rpc::RefusalCode;
 
 /// Differences in a row that brought no record and are looked into without waiting longer each time. What a peer holds

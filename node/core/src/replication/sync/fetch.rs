@@ -16,8 +16,8 @@ use rand_core::Rng as _;
 
 use super::compare::Exchange;
 use super::{FETCHES_MAX, FRESH_MS, HEADS_MAX, QUEUE_MAX, RECORDS_MAX, Sync, Taken, checked, serve};
-use crate::io::Verdict;
 use crate::kernel::context::{Context, Purpose};
+use crate::kernel::output::Verdict;
 use crate::replication::addresses;
 
 /// Ranges that are remembered as asked for.

@@ -10,8 +10,8 @@ use fieldmark_protocol::{PublicKey, RecordId, wire};
 use prost::Message;
 
 use super::{ADDRESSES_MAX, HEADS_MAX, PART_BYTES_MAX, RECORDS_BYTES_MAX, RECORDS_MAX};
-use crate::io::InboundId;
 use crate::kernel::context::Context;
+use crate::kernel::output::InboundId;
 use crate::kernel::rpc::RefusalCode;
 
 /// Most proven forks that a frontier lists, and proofs of one response.

@@ -10,8 +10,8 @@ use fieldmark_protocol::task::{
     Aggregator, Eligibility, HEAD_VERSION, Privacy, Round, Statistics, Step, TRAINING_VERSION, Task, Training,
 };
 
+use crate::aggregation::jobs::gradient_shape;
 use crate::aggregation::params::{promise, statistics_params};
-use crate::compute::gradient_shape;
 
 /// The bound of a report's norm, as a part of what its records could add up to if all gradients had one direction. Honest
 /// sums are far below; the lower it is, the less one dishonest company can move the model.

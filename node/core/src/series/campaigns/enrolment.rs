@@ -18,15 +18,17 @@ use fieldmark_protocol::{Kind, RecordId};
 use serde::{Deserialize, Serialize};
 
 use super::cost::{self, Cost};
-use super::course::{self, Stage};
-use crate::io::{CommandError, Event, Reply};
+use crate::aggregation::course::{self, Stage};
+use crate::aggregation::params;
 use crate::kernel::audit::{self, Action, Entry};
 use crate::kernel::author::{self, Signer};
 use crate::kernel::context::{CommandResult, Context, refuse};
+use crate::kernel::output::{CommandError, Event, Reply};
+use crate::kernel::own_log;
+use crate::privacy::budgets;
 use crate::series::contributor::{
     Contribution, Schedule, State, affordable, charge_id, contributions, suited,
 };
-use crate::{aggregation::params, privacy::budgets, replication::own_log};
 
 const ENROLMENT: u8 = b'c';
 

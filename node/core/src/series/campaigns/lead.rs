@@ -11,14 +11,14 @@ use fieldmark_protocol::task::SKEW_MS;
 use fieldmark_protocol::{Kind, RecordId};
 
 use super::cost::mismatch;
-use super::{Cost, course, finished};
+use super::{Cost, finished};
 use crate::aggregation::committee::CertifiedCommittee;
-use crate::compute::Job;
+use crate::aggregation::{course, reveal, shares};
 use crate::kernel::author::{self, Signer};
-use crate::kernel::context::{CommandResult, Context, Work, refuse};
+use crate::kernel::context::{CommandResult, Context, Work, invalid, or_refuse, refuse};
 use crate::registry::access::earned::challenges::untrainable;
+use crate::series::jobs::ModelJob;
 use crate::series::scheduler::Step;
-use crate::{aggregation::reveal, aggregation::shares};
 
 /// Signs a campaign.
 pub(super) fn create(ctx: &mut Context<'_>, campaign: &Campaign) -> CommandResult {
@@ -171,7 +171,7 @@ fn conclude(
         if !ctx.working_on(Work::Improve(view.id))
             && let Some(finished) = finished(&ctx.view, view, last)?
         {
-            ctx.compute(Job::Improve(Box::new(finished)), Work::Improve(view.id));
+            ctx.compute(ModelJob::Improve(Box::new(finished)), Work::Improve(view.id));
         }
         return Ok(Step::Wait(u64::MAX));
     };

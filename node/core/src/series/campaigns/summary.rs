@@ -5,8 +5,8 @@ use fieldmark_api::campaigns::{ScheduledRound, StepKind};
 use fieldmark_ledger::batch as ledger_batch;
 use fieldmark_ledger::campaigns::CampaignView;
 use fieldmark_ledger::catalogue::ReleaseView;
+use fieldmark_ledger::identity;
 use fieldmark_ledger::tasks::{self, TaskView};
-use fieldmark_ledger::{catalogue, identity};
 use fieldmark_protocol::campaign::{Campaign, RoundPlan};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::Eligibility;
@@ -14,10 +14,10 @@ use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{PublicKey, RecordId};
 
 use super::cost::{self, Cost};
-use super::course::{self, Course};
-use super::verdict::{campaign_of, of_campaign};
+use crate::aggregation::course::{self, Course};
 use crate::aggregation::shares;
-use crate::io::phase_name;
+use crate::registry::lifecycle::phase_name;
+use crate::views::verdict::{campaign_of, named, of_campaign};
 
 /// The campaign that produced a release; `None` for a release that claims so wrongly.
 ///
@@ -136,11 +136,6 @@ pub fn summary(
         },
         verdict,
     })
-}
-
-pub(super) fn named(store: &dyn Read, release: RecordId) -> Result<NamedRelease, StoreError> {
-    let name = catalogue::release(store, &release)?.map(|view| view.label());
-    Ok(NamedRelease { release, name })
 }
 
 fn participants(

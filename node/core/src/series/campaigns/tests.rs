@@ -9,7 +9,7 @@ use fieldmark_protocol::task::{Eligibility, Extra, Statistics, TRAINING_VERSION}
 use fieldmark_protocol::{Kind, SecretKey};
 
 use super::*;
-use crate::compute::{Job, JobResult};
+use crate::compute::{Job, JobResult, ModelJob, ShareJob};
 use crate::io::{Command, Dataset, DatasetSketch, Input, JobId, Output, Reply, SourceBudget};
 use crate::lone_node::{Node, committee};
 use crate::series::contributor::{self, State};
@@ -168,7 +168,7 @@ fn join(node: &mut Node, steps: &[RecordId]) -> BTreeMap<RecordId, JobId> {
             .unwrap()
         {
             if let Output::Compute { job, work } = output
-                && let Job::Trial { batch, .. } = *work
+                && let Job::Model(ModelJob::Trial { batch, .. }) = *work
             {
                 trials.insert(batch.task, job);
             }
@@ -188,7 +188,9 @@ fn steps_that_were_joined_keep_to_what_was_allowed_after_the_company_left() {
     let done = |node: &mut Node, job, result| {
         let outputs = node.driver.step([(node.now, Input::Done { job, result })]);
         outputs.unwrap().into_iter().find_map(|output| match output {
-            Output::Compute { job, work } if !matches!(*work, Job::Shard { .. }) => Some(job),
+            Output::Compute { job, work } if !matches!(*work, Job::Shares(ShareJob::Shard { .. })) => {
+                Some(job)
+            }
             _ => None,
         })
     };

@@ -11,12 +11,13 @@ use fieldmark_protocol::machine::{Batch, Column, StoreError};
 use fieldmark_protocol::{Kind, PublicKey, Record, RecordId};
 
 use super::{Consent, Request, Tracked, consents, in_force};
-use crate::io::{CommandError, Event, Reply};
 use crate::kernel::audit::{Action, Cause, Entry};
 use crate::kernel::context::{CommandResult, Context, refuse};
+use crate::kernel::output::{CommandError, Event, Reply};
+use crate::kernel::own_log;
 use crate::registry::blobs::Blobs;
+use crate::registry::lifecycle;
 use crate::series::contributor::{self, Contributor, State};
-use crate::{replication::own_log, views::lifecycle};
 
 /// The state machine that joins windows under standing consents.
 #[derive(Debug, Default)]

@@ -9,7 +9,7 @@ use fieldmark_protocol::submission::Rule;
 use fieldmark_protocol::task::Eligibility;
 
 use super::*;
-use crate::compute::{Job, JobResult};
+use crate::compute::{Job, JobResult, ModelJob};
 use crate::io::{Command, CommandError, Dataset, DatasetSketch, Event, Input, Output, Reply, SourceBudget};
 use crate::kernel::audit::Cause;
 use crate::lone_node::{Node, committee};
@@ -118,7 +118,7 @@ impl Series {
         while let Some(input) = inputs.pop() {
             for output in self.node.driver.step([(self.node.now, input)]).unwrap() {
                 match output {
-                    Output::Compute { job, work } if matches!(*work, Job::Trial { .. }) => {
+                    Output::Compute { job, work } if matches!(*work, Job::Model(ModelJob::Trial { .. })) => {
                         inputs.push(Input::Done {
                             job,
                             result: JobResult::Tried(Ok(3_000)),

@@ -11,8 +11,11 @@ use fieldmark_protocol::{PublicKey, RecordId};
 
 use super::{available_ms, contributions, free_at};
 use crate::aggregation::committee::CertifiedCommittee;
-use crate::io::{CommandError, Dataset, phase_name};
+use crate::aggregation::signing;
 use crate::kernel::context::Context;
+use crate::kernel::output::CommandError;
+use crate::privacy::datasets::Dataset;
+use crate::registry::lifecycle::phase_name;
 use crate::{aggregation::member, kernel::author, privacy::datasets, series::campaigns, series::feedback};
 
 type Verdict<T> = Result<T, CommandError>;
@@ -138,7 +141,7 @@ pub fn describes(challenge: &ChallengeView, task: &TaskView) -> Result<(), Comma
             "uses a task that another operator, {}, signed; join that operator's challenge instead",
             task.author.fingerprint()
         )
-    } else if !author::has_same_slices(&task.task, &challenge.challenge) {
+    } else if !signing::has_same_slices(&task.task, &challenge.challenge) {
         "describes different slices than its task measures; its operator must create it again".to_owned()
     } else {
         return Ok(());
@@ -156,7 +159,7 @@ fn admitted(ctx: &Context<'_>, view: &TaskView, mode: Mode) -> Result<Verdict<()
     if let Err(error) = CertifiedCommittee::check(&ctx.view, task)? {
         return Ok(Err(error.into()));
     }
-    if let Err(error) = crate::privacy::company_policy::task(ctx, task, mode)? {
+    if let Err(error) = crate::kernel::company_policy::task(ctx, task, mode)? {
         return Ok(Err(error));
     }
     if let Err(error) = eligible(ctx, task)? {

@@ -10,7 +10,7 @@ use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Read, StoreError};
 
 use super::{charge_id, contributions};
-use crate::io::CommandError;
+use crate::kernel::output::CommandError;
 use crate::{aggregation::params, privacy::budgets, series::feedback};
 
 /// The source's filter with the task's charge reserved, or why it cannot pay. The caller stores it with what it pays for.

@@ -12,23 +12,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use fieldmark_api::challenges::{Included, Proof};
 use fieldmark_ledger::batch::BatchView;
-use fieldmark_protocol::access::ReportProof;
 use fieldmark_protocol::aggregation::BatchId;
-use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_protocol::report::Receipt;
 use fieldmark_protocol::task::Task;
 use fieldmark_protocol::wire::{rpc_request, rpc_response};
-use fieldmark_protocol::{PublicKey, ReportId, groups, merkle, wire};
+use fieldmark_protocol::{PublicKey, ReportId, wire};
 use prost::Message;
 
 use super::{RETRY_MS, key, uploaded_id};
 use crate::kernel::context::{Context, Purpose};
 use crate::kernel::rpc::RefusalCode;
-
-const RECEIPT: u8 = b'r';
-const INCLUSION: u8 = b'i';
-const OPENING: u8 = b'n';
+use crate::registry::participation::{INCLUSION, OPENING, RECEIPT, report_id, verified};
 
 /// Questions between two doublings of the wait, which grows up to 64 times [`RETRY_MS`]: a committee may be
 /// away for long, and asking never ends, because what is not known is not a failure.
@@ -61,33 +56,12 @@ pub(super) enum Found {
     Open,
 }
 
-/// The id of a contributor's report with this opening.
-pub(crate) fn report_id(contributor: &PublicKey, opening: &[u8; 16]) -> ReportId {
-    let domain = b"fieldmark/v1/report-id\0".as_slice();
-    let hash = ContentHash::of(&[domain, contributor.as_bytes(), opening].concat());
-    ReportId::new(hash.as_bytes().first_chunk().copied().unwrap_or_default())
-}
-
 /// Draws the id of this node's report to a batch, and stores its opening.
 pub(super) fn draw_report_id(ctx: &mut Context<'_>, batch: BatchId) -> ReportId {
     let (opening, mut writes) = (ctx.random::<16>(), Batch::new());
     writes.put(Column::Contributions, key(batch, OPENING), opening);
     ctx.persist(writes);
     report_id(&ctx.identity(), &opening)
-}
-
-/// The proof that this node's own report was counted in a batch. Reports of earlier versions have no opening, and so no proof.
-pub(crate) fn report_proof(store: &dyn Read, batch: BatchId) -> Result<Option<ReportProof>, StoreError> {
-    let [receipt, inclusion, opening] =
-        [RECEIPT, INCLUSION, OPENING].map(|tag| store.get(Column::Contributions, &key(batch, tag)));
-    let stored = receipt?.zip(inclusion?).zip(opening?);
-    Ok(stored.and_then(|((receipt, inclusion), opening)| {
-        Some(ReportProof {
-            receipt: wire::Receipt::decode(receipt.as_slice()).ok()?,
-            inclusion: wire::Inclusion::decode(inclusion.as_slice()).ok()?,
-            opening: opening.try_into().ok()?,
-        })
-    }))
 }
 
 /// Keeps the leader's receipt.
@@ -103,41 +77,6 @@ fn receipt(store: &dyn Read, batch: BatchId, leader: PublicKey) -> Result<Option
     let damaged = |e| StoreError::damaged(Column::Contributions, &key(batch, RECEIPT), e);
     let wire = wire::Receipt::decode(bytes.as_slice()).map_err(damaged)?;
     Ok(Receipt::check(wire.clone(), leader).is_ok().then_some(wire))
-}
-
-/// The path in `inclusion`, if it leads from the report to the root that the committee agreed on.
-pub(crate) fn verified(
-    task: &Task,
-    view: &BatchView,
-    report: &ReportId,
-    inclusion: &wire::Inclusion,
-) -> Option<Included> {
-    let transcript = view.transcript()?;
-    let path: Vec<ContentHash> = inclusion
-        .path
-        .iter()
-        .map(|hash| ContentHash::from_slice(hash).ok())
-        .collect::<Option<_>>()?;
-    let index = usize::try_from(inclusion.index).ok()?;
-    let count = usize::try_from(inclusion.count).ok()?;
-    let holds = inclusion.count == transcript.count
-        && path.len() <= 64
-        && merkle::verify(report, index, count, &path, &transcript.report_root);
-    let groups = usize::try_from(task.replicate_groups).ok()?;
-    let group = groups::group_at(index, count, groups).filter(|_| task.has_groups());
-    holds.then(|| Included {
-        index: inclusion.index,
-        group: group.and_then(|group| u64::try_from(group + 1).ok()),
-        count: inclusion.count,
-        path,
-        root: transcript.report_root,
-        transcripts: view
-            .transcripts()
-            .unwrap_or_default()
-            .iter()
-            .map(|held| held.id)
-            .collect(),
-    })
 }
 
 /// What this node can show for its report in a batch; `None` when it has made none.

@@ -13,12 +13,12 @@ use fieldmark_protocol::task::{SKEW_MS, Task};
 
 use super::{Contribution, Contributor, Schedule, State, admission, because, charge_id, free_at};
 use crate::aggregation::committee::CertifiedCommittee;
-use crate::compute::Job;
-use crate::io::{CommandError, Reply};
 use crate::kernel::context::{CommandResult, Context, Work};
+use crate::kernel::output::{CommandError, Reply};
 use crate::privacy::datasets::{self, Pinned};
 use crate::registry::blobs::{self, Blobs};
 use crate::series::campaigns::{self, Lesson};
+use crate::series::jobs::ModelJob;
 use crate::{aggregation::params, privacy::budgets, series::feedback};
 
 impl Contribution {
@@ -43,7 +43,7 @@ impl Contributor {
     ) -> Result<(), StoreError> {
         let (batch, task) = (contribution.batch(), &view.task);
         // The policy may have changed, or a release arrived, since the task was joined.
-        if let Err(error) = crate::privacy::company_policy::task(ctx, task, contribution.mode)? {
+        if let Err(error) = crate::kernel::company_policy::task(ctx, task, contribution.mode)? {
             return self.refuse(ctx, contribution, &error.message);
         }
         if let Some(error) = crate::registry::access::earned::challenges::refusal(ctx, view)? {
@@ -73,7 +73,7 @@ impl Contributor {
         let Some(lesson) = lesson(ctx, task)? else {
             return Ok(());
         };
-        let job = Job::Trial {
+        let job = ModelJob::Trial {
             batch,
             dataset: contribution.pinned(),
             statistics: Box::new(task.statistics.clone()),
@@ -189,7 +189,7 @@ impl Contributor {
             state: State::Charged { values },
             schedule: contribution.schedule.done(ctx.now, &view.task),
             detail,
-            isolation: crate::privacy::company_policy::runs_models(&view.task, contribution.mode)
+            isolation: crate::kernel::company_policy::runs_models(&view.task, contribution.mode)
                 .then(|| ctx.shared.policy.sandbox.level()),
             counts,
             ..contribution
@@ -330,13 +330,13 @@ pub(super) fn evaluate(
     let dataset = contribution.pinned();
     let job = match lesson(ctx, task)? {
         None => return Ok(()),
-        Some(Some(lesson)) => Job::Learn {
+        Some(Some(lesson)) => ModelJob::Learn {
             batch,
             dataset,
             statistics: Box::new(task.statistics.clone()),
             lesson,
         },
-        Some(None) => Job::Evaluate {
+        Some(None) => ModelJob::Evaluate {
             batch,
             dataset,
             releases: task.statistics.releases.clone(),

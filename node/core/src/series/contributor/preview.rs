@@ -12,9 +12,11 @@ use fieldmark_protocol::task::Task;
 
 use super::admission::admissible;
 use super::{State, charge_id, contributions};
-use crate::io::{CommandError, Reply};
+use crate::aggregation::params;
 use crate::kernel::context::{CommandResult, Context};
-use crate::{aggregation::params, privacy::budgets, privacy::datasets, replication::own_log};
+use crate::kernel::output::{CommandError, Reply};
+use crate::kernel::own_log;
+use crate::privacy::{budgets, datasets};
 
 /// What joining a task with a dataset would cost, and why it would be refused.
 #[derive(Debug, Clone, PartialEq)]

@@ -17,8 +17,8 @@ use fieldmark_protocol::{PublicKey, RecordId};
 
 use super::settle::ABORTED_LATE;
 use super::{Contribution, Contributor, State, charge_id, kept, uploaded_id};
-use crate::io::{CommandError, Reply};
 use crate::kernel::context::{CommandResult, Context};
+use crate::kernel::output::{CommandError, Reply};
 use crate::privacy::budgets;
 
 /// The flag by which the owner states what a refund rests on.

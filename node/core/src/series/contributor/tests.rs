@@ -5,7 +5,7 @@ use fieldmark_protocol::challenge::{Challenge, Slice};
 use fieldmark_protocol::wire::rpc_request;
 
 use super::*;
-use crate::compute::{self, JobResult};
+use crate::compute::{self, Job, JobResult, ModelJob};
 use crate::io::{Command, Dataset, DatasetSketch, Input, Output, RequestId, SourceBudget};
 use crate::lone_node::{Node, committee};
 use crate::privacy::datasets::{self, Pinned};
@@ -119,8 +119,10 @@ impl Taking {
                 match output {
                     Output::Compute { job, work } => {
                         let (takes, result) = match &*work {
-                            Job::Trial { .. } => (100, JobResult::Tried(Ok(PLANNED_MS))),
-                            Job::Evaluate { .. } => (self.work_ms, JobResult::Evaluated(self.result.clone())),
+                            Job::Model(ModelJob::Trial { .. }) => (100, JobResult::Tried(Ok(PLANNED_MS))),
+                            Job::Model(ModelJob::Evaluate { .. }) => {
+                                (self.work_ms, JobResult::Evaluated(self.result.clone()))
+                            }
                             pure => (1, compute::run(pure).unwrap()),
                         };
                         self.inputs
@@ -249,7 +251,7 @@ fn a_report_that_never_left_costs_nothing() {
     while let Some(input) = inputs.pop() {
         for output in node.driver.step([(node.now, input)]).unwrap() {
             if let Output::Compute { job, work } = output
-                && matches!(*work, Job::Trial { .. })
+                && matches!(*work, Job::Model(ModelJob::Trial { .. }))
             {
                 assert_eq!(
                     reserved(&node),
@@ -282,7 +284,7 @@ fn what_is_charged_for_one_version_is_read_from_no_other() {
     let outputs = node.driver.step([(node.now, Input::Command { id, command })]);
     let tried = outputs.unwrap().into_iter().find_map(|output| match output {
         Output::Compute { job, work } => match *work {
-            Job::Trial { dataset, .. } => Some((job, dataset)),
+            Job::Model(ModelJob::Trial { dataset, .. }) => Some((job, dataset)),
             _ => None,
         },
         _ => None,

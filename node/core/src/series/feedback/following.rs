@@ -11,7 +11,7 @@ use fieldmark_protocol::task::{METRIC_VERSION, RELEASES_MAX, Task};
 
 use super::enrolment;
 use crate::aggregation::params;
-use crate::io::CommandError;
+use crate::kernel::output::CommandError;
 use crate::specs::challenges::{edges, ranking};
 
 /// The most new releases of one model that enter a window.

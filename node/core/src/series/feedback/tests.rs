@@ -10,7 +10,7 @@ use fieldmark_protocol::{Kind, SecretKey};
 
 use super::*;
 use crate::aggregation::params;
-use crate::compute::{Job, JobResult};
+use crate::compute::{Job, JobResult, ModelJob};
 use crate::io::{Command, Input, Output, SourceBudget};
 use crate::lone_node::{Node, committee};
 
@@ -108,7 +108,7 @@ fn pass(node: &mut Node, until: u64) -> Vec<BatchId> {
         node.now += 1_000;
         for output in node.driver.step([(node.now, Input::Timer)]).unwrap() {
             if let Output::Compute { work, .. } = output
-                && let Job::Trial { batch, .. } = *work
+                && let Job::Model(ModelJob::Trial { batch, .. }) = *work
             {
                 asked.push(batch);
             }
@@ -259,8 +259,8 @@ fn tell(node: &mut Node) {
                 continue;
             };
             let result = match *work {
-                Job::Trial { .. } => JobResult::Tried(Ok(500)),
-                Job::Evaluate { schema, .. } => {
+                Job::Model(ModelJob::Trial { .. }) => JobResult::Tried(Ok(500)),
+                Job::Model(ModelJob::Evaluate { schema, .. }) => {
                     let length = Schema::new(&schema).unwrap().len();
                     let mut values = vec![0; length];
                     values[0] = 1;

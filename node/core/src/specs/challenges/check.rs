@@ -18,8 +18,10 @@ use fieldmark_protocol::{PublicKey, RecordId, SecretKey};
 
 use super::measures::target_range;
 use super::{ChallengeSpec, Draft, Mistake, SliceSpec, SpecError, feedback, identity_of};
+use crate::aggregation::signing;
+use crate::registry::lifecycle;
+use crate::served;
 use crate::specs::spec_file::{Checks, Refused, Spec};
-use crate::{kernel::author, served, views::lifecycle};
 
 impl Spec for ChallengeSpec {
     const WHAT: &'static str = "challenge";
@@ -224,7 +226,7 @@ impl Draft<'_> {
         let committee = (0..self.committee.len()).map(aggregator).collect();
         let records = self.task_and_challenge(releases, committee, self.stand_ins(), 0);
         let (task, challenge) = records.map_err(|error| Mistake::new(error.key(), error.to_string()))?;
-        author::check_challenge(&task, &challenge).map_err(|why| Mistake::new("statistics", why))
+        signing::check_challenge(&task, &challenge).map_err(|why| Mistake::new("statistics", why))
     }
 
     /// Who may contribute, with stand-ins for everybody named.

@@ -4,7 +4,7 @@ use fieldmark_api::boards::{Fixed, RankingMetric, score_label};
 use fieldmark_fl::registry::{self, ACCURACY, BINS_DEFAULT, Definition, Kind, Needs, Ranked, default_edges};
 use fieldmark_fl::rehearsal::{Assumed, Expected, Noise, Rehearsed, Site};
 use fieldmark_fl::schema::Schema;
-use fieldmark_protocol::release::Release;
+use fieldmark_protocol::release::{ClassScores, Release, TensorSpec};
 use fieldmark_protocol::task::{BINS_MAX, Extra, Ranking, Task};
 
 use super::scoring::invalid;
@@ -163,7 +163,7 @@ pub fn describe(extra: &Extra) -> Option<RankingMetric> {
 pub(crate) fn suits(extra: &Extra, release: &Release) -> bool {
     let metric = Ranked::of(extra).and_then(|ranked| ranked.metric().ok());
     let of_threshold = (extra.threshold_micro > 0).then_some(Needs::Probabilities);
-    metric.map(|metric| metric.needs).max(of_threshold) <= Some(crate::views::board::provides(release))
+    metric.map(|metric| metric.needs).max(of_threshold) <= Some(provides(release))
 }
 
 /// The display name of a task's ranking metric, or else the name of its score.
@@ -223,6 +223,59 @@ pub(crate) fn expected(task: &Task, records: f64) -> Option<Expected> {
         reports_expected: 0,
     };
     rehearsed.expect_more(records, 1.0).ok()
+}
+
+/// The most that a metric may need of a release, as far as its record shows.
+pub(crate) fn provides(release: &Release) -> Needs {
+    match release.decision.scores {
+        ClassScores::Unstated if has_probabilities(release) => Needs::Probabilities,
+        ClassScores::DecisionValues => Needs::Scores,
+        _ => Needs::Prediction,
+    }
+}
+
+/// Whether an output holds a probability or logit for each class.
+pub(crate) fn has_probabilities(release: &Release) -> bool {
+    let is_float =
+        |output: &&TensorSpec| matches!(output.datatype.as_str(), "FP16" | "BF16" | "FP32" | "FP64");
+    let mut sizes = release.outputs.iter().filter(is_float).map(values_per_record);
+    match release.labels.len() {
+        // Without labels, scores cannot be matched to a class that is predicted by name.
+        0 => !predicts_a_string(release) && sizes.any(|size| size.is_some_and(|size| size > 1)),
+        classes => {
+            let is_binary = |output: &TensorSpec| classes == 2 && row_width(output) == Some(1);
+            let fits = |output: &TensorSpec| {
+                row_width(output).is_none_or(|width| width == classes)
+                    || values_per_record(output) == Some(classes)
+            };
+            let mut floats = release.outputs.iter().filter(is_float);
+            classes > 1 && floats.any(|output| fits(output) || is_binary(output))
+        }
+    }
+}
+
+/// Whether the only output that can name a class is a string.
+fn predicts_a_string(release: &Release) -> bool {
+    let names_a_class = |output: &&TensorSpec| {
+        (output.datatype == "BYTES" || output.datatype.contains("INT"))
+            && row_width(output).is_none_or(|width| width == 1)
+    };
+    let mut names = release.outputs.iter().filter(names_a_class);
+    names.next().is_some_and(|output| output.datatype == "BYTES") && names.next().is_none()
+}
+
+/// As [`row_width`], but an output with a single fixed axis describes one record.
+fn values_per_record(output: &TensorSpec) -> Option<usize> {
+    match output.shape.as_slice() {
+        [all] if *all > 1 => usize::try_from(*all).ok(),
+        _ => row_width(output),
+    }
+}
+
+/// Values in each row of an output; `None` if an axis after the first is dynamic.
+fn row_width(output: &TensorSpec) -> Option<usize> {
+    let mut sizes = output.shape.iter().skip(1);
+    sizes.try_fold(1_usize, |all, size| all.checked_mul(usize::try_from(*size).ok()?))
 }
 
 #[cfg(test)]

@@ -12,9 +12,9 @@ use fieldmark_protocol::submission::{Admission, Decision, Rule, Submission};
 use fieldmark_protocol::{Kind, PublicKey, RecordId};
 
 use crate::aggregation::member;
-use crate::io::Reply;
 use crate::kernel::author::{self, Signer};
 use crate::kernel::context::{CommandResult, Context, refuse};
+use crate::kernel::output::Reply;
 
 /// Most submissions of one author to one window; the ledger reads no more.
 const PER_AUTHOR_MAX: usize = 32;

@@ -6,7 +6,7 @@ use fieldmark_ledger::{batch, series, tasks};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::Read;
 
-use crate::views::lifecycle;
+use crate::registry::lifecycle;
 
 /// The challenge that `text` means to whoever wants to join it. Later windows are called after the first, so the first one's
 /// name means the window that is open at `now_ms`, or else the next to open. Every other name or id means one window, and

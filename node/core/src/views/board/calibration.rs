@@ -7,9 +7,10 @@
 use fieldmark_fl::registry::Needs;
 use fieldmark_ledger::board::BoardInputs;
 use fieldmark_protocol::RecordId;
-use fieldmark_protocol::release::{ClassScores, Release, TensorSpec};
+use fieldmark_protocol::release::ClassScores;
 
 use super::MetricCell;
+use crate::specs::challenges::ranking::provides;
 
 /// Whether calibration is shown for a model: always, unless its release declares no probabilities.
 pub(super) fn applies(inputs: &BoardInputs, release: &RecordId) -> bool {
@@ -23,15 +24,6 @@ pub(super) fn applies(inputs: &BoardInputs, release: &RecordId) -> bool {
 pub(super) fn scores(inputs: &BoardInputs, release: &RecordId) -> ClassScores {
     let view = inputs.releases.iter().find(|view| view.id == *release);
     view.map(|view| view.release.decision.scores).unwrap_or_default()
-}
-
-/// The most that a metric may need of a release, as far as its record shows.
-pub(crate) fn provides(release: &Release) -> Needs {
-    match release.decision.scores {
-        ClassScores::Unstated if has_probabilities(release) => Needs::Probabilities,
-        ClassScores::DecisionValues => Needs::Scores,
-        _ => Needs::Prediction,
-    }
 }
 
 /// A cell with the reason in place of its numbers.
@@ -48,55 +40,12 @@ pub(super) fn not_applicable(cell: MetricCell) -> MetricCell {
     }
 }
 
-/// Whether an output holds a probability or logit for each class.
-fn has_probabilities(release: &Release) -> bool {
-    let is_float =
-        |output: &&TensorSpec| matches!(output.datatype.as_str(), "FP16" | "BF16" | "FP32" | "FP64");
-    let mut sizes = release.outputs.iter().filter(is_float).map(values_per_record);
-    match release.labels.len() {
-        // Without labels, scores cannot be matched to a class that is predicted by name.
-        0 => !predicts_a_string(release) && sizes.any(|size| size.is_some_and(|size| size > 1)),
-        classes => {
-            let is_binary = |output: &TensorSpec| classes == 2 && row_width(output) == Some(1);
-            let fits = |output: &TensorSpec| {
-                row_width(output).is_none_or(|width| width == classes)
-                    || values_per_record(output) == Some(classes)
-            };
-            let mut floats = release.outputs.iter().filter(is_float);
-            classes > 1 && floats.any(|output| fits(output) || is_binary(output))
-        }
-    }
-}
-
-/// Whether the only output that can name a class is a string.
-fn predicts_a_string(release: &Release) -> bool {
-    let names_a_class = |output: &&TensorSpec| {
-        (output.datatype == "BYTES" || output.datatype.contains("INT"))
-            && row_width(output).is_none_or(|width| width == 1)
-    };
-    let mut names = release.outputs.iter().filter(names_a_class);
-    names.next().is_some_and(|output| output.datatype == "BYTES") && names.next().is_none()
-}
-
-/// As [`row_width`], but an output with a single fixed axis describes one record.
-fn values_per_record(output: &TensorSpec) -> Option<usize> {
-    match output.shape.as_slice() {
-        [all] if *all > 1 => usize::try_from(*all).ok(),
-        _ => row_width(output),
-    }
-}
-
-/// Values in each row of an output; `None` if an axis after the first is dynamic.
-fn row_width(output: &TensorSpec) -> Option<usize> {
-    let mut sizes = output.shape.iter().skip(1);
-    sizes.try_fold(1_usize, |all, size| all.checked_mul(usize::try_from(*size).ok()?))
-}
-
 #[cfg(test)]
 mod tests {
     use fieldmark_protocol::Kind;
+    use fieldmark_protocol::release::{Release, TensorSpec};
 
-    use super::*;
+    use crate::specs::challenges::ranking::has_probabilities;
     use crate::testing::Field;
     use crate::views::board::{board, provenance};
 

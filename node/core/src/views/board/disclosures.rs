@@ -13,8 +13,8 @@ use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{PublicKey, RecordId};
 
 use super::{BoardError, abort_reason};
-use crate::io::phase_name;
-use crate::series::campaigns::worse_than_parent;
+use crate::registry::lifecycle::phase_name;
+use crate::views::verdict::worse_than_parent;
 
 /// Most other challenges that are listed.
 const LISTED_MAX: usize = 100;

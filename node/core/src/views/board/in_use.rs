@@ -4,10 +4,9 @@
 use fieldmark_fl::board::count;
 use fieldmark_fl::interval::Release;
 use fieldmark_fl::schema::Schema;
-use fieldmark_protocol::task::Task;
+use fieldmark_protocol::task::{FIELD_SLICE, Task};
 
 use super::{Fixed, InUse, estimate};
-use crate::series::feedback::FIELD_SLICE;
 
 /// Nothing for a task that does not recur.
 pub(super) fn of_task(task: &Task, schema: &Schema, sum: Option<&[i128]>) -> Option<InUse> {

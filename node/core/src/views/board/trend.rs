@@ -25,7 +25,7 @@ use super::{
 };
 use crate::aggregation::params::schema_params;
 use crate::aggregation::reveal;
-use crate::io::phase_name;
+use crate::registry::lifecycle::phase_name;
 
 /// Layouts that a cache keeps; a reader of more starts anew.
 const LAYOUTS_MAX: usize = 64;

@@ -21,8 +21,8 @@ use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{PublicKey, RecordId};
 
 use super::{Directory, Reader};
-use crate::series::campaigns::worse_than_parent;
 use crate::views::board::{self, BoardError, TrendCache};
+use crate::views::verdict::worse_than_parent;
 
 /// Most leaderboards that are returned for one release or task.
 const LEADERBOARDS_MAX: usize = 16;

@@ -13,8 +13,8 @@ use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::manifest::CARD_FILE;
 use fieldmark_protocol::release::Artifact;
 
-use crate::io::Reply;
 use crate::kernel::context::Context;
+use crate::kernel::output::Reply;
 use crate::registry::blobs::{self, Provider, provenance};
 
 /// Most nodes of the publisher and its mirrors that are asked.

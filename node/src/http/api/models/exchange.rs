@@ -10,7 +10,7 @@ use fieldmark_api::releases::{Publish, Published, Pull, Pulled, ReleasePreview};
 use fieldmark_api::runs::Inferred;
 use fieldmark_ledger::catalogue;
 use fieldmark_node_core::io::{Command, CommandError, Reply};
-use fieldmark_node_core::kernel::author;
+use fieldmark_node_core::registry::announce;
 use fieldmark_package::{self as package, Packed};
 use fieldmark_prediction::{output_tensors, predictions};
 use fieldmark_protocol::RecordId;
@@ -84,7 +84,7 @@ pub(crate) async fn preview(
         let release = packed.release;
         let paths = release.artifacts.iter().map(|file| file.path.clone());
         Ok(Json(ReleasePreview {
-            release: author::published(store, &identity, &release)??,
+            release: announce::published(store, &identity, &release)??,
             size_bytes: release.size(),
             artifacts: release.artifacts.iter().map(artifact_row).collect(),
             access: release.access(),

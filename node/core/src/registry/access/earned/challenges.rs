@@ -15,10 +15,10 @@ use fieldmark_protocol::task::{Eligibility, RESTRICTED_VERSION, Task};
 use fieldmark_protocol::text::NAME_BYTES_MAX;
 use fieldmark_protocol::{PublicKey, RecordId};
 
-use crate::io::CommandError;
 use crate::kernel::context::{CommandResult, Context, refuse};
+use crate::kernel::output::CommandError;
 use crate::registry::access::{self, Case, Claim, Subject, Verdict};
-use crate::{aggregation::member, registry::blobs};
+use crate::registry::{blobs, participation};
 
 /// The role in which a publisher endorses an identity that may create challenges on this model.
 #[must_use]
@@ -105,7 +105,7 @@ pub(super) fn verdict(
     if now_ms >= task.closes_at_ms || batch::batch(store, view.batch())?.phase != Phase::Open {
         return deny("the challenge's window is closed");
     }
-    match member::eligible(store, task, &subject.customer)? {
+    match participation::eligible(store, task, &subject.customer)? {
         Some(true) => Ok(Verdict::Grant {
             until_ms: task.closes_at_ms,
         }),

@@ -160,7 +160,7 @@ impl Market {
     fn receipt(&self, task: RecordId, contributor: &PublicKey) -> ([ReportId; 2], ReportProof) {
         let batch = tasks::task(&self.store, &task).unwrap().unwrap().batch();
         let ids = [
-            contributor::report_id(contributor, &OPENING),
+            participation::report_id(contributor, &OPENING),
             ReportId::new([255; 16]),
         ];
         let path = merkle::proof(&ids, 0).unwrap();

@@ -8,8 +8,9 @@ use fieldmark_protocol::task::{HEAD_VERSION, Round, Step, Task};
 
 use super::*;
 use crate::aggregation::params::{self, ParamsError};
+use crate::compute::{Job, ModelJob};
 use crate::io::CommandError;
-use crate::privacy::company_policy::CompanyPolicy;
+use crate::kernel::company_policy::CompanyPolicy;
 
 /// A company, and a campaign of somebody else.
 struct Company {
@@ -64,7 +65,12 @@ impl Company {
     fn step(&mut self, input: Input) -> Option<JobId> {
         let outputs = self.node.driver.step([(self.node.now, input)]).unwrap();
         outputs.into_iter().find_map(|output| match output {
-            Output::Compute { job, work } if matches!(*work, Job::Trial { .. } | Job::Learn { .. }) => {
+            Output::Compute { job, work }
+                if matches!(
+                    *work,
+                    Job::Model(ModelJob::Trial { .. }) | Job::Model(ModelJob::Learn { .. })
+                ) =>
+            {
                 Some(job)
             }
             _ => None,

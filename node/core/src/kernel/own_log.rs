@@ -1,0 +1,65 @@
+//! Whether this node may sign: not after a restore until its logs are complete, and not with a revoked key.
+
+use fieldmark_ledger::effect::Effects;
+use fieldmark_ledger::log;
+use fieldmark_protocol::PublicKey;
+use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
+
+use crate::kernel::context::Context;
+
+/// The mark in `Column::Meta`: how many records of the identity's log there are at least.
+pub(crate) const MARK: &[u8] = b"put-back";
+/// Why nothing is signed while the mark stands.
+pub(crate) const WAITING: &str = "this data directory was restored, and its node has not yet recovered its previously signed records \
+    from other nodes: keep it running and connect it to a node that knows its identity with `fieldmark join LINE`; \
+    `fieldmark identity show` shows the progress";
+/// Why a node with a revoked key signs nothing.
+pub(crate) const REVOKED: &str = "this node's key was revoked by its identity, so the node can no longer sign; to use the identity on \
+    this machine, create a new data directory with `fieldmark identity restore`";
+
+/// Marks a data folder as put back: its identity had signed at least `records` records.
+pub fn put_back(writes: &mut Batch, records: u64) {
+    writes.put(Column::Meta, MARK, records.to_be_bytes());
+}
+
+/// Removes the mark, once nothing that this node signed is missing here.
+pub fn nothing_missing(writes: &mut Batch) {
+    writes.delete(Column::Meta, MARK);
+}
+
+/// How many records of the identity's log are waited for at least; `None` when nothing is.
+///
+/// # Errors
+/// [`StoreError`] when the store fails.
+pub fn awaited(store: &dyn Read) -> Result<Option<u64>, StoreError> {
+    let mark = store.get(Column::Meta, MARK)?;
+    // A mark that cannot be read is one all the same: without it the log would fork.
+    Ok(mark.map(|mark| <[u8; 8]>::try_from(mark.as_slice()).map_or(0, u64::from_be_bytes)))
+}
+
+/// Records held in the chain of a log.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn length(store: &dyn Read, log: &PublicKey) -> Result<u64, StoreError> {
+    Ok(log::last(store, log)?.map_or(0, |(seq, _)| seq.saturating_add(1)))
+}
+
+/// Why this node may not sign now, if it may not.
+pub(crate) fn silence(ctx: &Context<'_>) -> Result<Option<&'static str>, StoreError> {
+    if awaited(&ctx.view)?.is_some() {
+        return Ok(Some(WAITING));
+    }
+    let revoked = is_revoked(&ctx.view, &ctx.identity(), &ctx.node_key())?;
+    Ok(revoked.then_some(REVOKED))
+}
+
+/// Whether an identity has certified a node and revoked it since.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn is_revoked(store: &dyn Read, identity: &PublicKey, node: &PublicKey) -> Result<bool, StoreError> {
+    let effects = Effects::new(store);
+    let fork = log::fork(store, node)?.unwrap_or(u64::MAX);
+    Ok(effects.certified(identity, node)? && effects.end(identity, node)? < fork)
+}

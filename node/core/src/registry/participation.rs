@@ -1,0 +1,93 @@
+//! Who may contribute to a task, and the proof that a report was counted.
+
+use fieldmark_api::challenges::Included;
+use fieldmark_ledger::batch::BatchView;
+use fieldmark_ledger::endorsement::{self, Standing};
+use fieldmark_protocol::access::ReportProof;
+use fieldmark_protocol::aggregation::BatchId;
+use fieldmark_protocol::id::ContentHash;
+use fieldmark_protocol::machine::{Column, Read, StoreError};
+use fieldmark_protocol::task::{CONTRIBUTOR_ROLE, Eligibility, Task};
+use fieldmark_protocol::{PublicKey, ReportId, groups, merkle, wire};
+use prost::Message;
+
+pub(crate) const RECEIPT: u8 = b'r';
+pub(crate) const INCLUSION: u8 = b'i';
+pub(crate) const OPENING: u8 = b'n';
+
+/// Whether an identity may contribute to a task; `None` when an endorsement could still arrive.
+pub(crate) fn eligible(
+    store: &dyn Read,
+    task: &Task,
+    contributor: &PublicKey,
+) -> Result<Option<bool>, StoreError> {
+    let endorsers = match (&task.eligibility, task.eligibility.admits(contributor)) {
+        (_, Some(admitted)) => return Ok(Some(admitted)),
+        (Eligibility::EndorsedBy(endorsers), None) => endorsers,
+        _ => return Ok(Some(false)),
+    };
+    let until = task.closes_at_ms;
+    Ok(
+        match endorsement::standing(store, endorsers, contributor, CONTRIBUTOR_ROLE, until)? {
+            Standing::Endorsed => Some(true),
+            Standing::Unknown => None,
+            _ => Some(false),
+        },
+    )
+}
+
+/// The id of a contributor's report with this opening.
+pub(crate) fn report_id(contributor: &PublicKey, opening: &[u8; 16]) -> ReportId {
+    let domain = b"fieldmark/v1/report-id\0".as_slice();
+    let hash = ContentHash::of(&[domain, contributor.as_bytes(), opening].concat());
+    ReportId::new(hash.as_bytes().first_chunk().copied().unwrap_or_default())
+}
+
+/// The path in `inclusion`, if it leads from the report to the root that the committee agreed on.
+pub(crate) fn verified(
+    task: &Task,
+    view: &BatchView,
+    report: &ReportId,
+    inclusion: &wire::Inclusion,
+) -> Option<Included> {
+    let transcript = view.transcript()?;
+    let path: Vec<ContentHash> = inclusion
+        .path
+        .iter()
+        .map(|hash| ContentHash::from_slice(hash).ok())
+        .collect::<Option<_>>()?;
+    let index = usize::try_from(inclusion.index).ok()?;
+    let count = usize::try_from(inclusion.count).ok()?;
+    let holds = inclusion.count == transcript.count
+        && path.len() <= 64
+        && merkle::verify(report, index, count, &path, &transcript.report_root);
+    let groups = usize::try_from(task.replicate_groups).ok()?;
+    let group = groups::group_at(index, count, groups).filter(|_| task.has_groups());
+    holds.then(|| Included {
+        index: inclusion.index,
+        group: group.and_then(|group| u64::try_from(group + 1).ok()),
+        count: inclusion.count,
+        path,
+        root: transcript.report_root,
+        transcripts: view
+            .transcripts()
+            .unwrap_or_default()
+            .iter()
+            .map(|held| held.id)
+            .collect(),
+    })
+}
+
+/// The proof that this node's own report was counted in a batch. Reports of earlier versions have no opening, and so no proof.
+pub(crate) fn report_proof(store: &dyn Read, batch: BatchId) -> Result<Option<ReportProof>, StoreError> {
+    let [receipt, inclusion, opening] = [RECEIPT, INCLUSION, OPENING]
+        .map(|tag| store.get(Column::Contributions, &[&[tag][..], &batch.key()].concat()));
+    let stored = receipt?.zip(inclusion?).zip(opening?);
+    Ok(stored.and_then(|((receipt, inclusion), opening)| {
+        Some(ReportProof {
+            receipt: wire::Receipt::decode(receipt.as_slice()).ok()?,
+            inclusion: wire::Inclusion::decode(inclusion.as_slice()).ok()?,
+            opening: opening.try_into().ok()?,
+        })
+    }))
+}

@@ -1,0 +1,52 @@
+//! The jobs that run models, which a shell provides.
+
+use fieldmark_fl::schema::SchemaParams;
+use fieldmark_protocol::RecordId;
+use fieldmark_protocol::aggregation::BatchId;
+use fieldmark_protocol::task::{Extra, Statistics};
+
+use crate::kernel::output::Computation;
+use crate::privacy::datasets::Pinned;
+use crate::series::campaigns::{Finished, Lesson};
+
+/// Work with models and datasets.
+#[derive(Debug, Clone)]
+pub enum ModelJob {
+    /// Run the task's models on their public samples, as they will run on a dataset. Reads none of its rows.
+    Trial {
+        batch: BatchId,
+        dataset: Pinned,
+        /// What the task measures.
+        statistics: Box<Statistics>,
+        /// What is trained, in a round of training.
+        lesson: Option<Box<Lesson>>,
+    },
+    /// Run the task's models on a dataset.
+    Evaluate {
+        batch: BatchId,
+        dataset: Pinned,
+        /// The releases, in the task's order.
+        releases: Vec<RecordId>,
+        /// The slices, in the task's order.
+        slices: Vec<String>,
+        /// The statistics to return.
+        schema: SchemaParams,
+        /// The task's classes, groups and ranges behind them.
+        extra: Box<Extra>,
+        /// Whether only records count that never train.
+        is_held_out: bool,
+    },
+    /// Sum up the gradients of a dataset's training records, for a round of training.
+    Learn {
+        batch: BatchId,
+        dataset: Pinned,
+        /// What the task measures: its one release, its slices and the most records of a report.
+        statistics: Box<Statistics>,
+        /// What is trained, and how far it is.
+        lesson: Box<Lesson>,
+    },
+    /// Make the release that came of a campaign, and keep its artifacts.
+    Improve(Box<Finished>),
+}
+
+impl Computation for ModelJob {}
