@@ -1,10 +1,12 @@
 //! `consents`, and the verbs that `challenge`, `feedback` and `campaign` share.
 
+use anyhow::Context as _;
 use fieldmark_api::boards::{Trend, TrendWindow};
 use fieldmark_api::budgets::format_epsilon;
-use fieldmark_api::challenges::Challenges;
+use fieldmark_api::challenges::{ChallengeDetail, Challenges};
 use fieldmark_api::consents::{ConsentRow, StoppedReport};
 use fieldmark_api::series::{Consents, SeriesRow, StoppedSeries};
+use fieldmark_protocol::task::Task;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -109,6 +111,14 @@ fn row(series: &SeriesRow) -> Vec<String> {
         },
         series.id.short(),
     ]
+}
+
+/// The window that `join` would join, and its task.
+pub(super) fn to_join(client: &Client, reference: &str) -> anyhow::Result<(ChallengeDetail, Task)> {
+    let found = client.get::<ChallengeDetail>(&(path(SeriesKind::Challenge, reference) + "?to_join=true"))?;
+    let task = Task::decode(&hex::decode(&found.task_payload)?)
+        .context("the running node is older than this command; restart it")?;
+    Ok((found.into_read(), task))
 }
 
 /// `leave`

@@ -23,7 +23,7 @@ use crate::args::scopes::Fact;
 use crate::client::{Client, encoded};
 use crate::commands::audit::events;
 use crate::commands::contract::{self, Check};
-use crate::commands::{host, isolation, releases};
+use crate::commands::{host, isolation, releases, series};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::text;
@@ -120,12 +120,7 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
 impl<'a> Joining<'a> {
     fn new(global: &'a Global, args: &'a Join, out: &'a Output) -> anyhow::Result<Self> {
         let client = Client::connect(global)?;
-        let path = format!("challenges/{}?to_join=true", encoded(&args.challenge.reference));
-        let challenge = client.get::<ChallengeDetail>(&path)?.into_read();
-        let task = hex::decode(&challenge.task_payload)
-            .ok()
-            .and_then(|bytes| Task::decode(&bytes).ok());
-        let task = task.context("the running node is older than this command; restart it")?;
+        let (challenge, task) = series::to_join(&client, &args.challenge.reference)?;
         let (cost, limit) = (task.privacy.epsilon(), args.budget.unwrap_or(f64::INFINITY));
         if limit < cost && args.epsilon_max.is_none() {
             let message = format!("the challenge costs ε = {cost}, more than --budget {limit}");

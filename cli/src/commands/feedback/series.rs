@@ -1,15 +1,11 @@
 //! `feedback join`, `feedback windows` and `feedback create`, and a series' forecast in words.
 
-use anyhow::Context as _;
-use fieldmark_api::challenges::{
-    ChallengeDetail, ChallengeSeat, ChallengeSpec, CreatedChallenge, Mistake, Mode, RunTime,
-};
+use fieldmark_api::challenges::{ChallengeSeat, ChallengeSpec, CreatedChallenge, Mistake, Mode, RunTime};
 use fieldmark_api::feedback::{EnrolRelease, EnrolledRelease, FilledWindow, Forecast, Windows};
 use fieldmark_node_core::privacy::budgets::{DELTA_DEFAULT, EPSILON_DEFAULT};
 use fieldmark_node_core::series::feedback::offers::{self, SeriesRequest};
 use fieldmark_node_core::specs::challenges::Draft;
 use fieldmark_node_core::specs::spec_file::SpecFile;
-use fieldmark_protocol::task::Task;
 use serde_json::json;
 
 use crate::args::Global;
@@ -89,15 +85,9 @@ fn precision(forecast: &Forecast) -> String {
 
 /// `feedback join`
 pub(super) fn join(global: &Global, args: &JoinWindows, out: &Output) -> anyhow::Result<()> {
-    let (client, path) = (
-        Client::connect(global)?,
-        format!("challenges/{}", encoded(&args.reference)),
-    );
-    let challenge = client.get::<ChallengeDetail>(&format!("{path}?to_join=true"))?;
-    let task = hex::decode(&challenge.task_payload)
-        .ok()
-        .and_then(|bytes| Task::decode(&bytes).ok());
-    let task = task.context("the running node is older than this command; restart it")?;
+    let client = Client::connect(global)?;
+    let path = format!("challenges/{}", encoded(&args.reference));
+    let (challenge, task) = crate::commands::series::to_join(&client, &args.reference)?;
     if task.recurrence.is_some() && !challenge.protected {
         return Err(Failure::new(
             Exit::of_code("refused"),
