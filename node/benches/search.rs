@@ -74,7 +74,7 @@ fn main() {
     );
     let home = Home::open(&path).expect("the data directory");
     let store = RocksStore::open(&home.ledger_dir()).expect("the ledger");
-    let node = fieldmark_node::services::search::offline(home, &store).expect("a handle");
+    let node = fieldmark_node::offline(home, &store).expect("a handle");
 
     // The scan also fills RocksDB's cache, which is therefore not counted as memory of the index.
     let scan = scan(&node);

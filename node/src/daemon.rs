@@ -3,5 +3,6 @@
 pub mod core_thread;
 pub(crate) mod dispatch;
 pub(crate) mod network;
+mod reach;
 pub(crate) mod run;
 pub(crate) mod trust;

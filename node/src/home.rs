@@ -40,6 +40,7 @@ use fieldmark_protocol::{PublicKey, SecretKey};
 use zeroize::Zeroizing;
 
 pub use address::{Endpoint, is_occupied};
+pub use audit::now_ms;
 pub use config::{Config, FORMAT, MachinePolicy, Role};
 pub use error::HomeError;
 pub use identity::{Backup, BackupError, PASSPHRASE_CHARS_MIN, RestoreError, StateKey};

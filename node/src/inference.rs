@@ -2,5 +2,7 @@
 
 pub mod drift;
 pub(crate) mod explain;
+pub mod largest;
+pub(crate) mod recordable;
 pub mod runners;
 pub mod speed;

@@ -12,5 +12,5 @@ pub mod private_eval;
 pub mod services;
 pub mod training;
 
-pub use daemon::run::{NodeError, RunOptions, run};
+pub use daemon::run::{NodeError, RunOptions, offline, run};
 pub use services::handle::{NodeHandle, Ready, Status};

@@ -12,13 +12,16 @@ use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_core::privacy::datasets::{self, Pinned};
 use fieldmark_node_core::series::campaigns::Lesson;
 use fieldmark_node_data::{DatasetFile, ImageLimits, ReadOptions};
-use fieldmark_pipeline::{Fit, Registered};
+use fieldmark_pipeline::Fit;
 use fieldmark_prediction::DatasetSchema;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::task::{Statistic, Statistics, Task};
 
-use crate::daemon::core_thread::now_ms;
+use crate::datasets::split::{is_held_out, never_trains};
+use crate::datasets::{registered, without_sizes};
+use crate::home::now_ms;
+use crate::services::blocking;
 use crate::services::handle::NodeHandle;
 
 mod answers;
@@ -31,31 +34,24 @@ mod heads;
 #[cfg(test)]
 mod independence;
 mod judge;
-pub(crate) mod pace;
+mod pace;
 mod private;
-mod progress;
 mod rounds;
 mod runnable;
 mod served;
-mod split;
 mod sums;
 mod supplied;
 mod trial;
 mod trusted;
 
 pub use answers::{Answers, answers};
-pub(crate) use declared::without_sizes;
 pub(crate) use edges::place_edges;
 pub use edges::{open_public_rows, public_edges};
 use heads::Step;
 use judge::Question;
-pub use pace::Largest;
-pub(crate) use progress::Evaluations;
-pub(crate) use rounds::Learners;
 pub(crate) use runnable::{check_outputs, runnable};
 pub(crate) use served::replayable;
-pub(crate) use split::{is_held_out, never_trains};
-pub(crate) use trial::{Tried, run_time};
+pub(crate) use trial::run_time;
 pub use trusted::Trusted;
 
 /// The `Trial` port; a round has a `lesson`. Returns the milliseconds that a report takes at most.
@@ -100,14 +96,6 @@ pub(crate) async fn measure(
         Some(step) => Box::pin(step.compare(node)).await,
         None => Box::pin(private::measure(node, batch, dataset)).await,
     }
-}
-
-/// Runs disk work or a long computation off the async threads.
-pub(crate) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, CommandError> + Send + 'static,
-) -> Result<T, CommandError> {
-    let done = tokio::task::spawn_blocking(work).await;
-    done.unwrap_or_else(|_| Err(storage("a background job was interrupted")))
 }
 
 /// Whether another try may get further: where no process could be had, or the store did not answer.
@@ -190,25 +178,6 @@ fn fit(
     };
     let signature = node.runners.signature(id)?;
     question.fit(&signature, bins, dataset)
-}
-
-/// A dataset as the pipeline opens it.
-///
-/// # Errors
-/// `storage` if its stored options cannot be read.
-pub fn registered(data: &Dataset) -> Result<Registered, CommandError> {
-    let unreadable = |error| {
-        storage(format!(
-            "cannot read the stored read options of dataset '{}': {error}",
-            data.name
-        ))
-    };
-    Ok(Registered {
-        name: data.name.clone(),
-        path: data.path.clone().into(),
-        options: ReadOptions::of_note(&data.reading).map_err(unreadable)?,
-        version: data.version.clone(),
-    })
 }
 
 pub(crate) async fn file(node: &NodeHandle, data: &Dataset) -> Result<DatasetFile, CommandError> {

@@ -12,7 +12,7 @@ use fieldmark_api::feedback::{
     GiveFeedback, GiveTruth, Served, ServedPrediction, WaitingPrediction,
 };
 use fieldmark_ledger_rocks::RocksStore;
-use fieldmark_node::daemon::core_thread::now_ms;
+use fieldmark_node::home::now_ms;
 use fieldmark_node::home::{Endpoint, Home};
 use fieldmark_node::http::api::scope::Scope;
 use fieldmark_node::services::traffic::dataset;

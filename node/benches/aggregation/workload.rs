@@ -72,7 +72,7 @@ impl Workload {
                 hpke_key: PublicKey::new(keys.hpke_public),
             }
         };
-        let now = fieldmark_node::daemon::core_thread::now_ms();
+        let now = fieldmark_node::home::now_ms();
         let releases = (0..options.models).map(|model| RecordId::new(seed("release", model.into())));
         let mut task = Task::example()
             .with_name("bench")

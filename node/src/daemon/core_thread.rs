@@ -14,6 +14,7 @@ use fieldmark_node_core::io::{Input, Output};
 use tokio::sync::mpsc;
 
 use crate::daemon::run::NodeError;
+use crate::home::now_ms;
 
 /// Inputs waiting for the machines.
 pub const INPUTS_MAX: usize = 1024;
@@ -24,13 +25,6 @@ pub const GROUP_MAX: usize = 256;
 /// Bytes from the network after which no more inputs join a group. 8 MiB: a group of long reports is held
 /// about four times while it is committed.
 pub const GROUP_BYTES_MAX: usize = 8 << 20;
-
-/// Milliseconds since 1970.
-#[must_use]
-pub fn now_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
-}
 
 /// Runs the machines until inputs end or the store fails.
 ///

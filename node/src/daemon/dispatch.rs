@@ -12,7 +12,7 @@ use fieldmark_protocol::aggregation::BatchId;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
 
-use super::{core_thread, network};
+use super::network;
 use crate::private_eval;
 use crate::services::handle::NodeHandle;
 use crate::services::{downloads, webhook};
@@ -77,7 +77,7 @@ pub(crate) async fn run(
                 if let Some(before) = alarm.take() {
                     before.abort();
                 }
-                let wait = Duration::from_millis(at_ms.saturating_sub(core_thread::now_ms()));
+                let wait = Duration::from_millis(at_ms.saturating_sub(crate::home::now_ms()));
                 let inputs = inputs.clone();
                 alarm = Some(jobs.spawn(async move {
                     tokio::time::sleep(wait).await;

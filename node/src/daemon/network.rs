@@ -17,8 +17,8 @@ use fieldmark_protocol::address::MULTIADDRS_MAX;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::Instant;
 
-use crate::services::handle::{Counters, Met, NodeHandle, Reachable};
-use crate::services::reach;
+use super::reach;
+use crate::services::handle::{self, Counters, Met, NodeHandle, Reachable};
 
 /// Peers up to which another one may know much that this node does not.
 const TELLING_PEERS: usize = 4;
@@ -262,7 +262,7 @@ impl Reached {
         let blobs = reach::blobs(&reach::told(&self.announce, &self.listening), self.blobs);
         let multiaddrs: Vec<_> = told.iter().map(ToString::to_string).collect();
         *counters.reachable.lock().unwrap_or_else(PoisonError::into_inner) = Reachable {
-            addresses: told.iter().map(|addr| reach::named(addr, node)).collect(),
+            addresses: told.iter().map(|addr| handle::named(addr, node)).collect(),
             from: reach::from_where(&told),
             multiaddrs: multiaddrs.clone(),
             blobs: Some(blobs),

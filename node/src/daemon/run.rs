@@ -23,16 +23,15 @@ use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use super::{core_thread, dispatch, network, trust};
+use super::reach::Places;
+use super::{core_thread, dispatch, network, reach, trust};
 use crate::daemon::network::{Pump, Reached};
 use crate::home::{Home, Role};
 use crate::http;
 use crate::http::hub::HubOptions;
 use crate::inference::runners::Runners;
 use crate::services::handle::{NodeHandle, Parts, Ready};
-use crate::services::reach::Places;
-use crate::services::webhook::Authorities;
-use crate::services::{reach, webhook};
+use crate::services::webhook::{self, Authorities};
 
 /// Longest wait for the first address of the network.
 const FIRST_ADDRESS: Duration = Duration::from_secs(5);
@@ -523,4 +522,12 @@ pub(crate) fn core(home: &Home, sandbox: Sandbox) -> Result<NodeCore, NodeError>
         seed,
     });
     Ok(core.with_connections(connections(home.network.connections_max)))
+}
+
+/// A handle for searching a data directory without running its node, as the benchmark does. Commands fail.
+///
+/// # Errors
+/// [`NodeError`] when the data directory cannot be opened.
+pub fn offline(home: Home, store: &RocksStore) -> Result<NodeHandle, NodeError> {
+    handle(&Arc::new(home), &RunOptions::default(), store, mpsc::channel(1).0)
 }

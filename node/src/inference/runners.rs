@@ -26,9 +26,9 @@ use fieldmark_supervisor::{Device, RunnerSpec, RunnerStatus, SupervisorConfig};
 use fieldmark_tensors::{Tensor, values, zeros};
 use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard, mpsc};
 
+use super::largest::{Largest, with_views};
+use super::recordable::Recordable;
 use crate::inference::drift::{DriftWatch, Features, InputBins};
-use crate::private_eval::{Largest, pace};
-use crate::services::traffic::Recordable;
 
 /// Largest manifest, reference or sample that is read, as in packages.
 const TEXT_BYTES_MAX: u64 = 16 << 20;
@@ -290,7 +290,7 @@ impl Runners {
         room: Duration,
     ) -> Result<(Model, Duration, Vec<Tensor>), CommandError> {
         let is_by_record = self.builder.answered_by(spec.clone(), release).is_by_record();
-        let (sample, calls) = pace::with_views(is_by_record, sample, views);
+        let (sample, calls) = with_views(is_by_record, sample, views);
         spec.record_room = room / calls.max(1);
         let spec = spec.private(sample.clone());
         let model = load(self.builder.answered_by(spec, release)).await?;

@@ -25,7 +25,7 @@ use rand_core::SeedableRng;
 use super::judge::Question;
 use super::private::Alone;
 use super::{answers, pace};
-use crate::daemon::core_thread::now_ms;
+use crate::home::now_ms;
 
 /// What the task promises.
 const EPSILON: f64 = 4.0;

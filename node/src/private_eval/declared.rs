@@ -4,10 +4,11 @@
 //! not: those never change a contribution, whether a report is sent, or when.
 
 use fieldmark_node_core::io::Dataset;
-use fieldmark_node_data::{DataKind, ReadOptions, TargetKind, has_encoded_images};
+use fieldmark_node_data::{DataKind, ReadOptions, TargetKind};
 use fieldmark_prediction::{DatasetSchema, Decoder, PixelRange, Signature};
 
 use super::judge::Question;
+use crate::datasets::{encoded_images, without_sizes};
 
 /// Most labels that a warning lists.
 const LISTED_MAX: usize = 5;
@@ -54,26 +55,6 @@ fn schema(data: &Dataset) -> Option<DatasetSchema> {
         range,
     };
     complete.then(|| without_sizes(schema, data))
-}
-
-/// The options that say how images are changed, if they are files or encoded cells, each of its own size.
-fn encoded_images(data: &Dataset) -> Option<ReadOptions> {
-    let reading = ReadOptions::of_note(&data.reading).ok()?;
-    has_encoded_images(data.path.as_ref(), &reading).then(|| ReadOptions {
-        image: reading.image,
-        corruptions: reading.corruptions,
-        range: reading.range,
-        ..ReadOptions::default()
-    })
-}
-
-/// A schema in which images have a common shape only if the owner stated one, or they are one array.
-pub(crate) fn without_sizes(mut schema: DatasetSchema, data: &Dataset) -> DatasetSchema {
-    if let Some(ReadOptions { image, .. }) = encoded_images(data) {
-        schema.image = (image.width.zip(image.height).zip(image.channels))
-            .map(|((width, height), channels)| [width, height, channels]);
-    }
-    schema
 }
 
 /// How the dataset's labels are mapped to classes, with a warning about those that have none.

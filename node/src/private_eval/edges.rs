@@ -13,7 +13,7 @@ use fieldmark_protocol::task::{Extra, Task};
 
 use super::judge::Question;
 use super::{answers, blocking, invalid, storage};
-use crate::daemon::core_thread::now_ms;
+use crate::home::now_ms;
 use crate::services::handle::NodeHandle;
 
 /// Most rows that are scored. More would not improve the quantiles.

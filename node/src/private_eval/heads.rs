@@ -26,7 +26,7 @@ use fieldmark_protocol::manifest::HEAD_FILE;
 use fieldmark_protocol::task::Task;
 
 use super::declared::Declared;
-use super::trial::{Prepared, prepare_backbone};
+use super::trial::{Prepared, Tried, prepare_backbone};
 use super::{blocking, invalid, joined, pace, storage, task_of};
 use crate::services::handle::NodeHandle;
 use crate::training::features::{self, Base, Cache, Record, Stamp};
@@ -94,7 +94,7 @@ impl Step {
         }
         let prepared = self.prepare(node).await?;
         let work_ms = prepared.work_ms.saturating_add(pace::features(&self.base));
-        node.tried.keep(self.batch, prepared);
+        node.state::<Tried>().keep(self.batch, prepared);
         Ok(work_ms.saturating_add(from_cache))
     }
 
@@ -194,7 +194,7 @@ impl Step {
             return Ok(records);
         }
         // After a restart of this node, the trial is repeated.
-        let prepared = match node.tried.take(&self.batch) {
+        let prepared = match node.state::<Tried>().take(&self.batch) {
             Some(prepared) => prepared,
             None => self.prepare(node).await?,
         };

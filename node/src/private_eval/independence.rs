@@ -26,7 +26,7 @@ use super::declared::Declared;
 use super::private::{add_dataset, empty_sums};
 use super::trial::{Prepared, prepare};
 use super::trusted::{Prompted, Trusted};
-use crate::daemon::core_thread::now_ms;
+use crate::home::now_ms;
 use crate::home::{Home, InitOptions};
 use crate::http::testing;
 use crate::services::handle::NodeHandle;

@@ -18,10 +18,9 @@ use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::task::{ExternalModel, Task};
 use fieldmark_serving::{Kind, Model};
 
-use super::declared;
 use super::judge::Question;
 use super::sums::Sums;
-use super::trial::{Prepared, prepare_batch};
+use super::trial::{Prepared, Tried, prepare_batch};
 use super::{file_within, fit, joined, never_trains, served, task_of};
 use crate::services::handle::NodeHandle;
 
@@ -121,7 +120,7 @@ pub(super) async fn measure(
     let members = served::members(&node.store, batch)?;
     let data = members.is_none().then(|| joined(node, dataset)).transpose()?;
     // After a restart of this node, the trial is repeated.
-    let prepared = match node.tried.take(&batch) {
+    let prepared = match node.state::<Tried>().take(&batch) {
         Some(prepared) => prepared,
         None => Box::pin(prepare_batch(node, (batch, &task), data.as_ref())).await?,
     };
@@ -166,7 +165,7 @@ pub(super) async fn add_dataset(
         prepared.images.as_ref().map(|images| images.limits.clone()),
     )
     .await?;
-    let given = declared::without_sizes(DatasetSchema::of(&file), data);
+    let given = super::without_sizes(DatasetSchema::of(&file), data);
     let (statistics, options) = (&task.statistics, file.reading().clone());
     let question = Question::new(&statistics.slices, &statistics.extra, task.version).reading(&options);
     let mut models = Vec::new();

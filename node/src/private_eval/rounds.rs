@@ -23,9 +23,10 @@ use fieldmark_protocol::task::Statistics;
 use fieldmark_tensors::Tensor;
 use tokio::sync::Mutex as AsyncMutex;
 
-use super::declared::{self, Declared};
-use super::pace::{self, Images, Largest};
+use super::declared::Declared;
+use super::pace::{self, Images};
 use super::{file, file_within, joined, never_trains};
+use crate::inference::largest::{Largest, with_views};
 use crate::services::handle::NodeHandle;
 use crate::training::learner::{Exercise, Learner, Trained, weights};
 
@@ -132,7 +133,7 @@ pub(super) async fn learn(
 ) -> Result<Vec<u64>, CommandError> {
     let learnt = gradients(node, (batch, dataset), statistics, lesson).await;
     if learnt.is_err() {
-        node.learners.drop(&lesson.campaign);
+        node.state::<Learners>().drop(&lesson.campaign);
     }
     learnt
 }
@@ -233,14 +234,14 @@ async fn kept(
 ) -> Result<Arc<Kept>, CommandError> {
     // The same file has other labels once it is added with another mapping.
     let version = format!("{} {}", data.version, data.reading);
-    if let Some(kept) = node.learners.get(&lesson.campaign, &version) {
+    if let Some(kept) = node.state::<Learners>().get(&lesson.campaign, &version) {
         return Ok(kept);
     }
     let release = node.runners.release(lesson.base)?;
     let Declared { schema, images, .. } = Declared::of(data);
     let given = match schema {
         Some(given) => given,
-        None => declared::without_sizes(DatasetSchema::of(&file(node, data).await?), data),
+        None => super::without_sizes(DatasetSchema::of(&file(node, data).await?), data),
     };
     let images = match images {
         Some(options) => Some(Images::timed(options, None, Duration::ZERO).await?),
@@ -251,7 +252,7 @@ async fn kept(
     let signature = node.runners.signature(lesson.base)?.under(&statistics.extra);
     let (sample, views) = (node.runners.sample(&release)?, statistics.slices.len());
     let generated = Largest::default().generated(&spec, &signature, &sample);
-    let (sample, calls) = pace::with_views(signature.is_by_record(), generated.unwrap_or(sample), views);
+    let (sample, calls) = with_views(signature.is_by_record(), generated.unwrap_or(sample), views);
     let bytes: usize = sample.iter().map(|input| input.elements.bytes()).sum();
     let trained = Trained {
         parameters: &lesson.parameters,
@@ -280,7 +281,7 @@ async fn kept(
         exercises: AsyncMutex::default(),
         used: Mutex::new(Instant::now()),
     };
-    Ok(node.learners.keep(lesson.campaign, kept))
+    Ok(node.state::<Learners>().keep(lesson.campaign, kept))
 }
 
 /// The trained parameters as the base release has them.

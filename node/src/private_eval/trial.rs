@@ -20,10 +20,11 @@ use fieldmark_tensors::Tensor;
 
 use super::declared::Declared;
 use super::judge::Question;
-use super::pace::{self, Images, Largest};
+use super::pace::{self, Images};
 use super::sums::Sums;
 use super::{fit, invalid, joined, served, storage, task_of};
-use crate::daemon::core_thread::now_ms;
+use crate::home::now_ms;
+use crate::inference::largest::Largest;
 use crate::services::handle::NodeHandle;
 use crate::training::features;
 
@@ -88,7 +89,7 @@ pub(super) async fn trial(node: &NodeHandle, batch: BatchId, dataset: &Pinned) -
     let (task, data) = (task_of(node, batch)?, joined(node, dataset)?);
     let prepared = Box::pin(prepare_batch(node, (batch, &task), Some(&data))).await?;
     let work_ms = prepared.work_ms;
-    node.tried.keep(batch, prepared);
+    node.state::<Tried>().keep(batch, prepared);
     Ok(work_ms)
 }
 

@@ -126,7 +126,7 @@ impl Trusted<'_> {
         if packaged.is_some() || !needs_models {
             self.check_labels(prompt.as_ref(), file)?;
         }
-        let given = declared::without_sizes(DatasetSchema::of(file), self.dataset);
+        let given = super::without_sizes(DatasetSchema::of(file), self.dataset);
         for signature in packaged.iter().flat_map(Models::signatures) {
             self.question()
                 .fit(signature, None, (&self.dataset.name, &given))?;
@@ -187,7 +187,7 @@ impl Trusted<'_> {
         advance: &(dyn Fn(Option<usize>) + Sync),
     ) -> Result<(Sums, Vec<String>), CommandError> {
         let (question, selection) = (self.question().reading(file.reading()), self.selection());
-        let given = declared::without_sizes(DatasetSchema::of(file), self.dataset);
+        let given = super::without_sizes(DatasetSchema::of(file), self.dataset);
         // An estimate on fewer records must not remove the checkpoints of a run on all.
         let run = format!("{} {} {}", self.id, self.dataset.version, selection.count(0));
         let candidate = |entrant: &Entrant| {

@@ -24,8 +24,7 @@ use crate::datasets::checked::Checked;
 use crate::home::Home;
 use crate::inference::runners::{Inferred, Runners};
 use crate::inference::speed::Speeds;
-use crate::private_eval::{Evaluations, Learners, Tried};
-use crate::services::reach;
+use crate::services::progress::Evaluations;
 use crate::services::webhook::Authorities;
 
 /// After a node has found others it soon knows what they know.
@@ -152,9 +151,8 @@ pub struct NodeHandle {
     pub(crate) speeds: Arc<Speeds>,
     /// Local evaluations that are running.
     pub(crate) evaluations: Evaluations,
-    /// Models that passed their samples for a private task.
-    pub(crate) tried: Tried,
-    pub(crate) learners: Learners,
+    /// State of the layers above, by its type.
+    extensions: Arc<Mutex<axum::http::Extensions>>,
     /// Datasets that were checked since the start.
     pub(crate) checked: Arc<Checked>,
     /// Trends as far as they were folded in for readers before.
@@ -195,8 +193,7 @@ impl NodeHandle {
             stop: Arc::default(),
             speeds: Arc::default(),
             evaluations: Evaluations::default(),
-            tried: Tried::default(),
-            learners: Learners::default(),
+            extensions: Arc::default(),
             checked: Arc::default(),
             trends: Arc::default(),
             searcher: Arc::default(),
@@ -207,6 +204,12 @@ impl NodeHandle {
             next: Arc::default(),
             net: Arc::default(),
         }
+    }
+
+    /// This node's instance of a higher layer's state, whose clones must share their content.
+    pub(crate) fn state<T: Clone + Default + Send + Sync + 'static>(&self) -> T {
+        let mut extensions = self.extensions.lock().unwrap_or_else(PoisonError::into_inner);
+        extensions.get_or_insert_default::<T>().clone()
     }
 
     /// Connects to nodes at these libp2p addresses, without waiting for them.
@@ -388,7 +391,7 @@ impl NodeHandle {
 /// Addresses of connected peers that the whole world can dial, with their names at the end.
 fn through(peers: &BTreeMap<PublicKey, Met>) -> Vec<String> {
     let open = peers.iter().filter(|(_, met)| met.is_open());
-    open.map(|(peer, met)| reach::named(&met.addr, peer.as_bytes()))
+    open.map(|(peer, met)| named(&met.addr, peer.as_bytes()))
         .collect()
 }
 
@@ -401,4 +404,16 @@ fn resident_bytes() -> u64 {
         .unwrap_or_default();
     let kib = line.split_whitespace().next().and_then(|n| n.parse::<u64>().ok());
     kib.unwrap_or(0) * 1024
+}
+
+/// An address with the node's name at its end, as it is handed out.
+pub(crate) fn named(addr: &Multiaddr, node: &NodeKey) -> String {
+    match peer_id_of(node) {
+        Ok(peer) => addr
+            .clone()
+            .with_p2p(peer)
+            .unwrap_or_else(|addr| addr)
+            .to_string(),
+        Err(_) => addr.to_string(),
+    }
 }

@@ -9,7 +9,7 @@ use fieldmark_protocol::Kind;
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::trust::TrustPolicy;
 
-use crate::daemon::core_thread::now_ms;
+use crate::home::now_ms;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 

@@ -10,19 +10,16 @@ use std::time::Duration;
 
 use fieldmark_api::releases::{ReleaseRow, Releases, ResultGroup, Search, Sort};
 use fieldmark_ledger::catalogue::ReleaseView;
-use fieldmark_ledger_rocks::RocksStore;
 use fieldmark_node_core::io::Event;
 use fieldmark_node_core::views::marketplace::{Directory, Evidence, Reader};
 use fieldmark_node_core::views::search::{Changes, Hit, Indexer, Query};
 use fieldmark_protocol::Runtime;
 use fieldmark_protocol::machine::Read;
 use fieldmark_supervisor::{Fit, LlamaServer, Machine};
+use tokio::sync::Notify;
 use tokio::sync::broadcast::error::RecvError;
-use tokio::sync::{Notify, mpsc};
 
-use crate::daemon::run::{NodeError, RunOptions};
-use crate::home::Home;
-use crate::http::api::models;
+use super::releases;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 
@@ -139,7 +136,7 @@ impl NodeHandle {
                 author_name: publisher.name.clone(),
                 publisher: Some(publisher),
                 evidence: evidence.of(directory, &view.id)?,
-                ..models::row(store, view, &self.blobs)?
+                ..releases::row(store, view, &self.blobs)?
             })
         };
         views.iter().map(row).collect()
@@ -188,14 +185,6 @@ impl NodeHandle {
             .filter(|runtime| *runtime != Runtime::Gguf || LlamaServer::find().is_ok())
             .collect()
     }
-}
-
-/// A handle for searching a data directory without running its node, as the benchmark does. Commands fail.
-///
-/// # Errors
-/// [`NodeError`] when the data directory cannot be opened.
-pub fn offline(home: Home, store: &RocksStore) -> Result<NodeHandle, NodeError> {
-    crate::daemon::run::handle(&Arc::new(home), &RunOptions::default(), store, mpsc::channel(1).0)
 }
 
 fn groups(hits: &[Hit]) -> Vec<ResultGroup> {

@@ -12,8 +12,8 @@ use fieldmark_protocol::{PublicKey, RecordId};
 use fieldmark_store::BlobStore;
 use tempfile::TempDir;
 
-use crate::daemon::core_thread::now_ms;
 use crate::home::Home;
+use crate::home::now_ms;
 
 /// The blob plane's rule. Nothing is cached, so the end of a grant applies to the next request.
 pub(crate) fn access(store: RocksReader, me: PublicKey) -> Access {

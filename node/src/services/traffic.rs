@@ -5,7 +5,6 @@
 pub mod dataset;
 pub mod import;
 pub(crate) mod metrics;
-mod recordable;
 
 use std::time::{Duration, Instant};
 
@@ -16,8 +15,8 @@ use fieldmark_prediction::LabelRules;
 use fieldmark_results::traffic::{Feedback, FeedbackOutcome, Recorded};
 use fieldmark_spool::{Keys, Spool};
 
+pub use crate::inference::recordable::{Recordable, Request};
 use crate::services::handle::NodeHandle;
-pub use recordable::{Recordable, Request};
 
 /// How often the spool is read.
 const POLL: Duration = Duration::from_millis(250);

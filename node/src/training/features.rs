@@ -24,7 +24,7 @@ use fieldmark_prediction::{DatasetSchema, LabelRules, Preparation, Signature};
 use fieldmark_protocol::campaign::Campaign;
 use fieldmark_protocol::manifest::HEAD_FILE;
 
-use crate::private_eval::registered;
+use crate::datasets::registered;
 
 pub(crate) use base::{Base, read_head, replay};
 pub(crate) use batched::Batched;

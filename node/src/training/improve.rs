@@ -16,7 +16,7 @@ use fieldmark_protocol::manifest::{HEAD_FILE, MANIFEST_FILE};
 use fieldmark_protocol::release::Release;
 use toml_edit::{DocumentMut, Item, value};
 
-use crate::private_eval::blocking;
+use crate::services::blocking;
 use crate::services::handle::NodeHandle;
 use crate::training::features;
 

@@ -22,7 +22,7 @@ use futures::future::try_join_all;
 use rand_chacha::ChaCha20Rng;
 use rand_core::SeedableRng;
 
-use crate::private_eval::never_trains;
+use crate::datasets::split::never_trains;
 use crate::training::learner::{Exercise, Learner, Trained, weights};
 
 /// Fewest records on either side that say anything.

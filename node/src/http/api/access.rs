@@ -20,7 +20,7 @@ use utoipa_axum::routes;
 use super::extract::{Json, Path, Query};
 use super::models::{known, unexpected};
 use super::read;
-use crate::daemon::core_thread::now_ms;
+use crate::home::now_ms;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 

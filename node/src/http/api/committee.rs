@@ -16,7 +16,6 @@ use tokio::time::Instant;
 
 use crate::services::failure::Failure;
 use crate::services::handle::{Met, NodeHandle};
-use crate::services::reach;
 
 /// Longest wait for a connection to a leader.
 const CONNECT_MAX: Duration = Duration::from_secs(3);
@@ -134,7 +133,9 @@ async fn dial(handle: &NodeHandle, node: PublicKey) -> Result<(), Failure> {
     let told = super::read(handle, move |store| Ok(addresses::of(store, &node)?)).await?;
     let told = told.map(|address| address.multiaddrs).unwrap_or_default();
     let open = told.iter().filter_map(|text| text.parse().ok()).filter(is_open);
-    let open = open.map(|addr| reach::named(&addr, node.as_bytes())).collect();
+    let open = open
+        .map(|addr| crate::services::handle::named(&addr, node.as_bytes()))
+        .collect();
     if handle.met(&node).is_none() && node != handle.home.node_key.public() {
         handle.dial(open).await?;
     }

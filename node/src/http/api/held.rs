@@ -20,11 +20,12 @@ use fieldmark_protocol::{PublicKey, RecordId};
 use fieldmark_store::BlobHash;
 
 use super::extract::{Json, Path, Query};
-use super::models::{held_bytes, known, recorded, unexpected};
-use crate::daemon::core_thread::now_ms;
+use super::models::{known, recorded, unexpected};
+use crate::home::now_ms;
 use crate::inference::runners::laid_out;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
+use crate::services::releases::held_bytes;
 
 /// Longest time for asking who holds a release: what peers are given, and some for the machines.
 const HOLDERS_MAX: Duration = Duration::from_millis(blobs::ANSWERS_MS + 2_000);

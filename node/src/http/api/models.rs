@@ -9,23 +9,19 @@ use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_ledger::names;
 use fieldmark_ledger::store::Overlay;
 use fieldmark_node_core::io::Reply;
-use fieldmark_node_core::registry::blobs::is_complete;
 use fieldmark_node_core::series::campaigns;
 use fieldmark_node_core::views::marketplace::texts;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::card::{self, Card};
-use fieldmark_protocol::machine::{Batch, Read, StoreError};
+use fieldmark_protocol::machine::{Batch, Read};
 use fieldmark_protocol::manifest::{MANIFEST_BYTES_MAX, MANIFEST_FILE};
-use fieldmark_protocol::release::{Artifact, Release};
-use fieldmark_store::{BlobHash, BlobStore};
+use fieldmark_protocol::release::Artifact;
 
 use super::extract::{Json, Path, Query};
 use crate::services::cards::{self, Audience};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
-
-/// Bytes of a group, the unit in which downloads make progress.
-const GROUP_BYTES: u64 = 64 * 1024;
+use crate::services::releases::row;
 
 /// Most bytes of a card's text that are told.
 const CARD_SHOWN_BYTES: usize = 64 * 1024;
@@ -98,58 +94,6 @@ pub(crate) fn rows(
     let reader = handle.reader()?;
     let mut directory = fieldmark_node_core::views::marketplace::Directory::new(store, &reader);
     handle.rows(store, views, &*handle.evidence(store, &reader)?, &mut directory)
-}
-
-/// The row of a release, without its publisher and field evidence.
-pub(crate) fn row(store: &dyn Read, view: &ReleaseView, blobs: &BlobStore) -> Result<ReleaseRow, StoreError> {
-    let release = &view.release;
-    let held_bytes = held_bytes(release, blobs);
-    Ok(ReleaseRow {
-        id: view.id,
-        name: release.name.clone(),
-        version: release.version.clone(),
-        author: view.author,
-        author_name: view.author_name.clone(),
-        license: release.license.clone(),
-        tags: release.tags.clone(),
-        task: release.task.clone(),
-        summary: release.summary.clone(),
-        runtime: release.runtime.to_string(),
-        size_bytes: release.size(),
-        held_bytes,
-        whole: held_bytes == release.size() && is_complete(store, &view.id)?,
-        published_at_ms: view.created_at_ms,
-        withdrawn: view.withdrawn.is_some(),
-        worse_than_parent: campaigns::worse_than_parent(store, view)?,
-        access: release.access(),
-        origin: release.origin.clone(),
-        publisher: None,
-        evidence: Vec::new(),
-    })
-}
-
-/// Bytes of a release's files that are here, to the group.
-pub(crate) fn held_bytes(release: &Release, blobs: &BlobStore) -> u64 {
-    let files = release.artifacts.iter();
-    files
-        .map(|a| blob_bytes(blobs, a.blake3.as_bytes(), a.size))
-        .sum()
-}
-
-/// Bytes of a blob that are here, to the group.
-fn blob_bytes(blobs: &BlobStore, hash: &[u8; 32], size: u64) -> u64 {
-    let hash = BlobHash(*hash);
-    if blobs.contains(&hash) {
-        return size;
-    }
-    let present = blobs
-        .present(&hash)
-        .ok()
-        .flatten()
-        .filter(|present| present.size == size);
-    let runs = present.iter().flat_map(|present| &present.runs);
-    let end = |group: u32| (u64::from(group) * GROUP_BYTES).min(size);
-    runs.map(|run| end(run.end) - end(run.start)).sum()
 }
 
 /// What the card says below its header, cut where it is too long.

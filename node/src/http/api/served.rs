@@ -23,7 +23,7 @@ use fieldmark_tensors::{Datatype, Tensor, packed};
 use serde_json::{Value, json};
 
 use super::extract::{Json, Query};
-use crate::daemon::core_thread::now_ms;
+use crate::home::now_ms;
 use crate::inference::drift;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;

@@ -20,7 +20,7 @@ use fieldmark_protocol::task::{
 };
 
 use super::{Step, head_of};
-use crate::daemon::core_thread::now_ms;
+use crate::home::now_ms;
 use crate::http::testing;
 use crate::private_eval::independence::{Lone, input};
 use crate::private_eval::trial::Prepared;

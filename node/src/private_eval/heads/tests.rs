@@ -52,13 +52,13 @@ async fn each_mode_uses_only_its_own_cache_and_plans_from_public_sizes() {
     );
     campaign.trusted(&data, &campaign.entrant().await).await;
     assert_eq!(trusted.trial(node).await.unwrap(), from_cache);
-    assert!(node.tried.take(&trusted.batch).is_none());
+    assert!(node.state::<Tried>().take(&trusted.batch).is_none());
 
     // The trusted cache does not save an isolated step its backbone.
     assert!(isolated.trial(node).await.unwrap() > from_cache);
     let [sums, _] = campaign.lessons();
     isolated.learn(node, &sums).await.unwrap();
-    assert!(node.tried.take(&isolated.batch).is_none());
+    assert!(node.state::<Tried>().take(&isolated.batch).is_none());
     // Its report was never sent, as after an abort, so the next step must not show that the computation had ended.
     assert!(isolated.cache(node).stamp().is_some());
     assert!(isolated.trial(node).await.unwrap() > from_cache);

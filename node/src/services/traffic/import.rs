@@ -13,8 +13,8 @@ use fieldmark_results::traffic::{Feedback, FeedbackOutcome, satisfaction};
 use fieldmark_spool::{Keys, Spool};
 use serde_json::Value;
 
-use crate::daemon::core_thread::now_ms;
 use crate::home::Home;
+use crate::home::now_ms;
 
 /// The most items of one request to the node.
 const CHUNK_ITEMS: usize = 20_000;

@@ -11,7 +11,8 @@ use fieldmark_prediction::DatasetSchema;
 use fieldmark_protocol::task::{Extra, Statistics};
 
 use super::record::{Vectors, fit};
-use crate::private_eval::{is_held_out, without_sizes};
+use crate::datasets::split::is_held_out;
+use crate::datasets::without_sizes;
 
 /// The records that a backbone runs on.
 #[derive(Debug)]

@@ -23,7 +23,7 @@ use serde_json::json;
 
 use super::base::Base;
 use super::record::Record;
-use crate::private_eval::blocking;
+use crate::services::blocking;
 use crate::services::handle::NodeHandle;
 
 /// Most bytes of rows in one cache. A round holds them in memory.

@@ -13,11 +13,12 @@ use fieldmark_store::{BlobError, BlobHash, Collected};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::time::Instant;
 
-use crate::http::api::models::{held_bytes, unexpected};
+use crate::http::api::models::unexpected;
 use crate::http::blocking;
 use crate::inference::runners::laid_out;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
+use crate::services::releases::held_bytes;
 
 /// Code of a failure for want of room, in the quota or on the disk.
 pub(crate) const FULL: &str = "full";
@@ -89,10 +90,7 @@ pub(crate) async fn prepare(handle: &NodeHandle, view: &ReleaseView) -> Result<(
     if blobs::is_complete(&handle.store, &view.id)? {
         handle.command(Command::Lost { release: view.id }).await?;
     }
-    let (now, me) = (
-        crate::daemon::core_thread::now_ms(),
-        handle.home.identity.public(),
-    );
+    let (now, me) = (crate::home::now_ms(), handle.home.identity.public());
     if let Some(refusal) = blobs::refusal(&handle.store, now, &me, &view.id)? {
         return Err(refusal.into());
     }

@@ -6,9 +6,7 @@
 use std::cmp::Reverse;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
 
-use fieldmark_libp2p::{
-    Multiaddr, NodeKey, Protocol, Scope, ip_of, is_relayed, own_address_towards, peer_id_of, scope_of,
-};
+use fieldmark_libp2p::{Multiaddr, Protocol, Scope, ip_of, is_relayed, own_address_towards, scope_of};
 
 use crate::daemon::run::{NodeError, RunOptions};
 use crate::home::{Home, Ports};
@@ -267,18 +265,6 @@ pub(crate) fn blobs(told: &[Multiaddr], bound: SocketAddr) -> SocketAddr {
         .find_map(ip_of)
         .unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
     SocketAddr::new(ip, bound.port())
-}
-
-/// An address with the node's name at its end, as it is handed out.
-pub(crate) fn named(addr: &Multiaddr, node: &NodeKey) -> String {
-    match peer_id_of(node) {
-        Ok(peer) => addr
-            .clone()
-            .with_p2p(peer)
-            .unwrap_or_else(|addr| addr)
-            .to_string(),
-        Err(_) => addr.to_string(),
-    }
 }
 
 #[cfg(test)]
