@@ -589,6 +589,7 @@ impl Machines {
         self.grants.tick(ctx)?;
         self.blobs.tick(ctx)?;
         self.leader.tick(ctx)?;
+        self.reveal.expire(ctx, &self.leader)?;
         for batch in self.shares.tick(ctx)? {
             self.scheduler.moved(ctx, batch)?;
         }

@@ -87,7 +87,8 @@ section! {
         /// `round_seconds` if that is longer.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub first_round_seconds: Option<u64>,
-        /// Time allowed for the committee after a round closes, in seconds. Default: ten minutes.
+        /// Time allowed for the committee after a round closes, in seconds. Default: ten minutes, or half of a round of
+        /// over an hour, up to three days.
         #[serde(default)]
         pub patience_seconds: u64,
         /// Head campaigns: texts are truncated to this many bytes in isolated mode. Default: as for challenges.

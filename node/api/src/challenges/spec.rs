@@ -65,7 +65,8 @@ section! {
         /// Alternative to `eligible`: the identities or published names whose endorsement a contributor needs.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub endorsed_by: Option<Vec<String>>,
-        /// Time allowed for the committee after the window closes, in seconds. Default: ten minutes.
+        /// Time allowed for the committee after the window closes, in seconds. Default: ten minutes, or half of a window of
+        /// over an hour, up to three days.
         #[serde(default)]
         pub patience_seconds: u64,
         /// The metric that ranks: `accuracy` (default), any other ranking metric such as `auroc`, `f1` or `rmse`, or `brier-score`,

@@ -20,6 +20,7 @@ use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Batch, StoreError};
 use fieldmark_protocol::report::{Receipt, Report};
+use fieldmark_protocol::task::Aggregator;
 use fieldmark_protocol::wire;
 use fieldmark_protocol::wire::rpc_response;
 
@@ -92,6 +93,33 @@ impl Leader {
     /// Forgets a batch that ended.
     pub(crate) fn ended(&mut self, batch: &BatchId) {
         self.batches.remove(batch);
+    }
+
+    /// The members that a batch waits for, if this node leads it and is still verifying it.
+    pub(crate) fn awaited(
+        &self,
+        ctx: &Context<'_>,
+        batch: BatchId,
+    ) -> Result<Option<Vec<Aggregator>>, StoreError> {
+        let Some(led) = self.batches.get(&batch) else {
+            return Ok(None);
+        };
+        let asks = match &led.stage {
+            Stage::Done => return Ok(None),
+            Stage::Verifying(verifying) => {
+                let chunks = verifying.chunks.keys();
+                chunks.flat_map(|n| [Ask::Init(*n), Ask::Finish(*n)]).collect()
+            }
+            _ => vec![Ask::Key, Ask::Conclude, Ask::Groups],
+        };
+        let mut awaited = Vec::new();
+        for (position, member) in led.task.committee.iter().enumerate().skip(1) {
+            for ask in &asks {
+                awaited.extend(led.question(ctx, batch, position, *ask)?.map(|_| *member));
+            }
+        }
+        awaited.dedup();
+        Ok(Some(awaited))
     }
 
     // --- collecting -------------------------------------------------------------------------------

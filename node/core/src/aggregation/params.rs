@@ -129,6 +129,16 @@ pub fn noises(task: &Task) -> u8 {
     u8::try_from(members.saturating_mul(task.replicate_groups)).unwrap_or(u8::MAX)
 }
 
+/// The committee timeout to sign into a task. Unless one is stated, a window of over an hour gets half of its length, up to
+/// three days; a shorter one gets 0, the protocol's default. All released versions honour this field.
+#[must_use]
+pub fn patience_ms(stated_seconds: u64, window_seconds: u64) -> u64 {
+    match stated_seconds {
+        0 if window_seconds > 3_600 => (window_seconds / 2).min(3 * 86_400) * 1_000,
+        stated => stated.saturating_mul(1_000),
+    }
+}
+
 /// How many reports a release needs, in words.
 pub(crate) fn reports_needed_words(task: &Task) -> String {
     let needed = task.reports_needed();

@@ -11,19 +11,22 @@
 //! seconds an abort that came in time: whichever of them a contributor trusts, it finds that one's word. An
 //! aggregator that aborted never publishes its share afterwards, which is what makes a refund sound.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
+use fieldmark_api::marketplace::fingerprinted;
 use fieldmark_ledger::batch::{self as ledger_batch, BatchView, Ending, Phase};
+use fieldmark_ledger::identity;
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::aggregation::{
     Abort, AbortReason, Aggregate, AggregateShare, BatchId, NONCE_BYTES, Share, ShareBlob, ShareCommitment,
     commitment,
 };
 use fieldmark_protocol::machine::{Batch, Column, StoreError};
-use fieldmark_protocol::task::Task;
+use fieldmark_protocol::task::{Aggregator, Task};
 use fieldmark_protocol::{Kind, RecordId, ReportId, groups};
 
 use crate::aggregation::jobs::ShareJob;
+use crate::aggregation::leader::Leader;
 use crate::aggregation::member::{self, Concluded};
 use crate::kernel::author::{self, Signer};
 use crate::kernel::context::{Context, Work};
@@ -39,12 +42,14 @@ pub use sums::{group_sums, is_summable, round_sum, sum, total};
 pub const ADD_MAX: usize = 256;
 /// Bytes of output shares after which no more are added up at a time. 4 MiB.
 pub const ADD_BYTES_MAX: usize = 4 << 20;
+/// Time that a node needs to hear from the others: after it starts, and for the leader's abort.
+const GRACE_MS: u64 = 5_000;
 
 /// The reveal machine.
 #[derive(Debug, Default)]
 pub(crate) struct Reveal {
-    /// Batches this node aggregates that have not ended.
-    active: BTreeSet<BatchId>,
+    /// Batches this node aggregates that have not ended, with when it took them up and when they are due.
+    active: BTreeMap<BatchId, (u64, u64)>,
 }
 
 impl Reveal {
@@ -58,7 +63,7 @@ impl Reveal {
 
     pub(crate) fn task(&mut self, ctx: &mut Context<'_>, view: &TaskView) -> Result<(), StoreError> {
         if view.task.seat(&ctx.node_key()).is_some() && ctx.sound(view).is_ok() {
-            self.active.insert(view.batch());
+            self.active.insert(view.batch(), (ctx.now, view.task.due_at_ms()));
             self.advance(ctx, view.batch())?;
         }
         Ok(())
@@ -66,7 +71,7 @@ impl Reveal {
 
     /// Goes on with a batch as far as the ledger allows; returns whether it has ended.
     pub(crate) fn advance(&mut self, ctx: &mut Context<'_>, batch: BatchId) -> Result<bool, StoreError> {
-        if !self.active.contains(&batch) {
+        if !self.active.contains_key(&batch) {
             return Ok(false);
         }
         let Some(task) = tasks::task(&ctx.view, &batch.task)? else {
@@ -89,10 +94,8 @@ impl Reveal {
                 aggregate(ctx, &task.task, &view)?;
                 true
             }
-            _ if !view.any_share() && ctx.now >= task.task.due_at_ms() => {
-                overdue(ctx, &task.task, &view)?;
-                false
-            }
+            // `expire` aborts it.
+            _ if !view.any_share() && ctx.now >= task.task.due_at_ms() => false,
             _ => {
                 if let Some(concluded) = Concluded::load(&ctx.view, batch)? {
                     step(ctx, &task.task, &view, &concluded)?;
@@ -113,9 +116,47 @@ impl Reveal {
         Ok(over)
     }
 
+    /// Aborts the batches that are overdue, and names only the members that this node knows to be at fault.
+    pub(crate) fn expire(&self, ctx: &mut Context<'_>, leader: &Leader) -> Result<(), StoreError> {
+        let now = ctx.now;
+        for (&batch, &(since, due)) in self.active.iter().filter(|(_, (_, due))| now >= *due) {
+            let view = ledger_batch::batch(&ctx.view, batch)?;
+            if view.any_share() || matches!(view.phase, Phase::Aborted | Phase::Released) {
+                continue;
+            }
+            let all_agreed = view.transcripts().is_some();
+            let mut late = Vec::from_iter(
+                view.seats
+                    .iter()
+                    .filter(|seat| match all_agreed {
+                        true => seat.commitment.is_none(),
+                        false => seat.transcript.is_none(),
+                    })
+                    .map(|seat| seat.aggregator),
+            );
+            let (own, first) = (ctx.node_key(), view.seats.first().map(|seat| seat.aggregator));
+            if since.saturating_add(GRACE_MS) >= due {
+                // This node was offline, so it cannot judge the others.
+                late.retain(|member| member.node_key == own);
+            } else if let Some(awaited) = leader.awaited(ctx, batch)? {
+                late = awaited;
+            } else if !all_agreed && let Some(first) = first.filter(|first| first.node_key != own) {
+                // One silent member holds up every transcript, and only the leader knows which one it is.
+                late.clear();
+                if !ctx.connected(&first.node_key) {
+                    late.push(first);
+                } else if now < due.saturating_add(GRACE_MS) {
+                    continue;
+                }
+            }
+            overdue(ctx, batch, &late)?;
+        }
+        Ok(())
+    }
+
     /// Every batch that has not ended, for a new look after the ledger changed.
     pub(crate) fn active(&self) -> Vec<BatchId> {
-        self.active.iter().copied().collect()
+        self.active.keys().copied().collect()
     }
 
     /// Some more output shares are added up: keep their sum, and go on.
@@ -179,40 +220,26 @@ fn abort(ctx: &mut Context<'_>, abort: &Abort) -> Result<(), StoreError> {
     author::say(ctx, Signer::Node, Kind::Abort, abort.encode())
 }
 
-/// The committee took longer than it may: names who is behind.
-fn overdue(ctx: &mut Context<'_>, task: &Task, view: &BatchView) -> Result<(), StoreError> {
-    let undrawn = task.has_groups()
-        && Concluded::load(&ctx.view, view.batch)?.is_some()
-        && member::group_seed(&ctx.view, view.batch)?.is_none();
-    let commits = view.transcripts().is_some();
-    let behind = view.seats.iter().enumerate().filter(|(_, seat)| {
-        if commits {
-            seat.commitment.is_none()
-        } else {
-            seat.transcript.is_none()
-        }
-    });
-    let behind: Vec<String> = behind.map(|(seat, _)| seat.to_string()).collect();
-    let abort = Abort {
-        batch: view.batch,
-        reason: AbortReason::Overdue,
-        detail: format!(
-            "{} s after the window closed, {} of aggregator {} was still missing{}",
-            task.due_at_ms().saturating_sub(task.closes_at_ms) / 1_000,
-            if commits {
-                "the commitment"
-            } else {
-                "the transcript"
-            },
-            behind.join(", "),
-            if undrawn {
-                "; not all nonces for drawing the replicate groups had arrived"
-            } else {
-                ""
-            }
-        ),
+/// Aborts a batch for which the committee took too long.
+fn overdue(ctx: &mut Context<'_>, batch: BatchId, late: &[Aggregator]) -> Result<(), StoreError> {
+    let mut names = Vec::new();
+    for member in late {
+        let name = identity::name(&ctx.view, &member.identity)?;
+        names.push(fingerprinted(name.as_deref(), &member.identity));
+    }
+    let detail = match names.join(", ").as_str() {
+        "" => "this aggregator cannot tell who was late".to_owned(),
+        names => format!("{names} did not respond before the deadline"),
     };
-    self::abort(ctx, &abort)
+    let reason = AbortReason::Overdue;
+    abort(
+        ctx,
+        &Abort {
+            batch,
+            reason,
+            detail,
+        },
+    )
 }
 
 /// The abort of a batch with fewer reports than are released.

@@ -278,7 +278,7 @@ impl Draft<'_> {
             opens_at_ms,
             closes_at_ms: opens_at_ms.saturating_add(self.window_seconds.saturating_mul(1000)),
             window: 0,
-            patience_ms: self.patience_seconds.saturating_mul(1_000),
+            patience_ms: params::patience_ms(self.patience_seconds, self.window_seconds),
             recurrence,
             training: None,
             replicate_groups: self.replicate_groups,

@@ -253,7 +253,7 @@ impl Led {
     }
 
     /// What the helper in `seat` has still to be asked, if anything.
-    fn question(
+    pub(super) fn question(
         &self,
         ctx: &Context<'_>,
         batch: BatchId,

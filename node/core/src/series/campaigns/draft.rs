@@ -435,7 +435,7 @@ fn wishes(
         contributors: spec.companies,
         gathers_until_ms: now_ms.saturating_add(ms(spec.gather_seconds)),
         round_ms: ms(spec.round_seconds),
-        patience_ms: ms(spec.patience_seconds),
+        patience_ms: crate::aggregation::params::patience_ms(spec.patience_seconds, spec.round_seconds),
         version: spec.version.clone(),
         rehearsed: spec.rehearsed,
         head: spec.train.is_empty().then(|| head_wishes(spec)),

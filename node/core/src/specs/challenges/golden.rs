@@ -80,3 +80,19 @@ fn mistakes_are_told_in_the_same_words() {
     let golden = include_str!("golden/mistakes.txt").replace("RANKING METRICS", &super::ranking::names());
     testing::told_as_in(&golden, SOUND, |text| node.describe(text));
 }
+
+#[test]
+fn the_default_committee_timeout_grows_with_the_window() {
+    let node = Node::new();
+    for (window, timeout_seconds) in [
+        ("3600", 600),
+        ("172800", 86_400),
+        ("1209600", 259_200),
+        ("172800\npatience_seconds = 60", 60),
+    ] {
+        let text = SOUND.replace("window_seconds = 300", &format!("window_seconds = {window}"));
+        let spec = SpecFile::read(text.as_bytes()).unwrap().spec;
+        let (task, _) = Draft(&spec).resolve(&node.store, NOW_MS).unwrap();
+        assert_eq!(task.due_at_ms() - task.closes_at_ms, timeout_seconds * 1_000);
+    }
+}

@@ -95,7 +95,7 @@ impl Checks {
         self.real("delta", found, DELTA_PICO, 1e12);
     }
 
-    /// How long the committee may take; 0 leaves it to the protocol.
+    /// How long the committee may take; 0 selects the default.
     pub(crate) fn patience(&mut self, seconds: u64) {
         if seconds != 0 {
             let (least, most) = PATIENCE_MS_RANGE;
