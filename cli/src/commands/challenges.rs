@@ -10,9 +10,10 @@ pub(super) mod preview;
 pub(super) mod run_time;
 pub(crate) mod sites;
 
+use fieldmark_api::campaigns::Participant;
 use fieldmark_api::challenges::{
     AbortChallenge, AbortedChallenge, ChallengeDetail, ChallengeSeat, ModelFailures, NextWindow,
-    OwnContribution, Recurring, RegisteredWindow, ShownReceipt, SubmissionRow,
+    OwnContribution, Recurring, RegisteredWindow, ShownReceipt, SubmissionRow, WindowProgress,
 };
 use fieldmark_node::daemon::core_thread::now_ms;
 use fieldmark_protocol::PublicKey;
@@ -84,10 +85,18 @@ fn show_text(challenge: &ChallengeDetail, data: &str) -> String {
         "share",
         "faults",
     ];
+    let aborted = challenge
+        .aborts
+        .first()
+        .map(|abort| text::fields(&[("aborted", format!("{}: {}", abort.reason, abort.detail))]));
+    let progress = challenge.progress.as_ref().map(progress_text).or(aborted);
     let consent = challenge.consent.as_ref().map(entering::consent_text);
     format!(
-        "{}{}{}{}\n\n{}\n\n{}{}",
+        "{}{}{}{}{}\n\n{}\n\n{}{}",
         summary(challenge),
+        progress
+            .map(|progress| format!("\n\n{progress}"))
+            .unwrap_or_default(),
         consent
             .map(|consent| format!("\n\n{consent}"))
             .unwrap_or_default(),
@@ -182,9 +191,31 @@ fn summary(challenge: &ChallengeDetail) -> String {
             format!("ε = {epsilon} at δ = {delta} per source record"),
         ),
         ("records", format!("at most {} per report", challenge.records_max)),
-        ("reports", format!("{} accepted, {needed} needed", row.reports)),
+        ("reports", reports(challenge, &needed)),
         ("eligible", eligible(challenge)),
         ("your report", own),
+    ])
+}
+
+fn reports(challenge: &ChallengeDetail, needed: &str) -> String {
+    match challenge.row.phase.as_str() {
+        "open" => format!("{needed} needed; they are verified when the window closes"),
+        _ => format!("{} accepted, {needed} needed", challenge.row.reports),
+    }
+}
+
+/// Who has reported to a window, and which of its aggregators are reachable.
+pub(super) fn progress_text(progress: &WindowProgress) -> String {
+    let name = |one: &Participant| text::named(one.name.as_deref(), &one.identity);
+    let names = |all: &[Participant]| Vec::from_iter(all.iter().map(name)).join(", ");
+    let unknown = || "unknown: the leader is unreachable or runs an earlier version".to_owned();
+    let received = progress.received.map_or_else(unknown, |count| count.to_string());
+    text::fields(&[
+        ("reports received", received),
+        ("reported", names(&progress.reported)),
+        ("not reported", names(&progress.not_reported)),
+        ("reachable aggregators", names(&progress.reachable)),
+        ("unreachable aggregators", names(&progress.unreachable)),
     ])
 }
 

@@ -26,6 +26,9 @@ pub struct CampaignDetail {
     pub summary: CampaignSummary,
     /// This node's participation; absent if it has not joined.
     pub own: Option<OwnPart>,
+    /// Progress of the latest step; present only on its aggregators, until it ends.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub progress: Option<crate::challenges::WindowProgress>,
     /// The payload of the Campaign record, in hex.
     #[serde(default)]
     pub payload: String,

@@ -4,6 +4,7 @@ use fieldmark_protocol::{PublicKey, RecordId};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use crate::campaigns::Participant;
 use crate::runs::Progress;
 
 mod entering;
@@ -177,6 +178,9 @@ pub struct ChallengeDetail {
     pub protected: bool,
     /// Abort records, if the challenge was ended early.
     pub aborts: Vec<ChallengeAbort>,
+    /// Progress of the window; present only on its aggregators, until it ends.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub progress: Option<WindowProgress>,
     /// The operator's reason, if the series was stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stopped: Option<String>,
@@ -186,6 +190,21 @@ pub struct ChallengeDetail {
     /// This node's standing consent to the challenge's series of windows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consent: Option<StandingConsent>,
+}
+
+/// What an aggregator knows about a window that has not ended. It is not public.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct WindowProgress {
+    /// Number of reports that the leader has received; absent if it is unreachable or runs an earlier version.
+    pub received: Option<u64>,
+    /// Up to 1,000 contributors who have reported.
+    pub reported: Vec<Participant>,
+    /// Listed contributors, or participants of the campaign, who have not reported.
+    pub not_reported: Vec<Participant>,
+    /// Committee members that this node is connected to, including itself.
+    pub reachable: Vec<Participant>,
+    /// The other committee members.
+    pub unreachable: Vec<Participant>,
 }
 
 /// Status of this node's contribution to a challenge.

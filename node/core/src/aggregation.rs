@@ -7,6 +7,7 @@ pub mod jobs;
 pub mod leader;
 pub mod member;
 pub mod params;
+pub mod progress;
 pub mod reveal;
 pub mod shares;
 pub mod signing;

@@ -293,6 +293,8 @@ pub enum Command {
     CancelPull { release: RecordId },
     /// Ask the connected peers which of them hold a release whole.
     Holders { release: RecordId },
+    /// Ask the leader of a task who has reported.
+    Progress(fieldmark_ledger::tasks::TaskView),
     /// Dial these nodes, without waiting for them.
     Reach(Vec<PublicKey>),
 }

@@ -15,6 +15,7 @@ use rand_core::SeedableRng;
 use crate::aggregation::helper::Helper;
 use crate::aggregation::leader::Leader;
 use crate::aggregation::member::{self, Concluded};
+use crate::aggregation::progress;
 use crate::aggregation::reveal::Reveal;
 use crate::aggregation::shares::{self, Shares};
 use crate::aggregation::signing;
@@ -298,6 +299,10 @@ impl Machines {
             | rpc_request::Body::VerifyInit(_)
             | rpc_request::Body::VerifyFinish(_)
             | rpc_request::Body::Conclude(_) => self.helper.request(ctx, peer, inbound, body),
+            rpc_request::Body::Inclusion(query) if query.report_id.is_empty() => {
+                self.leader.progress(ctx, peer, inbound, &query);
+                Ok(())
+            }
             rpc_request::Body::Inclusion(query) => included(ctx, inbound, &query),
             rpc_request::Body::FetchShare(request) => shares::serve(ctx, inbound, &request),
             rpc_request::Body::Holds(question) => self.blobs.asked(ctx, peer, inbound, &question),
@@ -331,6 +336,10 @@ impl Machines {
                 Some(batch) => self.batch_moved(ctx, batch),
                 None => Ok(()),
             },
+            Purpose::Progress(id) => {
+                progress::reply(ctx, id, body);
+                Ok(())
+            }
             Purpose::Access(serial) => self.grants.responded(ctx, (peer, serial), body),
             _ => self.sync.response(ctx, peer, purpose, body),
         }
@@ -477,6 +486,7 @@ impl Machines {
             Command::CancelPull { release } => Ok(self.blobs.cancel(ctx, release)),
             Command::Reach(nodes) => Ok(texts::reach(ctx, &nodes)?),
             // Replies when the peers have.
+            Command::Progress(view) => return progress::query(ctx, id, &view),
             Command::Holders { release } => return self.blobs.holders(ctx, id, release),
         };
         ctx.reply(id, result);

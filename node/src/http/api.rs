@@ -25,6 +25,7 @@ pub mod models;
 pub(super) mod next;
 pub(super) mod node;
 pub(super) mod preview;
+mod progress;
 pub(super) mod receipts;
 pub(super) mod report;
 pub(super) mod runs;

@@ -187,6 +187,12 @@ fn show_text(found: &CampaignDetail, is_verbose: bool) -> String {
     if !rows.is_empty() {
         parts.push(text::table(&header, &rows));
     }
+    parts.extend(
+        found
+            .progress
+            .as_ref()
+            .map(crate::commands::challenges::progress_text),
+    );
     parts.extend(campaign.steps.iter().filter_map(withheld));
     parts.join("\n\n")
 }

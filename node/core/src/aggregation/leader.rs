@@ -7,7 +7,7 @@
 //! requests alike. Reports are verified in chunks, several under way at a time so that every core of every
 //! aggregator has work; both are bounded, so memory does not grow with the number of reports.
 
-mod inbox;
+pub(super) mod inbox;
 mod keys;
 mod led;
 mod verify;
@@ -21,8 +21,8 @@ use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Batch, StoreError};
 use fieldmark_protocol::report::{Receipt, Report};
 use fieldmark_protocol::task::Aggregator;
-use fieldmark_protocol::wire;
 use fieldmark_protocol::wire::rpc_response;
+use fieldmark_protocol::{PublicKey, wire};
 
 use crate::aggregation::jobs::{Combined, Initiated};
 use crate::aggregation::member::{self, Concluded};
@@ -73,6 +73,9 @@ impl Leader {
         let Some(mut led) = Led::new(&view.task, inbox::count(&ctx.view, batch)?) else {
             return Ok(());
         };
+        inbox::each(&ctx.view, batch, led.sizes.chunk(), |taken| {
+            led.list(taken.contributor)
+        })?;
         if Concluded::load(&ctx.view, batch)?.is_some() {
             led.stage = Stage::Concluding(BTreeMap::new());
             led.ask_helpers(ctx.now, Ask::Conclude);
@@ -163,6 +166,7 @@ impl Leader {
         }
         let mut writes = Batch::new();
         led.reports += 1;
+        led.list(report.metadata.contributor);
         inbox::put(&mut writes, &report, ctx.now, led.reports);
         member::note_id(&mut writes, &report.metadata);
         ctx.persist(writes);
@@ -174,6 +178,27 @@ impl Leader {
             reports: led.reports,
         });
         self.tick(ctx)
+    }
+
+    /// Responds to a [progress query](super::progress), but only to a member of the committee.
+    pub(crate) fn progress(
+        &self,
+        ctx: &mut Context<'_>,
+        peer: PublicKey,
+        inbound: InboundId,
+        query: &wire::InclusionQuery,
+    ) {
+        let batch = BatchId::from_wire(&query.task, query.window).ok();
+        let led = batch.and_then(|batch| self.batches.get(&batch));
+        let Some(led) = led.filter(|led| led.task.seat(&peer).is_some()) else {
+            return ctx.refuse(inbound, RefusalCode::Rejected, "invalid task or report id");
+        };
+        let list = wire::Inclusion {
+            index: 0,
+            count: led.reports,
+            path: led.listed.iter().map(|key| key.to_vec()).collect(),
+        };
+        ctx.respond(inbound, rpc_response::Body::Inclusion(list));
     }
 
     // --- time -------------------------------------------------------------------------------------

@@ -109,6 +109,8 @@ pub(crate) enum Purpose {
     Holds,
     /// Whether the peer holds the release that a user asks about.
     Holder(CommandId),
+    /// Who has reported to the window that a user asks about.
+    Progress(CommandId),
     /// To fetch this release first, for this node reaches nobody who has it.
     Help(RecordId),
     /// For the blob of an aggregator's share in a round.

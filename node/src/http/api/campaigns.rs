@@ -55,15 +55,20 @@ pub(crate) async fn show(
     Path(reference): Path<String>,
 ) -> Result<Json<CampaignDetail>, Failure> {
     let (node, trust) = (handle.clone(), handle.trust()?);
-    super::read(&handle, move |store| {
+    let mut shown = super::read(&handle, move |store| {
         let view = find(store, &reference)?;
-        Ok(Json(CampaignDetail {
+        Ok(CampaignDetail {
             summary: campaigns::summary(store, &view, &trust)?,
             own: own(&node, store, &view)?,
+            progress: None,
             payload: hex::encode(view.campaign.encode()),
-        }))
+        })
     })
-    .await
+    .await?;
+    if let Some(step) = shown.summary.steps.last() {
+        shown.progress = Box::pin(super::progress::of(&handle, step.task)).await?;
+    }
+    Ok(Json(shown))
 }
 
 fn own(node: &NodeHandle, store: &dyn Read, view: &CampaignView) -> Result<Option<OwnPart>, Failure> {

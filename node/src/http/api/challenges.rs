@@ -91,16 +91,20 @@ pub(crate) async fn show(
         trust.models_by.clear();
     }
     let node = handle.clone();
-    super::read(&handle, move |store| {
+    let mut shown = super::read(&handle, move |store| {
         let find = if to_join { find_to_join } else { find };
         let found = find(store, &reference)?;
-        Ok(Json(ChallengeDetail {
+        Ok(ChallengeDetail {
             contribution: super::joining::own(&node, &found.task)?,
             consent: fieldmark_node_core::series::consent::standing(store, &found.challenge.id)?,
             ..detail(store, &found, &trust)?
-        }))
+        })
     })
-    .await
+    .await?;
+    if !to_join {
+        shown.progress = Box::pin(super::progress::of(&handle, shown.row.task)).await?;
+    }
+    Ok(Json(shown))
 }
 
 /// Validates a challenge without signing it. Returns the errors found, if any.
@@ -403,6 +407,7 @@ pub(crate) fn detail(
         aborts: aborts(&found.batch),
         stopped: Series::of(store, &found.challenge.id)?.and_then(|series| Some(series.stopped?.reason)),
         contribution: None,
+        progress: None,
         consent: None,
     })
 }

@@ -98,8 +98,11 @@ pub(super) fn rejected(store: &dyn Read, batch: BatchId, chunk: usize) -> Result
     Ok(found)
 }
 
-/// Number of reports taken.
-pub(super) fn count(store: &dyn Read, batch: BatchId) -> Result<u64, StoreError> {
+/// Number of reports that this node has received as the leader.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn count(store: &dyn Read, batch: BatchId) -> Result<u64, StoreError> {
     let Some(bytes) = member::get(store, batch, member::UPLOADS, &[])? else {
         // A folder of a version that did not count.
         let mut found = 0;

@@ -9,7 +9,7 @@ use fieldmark_protocol::machine::{Batch, Column, StoreError};
 use fieldmark_protocol::report::Report;
 use fieldmark_protocol::task::{REPORTS_MAX, SKEW_MS, Task};
 use fieldmark_protocol::wire::rpc_request;
-use fieldmark_protocol::{Kind, ReportId, groups, wire};
+use fieldmark_protocol::{Kind, PublicKey, ReportId, groups, wire};
 use prost::Message;
 
 use super::inbox::{self, Body};
@@ -17,7 +17,7 @@ use super::keys::{Keys, Said};
 use super::verifying::Verifying;
 use super::{CHUNK, CHUNK_BYTES_MAX, RETRY_MS};
 use crate::aggregation::member::{self, Concluded};
-use crate::aggregation::params;
+use crate::aggregation::{params, progress};
 use crate::kernel::author::{self, Signer};
 use crate::kernel::context::{Ask, Context, Purpose};
 use crate::kernel::output::Event;
@@ -86,6 +86,8 @@ pub(super) struct Led {
     pub(super) reports: u64,
     /// Of them, rejected when the batch was verified before the deadline.
     pub(super) rejected: u64,
+    /// Contributors, for progress queries.
+    pub(super) listed: Vec<PublicKey>,
     pub(super) sizes: Sizes,
     /// When a helper is asked (again), by seat; absent while an answer is awaited.
     pub(super) ask_at: BTreeMap<(usize, Ask), u64>,
@@ -99,9 +101,16 @@ impl Led {
             stage: Stage::Collecting,
             reports,
             rejected: 0,
+            listed: Vec::new(),
             sizes: Sizes::of(task)?,
             ask_at: BTreeMap::new(),
         })
+    }
+
+    pub(super) fn list(&mut self, contributor: PublicKey) {
+        if self.listed.len() < progress::LISTED_MAX {
+            self.listed.push(contributor);
+        }
     }
 
     fn helpers(&self) -> std::ops::Range<usize> {
