@@ -5,4 +5,5 @@ pub(crate) mod dispatch;
 pub(crate) mod network;
 mod reach;
 pub(crate) mod run;
+mod transitions;
 pub(crate) mod trust;

@@ -64,7 +64,7 @@ pub fn pages(handle: NodeHandle) -> Router {
         .route("/campaigns/{id}", get(pages::campaign))
         .route("/campaigns/{id}/live", get(live::campaign))
         .route("/status", get(pages::status))
-        .merge(health::routes())
+        .merge(health::routes(false))
         .fallback(pages::nowhere)
         .layer(DefaultBodyLimit::max(0))
         .layer(middleware::map_response_with_state(

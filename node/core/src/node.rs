@@ -46,6 +46,7 @@ use crate::series::campaigns::Campaigns;
 use crate::series::consent::Consents;
 use crate::series::contributor::{self, Contributor};
 use crate::series::feedback::Feedback;
+use crate::series::monitor::Monitor;
 use crate::series::scheduler::{self, Scheduler};
 use crate::series::witness;
 use crate::served::{self, NewRequest, labels, traffic};
@@ -85,6 +86,7 @@ struct Machines {
     sync: Sync,
     blobs: Blobs,
     contributor: Contributor,
+    monitor: Monitor,
     leader: Leader,
     helper: Helper,
     reveal: Reveal,
@@ -137,6 +139,7 @@ impl NodeCore {
         machines.settle(&mut ctx)?;
         machines.tick(&mut ctx, introduction)?;
         machines.settle(&mut ctx)?;
+        machines.monitor.tick(&mut ctx)?;
         machines.audit.flush(&mut ctx, store)?;
         ctx.tell_holdings()?;
         ctx.tell_clock();
@@ -200,6 +203,7 @@ impl Machines {
         inventory::name(ctx)?;
         self.sync.start(ctx)?;
         self.blobs.start(ctx)?;
+        self.monitor.start(ctx)?;
         self.leader.start(ctx)?;
         self.reveal.start(ctx)?;
         self.shares.start(ctx)?;
@@ -558,6 +562,7 @@ impl Machines {
             if record.header().kind == Kind::Task
                 && let Some(task) = tasks::task(&ctx.view, &record.id())?
             {
+                self.monitor.task(ctx, &task)?;
                 self.leader.task(ctx, &task)?;
                 self.reveal.task(ctx, &task)?;
                 self.shares.task(ctx, &task)?;

@@ -5,5 +5,6 @@ pub mod consent;
 pub mod contributor;
 pub mod feedback;
 pub mod jobs;
+pub mod monitor;
 pub mod scheduler;
 pub(crate) mod witness;

@@ -60,7 +60,9 @@ pub(crate) async fn run(
     let mut jobs = JoinSet::new();
     let mut alarm: Option<AbortHandle> = None;
     let mut running: BTreeMap<JobId, Running> = BTreeMap::new();
+    let mut log = super::transitions::TransitionLog::default();
     while let Some(output) = outputs.recv().await {
+        log.write(&output);
         while jobs.try_join_next().is_some() {}
         let output = match network::command(output, &handle.counters) {
             Ok(Some(command)) => {

@@ -193,7 +193,7 @@ pub fn router(handle: NodeHandle) -> Router {
     // The page holds no data: it calls the API with the labelling token in its URL.
     let page = Router::new()
         .route("/label", get(served::page))
-        .merge(health::routes())
+        .merge(health::routes(true))
         .layer(middleware::from_fn_with_state(
             Guard::new(None, true),
             guard::check,

@@ -27,7 +27,7 @@ use fieldmark_protocol::{PublicKey, wire};
 use crate::aggregation::jobs::{Combined, Initiated};
 use crate::aggregation::member::{self, Concluded};
 use crate::kernel::context::{Ask, Context};
-use crate::kernel::output::{Event, InboundId};
+use crate::kernel::output::{Event, InboundId, Transition};
 use crate::kernel::rpc::RefusalCode;
 use inbox::taken;
 use led::{Led, Stage};
@@ -166,7 +166,9 @@ impl Leader {
         }
         let mut writes = Batch::new();
         led.reports += 1;
-        led.list(report.metadata.contributor);
+        let contributor = report.metadata.contributor;
+        led.list(contributor);
+        ctx.log(Transition::new("report", batch.task, "received", contributor));
         inbox::put(&mut writes, &report, ctx.now, led.reports);
         member::note_id(&mut writes, &report.metadata);
         ctx.persist(writes);

@@ -26,7 +26,7 @@ use crate::kernel::connections::{Calls, Connections, Listening, is_relayed, wait
 use crate::kernel::limits::{Admission, Limiter, Traffic};
 use crate::kernel::output::{
     CommandError, CommandId, Computation, Event, InboundId, JobId, Output, Provider, Reply, RequestId,
-    Verdict,
+    Transition, Verdict,
 };
 use crate::kernel::retention::Keeping;
 use crate::kernel::rpc;
@@ -532,6 +532,10 @@ impl<'a> Context<'a> {
 
     pub(crate) fn event(&mut self, event: Event) {
         self.push(Output::Event(event));
+    }
+
+    pub(crate) fn log(&mut self, transition: Transition) {
+        self.push(Output::Transition(transition));
     }
 
     pub(crate) fn timer(&mut self, at_ms: u64) {

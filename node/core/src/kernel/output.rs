@@ -100,6 +100,8 @@ pub enum Output<J = AnyJob> {
     },
     /// Tell whoever watches the node.
     Event(Event),
+    /// Write a line to the log.
+    Transition(Transition),
     /// What the node holds has changed in number; the first one comes with the start.
     Holdings(Holdings),
     /// How far this machine's clock is from those of the peers.
@@ -143,6 +145,31 @@ pub(crate) trait Computation: Any + Send + Sync {}
 
 /// A job whose type the kernel does not know.
 pub type AnyJob = Box<dyn Any + Send + Sync>;
+
+/// A change of state, for the log. No field may be derived from a dataset.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Transition {
+    /// `window`, `report`, `grant` or `download`.
+    pub subject: &'static str,
+    /// The task, model or release.
+    pub id: String,
+    /// The new state.
+    pub state: String,
+    /// Names, identities and reasons.
+    pub detail: String,
+}
+
+impl Transition {
+    /// A transition with these fields.
+    pub fn new(subject: &'static str, id: impl ToString, state: &str, detail: impl ToString) -> Self {
+        Self {
+            subject,
+            id: id.to_string(),
+            state: state.to_owned(),
+            detail: detail.to_string(),
+        }
+    }
+}
 
 /// What becomes of a gossip message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -232,6 +232,7 @@ fn sign(ctx: &mut Context<'_>, mut case: Case, body: Body) -> CommandResult {
         Err(error) => return refuse("invalid", error.to_string()),
     };
     ctx.audit(audit::entry(&ctx.view, &content)?);
+    ctx.log(audit::transition(&content));
     case.merge(statement);
     save(ctx, &case);
     Ok(Ok(done()))

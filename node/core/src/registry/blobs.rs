@@ -25,7 +25,7 @@ use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 
 use crate::kernel::context::{Context, Work};
-use crate::kernel::output::{CommandError, CommandId, Computation, Event, Reply};
+use crate::kernel::output::{CommandError, CommandId, Computation, Event, Reply, Transition};
 use downloaders::Downloaders;
 use help::Help;
 use holders::Questions;
@@ -203,6 +203,7 @@ impl Blobs {
             lent_at,
         };
         self.downloads.insert(id, download);
+        ctx.log(Transition::new("download", id, "started", view.label()));
         self.questions.ask_soon();
         self.tick(ctx)?;
         Ok(true)
@@ -248,6 +249,7 @@ impl Blobs {
         let mut batch = Batch::new();
         batch.delete(Column::Downloads, key(WANTED, &id));
         if let Some(download) = self.downloads.remove(&id) {
+            ctx.log(Transition::new("download", id, "cancelled", ""));
             ctx.persist(batch);
             ctx.cancel(|work| matches!(work, Work::Fetch { release, .. } if *release == id));
             for command in download.waiting.into_keys() {

@@ -7,6 +7,8 @@
     reason = "helpers of tests fail by panicking"
 )]
 
+mod operating;
+
 use std::collections::{BTreeMap, VecDeque};
 
 use fieldmark_fl::privacy::{Delta, Epsilon, calibrate};
@@ -35,6 +37,7 @@ use prost::Message;
 
 const SEATS: usize = 3;
 const NOW: u64 = 1_000_000;
+const WINDOW_SECONDS: u64 = 2 * 86_400;
 /// More than the chunks that are under way at a time.
 const REPORTS: usize = CHUNK * CHUNKS_MAX + CHUNK + 7;
 /// Where inbound requests come from: the network, or a seat in one of its lives. No answer reaches a later
@@ -76,7 +79,8 @@ fn task(reports: usize) -> Task {
         .with_name("many")
         .with_committee((0..SEATS).map(seat))
         .with_statistics(&[RecordId::new([1; 32])], &["clean"], 3)
-        .with_window(NOW - 1, NOW + 3_600_000);
+        .with_window(NOW - 1, NOW + WINDOW_SECONDS * 1_000);
+    task.patience_ms = params::patience_ms(0, WINDOW_SECONDS);
     task.privacy.epsilon_micro = 20_000_000;
     task.reports_expected = u32::try_from(reports).unwrap();
     let schema = Schema::new(&params::schema_params(&task)).unwrap();
@@ -104,6 +108,10 @@ struct World {
     receipts: BTreeMap<u64, rpc_response::Body>,
     now: u64,
     scores: BTreeMap<PublicKey, i32>,
+    /// The member that is offline.
+    down: Option<usize>,
+    /// Replies and transitions, with the member that they come from.
+    shown: Vec<(usize, Output)>,
 }
 
 impl World {
@@ -140,6 +148,8 @@ impl World {
             receipts: BTreeMap::new(),
             now: NOW,
             scores: BTreeMap::new(),
+            down: None,
+            shown: Vec::new(),
         };
         for seat in 0..SEATS {
             world
@@ -185,6 +195,9 @@ impl World {
         let Some((seat, input)) = self.waiting.pop_front() else {
             return false;
         };
+        if self.down == Some(seat) {
+            return true;
+        }
         let outputs = self.nodes[seat].step([(self.now, input)]).unwrap();
         for output in outputs {
             self.carry(seat, output);
@@ -230,6 +243,7 @@ impl World {
                 let result = compute::run(&work).unwrap();
                 self.waiting.push_back((seat, Input::Done { job, result }));
             }
+            Output::Reply { .. } | Output::Transition(_) => self.shown.push((seat, output)),
             Output::Score { peer, score } => {
                 self.scores.insert(peer, score);
             }

@@ -87,7 +87,7 @@ impl Led {
             |step: &Step| matches!(step, Step::Finish { answers, .. } if answers.len() + 1 == seats);
         for number in verifying.ready(finished) {
             if let Some(chunk) = verifying.chunks.remove(&number) {
-                ctx.persist(chunk.verdicts(batch));
+                chunk.verdicts(ctx, batch);
             }
         }
         self.start_chunks(ctx, batch)

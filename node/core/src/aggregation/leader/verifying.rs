@@ -11,6 +11,7 @@ use fieldmark_protocol::{PublicKey, ReportId, wire};
 use super::inbox::{self, Body};
 use crate::aggregation::jobs::{Fault, Initiated};
 use crate::kernel::context::{Ask, Context};
+use crate::kernel::output::Transition;
 
 /// What a seat said of each report: a verifier share, or why not.
 type Outcomes = BTreeMap<ReportId, Result<Vec<u8>, RejectionReason>>;
@@ -231,7 +232,7 @@ impl Chunk {
     }
 
     /// Every helper finished: the verdicts, durable with what they replace.
-    pub(super) fn verdicts(mut self, batch: BatchId) -> Batch {
+    pub(super) fn verdicts(mut self, ctx: &mut Context<'_>, batch: BatchId) {
         let mut writes = Batch::new();
         if let Step::Finish { messages, answers } = self.step {
             for id in messages.into_keys() {
@@ -245,10 +246,15 @@ impl Chunk {
                 Some(reason) => Err(*reason),
                 None => Ok(()),
             };
+            let (state, detail) = match verdict {
+                Ok(()) => ("accepted", report.contributor.to_string()),
+                Err(reason) => ("rejected", format!("{}: {}", report.contributor, reason.name())),
+            };
+            ctx.log(Transition::new("report", batch.task, state, detail));
             let place = (&report.contributor, report.received_at_ms, &report.id);
             inbox::decide(&mut writes, batch, place, verdict);
         }
-        writes
+        ctx.persist(writes);
     }
 }
 

@@ -7,6 +7,7 @@ use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::{PublicKey, RecordId};
 
 use crate::kernel::audit::{Action, Entry, consent_of};
+use crate::kernel::output::Transition;
 
 pub(super) fn entry(store: &dyn Read, content: &Content) -> Result<Entry, StoreError> {
     let subject = &content.subject;
@@ -33,6 +34,27 @@ pub(super) fn entry(store: &dyn Read, content: &Content) -> Result<Entry, StoreE
                 .filter(|_| decision.outcome != Outcome::Denial))
         }
     })
+}
+
+/// The log line for a statement that this node signs or receives.
+pub(super) fn transition(content: &Content) -> Transition {
+    let (model, mut detail) = (&content.subject.model, content.subject.customer.to_string());
+    let state = match &content.body {
+        Body::Acceptance(_) => "license-accepted",
+        Body::Request(_) => "requested",
+        Body::Decision(decision) => match decision.outcome {
+            Outcome::Grant { until_ms } => {
+                detail = format!(
+                    "{detail} for {}",
+                    length(until_ms.saturating_sub(content.created_at_ms))
+                );
+                "granted"
+            }
+            Outcome::Denial => "denied",
+            Outcome::Revocation => "revoked",
+        },
+    };
+    Transition::new("grant", model, state, detail)
 }
 
 fn who(store: &dyn Read, identity: &PublicKey) -> Result<String, StoreError> {

@@ -162,6 +162,9 @@ impl Arrival<'_> {
             summarise(ctx, &mut summary, &self.case);
             cases.insert(subject, summary);
             super::save(ctx, &self.case);
+            for statement in self.case.statements().iter().filter(|it| before.lacks(it)) {
+                ctx.log(super::audit::transition(statement.content()));
+            }
         }
         Ok(deferred)
     }
