@@ -8,7 +8,7 @@ use fieldmark_protocol::release::Access;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::boards::{Cell, Direction, Estimate};
+use crate::boards::{Cell, ContributorChange, Direction, Estimate};
 use crate::challenges::ChallengeRow;
 use crate::issues::IssueRow;
 use crate::releases::{ReleaseDetail, ReleaseRow};
@@ -164,6 +164,9 @@ pub struct HistoryPoint {
     pub rank_set: [u16; 2],
     /// The change since the previous point, if the two windows are comparable.
     pub change: Option<Direction>,
+    /// How the contributors or their volume changed, which can also move the score.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub turnover: Option<ContributorChange>,
 }
 
 /// Everything that a buyer needs to know about a release.

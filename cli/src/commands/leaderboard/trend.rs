@@ -64,7 +64,7 @@ pub(in crate::commands) fn trend_text(trend: &Trend) -> String {
     let changes = || trend.models.iter().flat_map(|model| &model.changes);
     if windows.iter().filter(|window| window.phase == "released").count() < 2 {
         lines.push("a trend needs at least two windows with a result".to_owned());
-    } else if changes().all(|change| change.direction == Direction::Unclear) {
+    } else if changes().all(|change| change.observed() == Direction::Unclear) {
         lines.push("no significant change between consecutive windows".to_owned());
     }
     let name = |at: usize| {
@@ -73,19 +73,20 @@ pub(in crate::commands) fn trend_text(trend: &Trend) -> String {
             .map_or_else(String::new, |window| text::plain(&window.name))
     };
     let certain = |model: &ModelTrend, change: &Change| {
-        let did = match change.direction {
+        let did = match change.observed() {
             Direction::Rose => "rose",
             Direction::Fell => "fell",
             Direction::Unclear => return None,
         };
         Some(format!(
-            "{} {did} by {} [{:+}, {:+}] from {} to {}",
+            "{} {did} by {} [{:+}, {:+}] from {} to {}{}",
             text::plain(&model.name),
             Fixed(change.difference.0.saturating_abs()),
             change.lo,
             change.hi,
             name(change.from),
-            name(change.to)
+            name(change.to),
+            change.contributors.map(|it| it.caveat()).unwrap_or_default()
         ))
     };
     for model in &trend.models {
@@ -214,6 +215,8 @@ mod tests {
             text.to_lowercase().contains("pooled") && text.contains("0.850 [0.840, 0.860]"),
             "{text}"
         );
+        let drop = "c@1 fell by 0.100 [-0.120, -0.080] from w0 to w1; the data also changed (12 → 11";
+        assert!(text.contains(drop), "{text}");
         assert!(text.contains("  low-light  0.650"), "{text}");
     }
 }

@@ -139,7 +139,7 @@ fn result(result: &FieldResult) -> String {
             opened,
             point.contributors.to_string(),
             score,
-            change.to_owned(),
+            change.to_owned() + &point.turnover.map(|it| it.caveat()).unwrap_or_default(),
         ]
     };
     let newest_first: Vec<_> = result.history.iter().rev().collect();

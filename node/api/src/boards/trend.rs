@@ -87,11 +87,23 @@ pub struct Change {
     pub lo: Fixed,
     /// Upper bound of the confidence interval.
     pub hi: Fixed,
-    /// `rose`, `fell` or `unclear` (no significant change).
+    /// `rose`, `fell` or `unclear`.
     pub direction: Direction,
     /// How the contributors changed; absent if they are considered the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub contributors: Option<ContributorChange>,
+}
+
+impl Change {
+    /// Which way the score moved significantly, even if a change in contributors could explain it.
+    #[must_use]
+    pub const fn observed(&self) -> Direction {
+        match (self.lo.0, self.hi.0) {
+            (1.., _) => Direction::Rose,
+            (_, ..0) => Direction::Fell,
+            _ => Direction::Unclear,
+        }
+    }
 }
 
 /// The observable change in contributors between two windows. Their identities are not public.
@@ -101,6 +113,14 @@ pub struct ContributorChange {
     pub reports: [u64; 2],
     /// Records in the later window minus records in the earlier one, including the noise of both.
     pub records: Estimate,
+}
+
+impl ContributorChange {
+    /// The caveat to append to a rise or fall.
+    #[must_use]
+    pub fn caveat(self) -> String {
+        format!("; the data also changed ({self}), which can move the score")
+    }
 }
 
 impl fmt::Display for ContributorChange {
@@ -152,7 +172,7 @@ pub enum Direction {
     Rose,
     /// Significant decrease.
     Fell,
-    /// No significant change: the intervals overlap, or a change in contributors could explain it.
+    /// The intervals overlap, or a different number of contributors could explain the change.
     Unclear,
 }
 

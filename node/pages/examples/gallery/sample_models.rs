@@ -202,6 +202,7 @@ fn result() -> FieldResult {
         score: estimate(score),
         rank_set: [1, 2],
         change: (window == 1).then_some(Direction::Fell),
+        turnover: None,
     };
     FieldResult {
         evidence: evidence(1, 0.89),

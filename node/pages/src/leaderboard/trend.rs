@@ -213,15 +213,16 @@ fn said(trend: &Trend, model: &ModelTrend) -> Markup {
         .changes
         .iter()
         .rev()
-        .find(|change| change.direction != Direction::Unclear);
+        .find(|change| change.observed() != Direction::Unclear);
     let newest = model.changes.last();
     let others = newest.and_then(|change| Some((change.contributors?, change.to)));
     html! {
         @if let Some(change) = certain {
-            strong { @if change.direction == Direction::Rose { "▲ rose " } @else { "▼ fell " } }
+            strong { @if change.observed() == Direction::Rose { "▲ rose " } @else { "▼ fell " } }
             (text::change(text::float(change.difference)))
             span.interval {
                 "[" (text::change(text::float(change.lo))) ", " (text::change(text::float(change.hi))) "] in " (name(change.to))
+                @if let Some(others) = change.contributors { (others.caveat()) }
             }
         } @else if newest.is_none() { span.none { "one window" } }
         @else if others.is_none() { span.none { "no significant change" } }

@@ -119,7 +119,8 @@ fn windows(points: &[HistoryPoint]) -> Markup {
                             tr {
                                 th scope="row" { a href={ "/challenges/" (point.challenge) } { (point.name) } }
                                 td { (text::day(point.opens_at_ms)) } td { (text::cell(cell)) }
-                                td { (text::ranks(point.rank_set)) } td { (point.contributors) } td { (change(point.change)) }
+                                td { (text::ranks(point.rank_set)) } td { (point.contributors) }
+                                td { (change(point.change)) @if let Some(it) = point.turnover { (it.caveat()) } }
                             }
                         }
                     }

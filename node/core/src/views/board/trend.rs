@@ -251,7 +251,7 @@ fn changes(places: &[Place<'_>]) -> Vec<Change> {
     pairs
         .filter_map(|(&(from, older, before), &(to, newer, after))| {
             let change = field_change(older, before, newer, after)?;
-            Some(Change {
+            let mut change = Change {
                 from,
                 to,
                 difference: fixed(change.difference),
@@ -263,7 +263,12 @@ fn changes(places: &[Place<'_>]) -> Vec<Change> {
                     scores::Direction::Unclear => Direction::Unclear,
                 },
                 contributors: contributor_change(&older.participation(), &newer.participation()),
-            })
+            };
+            // The same companies rarely have the same volume twice, so volume alone is only a caveat.
+            if older.participation().contributors == newer.participation().contributors {
+                change.direction = change.observed();
+            }
+            Some(change)
         })
         .collect()
 }
@@ -365,6 +370,26 @@ mod tests {
         assert_eq!((two.direction, two.contributors), (Direction::Fell, None));
         let blur = found.models[0].points[1].slices["blur"].score;
         assert_eq!(blur.map(|score| (score.to_f64() * 100.0).round()), Some(76.0));
+    }
+
+    #[test]
+    fn a_drop_is_reported_with_a_caveat_when_the_volume_grew() {
+        let mut field = Field::new();
+        let release = field.ada.release(&mut field.store, "1.0.0");
+        field.contributors = (12, 7_000);
+        let first = field.challenge("w0", &[release], &["clean"], &[&[90]]);
+        field.contributors = (12, 10_000);
+        field.next("w1", first, &[release], &["clean"], &[&[70]]);
+        let found = of(&field, &first, &mut TrendCache::default());
+        let change = &found.models[0].changes[0];
+        assert_eq!(change.direction, Direction::Fell);
+        assert!(
+            change
+                .contributors
+                .unwrap()
+                .caveat()
+                .contains("about 3,000 more records")
+        );
     }
 
     #[test]

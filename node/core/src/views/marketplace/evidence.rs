@@ -538,7 +538,8 @@ fn history(
             contributors: window.contributors,
             score: point.field.estimate()?,
             rank_set: point.rank,
-            change: change.map(|change| change.direction),
+            change: change.map(|change| change.observed()),
+            turnover: change.and_then(|change| change.contributors),
         })
     });
     Ok(points.collect())
