@@ -11,6 +11,7 @@ use anyhow::{Result, bail};
 use crate::workspace::{FEATURES, Workspace};
 
 mod graph;
+mod modules;
 #[cfg(test)]
 mod tests;
 
@@ -384,7 +385,8 @@ impl fmt::Display for Violation {
 /// When a rule is broken, or cargo cannot resolve the workspace.
 pub(crate) fn run(workspace: &Workspace) -> Result<()> {
     let graph = Graph::from_metadata(&workspace.metadata()?)?;
-    let violations = check(&graph);
+    let mut violations = modules::check(workspace.root())?;
+    violations.extend(check(&graph).iter().map(Violation::to_string));
     for violation in &violations {
         eprintln!("layers: {violation}");
     }
