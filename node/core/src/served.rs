@@ -28,6 +28,7 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::kernel::context::{CommandResult, Context, refuse};
 use crate::kernel::output::Reply;
+use crate::kernel::table::Table;
 use entry::Windows;
 use keep::Counts;
 
@@ -44,7 +45,7 @@ pub const SERVED_AT_ONCE_MAX: usize = ROWS_MAX;
 const PREDICTION: u8 = b'p';
 const PLACE: u8 = b'i';
 const TRAFFIC: u8 = b'j';
-const MODEL: u8 = b'm';
+const MODELS: Table<ServedModel> = Table::new(Column::Served, b"m");
 const COUNTS: u8 = b'c';
 const KEY: u8 = b'k';
 
@@ -61,18 +62,11 @@ fn place(at_ms: u64, id: &ServedId) -> Vec<u8> {
 }
 
 pub(crate) fn read<T: DeserializeOwned>(store: &dyn Read, key: &[u8]) -> Result<Option<T>, StoreError> {
-    let Some(bytes) = store.get(Column::Served, key)? else {
-        return Ok(None);
-    };
-    let value = serde_json::from_slice(&bytes);
-    value
-        .map(Some)
-        .map_err(|e| StoreError::damaged(Column::Served, key, e))
+    Table::new(Column::Served, b"").get(store, key)
 }
 
 pub(crate) fn write(writes: &mut Batch, key: Vec<u8>, value: &impl Serialize) {
-    // Serialising plain owned data to memory has no way to fail.
-    writes.put(Column::Served, key, serde_json::to_vec(value).unwrap_or_default());
+    Table::new(Column::Served, b"").put(writes, &key, value);
 }
 
 /// The key of a prediction.
@@ -88,7 +82,7 @@ fn put(writes: &mut Batch, kept: &Prediction) {
 }
 
 fn decode(at: &[u8], value: &[u8]) -> Result<Prediction, StoreError> {
-    serde_json::from_slice(value).map_err(|e| StoreError::damaged(Column::Served, at, e))
+    Table::new(Column::Served, b"").decode(at, value)
 }
 
 /// The prediction with this id.
@@ -110,7 +104,7 @@ pub fn prediction(store: &dyn Read, id: &ServedId) -> Result<Option<Prediction>,
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
 pub fn model(store: &dyn Read, id: &RecordId) -> Result<Option<ServedModel>, StoreError> {
-    if let Some(recorded) = read(store, &key(MODEL, &[id.as_bytes()]))? {
+    if let Some(recorded) = MODELS.get(store, id.as_bytes())? {
         return Ok(Some(recorded));
     }
     Ok(catalogue::release(store, id)?.map(|view| ServedModel {

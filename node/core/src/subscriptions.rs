@@ -28,6 +28,7 @@ use fieldmark_protocol::{PublicKey, RecordId, webhook};
 
 use crate::kernel::context::{CommandResult, Context, Work, refuse};
 use crate::kernel::output::{Computation, Event, Reply};
+use crate::kernel::table::Table;
 use crate::registry::access;
 use crate::views::news::{self, News};
 
@@ -42,7 +43,7 @@ pub const URL_BYTES_MAX: usize = 2048;
 /// Shortest time between two looks for news, in milliseconds: a busy ledger costs one look, not thousands.
 pub const LOOK_MS: u64 = 1_000;
 
-const SUBSCRIPTION: &[u8] = b"subscription/";
+const SUBSCRIPTIONS: Table<Subscription> = Table::new(Column::Meta, b"subscription/");
 const DELIVERED: &[u8] = b"delivered/";
 
 fn key(prefix: &[u8], parts: &[&[u8]]) -> Vec<u8> {
@@ -54,11 +55,7 @@ fn key(prefix: &[u8], parts: &[&[u8]]) -> Vec<u8> {
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
 pub fn subscriptions(store: &dyn Read) -> Result<Vec<Subscription>, StoreError> {
-    let parse = |(key, value): (Vec<u8>, Vec<u8>)| {
-        serde_json::from_slice(&value).map_err(|e| StoreError::damaged(Column::Meta, &key, e))
-    };
-    let entries = store.scan_all(Column::Meta, SUBSCRIPTION)?;
-    entries.into_iter().map(parse).collect()
+    SUBSCRIPTIONS.all(store)
 }
 
 /// Ids of what was delivered to a subscription.
@@ -150,7 +147,7 @@ impl Subscriptions {
             );
         }
         let mut batch = Batch::new();
-        put(&mut batch, &subscription)?;
+        SUBSCRIPTIONS.put(&mut batch, subscription.id.as_bytes(), &subscription);
         if before.is_none() && !history {
             let mut past = news::news(&ctx.view, &view.model(), &reading(ctx))?;
             // Unanswered access requests are delivered to later subscribers too.
@@ -178,7 +175,7 @@ impl Subscriptions {
             return refuse("not-found", format!("subscription {} not found", id.short()));
         }
         let mut batch = Batch::new();
-        batch.delete(Column::Meta, key(SUBSCRIPTION, &[id.as_bytes()]));
+        SUBSCRIPTIONS.delete(&mut batch, id.as_bytes());
         for (key, _) in ctx
             .view
             .scan_all(Column::Meta, &key(DELIVERED, &[id.as_bytes()]))?
@@ -247,7 +244,7 @@ impl Subscriptions {
             Cause::Gone => {
                 subscription.gone_at_ms = Some(ctx.now);
                 let mut batch = Batch::new();
-                put(&mut batch, subscription)?;
+                SUBSCRIPTIONS.put(&mut batch, subscription.id.as_bytes(), subscription);
                 ctx.persist(batch);
                 self.deliveries.remove(&id);
                 ctx.event(Event::WebhookGone { subscription: id });
@@ -344,14 +341,6 @@ impl Subscriptions {
         });
         next.min().unwrap_or(u64::MAX).min(look)
     }
-}
-
-fn put(batch: &mut Batch, subscription: &Subscription) -> Result<(), StoreError> {
-    let key = key(SUBSCRIPTION, &[subscription.id.as_bytes()]);
-    let json = serde_json::to_vec(subscription);
-    let json = json.map_err(|e| StoreError::damaged(Column::Meta, &key, e))?;
-    batch.put(Column::Meta, key, json);
-    Ok(())
 }
 
 fn mark(batch: &mut Batch, subscription: &ContentHash, item: &ContentHash, now: u64) {

@@ -15,7 +15,7 @@ pub(crate) struct Table<T> {
     value: PhantomData<T>,
 }
 
-impl<T: Serialize + DeserializeOwned> Table<T> {
+impl<T> Table<T> {
     pub(crate) const fn new(column: Column, prefix: &'static [u8]) -> Self {
         Self {
             column,
@@ -28,6 +28,12 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         [self.prefix, id].concat()
     }
 
+    pub(crate) fn delete(&self, writes: &mut Batch, id: &[u8]) {
+        writes.delete(self.column, self.key(id));
+    }
+}
+
+impl<T: DeserializeOwned> Table<T> {
     pub(crate) fn get(&self, store: &dyn Read, id: &[u8]) -> Result<Option<T>, StoreError> {
         let key = self.key(id);
         let value = store.get(self.column, &key)?;
@@ -40,18 +46,16 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         rows.iter().map(|(key, value)| self.decode(key, value)).collect()
     }
 
+    /// Decodes a row that the caller has scanned for.
+    pub(crate) fn decode(&self, key: &[u8], value: &[u8]) -> Result<T, StoreError> {
+        serde_json::from_slice(value).map_err(|error| StoreError::damaged(self.column, key, error))
+    }
+}
+
+impl<T: Serialize> Table<T> {
     pub(crate) fn put(&self, writes: &mut Batch, id: &[u8], value: &T) {
         // Serialising plain owned data to memory has no way to fail.
         let json = serde_json::to_vec(value).unwrap_or_default();
         writes.put(self.column, self.key(id), json);
-    }
-
-    pub(crate) fn delete(&self, writes: &mut Batch, id: &[u8]) {
-        writes.delete(self.column, self.key(id));
-    }
-
-    /// Decodes a row that the caller has scanned for.
-    pub(crate) fn decode(&self, key: &[u8], value: &[u8]) -> Result<T, StoreError> {
-        serde_json::from_slice(value).map_err(|error| StoreError::damaged(self.column, key, error))
     }
 }

@@ -22,6 +22,7 @@ use fieldmark_protocol::text;
 
 use crate::kernel::context::{CommandResult, Context};
 use crate::kernel::output::{CommandError, Reply};
+use crate::kernel::table::Table;
 use crate::privacy::budgets::{self, SourceBudget};
 
 mod copies;
@@ -46,19 +47,18 @@ impl Pinned {
     }
 }
 
+const DATASETS: Table<Dataset> = Table::new(Column::Datasets, b"");
+
 /// The datasets, by name.
 ///
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
 pub fn datasets(store: &dyn Read) -> Result<Vec<Dataset>, StoreError> {
-    let decode = |(key, value): (Vec<u8>, Vec<u8>)| {
-        serde_json::from_slice(&value).map_err(|e| StoreError::damaged(Column::Datasets, &key, e))
-    };
     store
         .scan_all(Column::Datasets, &[])?
         .into_iter()
         .filter(|(key, _)| key.first().is_some_and(|first| first.is_ascii_graphic()))
-        .map(decode)
+        .map(|(key, value)| DATASETS.decode(&key, &value))
         .collect()
 }
 
@@ -160,8 +160,7 @@ pub(crate) fn add(
         source,
         ..dataset.clone()
     };
-    let json = serde_json::to_vec(&dataset).unwrap_or_default();
-    batch.put(Column::Datasets, dataset.name.as_bytes(), json);
+    DATASETS.put(&mut batch, dataset.name.as_bytes(), &dataset);
     ctx.persist(batch);
     Ok(Ok(Reply::DatasetAdded {
         known_source,

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::draw::Rate;
 use super::entry::{self, Windows};
-use super::{COUNTS, MODEL, Origin, Prediction, TRAFFIC, key, key_of, prediction, put, read, write};
+use super::{COUNTS, MODELS, Origin, Prediction, TRAFFIC, key, key_of, prediction, put, read, write};
 use crate::kernel::context::{CommandResult, Context};
 use crate::kernel::output::Reply;
 
@@ -101,14 +101,7 @@ pub fn input(store: &dyn Read, kept: &Prediction) -> Result<Option<Vec<u8>>, Sto
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
 pub fn models(store: &dyn Read) -> Result<Vec<ServedModel>, StoreError> {
-    let decode = |(at, value): (Vec<u8>, Vec<u8>)| {
-        serde_json::from_slice(&value).map_err(|e| StoreError::damaged(Column::Served, &at, e))
-    };
-    store
-        .scan_all(Column::Served, &[MODEL])?
-        .into_iter()
-        .map(decode)
-        .collect()
+    MODELS.all(store)
 }
 
 /// Stores what a server recorded, and deletes what is beyond the limits.
@@ -118,9 +111,9 @@ pub(crate) fn record(ctx: &mut Context<'_>, recorded: Recorded, mut windows: Win
     totals.dropped += recorded.dropped;
     let mut models: BTreeMap<RecordId, ServedModel> = BTreeMap::new();
     for model in recorded.models.into_iter().filter(|_| keeping.inputs_max > 0) {
-        let (at, mut writes) = (key(MODEL, &[model.id.as_bytes()]), Batch::new());
-        if read::<ServedModel>(&ctx.view, &at)?.as_ref() != Some(&model) {
-            write(&mut writes, at, &model);
+        let mut writes = Batch::new();
+        if MODELS.get(&ctx.view, model.id.as_bytes())?.as_ref() != Some(&model) {
+            MODELS.put(&mut writes, model.id.as_bytes(), &model);
         }
         ctx.persist(writes);
         models.insert(model.id, model);
