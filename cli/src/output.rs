@@ -112,7 +112,7 @@ impl Output {
     /// Something to know beside the result.
     pub(crate) fn note(&self, text: &str) {
         if !self.quiet && !self.json {
-            Self::err(text);
+            Self::err(&inert(text));
         }
     }
 

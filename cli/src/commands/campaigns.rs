@@ -2,15 +2,14 @@
 
 mod create;
 mod join;
-mod metric;
 mod plan;
 mod refit;
 mod show;
-mod size;
 
 use anyhow::Context as _;
 use fieldmark_api::campaigns::{CampaignDetail, VerifiedCampaign};
 use fieldmark_api::datasets::{Dataset, Datasets};
+use fieldmark_node::training::{invalid, listed, refused, size};
 use fieldmark_protocol::campaign::Campaign as Signed;
 use fieldmark_protocol::manifest::{HEAD_FILE, MANIFEST_FILE};
 use serde_json::json;
@@ -20,12 +19,9 @@ use super::series::{self, SeriesKind};
 use crate::args::Global;
 use crate::args::campaigns::{Campaign, CampaignAction};
 use crate::client::{Client, encoded};
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::output::Output;
 use crate::text;
-
-/// Most names that a message lists.
-const LISTED_MAX: usize = 8;
 
 /// `campaign`
 pub(crate) fn campaign(global: &Global, args: &Campaign, out: &Output) -> anyhow::Result<()> {
@@ -109,35 +105,4 @@ fn registered(client: &Client, name: &str) -> anyhow::Result<Dataset> {
     };
     let found = datasets.into_iter().find(|dataset| dataset.name == name);
     Ok(found.ok_or_else(missing)?)
-}
-
-fn invalid(message: impl Into<String>) -> anyhow::Error {
-    Failure::new(Exit::Failed, "invalid", message).into()
-}
-
-fn refused(message: impl Into<String>) -> anyhow::Error {
-    Failure::new(Exit::Failed, "refused", message).into()
-}
-
-/// The first few names in quotes, and the number of the others.
-fn listed<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
-    let mut names = names.into_iter();
-    let quoted = |name: &String| format!("'{}'", text::plain(name));
-    let first: Vec<String> = names.by_ref().take(LISTED_MAX).map(quoted).collect();
-    match names.count() {
-        0 => first.join(", "),
-        more => format!("{} and {more} more", first.join(", ")),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn long_lists_are_shortened() {
-        let names: Vec<String> = (0..10).map(|number| number.to_string()).collect();
-        assert_eq!(listed(&names[..2]), "'0', '1'");
-        assert!(listed(&names).ends_with("'6', '7' and 2 more"));
-    }
 }

@@ -82,6 +82,10 @@ impl Host for Command {
         self.out.spinner(what)
     }
 
+    fn bar(&self, length: u64, what: &str) -> ProgressBar {
+        self.out.bar(length, what)
+    }
+
     fn records_bar(&self, what: &str) -> ProgressBar {
         self.out.records_bar(&text::plain(what))
     }

@@ -5,13 +5,14 @@ use std::path::{Component, Path, PathBuf};
 use fieldmark_api::campaigns::{CampaignDetail, CampaignPreview, CampaignSpec};
 use fieldmark_api::challenges::Mistake;
 use fieldmark_fl::gradient::INLINE_LENGTH_MAX;
+use fieldmark_node::training::plan::torchscript::check_trainable;
 use fieldmark_node_core::series::campaigns::comparison_metric;
 use fieldmark_node_core::specs::spec_file::Spec as _;
 use fieldmark_package::Package;
 use fieldmark_protocol::manifest::{HEAD_FILE, MANIFEST_FILE};
 use fieldmark_protocol::task::Extra;
 
-use super::{futile_comparison, plan, show, size};
+use super::{futile_comparison, show, size};
 use crate::args::campaigns::Create;
 use crate::args::{self, Global};
 use crate::commands::publish;
@@ -107,7 +108,7 @@ fn check_package(directory: &Path, spec: &CampaignSpec) -> Result<(), Mistake> {
         comparison_metric(spec, &manifest.model.labels, Extra::default())?;
     }
     if !spec.train.is_empty() {
-        let checked = plan::check_trainable(&package, &spec.train);
+        let checked = check_trainable(&package, &spec.train);
         let parameters = checked.map_err(|error| Mistake::new("train", causes(&error)))?;
         if parameters > INLINE_LENGTH_MAX as usize && is_implicitly_open(spec) {
             let message = "state who may join, with `eligible`, `endorsed_by` or `open = true`";

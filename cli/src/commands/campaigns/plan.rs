@@ -1,18 +1,23 @@
 //! `campaign plan`: a rehearsal on the author's own data, and the campaign file that follows from it.
 
-mod data;
 mod file;
-mod head;
 mod report;
 mod torchscript;
 
-pub(super) use self::torchscript::check_trainable;
+use std::fs;
+use std::path::Path;
+
+use anyhow::Context as _;
+use fieldmark_node::home::Home;
+use fieldmark_node::training::plan::{Request, head};
+use fieldmark_protocol::RecordId;
+
+use super::invalid;
 use crate::args::Global;
 use crate::args::campaigns::Plan as Args;
+use crate::client::data_dir;
+use crate::commands::{datasets, host, releases};
 use crate::output::Output;
-
-/// The fraction of the largest gain that the proposed ε may lack.
-const NEARLY: f64 = 0.05;
 
 /// `campaign plan`
 pub(super) fn plan(global: &Global, args: &Args, out: &Output) -> anyhow::Result<()> {
@@ -21,17 +26,59 @@ pub(super) fn plan(global: &Global, args: &Args, out: &Output) -> anyhow::Result
     }
     match (&args.train, &args.dataset) {
         (Some(part), Some(dataset)) => torchscript::plan(global, args, (part, dataset), out),
-        _ => head::plan(global, args, out),
+        _ => plan_head(global, args, out),
     }
 }
 
-/// The option with the least ε that gains nearly as much as any. `measure` returns an option's ε and gain.
-fn least_epsilon<T>(options: &[T], measure: impl Fn(&T) -> (f64, f64)) -> Option<&T> {
-    let gains = options.iter().map(|option| measure(option).1);
-    let most = gains.fold(f64::NEG_INFINITY, f64::max);
-    let enough = most - NEARLY * most.abs();
-    let sufficient = options.iter().filter(|&option| measure(option).1 >= enough);
-    sufficient.min_by(|&one, &other| measure(one).0.total_cmp(&measure(other).0))
+/// Writes both the base package and the campaign file, or neither.
+fn plan_head(global: &Global, args: &Args, out: &Output) -> anyhow::Result<()> {
+    let (host, request) = (host::new(global, &args.runner, out), request(args)?);
+    let directory = |file: &Path| file::package_directory(args, file, &request.draft.name);
+    let package = args.out.as_deref().map(directory).transpose()?;
+    let home = (package.as_ref()).and_then(|_| Home::open(&data_dir(global).ok()?).ok());
+    let is_restricted = |id: &RecordId| releases::is_restricted(global, id);
+    let proposal = head::plan(&host, &request, package.as_deref(), home.as_ref(), &is_restricted)?;
+    let written = args.out.as_deref().zip(package.as_deref());
+    if let Some((path, package)) = written {
+        // The error of the write is the one to report.
+        file::write(path, &proposal.spec).inspect_err(|_| drop(fs::remove_dir_all(package)))?;
+    }
+    out.result(&report::json(&proposal, written), || {
+        report::text(&proposal, written)
+    })
+}
+
+fn request(args: &Args) -> anyhow::Result<Request> {
+    Ok(Request {
+        draft: file::draft(args, file::name(args)),
+        model: args.model.clone(),
+        dataset: args.dataset.clone(),
+        reading: datasets::reading::options(&args.reading)?,
+        classes: stated_classes(args)?,
+        epsilons: args.epsilon.clone(),
+        aggregators: args.aggregators(),
+        dimension: args.dimension,
+        metric: args.metric.clone(),
+        positive: args.positive.clone(),
+        threshold: args.threshold,
+    })
+}
+
+fn stated_classes(args: &Args) -> anyhow::Result<Vec<String>> {
+    let Some(path) = &args.classes_file else {
+        return Ok(args.classes.iter().map(|class| class.trim().to_owned()).collect());
+    };
+    let text =
+        fs::read_to_string(path).with_context(|| format!("{}: cannot read the file", path.display()))?;
+    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+    let classes: Vec<String> = lines.filter(|line| !line.is_empty()).map(str::to_owned).collect();
+    if classes.is_empty() {
+        let path = path.display();
+        return Err(invalid(format!(
+            "{path}: the file is empty; write one class name per line"
+        )));
+    }
+    Ok(classes)
 }
 
 /// The arguments of `campaign plan MODEL --companies 5 --records 200` with these further words.
@@ -47,15 +94,4 @@ fn parsed(words: &[&str]) -> Args {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_least_epsilon_that_gains_nearly_as_much_as_any_is_chosen() {
-        let chosen = |options: &[(f64, f64)]| least_epsilon(options, |option| *option).map(|option| option.0);
-        assert_eq!(chosen(&[(8.0, 0.33), (2.0, 0.2), (4.0, 0.32)]), Some(4.0));
-        assert_eq!(chosen(&[(1.0, 0.1), (2.0, 0.3), (4.0, 0.4)]), Some(4.0));
-        assert_eq!(chosen(&[(1.0, -0.4), (2.0, -0.1), (4.0, -0.2)]), Some(2.0));
-        assert_eq!(chosen(&[]), None);
-    }
-}
+mod tests;

@@ -31,6 +31,8 @@ pub trait Host: std::fmt::Debug {
     fn observe(&self, facts: &[(crate::Fact, bool)]);
     /// Shows that work of unknown length is under way.
     fn spinner(&self, what: &str) -> ProgressBar;
+    /// A progress bar over `length` steps.
+    fn bar(&self, length: u64, what: &str) -> ProgressBar;
     /// A progress bar over records, whose length is set later.
     fn records_bar(&self, what: &str) -> ProgressBar;
     /// Reports the devices that were chosen for a model's runners.

@@ -1,4 +1,4 @@
-//! The campaign file that `plan` writes: its name, its checks, its text, and what is left to fill in.
+//! The campaign file that `plan` writes: its name, its text, and what is left to fill in.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write as _;
@@ -6,18 +6,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use fieldmark_api::campaigns::CampaignSpec;
-use fieldmark_api::challenges::Mistake;
-use fieldmark_fl::head::Scoring;
-use fieldmark_node_core::series::campaigns::comparison_metric;
+use fieldmark_node::training::plan::NAME_BYTES_MAX;
 use fieldmark_node_core::specs::spec_file::Spec as _;
-use fieldmark_protocol::task::Extra;
 
 use super::Args;
 use crate::commands::invite::quoted;
 use crate::failure::{Exit, Failure};
-
-/// The longest name of a campaign, whose comparison is named after it.
-const NAME_BYTES_MAX: usize = fieldmark_protocol::text::NAME_BYTES_MAX - "-result".len();
 
 /// The keys that are written, in paragraphs, each with its comment. Keys without a value are left out.
 const LAYOUT: [(&str, &[&str]); 9] = [
@@ -80,42 +74,6 @@ pub(super) fn draft(args: &Args, name: String) -> CampaignSpec {
         target_range: args.target_range,
         ..CampaignSpec::example()
     }
-}
-
-/// Adds the metric of the flags to a campaign that has its target range, or else these classes.
-pub(super) fn add_metric(
-    spec: &mut CampaignSpec,
-    args: &Args,
-    classes: &[String],
-) -> Result<Option<Scoring>, Failure> {
-    (spec.metric, spec.positive, spec.threshold) =
-        (args.metric.clone(), args.positive.clone(), args.threshold);
-    let extra = comparison_metric(spec, classes, Extra::default());
-    Ok(Scoring::of(
-        &extra.map_err(|mistake| Failure::usage(format!("--{mistake}")))?,
-    ))
-}
-
-/// Refuses what `campaign create` would refuse, except for a committee that is left to fill in.
-pub(super) fn check(spec: &CampaignSpec) -> Result<(), Failure> {
-    let mut mistakes = spec.mistakes();
-    mistakes.retain(|mistake| mistake.key != "committee" || !spec.committee.is_empty());
-    if spec.name.len() > NAME_BYTES_MAX {
-        let message = format!("must have at most {NAME_BYTES_MAX} characters");
-        mistakes.push(Mistake::new("name", message));
-    }
-    let describe = |mistake: &Mistake| match mistake.key.as_str() {
-        "name" | "committee" | "eligible" | "epsilon" | "delta" | "companies" | "records"
-        | "target_range" => {
-            format!("--{}: {}", mistake.key.replace('_', "-"), mistake.message)
-        }
-        _ => mistake.to_string(),
-    };
-    let messages: Vec<String> = mistakes.iter().map(describe).collect();
-    if messages.is_empty() {
-        return Ok(());
-    }
-    Err(Failure::usage(messages.join("; ")))
 }
 
 /// `--name`, or a valid name made from the campaign file, the dataset, the file of classes or the model.
@@ -240,6 +198,7 @@ pub(super) fn next_step(file: Option<&Path>, spec: &CampaignSpec) -> String {
 
 #[cfg(test)]
 mod tests {
+    use fieldmark_node::training::plan::check;
     use fieldmark_node_core::specs::spec_file::SpecFile;
 
     use super::super::parsed;

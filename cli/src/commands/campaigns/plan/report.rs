@@ -2,224 +2,214 @@
 
 use std::path::Path;
 
-use fieldmark_api::campaigns::CampaignSpec;
 use fieldmark_fl::head;
 use fieldmark_fl::head::plan::{Forecast, Plan, Scores};
+use fieldmark_node::training::metric::Metric;
+use fieldmark_node::training::plan::head::Proposal;
 use serde_json::{Value, json};
 
 use super::file;
-use crate::commands::campaigns::metric::Metric;
 use crate::text;
 
 const LEGEND: &str = "base: before training; alone: one company without the campaign; joint: the campaign's result;\n\
                       refitted: the result after a company refits it on its own records; hostile: joint with one hostile company,\n\
                       in the worst of the simulated attacks.";
 
-/// What `plan` found and wrote.
-pub(super) struct Report<'a> {
-    pub(super) backbone: &'a str,
-    pub(super) spec: &'a CampaignSpec,
-    /// Empty for regression.
-    pub(super) classes: &'a [String],
-    pub(super) rows: usize,
-    pub(super) labelled_rows: usize,
-    pub(super) metric: Metric,
-    pub(super) plans: &'a [Plan],
-    pub(super) chosen: &'a Plan,
-    /// The campaign file and the base package.
-    pub(super) written: Option<(&'a Path, &'a Path)>,
-    pub(super) notes: Vec<String>,
+/// The campaign file and the base package, if they were written.
+type Written<'a> = Option<(&'a Path, &'a Path)>;
+
+pub(super) fn json(proposal: &Proposal, written: Written<'_>) -> Value {
+    let scores = |scores: &Scores| json!({ "base": scores.base, "alone": scores.alone, "joint": scores.joint, "refitted": scores.refitted });
+    let forecast = |forecast: &Forecast| {
+        json!({
+            "own": scores(&forecast.own), "all": scores(&forecast.all), "hostile": forecast.hostile,
+            "simulated": forecast.is_simulated, "worthwhile": forecast.is_worthwhile,
+        })
+    };
+    let plan = |plan: &Plan| {
+        json!({
+            "epsilon": plan.epsilon, "dimension": plan.head.linear.dimension(), "rounds": plan.settings.rounds,
+            "parameters": parameters(plan), "forecast": plan.forecast.as_ref().map(forecast),
+        })
+    };
+    let objective = if proposal.classes.is_empty() {
+        "value"
+    } else {
+        "classes"
+    };
+    let plans: Vec<Value> = proposal.plans.iter().map(plan).collect();
+    let (file, package) = written.unzip();
+    json!({
+        "model": proposal.backbone, "name": proposal.spec.name, "objective": objective, "metric": proposal.metric.key(),
+        "classes": proposal.classes, "target_range": proposal.spec.target_range,
+        "rows": proposal.rows, "labelled_rows": proposal.labelled_rows,
+        "epsilon": proposal.chosen.epsilon, "dimension": proposal.chosen.head.linear.dimension(),
+        "rounds": proposal.chosen.settings.rounds, "parameters": parameters(&proposal.chosen), "plans": plans,
+        "file": file.map(Path::to_string_lossy), "package": package.map(Path::to_string_lossy),
+        "to_fill_in": file::to_fill_in(&proposal.spec), "notes": proposal.notes,
+    })
 }
 
-impl Report<'_> {
-    pub(super) fn json(&self) -> Value {
-        let scores = |scores: &Scores| json!({ "base": scores.base, "alone": scores.alone, "joint": scores.joint, "refitted": scores.refitted });
-        let forecast = |forecast: &Forecast| {
-            json!({
-                "own": scores(&forecast.own), "all": scores(&forecast.all), "hostile": forecast.hostile,
-                "simulated": forecast.is_simulated, "worthwhile": forecast.is_worthwhile,
-            })
-        };
-        let plan = |plan: &Plan| {
-            json!({
-                "epsilon": plan.epsilon, "dimension": plan.head.linear.dimension(), "rounds": plan.settings.rounds,
-                "parameters": parameters(plan), "forecast": plan.forecast.as_ref().map(forecast),
-            })
-        };
-        let objective = if self.classes.is_empty() {
-            "value"
-        } else {
-            "classes"
-        };
-        let plans: Vec<Value> = self.plans.iter().map(plan).collect();
-        let (file, package) = self.written.unzip();
-        json!({
-            "model": self.backbone, "name": self.spec.name, "objective": objective, "metric": self.metric.key(),
-            "classes": self.classes, "target_range": self.spec.target_range,
-            "rows": self.rows, "labelled_rows": self.labelled_rows,
-            "epsilon": self.chosen.epsilon, "dimension": self.chosen.head.linear.dimension(),
-            "rounds": self.chosen.settings.rounds, "parameters": parameters(self.chosen), "plans": plans,
-            "file": file.map(Path::to_string_lossy), "package": package.map(Path::to_string_lossy),
-            "to_fill_in": file::to_fill_in(self.spec), "notes": self.notes,
-        })
-    }
+pub(super) fn text(proposal: &Proposal, written: Written<'_>) -> String {
+    let (file, package) = written.unzip();
+    let package = package.map(|package| format!("wrote the base package {}\n", package.display()));
+    let next = package.unwrap_or_default() + &file::next_step(file, &proposal.spec);
+    let is_poor = proposal
+        .chosen
+        .forecast
+        .is_some_and(|forecast| !forecast.is_worthwhile);
+    let next = match is_poor && file.is_some() {
+        true => {
+            format!("{next}\nThis campaign is forecast not to be worth its ε, so consider not creating it.")
+        }
+        false => next,
+    };
+    let paragraphs = [
+        heading(proposal),
+        tables(proposal),
+        remarks(proposal).join("\n"),
+        next,
+    ];
+    paragraphs.join("\n\n")
+}
 
-    pub(super) fn text(&self) -> String {
-        let (file, package) = self.written.unzip();
-        let package = package.map(|package| format!("wrote the base package {}\n", package.display()));
-        let next = package.unwrap_or_default() + &file::next_step(file, self.spec);
-        let is_poor = self
-            .chosen
-            .forecast
-            .is_some_and(|forecast| !forecast.is_worthwhile);
-        let next = match is_poor && file.is_some() {
-            true => format!(
-                "{next}\nThis campaign is forecast not to be worth its ε, so consider not creating it."
-            ),
-            false => next,
-        };
-        let paragraphs = [self.heading(), self.tables(), self.remarks().join("\n"), next];
-        paragraphs.join("\n\n")
-    }
+fn heading(proposal: &Proposal) -> String {
+    let target = match proposal.spec.target_range {
+        Some([low, high]) => format!("a number in {low}..{high}"),
+        None => format!("{} classes", proposal.classes.len()),
+    };
+    let source = match proposal.rows {
+        0 => "the class names".to_owned(),
+        rows => format!("{rows} rows, {} of them labelled", proposal.labelled_rows),
+    };
+    let (spec, chosen) = (&proposal.spec, &proposal.chosen);
+    let settings = format!(
+        "ε = {}: dimension {}, {} parameters, {}",
+        chosen.epsilon,
+        chosen.head.linear.dimension(),
+        parameters(chosen),
+        text::plural(chosen.settings.rounds as usize, "round")
+    );
+    text::fields(&[
+        ("backbone", proposal.backbone.to_owned()),
+        ("head", format!("{target}, from {source}")),
+        (
+            "companies",
+            format!("{}, with {} records each", spec.companies, spec.records),
+        ),
+        ("chosen", settings),
+    ])
+}
 
-    fn heading(&self) -> String {
-        let target = match self.spec.target_range {
-            Some([low, high]) => format!("a number in {low}..{high}"),
-            None => format!("{} classes", self.classes.len()),
-        };
-        let source = match self.rows {
-            0 => "the class names".to_owned(),
-            rows => format!("{rows} rows, {} of them labelled", self.labelled_rows),
-        };
-        let (spec, chosen) = (self.spec, self.chosen);
-        let settings = format!(
-            "ε = {}: dimension {}, {} parameters, {}",
-            chosen.epsilon,
-            chosen.head.linear.dimension(),
-            parameters(chosen),
-            text::plural(chosen.settings.rounds as usize, "round")
-        );
-        text::fields(&[
-            ("backbone", self.backbone.to_owned()),
-            ("head", format!("{target}, from {source}")),
-            (
-                "companies",
-                format!("{}, with {} records each", spec.companies, spec.records),
-            ),
-            ("chosen", settings),
-        ])
-    }
+fn forecasts(proposal: &Proposal) -> impl Iterator<Item = (&Plan, &Forecast)> {
+    let plans = proposal.plans.iter();
+    plans.filter_map(|plan| Some((plan, plan.forecast.as_ref()?)))
+}
 
-    fn forecasts(&self) -> impl Iterator<Item = (&Plan, &Forecast)> {
-        let plans = self.plans.iter();
-        plans.filter_map(|plan| Some((plan, plan.forecast.as_ref()?)))
+fn tables(proposal: &Proposal) -> String {
+    let metric = proposal.metric;
+    let size = |plan: &Plan| {
+        vec![
+            plan.head.linear.dimension().to_string(),
+            plan.settings.rounds.to_string(),
+        ]
+    };
+    if forecasts(proposal).next().is_none() {
+        let row = |plan: &Plan| [vec![plan.epsilon.to_string()], size(plan)].concat();
+        let rows: Vec<Vec<String>> = proposal.plans.iter().map(row).collect();
+        return text::table(&["ε", "dimension", "rounds"], &rows);
     }
-
-    fn tables(&self) -> String {
-        let metric = self.metric;
-        let size = |plan: &Plan| {
-            vec![
-                plan.head.linear.dimension().to_string(),
-                plan.settings.rounds.to_string(),
+    let cells = |plan: &Plan, scores: &Scores| -> Vec<String> {
+        let scores = [scores.base, scores.alone, scores.joint, scores.refitted];
+        let scores = scores.map(|score| metric.text(score));
+        std::iter::once(plan.epsilon.to_string()).chain(scores).collect()
+    };
+    let (mut own, mut all) = (Vec::new(), Vec::new());
+    for (plan, forecast) in forecasts(proposal) {
+        own.push(cells(plan, &forecast.own));
+        all.push(
+            [
+                cells(plan, &forecast.all),
+                vec![metric.text(forecast.hostile)],
+                size(plan),
             ]
-        };
-        if self.forecasts().next().is_none() {
-            let row = |plan: &Plan| [vec![plan.epsilon.to_string()], size(plan)].concat();
-            let rows: Vec<Vec<String>> = self.plans.iter().map(row).collect();
-            return text::table(&["ε", "dimension", "rounds"], &rows);
-        }
-        let cells = |plan: &Plan, scores: &Scores| -> Vec<String> {
-            let scores = [scores.base, scores.alone, scores.joint, scores.refitted];
-            let scores = scores.map(|score| metric.text(score));
-            std::iter::once(plan.epsilon.to_string()).chain(scores).collect()
-        };
-        let (mut own, mut all) = (Vec::new(), Vec::new());
-        for (plan, forecast) in self.forecasts() {
-            own.push(cells(plan, &forecast.own));
-            all.push(
-                [
-                    cells(plan, &forecast.all),
-                    vec![metric.text(forecast.hostile)],
-                    size(plan),
-                ]
-                .concat(),
-            );
-        }
-        let stated = ["a company's own records", "the records of all companies"]
-            .map(|whose| format!("Forecast {} on {whose}", metric.name()));
-        let (own_title, all_title) = match metric {
-            Metric::Stated(_) => (stated[0].as_str(), stated[1].as_str()),
-            Metric::Accuracy => (
-                "Accuracy on a company's own label mix",
-                "Accuracy over all classes",
-            ),
-            Metric::MeanAbsoluteError => (
-                "Mean absolute error on a company's own records",
-                "Mean absolute error on the records of all companies",
-            ),
-        };
-        let header = ["ε", "base", "alone", "joint", "refitted"];
-        let longer = [header.as_slice(), ["hostile", "dimension", "rounds"].as_slice()].concat();
-        format!(
-            "{own_title}\n{}\n\n{all_title}\n{}\n\n{LEGEND}",
-            text::table(&header, &own),
-            text::table(&longer, &all)
-        )
+            .concat(),
+        );
     }
+    let stated = ["a company's own records", "the records of all companies"]
+        .map(|whose| format!("Forecast {} on {whose}", metric.name()));
+    let (own_title, all_title) = match metric {
+        Metric::Stated(_) => (stated[0].as_str(), stated[1].as_str()),
+        Metric::Accuracy => (
+            "Accuracy on a company's own label mix",
+            "Accuracy over all classes",
+        ),
+        Metric::MeanAbsoluteError => (
+            "Mean absolute error on a company's own records",
+            "Mean absolute error on the records of all companies",
+        ),
+    };
+    let header = ["ε", "base", "alone", "joint", "refitted"];
+    let longer = [header.as_slice(), ["hostile", "dimension", "rounds"].as_slice()].concat();
+    format!(
+        "{own_title}\n{}\n\n{all_title}\n{}\n\n{LEGEND}",
+        text::table(&header, &own),
+        text::table(&longer, &all)
+    )
+}
 
-    fn remarks(&self) -> Vec<String> {
-        let mut remarks = Vec::new();
-        match &self.chosen.forecast {
-            Some(forecast) => {
-                remarks.extend(self.worth());
-                remarks.push(format!(
-                    "At ε = {}, one hostile company of {} can take the joint model's {} from {} to {}.",
-                    self.chosen.epsilon,
-                    self.spec.companies,
-                    self.metric.name(),
-                    self.metric.text(forecast.all.joint),
-                    self.metric.text(forecast.hostile)
-                ));
-            }
-            None => remarks.push(
-                "There is no forecast, because it needs at least 10 labelled rows (--dataset, --label). The settings are defaults \
-                 for a campaign of this size, which may not be worth its ε."
-                    .to_owned(),
-            ),
-        }
-        if self.forecasts().any(|(_, forecast)| forecast.is_simulated) {
+fn remarks(proposal: &Proposal) -> Vec<String> {
+    let mut remarks = Vec::new();
+    match &proposal.chosen.forecast {
+        Some(forecast) => {
+            remarks.extend(worth(proposal));
             remarks.push(format!(
-                "The forecast rests on simulated records, because the companies have more than your {} labelled rows. More \
-                 rows make it more reliable.",
-                self.labelled_rows
+                "At ε = {}, one hostile company of {} can take the joint model's {} from {} to {}.",
+                proposal.chosen.epsilon,
+                proposal.spec.companies,
+                proposal.metric.name(),
+                proposal.metric.text(forecast.all.joint),
+                proposal.metric.text(forecast.hostile)
             ));
         }
-        if self.rows > 0 {
-            remarks.push(
-                "The projection and the base head are computed from your rows without privacy, and the campaign publishes \
-                 them: the rows must be fit to publish. Rows of a registered dataset need --allow-private-data when you create the campaign."
-                    .to_owned(),
-            );
-        }
-        remarks
+        None => remarks.push(
+            "There is no forecast, because it needs at least 10 labelled rows (--dataset, --label). The settings are defaults \
+             for a campaign of this size, which may not be worth its ε."
+                .to_owned(),
+        ),
     }
+    if forecasts(proposal).any(|(_, forecast)| forecast.is_simulated) {
+        remarks.push(format!(
+            "The forecast rests on simulated records, because the companies have more than your {} labelled rows. More \
+             rows make it more reliable.",
+            proposal.labelled_rows
+        ));
+    }
+    if proposal.rows > 0 {
+        remarks.push(
+            "The projection and the base head are computed from your rows without privacy, and the campaign publishes \
+             them: the rows must be fit to publish. Rows of a registered dataset need --allow-private-data when you create the campaign."
+                .to_owned(),
+        );
+    }
+    remarks
+}
 
-    /// Names the values of ε at which the campaign gains too little.
-    fn worth(&self) -> Option<String> {
-        let poor = self.forecasts().filter(|(_, forecast)| !forecast.is_worthwhile);
-        let poor: Vec<String> = poor.map(|(plan, _)| plan.epsilon.to_string()).collect();
-        let advice = if poor.len() == self.plans.len() {
-            " It needs more companies, more records or a larger ε."
-        } else {
-            ""
-        };
-        (!poor.is_empty()).then(|| {
-            format!(
-                "The campaign is not worth its ε at ε = {}: a company gains little or nothing over the base and training alone.{advice}",
-                poor.join(", ")
-            )
-        })
-    }
+/// Names the values of ε at which the campaign gains too little.
+fn worth(proposal: &Proposal) -> Option<String> {
+    let poor = forecasts(proposal).filter(|(_, forecast)| !forecast.is_worthwhile);
+    let poor: Vec<String> = poor.map(|(plan, _)| plan.epsilon.to_string()).collect();
+    let advice = if poor.len() == proposal.plans.len() {
+        " It needs more companies, more records or a larger ε."
+    } else {
+        ""
+    };
+    (!poor.is_empty()).then(|| {
+        format!(
+            "The campaign is not worth its ε at ε = {}: a company gains little or nothing over the base and training alone.{advice}",
+            poor.join(", ")
+        )
+    })
 }
 
 fn parameters(plan: &Plan) -> usize {
@@ -228,26 +218,61 @@ fn parameters(plan: &Plan) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use super::super::head::tests::planned;
+    use fieldmark_fl::head::plan::Settings;
+    use fieldmark_fl::head::{Head, Linear, Projection};
+
     use super::super::parsed;
     use super::*;
+
+    /// A plan whose joint model has this score over all classes, where one company alone has 0.74.
+    fn planned(epsilon: f64, joint: Option<f64>) -> Plan {
+        let scores = |joint: f64| Scores {
+            base: 0.5,
+            alone: 0.74,
+            joint,
+            refitted: joint + 0.01,
+        };
+        Plan {
+            epsilon,
+            head: Head {
+                projection: Projection::new(vec![0.0; 2], vec![1.0; 6]).unwrap(),
+                linear: Linear::new(vec![0.0; 6], vec![0.0; 2]).unwrap(),
+            },
+            settings: Settings {
+                rounds: 2,
+                sums_share: 0.6,
+                clip: 0.5,
+                learning_rate: 3.0,
+                scale: 20.0,
+                prior: 0.0,
+                bounds: vec![0.12, 0.03],
+            },
+            forecast: joint.map(|joint| Forecast {
+                own: scores(joint + 0.05),
+                all: scores(joint),
+                hostile: joint - 0.1,
+                is_simulated: true,
+                is_worthwhile: joint > 0.75,
+            }),
+        }
+    }
 
     fn report(plans: &[Plan], rows: usize) -> (String, Value) {
         let spec = file::draft(&parsed(&["--classes", "a,b"]), "tickets".to_owned());
         let classes = ["a".to_owned(), "b".to_owned()];
-        let report = Report {
-            backbone: "minilm@1.0.0",
-            spec: &spec,
-            classes: &classes,
+        let proposal = Proposal {
+            backbone: "minilm@1.0.0".to_owned(),
+            spec,
+            classes: classes.to_vec(),
             rows,
             labelled_rows: rows,
             metric: Metric::Accuracy,
-            plans,
-            chosen: plans.last().unwrap(),
-            written: Some((Path::new("my campaign.toml"), Path::new("tickets"))),
+            plans: plans.to_vec(),
+            chosen: plans.last().unwrap().clone(),
             notes: Vec::new(),
         };
-        (report.text(), report.json())
+        let written = Some((Path::new("my campaign.toml"), Path::new("tickets")));
+        (text(&proposal, written), json(&proposal, written))
     }
 
     #[test]

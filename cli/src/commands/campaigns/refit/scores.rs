@@ -1,12 +1,10 @@
-//! The four heads of `refit` on the held-out records: scores and paired differences with 95% confidence intervals.
+//! The scores of `refit`, as JSON and as text.
 
-use anyhow::Context as _;
-use fieldmark_fl::head::{Comparison, Example, Label, Linear, Objective, Scoring};
-use fieldmark_fl::paired::{Answers, Difference, Estimate};
-use fieldmark_fl::registry::Tally;
+use fieldmark_fl::paired::{Difference, Estimate};
+use fieldmark_node::training::metric::Metric;
+use fieldmark_node::training::refit::{PAIRS, Scores};
 use serde_json::{Value, json};
 
-use crate::commands::campaigns::metric::Metric;
 use crate::text;
 
 /// The heads in their order, each with what it is.
@@ -16,217 +14,103 @@ const HEADS: [(&str, &str); 4] = [
     ("joint", "the campaign's result"),
     ("refitted", "the result, refitted on your records"),
 ];
-/// The compared heads, by index. The first pair decides the conclusion.
-const PAIRS: [(usize, usize); 3] = [(3, 1), (2, 1), (2, 0)];
 
-/// Whether a view has features; those of a failure are zero.
-pub(super) fn is_usable(view: &[f32]) -> bool {
-    view.iter().any(|value| *value != 0.0)
+pub(super) fn scores_json(heads: &Scores) -> Value {
+    let entry = |((name, _), score): (&(&str, &str), &Estimate)| {
+        let score = json!({ "value": score.value, "low": score.low, "high": score.high });
+        ((*name).to_owned(), score)
+    };
+    Value::Object(HEADS.iter().zip(&heads.scores).map(entry).collect())
 }
 
-pub(super) struct Scores {
-    pub(super) metric: Metric,
-    label: String,
-    /// In the order of [`HEADS`].
-    scores: Vec<Estimate>,
-    /// In the order of [`PAIRS`]; positive if the first head is better.
-    gains: Vec<Difference>,
-    /// Whether the refitted head is the one trained alone.
-    ignores_joint: bool,
+pub(super) fn differences_json(heads: &Scores) -> Vec<Value> {
+    let entry = |((first, second), gain): ((usize, usize), &Difference)| {
+        let Estimate { value, low, high } = difference(heads, gain);
+        json!({
+            "first": name(first), "second": name(second), "value": value, "low": low, "high": high,
+            "significant": !gain.is_open(),
+        })
+    };
+    PAIRS.into_iter().zip(&heads.gains).map(entry).collect()
 }
 
-impl Scores {
-    /// Scores the heads on the views that have features and a label.
-    pub(super) fn new(
-        objective: Objective,
-        heads: &Comparison,
-        held_out: &[Example],
-    ) -> anyhow::Result<Self> {
-        let metric = Metric::of(None, objective != Objective::Classes);
-        let ignores_joint = heads.refitted == heads.alone;
-        let heads = [&heads.base, &heads.alone, &heads.joint, &heads.refitted];
-        // `Answers` has no interval for a mean absolute error, but it has one for the difference from a model without errors.
-        let perfect = heads.len();
-        let mut answers = match metric {
-            Metric::Accuracy => Answers::of_classes(heads.len()),
-            _ => Answers::of_numbers(heads.len() + 1),
+pub(super) fn tables(heads: &Scores) -> String {
+    let metric = heads.metric;
+    let score = |((name, about), score): (&(&str, &str), &Estimate)| {
+        let (low, high) = (metric.number(score.low), metric.number(score.high));
+        let score = format!("{} [{low}, {high}]", metric.text(score.value));
+        vec![(*name).to_owned(), score, (*about).to_owned()]
+    };
+    let scores: Vec<Vec<String>> = HEADS.iter().zip(&heads.scores).map(score).collect();
+    let difference = |((first, second), gain): ((usize, usize), &Difference)| {
+        let verdict = match gain.estimate.value > 0.0 {
+            _ if gain.is_open() => "no significant difference",
+            true => "significantly better",
+            false => "significantly worse",
         };
-        for example in held_out {
-            answers.begin_record();
-            for view in example.views.iter().filter(|view| is_usable(view)) {
-                match example.label {
-                    Some(Label::Class(class)) => {
-                        answers.class(0, heads.map(|head| predicted_class(head, view) == Some(class)));
-                    }
-                    Some(Label::Value(target)) => {
-                        let errors = heads.map(|head| predicted_value(head, view) - target);
-                        answers.number(target, errors.into_iter().chain([0.0]));
-                    }
-                    None => {}
-                }
-            }
+        let pair = format!("{} − {}", name(first), name(second));
+        vec![pair, difference_text(heads, gain), verdict.to_owned()]
+    };
+    let differences: Vec<Vec<String>> = PAIRS.into_iter().zip(&heads.gains).map(difference).collect();
+    format!(
+        "{}\n\n{}\n\nBrackets are 95% confidence intervals.",
+        text::table(&["model", &heads.label, "description"], &scores),
+        text::table(&["comparison", "paired difference", "result"], &differences)
+    )
+}
+
+/// Whether the company gained from the campaign.
+pub(super) fn conclusion(heads: &Scores) -> &'static str {
+    match heads.gains.first().filter(|gain| !gain.is_open()) {
+        _ if heads.ignores_joint => {
+            "Cross-validation on your records shows no gain from the joint model, so the refitted model is the one trained alone."
         }
-        let score = |head: usize| match metric {
-            Metric::Accuracy => answers.score(head),
-            _ => answers.difference(perfect, head).map(|error| Estimate {
-                low: error.estimate.low.max(0.0),
-                ..error.estimate
-            }),
-        };
-        let scores: Option<Vec<Estimate>> = (0..heads.len()).map(score).collect();
-        let gains = PAIRS.map(|(first, second)| answers.difference(first, second));
-        let gains: Option<Vec<Difference>> = gains.into_iter().collect();
-        let (scores, gains) = scores.zip(gains).context("no held-out record can be scored")?;
-        Ok(Self {
-            metric,
-            label: metric.name().to_owned(),
-            scores,
-            gains,
-            ignores_joint,
-        })
-    }
-
-    /// The same by the metric that the campaign states, which has this label.
-    pub(super) fn stated(
-        (scoring, label): (Scoring, String),
-        heads: &Comparison,
-        held_out: &[Example],
-    ) -> anyhow::Result<Self> {
-        let all = [&heads.base, &heads.alone, &heads.joint, &heads.refitted];
-        let mut tally = Tally::new(scoring.setting, [scoring.metric], all.len());
-        for example in held_out {
-            let Some(target) = example.label else { continue };
-            tally.begin_record();
-            for view in example.views.iter().filter(|view| is_usable(view)) {
-                tally.add(&all.map(|head| scoring.observe(&head.apply(view), target)));
-            }
+        Some(gain) if gain.estimate.value > 0.0 => {
+            "You gained from the campaign: the refitted model is significantly better than training alone."
         }
-        let compared = tally.compare(scoring.metric);
-        let scores: Option<Vec<Estimate>> = (0..all.len()).map(|head| compared.estimate(head)).collect();
-        let gains: Option<Vec<Difference>> = PAIRS
-            .iter()
-            .map(|(first, second)| compared.difference(*first, *second))
-            .collect();
-        let (scores, gains) = scores.zip(gains).with_context(|| {
-            format!(
-                "{label} is undefined on the held-out records, whose labels are all alike; add more records"
-            )
-        })?;
-        Ok(Self {
-            metric: Metric::Stated(scoring.metric),
-            label,
-            scores,
-            gains,
-            ignores_joint: heads.refitted == heads.alone,
-        })
-    }
-
-    pub(super) fn scores_json(&self) -> Value {
-        let entry = |((name, _), score): (&(&str, &str), &Estimate)| {
-            let score = json!({ "value": score.value, "low": score.low, "high": score.high });
-            ((*name).to_owned(), score)
-        };
-        Value::Object(HEADS.iter().zip(&self.scores).map(entry).collect())
-    }
-
-    pub(super) fn differences_json(&self) -> Vec<Value> {
-        let entry = |((first, second), gain): ((usize, usize), &Difference)| {
-            let Estimate { value, low, high } = self.difference(gain);
-            json!({
-                "first": name(first), "second": name(second), "value": value, "low": low, "high": high,
-                "significant": !gain.is_open(),
-            })
-        };
-        PAIRS.into_iter().zip(&self.gains).map(entry).collect()
-    }
-
-    pub(super) fn tables(&self) -> String {
-        let metric = self.metric;
-        let score = |((name, about), score): (&(&str, &str), &Estimate)| {
-            let (low, high) = (metric.number(score.low), metric.number(score.high));
-            let score = format!("{} [{low}, {high}]", metric.text(score.value));
-            vec![(*name).to_owned(), score, (*about).to_owned()]
-        };
-        let scores: Vec<Vec<String>> = HEADS.iter().zip(&self.scores).map(score).collect();
-        let difference = |((first, second), gain): ((usize, usize), &Difference)| {
-            let verdict = match gain.estimate.value > 0.0 {
-                _ if gain.is_open() => "no significant difference",
-                true => "significantly better",
-                false => "significantly worse",
-            };
-            let pair = format!("{} − {}", name(first), name(second));
-            vec![pair, self.difference_text(gain), verdict.to_owned()]
-        };
-        let differences: Vec<Vec<String>> = PAIRS.into_iter().zip(&self.gains).map(difference).collect();
-        format!(
-            "{}\n\n{}\n\nBrackets are 95% confidence intervals.",
-            text::table(&["model", &self.label, "description"], &scores),
-            text::table(&["comparison", "paired difference", "result"], &differences)
-        )
-    }
-
-    /// Whether the company gained from the campaign.
-    pub(super) fn conclusion(&self) -> &'static str {
-        match self.gains.first().filter(|gain| !gain.is_open()) {
-            _ if self.ignores_joint => {
-                "Cross-validation on your records shows no gain from the joint model, so the refitted model is the one trained alone."
-            }
-            Some(gain) if gain.estimate.value > 0.0 => {
-                "You gained from the campaign: the refitted model is significantly better than training alone."
-            }
-            Some(_) => {
-                "You did not gain from the campaign: the refitted model is significantly worse than training alone."
-            }
-            None => {
-                "On your records, there is no significant difference between the refitted model and training alone."
-            }
+        Some(_) => {
+            "You did not gain from the campaign: the refitted model is significantly worse than training alone."
+        }
+        None => {
+            "On your records, there is no significant difference between the refitted model and training alone."
         }
     }
+}
 
-    /// The first score minus the second, in the metric's unit.
-    fn difference(&self, gain: &Difference) -> Estimate {
-        let Estimate { value, low, high } = gain.estimate;
-        let [value, one, other] = [value, low, high].map(|gain| self.metric.gain(gain));
-        Estimate {
-            value,
-            low: one.min(other),
-            high: one.max(other),
-        }
+/// The first score minus the second, in the metric's unit.
+fn difference(heads: &Scores, gain: &Difference) -> Estimate {
+    let Estimate { value, low, high } = gain.estimate;
+    let [value, one, other] = [value, low, high].map(|gain| heads.metric.gain(gain));
+    Estimate {
+        value,
+        low: one.min(other),
+        high: one.max(other),
     }
+}
 
-    /// `+1.2 points [-0.3, +2.6]`
-    fn difference_text(&self, gain: &Difference) -> String {
-        let Estimate { value, low, high } = self.difference(gain);
-        let signed = |number: f64| {
-            let sign = if number < 0.0 { "" } else { "+" };
-            format!("{sign}{}", self.metric.number(number + 0.0))
-        };
-        let unit = if self.metric == Metric::Accuracy {
-            " points"
-        } else {
-            ""
-        };
-        format!("{}{unit} [{}, {}]", signed(value), signed(low), signed(high))
-    }
+/// `+1.2 points [-0.3, +2.6]`
+fn difference_text(heads: &Scores, gain: &Difference) -> String {
+    let Estimate { value, low, high } = difference(heads, gain);
+    let signed = |number: f64| {
+        let sign = if number < 0.0 { "" } else { "+" };
+        format!("{sign}{}", heads.metric.number(number + 0.0))
+    };
+    let unit = if heads.metric == Metric::Accuracy {
+        " points"
+    } else {
+        ""
+    };
+    format!("{}{unit} [{}, {}]", signed(value), signed(low), signed(high))
 }
 
 fn name(head: usize) -> &'static str {
     HEADS.get(head).map_or("", |head| head.0)
 }
 
-/// The first class with the highest logit.
-fn predicted_class(head: &Linear, features: &[f32]) -> Option<usize> {
-    let logits = head.apply(features).into_iter().enumerate();
-    let best = logits.reduce(|best, next| if next.1 > best.1 { next } else { best });
-    best.map(|(class, _)| class)
-}
-
-fn predicted_value(head: &Linear, features: &[f32]) -> f64 {
-    head.apply(features).first().copied().map_or(0.0, f64::from)
-}
-
 #[cfg(test)]
 mod tests {
+    use fieldmark_fl::head::{Comparison, Example, Label, Linear, Objective};
+
     use super::*;
 
     fn example(feature: f32, label: Label) -> Example {
@@ -249,16 +133,16 @@ mod tests {
         held_out.extend(vec![example(1.0, Label::Class(1)); 10]);
         held_out.push(example(0.0, Label::Class(1)));
         let scores = Scores::new(Objective::Classes, &heads, &held_out).unwrap();
-        let json = scores.scores_json();
+        let json = scores_json(&scores);
         let values = HEADS.map(|(name, _)| json[name]["value"].as_f64().unwrap());
         assert_eq!(values, [0.0, 0.75, 0.75, 1.0]);
-        let differences = scores.differences_json();
+        let differences = differences_json(&scores);
         assert_eq!(differences[0]["first"], "refitted");
         assert_eq!(differences[0]["value"], 0.25);
         assert_eq!(differences[1]["significant"], false);
-        assert!(scores.conclusion().starts_with("You gained"));
+        assert!(conclusion(&scores).starts_with("You gained"));
         // Wilson's interval of 30 in 40.
-        let tables = scores.tables();
+        let tables = tables(&scores);
         assert!(
             tables.contains("75.0% [59.8, 85.8]") && tables.contains("+25.0 points [+"),
             "{tables}"
@@ -278,18 +162,18 @@ mod tests {
         let held_out: Vec<Example> = targets.map(|target| example(1.0, Label::Value(target))).collect();
         let objective = Objective::Value { low: 0.0, high: 20.0 };
         let scores = Scores::new(objective, &heads, &held_out).unwrap();
-        let json = scores.scores_json();
+        let json = scores_json(&scores);
         let values = HEADS.map(|(name, _)| json[name]["value"].as_f64().unwrap());
         assert_eq!(values, [10.0, 1.0, 5.0, 4.0]);
-        let differences = scores.differences_json();
+        let differences = differences_json(&scores);
         let of = |pair: usize| ["low", "value", "high"].map(|key| differences[pair][key].as_f64().unwrap());
         assert!(of(0).is_sorted() && of(2).is_sorted());
         assert_eq!((of(0)[1], of(2)[1]), (3.0, -5.0));
-        assert!(scores.conclusion().starts_with("You did not gain"));
+        assert!(conclusion(&scores).starts_with("You did not gain"));
         assert!(Scores::new(objective, &heads, &[]).is_err());
 
         let refitted = heads.alone.clone();
         let scores = Scores::new(objective, &Comparison { refitted, ..heads }, &held_out).unwrap();
-        assert!(scores.conclusion().ends_with("the one trained alone."));
+        assert!(conclusion(&scores).ends_with("the one trained alone."));
     }
 }

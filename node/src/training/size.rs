@@ -8,7 +8,7 @@ use super::invalid;
 
 /// Refuses a head that does not fit a report of so many records, with the dimension that would. `bounds` are those of the rounds;
 /// without any, the default applies.
-pub(super) fn check(outputs: usize, dimension: usize, records: u32, bounds: &[f64]) -> anyhow::Result<()> {
+pub fn check(outputs: usize, dimension: usize, records: u32, bounds: &[f64]) -> anyhow::Result<()> {
     if dimension > head::dimension_max(outputs) {
         return Err(invalid(HeadError::TooLarge { outputs, dimension }.to_string()));
     }

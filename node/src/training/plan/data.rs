@@ -1,48 +1,45 @@
 //! The author's rows and classes for a head: read and checked before any model is downloaded or run.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::path::Path;
 
-use anyhow::Context as _;
 use fieldmark_fl::head::{self, Label};
 use fieldmark_node_data::{DataKind, DatasetFile, ReadOptions, Target, TargetKind, columns_of_labels};
-use fieldmark_pipeline::Host;
 use fieldmark_pipeline::unlabelled::{self, Opened};
+use fieldmark_pipeline::{Host, absolute};
 use fieldmark_prediction::{LabelRules, Signature};
 use fieldmark_protocol::manifest::Input;
 use fieldmark_protocol::release::{LABEL_BYTES_MAX, LABELS_MAX};
+use fieldmark_results::CommandError;
 
-use super::Args;
-use crate::commands::campaigns::{invalid, listed, size};
-use crate::commands::{absolute, datasets};
-use crate::failure::Failure;
+use super::Request;
+use crate::training::{invalid, listed, size};
 
 /// The slice of a dataset that defines none.
 const DEFAULT_SLICE: &str = "clean";
 
 /// What a head is planned from.
-pub(super) struct Data {
+#[derive(Debug)]
+pub struct Data {
     rows: Option<Opened>,
     /// In the order of the head's outputs; empty for regression.
-    pub(super) classes: Vec<String>,
-    pub(super) notes: Vec<String>,
+    pub classes: Vec<String>,
+    pub notes: Vec<String>,
 }
 
 impl Data {
-    /// Reads the classes and opens the rows. `inputs` are those of the backbone, if it is known already.
-    pub(super) fn open(host: &dyn Host, args: &Args, inputs: &[Input]) -> anyhow::Result<Self> {
-        let options = datasets::reading::options(&args.reading)?;
-        let classes = stated_classes(args)?;
-        let is_regression = is_regression(args, options.target)?;
+    /// Checks the classes and opens the rows. `inputs` are those of the backbone, if it is known already.
+    pub fn open(host: &dyn Host, request: &Request, inputs: &[Input]) -> anyhow::Result<Self> {
+        let (options, classes) = (request.reading.clone(), request.classes.clone());
+        let is_regression = is_regression(request, options.target)?;
         // Reading the rows can take a while.
         if !classes.is_empty() {
             check_classes(&classes)?;
-            check_size(args, classes.len())?;
+            check_size(request, classes.len())?;
         }
         let signature = Signature {
             strings: Default::default(),
-            title: args.model.clone(),
+            title: request.model.clone(),
             inputs: inputs.to_vec(),
             outputs: Vec::new(),
             labels: classes.clone(),
@@ -50,16 +47,16 @@ impl Data {
             rules: Default::default(),
         };
         let open = |path: &Path| open_rows(host, path, options, &signature);
-        let rows = args.dataset.as_deref().map(open).transpose()?;
+        let rows = request.dataset.as_deref().map(open).transpose()?;
         let notes = rows.iter().flat_map(|rows| rows.notes.clone()).collect();
         let mut data = Self { rows, classes, notes };
         if !is_regression {
             data.settle_classes()?;
-        } else if data.labelled().is_none() && args.target_range.is_none() {
+        } else if data.labelled().is_none() && request.draft.target_range.is_none() {
             let message = "the rows have no target column; name it with --label, or state its range with --target-range";
-            return Err(Failure::usage(message).into());
+            return Err(CommandError::usage(message).into());
         }
-        check_size(args, data.outputs())?;
+        check_size(request, data.outputs())?;
         Ok(data)
     }
 
@@ -77,13 +74,14 @@ impl Data {
         self.classes.len().max(1)
     }
 
-    pub(super) fn slices(&self) -> Vec<String> {
+    /// The slices to train on.
+    pub fn slices(&self) -> Vec<String> {
         let of_file = self.file().map(|file| file.summary().slices.clone());
         of_file.unwrap_or_else(|| vec![DEFAULT_SLICE.to_owned()])
     }
 
     /// The label of a row; `None` if the rows have no labels, or its label is not a class.
-    pub(super) fn label(&self, target: &Target) -> Option<Label> {
+    pub fn label(&self, target: &Target) -> Option<Label> {
         let file = self.labelled()?;
         if self.classes.is_empty() {
             return target.value().map(Label::Value);
@@ -94,7 +92,7 @@ impl Data {
     }
 
     /// The class names as texts to embed. There are none if the rows are not texts, or if the classes are only numbered.
-    pub(super) fn class_texts(&self) -> Vec<String> {
+    pub fn class_texts(&self) -> Vec<String> {
         let is_text = self
             .file()
             .is_none_or(|file| file.summary().kind == DataKind::Texts);
@@ -115,7 +113,7 @@ impl Data {
             if self.classes.is_empty() {
                 let message = "the rows have no label column, so the classes are unknown; name the column with --label, or \
                                the classes with --classes or --classes-file";
-                return Err(Failure::usage(message).into());
+                return Err(CommandError::usage(message).into());
             }
             return Ok(());
         };
@@ -144,34 +142,17 @@ impl Data {
 }
 
 /// Whether the target is a number. Refuses flags that do not go with the kind of target.
-fn is_regression(args: &Args, target: TargetKind) -> Result<bool, Failure> {
-    let has_classes = !args.classes.is_empty() || args.classes_file.is_some();
+fn is_regression(request: &Request, target: TargetKind) -> Result<bool, CommandError> {
+    let has_classes = !request.classes.is_empty();
     let message = match target {
-        TargetKind::Class if args.target_range.is_some() => "--target-range needs --target value",
+        TargetKind::Class if request.draft.target_range.is_some() => "--target-range needs --target value",
         TargetKind::Value if has_classes => "--classes and --classes-file need --target class",
         TargetKind::Class | TargetKind::Value => return Ok(target == TargetKind::Value),
         _ => {
             "a head predicts a class or a number; use --target class or --target value, also for rows without labels"
         }
     };
-    Err(Failure::usage(message))
-}
-
-fn stated_classes(args: &Args) -> anyhow::Result<Vec<String>> {
-    let Some(path) = &args.classes_file else {
-        return Ok(args.classes.iter().map(|class| class.trim().to_owned()).collect());
-    };
-    let text =
-        fs::read_to_string(path).with_context(|| format!("{}: cannot read the file", path.display()))?;
-    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
-    let classes: Vec<String> = lines.filter(|line| !line.is_empty()).map(str::to_owned).collect();
-    if classes.is_empty() {
-        let path = path.display();
-        return Err(invalid(format!(
-            "{path}: the file is empty; write one class name per line"
-        )));
-    }
-    Ok(classes)
+    Err(CommandError::usage(message))
 }
 
 /// Opens the rows with their labels, if a column has them.
@@ -247,14 +228,14 @@ fn check_classes(classes: &[String]) -> anyhow::Result<()> {
 }
 
 /// Checks the size of the head with the stated dimension, or else with the largest that a plan could choose.
-fn check_size(args: &Args, outputs: usize) -> anyhow::Result<()> {
+fn check_size(request: &Request, outputs: usize) -> anyhow::Result<()> {
     let largest = head::dimension_max(outputs);
-    let dimension = args.dimension.map_or(largest, |dimension| dimension as usize);
-    size::check(outputs, dimension, args.records, &[])
+    let dimension = request.dimension.map_or(largest, |dimension| dimension as usize);
+    size::check(outputs, dimension, request.draft.records, &[])
 }
 
 /// The range of these targets, rounded outwards so that it has round ends and does not reveal the extreme rows.
-pub(super) fn range_of(targets: impl IntoIterator<Item = f64>) -> anyhow::Result<[f64; 2]> {
+pub fn range_of(targets: impl IntoIterator<Item = f64>) -> anyhow::Result<[f64; 2]> {
     let widen = |(low, high): (f64, f64), value: f64| (low.min(value), high.max(value));
     let (low, high) = targets
         .into_iter()
@@ -271,6 +252,3 @@ pub(super) fn range_of(targets: impl IntoIterator<Item = f64>) -> anyhow::Result
     let decimal = |steps: f64| format!("{steps}e{exponent}").parse().unwrap_or(steps * step) + 0.0;
     Ok([(low / step).floor(), (high / step).ceil()].map(decimal))
 }
-
-#[cfg(test)]
-mod tests;

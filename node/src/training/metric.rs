@@ -5,7 +5,7 @@ use fieldmark_fl::registry::Definition;
 
 /// What a model is scored by.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Metric {
+pub enum Metric {
     Accuracy,
     MeanAbsoluteError,
     /// The metric that the campaign states.
@@ -13,7 +13,8 @@ pub(super) enum Metric {
 }
 
 impl Metric {
-    pub(super) const fn of(scoring: Option<Scoring>, is_regression: bool) -> Self {
+    /// The stated metric, or the default for the kind of target.
+    pub const fn of(scoring: Option<Scoring>, is_regression: bool) -> Self {
         if let Some(scoring) = scoring {
             Self::Stated(scoring.metric)
         } else if is_regression {
@@ -24,7 +25,7 @@ impl Metric {
     }
 
     /// Its name in JSON.
-    pub(super) const fn key(self) -> &'static str {
+    pub const fn key(self) -> &'static str {
         match self {
             Self::Accuracy => "accuracy",
             Self::MeanAbsoluteError => "mean_absolute_error",
@@ -33,7 +34,7 @@ impl Metric {
     }
 
     /// Its name in text.
-    pub(super) const fn name(self) -> &'static str {
+    pub const fn name(self) -> &'static str {
         match self {
             Self::Accuracy => "accuracy",
             Self::MeanAbsoluteError => "mean absolute error",
@@ -42,7 +43,7 @@ impl Metric {
     }
 
     /// Converts a difference of two scores to a gain, which is positive if the first is better, or the reverse.
-    pub(super) fn gain(self, difference: f64) -> f64 {
+    pub fn gain(self, difference: f64) -> f64 {
         match self {
             Self::Accuracy => difference,
             // Unlike negation, this does not turn 0 into −0.
@@ -52,7 +53,7 @@ impl Metric {
     }
 
     /// `84.2%`, or an error in the target's unit.
-    pub(super) fn text(self, score: f64) -> String {
+    pub fn text(self, score: f64) -> String {
         match self {
             Self::Accuracy => format!("{}%", self.number(score)),
             _ => self.number(score),
@@ -60,7 +61,7 @@ impl Metric {
     }
 
     /// A score without its unit, as `evaluate` prints it.
-    pub(super) fn number(self, score: f64) -> String {
+    pub fn number(self, score: f64) -> String {
         match self {
             Self::Accuracy => format!("{:.1}", score * 100.0),
             Self::Stated(metric) if metric.range.1.is_finite() => format!("{score:.4}"),

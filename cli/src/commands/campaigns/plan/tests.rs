@@ -1,10 +1,11 @@
 //! Classes, labels and ranges, and what is refused before a model runs.
 
-use super::super::parsed;
+use fieldmark_fl::head::Label;
+use fieldmark_node::training::plan::data::{Data, range_of};
+use fieldmark_node_data::Target;
+use fieldmark_protocol::release::LABELS_MAX;
+
 use super::*;
-use crate::args::Global;
-use crate::commands::host;
-use crate::output::Output;
 
 /// Opens a table of twelve texts, whose second column has this name and alternates between two labels.
 fn open(column: Option<&str>, flags: &[&str]) -> anyhow::Result<Data> {
@@ -25,7 +26,7 @@ fn open(column: Option<&str>, flags: &[&str]) -> anyhow::Result<Data> {
         quiet: true,
     };
     let host = host::new(&global, &args.runner, &Output::new(false, true));
-    Data::open(&*host, &args, &[])
+    Data::open(&*host, &request(&args)?, &[])
 }
 
 fn refusal(column: Option<&str>, flags: &[&str]) -> String {
@@ -43,7 +44,7 @@ fn classes_come_from_the_label_column_whatever_its_name() {
         assert_eq!(data.classes, ["card_lost", "top-up"], "{column}");
         assert_eq!(data.class_texts(), ["card lost", "top up"]);
         assert_eq!(data.label(&class("top-up")), Some(Label::Class(1)));
-        assert_eq!(data.slices(), [DEFAULT_SLICE]);
+        assert_eq!(data.slices(), ["clean"]);
     }
 }
 

@@ -1,28 +1,22 @@
-//! `campaign plan` without `--train`: builds a head on a backbone's vectors, rehearses its training, and writes the base package.
+//! Builds a head on a backbone's vectors, rehearses its training, and writes the base package.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use fieldmark_api::campaigns::CampaignSpec;
 use fieldmark_fl::head::plan::{Forecast, Plan, Scenario};
 use fieldmark_fl::head::{self, Example, Label, Objective, Scoring};
-use fieldmark_node::home::Home;
-use fieldmark_node::training::features::{self, Row};
-use fieldmark_node::training::fingerprint;
 use fieldmark_package::head::{NewHead, attach};
-use fieldmark_pipeline::Context;
 use fieldmark_pipeline::models::Models;
+use fieldmark_pipeline::{Context, absolute};
+use fieldmark_protocol::RecordId;
 
 use super::data::{self, Data};
-use super::report::Report;
-use super::{Args, file, least_epsilon};
-use crate::args::Global;
-use crate::client::data_dir;
-use crate::commands::campaigns::metric::Metric;
-use crate::commands::campaigns::{invalid, refused, size};
-use crate::commands::{absolute, host, releases};
-use crate::output::Output;
+use super::{Request, add_metric, check, least_epsilon};
+use crate::home::Home;
+use crate::training::features::{self, Row};
+use crate::training::metric::Metric;
+use crate::training::{fingerprint, invalid, refused, size};
 
 /// Most rows that the backbone runs on.
 const ROWS_MAX: u32 = 3_000;
@@ -41,52 +35,73 @@ struct Backbone {
     title: String,
 }
 
-pub(super) fn plan(global: &Global, args: &Args, out: &Output) -> anyhow::Result<()> {
-    let host = host::new(global, &args.runner, out);
-    let mut spec = file::draft(args, file::name(args));
-    for epsilon in &args.epsilon {
+/// The rehearsals of a head campaign, and the campaign that is proposed.
+#[derive(Debug)]
+pub struct Proposal {
+    pub backbone: String,
+    pub spec: CampaignSpec,
+    /// Empty for regression.
+    pub classes: Vec<String>,
+    pub rows: usize,
+    pub labelled_rows: usize,
+    pub metric: Metric,
+    pub plans: Vec<Plan>,
+    pub chosen: Plan,
+    pub notes: Vec<String>,
+}
+
+/// Plans a head campaign. With `package`, writes the base package there, and stores the fingerprint of the rows in `home`.
+///
+/// # Errors
+/// The request, the rows or the backbone allow no campaign, or the package cannot be written.
+pub fn plan(
+    host: &Context,
+    request: &Request,
+    package: Option<&Path>,
+    home: Option<&Home>,
+    is_restricted: &dyn Fn(&RecordId) -> anyhow::Result<bool>,
+) -> anyhow::Result<Proposal> {
+    let mut spec = request.draft.clone();
+    for epsilon in &request.epsilons {
         spec.epsilon = *epsilon;
-        file::check(&spec)?;
+        check(&spec)?;
     }
-    let directory = |file: &Path| file::package_directory(args, file, &spec.name);
-    let package = args.out.as_deref().map(directory).transpose()?;
-    let mut data = open(&host, args, None, out)?;
+    let mut data = open(host, request, None)?;
     spec.slices = data.slices();
-    file::check(&spec)?;
+    check(&spec)?;
 
     // A regression's range is known only once the rows are read, and any range shows whether the metric fits.
-    let range = data.classes.is_empty().then_some([0.0, 1.0]);
-    file::add_metric(
-        &mut CampaignSpec {
-            target_range: range,
-            ..spec.clone()
-        },
-        args,
-        &data.classes,
-    )?;
-    let backbone = Backbone::find(global, &host, &args.model)?;
+    let mut probe = spec.clone();
+    probe.target_range = data.classes.is_empty().then_some([0.0, 1.0]);
+    add_metric(&mut probe, request, &data.classes)?;
+    let backbone = Backbone::find(host, &request.model, is_restricted)?;
     if backbone.has_named_columns() {
-        data = open(&host, args, Some(&backbone), out)?;
+        data = open(host, request, Some(&backbone))?;
     }
-    data.notes.iter().for_each(|note| out.note(note));
-    let (rows, mut notes) = backbone.examples(&host, &data)?;
-    let names = backbone.class_vectors(&host, &data)?;
+    data.notes.iter().for_each(|note| host.note(note));
+    let (rows, mut notes) = backbone.examples(host, &data)?;
+    let names = backbone.class_vectors(host, &data)?;
     if data.classes.is_empty() {
-        spec.target_range = Some(target_range(args, &rows, &mut notes)?);
-        file::check(&spec)?;
+        spec.target_range = Some(target_range(request, &rows, &mut notes)?);
+        check(&spec)?;
     }
-    notes.iter().for_each(|note| out.note(note));
+    notes.iter().for_each(|note| host.note(note));
 
-    let scoring = file::add_metric(&mut spec, args, &data.classes)?;
+    let scoring = add_metric(&mut spec, request, &data.classes)?;
     let metric = Metric::of(scoring, spec.target_range.is_some());
-    let plans = rehearse(args, &scenario(args, &spec, &data, scoring), (&rows, &names), out)?;
+    let plans = rehearse(
+        request,
+        &scenario(request, &spec, &data, scoring),
+        (&rows, &names),
+        host,
+    )?;
     let chosen = choose(&plans, metric).context("no ε was given")?;
-    let spec = with_settings(spec, chosen, package.as_deref());
-    if let (Some(file), Some(package)) = (&args.out, &package) {
-        let home = data_dir(global)
-            .ok()
-            .and_then(|directory| Home::open(&directory).ok());
-        let record = |rows| fingerprint::record(rows, &chosen.head, home.as_ref());
+    let spec = with_settings(spec, chosen, package);
+    if let Some(package) = package {
+        check(&spec)?;
+        let (linear, bounds) = (&chosen.head.linear, &chosen.settings.bounds);
+        size::check(linear.outputs(), linear.dimension(), spec.records, bounds)?;
+        let record = |rows| fingerprint::record(rows, &chosen.head, home);
         let fingerprint = data.file().map(record).transpose()?;
         let new = NewHead {
             name: &spec.name,
@@ -95,37 +110,39 @@ pub(super) fn plan(global: &Global, args: &Args, out: &Output) -> anyhow::Result
             labels: &data.classes,
             fingerprint: fingerprint.as_deref(),
         };
-        write(&backbone.directory, &new, &spec, (file, package))?;
+        attach(&backbone.directory, package, &new)?;
     }
-    let report = Report {
-        backbone: &backbone.title,
-        spec: &spec,
-        classes: &data.classes,
+    Ok(Proposal {
+        backbone: backbone.title,
+        spec,
+        classes: data.classes,
         rows: rows.len(),
         labelled_rows: rows.iter().filter(|row| row.label.is_some()).count(),
         metric,
-        plans: &plans,
-        chosen,
-        written: args.out.as_deref().zip(package.as_deref()),
-        notes: [data.notes.clone(), notes].concat(),
-    };
-    out.result(&report.json(), || report.text())
+        chosen: chosen.clone(),
+        plans,
+        notes: [data.notes, notes].concat(),
+    })
 }
 
 /// Opens the rows. A backbone that takes columns by name decides which of them are features.
-fn open(host: &Context, args: &Args, backbone: Option<&Backbone>, out: &Output) -> anyhow::Result<Data> {
+fn open(host: &Context, request: &Request, backbone: Option<&Backbone>) -> anyhow::Result<Data> {
     let signatures = backbone.iter().flat_map(|backbone| backbone.models.signatures());
     let inputs: Vec<_> = signatures
         .flat_map(|signature| signature.inputs.clone())
         .collect();
-    let spinner = out.spinner("reading the data");
-    let data = Data::open(&**host, args, &inputs);
+    let spinner = host.spinner("reading the data");
+    let data = Data::open(&**host, request, &inputs);
     spinner.finish_and_clear();
     data
 }
 
 impl Backbone {
-    fn find(global: &Global, host: &Context, model: &str) -> anyhow::Result<Self> {
+    fn find(
+        host: &Context,
+        model: &str,
+        is_restricted: &dyn Fn(&RecordId) -> anyhow::Result<bool>,
+    ) -> anyhow::Result<Self> {
         let spinner = host.spinner("loading the model");
         let models = Models::find(host, &[model.to_owned()], &spinner);
         spinner.finish_and_clear();
@@ -136,7 +153,7 @@ impl Backbone {
             format!("{}@{}", release.name, release.version),
         );
         if let Some(id) = id
-            && releases::is_restricted(global, &id)?
+            && is_restricted(&id)?
         {
             return Err(refused(format!(
                 "{title} is restricted, but a campaign publishes its base model with all weights; use a public model"
@@ -196,12 +213,12 @@ impl Backbone {
 }
 
 /// The stated range of a regression's target, or else that of the rows.
-fn target_range(args: &Args, rows: &[Example], notes: &mut Vec<String>) -> anyhow::Result<[f64; 2]> {
+fn target_range(request: &Request, rows: &[Example], notes: &mut Vec<String>) -> anyhow::Result<[f64; 2]> {
     let targets = rows.iter().filter_map(|row| match row.label {
         Some(Label::Value(value)) => Some(value),
         _ => None,
     });
-    let Some([low, high]) = args.target_range else {
+    let Some([low, high]) = request.draft.target_range else {
         let [low, high] = data::range_of(targets)?;
         notes.push(format!(
             "using the target range {low}..{high}, from the rows; training clamps targets to it (override with --target-range)"
@@ -218,16 +235,16 @@ fn target_range(args: &Args, rows: &[Example], notes: &mut Vec<String>) -> anyho
     Ok([low, high])
 }
 
-fn scenario(args: &Args, spec: &CampaignSpec, data: &Data, scoring: Option<Scoring>) -> Scenario {
+fn scenario(request: &Request, spec: &CampaignSpec, data: &Data, scoring: Option<Scoring>) -> Scenario {
     let value = |[low, high]: [f64; 2]| Objective::Value { low, high };
     Scenario {
-        companies: args.companies,
-        records: args.records,
-        aggregators: args.aggregators(),
-        delta: args.delta,
+        companies: request.draft.companies,
+        records: request.draft.records,
+        aggregators: request.aggregators,
+        delta: request.draft.delta,
         objective: spec.target_range.map_or(Objective::Classes, value),
         outputs: data.outputs(),
-        dimension: args.dimension.map(|dimension| dimension as usize),
+        dimension: request.dimension.map(|dimension| dimension as usize),
         seed: 1,
         scoring,
     }
@@ -235,15 +252,15 @@ fn scenario(args: &Args, spec: &CampaignSpec, data: &Data, scoring: Option<Scori
 
 /// One plan for each ε, in ascending order.
 fn rehearse(
-    args: &Args,
+    request: &Request,
     scenario: &Scenario,
     (rows, names): (&[Example], &[Vec<f32>]),
-    out: &Output,
+    host: &Context,
 ) -> anyhow::Result<Vec<Plan>> {
-    let mut epsilons = args.epsilon.clone();
+    let mut epsilons = request.epsilons.clone();
     epsilons.sort_by(f64::total_cmp);
     epsilons.dedup();
-    let bar = out.bar(100, "rehearsing");
+    let bar = host.bar(100, "rehearsing");
     #[expect(
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
@@ -307,33 +324,16 @@ fn with_settings(spec: CampaignSpec, plan: &Plan, package: Option<&Path>) -> Cam
     }
 }
 
-/// Writes both the base package and the campaign file, or neither.
-fn write(
-    backbone: &Path,
-    new: &NewHead<'_>,
-    spec: &CampaignSpec,
-    (path, package): (&Path, &Path),
-) -> anyhow::Result<()> {
-    file::check(spec)?;
-    let (linear, bounds) = (&new.head.linear, spec.bounds.as_deref().unwrap_or_default());
-    size::check(linear.outputs(), linear.dimension(), spec.records, bounds)?;
-    attach(backbone, package, new)?;
-    file::write(path, spec).inspect_err(|_| {
-        // The error of the write is the one to report.
-        let _ = fs::remove_dir_all(package);
-    })
-}
-
 #[cfg(test)]
-pub(super) mod tests {
+mod tests {
     use fieldmark_fl::head::plan::{Scores, Settings};
     use fieldmark_fl::head::{Head, Linear, Projection};
+    use fieldmark_node_core::specs::spec_file::Spec as _;
 
-    use super::super::parsed;
     use super::*;
 
     /// A plan whose joint model has this score over all classes, where one company alone has 0.74.
-    pub(in crate::commands::campaigns::plan) fn planned(epsilon: f64, joint: Option<f64>) -> Plan {
+    fn planned(epsilon: f64, joint: Option<f64>) -> Plan {
         let scores = |joint: f64| Scores {
             base: 0.5,
             alone: 0.74,
@@ -387,14 +387,20 @@ pub(super) mod tests {
         let draft = CampaignSpec {
             records: 5_000,
             slices: vec!["clean".to_owned()],
-            ..file::draft(&parsed(&["--classes", "a,b"]), "tickets".to_owned())
+            name: "tickets".to_owned(),
+            committee: Vec::new(),
+            eligible: None,
+            open: false,
+            companies: 5,
+            delta: 1e-6,
+            ..CampaignSpec::example()
         };
         let spec = with_settings(
             draft,
             &planned(2.0, Some(0.8123)),
             Some(Path::new("plans/tickets")),
         );
-        file::check(&spec).unwrap();
+        check(&spec).unwrap();
         assert_eq!(
             (spec.model.as_str(), spec.epsilon, spec.rounds),
             ("./tickets", 2.0, 2)
