@@ -11,7 +11,7 @@ use maud::{Markup, html};
 
 use crate::catalogue::worse_badge;
 use crate::identity::Identities;
-use crate::layout::{Document, PageHost, Section};
+use crate::layout::{Document, PageHost, Region, Section};
 use crate::leaderboard::{self, Setting};
 use crate::phase;
 use crate::text;
@@ -244,26 +244,23 @@ fn rounds(campaign: &CampaignSummary, identities: &Identities) -> Markup {
     let most = released
         .iter()
         .fold(0.0, |most: f64, (_, length, noise)| most.max(*length).max(*noise));
-    html! {
-        section aria-labelledby="rounds" {
-            h2 #rounds { "Rounds" }
-            @if released.is_empty() { p.empty { "No round has been released yet." } } @else {
-                p.note {
-                    "Dots show the norm of each round's released mean gradient, and bars the norm of its noise, in units of the \
-                    clipping norm. Noise is independent between rounds and mostly cancels out, while gradients accumulate."
-                    @if campaign.head { " Round 1 releases " (StepKind::Sums.label(&campaign.loss)) ", in units of the feature norm." }
-                }
-                (drawing(&released, most.max(1e-9)))
+    Region::new("rounds", "Rounds").around(html! {
+        @if released.is_empty() { p.empty { "No round has been released yet." } } @else {
+            p.note {
+                "Dots show the norm of each round's released mean gradient, and bars the norm of its noise, in units of the \
+                clipping norm. Noise is independent between rounds and mostly cancels out, while gradients accumulate."
+                @if campaign.head { " Round 1 releases " (StepKind::Sums.label(&campaign.loss)) ", in units of the feature norm." }
             }
-            @for step in campaign.steps.iter().filter(|step| !step.withheld.is_empty()) { (withheld(step, identities)) }
-            @if campaign.head { (table(campaign)) } @else if !campaign.steps.is_empty() {
-                details {
-                    summary { "All " (campaign.steps.len()) " steps" }
-                    (table(campaign))
-                }
+            (drawing(&released, most.max(1e-9)))
+        }
+        @for step in campaign.steps.iter().filter(|step| !step.withheld.is_empty()) { (withheld(step, identities)) }
+        @if campaign.head { (table(campaign)) } @else if !campaign.steps.is_empty() {
+            details {
+                summary { "All " (campaign.steps.len()) " steps" }
+                (table(campaign))
             }
         }
-    }
+    })
 }
 
 fn withheld(step: &CampaignStep, identities: &Identities) -> Markup {
@@ -344,35 +341,32 @@ fn table(campaign: &CampaignSummary) -> Markup {
 }
 
 fn privacy(campaign: &CampaignSummary) -> Markup {
-    html! {
-        section aria-labelledby="privacy" {
-            h2 #privacy { "Guarantees and limitations" }
-            ul {
-                li {
-                    "The privacy loss over all rounds is at most ε = " (campaign.epsilon) " at δ = " (text::power(campaign.delta))
-                    " per source record, and the rounds released so far have spent " (format_epsilon(campaign.epsilon_released))
-                    ". The comparison adds ε = " (campaign.epsilon_comparison) ", for a total of "
-                    (format_epsilon(campaign.epsilon_total)) ". This also holds against the model's author, provided that one \
-                    aggregator is honest. It protects records, not companies: patterns shared by many of a company's records \
-                    can be revealed."
-                }
-                li {
-                    "One dishonest company can shift the mean of a round by " (format!("{:.3}", campaign.influence))
-                    " times the clipping norm at most"
-                    @if campaign.head { " (in round 1, the feature norm)" }
-                    ". Reports with a larger norm are rejected without being revealed."
-                }
-                @if campaign.is_open() {
-                    li { "Anyone may join, so one party can act as several companies and multiply its influence." }
-                }
-                li { "The participants and the number of reports per round are public." }
-                li {
-                    "The result is determined by the base model and the released rounds: "
-                    code { "fieldmark campaign verify " (campaign.name) } " recomputes it."
-                }
+    Region::new("privacy", "Guarantees and limitations").around(html! {
+        ul {
+            li {
+                "The privacy loss over all rounds is at most ε = " (campaign.epsilon) " at δ = " (text::power(campaign.delta))
+                " per source record, and the rounds released so far have spent " (format_epsilon(campaign.epsilon_released))
+                ". The comparison adds ε = " (campaign.epsilon_comparison) ", for a total of "
+                (format_epsilon(campaign.epsilon_total)) ". This also holds against the model's author, provided that one \
+                aggregator is honest. It protects records, not companies: patterns shared by many of a company's records \
+                can be revealed."
+            }
+            li {
+                "One dishonest company can shift the mean of a round by " (format!("{:.3}", campaign.influence))
+                " times the clipping norm at most"
+                @if campaign.head { " (in round 1, the feature norm)" }
+                ". Reports with a larger norm are rejected without being revealed."
+            }
+            @if campaign.is_open() {
+                li { "Anyone may join, so one party can act as several companies and multiply its influence." }
+            }
+            li { "The participants and the number of reports per round are public." }
+            li {
+                "The result is determined by the base model and the released rounds: "
+                code { "fieldmark campaign verify " (campaign.name) } " recomputes it."
             }
         }
-    }
+    })
 }
 
 fn people(campaign: &CampaignSummary, identities: &Identities) -> Markup {
@@ -383,22 +377,19 @@ fn people(campaign: &CampaignSummary, identities: &Identities) -> Markup {
             }
         }
     };
-    html! {
-        section aria-labelledby="people" {
-            h2 #people { "Participants" }
-            @if campaign.participants.is_empty() { p.empty { "No participants yet." } } @else { (names(&campaign.participants)) }
-            @if !campaign.eligible.is_empty() {
-                h3 { @if campaign.eligibility == "endorsed-by" { "Open to companies endorsed by" } @else { "Eligible companies" } }
-                (names(&campaign.eligible))
-            }
-            h3 { "Committee" }
-            (names(&campaign.committee))
-            p.note {
-                "The campaign trains "
-                @if campaign.head { "a head with " (text::plural(campaign.numbers.into(), "parameter")) " on the frozen features of the base model" }
-                @else { (campaign.numbers) " parameters: " (campaign.parameters.join(", ")) }
-                ". The loss is " (campaign.loss) ", computed over the views " (campaign.slices.join(", ")) " of each record."
-            }
+    Region::new("people", "Participants").around(html! {
+        @if campaign.participants.is_empty() { p.empty { "No participants yet." } } @else { (names(&campaign.participants)) }
+        @if !campaign.eligible.is_empty() {
+            h3 { @if campaign.eligibility == "endorsed-by" { "Open to companies endorsed by" } @else { "Eligible companies" } }
+            (names(&campaign.eligible))
         }
-    }
+        h3 { "Committee" }
+        (names(&campaign.committee))
+        p.note {
+            "The campaign trains "
+            @if campaign.head { "a head with " (text::plural(campaign.numbers.into(), "parameter")) " on the frozen features of the base model" }
+            @else { (campaign.numbers) " parameters: " (campaign.parameters.join(", ")) }
+            ". The loss is " (campaign.loss) ", computed over the views " (campaign.slices.join(", ")) " of each record."
+        }
+    })
 }

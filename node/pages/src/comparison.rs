@@ -41,15 +41,7 @@ pub fn comparison(found: &Evaluated, samples: &Samples) -> String {
         (answering::section(&models))
         (records::section(found, samples))
     };
-    Document {
-        title: &found.dataset,
-        host: PageHost::Comparison,
-        refreshes: false,
-        live: None,
-        body,
-    }
-    .render()
-    .into_string()
+    Document::fixed(&found.dataset, PageHost::Comparison, body).into_string()
 }
 
 /// What a score is, in a few words.

@@ -41,14 +41,11 @@ pub fn explanation(report: &Report) -> String {
         }
         (notes(report))
     };
-    Document {
-        title: &format!("{} on {}", report.model, report.dataset),
-        host: PageHost::Explanation,
-        refreshes: false,
-        live: None,
+    Document::fixed(
+        &format!("{} on {}", report.model, report.dataset),
+        PageHost::Explanation,
         body,
-    }
-    .render()
+    )
     .into_string()
 }
 

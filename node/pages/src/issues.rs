@@ -5,7 +5,7 @@ use fieldmark_protocol::issue::Environment;
 use maud::{Markup, html};
 
 use crate::identity::Identities;
-use crate::layout::{Document, PageHost, Section};
+use crate::layout::{Document, PageHost, Region, Section};
 use crate::text;
 use crate::view::{CommentEntry, Hidden, IssueEntry, IssueList, IssuePage, Site};
 
@@ -14,19 +14,16 @@ pub(crate) fn section(list: &IssueList, identities: &Identities) -> Markup {
     let (open, closed): (Vec<_>, Vec<_>) = list.issues.iter().partition(|issue| issue.open);
     let rows =
         |issues: &[&IssueEntry]| html! { ul.issues { @for issue in issues { (row(issue, identities)) } } };
-    html! {
-        section aria-labelledby="issues" {
-            h2 #issues { "Issues" }
-            @if list.issues.is_empty() { p.note { "No issues have been reported for this model." } }
-            @else {
-                p.meta { (open.len()) " open, " (closed.len()) " closed" }
-                @if !open.is_empty() { (rows(&open)) }
-                @if !closed.is_empty() { details { summary { "Closed issues" } (rows(&closed)) } }
-            }
-            (hidden(&list.hidden, "issue", identities))
-            p.note { "Report one with " code.typed { "fieldmark issue open " (list.reference) " --title … --body …" } "." }
+    Region::new("issues", "Issues").around(html! {
+        @if list.issues.is_empty() { p.note { "No issues have been reported for this model." } }
+        @else {
+            p.meta { (open.len()) " open, " (closed.len()) " closed" }
+            @if !open.is_empty() { (rows(&open)) }
+            @if !closed.is_empty() { details { summary { "Closed issues" } (rows(&closed)) } }
         }
-    }
+        (hidden(&list.hidden, "issue", identities))
+        p.note { "Report one with " code.typed { "fieldmark issue open " (list.reference) " --title … --body …" } "." }
+    })
 }
 
 fn row(issue: &IssueEntry, identities: &Identities) -> Markup {
@@ -111,14 +108,11 @@ fn facts(page: &IssuePage) -> Markup {
 }
 
 fn comments(page: &IssuePage, identities: &Identities) -> Markup {
-    html! {
-        section aria-labelledby="comments" {
-            h2 #comments { "Comments" }
-            @if page.comments.is_empty() { p.note { "No comments." } }
-            ol.comments { @for comment in &page.comments { (entry(comment, identities)) } }
-            (hidden(&page.hidden, "comment", identities))
-        }
-    }
+    Region::new("comments", "Comments").around(html! {
+        @if page.comments.is_empty() { p.note { "No comments." } }
+        ol.comments { @for comment in &page.comments { (entry(comment, identities)) } }
+        (hidden(&page.hidden, "comment", identities))
+    })
 }
 
 fn entry(comment: &CommentEntry, identities: &Identities) -> Markup {

@@ -103,6 +103,22 @@ pub(crate) enum Section {
     Other,
 }
 
+/// A section that screen readers name by its heading.
+pub(crate) struct Region {
+    id: &'static str,
+    title: &'static str,
+}
+
+impl Region {
+    pub(crate) fn new(id: &'static str, title: &'static str) -> Self {
+        Self { id, title }
+    }
+
+    pub(crate) fn around(self, body: Markup) -> Markup {
+        html! { section aria-labelledby=(self.id) { h2 id=(self.id) { (self.title) } (body) } }
+    }
+}
+
 /// A whole document.
 pub(crate) struct Document<'a> {
     pub(crate) title: &'a str,

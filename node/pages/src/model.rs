@@ -9,7 +9,7 @@ use maud::{Markup, html};
 use crate::catalogue::{
     access_badge, access_label, license, summary, tags, task_link, withdrawn_badge, worse_badge,
 };
-use crate::layout::{Document, PageHost, Section, by_host, on_node};
+use crate::layout::{Document, PageHost, Region, Section, by_host, on_node};
 use crate::view::{ModelPage, Site};
 use crate::{campaign, evidence, identity, issues, text};
 
@@ -131,65 +131,56 @@ fn facts(overview: &ModelOverview) -> Markup {
 
 fn terms(overview: &ModelOverview) -> Markup {
     let (terms, row) = (&overview.terms, &overview.release.row);
-    html! {
-        section aria-labelledby="access" {
-            h2 #access { "Access and licence" }
-            p.statement { (access_badge(terms.access)) " " (terms.description) }
-            dl.facts {
-                div.wide { dt { "Licence, as stated by the publisher" } dd { (license(row)) } }
-                @if !terms.mirrors.is_empty() {
-                    div.wide { dt { "Mirrors" } @for mirror in &terms.mirrors { dd { (identity::byline(mirror)) } } }
-                }
-            }
-            @match (&terms.license_file, &terms.license_text) {
-                (Some(file), Some(text)) => details open[terms.access != Access::Public] {
-                    summary { "Licence text (" code.typed { (file) } ")" }
-                    pre.license tabindex="0" { (text) }
-                },
-                (Some(file), None) => p.note { "The licence file " code.typed { (file) } " is not available" (on_node(" on this node")) " yet." },
-                (None, _) => p.note { "The release has no licence file." },
-            }
-            @if let Some(hash) = &terms.license_hash {
-                p.note { code { "--accept-license" } " signs the licence's hash, " code.hash { (hash) } "." }
+    Region::new("access", "Access and licence").around(html! {
+        p.statement { (access_badge(terms.access)) " " (terms.description) }
+        dl.facts {
+            div.wide { dt { "Licence, as stated by the publisher" } dd { (license(row)) } }
+            @if !terms.mirrors.is_empty() {
+                div.wide { dt { "Mirrors" } @for mirror in &terms.mirrors { dd { (identity::byline(mirror)) } } }
             }
         }
-    }
+        @match (&terms.license_file, &terms.license_text) {
+            (Some(file), Some(text)) => details open[terms.access != Access::Public] {
+                summary { "Licence text (" code.typed { (file) } ")" }
+                pre.license tabindex="0" { (text) }
+            },
+            (Some(file), None) => p.note { "The licence file " code.typed { (file) } " is not available" (on_node(" on this node")) " yet." },
+            (None, _) => p.note { "The release has no licence file." },
+        }
+        @if let Some(hash) = &terms.license_hash {
+            p.note { code { "--accept-license" } " signs the licence's hash, " code.hash { (hash) } "." }
+        }
+    })
 }
 
 fn download(overview: &ModelOverview) -> Markup {
-    html! {
-        section aria-labelledby="use" {
-            h2 #use { "Download" }
-            @if overview.fetch.invite.is_none() {
-                p.note { (on_node("This node has no address that other machines can reach. ")) "Ask a member of the network for an invite." }
-            }
-            @for step in &overview.fetch.steps {
-                h3.step { (step.title) }
-                pre.commands tabindex="0" { @for line in &step.lines { code { (line) } "\n" } }
-            }
+    Region::new("use", "Download").around(html! {
+        @if overview.fetch.invite.is_none() {
+            p.note { (on_node("This node has no address that other machines can reach. ")) "Ask a member of the network for an invite." }
         }
-    }
+        @for step in &overview.fetch.steps {
+            h3.step { (step.title) }
+            pre.commands tabindex="0" { @for line in &step.lines { code { (line) } "\n" } }
+        }
+    })
 }
 
 fn versions(overview: &ModelOverview) -> Markup {
     let release = &overview.release;
-    html! {
-        section aria-labelledby="lineage" {
-            h2 #lineage { "Versions and variants" }
-            ul.versions { @for row in &overview.versions { (version(row, row.id == release.row.id)) } }
-            @if let Some(parent) = release.parent {
-                p { "Derived from release " a href={ "/models/" (parent) } { code { (parent.short()) } } "." }
-            }
-            @if let Some(origin) = &release.campaign {
-                p {
-                    "Trained in the campaign " a href={ "/campaigns/" (origin.campaign) } { (origin.name) } ": "
-                    (text::plural(origin.rounds.into(), "round")) " with " (origin.contributors) " companies, ε = "
-                    (format!("{:.2}", origin.epsilon)) " per source record."
-                }
-            }
-            (campaign::verdict(release.verdict.as_ref()))
+    Region::new("lineage", "Versions and variants").around(html! {
+        ul.versions { @for row in &overview.versions { (version(row, row.id == release.row.id)) } }
+        @if let Some(parent) = release.parent {
+            p { "Derived from release " a href={ "/models/" (parent) } { code { (parent.short()) } } "." }
         }
-    }
+        @if let Some(origin) = &release.campaign {
+            p {
+                "Trained in the campaign " a href={ "/campaigns/" (origin.campaign) } { (origin.name) } ": "
+                (text::plural(origin.rounds.into(), "round")) " with " (origin.contributors) " companies, ε = "
+                (format!("{:.2}", origin.epsilon)) " per source record."
+            }
+        }
+        (campaign::verdict(release.verdict.as_ref()))
+    })
 }
 
 fn version(row: &VersionRow, is_current: bool) -> Markup {

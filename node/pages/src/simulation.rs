@@ -8,7 +8,7 @@ use fieldmark_node_core::views::board::{Board, Trend};
 use maud::{Markup, html};
 
 use crate::identity::Identities;
-use crate::layout::{Document, PageHost};
+use crate::layout::{Document, PageHost, Region};
 use crate::leaderboard::{self, Setting};
 
 /// A simulated challenge.
@@ -69,15 +69,7 @@ pub fn simulation(page: &SimulationPage<'_>) -> String {
             }
         }
     };
-    Document {
-        title: &format!("Simulation: {}", page.title),
-        host: PageHost::Simulation,
-        refreshes: false,
-        live: None,
-        body,
-    }
-    .render()
-    .into_string()
+    Document::fixed(&format!("Simulation: {}", page.title), PageHost::Simulation, body).into_string()
 }
 
 fn run(board: &Board, trend: &Trend) -> Markup {
@@ -100,19 +92,16 @@ fn facts(facts: &[(&str, String)]) -> Markup {
 }
 
 fn comparison(rows: &[Comparison]) -> Markup {
-    html! {
-        section aria-labelledby="plan" {
-            h2 #plan { "Planned vs. simulated" }
-            div.scroll.fit role="region" aria-labelledby="plan" tabindex="0" {
-                table.plain {
-                    thead { tr { th scope="col" { "" } th scope="col" { "Planned" } th scope="col" { "Simulated" } } }
-                    tbody {
-                        @for row in rows {
-                            tr { th scope="row" { (row.what) } td { (row.planned) } td { (row.simulated) } }
-                        }
+    Region::new("plan", "Planned vs. simulated").around(html! {
+        div.scroll.fit role="region" aria-labelledby="plan" tabindex="0" {
+            table.plain {
+                thead { tr { th scope="col" { "" } th scope="col" { "Planned" } th scope="col" { "Simulated" } } }
+                tbody {
+                    @for row in rows {
+                        tr { th scope="row" { (row.what) } td { (row.planned) } td { (row.simulated) } }
                     }
                 }
             }
         }
-    }
+    })
 }

@@ -32,14 +32,7 @@ pub fn status(site: Site, page: &StatusPage) -> Markup {
             div.wide { dt { "Node key" } dd { code.hash { (page.node_key) } } }
         }
     };
-    Document {
-        title: &page.node,
-        host: PageHost::Site(site, Section::Other),
-        refreshes: false,
-        live: None,
-        body,
-    }
-    .render()
+    Document::fixed(&page.node, PageHost::Site(site, Section::Other), body)
 }
 
 /// The page for a name that several identities use.
@@ -65,12 +58,5 @@ pub fn not_found(site: Site, message: &str) -> Markup {
             " or the " a href="/challenges" { "challenges" } "."
         }
     };
-    Document {
-        title: "Not found",
-        host: PageHost::Site(site, Section::Other),
-        refreshes: false,
-        live: None,
-        body,
-    }
-    .render()
+    Document::fixed("Not found", PageHost::Site(site, Section::Other), body)
 }

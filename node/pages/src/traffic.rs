@@ -199,14 +199,7 @@ pub fn traffic(report: &TrafficReport) -> String {
             @for warning in &storage.warnings { p.banner { (warning) } }
         }
     };
-    let document = Document {
-        title: "Production traffic",
-        host: PageHost::Traffic,
-        refreshes: false,
-        live: None,
-        body,
-    };
-    document.render().into_string()
+    Document::fixed("Production traffic", PageHost::Traffic, body).into_string()
 }
 
 fn section(model: &ModelTraffic) -> Markup {

@@ -4,21 +4,18 @@ use fieldmark_node_core::views::board::{Board, Seat};
 use maud::{Markup, html};
 
 use crate::identity::{self, Identities};
-use crate::layout::trust_policy;
+use crate::layout::{Region, trust_policy};
 
 /// The committee, leader first.
 pub(super) fn section(board: &Board, identities: &Identities) -> Markup {
     let trusted = board.committee.iter().filter(|seat| seat.trusted).count();
-    html! {
-        section aria-labelledby="committee" {
-            h2 #committee { "Committee" }
-            p.note {
-                (trusted) " of " (board.committee.len()) " aggregators are in " (trust_policy()) ". \
-                 A leaderboard is accepted only if the policy includes all of them."
-            }
-            ul.committee { @for (at, seat) in board.committee.iter().enumerate() { (member(at, seat, identities)) } }
+    Region::new("committee", "Committee").around(html! {
+        p.note {
+            (trusted) " of " (board.committee.len()) " aggregators are in " (trust_policy()) ". \
+             A leaderboard is accepted only if the policy includes all of them."
         }
-    }
+        ul.committee { @for (at, seat) in board.committee.iter().enumerate() { (member(at, seat, identities)) } }
+    })
 }
 
 fn member(at: usize, seat: &Seat, identities: &Identities) -> Markup {

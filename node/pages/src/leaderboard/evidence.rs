@@ -5,7 +5,7 @@ use fieldmark_node_core::views::board::{Board, Cell, Fixed};
 use maud::{Markup, html};
 
 use super::Setting;
-use crate::layout::{PageHost, trust_policy};
+use crate::layout::{PageHost, Region, trust_policy};
 use crate::text;
 
 /// The precision of the scores, observed or expected.
@@ -18,40 +18,37 @@ pub(super) fn uncertainty(board: &Board) -> Markup {
 
 /// The files and hashes with which to recompute the leaderboard.
 pub(super) fn reproduce(board: &Board, setting: &Setting<'_>) -> Markup {
-    html! {
-        section aria-labelledby="check" {
-            h2 #check { "Reproduce this leaderboard" }
+    Region::new("check", "Reproduce this leaderboard").around(html! {
+        p {
+            "The leaderboard is computed deterministically from signed records and " (trust_policy()) ". Any node with the \
+            same records and policy prints identical output:"
+        }
+        pre tabindex="0" { code { "fieldmark leaderboard " (board.challenge.short()) " --json" } }
+        @if setting.host.is_node() {
             p {
-                "The leaderboard is computed deterministically from signed records and " (trust_policy()) ". Any node with the \
-                same records and policy prints identical output:"
+                "Download as " (download(board, "board.json", "JSON")) ", " (download(board, "board.csv", "CSV")) " or "
+                (download(board, "board.parquet", "Parquet")) "; "
+                (download(board, "provenance.json", "provenance of each cell")) "."
             }
-            pre tabindex="0" { code { "fieldmark leaderboard " (board.challenge.short()) " --json" } }
-            @if setting.host.is_node() {
-                p {
-                    "Download as " (download(board, "board.json", "JSON")) ", " (download(board, "board.csv", "CSV")) " or "
-                    (download(board, "board.parquet", "Parquet")) "; "
-                    (download(board, "provenance.json", "provenance of each cell")) "."
-                }
-            } @else if setting.host != PageHost::File {
-                p { "Download as " (download(board, "board.json", "JSON")) " or " (download(board, "board.csv", "CSV")) "." }
-                @if board.phase == "released" {
-                    p { a href={ "/challenges/" (board.challenge) "/table.md" } { "Markdown table" } " for model cards." }
-                }
-            }
-            dl.facts {
-                div.wide { dt { "Checkpoint" } dd { code.hash { (board.checkpoint) } } }
-                div.wide { dt { "Trust policy" } dd { code.hash { (board.trust_policy) } } }
-                div.wide { dt { "Challenge record" } dd { code.hash { (board.challenge) } } }
-                div.wide { dt { "Task record" } dd { code.hash { (board.task) } } }
-            }
-            @if !board.inputs.is_empty() {
-                details {
-                    summary { "Signed input records (" (board.inputs.len()) ")" }
-                    ul.inputs { @for id in &board.inputs { li { code.hash { (id) } } } }
-                }
+        } @else if setting.host != PageHost::File {
+            p { "Download as " (download(board, "board.json", "JSON")) " or " (download(board, "board.csv", "CSV")) "." }
+            @if board.phase == "released" {
+                p { a href={ "/challenges/" (board.challenge) "/table.md" } { "Markdown table" } " for model cards." }
             }
         }
-    }
+        dl.facts {
+            div.wide { dt { "Checkpoint" } dd { code.hash { (board.checkpoint) } } }
+            div.wide { dt { "Trust policy" } dd { code.hash { (board.trust_policy) } } }
+            div.wide { dt { "Challenge record" } dd { code.hash { (board.challenge) } } }
+            div.wide { dt { "Task record" } dd { code.hash { (board.task) } } }
+        }
+        @if !board.inputs.is_empty() {
+            details {
+                summary { "Signed input records (" (board.inputs.len()) ")" }
+                ul.inputs { @for id in &board.inputs { li { code.hash { (id) } } } }
+            }
+        }
+    })
 }
 
 /// A link to the board in another format, under the same weights.
@@ -82,47 +79,41 @@ fn precision(board: &Board) -> Markup {
         .flat_map(|row| row.slices.values())
         .filter_map(half_width)
         .collect();
-    html! {
-        section aria-labelledby="precision" {
-            h2 #precision { "Uncertainty" }
-            div.scroll.fit role="region" aria-labelledby="precision" tabindex="0" {
-                table.plain {
-                    caption {
-                        "Half-widths of the 95% confidence intervals: expected for "
-                        (text::plural(board.expected.records, "record")) ", and observed"
-                    }
-                    thead { tr {
-                        th scope="col" { "Score" } th.number scope="col" { "Expected" } th.number scope="col" { "Observed" }
-                    } }
-                    tbody {
-                        (width_row("Field score", &expected(board, board.expected.field), &fields))
-                        (width_row("Slice score", &expected(board, board.expected.slice), &slices))
-                    }
+    Region::new("precision", "Uncertainty").around(html! {
+        div.scroll.fit role="region" aria-labelledby="precision" tabindex="0" {
+            table.plain {
+                caption {
+                    "Half-widths of the 95% confidence intervals: expected for "
+                    (text::plural(board.expected.records, "record")) ", and observed"
                 }
-            }
-            @if let Some(influence) = board.influence {
-                p {
-                    "The validity proofs limit the effect of one dishonest contributor on a field score to "
-                    strong { (influence) } "."
+                thead { tr {
+                    th scope="col" { "Score" } th.number scope="col" { "Expected" } th.number scope="col" { "Observed" }
+                } }
+                tbody {
+                    (width_row("Field score", &expected(board, board.expected.field), &fields))
+                    (width_row("Slice score", &expected(board, board.expected.slice), &slices))
                 }
             }
         }
-    }
+        @if let Some(influence) = board.influence {
+            p {
+                "The validity proofs limit the effect of one dishonest contributor on a field score to "
+                strong { (influence) } "."
+            }
+        }
+    })
 }
 
 /// The same before anything is measured.
 fn plan(board: &Board) -> Markup {
-    html! {
-        section aria-labelledby="precision" {
-            h2 #precision { "Expected uncertainty" }
-            p {
-                "With " (text::plural(board.expected.records, "record")) ", expect 95% confidence intervals of about "
-                strong { (expected(board, board.expected.field)) } " for a field score and "
-                strong { (expected(board, board.expected.slice)) } " for a slice score."
-                @if board.ranking.is_some() { " That assumes typical models and, for classes, 10% positives." }
-            }
+    Region::new("precision", "Expected uncertainty").around(html! {
+        p {
+            "With " (text::plural(board.expected.records, "record")) ", expect 95% confidence intervals of about "
+            strong { (expected(board, board.expected.field)) } " for a field score and "
+            strong { (expected(board, board.expected.slice)) } " for a slice score."
+            @if board.ranking.is_some() { " That assumes typical models and, for classes, 10% positives." }
         }
-    }
+    })
 }
 
 fn expected(board: &Board, half_width: Fixed) -> String {

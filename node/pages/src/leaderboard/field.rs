@@ -5,6 +5,7 @@ use maud::{Markup, html};
 
 use super::scale::{self, Scale};
 use super::{Setting, change, clean};
+use crate::layout::Region;
 use crate::text;
 
 /// Heights in a plot, in pixels: the lab above, the field below.
@@ -26,26 +27,23 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
         setting,
         scale: scale_of(board),
     };
-    html! {
-        section aria-labelledby="field" {
-            h2 #field { "Field scores" }
-            p.note {
-                "The field score is a model's mean score over all slices. A rank set is the range of ranks a model could have, \
-                with simultaneous 95% confidence across all models."
-                @if let Some(metric) = &board.ranking { " The score is " (metric.label) "." }
-                @if board.has_baseline() { " The “" (board.clean_slice) "” slice is the lab baseline." }
-                @else if board.in_use.is_some() { " These scores come from production traffic, so there is no lab baseline." }
-            }
-            (legend(board))
-            table.field role="table" {
-                caption.hidden { "Field scores with rank sets and 95% confidence intervals, best first" }
-                thead role="rowgroup" { (heads(&table.scale, board.has_baseline())) }
-                tbody role="rowgroup" {
-                    @for (at, row) in board.models.iter().enumerate() { (table.line(at, row)) }
-                }
+    Region::new("field", "Field scores").around(html! {
+        p.note {
+            "The field score is a model's mean score over all slices. A rank set is the range of ranks a model could have, \
+            with simultaneous 95% confidence across all models."
+            @if let Some(metric) = &board.ranking { " The score is " (metric.label) "." }
+            @if board.has_baseline() { " The “" (board.clean_slice) "” slice is the lab baseline." }
+            @else if board.in_use.is_some() { " These scores come from production traffic, so there is no lab baseline." }
+        }
+        (legend(board))
+        table.field role="table" {
+            caption.hidden { "Field scores with rank sets and 95% confidence intervals, best first" }
+            thead role="rowgroup" { (heads(&table.scale, board.has_baseline())) }
+            tbody role="rowgroup" {
+                @for (at, row) in board.models.iter().enumerate() { (table.line(at, row)) }
             }
         }
-    }
+    })
 }
 
 fn scale_of(board: &Board) -> Scale {

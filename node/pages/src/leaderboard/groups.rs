@@ -5,33 +5,31 @@ use fieldmark_node_core::views::board::{Board, Groups, ModelRow, WithoutGroups};
 use maud::{Markup, html};
 
 use super::Setting;
+use crate::layout::Region;
 use crate::text;
 
 pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
     let Some(groups) = &board.replicate_groups else {
         return html! {};
     };
-    html! {
-        section aria-labelledby="groups" {
-            h2 #groups { "Leave-one-group-out analysis" }
-            p.statement { (statement(board)) }
-            div.scroll role="region" aria-labelledby="groups" tabindex="0" {
-                table.slices {
-                    caption.hidden { "Field score and rank set of each model with one replicate group left out" }
-                    thead {
-                        tr {
-                            th.name scope="col" { "Model" }
-                            th scope="col" { "All groups" }
-                            @for group in 1..=groups.groups { th scope="col" { "Without group " (group) } }
-                            th scope="col" { "Range" }
-                        }
+    Region::new("groups", "Leave-one-group-out analysis").around(html! {
+        p.statement { (statement(board)) }
+        div.scroll role="region" aria-labelledby="groups" tabindex="0" {
+            table.slices {
+                caption.hidden { "Field score and rank set of each model with one replicate group left out" }
+                thead {
+                    tr {
+                        th.name scope="col" { "Model" }
+                        th scope="col" { "All groups" }
+                        @for group in 1..=groups.groups { th scope="col" { "Without group " (group) } }
+                        th scope="col" { "Range" }
                     }
-                    tbody { @for row in &board.models { (line(row, setting)) } }
                 }
+                tbody { @for row in &board.models { (line(row, setting)) } }
             }
-            p.note { (drawn(groups)) }
         }
-    }
+        p.note { (drawn(groups)) }
+    })
 }
 
 fn statement(board: &Board) -> &'static str {

@@ -5,6 +5,7 @@ use maud::{Markup, html};
 
 use super::field::{axis, key};
 use super::scale::Scale;
+use crate::layout::Region;
 use crate::simulation::HalfWidth;
 
 /// Height of a row's drawing, in pixels.
@@ -14,28 +15,25 @@ const HEIGHT: u32 = 32;
 pub(crate) fn half_widths(rows: &[HalfWidth]) -> Markup {
     let values = rows.iter().flat_map(|row| [0.0, row.planned, row.simulated]);
     let scale = Scale::over(values.map(Fixed::from_f64));
-    html! {
-        section aria-labelledby="half-widths" {
-            h2 #half-widths { "Uncertainty" }
-            p.note { "Half-widths of the 95% confidence intervals of the field scores. Smaller is more precise." }
-            ul.legend aria-label="How to read the plots" {
-                li { (key(12, html! { circle.dot cx="6" cy="8" r="5" {} })) "simulated" }
-                li { (key(12, html! { circle.lab cx="6" cy="8" r="5" {} })) "planned" }
-            }
-            table.field role="table" {
-                caption.hidden { "Planned and simulated half-widths" }
-                thead role="rowgroup" {
-                    tr role="row" {
-                        th.name role="columnheader" scope="col" { "Setting" }
-                        th.plot role="columnheader" scope="col" { span.hidden { "Half-width" } (axis(&scale)) }
-                        th.number role="columnheader" scope="col" { "Simulated" }
-                        th.number role="columnheader" scope="col" { "Planned" }
-                    }
-                }
-                tbody role="rowgroup" { @for row in rows { (line(row, &scale)) } }
-            }
+    Region::new("half-widths", "Uncertainty").around(html! {
+        p.note { "Half-widths of the 95% confidence intervals of the field scores. Smaller is more precise." }
+        ul.legend aria-label="How to read the plots" {
+            li { (key(12, html! { circle.dot cx="6" cy="8" r="5" {} })) "simulated" }
+            li { (key(12, html! { circle.lab cx="6" cy="8" r="5" {} })) "planned" }
         }
-    }
+        table.field role="table" {
+            caption.hidden { "Planned and simulated half-widths" }
+            thead role="rowgroup" {
+                tr role="row" {
+                    th.name role="columnheader" scope="col" { "Setting" }
+                    th.plot role="columnheader" scope="col" { span.hidden { "Half-width" } (axis(&scale)) }
+                    th.number role="columnheader" scope="col" { "Simulated" }
+                    th.number role="columnheader" scope="col" { "Planned" }
+                }
+            }
+            tbody role="rowgroup" { @for row in rows { (line(row, &scale)) } }
+        }
+    })
 }
 
 fn line(row: &HalfWidth, scale: &Scale) -> Markup {

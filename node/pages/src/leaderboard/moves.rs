@@ -6,6 +6,7 @@ use fieldmark_node_core::views::board::{Board, Fixed, ModelRow};
 use maud::{Markup, html};
 
 use super::{change, clean};
+use crate::layout::Region;
 use crate::text;
 
 /// Height of a row in pixels, as the style sheet has it.
@@ -27,18 +28,15 @@ pub(super) fn section(board: &Board) -> Markup {
     let mut lab: Vec<&Placed<'_>> = field.iter().collect();
     lab.sort_by_key(|model| Reverse(model.lab.merit(board.ranking.as_ref())));
     let field: Vec<&Placed<'_>> = field.iter().collect();
-    html! {
-        section aria-labelledby="moves" {
-            h2 #moves { "Lab vs. field ranking" }
-            p.statement { (statement(board, &lab, &field)) }
-            p.note { "Models are ordered by point estimate. The rank sets above show which differences are significant." }
-            div.moves {
-                (side("Lab ranking", &lab, |model| model.lab))
-                (slopes(&lab, &field))
-                (side("Field ranking", &field, |model| model.field))
-            }
+    Region::new("moves", "Lab vs. field ranking").around(html! {
+        p.statement { (statement(board, &lab, &field)) }
+        p.note { "Models are ordered by point estimate. The rank sets above show which differences are significant." }
+        div.moves {
+            (side("Lab ranking", &lab, |model| model.lab))
+            (slopes(&lab, &field))
+            (side("Field ranking", &field, |model| model.field))
         }
-    }
+    })
 }
 
 fn placed(board: &Board) -> Vec<Placed<'_>> {

@@ -6,32 +6,30 @@ use fieldmark_node_core::views::board::{Board, ModelRow};
 use maud::{Markup, html};
 
 use super::Setting;
+use crate::layout::Region;
 use crate::text;
 
 pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
     if board.models.iter().all(|row| row.against_parent.is_none()) {
         return html! {};
     }
-    html! {
-        section aria-labelledby="parents" {
-            h2 #parents { "Comparison with parent release" }
-            div.scroll role="region" aria-labelledby="parents" tabindex="0" {
-                table.slices {
-                    caption.hidden { "Field score of each release minus that of its parent" }
-                    thead {
-                        tr {
-                            th.name scope="col" { "Model" }
-                            th scope="col" { "Parent" }
-                            th scope="col" { "Difference" }
-                            th scope="col" { "Verdict" }
-                        }
+    Region::new("parents", "Comparison with parent release").around(html! {
+        div.scroll role="region" aria-labelledby="parents" tabindex="0" {
+            table.slices {
+                caption.hidden { "Field score of each release minus that of its parent" }
+                thead {
+                    tr {
+                        th.name scope="col" { "Model" }
+                        th scope="col" { "Parent" }
+                        th scope="col" { "Difference" }
+                        th scope="col" { "Verdict" }
                     }
-                    tbody { @for row in &board.models { (line(board, row, setting)) } }
                 }
+                tbody { @for row in &board.models { (line(board, row, setting)) } }
             }
-            p.note { "Both were evaluated on the same records. Intervals have simultaneous 95% confidence across all pairs." }
         }
-    }
+        p.note { "Both were evaluated on the same records. Intervals have simultaneous 95% confidence across all pairs." }
+    })
 }
 
 fn line(board: &Board, row: &ModelRow, setting: &Setting<'_>) -> Markup {

@@ -3,49 +3,47 @@
 use fieldmark_node_core::views::board::Board;
 use maud::{Markup, html};
 
+use crate::layout::Region;
 use crate::text;
 
 /// The privacy statement.
 pub(super) fn section(board: &Board) -> Markup {
-    html! {
-        section aria-labelledby="privacy" {
-            h2 #privacy { "Privacy" }
-            div.columns {
-                div {
-                    h3 { span.sign aria-hidden="true" { "✓ " } "Protected" }
-                    p { (promise(board)) }
-                    p {
-                        "Each report is split into " (board.committee.len()) " encrypted shares. No reader and no single \
-                        aggregator can decrypt a contributor's report."
-                    }
+    Region::new("privacy", "Privacy").around(html! {
+        div.columns {
+            div {
+                h3 { span.sign aria-hidden="true" { "✓ " } "Protected" }
+                p { (promise(board)) }
+                p {
+                    "Each report is split into " (board.committee.len()) " encrypted shares. No reader and no single \
+                    aggregator can decrypt a contributor's report."
                 }
-                div {
-                    h3 { span.sign aria-hidden="true" { "✕ " } "Not protected" }
-                    ul {
-                        li { "Who contributed and when. Values are hidden, but identities are public." }
-                        li { "The number of reports." }
-                        li {
-                            "A contributor's dataset as a whole. The guarantee covers one " (super::unit(board))
-                            " and weakens for groups of records. The other contributors together can subtract their reports \
-                            from a result and learn one company's totals, up to the noise."
-                        }
-                        li { "Latency, energy and memory, which are measured on public inputs." }
+            }
+            div {
+                h3 { span.sign aria-hidden="true" { "✕ " } "Not protected" }
+                ul {
+                    li { "Who contributed and when. Values are hidden, but identities are public." }
+                    li { "The number of reports." }
+                    li {
+                        "A contributor's dataset as a whole. The guarantee covers one " (super::unit(board))
+                        " and weakens for groups of records. The other contributors together can subtract their reports \
+                        from a result and learn one company's totals, up to the noise."
                     }
+                    li { "Latency, energy and memory, which are measured on public inputs." }
                 }
-                div {
-                    h3 { span.sign aria-hidden="true" { "! " } "Trust assumptions" }
-                    ul {
-                        li { strong { "Privacy requires one honest aggregator" } " out of " (board.committee.len()) "." }
-                        li {
-                            strong { "Correctness requires all " (board.committee.len()) " to be honest." }
-                            " A single dishonest aggregator can change a score without being detected."
-                        }
-                        li { (eligibility(board)) }
+            }
+            div {
+                h3 { span.sign aria-hidden="true" { "! " } "Trust assumptions" }
+                ul {
+                    li { strong { "Privacy requires one honest aggregator" } " out of " (board.committee.len()) "." }
+                    li {
+                        strong { "Correctness requires all " (board.committee.len()) " to be honest." }
+                        " A single dishonest aggregator can change a score without being detected."
                     }
+                    li { (eligibility(board)) }
                 }
             }
         }
-    }
+    })
 }
 
 fn promise(board: &Board) -> Markup {

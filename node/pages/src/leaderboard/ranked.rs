@@ -5,6 +5,7 @@ use fieldmark_results::{LocalScores, MetricInfo};
 use maud::{Markup, html};
 
 use super::scale::Scale;
+use crate::layout::Region;
 use crate::metrics::{number, title};
 use crate::text;
 
@@ -20,30 +21,27 @@ pub(crate) fn ranked(models: &[&LocalScores], metric: &MetricInfo) -> Markup {
             .map(Fixed::from_f64),
     );
     let balanced = models.iter().any(|model| model.balanced.is_some());
-    html! {
-        section aria-labelledby="ranks" {
-            h2 #ranks { "Ranking" }
-            p.note {
-                "Metric: " (title(metric)) ", with 95% confidence intervals. A rank set is the range of ranks a model could have."
-                @if balanced { " Balanced accuracy weights all classes equally, regardless of their size." }
+    Region::new("ranks", "Ranking").around(html! {
+        p.note {
+            "Metric: " (title(metric)) ", with 95% confidence intervals. A rank set is the range of ranks a model could have."
+            @if balanced { " Balanced accuracy weights all classes equally, regardless of their size." }
+        }
+        table.field role="table" {
+            caption.hidden { "Models with their ranks, scores and 95% confidence intervals, best first" }
+            thead role="rowgroup" {
+                tr role="row" {
+                    th.rank role="columnheader" scope="col" { "Rank" }
+                    th.name role="columnheader" scope="col" { "Model" }
+                    th.plot role="columnheader" scope="col" { span.hidden { "95% CI" } (axis(&scale, metric)) }
+                    th.number role="columnheader" scope="col" { "Score" }
+                    @if balanced { th.number role="columnheader" scope="col" { "Balanced accuracy" } }
+                }
             }
-            table.field role="table" {
-                caption.hidden { "Models with their ranks, scores and 95% confidence intervals, best first" }
-                thead role="rowgroup" {
-                    tr role="row" {
-                        th.rank role="columnheader" scope="col" { "Rank" }
-                        th.name role="columnheader" scope="col" { "Model" }
-                        th.plot role="columnheader" scope="col" { span.hidden { "95% CI" } (axis(&scale, metric)) }
-                        th.number role="columnheader" scope="col" { "Score" }
-                        @if balanced { th.number role="columnheader" scope="col" { "Balanced accuracy" } }
-                    }
-                }
-                tbody role="rowgroup" {
-                    @for model in models { (line(model, models.len(), (&scale, metric), balanced)) }
-                }
+            tbody role="rowgroup" {
+                @for model in models { (line(model, models.len(), (&scale, metric), balanced)) }
             }
         }
-    }
+    })
 }
 
 fn axis(scale: &Scale, metric: &MetricInfo) -> Markup {

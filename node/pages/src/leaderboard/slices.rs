@@ -7,6 +7,7 @@ use maud::{Markup, html};
 use super::field::interval;
 use super::scale::{self, Scale};
 use super::{Setting, description};
+use crate::layout::Region;
 use crate::text;
 
 /// Shades between the highest and the lowest score of a table.
@@ -31,32 +32,29 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
         range: range_of(board),
     };
     let calibrated = board.models.iter().any(|row| row.calibration_gap.is_some());
-    html! {
-        section aria-labelledby="slices" {
-            h2 #slices { "Slices" }
-            p.note {
-                "Score per slice; stronger shading means a worse score. ▼ marks each model's worst slice. Each cell has its own \
-                95% confidence interval. The worst-slice interval is wider, because it covers the worst of all slices. \
-                Intervals marked c (conservative) or e (clipped to the range) may have more than 95% coverage."
-                @if cells(board).any(|cell| cell.hidden.is_some()) {
-                    " Cells that may have fewer than " (CELL_RECORDS_MIN) " records are too unreliable to show, and never \
-                    count as the worst slice."
-                }
+    Region::new("slices", "Slices").around(html! {
+        p.note {
+            "Score per slice; stronger shading means a worse score. ▼ marks each model's worst slice. Each cell has its own \
+            95% confidence interval. The worst-slice interval is wider, because it covers the worst of all slices. \
+            Intervals marked c (conservative) or e (clipped to the range) may have more than 95% coverage."
+            @if cells(board).any(|cell| cell.hidden.is_some()) {
+                " Cells that may have fewer than " (CELL_RECORDS_MIN) " records are too unreliable to show, and never \
+                count as the worst slice."
             }
-            div.scroll role="region" aria-labelledby="slices" tabindex="0" {
-                table.slices {
-                    thead { tr {
-                        th.name scope="col" { "Model" }
-                        th.worst scope="col" { "Worst slice" }
-                        @for slice in &board.slices { (slice_head(board, slice)) }
-                        @if calibrated { th.gap scope="col" { "Calibration gap" span.key { " mean confidence − score" } } }
-                    } }
-                    tbody { @for row in &board.models { (table.line(setting, row, calibrated)) } }
-                }
-            }
-            (descriptions(board, setting))
         }
-    }
+        div.scroll role="region" aria-labelledby="slices" tabindex="0" {
+            table.slices {
+                thead { tr {
+                    th.name scope="col" { "Model" }
+                    th.worst scope="col" { "Worst slice" }
+                    @for slice in &board.slices { (slice_head(board, slice)) }
+                    @if calibrated { th.gap scope="col" { "Calibration gap" span.key { " mean confidence − score" } } }
+                } }
+                tbody { @for row in &board.models { (table.line(setting, row, calibrated)) } }
+            }
+        }
+        (descriptions(board, setting))
+    })
 }
 
 fn slice_head(board: &Board, slice: &str) -> Markup {

@@ -4,7 +4,7 @@ use fieldmark_node_core::views::board::Board;
 use maud::{Markup, html};
 
 use super::Setting;
-use crate::layout::by_host;
+use crate::layout::{Region, by_host};
 use crate::text;
 use crate::view::SpeedView;
 
@@ -17,33 +17,30 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
     {
         return html! {};
     }
-    html! {
-        section aria-labelledby="speed" {
-            h2 #speed { "Latency and energy" }
-            p.note {
-                "Measured on " (by_host("this node", "the machine that wrote this page")) " with each model's public sample \
-                input, so no privacy protection is needed. Results vary by machine and are not part of the checkpoint."
-            }
-            div.scroll role="region" aria-labelledby="speed" tabindex="0" {
-                table.plain.speed {
-                    thead { tr {
-                        th scope="col" { "Model" }
-                        @for name in ["Median latency (p50)", "p95", "p99", "Memory", "Energy per request"] {
-                            th.number scope="col" { (name) }
-                        }
-                    } }
-                    tbody {
-                        @for row in &board.models {
-                            tr {
-                                th scope="row" { (setting.model(row)) }
-                                @for value in values(setting.speeds.get(&row.release)) { td.number { (value) } }
-                            }
+    Region::new("speed", "Latency and energy").around(html! {
+        p.note {
+            "Measured on " (by_host("this node", "the machine that wrote this page")) " with each model's public sample \
+            input, so no privacy protection is needed. Results vary by machine and are not part of the checkpoint."
+        }
+        div.scroll role="region" aria-labelledby="speed" tabindex="0" {
+            table.plain.speed {
+                thead { tr {
+                    th scope="col" { "Model" }
+                    @for name in ["Median latency (p50)", "p95", "p99", "Memory", "Energy per request"] {
+                        th.number scope="col" { (name) }
+                    }
+                } }
+                tbody {
+                    @for row in &board.models {
+                        tr {
+                            th scope="row" { (setting.model(row)) }
+                            @for value in values(setting.speeds.get(&row.release)) { td.number { (value) } }
                         }
                     }
                 }
             }
         }
-    }
+    })
 }
 
 fn values(speed: Option<&SpeedView>) -> [String; 5] {

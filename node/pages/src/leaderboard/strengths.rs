@@ -4,6 +4,7 @@ use fieldmark_node_core::views::board::{Board, Strength, Strengths};
 use maud::{Markup, html};
 
 use super::Setting;
+use crate::layout::Region;
 use crate::text;
 
 /// The table; nothing where a task carries no win counts.
@@ -11,21 +12,18 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
     let Some(all) = &board.strengths else {
         return html! {};
     };
-    html! {
-        section aria-labelledby="strengths" {
-            h2 #strengths { "Pairwise strength" }
-            p.note {
-                "Bradley–Terry strengths, which sum to zero. The difference between two strengths is the log-odds of winning: \
-                1.1 means three wins per loss. Each strength has its own 95% confidence interval, covering sampling error and \
-                privacy noise. Rank sets have simultaneous 95% confidence."
-                @if all.conservative { " Pairs were compared on the same records, so worst-case dependence is assumed." }
-            }
-            @match &all.reason {
-                Some(reason) => p.empty { "Hidden: " (reason) "." },
-                None => (table(board, all, setting)),
-            }
+    Region::new("strengths", "Pairwise strength").around(html! {
+        p.note {
+            "Bradley–Terry strengths, which sum to zero. The difference between two strengths is the log-odds of winning: \
+            1.1 means three wins per loss. Each strength has its own 95% confidence interval, covering sampling error and \
+            privacy noise. Rank sets have simultaneous 95% confidence."
+            @if all.conservative { " Pairs were compared on the same records, so worst-case dependence is assumed." }
         }
-    }
+        @match &all.reason {
+            Some(reason) => p.empty { "Hidden: " (reason) "." },
+            None => (table(board, all, setting)),
+        }
+    })
 }
 
 fn table(board: &Board, all: &Strengths, setting: &Setting<'_>) -> Markup {

@@ -5,7 +5,7 @@ use maud::{Markup, html};
 
 use super::Setting;
 use super::scale::{self, Scale};
-use crate::layout::{PageHost, trust_policy};
+use crate::layout::{PageHost, Region, trust_policy};
 use crate::text;
 
 /// Height of a drawing, in pixels, and what is left free above and below.
@@ -48,22 +48,19 @@ pub(super) fn section(board: &Board, trend: &Trend, setting: &Setting<'_>) -> Ma
         scale: Scale::over(slices().flat_map(scale::values)),
         ..chart
     };
-    html! {
-        section aria-labelledby="trend" {
-            h2 #trend { "Trend over windows" }
-            p.note {
-                "Field score per window, with 95% confidence intervals. ▲ and ▼ mark significant changes between consecutive \
-                windows (simultaneous 95% confidence across all models, even if windows share records). ≠ marks a window whose \
-                contributors differ from the previous window's, which may explain a change."
-                @if let Some(metric) = &trend.ranking { " The score is " (metric.label) "." }
-            }
-            @if points().next().is_none() { p.empty { "No window has been released yet." } }
-            @else {
-                div.trend { @for model in &trend.models { (chart.row(model, &by_slice, setting)) } }
-            }
-            (windows(board, trend, setting))
+    Region::new("trend", "Trend over windows").around(html! {
+        p.note {
+            "Field score per window, with 95% confidence intervals. ▲ and ▼ mark significant changes between consecutive \
+            windows (simultaneous 95% confidence across all models, even if windows share records). ≠ marks a window whose \
+            contributors differ from the previous window's, which may explain a change."
+            @if let Some(metric) = &trend.ranking { " The score is " (metric.label) "." }
         }
-    }
+        @if points().next().is_none() { p.empty { "No window has been released yet." } }
+        @else {
+            div.trend { @for model in &trend.models { (chart.row(model, &by_slice, setting)) } }
+        }
+        (windows(board, trend, setting))
+    })
 }
 
 impl Chart<'_> {

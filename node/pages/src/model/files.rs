@@ -3,29 +3,27 @@
 use fieldmark_api::releases::{ReleaseDetail, TensorRow};
 use maud::{Markup, html};
 
+use crate::layout::Region;
 use crate::text;
 
 pub(super) fn section(release: &ReleaseDetail) -> Markup {
-    html! {
-        section aria-labelledby="artifacts" {
-            h2 #artifacts { "Files" }
-            details #interface { summary { "Inputs and outputs" } (interface(release)) }
-            details {
-                summary { (text::plural(release.artifacts.len() as u64, "file")) " and their hashes" }
-                (artifacts(release))
-                dl.facts {
-                    div.wide { dt { "Release record" } dd { code.hash { (release.row.id) } } }
-                    div.wide { dt { "Publisher's identity" } dd { code.hash { (release.row.author) } } }
-                    @if let Some(origin) = &release.row.origin {
-                        div.wide {
-                            dt { "Origin's " @if origin.source.starts_with("ollama:") { "digest" } @else { "commit" } }
-                            dd { code.hash { (origin.commit) } }
-                        }
+    Region::new("artifacts", "Files").around(html! {
+        details #interface { summary { "Inputs and outputs" } (interface(release)) }
+        details {
+            summary { (text::plural(release.artifacts.len() as u64, "file")) " and their hashes" }
+            (artifacts(release))
+            dl.facts {
+                div.wide { dt { "Release record" } dd { code.hash { (release.row.id) } } }
+                div.wide { dt { "Publisher's identity" } dd { code.hash { (release.row.author) } } }
+                @if let Some(origin) = &release.row.origin {
+                    div.wide {
+                        dt { "Origin's " @if origin.source.starts_with("ollama:") { "digest" } @else { "commit" } }
+                        dd { code.hash { (origin.commit) } }
                     }
                 }
             }
         }
-    }
+    })
 }
 
 fn interface(release: &ReleaseDetail) -> Markup {

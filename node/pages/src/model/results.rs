@@ -5,7 +5,7 @@ use fieldmark_api::marketplace::{ConditionScore, FieldResult, HistoryPoint, Mode
 use maud::{Markup, html};
 
 use crate::evidence;
-use crate::layout::by_host;
+use crate::layout::{Region, by_host};
 use crate::leaderboard::Scale;
 use crate::text;
 
@@ -17,26 +17,23 @@ const BOTTOM: f64 = 30.0;
 const WINDOWS_MAX: usize = 48;
 
 pub(super) fn section(overview: &ModelOverview) -> Markup {
-    html! {
-        section aria-labelledby="field" {
-            h2 #field { "Field results" }
-            p.note {
-                @if overview.results.is_empty() {
-                    "No " (by_host("committee that this node trusts", "trusted committee")) " has released a result for this release."
-                }
-                @else {
-                    "Whiskers are 95% confidence intervals, and a thick bar is the interval for privacy noise alone. Scores are \
-                    comparable only within a leaderboard."
-                }
+    Region::new("field", "Field results").around(html! {
+        p.note {
+            @if overview.results.is_empty() {
+                "No " (by_host("committee that this node trusts", "trusted committee")) " has released a result for this release."
             }
-            @for result in &overview.results { (leaderboard(result)) }
-            (evidence::untrusted(&overview.untrusted))
-            @if !overview.open_challenges.is_empty() {
-                h3.step { "Open challenges" }
-                (evidence::open_challenges(&overview.open_challenges))
+            @else {
+                "Whiskers are 95% confidence intervals, and a thick bar is the interval for privacy noise alone. Scores are \
+                comparable only within a leaderboard."
             }
         }
-    }
+        @for result in &overview.results { (leaderboard(result)) }
+        (evidence::untrusted(&overview.untrusted))
+        @if !overview.open_challenges.is_empty() {
+            h3.step { "Open challenges" }
+            (evidence::open_challenges(&overview.open_challenges))
+        }
+    })
 }
 
 fn leaderboard(result: &FieldResult) -> Markup {
