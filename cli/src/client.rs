@@ -10,12 +10,13 @@ use fieldmark_api::audit::USER_HEADER;
 use fieldmark_api::failure::FailureAnswer;
 use fieldmark_api::node::Status;
 use fieldmark_node::home::{self, Endpoint, HomeError};
+pub(crate) use fieldmark_pages::query_value as encoded;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use ureq::http::{HeaderValue, Request, Response, StatusCode};
 use ureq::middleware::MiddlewareNext;
-use ureq::{Agent, Body, SendBody};
+use ureq::{Agent, Body, RequestBuilder, SendBody};
 
 use crate::answer::Answer;
 use crate::args::Global;
@@ -129,10 +130,7 @@ impl Client {
         path: &str,
         body: &impl Serialize,
     ) -> anyhow::Result<T> {
-        let request = self
-            .agent
-            .post(self.url(path))
-            .header("Authorization", self.bearer());
+        let request = self.authorised(self.agent.post(self.url(path)));
         Ok(serde_json::from_str(&self.answer(request.send_json(body))?)?)
     }
 
@@ -153,14 +151,7 @@ impl Client {
     }
 
     pub(crate) fn get_text(&self, path: &str) -> anyhow::Result<String> {
-        let ask = || {
-            let request = self
-                .agent
-                .get(self.url(path))
-                .header("Authorization", self.bearer());
-            self.answer(request.call())
-        };
-        self.patiently(ask, is_unknown)
+        utf8(self.patiently(|| self.get_bytes(path), is_unknown)?)
     }
 
     pub(crate) fn post<T: DeserializeOwned>(
@@ -185,14 +176,7 @@ impl Client {
     }
 
     pub(crate) fn post_text(&self, path: &str, body: &impl Serialize) -> anyhow::Result<String> {
-        let ask = || {
-            let request = self
-                .agent
-                .post(self.url(path))
-                .header("Authorization", self.bearer());
-            self.answer(request.send_json(body))
-        };
-        self.patiently(ask, is_unknown)
+        utf8(self.patiently(|| self.post_bytes(path, body), is_unknown)?)
     }
 
     /// Asks again as long as something is lacking that the node may be hearing of just now.
@@ -212,35 +196,23 @@ impl Client {
     }
 
     fn is_catching_up(&self) -> bool {
-        let request = self
-            .agent
-            .get(self.url("status"))
-            .header("Authorization", self.bearer());
+        let request = self.authorised(self.agent.get(self.url("status")));
         let status = self.answer(request.call()).and_then(|text| Answer::parse(&text));
         status.is_ok_and(|status: Answer<Status>| status.catching_up)
     }
 
     pub(crate) fn delete<T: DeserializeOwned>(&self, path: &str) -> anyhow::Result<Answer<T>> {
-        let request = self
-            .agent
-            .delete(self.url(path))
-            .header("Authorization", self.bearer());
+        let request = self.authorised(self.agent.delete(self.url(path)));
         Answer::parse(&self.answer(request.call())?)
     }
 
     pub(crate) fn get_bytes(&self, path: &str) -> anyhow::Result<Vec<u8>> {
-        let request = self
-            .agent
-            .get(self.url(path))
-            .header("Authorization", self.bearer());
+        let request = self.authorised(self.agent.get(self.url(path)));
         self.answer_bytes(request.call())
     }
 
     pub(crate) fn post_bytes(&self, path: &str, body: &impl Serialize) -> anyhow::Result<Vec<u8>> {
-        let request = self
-            .agent
-            .post(self.url(path))
-            .header("Authorization", self.bearer());
+        let request = self.authorised(self.agent.post(self.url(path)));
         self.answer_bytes(request.send_json(body))
     }
 
@@ -248,10 +220,7 @@ impl Client {
     ///
     /// [`Event`]: fieldmark_api::node::Event
     pub(crate) fn events(&self, take: impl FnMut(Value) -> anyhow::Result<bool>) -> anyhow::Result<()> {
-        let request = self
-            .agent
-            .get(self.url("events"))
-            .header("Authorization", self.bearer());
+        let request = self.authorised(self.agent.get(self.url("events")));
         self.follow(request.call(), take)
     }
 
@@ -262,10 +231,7 @@ impl Client {
         body: &impl Serialize,
         take: impl FnMut(Value) -> anyhow::Result<bool>,
     ) -> anyhow::Result<()> {
-        let request = self
-            .agent
-            .post(self.url(path))
-            .header("Authorization", self.bearer());
+        let request = self.authorised(self.agent.post(self.url(path)));
         self.follow(request.send_json(body), take)
     }
 
@@ -294,13 +260,12 @@ impl Client {
         format!("http://{}/api/v1/{path}", self.endpoint.address)
     }
 
-    fn bearer(&self) -> String {
-        format!("Bearer {}", self.endpoint.token)
+    fn authorised<B>(&self, request: RequestBuilder<B>) -> RequestBuilder<B> {
+        request.header("Authorization", format!("Bearer {}", self.endpoint.token))
     }
 
     fn answer(&self, result: Result<Response<Body>, ureq::Error>) -> anyhow::Result<String> {
-        let bytes = self.answer_bytes(result)?;
-        String::from_utf8(bytes).context("the node's response is not valid UTF-8")
+        utf8(self.answer_bytes(result)?)
     }
 
     fn answer_bytes(&self, result: Result<Response<Body>, ureq::Error>) -> anyhow::Result<Vec<u8>> {
@@ -328,6 +293,10 @@ impl Client {
     }
 }
 
+fn utf8(bytes: Vec<u8>) -> anyhow::Result<String> {
+    String::from_utf8(bytes).context("the node's response is not valid UTF-8")
+}
+
 /// Whether the node answered that it does not know what was named.
 fn is_unknown<T>(answer: &anyhow::Result<T>) -> bool {
     answer
@@ -344,19 +313,6 @@ fn refused(status: StatusCode, text: &str) -> Failure {
         },
         Err(_) => Failure::new(Exit::Failed, "failed", format!("the node returned {status}")),
     }
-}
-
-/// A reference as a part of a path.
-pub(crate) fn encoded(text: &str) -> String {
-    let plain = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_' | b'.' | b'~');
-    let byte = |b: u8| {
-        if plain(b) {
-            char::from(b).to_string()
-        } else {
-            format!("%{b:02X}")
-        }
-    };
-    text.bytes().map(byte).collect()
 }
 
 #[cfg(test)]

@@ -239,6 +239,11 @@ impl TermLike for ProgressLines {
     }
 }
 
+/// Prints a question without a line break. If standard error is closed, the answer counts all the same.
+pub(crate) fn prompt(question: &str) {
+    let _ = io::stderr().write_all(question.as_bytes());
+}
+
 /// An error with its causes, none said twice.
 pub(crate) fn causes(error: &anyhow::Error) -> String {
     let mut text = error.to_string();

@@ -16,6 +16,14 @@ pub(crate) fn table(header: &[&str], rows: &[Vec<String>]) -> String {
     )
 }
 
+/// A table of at least one row, whose cells carry the names of their columns.
+pub(crate) fn columns(rows: impl Iterator<Item = Vec<(&'static str, String)>>) -> String {
+    let (mut headers, rows): (Vec<Vec<&str>>, Vec<Vec<String>>) = rows
+        .map(|row| row.into_iter().unzip::<_, _, Vec<_>, Vec<_>>())
+        .unzip();
+    table(&headers.pop().unwrap_or_default(), &rows)
+}
+
 fn laid_out(header: &[&str], rows: &[Vec<String>], width: Option<u16>) -> String {
     let mut table = Table::new();
     table

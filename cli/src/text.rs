@@ -1,13 +1,12 @@
 //! Text for people: sizes, times, and fields of what other servers answer. What comes from others is stripped
 //! of characters that a terminal would obey.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
+use fieldmark_node::home::now_ms;
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::text::is_obeyed;
 use serde_json::Value;
 
-pub(crate) use crate::table::table;
+pub(crate) use crate::table::{columns, table};
 
 /// A number from a flag, as JSON can hold it: it has no NaN and no infinity.
 pub(crate) fn finite(text: &str) -> Result<f64, String> {
@@ -108,6 +107,12 @@ pub(crate) fn decimal(number: f64) -> String {
     Value::from(number).to_string()
 }
 
+/// The first `most` characters of a line, with an ellipsis if it has more.
+pub(crate) fn cut(text: &str, most: usize) -> String {
+    let more = if text.chars().count() > most { "…" } else { "" };
+    plain(text).chars().take(most).chain(more.chars()).collect()
+}
+
 /// `yes` or `no`.
 pub(crate) const fn yes(holds: bool) -> &'static str {
     if holds { "yes" } else { "no" }
@@ -125,11 +130,7 @@ pub(crate) fn fraction(value: Option<f64>) -> String {
 
 /// A moment as the time from now.
 pub(crate) fn when(at_ms: u64) -> String {
-    let now = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default()
-        .as_millis();
-    let now = u64::try_from(now).unwrap_or(u64::MAX);
+    let now = now_ms();
     if at_ms > now {
         format!("in {}", duration((at_ms - now) / 1000))
     } else {

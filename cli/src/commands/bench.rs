@@ -234,40 +234,26 @@ fn shown(title: &str, reports: &[Report]) -> String {
             found.map_or_else(|| "-".to_owned(), |(_, ms)| format!("{ms:.3}"))
         };
         let decimals = if report.samples_per_second < 10.0 { 2 } else { 0 };
+        let energy = report.joules_per_sample.map(|joules| format!("{joules:.4} J"));
         let mut row = vec![
-            report.scenario.name().to_owned(),
-            figure(&report.figure),
-            report.queries.to_string(),
-            report.failures.to_string(),
-            format!("{:.decimals$}", report.samples_per_second),
-            at(50.0),
-            at(90.0),
-            at(99.0),
-            at(99.9),
-            report
-                .joules_per_sample
-                .map_or_else(|| "unavailable".to_owned(), |joules| format!("{joules:.4} J")),
+            ("scenario", report.scenario.name().to_owned()),
+            ("result", figure(&report.figure)),
+            ("queries", report.queries.to_string()),
+            ("failed", report.failures.to_string()),
+            ("samples/s", format!("{:.decimals$}", report.samples_per_second)),
+            ("p50 ms", at(50.0)),
+            ("p90 ms", at(90.0)),
+            ("p99 ms", at(99.0)),
+            ("p99.9 ms", at(99.9)),
+            ("energy/sample", energy.unwrap_or_else(|| "unavailable".into())),
         ];
         let tokens = report.tokens_per_second.map(|rate| format!("{rate:.1}"));
-        row.extend(has_tokens.then(|| tokens.unwrap_or_else(|| "-".to_owned())));
+        row.extend(has_tokens.then(|| ("tokens/s", tokens.unwrap_or_else(|| "-".to_owned()))));
         row
     };
-    let rows: Vec<Vec<String>> = reports.iter().map(row).collect();
-    let mut head = vec![
-        "scenario",
-        "result",
-        "queries",
-        "failed",
-        "samples/s",
-        "p50 ms",
-        "p90 ms",
-        "p99 ms",
-        "p99.9 ms",
-        "energy/sample",
-    ];
-    head.extend(has_tokens.then_some("tokens/s"));
+    let table = text::columns(reports.iter().map(row));
     let seed = reports.first().map(|report| report.seed).unwrap_or_default();
-    let mut lines = format!("{title}, seed {seed}\n\n{}", text::table(&head, &rows));
+    let mut lines = format!("{title}, seed {seed}\n\n{table}");
     for report in reports {
         if let Some(note) = &report.figure.note {
             lines.push_str(&format!("\n{}: {note}", report.scenario.name()));

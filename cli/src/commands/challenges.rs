@@ -6,7 +6,7 @@ mod join;
 mod new;
 mod plan;
 pub(super) mod pose;
-pub(super) mod preview;
+mod preview;
 pub(super) mod run_time;
 pub(crate) mod sites;
 
@@ -15,7 +15,7 @@ use fieldmark_api::challenges::{
     AbortChallenge, AbortedChallenge, ChallengeDetail, ChallengeSeat, ModelFailures, NextWindow,
     OwnContribution, Recurring, RegisteredWindow, ShownReceipt, SubmissionRow, WindowProgress,
 };
-use fieldmark_node::daemon::core_thread::now_ms;
+use fieldmark_node::home::now_ms;
 use fieldmark_protocol::PublicKey;
 
 use super::invite::{data_option, trust_line};

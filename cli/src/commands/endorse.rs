@@ -1,7 +1,7 @@
 //! `endorse`: a signed word for another identity.
 
 use fieldmark_api::identities::{Endorse as Ask, Endorsed};
-use fieldmark_node::daemon::core_thread::now_ms;
+use fieldmark_node::home::now_ms;
 
 use crate::args::{Endorse, Global};
 use crate::client::Client;

@@ -210,7 +210,10 @@ fn given_text(kept: &ServedPrediction) -> String {
     } else {
         "it was not sampled for the field score"
     };
-    format!("the prediction {} was {verdict}; {counted}\n", cut(&kept.answer))
+    format!(
+        "the prediction {} was {verdict}; {counted}\n",
+        text::cut(&kept.answer, SHOWN_MAX)
+    )
 }
 
 fn waiting_text(answer: &Served) -> String {
@@ -227,10 +230,10 @@ fn waiting_text(answer: &Served) -> String {
             kept.row
                 .map_or_else(|| id.clone(), |row| format!("{id} (row {row})")),
             waiting.name.clone(),
-            cut(&kept.answer),
+            text::cut(&kept.answer, SHOWN_MAX),
             text::yes(kept.counted).to_owned(),
         ];
-        row.extend(has_texts.then(|| asked(kept).map(cut).unwrap_or_default()));
+        row.extend(has_texts.then(|| text::cut(asked(kept).unwrap_or_default(), SHOWN_MAX)));
         row
     };
     let rows: Vec<_> = answer.waiting.iter().map(row).collect();
@@ -245,15 +248,6 @@ fn waiting_text(answer: &Served) -> String {
 /// The text that a prediction is about, while it is kept.
 fn asked(kept: &ServedPrediction) -> Option<&str> {
     kept.input.as_ref()?.as_object()?.values().next()?.as_str()
-}
-
-/// The beginning of a text, on one line.
-fn cut(whole: &str) -> String {
-    let mut shown: String = whole.chars().take(SHOWN_MAX).collect();
-    if shown.len() < whole.len() {
-        shown.push('…');
-    }
-    text::plain(&shown)
 }
 
 /// Whether confidence still says how often it is right.

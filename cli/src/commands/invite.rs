@@ -1,6 +1,6 @@
 //! `invite` and `join`: how people on different machines find each other.
 
-use std::io::{IsTerminal as _, Write as _};
+use std::io::IsTerminal as _;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -112,11 +112,7 @@ pub(crate) fn join(global: &Global, args: &JoinNetwork, out: &Output) -> anyhow:
 fn ask_line() -> anyhow::Result<String> {
     let input = std::io::stdin();
     if input.is_terminal() {
-        let mut screen = std::io::stderr().lock();
-        // Without a screen there is nobody to read the question, and the answer counts all the same.
-        let _ = screen
-            .write_all(b"Paste the line that `fieldmark invite` printed on the other machine: ")
-            .and_then(|()| screen.flush());
+        crate::output::prompt("Paste the line that `fieldmark invite` printed on the other machine: ");
     }
     let (mut line, mut byte) = (Vec::new(), [0]);
     while line.len() < LINE_BYTES_MAX {

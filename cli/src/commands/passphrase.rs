@@ -1,7 +1,7 @@
 //! Where a passphrase comes from: a file, the environment, or a question on a terminal that does not show what is typed.
 
 use std::fs::File;
-use std::io::{IsTerminal as _, Read as _, Write as _};
+use std::io::{IsTerminal as _, Read as _};
 use std::os::fd::AsFd;
 use std::path::Path;
 
@@ -10,6 +10,7 @@ use rustix::io::retry_on_intr;
 use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, tcgetattr, tcsetattr};
 
 use crate::failure::{Exit, Failure};
+use crate::output::prompt;
 
 /// Holds the passphrase, for programs.
 const VARIABLE: &str = "FIELDMARK_PASSPHRASE";
@@ -57,15 +58,11 @@ fn ask(terminal: &impl AsFd, question: &str) -> anyhow::Result<String> {
     hidden.local_modes.remove(LocalModes::ECHO | LocalModes::ISIG);
     hidden.special_codes[SpecialCodeIndex::VEOL] = CTRL_C;
     tcsetattr(terminal, OptionalActions::Now, &hidden).context(failed)?;
-    let mut screen = std::io::stderr().lock();
-    // Without a screen there is nobody to read the question, and the answer counts all the same.
-    let _ = screen
-        .write_all(question.as_bytes())
-        .and_then(|()| screen.flush());
+    prompt(question);
     let mut line = [0; LINE_BYTES_MAX];
     let read = retry_on_intr(|| rustix::io::read(terminal, &mut line));
     tcsetattr(terminal, OptionalActions::Now, &before).context(failed)?;
-    let _ = screen.write_all(b"\n");
+    prompt("\n");
     let typed = line.get(..read.context(failed)?).unwrap_or_default();
     if typed.is_empty() || typed.contains(&CTRL_C) {
         return Err(Failure::new(
@@ -81,6 +78,7 @@ fn ask(terminal: &impl AsFd, question: &str) -> anyhow::Result<String> {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Write as _;
     use std::thread;
     use std::time::Duration;
 

@@ -98,24 +98,7 @@ fn versions(server: &Value) -> String {
     if versions.is_empty() {
         return "no models are loaded".to_owned();
     }
-    let rows: Vec<Vec<String>> = versions.iter().map(version_row).collect();
-    let head = [
-        "model",
-        "state",
-        "runners",
-        "memory",
-        "limit",
-        "device",
-        "threads",
-        "timeout",
-        "queued",
-        "completed",
-        "failed",
-        "p50",
-        "p99",
-        "isolation",
-    ];
-    let mut lines = vec![text::table(&head, &rows)];
+    let mut lines = vec![text::columns(versions.iter().map(version_row))];
     lines.extend(versions.iter().flat_map(troubles));
     for version in versions {
         // A server without a reference watches nothing.
@@ -136,7 +119,7 @@ fn title(version: &Value) -> String {
     ))
 }
 
-fn version_row(version: &Value) -> Vec<String> {
+fn version_row(version: &Value) -> Vec<(&'static str, String)> {
     let number = |name: &str| text::number(version, name);
     let replicas = text::list(version, "replicas");
     let memory: u64 = replicas
@@ -150,6 +133,7 @@ fn version_row(version: &Value) -> Vec<String> {
             .map(|replica| text::plain(&text::string(replica, "isolation")))
             .unwrap_or_default(),
     };
+    let device = replicas.first().map(|replica| text::string(replica, "device"));
     let latency = |name: &str| {
         let found = version
             .pointer(&format!("/latency/{name}"))
@@ -157,23 +141,20 @@ fn version_row(version: &Value) -> Vec<String> {
         found.map_or_else(|| "-".to_owned(), |us| format!("{:.2} ms", us / 1e3))
     };
     vec![
-        title(version),
-        text::string(version, "state").to_lowercase(),
-        replicas.len().to_string(),
-        text::bytes(memory),
-        text::bytes(number("memory_bytes_max")),
-        replicas
-            .first()
-            .map(|replica| text::string(replica, "device"))
-            .unwrap_or_default(),
-        number("threads").to_string(),
-        format!("{} s", number("request_timeout_ms") / 1000),
-        format!("{}/{}", number("queue"), number("queue_max")),
-        number("answered").to_string(),
-        number("failed").to_string(),
-        latency("p50_us"),
-        latency("p99_us"),
-        isolation,
+        ("model", title(version)),
+        ("state", text::string(version, "state").to_lowercase()),
+        ("runners", replicas.len().to_string()),
+        ("memory", text::bytes(memory)),
+        ("limit", text::bytes(number("memory_bytes_max"))),
+        ("device", device.unwrap_or_default()),
+        ("threads", number("threads").to_string()),
+        ("timeout", format!("{} s", number("request_timeout_ms") / 1000)),
+        ("queued", format!("{}/{}", number("queue"), number("queue_max"))),
+        ("completed", number("answered").to_string()),
+        ("failed", number("failed").to_string()),
+        ("p50", latency("p50_us")),
+        ("p99", latency("p99_us")),
+        ("isolation", isolation),
     ]
 }
 
@@ -241,42 +222,31 @@ fn drifted(title: &str, features: &[FeatureDrift]) -> Vec<String> {
 
 fn runners(node: &Node) -> String {
     let row = |runner: &RunnerView| {
+        let isolation = match runner.layers.len() {
+            0 => "OFF".to_owned(),
+            _ => node.isolation.map(|level| level.to_string()).unwrap_or_default(),
+        };
         vec![
-            runner.name.clone(),
-            runner.state.clone(),
-            text::bytes(runner.memory_bytes),
-            text::bytes(runner.memory_bytes_max),
-            runner.device.clone(),
-            runner.threads.to_string(),
-            format!("{} s", runner.request_timeout_ms / 1000),
-            runner.restarts.to_string(),
-            match runner.layers.len() {
-                0 => "OFF".to_owned(),
-                _ => node.isolation.map(|level| level.to_string()).unwrap_or_default(),
-            },
+            ("release", runner.name.clone()),
+            ("state", runner.state.clone()),
+            ("memory", text::bytes(runner.memory_bytes)),
+            ("limit", text::bytes(runner.memory_bytes_max)),
+            ("device", runner.device.clone()),
+            ("threads", runner.threads.to_string()),
+            ("timeout", format!("{} s", runner.request_timeout_ms / 1000)),
+            ("restarts", runner.restarts.to_string()),
+            ("isolation", isolation),
         ]
     };
-    let rows: Vec<Vec<String>> = node.runners.iter().map(row).collect();
-    let head = [
-        "release",
-        "state",
-        "memory",
-        "limit",
-        "device",
-        "threads",
-        "timeout",
-        "restarts",
-        "isolation",
-    ];
     let mut lines = vec![format!(
         "node {}\nisolation level: {}\n",
         text::plain(&node.name),
         super::isolation::describe(node.isolation)
     )];
-    lines.push(if rows.is_empty() {
+    lines.push(if node.runners.is_empty() {
         "no runners are loaded".to_owned()
     } else {
-        text::table(&head, &rows)
+        text::columns(node.runners.iter().map(row))
     });
     lines.extend(node_drift(node));
     lines.join("\n")

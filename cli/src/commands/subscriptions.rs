@@ -1,7 +1,6 @@
 //! `subscribe`, `unsubscribe`, `subscriptions` and `webhook verify`.
 
 use std::io::Read as _;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::Context as _;
 use fieldmark_api::releases::ReleaseDetail;
@@ -9,6 +8,7 @@ use fieldmark_api::subscriptions::{
     Channel, ConfirmNews, ConfirmedNews, EndedSubscription, News, PendingNews, Subscribe as Ask, Subscribed,
     SubscriptionRow, Subscriptions,
 };
+use fieldmark_node::home::now_ms;
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::webhook::Received;
@@ -222,10 +222,6 @@ fn verify(args: &Verify, out: &Output) -> anyhow::Result<()> {
         );
         return Err(Failure::usage(message).into());
     }
-    let now = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default()
-        .as_millis();
     let received = Received {
         key,
         timestamp_ms: args.timestamp,
@@ -234,7 +230,7 @@ fn verify(args: &Verify, out: &Output) -> anyhow::Result<()> {
     };
     let allowed_ms = args.max_age.saturating_mul(1000);
     received
-        .check(u64::try_from(now).unwrap_or(u64::MAX), allowed_ms)
+        .check(now_ms(), allowed_ms)
         .map_err(|e| Failure::new(Exit::Failed, "signature", e.to_string()))?;
     let item: Value = serde_json::from_slice(&body).unwrap_or_default();
     let id = text::string(&item, "id");

@@ -85,7 +85,7 @@ pub(crate) fn plot(rows: &[(Markup, Cell)]) -> Markup {
     let scale = Scale::over(cells().flat_map(cell_values));
     html! {
         ul.forest {
-            li.ruler aria-hidden="true" { div.plot { (axis(&scale)) } }
+            li.ruler aria-hidden="true" { div.plot { (axis(&scale, false)) } }
             @for (label, cell) in rows {
                 li {
                     div.what { (label) }

@@ -61,6 +61,17 @@ fn grouped(digits: &str) -> String {
     out
 }
 
+/// `12 s`, `1.2 s` or `0.012 s`
+#[must_use]
+pub fn quantity(number: f64, unit: &str) -> String {
+    let decimals = match number {
+        number if number >= 10.0 => 0,
+        number if number >= 0.1 => 1,
+        _ => 3,
+    };
+    format!("{number:.decimals$}{unit}")
+}
+
 /// `87.5%`
 pub(crate) fn percent(part: f64) -> String {
     format!("{:.1}%", 100.0 * part)
@@ -99,8 +110,8 @@ pub(crate) fn list(names: &[&str]) -> String {
 }
 
 /// `2` or `2–4`
-pub(crate) fn ranks(rank: [u16; 2]) -> String {
-    let [best, worst] = rank;
+#[must_use]
+pub fn ranks<T: PartialEq + std::fmt::Display>([best, worst]: [T; 2]) -> String {
     if best == worst {
         best.to_string()
     } else {
@@ -154,7 +165,8 @@ pub(crate) fn reference(name: &str) -> Markup {
 }
 
 /// A value for a query string: all but unreserved characters percent-encoded (RFC 3986 §2.3).
-pub(crate) fn query_value(text: &str) -> String {
+#[must_use]
+pub fn query_value(text: &str) -> String {
     text.bytes().fold(String::new(), |mut out, byte| {
         if byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.' | b'~') {
             out.push(char::from(byte));

@@ -2,6 +2,7 @@
 
 use fieldmark_node::services::traffic::dataset::PREFIX;
 use fieldmark_pages::metrics::{self, rounded};
+use fieldmark_pages::ranks;
 use fieldmark_results::{Compared, Evaluated, LocalScores, MetricInfo, MetricValue};
 
 use crate::text;
@@ -208,13 +209,5 @@ fn unit(number: f64) -> String {
         format!("{number:.3e}")
     } else {
         format!("{number:.4}")
-    }
-}
-
-fn ranks([best, worst]: [u64; 2]) -> String {
-    if best == worst {
-        best.to_string()
-    } else {
-        format!("{best}–{worst}")
     }
 }

@@ -4,7 +4,7 @@ use std::io::IsTerminal as _;
 
 use fieldmark_explain::{Explanation, Map, Overview, Part, PartKind, Report, Shuffled, Suspect};
 
-use crate::text::{plain, table};
+use crate::text::{cut, plain, table};
 
 /// Characters of the longest bar.
 const BAR: usize = 24;
@@ -305,10 +305,4 @@ fn marked(record: &Explanation, part: &Part) -> String {
         0 => plain(&part.name),
         _ => format!("[{} {}]", plain(&part.name), record.amount(part.added)),
     }
-}
-
-/// One harmless line of at most so many characters.
-fn cut(text: &str, most: usize) -> String {
-    let more = if text.chars().count() > most { "…" } else { "" };
-    plain(text).chars().take(most).chain(more.chars()).collect()
 }

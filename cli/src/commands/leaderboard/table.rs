@@ -3,6 +3,7 @@
 use fieldmark_api::boards::{
     Board, BoardWithSpeed, Cell, Disclosures, Estimate, Fixed, MetricCell, ModelRow, Without,
 };
+use fieldmark_pages::ranks;
 
 use super::speed;
 use crate::text;
@@ -264,15 +265,6 @@ fn facts_text(board: &Board, disclosures: &Disclosures) -> String {
 /// A score, or a dash.
 pub(super) fn number(fraction: Option<Fixed>) -> String {
     fraction.map_or_else(|| "–".to_owned(), |fraction| fraction.to_string())
-}
-
-/// A rank set: `2`, or `2–4`.
-fn ranks([best, worst]: [u16; 2]) -> String {
-    if best == worst {
-        best.to_string()
-    } else {
-        format!("{best}–{worst}")
-    }
 }
 
 fn row(model: &ModelRow, slices: &[String]) -> Vec<String> {

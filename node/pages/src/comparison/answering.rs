@@ -11,10 +11,10 @@ const COLUMNS: [Column; 9] = [
     ("Engine", |model| model.engine.clone()),
     ("Quantization", |model| model.quantization.clone()),
     ("Responses/s", |model| {
-        model.answers_per_second.map(|rate| short(rate, ""))
+        model.answers_per_second.map(|rate| text::quantity(rate, ""))
     }),
     ("Median latency (p50)", |model| {
-        model.half_within.map(|seconds| short(seconds, " s"))
+        model.half_within.map(|seconds| text::quantity(seconds, " s"))
     }),
     ("Input tokens", |model| model.tokens_in.map(text::count)),
     ("Output tokens", |model| model.tokens_out.map(text::count)),
@@ -61,14 +61,4 @@ fn line(model: &LocalScores, columns: &[Column]) -> Markup {
             }
         }
     }
-}
-
-/// A number with about two digits.
-fn short(number: f64, unit: &str) -> String {
-    let decimals = match number {
-        number if number >= 10.0 => 0,
-        number if number >= 0.1 => 1,
-        _ => 3,
-    };
-    format!("{number:.decimals$}{unit}")
 }

@@ -62,7 +62,7 @@ fn heads(scale: &Scale, lab: bool) -> Markup {
         tr role="row" {
             th.rank role="columnheader" scope="col" { "Rank" }
             th.name role="columnheader" scope="col" { "Model" }
-            th.plot role="columnheader" scope="col" { span.hidden { "95% CI" } (axis(scale)) }
+            th.plot role="columnheader" scope="col" { span.hidden { "95% CI" } (axis(scale, false)) }
             th.number role="columnheader" scope="col" { "Field" }
             @if lab {
                 th.number role="columnheader" scope="col" { "Lab" }
@@ -73,11 +73,13 @@ fn heads(scale: &Scale, lab: bool) -> Markup {
 }
 
 /// Labels of the grid lines.
-pub(crate) fn axis(scale: &Scale) -> Markup {
+pub(crate) fn axis(scale: &Scale, is_percentage: bool) -> Markup {
     html! {
         svg.axis width="100%" height="20" aria-hidden="true" {
             @for tick in scale.ticks() {
-                text x=(scale.at(tick)) y="13" text-anchor="middle" { (scale.label(tick)) }
+                text x=(scale.at(tick)) y="13" text-anchor="middle" {
+                    @if is_percentage { (scale.percent_label(tick)) } @else { (scale.label(tick)) }
+                }
             }
         }
     }

@@ -26,7 +26,7 @@ pub(crate) fn half_widths(rows: &[HalfWidth]) -> Markup {
             thead role="rowgroup" {
                 tr role="row" {
                     th.name role="columnheader" scope="col" { "Setting" }
-                    th.plot role="columnheader" scope="col" { span.hidden { "Half-width" } (axis(&scale)) }
+                    th.plot role="columnheader" scope="col" { span.hidden { "Half-width" } (axis(&scale, false)) }
                     th.number role="columnheader" scope="col" { "Simulated" }
                     th.number role="columnheader" scope="col" { "Planned" }
                 }

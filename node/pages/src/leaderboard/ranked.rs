@@ -4,6 +4,7 @@ use fieldmark_node_core::views::board::Fixed;
 use fieldmark_results::{LocalScores, MetricInfo};
 use maud::{Markup, html};
 
+use super::field::axis;
 use super::scale::Scale;
 use crate::layout::Region;
 use crate::metrics::{number, title};
@@ -32,7 +33,7 @@ pub(crate) fn ranked(models: &[&LocalScores], metric: &MetricInfo) -> Markup {
                 tr role="row" {
                     th.rank role="columnheader" scope="col" { "Rank" }
                     th.name role="columnheader" scope="col" { "Model" }
-                    th.plot role="columnheader" scope="col" { span.hidden { "95% CI" } (axis(&scale, metric)) }
+                    th.plot role="columnheader" scope="col" { span.hidden { "95% CI" } (axis(&scale, metric.percentage)) }
                     th.number role="columnheader" scope="col" { "Score" }
                     @if balanced { th.number role="columnheader" scope="col" { "Balanced accuracy" } }
                 }
@@ -42,18 +43,6 @@ pub(crate) fn ranked(models: &[&LocalScores], metric: &MetricInfo) -> Markup {
             }
         }
     })
-}
-
-fn axis(scale: &Scale, metric: &MetricInfo) -> Markup {
-    html! {
-        svg.axis width="100%" height="20" aria-hidden="true" {
-            @for tick in scale.ticks() {
-                text x=(scale.at(tick)) y="13" text-anchor="middle" {
-                    @if metric.percentage { (scale.percent_label(tick)) } @else { (scale.label(tick)) }
-                }
-            }
-        }
-    }
 }
 
 fn line(model: &LocalScores, count: usize, (scale, metric): (&Scale, &MetricInfo), balanced: bool) -> Markup {

@@ -1,5 +1,6 @@
 //! What is told of language models alone: who was asked, how fast they answer, and where they are wrong.
 
+use fieldmark_pages::quantity;
 use fieldmark_results::{Answering, Evaluated, LocalScores};
 
 use super::{none, percent};
@@ -71,14 +72,14 @@ type Column = (&'static str, fn(&Answering) -> Option<String>);
 /// Columns about how models answer; of several, those of which anything is known.
 const COLUMNS: [Column; 6] = [
     ("responses/s", |model| {
-        model.answers_per_second.map(|rate| short(rate, ""))
+        model.answers_per_second.map(|rate| quantity(rate, ""))
     }),
     ("p50 latency", |model| {
         model.half_within.map(|seconds| {
             if seconds < 0.001 {
-                short(1e3 * seconds, " ms")
+                quantity(1e3 * seconds, " ms")
             } else {
-                short(seconds, " s")
+                quantity(seconds, " s")
             }
         })
     }),
@@ -121,16 +122,4 @@ impl Columns {
             .iter()
             .map(|(_, cell)| model.answering.as_ref().and_then(cell).unwrap_or_else(none))
     }
-}
-
-/// A number with two digits.
-fn short(number: f64, unit: &str) -> String {
-    let decimals = if number >= 10.0 {
-        0
-    } else if number >= 0.1 {
-        1
-    } else {
-        3
-    };
-    format!("{number:.decimals$}{unit}")
 }
