@@ -195,7 +195,7 @@ impl Machines {
         for batch in fieldmark_ledger::index::renew(&ctx.view)? {
             ctx.persist(batch);
         }
-        ctx.load_held()?;
+        ctx.load_index()?;
         first_seen::start(ctx)?;
         announce::introduce(ctx, introduction)?;
         self.own_log.start(ctx)?;

@@ -26,7 +26,7 @@ use fieldmark_protocol::{RecordId, ServedId};
 use fieldmark_results::traffic::{ROWS_MAX, ServedModel};
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::kernel::context::{CommandResult, Context, refuse};
+use crate::kernel::context::{CommandResult, Context, not_found, refuse};
 use crate::kernel::output::Reply;
 use crate::kernel::table::Table;
 use entry::Windows;
@@ -135,10 +135,7 @@ pub(crate) fn serve(
         );
     }
     let Some(model) = model(&ctx.view, &release)? else {
-        return refuse(
-            "not-found",
-            format!("release {} not found on this node", release.short()),
-        );
+        return not_found("release", release.short());
     };
     let (secret, mut counts, mut ids) = (draw_key(ctx)?, Counts::read(&ctx.view)?, Vec::new());
     for request in requests {

@@ -26,7 +26,7 @@ use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{PublicKey, RecordId, webhook};
 
-use crate::kernel::context::{CommandResult, Context, Work, refuse};
+use crate::kernel::context::{CommandResult, Context, Work, not_found, refuse};
 use crate::kernel::output::{Computation, Event, Reply};
 use crate::kernel::table::Table;
 use crate::registry::access;
@@ -120,10 +120,7 @@ impl Subscriptions {
         history: bool,
     ) -> CommandResult {
         let Some(view) = catalogue::release(&ctx.view, &release)? else {
-            return refuse(
-                "not-found",
-                format!("release {} not found on this node", release.short()),
-            );
+            return not_found("release", release.short());
         };
         if let Channel::Webhook { url, .. } = &channel
             && url.len() > URL_BYTES_MAX

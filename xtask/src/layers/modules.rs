@@ -14,7 +14,7 @@ const ORDERS: &[(&str, &str)] = &[
     ),
     (
         "node/src",
-        "home datasets inference training services private_eval http daemon",
+        "home datasets inference services training private_eval http daemon",
     ),
 ];
 

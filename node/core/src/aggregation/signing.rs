@@ -9,7 +9,7 @@ use fieldmark_protocol::task::Task;
 use crate::aggregation::committee::CertifiedCommittee;
 use crate::aggregation::params;
 use crate::kernel::author::{Signer, append, recorded};
-use crate::kernel::context::{CommandResult, Context, refuse};
+use crate::kernel::context::{CommandResult, Context, not_found, refuse};
 use crate::kernel::output::Reply;
 
 /// Whether a challenge and its task can be signed, regardless of the identities that they name.
@@ -56,10 +56,7 @@ pub(crate) fn create_challenge(ctx: &mut Context<'_>, task: &Task, challenge: &C
     }
     for release in &task.statistics.releases {
         if catalogue::release(&ctx.view, release)?.is_none() {
-            return refuse(
-                "not-found",
-                format!("release {} not found on this node", release.short()),
-            );
+            return not_found("release", release.short());
         }
     }
     if let Some(message) =
@@ -86,10 +83,7 @@ pub(crate) fn create_challenge(ctx: &mut Context<'_>, task: &Task, challenge: &C
 pub(crate) fn abort(ctx: &mut Context<'_>, batch: BatchId, detail: &str) -> CommandResult {
     use fieldmark_ledger::batch::Phase;
     let Some(task) = tasks::task(&ctx.view, &batch.task)? else {
-        return refuse(
-            "not-found",
-            format!("task {} not found on this node", batch.task.short()),
-        );
+        return not_found("task", batch.task.short());
     };
     let seat = task.task.seat(&ctx.node_key());
     if task.author != ctx.identity() && seat.is_none() {

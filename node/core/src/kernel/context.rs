@@ -86,6 +86,12 @@ pub(crate) fn refuse_with<T>(
     Ok(Err(CommandError::new(code, message).with(remedy)))
 }
 
+/// Refuses a command that names an unknown record.
+pub(crate) fn not_found<T>(kind: &str, id: String) -> Result<Result<T, CommandError>, StoreError> {
+    let message = format!("{kind} {id} not found on this node");
+    Ok(Err(CommandError::new("not-found", message)))
+}
+
 /// Why a request was sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
@@ -196,7 +202,7 @@ pub(crate) struct Shared {
     /// Connected peers that are known to understand digests, or not to.
     pub(crate) digests: BTreeMap<PublicKey, bool>,
     /// What this node holds.
-    pub(crate) held: RecordIndex,
+    pub(crate) index: RecordIndex,
     /// What was last told of it.
     told: Option<Holdings>,
     /// Where this node is reached, as the shells last said.
@@ -236,7 +242,7 @@ impl Shared {
         self.jobs.clear();
         self.loopback.clear();
         self.digests.clear();
-        self.held = RecordIndex::default();
+        self.index = RecordIndex::default();
         self.told = None;
         self.ledger_revision += 1;
         std::mem::take(&mut self.connected)
@@ -265,7 +271,7 @@ impl Shared {
             connected: BTreeSet::new(),
             open: BTreeSet::new(),
             digests: BTreeMap::new(),
-            held: RecordIndex::default(),
+            index: RecordIndex::default(),
             told: None,
             listening: None,
             calls: Calls::default(),
@@ -282,7 +288,7 @@ impl Shared {
     }
 }
 
-/// The hands of a machine.
+/// What a state machine reads and writes while it handles one input.
 pub(crate) struct Context<'a> {
     pub(crate) now: u64,
     pub(crate) view: Overlay<'a>,
@@ -351,6 +357,12 @@ impl<'a> Context<'a> {
         }
     }
 
+    pub(crate) fn put(&mut self, column: Column, key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>) {
+        let mut batch = Batch::new();
+        batch.put(column, key, value);
+        self.persist(batch);
+    }
+
     pub(crate) fn connected(&self, peer: &PublicKey) -> bool {
         self.shared.connected.contains(peer)
     }
@@ -371,31 +383,31 @@ impl<'a> Context<'a> {
     }
 
     /// Looks through the whole store for what this node holds, after a start.
-    pub(crate) fn load_held(&mut self) -> Result<(), StoreError> {
-        self.shared.held = RecordIndex::load(&self.view, &self.node_key())?;
+    pub(crate) fn load_index(&mut self) -> Result<(), StoreError> {
+        self.shared.index = RecordIndex::load(&self.view, &self.node_key())?;
         Ok(())
     }
 
     /// What this node holds, with all that was stored up to now.
-    pub(crate) fn held(&mut self) -> Result<&mut RecordIndex, StoreError> {
-        self.shared.held.refresh(&self.view)?;
-        Ok(&mut self.shared.held)
+    pub(crate) fn index(&mut self) -> Result<&mut RecordIndex, StoreError> {
+        self.shared.index.refresh(&self.view)?;
+        Ok(&mut self.shared.index)
     }
 
     /// Takes note of a proven fork that was stored.
     pub(crate) fn forked(&mut self, log: &PublicKey, seq: u64) -> Result<(), StoreError> {
-        self.shared.held.forked(&self.view, log, seq)
+        self.shared.index.forked(&self.view, log, seq)
     }
 
     /// Takes note of a node's address that was stored, or dropped.
     pub(crate) fn address_changed(&mut self, node: &PublicKey, issued_at_ms: Option<u64>) {
         let own = *node == self.node_key();
-        self.shared.held.address(node, issued_at_ms, own);
+        self.shared.index.address(node, issued_at_ms, own);
     }
 
     /// Tells the shells how much this node holds, where that has changed.
     pub(crate) fn tell_holdings(&mut self) -> Result<(), StoreError> {
-        let holdings = self.held()?.holdings();
+        let holdings = self.index()?.holdings();
         if self.shared.told.replace(holdings) != Some(holdings) {
             self.push(Output::Holdings(holdings));
         }
@@ -549,7 +561,7 @@ impl<'a> Context<'a> {
             id: record.id(),
             kind,
         });
-        self.shared.held.stored(&record);
+        self.shared.index.stored(&record);
         self.fresh.push_back(record);
     }
 }

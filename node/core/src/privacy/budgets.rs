@@ -236,9 +236,7 @@ pub(crate) fn set_organisation_limit(
         );
         return Ok(Err(CommandError::new("budget", message)));
     }
-    let mut batch = Batch::new();
-    batch.put(Column::Budgets, ORGANISATION, promise.encode());
-    ctx.persist(batch);
+    ctx.put(Column::Budgets, ORGANISATION, promise.encode());
     Ok(Ok(Reply::Limited))
 }
 

@@ -20,7 +20,7 @@ use fieldmark_protocol::release::Release;
 use fieldmark_protocol::{Kind, PublicKey, Record, RecordId};
 
 use crate::kernel::author::{self, Signer};
-use crate::kernel::context::{CommandResult, Context, refuse};
+use crate::kernel::context::{CommandResult, Context, not_found, refuse};
 use crate::kernel::output::Reply;
 use crate::registry::blobs::provenance::{self, Claim, Source};
 use crate::registry::lifecycle::{Stage, stage};
@@ -233,9 +233,7 @@ pub(crate) fn wanted(ctx: &mut Context<'_>, release: &RecordId) -> Result<(), St
 /// A release is going to be fetched for other nodes alone.
 pub(crate) fn lend(ctx: &mut Context<'_>, release: &RecordId) {
     let until = ctx.now.saturating_add(PASSED_ON_MS);
-    let mut batch = Batch::new();
-    batch.put(Column::Meta, key(LENT, release), until.to_be_bytes());
-    ctx.persist(batch);
+    ctx.put(Column::Meta, key(LENT, release), until.to_be_bytes());
 }
 
 /// A client of the hub wants a release. Such clients must not decide what names mean here or fill the quota for good, so the
@@ -247,9 +245,7 @@ pub(crate) fn cache(ctx: &mut Context<'_>, release: &RecordId) -> Result<(), Sto
     let is_pulled = ctx.view.get(Column::Meta, &key(PULLING, release))?.is_some();
     if !is_pulled && !names::is_held(&ctx.view, &view)? {
         let until = ctx.now.saturating_add(LENT_MS_MAX);
-        let mut batch = Batch::new();
-        batch.put(Column::Meta, key(LENT, release), until.to_be_bytes());
-        ctx.persist(batch);
+        ctx.put(Column::Meta, key(LENT, release), until.to_be_bytes());
     }
     Ok(())
 }
@@ -272,9 +268,7 @@ pub(crate) fn fetched(ctx: &mut Context<'_>, release: &RecordId) -> Result<(), S
         // Nobody but a user can have wanted it: a program that set no such mark, before an update.
         hold(ctx, &view);
     } else {
-        let mut batch = Batch::new();
-        batch.put(Column::Meta, key(LENT, release), []);
-        ctx.persist(batch);
+        ctx.put(Column::Meta, key(LENT, release), []);
     }
     Ok(())
 }
@@ -288,10 +282,7 @@ pub(crate) fn remove(
     running: &[RecordId],
 ) -> CommandResult {
     let Some((_, signed)) = signed(&ctx.view, release)? else {
-        return refuse(
-            "not-found",
-            format!("release {} not found on this node", release.short()),
-        );
+        return not_found("release", release.short());
     };
     let title = format!("{}@{}", signed.name, signed.version);
     for found in uses(&ctx.view, release, ctx.now)? {
@@ -337,10 +328,7 @@ fn forget(ctx: &mut Context<'_>, release: &RecordId) -> Result<(), StoreError> {
 /// Signs that a release of this identity should not be used any more. Its names go to another that is held.
 pub(crate) fn withdraw(ctx: &mut Context<'_>, release: &RecordId, reason: &str) -> CommandResult {
     let Some(view) = catalogue::release(&ctx.view, release)? else {
-        return refuse(
-            "not-found",
-            format!("release {} not found on this node", release.short()),
-        );
+        return not_found("release", release.short());
     };
     if view.author != ctx.identity() {
         let author = view.author_name.clone().unwrap_or_else(|| view.author.short());

@@ -8,7 +8,7 @@ use fieldmark_protocol::issue::{Action, Comment, Issue};
 use fieldmark_protocol::{Kind, RecordId};
 
 use crate::kernel::author::{self, Signer};
-use crate::kernel::context::{CommandResult, Context, refuse};
+use crate::kernel::context::{CommandResult, Context, not_found, refuse};
 
 /// Signs and announces an issue on a release that is known here.
 pub(crate) fn open(ctx: &mut Context<'_>, issue: &Issue) -> CommandResult {
@@ -16,10 +16,7 @@ pub(crate) fn open(ctx: &mut Context<'_>, issue: &Issue) -> CommandResult {
         return refuse("invalid", error.to_string());
     }
     if catalogue::release(&ctx.view, &issue.release)?.is_none() {
-        return refuse(
-            "not-found",
-            format!("release {} not found on this node", issue.release.short()),
-        );
+        return not_found("release", issue.release.short());
     }
     author::append(ctx, Signer::Identity, Kind::Issue, issue.encode()).map(author::recorded)
 }
@@ -32,10 +29,7 @@ pub(crate) fn comment(
     opens: Option<bool>,
 ) -> CommandResult {
     let Some(thread) = issues::thread(&ctx.view, &issue)? else {
-        return refuse(
-            "not-found",
-            format!("issue {} not found on this node", issue.short()),
-        );
+        return not_found("issue", issue.short());
     };
     let view = &thread.issue;
     if let Some(opens) = opens {

@@ -98,13 +98,13 @@ impl Addresses {
 
 /// Addresses issued before this time are too old.
 fn oldest(ctx: &mut Context<'_>) -> Result<u64, StoreError> {
-    let newest = ctx.held()?.newest_address();
+    let newest = ctx.index()?.newest_address();
     Ok(newest.min(ctx.now).saturating_sub(KEPT_MS))
 }
 
 fn drop_old(ctx: &mut Context<'_>) -> Result<(), StoreError> {
     let (oldest, own) = (oldest(ctx)?, ctx.node_key());
-    let known = ctx.held()?.nodes_around([0; 32]);
+    let known = ctx.index()?.nodes_around([0; 32]);
     let old: Vec<PublicKey> = known
         .filter(|(node, issued)| *issued < oldest && *node != own)
         .map(|(node, _)| node)
@@ -154,13 +154,11 @@ pub(crate) fn take(ctx: &mut Context<'_>, new: wire::NodeAddress) -> Result<(Ver
 }
 
 fn put(ctx: &mut Context<'_>, address: &NodeAddress) {
-    let mut batch = Batch::new();
-    batch.put(
+    ctx.put(
         Column::Addresses,
         address.node_key.as_bytes().as_slice(),
         address.to_wire().encode_to_vec(),
     );
-    ctx.persist(batch);
     ctx.address_changed(&address.node_key, Some(address.issued_at_ms));
 }
 

@@ -145,7 +145,7 @@ impl Peers {
     fn call_known(&self, ctx: &mut Context<'_>, count: usize) -> Result<(), StoreError> {
         let (now, own, from) = (ctx.now, ctx.node_key(), ctx.random());
         let drawn: Vec<PublicKey> = ctx
-            .held()?
+            .index()?
             .nodes_around(from)
             .map(|(n, _)| n)
             .take(DRAWN)
@@ -206,7 +206,7 @@ impl Peers {
             .collect();
         let mut writes = Batch::new();
         for peer in due {
-            if ctx.held()?.has_address(&peer) {
+            if ctx.index()?.has_address(&peer) {
                 self.met.insert(peer, now);
                 writes.put(Column::Meta, key(&peer), now.to_be_bytes());
             }

@@ -288,7 +288,7 @@ fn forget_revoked(ctx: &mut Context<'_>, revocation: &Record) -> Result<(), Stor
     let Some(node) = frontier::speaks_of(revocation).filter(|node| *node != ctx.node_key()) else {
         return Ok(());
     };
-    if ctx.held()?.has_address(&node) && identity::certificate(&ctx.view, &node)?.is_none() {
+    if ctx.index()?.has_address(&node) && identity::certificate(&ctx.view, &node)?.is_none() {
         addresses::forget(ctx, &[node]);
     }
     Ok(())

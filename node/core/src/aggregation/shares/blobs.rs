@@ -62,9 +62,7 @@ pub(crate) fn load(store: &dyn Read, blob: &ShareBlob) -> Result<Option<Vec<u8>>
 
 /// Stores a blob whose record is signed. From then on, any peer can fetch it.
 pub(crate) fn store(ctx: &mut Context<'_>, blob: &ShareBlob, bytes: Vec<u8>) {
-    let mut writes = Batch::new();
-    writes.put(Column::Downloads, blob_key(&blob.hash), bytes);
-    ctx.persist(writes);
+    ctx.put(Column::Downloads, blob_key(&blob.hash), bytes);
 }
 
 /// Responds to a peer's request for a blob.

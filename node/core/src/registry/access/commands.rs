@@ -9,7 +9,7 @@ use super::{
     Basis, Case, Outcome, Request, Standing, Subject, accept_license, decide, done, earned, releases,
     request, standing, subject,
 };
-use crate::kernel::context::{CommandResult, Context, refuse};
+use crate::kernel::context::{CommandResult, Context, not_found, refuse};
 use crate::kernel::output::CommandError;
 use crate::kernel::own_log;
 
@@ -47,10 +47,7 @@ pub enum Choice {
 pub(crate) fn command(ctx: &mut Context<'_>, command: Command) -> CommandResult {
     let (Command::Request { release, .. } | Command::Decide { release, .. }) = command;
     let Some(view) = catalogue::release(&ctx.view, &release)? else {
-        return refuse(
-            "not-found",
-            format!("release {} not found on this node", release.short()),
-        );
+        return not_found("release", release.short());
     };
     if let Some(why) = own_log::silence(ctx)? {
         return refuse("refused", why);

@@ -10,7 +10,7 @@
 
 use fieldmark_ledger::catalogue;
 use fieldmark_protocol::RecordId;
-use fieldmark_protocol::machine::{Batch, Column, Read as _, StoreError};
+use fieldmark_protocol::machine::{Column, Read as _, StoreError};
 
 use super::{Blobs, Download, restricted};
 use crate::kernel::context::Context;
@@ -44,9 +44,7 @@ fn fetched(ctx: &Context<'_>) -> Result<(u64, u64), StoreError> {
 pub(super) fn count(ctx: &mut Context<'_>, size: u64) -> Result<(), StoreError> {
     let (day, bytes) = fetched(ctx)?;
     let kept = [day, bytes.saturating_add(size)].map(u64::to_be_bytes);
-    let mut batch = Batch::new();
-    batch.put(Column::Meta, FETCHED, kept.concat());
-    ctx.persist(batch);
+    ctx.put(Column::Meta, FETCHED, kept.concat());
     Ok(())
 }
 

@@ -171,7 +171,7 @@ impl Ways {
     fn draw_providers(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
         let (from, own) = (ctx.random(), ctx.node_key());
         let drawn: Vec<PublicKey> = ctx
-            .held()?
+            .index()?
             .nodes_around(from)
             .map(|(n, _)| n)
             .take(DRAWN)

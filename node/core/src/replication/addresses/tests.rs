@@ -40,7 +40,7 @@ impl Node {
             now,
         };
         Context::new(now, &node.store, &mut node.shared)
-            .load_held()
+            .load_index()
             .unwrap();
         node
     }

@@ -64,7 +64,7 @@ impl Node {
             now,
         };
         node.step(|peers, ctx| {
-            ctx.load_held()?;
+            ctx.load_index()?;
             peers.start(ctx)
         });
         node

@@ -108,7 +108,7 @@ impl Sync {
             let frontier = serve::frontier(ctx)?;
             ctx.send(peer, rpc_request::Body::Frontier(frontier), Purpose::Frontier);
         } else {
-            let (hash, now_ms) = (ctx.held()?.digest().to_vec(), ctx.now);
+            let (hash, now_ms) = (ctx.index()?.digest().to_vec(), ctx.now);
             let digest = wire::Digest { hash, now_ms };
             ctx.send(peer, rpc_request::Body::Digest(digest), Purpose::Digest);
         }
@@ -129,7 +129,7 @@ impl Sync {
             ctx.shared.clocks.asked(ctx.now, peer, theirs.now_ms);
         }
         let now_ms = ctx.now;
-        let held = ctx.held()?;
+        let held = ctx.index()?;
         let hashes = if theirs.hash == held.digest() {
             Vec::new()
         } else {
@@ -208,7 +208,7 @@ impl Sync {
         let differing = if theirs.is_empty() {
             Vec::new()
         } else {
-            held::differing(&ctx.index()?.buckets(), &theirs).unwrap_or_default()
+            inventory::differing(&ctx.index()?.buckets(), &theirs).unwrap_or_default()
         };
         if differing.is_empty() {
             self.rounds.equal();

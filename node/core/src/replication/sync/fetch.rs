@@ -319,8 +319,8 @@ fn next_seq(ctx: &Context<'_>, log: &PublicKey) -> Result<u64, StoreError> {
 /// What a peer's heads have more than this node. Identities' own logs come first: they certify the node keys that sign
 /// the others.
 fn missing(ctx: &mut Context<'_>, heads: &[wire::Head]) -> Result<Vec<Range>, StoreError> {
-    ctx.held()?;
-    let held = &ctx.shared.held;
+    ctx.index()?;
+    let held = &ctx.shared.index;
     let mut ranges = Vec::new();
     for head in heads.iter().take(HEADS_MAX).filter(|head| !held.is_same(head)) {
         let (Some(from), Ok(log)) = (

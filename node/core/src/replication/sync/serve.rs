@@ -23,7 +23,7 @@ const FIELD_BYTES: usize = 4;
 /// time; the addresses are those that were issued last.
 pub(super) fn frontier(ctx: &mut Context<'_>) -> Result<wire::Frontier, StoreError> {
     let from = ctx.random();
-    let held = ctx.held()?;
+    let held = ctx.index()?;
     let heads = held
         .around(from)
         .filter_map(|entry| Some(entry.head()?.to_wire(&entry.key)));
@@ -85,8 +85,8 @@ pub(super) fn key_hash(bytes: &[u8]) -> Option<Option<KeyHash>> {
 pub(super) fn part(ctx: &mut Context<'_>, span: &Span) -> Result<wire::Part, StoreError> {
     let (mut held, mut bytes, mut until) = (wire::Frontier::default(), 0, span.until);
     let mut last = None;
-    ctx.held()?;
-    for (key_hash, entry) in ctx.shared.held.within(&span.buckets, span.after) {
+    ctx.index()?;
+    for (key_hash, entry) in ctx.shared.index.within(&span.buckets, span.after) {
         if span.until.is_some_and(|until| *key_hash > until) {
             break;
         }

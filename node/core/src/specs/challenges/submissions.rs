@@ -13,7 +13,7 @@ use fieldmark_protocol::{Kind, PublicKey, RecordId};
 
 use crate::aggregation::member;
 use crate::kernel::author::{self, Signer};
-use crate::kernel::context::{CommandResult, Context, refuse};
+use crate::kernel::context::{CommandResult, Context, not_found, refuse};
 use crate::kernel::output::Reply;
 
 /// Most submissions of one author to one window; the ledger reads no more.
@@ -232,16 +232,10 @@ pub(crate) fn request(ctx: &mut Context<'_>, request: Request) -> CommandResult 
     }) = request;
     let windows = series::windows(&ctx.view, &challenge)?;
     let Some(latest) = windows.last() else {
-        return refuse(
-            "not-found",
-            format!("challenge {} not found on this node", challenge.short()),
-        );
+        return not_found("challenge", challenge.short());
     };
     let Some(release) = catalogue::release(&ctx.view, &release)? else {
-        return refuse(
-            "not-found",
-            format!("release {} not found on this node", release.short()),
-        );
+        return not_found("release", release.short());
     };
     let (name, model) = (&latest.challenge.challenge.name, release.label());
     if !takes_submissions(latest) {

@@ -15,7 +15,7 @@ use fieldmark_protocol::task::{Eligibility, RESTRICTED_VERSION, Task};
 use fieldmark_protocol::text::NAME_BYTES_MAX;
 use fieldmark_protocol::{PublicKey, RecordId};
 
-use crate::kernel::context::{CommandResult, Context, refuse};
+use crate::kernel::context::{CommandResult, Context, not_found, refuse};
 use crate::kernel::output::CommandError;
 use crate::registry::access::{self, Case, Claim, Subject, Verdict};
 use crate::registry::{blobs, participation};
@@ -122,10 +122,7 @@ pub(crate) fn request(
     task: RecordId,
 ) -> CommandResult {
     let Some(view) = tasks::task(&ctx.view, &task)? else {
-        return refuse(
-            "not-found",
-            format!("task {} not found on this node", task.short()),
-        );
+        return not_found("task", task.short());
     };
     let case = Case::load(&ctx.view, &access::subject(release, ctx.identity()))?;
     let cause = match verdict(&ctx.view, ctx.now, &case.subject, &view)? {
