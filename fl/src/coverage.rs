@@ -11,13 +11,14 @@
 //! can run anywhere in any order and add up to the same [`Tally`]. Running it on many cores and
 //! printing `docs/coverage.md` is the business of the simulator.
 
-use crate::interval::{Release, ReleaseError, Score, field_score, slice_score};
-use crate::noise::{DiscreteGaussian, NoiseError, Ratio};
-use crate::privacy::{Delta, Epsilon, PrivacyError, calibrate};
+use crate::interval::{Release, ReleaseError, field_score, slice_score};
+use crate::noise::NoiseError;
+use crate::privacy::PrivacyError;
 use crate::rank::rank;
+use crate::rehearsal::{Noise, mean};
 use crate::schema::{MeasureError, Measurement, Schema, SchemaError, SchemaParams, Statistics};
 use rand_chacha::ChaCha8Rng;
-use rand_core::{Rng, SeedableRng};
+use rand_core::SeedableRng;
 use std::ops::Range;
 use thiserror::Error;
 
@@ -97,6 +98,8 @@ pub struct Study {
     structure: Structure,
     schema: Schema,
     population: Population,
+    /// The true rate of each model on each slice.
+    true_slices: Vec<Vec<f64>>,
 }
 
 impl Study {
@@ -114,18 +117,17 @@ impl Study {
                 ..Statistics::default()
             },
         })?;
-        let population = Population::new(structure, &schema)?;
+        let (outcomes, mut population) = (structure.outcomes(), Population::default());
+        let true_slices = Self::pooled(&schema.measure(&outcomes)?);
+        for outcome in outcomes {
+            population.push(&schema, outcome)?;
+        }
         Ok(Self {
             structure,
             schema,
             population,
+            true_slices,
         })
-    }
-
-    /// The true rate of each model on each slice.
-    #[must_use]
-    pub fn true_slices(&self) -> &[Vec<f64>] {
-        &self.population.true_slices
     }
 
     /// Runs the numbered challenges with `records` records each, under every protection; one tally
@@ -139,26 +141,19 @@ impl Study {
         protections: &[Protection],
         challenges: Range<u64>,
     ) -> Result<Vec<Tally>, StudyError> {
-        let mut scales = Vec::new();
+        let (l2_squared, mut noises) = (self.schema.l2_sensitivity_squared(), Vec::new());
         for protection in protections {
-            let (epsilon, delta) = (Epsilon::new(protection.epsilon)?, Delta::new(DELTA)?);
-            let scale = calibrate(self.schema.l2_sensitivity_squared(), epsilon, delta)?;
-            let noise = DiscreteGaussian::new(Ratio::from(scale.sigma_squared))?;
-            scales.push((scale.sigma_squared, noise, protection.aggregators));
+            let noise = Noise::calibrated(l2_squared, protection.epsilon, DELTA, protection.aggregators)?;
+            noises.push((noise.sampler()?, noise.variance()));
         }
         let mut tallies = vec![Tally::new(MODELS, SLICES); protections.len()];
         for challenge in challenges {
             let mut rng = self.generator(records, challenge, 0);
-            let values = self.population.sample(records, &mut rng);
-            let sum = Measurement::new(&self.schema, values)?;
-            let pooled = self.pooled(&sum);
-            let clear = self.schema.release(&sum);
-            for (stream, ((sigma_squared, noise, aggregators), tally)) in
-                (1..).zip(scales.iter().zip(&mut tallies))
-            {
-                let mut rng = self.generator(records, challenge, stream);
-                let vector = noised(&clear, noise, *aggregators, &mut rng);
-                let release = Release::new(&self.schema, &vector, *sigma_squared, *aggregators)?;
+            let sum = self.population.sample(&self.schema, records, &mut rng)?;
+            let (pooled, clear) = (Self::pooled(&sum), self.schema.release(&sum));
+            for (stream, ((sampler, variance), tally)) in (1..).zip(noises.iter().zip(&mut tallies)) {
+                let vector = sampler.perturb(&clear, &mut self.generator(records, challenge, stream));
+                let release = Release::with_noise(&self.schema, &vector, *variance)?;
                 self.read(&release, &pooled, tally);
             }
         }
@@ -177,8 +172,8 @@ impl Study {
         ChaCha8Rng::from_seed(*hasher.finalize().as_bytes())
     }
 
-    /// The rate of each model on each slice among the sampled records.
-    fn pooled(&self, sum: &Measurement) -> Vec<Vec<f64>> {
+    /// The rate of each model on each slice among the measured records.
+    fn pooled(sum: &Measurement) -> Vec<Vec<f64>> {
         let total = sum.records().max(1) as f64;
         let correct = sum.values().get(1..).unwrap_or_default();
         correct
@@ -189,36 +184,14 @@ impl Study {
     }
 
     fn read(&self, release: &Release, pooled: &[Vec<f64>], tally: &mut Tally) {
-        let rows = pooled.iter().zip(&self.population.true_slices);
-        for (model, (clear, truth)) in (0..).zip(rows) {
-            let field = field_score(release, model);
-            tally.field(model, field, mean(clear), mean(truth));
-            for (slice, (&clear, &truth)) in (0..).zip(clear.iter().zip(truth)) {
-                let score: Score = slice_score(release, model, slice);
-                tally.slice(model, slice, score, clear, truth);
-            }
+        let mut true_fields = Vec::new();
+        for (model, (clear, truth)) in (0..).zip(pooled.iter().zip(&self.true_slices)) {
+            let slices = (0..SLICES).map(|slice| slice_score(release, model, slice));
+            tally.model(model, (field_score(release, model), slices), clear, truth);
+            true_fields.push(mean(truth.iter().copied()));
         }
-        tally.ranking(&rank(release), &self.population.true_field);
+        tally.ranks.add(&rank(release), &true_fields);
     }
-}
-
-fn mean(rates: &[f64]) -> f64 {
-    rates.iter().sum::<f64>() / rates.len().max(1) as f64
-}
-
-/// The vector with every aggregator's noise.
-fn noised(clear: &[i128], noise: &DiscreteGaussian, aggregators: u8, rng: &mut ChaCha8Rng) -> Vec<i128> {
-    let noisy = |&value: &i128| {
-        let added: i128 = (0..aggregators).map(|_| noise.sample(rng)).sum();
-        value + added
-    };
-    clear.iter().map(noisy).collect()
-}
-
-/// A whole number below `bound`; the bias of 2⁻³² does not matter here.
-fn below(bound: u32, rng: &mut ChaCha8Rng) -> u32 {
-    let wide = u64::from(rng.next_u32()) * u64::from(bound);
-    u32::try_from(wide >> 32).unwrap_or(0)
 }
 
 #[cfg(test)]

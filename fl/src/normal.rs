@@ -50,6 +50,11 @@ pub fn upper_quantile(tail: f64) -> f64 {
     x.max(0.0)
 }
 
+/// The x with Φ(x) = level.
+pub(crate) fn quantile(level: f64) -> f64 {
+    upper_quantile(level.min(1.0 - level)).copysign(level - 0.5)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

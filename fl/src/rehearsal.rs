@@ -15,11 +15,14 @@ mod answers;
 mod draw;
 mod expect;
 mod moments;
+mod noise;
 mod population;
 
 pub use answers::{Answers, Division, Pool};
+pub(crate) use draw::below;
 pub use draw::{Attendance, Window, uniform};
-pub use expect::{Expected, PairChance};
+pub use expect::{Expected, NEEDED_CHANCE, PairChance, mean};
+pub use noise::{Noise, NoiseSampler};
 
 /// Rates are kept this far from 0 and 1.
 const RATE_MARGIN: f64 = 0.005;
@@ -63,6 +66,11 @@ impl Site {
         }
     }
 
+    /// Whether its records have a view in the slice.
+    fn has_view(&self, slice: usize) -> bool {
+        self.severity.get(slice).is_some_and(Option::is_some)
+    }
+
     /// The chance that its report counts.
     pub(crate) fn presence(&self) -> f64 {
         (1.0 - self.dropout.clamp(0.0, 1.0)) * (1.0 - self.late.clamp(0.0, 1.0))
@@ -100,23 +108,6 @@ impl Default for Assumed {
     }
 }
 
-/// The noise in a sum.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Noise {
-    /// σ² of one aggregator.
-    pub sigma_squared: u64,
-    /// How many full noises there are: one of each aggregator in each replicate group.
-    pub count: u8,
-}
-
-impl Noise {
-    /// The variance of the noise in each number.
-    #[must_use]
-    pub fn variance(self) -> u128 {
-        u128::from(self.sigma_squared) * u128::from(self.count)
-    }
-}
-
 /// A challenge with its sites.
 #[derive(Clone, Debug)]
 pub struct Rehearsed {
@@ -137,6 +128,20 @@ pub struct Rehearsed {
 }
 
 impl Rehearsed {
+    /// A challenge with the default assumptions, which releases any number of reports.
+    #[must_use]
+    pub fn new(schema: Schema, noise: Noise, sites: Vec<Site>) -> Self {
+        Self {
+            schema,
+            noise,
+            sites,
+            assumed: Assumed::default(),
+            answers: None,
+            least_reports: 1,
+            reports_expected: 0,
+        }
+    }
+
     /// The rate of a model on a slice of a site: models lie an equal gap apart around the typical score, the first being the best;
     /// conditions and bias move all of them alike, so that gaps stay. 0 where the site has no such views.
     #[must_use]
@@ -155,6 +160,17 @@ impl Rehearsed {
         let place = (self.schema.models() as f64 - 1.0) / 2.0 - model as f64;
         let rate = score + gap * place - (1.0 - score) * (severity - 1.0) + site.bias;
         rate.clamp(RATE_MARGIN, 1.0 - RATE_MARGIN)
+    }
+
+    /// The rates that a site reports, by model and slice.
+    fn reported_rates(&self, site: &Site) -> Vec<Vec<f64>> {
+        let (models, slices) = (self.schema.models(), self.schema.slices());
+        let rate = |model: usize, slice: usize| match site.dishonest {
+            true => f64::from(u8::from(model + 1 == models)),
+            false => self.rate(site, model, slice),
+        };
+        let row = |model| (0..slices).map(|slice| rate(model, slice)).collect();
+        (0..models).map(row).collect()
     }
 
     /// Records that a site's report counts.

@@ -18,7 +18,6 @@ mod metrics;
 mod page;
 
 pub use metrics::MetricCoverage;
-pub(crate) use page::thousands;
 
 /// Challenges in one job: short enough that cores stay busy to the end.
 const BLOCK: u64 = 250;
@@ -118,12 +117,9 @@ impl Coverage {
                 jobs.extend(starts.map(|first| (study, records, first)));
             }
         }
-        let tallies = parallel::map(jobs.len(), parallel::threads(options.threads), |at| {
-            let Some((study, records, first)) = jobs.get(at) else {
-                return Ok(Vec::new());
-            };
+        let tallies = parallel::map(jobs.into_iter(), options.threads, |(study, records, first)| {
             let end = options.challenges.min(first + BLOCK);
-            study.run(*records, &protections(), *first..end)
+            study.run(records, &protections(), first..end)
         })?;
         let per_part = usize::try_from(options.challenges.div_ceil(BLOCK)).unwrap_or(usize::MAX);
         let parts: Vec<Vec<Tally>> = tallies.chunks(per_part.max(1)).map(summed).collect();
@@ -185,9 +181,9 @@ fn row(
     let ranks = least(tallies.iter().map(|tally| tally.ranks.confidence()));
     let differences = least(tallies.iter().map(|tally| tally.ranks.difference_confidence()));
     let trials = tallies.first().map_or(0, |tally| tally.ranks.trials);
-    let every = pooled(tallies.iter().flat_map(|tally| tally.cells()));
-    let fields = pooled(tallies.iter().flat_map(|tally| &tally.fields));
-    let slices = pooled(tallies.iter().flat_map(|tally| &tally.slices));
+    let every = CellTally::pooled(tallies.iter().flat_map(|tally| tally.cells()));
+    let fields = CellTally::pooled(tallies.iter().flat_map(|tally| &tally.fields));
+    let slices = CellTally::pooled(tallies.iter().flat_map(|tally| &tally.slices));
     let separated = tallies.iter().map(|tally| tally.ranks.separation()).sum::<f64>();
     CoverageRow {
         structure,
@@ -199,8 +195,8 @@ fn row(
         noise,
         full,
         marked_least: range(of_marked).map(|range| range.least),
-        field_half_width: fields.half_widths().1,
-        slice_half_width: slices.half_widths().1,
+        field_half_width: fields.half_width(),
+        slice_half_width: slices.half_width(),
         ranks,
         differences,
         separated: separated / tallies.len().max(1) as f64,
@@ -215,7 +211,7 @@ fn judged(tally: &Tally) -> Vec<CellTally> {
         let (sparse, dense): (Vec<&CellTally>, Vec<_>) =
             group.iter().partition(|cell| cell.estimable() < SPARSE_SHARE);
         cells.extend(dense.into_iter().copied());
-        let sparse = pooled(sparse);
+        let sparse = CellTally::pooled(sparse);
         cells.extend((sparse.estimated > 0).then_some(sparse));
     }
     cells
@@ -241,12 +237,6 @@ fn within(cell: &CellTally) -> bool {
 /// How far a measured share may lie below the true one by chance.
 fn allowance(share: f64, trials: u64) -> f64 {
     STANDARD_ERRORS * (share * (1.0 - share) / trials.max(1) as f64).sqrt()
-}
-
-fn pooled<'a>(cells: impl IntoIterator<Item = &'a CellTally>) -> CellTally {
-    let mut sum = CellTally::default();
-    cells.into_iter().for_each(|cell| sum.merge(cell));
-    sum
 }
 
 fn range(figures: impl IntoIterator<Item = f64>) -> Option<Range> {

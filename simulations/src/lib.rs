@@ -62,7 +62,7 @@ pub use error::SimulationError;
 pub use examples::{EXAMPLES, Example};
 pub use many::{FAILURES_MAX, Many, run_many};
 pub use rehearsal::{
-    ASSUMED, Counts, FieldCell, FieldError, FieldReport, FieldScenario, PairReport, PlayedWindow, Rehearsal,
+    ASSUMED, Counts, FieldCell, FieldError, FieldReport, FieldScenario, PairReport, Rehearsal,
     RehearsalError, ShownReport, Study, StudyReport, WINDOWS_MAX, is_challenge_level,
 };
 pub use report::Report;

@@ -7,11 +7,10 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::thread;
 
 use serde::Serialize;
 
-use crate::{Report, Scenario, SimulationError, run};
+use crate::{Report, Scenario, SimulationError, parallel, run};
 
 /// Failed seeds that are reported with their last events.
 pub const FAILURES_MAX: usize = 20;
@@ -105,15 +104,6 @@ pub fn run_many(
             done(found.outcomes.values().sum());
         }
     };
-    thread::scope(|scope| {
-        let work = &work;
-        let workers: Vec<_> = (0..threads.get()).map(|_| scope.spawn(work)).collect();
-        for worker in workers {
-            worker
-                .join()
-                .unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
-        }
-        Ok::<(), SimulationError>(())
-    })?;
+    parallel::map(0..threads.get(), threads.get(), |_| work())?;
     Ok(many)
 }

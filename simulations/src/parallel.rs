@@ -2,37 +2,28 @@
 //! on many, because no job sees another and nothing depends on which ends first.
 
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Threads to use: those asked for, or one per core when zero.
-#[must_use]
-pub(crate) fn threads(asked: usize) -> usize {
-    match asked {
-        0 => std::thread::available_parallelism().map_or(1, std::num::NonZero::get),
-        asked => asked,
-    }
-}
-
-/// Runs `job` on every number below `jobs`, on at most `threads` threads at a time.
+/// Runs `job` on every item, on at most `threads` threads at a time (0: one per core).
 ///
 /// # Errors
 /// The error of the first job, in their order, that failed.
-pub(crate) fn map<T: Send, E: Send>(
-    jobs: usize,
+pub(crate) fn map<I: Iterator + Send, T: Send, E: Send>(
+    items: I,
     threads: usize,
-    job: impl Fn(usize) -> Result<T, E> + Sync,
+    job: impl Fn(I::Item) -> Result<T, E> + Sync,
 ) -> Result<Vec<T>, E> {
-    let next = AtomicUsize::new(0);
-    let done = Mutex::new(Vec::with_capacity(jobs));
+    let threads = match threads {
+        0 => std::thread::available_parallelism().map_or(1, std::num::NonZero::get),
+        threads => threads,
+    };
+    let jobs = items.size_hint().1.unwrap_or(usize::MAX);
+    let (items, done) = (Mutex::new(items.enumerate()), Mutex::new(Vec::new()));
+    let next = || items.lock().ok()?.next();
     std::thread::scope(|scope| {
-        for _ in 0..threads.clamp(1, jobs.max(1)) {
+        for _ in 0..threads.min(jobs) {
             scope.spawn(|| {
-                loop {
-                    let at = next.fetch_add(1, Ordering::Relaxed);
-                    if at >= jobs {
-                        return;
-                    }
-                    let result = job(at);
+                while let Some((at, item)) = next() {
+                    let result = job(item);
                     // A poisoned lock means that another job panicked; the scope passes that on.
                     if let Ok(mut done) = done.lock() {
                         done.push((at, result));
@@ -53,15 +44,15 @@ mod tests {
     #[test]
     fn results_stand_in_the_order_of_the_jobs() {
         for threads in [1, 2, 7] {
-            let squares = map(50, threads, |at| Ok::<_, ()>(at * at)).unwrap();
+            let squares = map(0..50_usize, threads, |at| Ok::<_, ()>(at * at)).unwrap();
             assert_eq!(squares, (0..50).map(|at| at * at).collect::<Vec<_>>());
         }
-        assert_eq!(map(0, 3, Ok::<_, ()>).unwrap(), Vec::<usize>::new());
+        assert_eq!(map(0..0_usize, 3, Ok::<_, ()>).unwrap(), Vec::<usize>::new());
     }
 
     #[test]
     fn the_first_failure_is_the_one_reported() {
-        let failed = map(9, 3, |at| if at % 4 == 3 { Err(at) } else { Ok(at) });
+        let failed = map(0..9_usize, 3, |at| if at % 4 == 3 { Err(at) } else { Ok(at) });
         assert_eq!(failed, Err(3));
     }
 }

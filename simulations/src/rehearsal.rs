@@ -9,10 +9,11 @@ use std::sync::Arc;
 
 use fieldmark_fl::board::{BoardInput, ScoreTable, WindowScores, is_lower_better, tabulate};
 use fieldmark_fl::interval::{Micro, Release, ReleaseError, slice_score};
-use fieldmark_fl::noise::{DiscreteGaussian, NoiseError, Ratio};
-use fieldmark_fl::rehearsal::{Answers, Assumed, Expected, Rehearsed, Window};
+use fieldmark_fl::noise::NoiseError;
+use fieldmark_fl::rehearsal::{Answers, Assumed, Expected, NoiseSampler, Rehearsed, Window};
 use fieldmark_fl::schema::MeasureError;
 use fieldmark_node_core::specs::challenges::{ChallengeSpec, Draft, PlanOptions, SiteSpec, SpecError};
+use fieldmark_node_core::views::simulated::PaperWindow;
 use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
 use serde::{Deserialize, Serialize};
@@ -30,7 +31,7 @@ pub use population::{FieldCell, FieldError, FieldReport, FieldScenario, is_chall
 pub use report::{PairReport, ShownReport, StudyReport};
 
 /// Seeds in one job: short enough that cores stay busy to the end.
-const BLOCK: u64 = 20;
+const BLOCK: usize = 20;
 /// What [`Rehearsal::source`] is where scores are assumed.
 pub const ASSUMED: &str = "assumed scores";
 /// Most windows of a rehearsal.
@@ -82,15 +83,6 @@ pub struct Rehearsal {
     pub source: String,
 }
 
-/// A window of one simulation, as it is released.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PlayedWindow {
-    /// The sum of all reports and noises.
-    pub aggregate: Vec<i64>,
-    /// Accepted reports.
-    pub contributors: u64,
-}
-
 /// What came of many simulations.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Study {
@@ -101,13 +93,13 @@ pub struct Study {
     /// What was counted.
     pub counts: Counts,
     /// The released windows of the first seed.
-    pub example: Vec<PlayedWindow>,
+    pub example: Vec<PaperWindow>,
 }
 
 /// A rehearsal that is ready to be played.
 struct Stage {
     rehearsed: Rehearsed,
-    noise: DiscreteGaussian,
+    noise: NoiseSampler,
     windows: u32,
     names: BoardInput,
 }
@@ -154,13 +146,9 @@ impl Rehearsal {
             ..PlanOptions::default()
         };
         let stage = Stage::new(self, &options)?;
-        let count = seeds.end.saturating_sub(seeds.start);
-        let jobs = usize::try_from(count.div_ceil(BLOCK)).unwrap_or(usize::MAX);
-        let parts = parallel::map(jobs, parallel::threads(threads), |at| {
-            let start = seeds.start + at as u64 * BLOCK;
-            let end = seeds.end.min(start + BLOCK);
+        let parts = parallel::map(seeds.clone().step_by(BLOCK), threads, |start| {
             let mut counts = stage.counts();
-            for seed in start..end {
+            for seed in (start..seeds.end).take(BLOCK) {
                 stage.play(seed, &mut counts)?;
                 done(1);
             }
@@ -214,7 +202,7 @@ impl Stage {
         let rehearsed = draft.rehearsed(&rehearsal.sites, options)?;
         let slices = rehearsal.challenge.slice.iter().map(|slice| slice.name.clone());
         Ok(Self {
-            noise: DiscreteGaussian::new(Ratio::from(rehearsed.noise.sigma_squared))?,
+            noise: rehearsed.noise.sampler()?,
             names: BoardInput {
                 models: rehearsal.challenge.models.clone(),
                 slices: slices.collect(),
@@ -235,7 +223,7 @@ impl Stage {
     }
 
     /// Plays all windows of a seed; returns those that were released.
-    fn play(&self, seed: u64, counts: &mut Counts) -> Result<Vec<PlayedWindow>, RehearsalError> {
+    fn play(&self, seed: u64, counts: &mut Counts) -> Result<Vec<PaperWindow>, RehearsalError> {
         let rehearsed = &self.rehearsed;
         let pools = rehearsed.deal(&mut generator(seed, 0));
         let (mut all, mut played) = (Sum::default(), Vec::new());
@@ -253,13 +241,8 @@ impl Stage {
                 noise_variance: rehearsed.noise.variance(),
                 contributors,
             };
-            let aggregate = sum
-                .window
-                .noisy
-                .iter()
-                .map(|value| i64::try_from(*value).unwrap_or(i64::MAX));
-            played.push(PlayedWindow {
-                aggregate: aggregate.collect(),
+            played.push(PaperWindow {
+                aggregate: sum.window.noisy.clone(),
                 contributors,
             });
             let table = self.read(&sum, &mut counts.window)?;

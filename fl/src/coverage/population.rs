@@ -1,12 +1,10 @@
 //! Populations with known rates: a finite table of record outcomes, drawn from with replacement.
 
-use super::{StudyError, below};
-use crate::schema::{RecordOutcome, Schema};
+use crate::rehearsal::below;
+use crate::schema::{MeasureError, Measurement, RecordOutcome, Schema};
 use crate::synthetic::{Blend, Scenario};
 use rand_chacha::ChaCha8Rng;
 
-/// Entries of the studied layout, rounded up to whole vector registers.
-const WIDTH: usize = 24;
 /// Seed of every population.
 const SEED: u64 = 9;
 /// Records of each site in a population's table, on average.
@@ -72,7 +70,7 @@ impl Structure {
         }
     }
 
-    fn outcomes(self) -> Vec<RecordOutcome> {
+    pub(super) fn outcomes(self) -> Vec<RecordOutcome> {
         let scenario = Scenario {
             records: SITE_RECORDS,
             ..Scenario::standard()
@@ -143,58 +141,45 @@ fn balanced() -> Vec<RecordOutcome> {
 }
 
 /// A table of what each of its records adds to the measured vector.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Population {
-    contributions: Vec<[u8; WIDTH]>,
-    entries: usize,
-    pub(super) true_slices: Vec<Vec<f64>>,
-    pub(super) true_field: Vec<f64>,
+    /// For each record, the entries that it adds to, and how much.
+    records: Vec<Vec<(usize, u64)>>,
 }
 
 impl Population {
-    pub(super) fn new(structure: Structure, schema: &Schema) -> Result<Self, StudyError> {
-        let outcomes = structure.outcomes();
-        let mut contributions = Vec::with_capacity(outcomes.len());
-        let mut totals = [0u64; WIDTH];
-        for outcome in &outcomes {
-            let measured = schema.measure(std::slice::from_ref(outcome))?;
-            let mut row = [0u8; WIDTH];
-            for ((slot, total), value) in row.iter_mut().zip(&mut totals).zip(measured.values()) {
-                *slot = u8::try_from(*value).unwrap_or(u8::MAX);
-                *total += value;
-            }
-            contributions.push(row);
-        }
-        let count = outcomes.len().max(1) as f64;
-        let cells = totals.get(1..).unwrap_or_default();
-        let true_slices: Vec<Vec<f64>> = cells
-            .chunks(schema.slices())
-            .take(schema.models())
-            .map(|row| row.iter().map(|&total| total as f64 / count).collect())
-            .collect();
-        Ok(Self {
-            contributions,
-            entries: schema.len(),
-            true_field: true_slices.iter().map(|row| super::mean(row)).collect(),
-            true_slices,
-        })
+    pub(super) fn push(&mut self, schema: &Schema, outcome: RecordOutcome) -> Result<(), MeasureError> {
+        let measured = schema.measure(&[outcome])?;
+        let entries = measured.values().iter().copied().enumerate();
+        self.records
+            .push(entries.filter(|(_, value)| *value > 0).collect());
+        Ok(())
     }
 
-    /// The measured vector of `records` records drawn with replacement.
-    pub(super) fn sample(&self, records: u32, rng: &mut ChaCha8Rng) -> Vec<u64> {
-        let size = u32::try_from(self.contributions.len()).unwrap_or(u32::MAX);
-        let mut sums = [0u32; WIDTH];
+    /// The measurement of `records` records drawn with replacement.
+    pub(super) fn sample(
+        &self,
+        schema: &Schema,
+        records: u32,
+        rng: &mut ChaCha8Rng,
+    ) -> Result<Measurement, MeasureError> {
+        let (mut drawn, mut values) = (vec![0_u32; self.records.len()], vec![0_u64; schema.len()]);
         for _ in 0..records {
-            let at = usize::try_from(below(size, rng)).unwrap_or(0);
-            if let Some(row) = self.contributions.get(at) {
-                for (sum, &value) in sums.iter_mut().zip(row) {
-                    *sum += u32::from(value);
+            if let Some(times) = drawn.get_mut(below(self.records.len(), rng)) {
+                *times += 1;
+            }
+        }
+        for (times, record) in drawn
+            .into_iter()
+            .zip(&self.records)
+            .filter(|(times, _)| *times > 0)
+        {
+            for (entry, value) in record {
+                if let Some(sum) = values.get_mut(*entry) {
+                    *sum += u64::from(times) * value;
                 }
             }
         }
-        sums.iter()
-            .take(self.entries)
-            .map(|&sum| u64::from(sum))
-            .collect()
+        Measurement::new(schema, values)
     }
 }

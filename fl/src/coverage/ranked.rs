@@ -2,18 +2,15 @@
 //!
 //! The true value is the metric's exact value on a finite population, from which challenges sample with replacement.
 
-use super::{DELTA, StudyError, below, noised};
+use super::{DELTA, Population, StudyError};
 use crate::interval::{Interval, Micro, Release, field_score};
-use crate::noise::{DiscreteGaussian, Ratio};
-use crate::normal::upper_quantile;
-use crate::privacy::{Delta, Epsilon, calibrate};
+use crate::normal::quantile;
 use crate::rank::rank;
 use crate::registry::{
     self, BINS_DEFAULT, Definition, Kind, Observation, Ranked, Setting, Tally, default_edges, quantile_edges,
 };
-use crate::schema::{
-    Details, Extra, Measurement, RecordOutcome, Schema, SchemaParams, Statistics, ViewOutcome,
-};
+use crate::rehearsal::{Noise, below};
+use crate::schema::{Details, Extra, RecordOutcome, Schema, SchemaParams, Statistics, ViewOutcome};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
@@ -120,8 +117,7 @@ pub fn cases() -> Vec<(&'static Definition, Scenario)> {
     reason = "model outputs have single precision"
 )]
 fn normal(rng: &mut ChaCha8Rng) -> f32 {
-    let uniform = (f64::from(rng.next_u32()) + 0.5) / 4_294_967_296.0;
-    upper_quantile(uniform.min(1.0 - uniform)).copysign(uniform - 0.5) as f32
+    quantile((f64::from(rng.next_u32()) + 0.5) / 4_294_967_296.0) as f32
 }
 
 impl Scenario {
@@ -142,7 +138,7 @@ impl Scenario {
             let mut evidence = |is_true: bool| {
                 skill * (skill * (f32::from(is_true) - 0.5) + 0.6 * shared + 0.8 * normal(rng))
             };
-            let target = f64::from(percent * percent) / 100.0;
+            let target = (percent * percent) as f64 / 100.0;
             match self.kind {
                 Kind::Class if self.classes == 2 => {
                     let odds = self.distortion.0 * (evidence(percent < 3) - 3.476) + self.distortion.1;
@@ -160,7 +156,7 @@ impl Scenario {
                     Observation::of_logits(&logits, truth, best.map(|(class, _)| class), None)
                 }
                 Kind::Labels => {
-                    let applies = |label: &usize| (percent as usize).is_multiple_of(2 * label + 3);
+                    let applies = |label: &usize| percent.is_multiple_of(2 * label + 3);
                     Observation::Labels {
                         truth: (0..4).filter(applies).collect(),
                         predicted: (0..4).filter(|label| evidence(applies(label)) > 1.0).collect(),
@@ -195,8 +191,7 @@ pub struct Counts {
 #[derive(Clone, Debug)]
 pub struct Study {
     schema: Schema,
-    /// For each record, the entries of the vector that it adds to, and how much.
-    records: Vec<Vec<(usize, u64)>>,
+    population: Population,
     truths: [f64; 3],
 }
 
@@ -228,7 +223,8 @@ impl Study {
             });
             quantile_edges(scores.collect(), BINS_DEFAULT).unwrap_or_else(|| default_edges(BINS_DEFAULT))
         });
-        let (mut exact, mut records) = (Tally::new(scenario.setting(), [metric], 3), Vec::new());
+        let mut exact = Tally::new(scenario.setting(), [metric], 3);
+        let mut population = Population::default();
         for _ in 0..POPULATION {
             let row = scenario.record(&mut rng);
             exact.begin_record();
@@ -243,22 +239,13 @@ impl Study {
                 views: row.into_iter().zip(&edges).map(view).collect(),
                 ..Details::default()
             };
-            let measured = schema.measure(&[RecordOutcome::detailed(details)])?;
-            records.push(
-                measured
-                    .values()
-                    .iter()
-                    .copied()
-                    .enumerate()
-                    .filter(|(_, value)| *value > 0)
-                    .collect(),
-            );
+            population.push(&schema, RecordOutcome::detailed(details))?;
         }
         let exact = exact.compare(metric);
         let truths = [0, 1, 2].map(|model| exact.estimate(model).map_or(f64::NAN, |found| found.value));
         Ok(Self {
             schema,
-            records,
+            population,
             truths,
         })
     }
@@ -268,29 +255,17 @@ impl Study {
     /// # Errors
     /// ε or the number of records is out of range.
     pub fn run(&self, (records, epsilon): (u32, f64), challenges: u64) -> Result<Counts, StudyError> {
-        let scale = calibrate(
-            self.schema.l2_sensitivity_squared(),
-            Epsilon::new(epsilon)?,
-            Delta::new(DELTA)?,
-        )?;
-        let noise = DiscreteGaussian::new(Ratio::from(scale.sigma_squared))?;
+        let noise = Noise::calibrated(self.schema.l2_sensitivity_squared(), epsilon, DELTA, AGGREGATORS)?;
+        let sampler = noise.sampler()?;
         let contains =
             |interval: Interval, truth: f64| (interval.low..=interval.high).contains(&Micro::from_f64(truth));
         let truth = |model: u16| self.truths.get(usize::from(model)).copied().unwrap_or_default();
-        let (mut rng, mut counts) = (
-            ChaCha8Rng::seed_from_u64(scale.sigma_squared ^ u64::from(records)),
-            Counts::default(),
-        );
+        let mut rng = ChaCha8Rng::seed_from_u64(noise.sigma_squared ^ u64::from(records));
+        let mut counts = Counts::default();
         for _ in 0..challenges {
-            let clear = self
-                .schema
-                .release(&Measurement::new(&self.schema, self.sample(records, &mut rng))?);
-            let release = Release::new(
-                &self.schema,
-                &noised(&clear, &noise, AGGREGATORS, &mut rng),
-                scale.sigma_squared,
-                AGGREGATORS,
-            )?;
+            let sum = self.population.sample(&self.schema, records, &mut rng)?;
+            let vector = sampler.perturb(&self.schema.release(&sum), &mut rng);
+            let release = Release::with_noise(&self.schema, &vector, noise.variance())?;
             for (model, (estimated, covered)) in (0..).zip(&mut counts.models) {
                 if let Some(interval) = field_score(&release, model).full() {
                     *estimated += 1;
@@ -303,24 +278,5 @@ impl Study {
                 u64::from(pairs.all(|pair| contains(pair.interval, truth(pair.first) - truth(pair.second))));
         }
         Ok(counts)
-    }
-
-    fn sample(&self, records: u32, rng: &mut ChaCha8Rng) -> Vec<u64> {
-        let (mut drawn, mut values) = (vec![0_u64; self.records.len()], vec![0_u64; self.schema.len()]);
-        for _ in 0..records {
-            drawn
-                .get_mut(below(POPULATION, rng) as usize)
-                .into_iter()
-                .for_each(|times| *times += 1);
-        }
-        for (times, record) in drawn.into_iter().zip(&self.records) {
-            for (entry, value) in record {
-                values
-                    .get_mut(*entry)
-                    .into_iter()
-                    .for_each(|sum| *sum += times * *value);
-            }
-        }
-        values
     }
 }

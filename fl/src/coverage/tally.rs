@@ -1,7 +1,8 @@
 //! Integer counts of a study, which add up in any order.
 
-use crate::interval::{Interval, Micro, Score};
+use crate::interval::{Interval, Score};
 use crate::rank::Ranking;
+use crate::rehearsal::mean;
 use serde::{Deserialize, Serialize};
 
 /// Half a step of the fixed point on either side, because bounds are rounded.
@@ -29,6 +30,13 @@ pub struct CellTally {
 }
 
 impl CellTally {
+    /// The counts of several cells together.
+    pub fn pooled<'a>(cells: impl IntoIterator<Item = &'a Self>) -> Self {
+        let mut sum = Self::default();
+        cells.into_iter().for_each(|cell| sum.merge(cell));
+        sum
+    }
+
     fn add(&mut self, score: Score, clear: f64, truth: f64) {
         self.trials += 1;
         let (Some(noise), Some(full)) = (score.noise(), score.full()) else {
@@ -80,11 +88,10 @@ impl CellTally {
         share(self.full_hits, self.estimated)
     }
 
-    /// Mean half widths of the noise-only and the full interval, as parts of 1.
+    /// Mean half-width of the full interval.
     #[must_use]
-    pub fn half_widths(&self) -> (f64, f64) {
-        let half = |sum: u64| sum as f64 / 2e6 / self.estimated.max(1) as f64;
-        (half(self.noise_width), half(self.full_width))
+    pub fn half_width(&self) -> f64 {
+        self.full_width as f64 / 2e6 / self.estimated.max(1) as f64
     }
 }
 
@@ -102,7 +109,8 @@ pub struct RankTally {
 }
 
 impl RankTally {
-    fn add(&mut self, ranking: &Ranking, true_field: &[f64]) {
+    /// Adds the rank sets of a challenge whose models have these field scores.
+    pub fn add(&mut self, ranking: &Ranking, true_field: &[f64]) {
         let rate = |model: u16| true_field.get(usize::from(model)).copied().unwrap_or(0.0);
         let contained = ranking.sets.iter().zip(true_field).all(|(set, &own)| {
             let better = true_field.iter().filter(|&&rate| rate > own + 1e-12).count();
@@ -171,24 +179,23 @@ impl Tally {
         }
     }
 
-    /// Adds the field score of a model: `clear` is that of the very records, `truth` that of the population.
-    pub fn field(&mut self, model: u16, score: Score, clear: f64, truth: f64) {
+    /// Adds a model's field score and slice scores. By slice, `clear` has the rates of the measured records, and `truth` those of
+    /// the population.
+    pub fn model(
+        &mut self,
+        model: u16,
+        (field, slices): (Score, impl Iterator<Item = Score>),
+        clear: &[f64],
+        truth: &[f64],
+    ) {
         if let Some(cell) = self.fields.get_mut(usize::from(model)) {
-            cell.add(score, clear, truth);
+            cell.add(field, mean(clear.iter().copied()), mean(truth.iter().copied()));
         }
-    }
-
-    /// Adds the score of a model on a slice, as [`Tally::field`].
-    pub fn slice(&mut self, model: u16, slice: u16, score: Score, clear: f64, truth: f64) {
-        let at = usize::from(model) * usize::from(self.slices_per_model) + usize::from(slice);
-        if let Some(cell) = self.slices.get_mut(at) {
-            cell.add(score, clear, truth);
+        let first = usize::from(model) * usize::from(self.slices_per_model);
+        let cells = self.slices.iter_mut().skip(first).zip(slices);
+        for ((cell, score), (clear, truth)) in cells.zip(clear.iter().zip(truth)) {
+            cell.add(score, *clear, *truth);
         }
-    }
-
-    /// Adds the rank sets of a challenge whose models have these field scores.
-    pub fn ranking(&mut self, ranking: &Ranking, true_field: &[f64]) {
-        self.ranks.add(ranking, true_field);
     }
 
     /// Adds the counts of other challenges of the same setting.
@@ -211,11 +218,7 @@ fn holds(interval: Interval, value: f64) -> bool {
 }
 
 fn width(interval: Interval) -> u64 {
-    let Interval {
-        low: Micro(low),
-        high: Micro(high),
-    } = interval;
-    high.saturating_sub(low).unsigned_abs()
+    interval.high.0.abs_diff(interval.low.0)
 }
 
 fn share(part: u64, whole: u64) -> f64 {

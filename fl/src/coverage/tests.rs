@@ -1,7 +1,7 @@
 //! A small version of the published study: every setting, few challenges.
 
 use super::*;
-use crate::interval::{Interval, lowest_interval};
+use crate::interval::{Interval, Score, lowest_interval};
 
 /// Challenges of each structure and setting here; the published table has 10,000.
 const CHALLENGES: u64 = 120;
@@ -28,19 +28,12 @@ fn study() -> Vec<(u32, Protection, Tally)> {
     all
 }
 
-fn pooled(cells: &[CellTally]) -> CellTally {
-    cells.iter().fold(CellTally::default(), |mut sum, cell| {
-        sum.merge(cell);
-        sum
-    })
-}
-
 #[test]
 fn every_setting_covers_what_it_claims() {
     for (records, protection, tally) in study() {
         let about = format!("{records} records, {protection:?}");
         for cells in [&tally.fields, &tally.slices] {
-            let cell = pooled(cells);
+            let cell = CellTally::pooled(cells);
             if cell.estimated < 500 {
                 continue;
             }
@@ -101,12 +94,12 @@ fn a_hundred_records_drown_in_the_noise_of_a_small_epsilon() {
 fn equal_models_are_equal_and_balanced_records_never_vary() {
     for structure in [Structure::Equal, Structure::Balanced] {
         let study = Study::new(structure).unwrap();
-        let rates = study.true_slices();
+        let rates = study.true_slices;
         assert_eq!(rates[0], rates[1]);
         assert_eq!(rates[1], rates[2]);
     }
     assert_eq!(
-        Study::new(Structure::Balanced).unwrap().true_slices()[0],
+        Study::new(Structure::Balanced).unwrap().true_slices[0],
         vec![0.6; 5]
     );
 }
@@ -115,16 +108,15 @@ fn equal_models_are_equal_and_balanced_records_never_vary() {
 fn the_interval_of_a_worst_slice_holds_although_it_was_picked() {
     // All slices have the same rate, which is the hardest case: the lowest estimate is low by chance alone.
     let study = Study::new(Structure::Balanced).unwrap();
-    let (epsilon, delta) = (Epsilon::new(4.0).unwrap(), Delta::new(DELTA).unwrap());
-    let scale = calibrate(study.schema.l2_sensitivity_squared(), epsilon, delta).unwrap();
-    let noise = DiscreteGaussian::new(Ratio::from(scale.sigma_squared)).unwrap();
+    let noise = Noise::calibrated(study.schema.l2_sensitivity_squared(), 4.0, DELTA, 3).unwrap();
+    let sampler = noise.sampler().unwrap();
     let (trials, truth) = (4_000, 0.6);
     let (mut picked, mut lowest) = (0u32, 0u32);
     for challenge in 0..trials {
         let mut rng = study.generator(1_000, challenge, 0);
-        let sum = Measurement::new(&study.schema, study.population.sample(1_000, &mut rng)).unwrap();
-        let vector = noised(&study.schema.release(&sum), &noise, 3, &mut rng);
-        let release = Release::new(&study.schema, &vector, scale.sigma_squared, 3).unwrap();
+        let sum = study.population.sample(&study.schema, 1_000, &mut rng).unwrap();
+        let vector = sampler.perturb(&study.schema.release(&sum), &mut rng);
+        let release = Release::new(&study.schema, &vector, noise.sigma_squared, 3).unwrap();
         let slices: Vec<u16> = (0..SLICES).collect();
         let scores = slices.iter().map(|slice| slice_score(&release, 0, *slice));
         let worst = scores.min_by_key(Score::value).unwrap().full().unwrap();

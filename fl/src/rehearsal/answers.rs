@@ -1,7 +1,7 @@
 //! What real models answered on real records, divided among the sites anew for every seed.
 
 use super::draw::{below, uniform};
-use super::moments::Totals;
+use super::moments::{Totals, released_mean};
 use super::{Rehearsed, Site};
 use crate::schema::{EntryKind, MeasureError, RecordOutcome, Schema, pairs_of};
 use libm::{log, pow, sqrt};
@@ -222,15 +222,8 @@ impl Answers {
             .iter()
             .filter(|group| self.division != Division::ByGroup || group.name == site.name);
         let own: Vec<usize> = own.flat_map(|group| group.records.iter().copied()).collect();
-        let released =
-            schema
-                .entries()
-                .iter()
-                .zip(self.mean(&own))
-                .map(|(entry, mean)| match entry.centred {
-                    true => entry.weight as f64 * records * (2.0 * mean - f64::from(entry.per_record_max)),
-                    false => entry.weight as f64 * records * mean,
-                });
+        let means = schema.entries().iter().zip(self.mean(&own));
+        let released = means.map(|(entry, mean)| released_mean(entry, records, mean));
         let vector = released.collect();
         let spread = pairs_of(schema.params().models).map(|(first, second)| {
             let apart = own

@@ -2,8 +2,7 @@
 
 use super::answers::Pool;
 use super::population::Population;
-use super::{Rehearsed, Site};
-use crate::noise::DiscreteGaussian;
+use super::{NoiseSampler, Rehearsed, Site};
 use crate::schema::{CONFIDENCE_MAX, EntryKind, MeasureError, Measurement, SQUARE_STEPS};
 use rand_chacha::ChaCha8Rng;
 use rand_core::Rng;
@@ -94,11 +93,11 @@ impl Rehearsed {
         &self,
         present: &[usize],
         pools: &[Pool],
-        noise: &DiscreteGaussian,
+        noise: &NoiseSampler,
         rng: &mut ChaCha8Rng,
     ) -> Result<Window, MeasureError> {
         let mut window = self.measure(present, pools, rng, |_| ())?;
-        self.add_noise(&mut window, noise, rng);
+        window.noisy = noise.perturb(&window.clear, rng);
         Ok(window)
     }
 
@@ -160,12 +159,6 @@ impl Rehearsed {
         })
     }
 
-    /// Releases a measured window: draws the noise of the whole committee.
-    pub fn add_noise(&self, window: &mut Window, noise: &DiscreteGaussian, rng: &mut ChaCha8Rng) {
-        let mut noises = || (0..self.noise.count).map(|_| noise.sample(rng)).sum::<i128>();
-        window.noisy = window.clear.iter().map(|value| value + noises()).collect();
-    }
-
     /// Adds the right answers that a site's records have on average.
     fn add_truth(&self, site: &Site, pool: Option<&Pool>, truth: &mut [Vec<f64>], records: &mut [f64]) {
         let counted = f64::from(self.counted(site));
@@ -174,7 +167,7 @@ impl Rehearsed {
                 .copied()
         };
         for (slice, total) in (0u16..).zip(records) {
-            let has = site.severity.get(usize::from(slice)).copied().flatten().is_some();
+            let has = site.has_view(slice.into());
             let views = mean(EntryKind::Views { slice }).unwrap_or(f64::from(u8::from(has)));
             *total += counted * views;
             for (model, row) in (0u16..).zip(truth.iter_mut()) {
@@ -198,14 +191,17 @@ impl Rehearsed {
         let mut sums: Vec<u64> = (self.schema.entries().iter())
             .map(|entry| views.constant(entry.kind, records))
             .collect();
-        let parts = views.parts();
+        let kinds = self.schema.entries().iter().map(|entry| entry.kind).enumerate();
+        let variable: Vec<_> = kinds
+            .filter(|(_, kind)| views.variable(*kind, &[]).is_some())
+            .collect();
         let mut right = vec![0u32; self.schema.models()];
         for _ in 0..records {
             views.draw(&mut right, rng);
             observe(&right);
-            for (at, part) in &parts {
+            for (at, kind) in &variable {
                 if let Some(sum) = sums.get_mut(*at) {
-                    *sum += part.of(&right);
+                    *sum += views.variable(*kind, &right).unwrap_or(0);
                 }
             }
         }
@@ -224,50 +220,21 @@ struct Views<'r> {
     squares: Vec<u64>,
 }
 
-/// What one record adds to an entry that depends on its answers.
-enum Part {
-    /// The score of a model on a slice, which is this bit.
-    Score(usize, u32, u64),
-    Square(usize, Vec<u64>),
-    Difference(usize, usize, Vec<u64>),
-}
-
-impl Part {
-    fn of(&self, right: &[u32]) -> u64 {
-        let row = |model: &usize| right.get(*model).copied().unwrap_or(0);
-        let square = |squares: &[u64], number: u32| {
-            squares
-                .get(usize::try_from(number).unwrap_or(0))
-                .copied()
-                .unwrap_or(0)
-        };
-        match self {
-            Self::Score(model, bit, steps) => u64::from(row(model) & bit != 0) * steps,
-            Self::Square(model, squares) => square(squares, row(model).count_ones()),
-            Self::Difference(one, other, squares) => {
-                square(squares, row(one).count_ones().abs_diff(row(other).count_ones()))
-            }
-        }
-    }
-}
-
 impl<'r> Views<'r> {
     fn new(rehearsed: &'r Rehearsed, site: &Site) -> Self {
         let schema = &rehearsed.schema;
-        let (models, slices) = (schema.models(), schema.slices());
-        let rate = |model: usize, slice: usize| match site.dishonest {
-            true if model + 1 == models => u32::MAX,
-            true => 0,
-            false => threshold(rehearsed.rate(site, model, slice)),
-        };
-        let has = |slice: &usize| site.severity.get(*slice).copied().flatten().is_some();
+        let slices = schema.slices();
+        let thresholds = |row: Vec<f64>| row.into_iter().map(threshold).collect();
+        let has = |slice: &usize| site.has_view(*slice);
         let number = |right: u64| match schema.score_steps() {
             1 => right,
             _ => (2 * right * u64::from(SQUARE_STEPS) + slices as u64) / (2 * slices as u64),
         };
         Self {
-            rates: (0..models)
-                .map(|model| (0..slices).map(|slice| rate(model, slice)).collect())
+            rates: rehearsed
+                .reported_rates(site)
+                .into_iter()
+                .map(thresholds)
                 .collect(),
             has: (0..slices).filter(has).fold(0, |bits, slice| bits | 1 << slice),
             squares: (0..=slices as u64).map(|right| number(right).pow(2)).collect(),
@@ -295,25 +262,20 @@ impl<'r> Views<'r> {
         }
     }
 
-    /// The entries that depend on answers, with their places.
-    fn parts(&self) -> Vec<(usize, Part)> {
-        let schema = &self.rehearsed.schema;
-        let part = |kind| match kind {
+    /// What a record adds to an entry; `None` if that does not depend on its predictions.
+    fn variable(&self, kind: EntryKind, right: &[u32]) -> Option<u64> {
+        let row = |model: u16| right.get(usize::from(model)).copied().unwrap_or(0);
+        let square = |number: u32| self.squares.get(number as usize).copied();
+        match kind {
             EntryKind::Correct { model, slice } if self.has >> slice & 1 == 1 => {
-                Some(Part::Score(model.into(), 1 << slice, schema.score_steps().into()))
+                Some(u64::from(row(model) >> slice & 1) * u64::from(self.rehearsed.schema.score_steps()))
             }
-            EntryKind::Square { model } => Some(Part::Square(model.into(), self.squares.clone())),
-            EntryKind::Difference { first, second } => Some(Part::Difference(
-                first.into(),
-                second.into(),
-                self.squares.clone(),
-            )),
+            EntryKind::Square { model } => square(row(model).count_ones()),
+            EntryKind::Difference { first, second } => {
+                square(row(first).count_ones().abs_diff(row(second).count_ones()))
+            }
             _ => None,
-        };
-        let entries = schema.entries().iter().enumerate();
-        entries
-            .filter_map(|(at, entry)| Some((at, part(entry.kind)?)))
-            .collect()
+        }
     }
 
     /// Draws one record: for each model the slices on which it is right, as bits.
@@ -354,7 +316,7 @@ pub fn uniform(rng: &mut ChaCha8Rng) -> f64 {
 }
 
 /// A whole number below `bound`; the bias of 2⁻³² does not matter here.
-pub(super) fn below(bound: usize, rng: &mut ChaCha8Rng) -> usize {
+pub(crate) fn below(bound: usize, rng: &mut ChaCha8Rng) -> usize {
     let wide = u64::from(rng.next_u32()) * bound as u64;
     usize::try_from(wide >> 32).unwrap_or(0)
 }

@@ -12,6 +12,8 @@ use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
 use serde::{Deserialize, Serialize};
 
+/// The power with which models of adjacent rank count as separable.
+pub const NEEDED_CHANCE: f64 = 0.8;
 /// Standard normal point of the 80% chance that "told apart" means.
 const Z_NEEDED: f64 = 0.841_621_233_572_914_3;
 /// Draws of who takes part, where that is uncertain.
@@ -62,23 +64,11 @@ impl Expected {
     }
 
     fn add(&mut self, other: &Self, part: f64) {
-        let own = [
-            &mut self.field,
-            &mut self.field_noise,
-            &mut self.slice,
-            &mut self.difference,
-            &mut self.told_apart,
-        ];
-        let more = [
-            other.field,
-            other.field_noise,
-            other.slice,
-            other.difference,
-            other.told_apart,
-        ];
-        own.into_iter()
-            .zip(more)
-            .for_each(|(sum, more)| *sum += part * more);
+        self.field += part * other.field;
+        self.field_noise += part * other.field_noise;
+        self.slice += part * other.slice;
+        self.difference += part * other.difference;
+        self.told_apart += part * other.told_apart;
         if self.pairs.is_empty() {
             self.pairs = other
                 .pairs
@@ -292,7 +282,8 @@ fn half(interval: Option<Interval>) -> f64 {
     })
 }
 
-fn mean(values: impl Iterator<Item = f64>) -> f64 {
+/// The arithmetic mean; 0 without values.
+pub fn mean(values: impl Iterator<Item = f64>) -> f64 {
     let (sum, count) = values.fold((0.0, 0u32), |(sum, count), value| (sum + value, count + 1));
     sum / f64::from(count.max(1))
 }

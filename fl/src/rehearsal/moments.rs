@@ -2,7 +2,7 @@
 
 use super::population::Population;
 use super::{Rehearsed, Site};
-use crate::schema::{CONFIDENCE_MAX, EntryKind, SQUARE_STEPS, pairs_of};
+use crate::schema::{CONFIDENCE_MAX, Entry, EntryKind, SQUARE_STEPS, pairs_of};
 
 /// The expected sums of reports, as released and without noise.
 #[derive(Clone, Debug, Default)]
@@ -22,6 +22,12 @@ impl Totals {
         let spread = self.spread.iter_mut().zip(&other.spread);
         vector.chain(spread).for_each(|(sum, more)| *sum += part * more);
     }
+}
+
+/// The released value of an entry to which each record adds `mean` on average.
+pub(super) fn released_mean(entry: &Entry, records: f64, mean: f64) -> f64 {
+    let centred = 2.0 * mean - f64::from(entry.per_record_max);
+    entry.weight as f64 * records * if entry.centred { centred } else { mean }
 }
 
 /// The chance that a model is right on each slice of a record at a site.
@@ -61,12 +67,11 @@ impl Rehearsed {
     /// few records have a view.
     fn slice_weights(&self) -> Vec<f64> {
         let slices = self.schema.slices();
-        let has = |site: &&Site, slice: usize| site.severity.get(slice).copied().flatten().is_some();
         let records = |slice: Option<usize>| -> f64 {
             let sites = self
                 .sites
                 .iter()
-                .filter(|site| slice.is_none_or(|slice| has(site, slice)));
+                .filter(|site| slice.is_none_or(|slice| site.has_view(slice)));
             sites
                 .map(|site| f64::from(self.counted(site)) * site.presence())
                 .sum()
@@ -81,16 +86,13 @@ impl Rehearsed {
             .map(|population| population.mean(site))
             .unwrap_or_default();
         let records = f64::from(self.counted(site));
-        let rates = Rates::of(self, site);
+        let rates = Rates {
+            rates: self.reported_rates(site),
+            rehearsed: self,
+        };
         let released = self.schema.entries().iter().enumerate().map(|(at, entry)| {
             let value = rates.mean(entry.kind, site) + ranked.get(at).unwrap_or(&0.0);
-            let centre = if entry.centred {
-                f64::from(entry.per_record_max)
-            } else {
-                0.0
-            };
-            let scale = if entry.centred { 2.0 } else { 1.0 };
-            entry.weight as f64 * records * (scale * value - centre)
+            released_mean(entry, records, value)
         });
         let spread = pairs_of(self.schema.params().models);
         let spread = spread.map(|(first, second)| match site.dishonest {
@@ -104,20 +106,7 @@ impl Rehearsed {
     }
 }
 
-impl<'r> Rates<'r> {
-    fn of(rehearsed: &'r Rehearsed, site: &Site) -> Self {
-        let (models, slices) = (rehearsed.schema.models(), rehearsed.schema.slices());
-        let rate = |model: usize, slice: usize| match site.dishonest {
-            true => f64::from(u8::from(model + 1 == models)),
-            false => rehearsed.rate(site, model, slice),
-        };
-        let rates = (0..models).map(|model| (0..slices).map(|slice| rate(model, slice)).collect());
-        Self {
-            rates: rates.collect(),
-            rehearsed,
-        }
-    }
-
+impl Rates<'_> {
     fn row(&self, model: usize) -> &[f64] {
         self.rates.get(model).map_or(&[], Vec::as_slice)
     }
@@ -177,7 +166,7 @@ impl<'r> Rates<'r> {
             1 => 1.0,
             _ => f64::from(SQUARE_STEPS) / schema.slices() as f64,
         };
-        let has = |slice: u16| site.severity.get(usize::from(slice)).copied().flatten().is_some();
+        let has = |slice: u16| site.has_view(slice.into());
         match kind {
             EntryKind::Records => 1.0,
             EntryKind::Views { slice } => f64::from(u8::from(has(slice))),

@@ -8,7 +8,7 @@
 
 use super::draw::uniform;
 use super::{RATE_MARGIN, Rehearsed, Site};
-use crate::normal::{cdf, upper_quantile};
+use crate::normal::{cdf, quantile};
 use crate::registry::{Kind, Layout, Observation, Setting, default_edges, quantile_edges};
 use crate::schema::EntryKind;
 use libm::{exp, log, sqrt};
@@ -38,10 +38,6 @@ pub(super) struct Population<'r> {
 /// A model's standard normal error at a point.
 fn error(point: usize) -> f64 {
     SPAN * ((point as f64 + 0.5) / POINTS as f64 - 0.5)
-}
-
-fn quantile(level: f64) -> f64 {
-    upper_quantile(level.min(1.0 - level)).copysign(level - 0.5)
 }
 
 impl<'r> Population<'r> {
@@ -189,7 +185,7 @@ impl<'r> Population<'r> {
             .enumerate()
         {
             let (model, slice) = (copy / schema.slices(), copy % schema.slices());
-            if site.severity.get(slice).copied().flatten().is_none() {
+            if !site.has_view(slice) {
                 continue;
             }
             let quality = match site.dishonest {

@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::interval::{Release, field_score};
-use crate::noise::{DiscreteGaussian, Ratio};
 use crate::privacy::{Delta, Epsilon, calibrate};
 use crate::rank::rank;
 use crate::schema::{RecordOutcome, SchemaParams, Statistics, pairs_of};
@@ -48,7 +47,7 @@ fn hospitals(epsilon: f64, gap: f64) -> Rehearsed {
 
 /// Mean half-width of field scores and how often each pair was told apart, over released windows.
 fn simulated(rehearsed: &Rehearsed) -> (f64, Vec<f64>) {
-    let noise = DiscreteGaussian::new(Ratio::from(rehearsed.noise.sigma_squared)).unwrap();
+    let noise = rehearsed.noise.sampler().unwrap();
     let (mut width, mut released) = (0.0, 0.0);
     let mut apart = vec![0.0; pairs_of(4).count()];
     for seed in 0..SIMULATIONS {
@@ -135,7 +134,7 @@ fn real_answers_are_divided_evenly_by_group_and_unevenly() {
         let mut rehearsed = rehearsed.clone();
         let answers = Answers::new(&rehearsed.schema, &outcomes, Some(&groups), division).unwrap();
         rehearsed.answers = Some(answers.into());
-        let noise = DiscreteGaussian::new(Ratio::from(rehearsed.noise.sigma_squared)).unwrap();
+        let noise = rehearsed.noise.sampler().unwrap();
         let rate = |seed| {
             let mut rng = ChaCha8Rng::seed_from_u64(seed);
             let pools = rehearsed.deal(&mut rng);

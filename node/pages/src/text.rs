@@ -30,8 +30,8 @@ pub(crate) fn change(change: f64) -> String {
     format!("{:+}", Fixed::from_f64(change)).replace('-', "−")
 }
 
-/// `12,345`
-pub(crate) fn count(value: u64) -> String {
+/// A number with thousands separators: `12,345`.
+pub fn count(value: u64) -> String {
     grouped(&value.to_string())
 }
 

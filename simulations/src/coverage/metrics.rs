@@ -30,12 +30,9 @@ pub struct MetricCoverage {
 
 pub(super) fn run(options: &CoverageOptions) -> Result<Vec<MetricCoverage>, StudyError> {
     let runs = options.challenges.min(CHALLENGES_MAX);
-    let (cases, challenges) = (cases(), runs as f64);
-    let rows = parallel::map(cases.len(), parallel::threads(options.threads), |at| {
-        let Some((metric, scenario)) = cases.get(at) else {
-            return Ok(None);
-        };
-        let study = Study::new(metric, scenario)?;
+    let challenges = runs as f64;
+    parallel::map(cases().into_iter(), options.threads, |(metric, scenario)| {
+        let study = Study::new(metric, &scenario)?;
         let settings = SETTINGS.iter().map(|setting| study.run(*setting, runs));
         let settings: Vec<Counts> = settings.collect::<Result<_, _>>()?;
         let estimated = |counts: &Counts| counts.models.iter().map(|(count, _)| *count as f64).sum::<f64>();
@@ -46,7 +43,7 @@ pub(super) fn run(options: &CoverageOptions) -> Result<Vec<MetricCoverage>, Stud
         }));
         let differences = least(settings.iter().map(|counts| counts.ranks as f64 / challenges));
         let estimable = settings.iter().map(estimated).sum::<f64>() / (challenges * cells.count() as f64);
-        Ok::<_, StudyError>(Some(MetricCoverage {
+        Ok(MetricCoverage {
             metric: metric.name,
             scenario: scenario.name,
             estimable,
@@ -56,7 +53,6 @@ pub(super) fn run(options: &CoverageOptions) -> Result<Vec<MetricCoverage>, Stud
                 last.widths.to_f64() / (2.0 * estimated(last).max(1.0))
             }),
             passed: full.min(differences) >= COVERAGE_MIN && estimable >= SPARSE_SHARE,
-        }))
-    })?;
-    Ok(rows.into_iter().flatten().collect())
+        })
+    })
 }

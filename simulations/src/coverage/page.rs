@@ -1,6 +1,7 @@
 //! The study as text; `docs/coverage.md` keeps its introduction and first table.
 
 use fieldmark_fl::coverage::STRUCTURES;
+use fieldmark_pages::thousands;
 
 use super::{Coverage, CoverageRow, Range};
 
@@ -150,19 +151,6 @@ fn points(row: &CoverageRow, half_width: f64) -> String {
     } else {
         "–".to_owned()
     }
-}
-
-/// A number with commas.
-pub(crate) fn thousands(number: u64) -> String {
-    let digits = number.to_string();
-    let mut text = String::new();
-    for (at, digit) in digits.chars().enumerate() {
-        if at > 0 && (digits.len() - at).is_multiple_of(3) {
-            text.push(',');
-        }
-        text.push(digit);
-    }
-    text
 }
 
 fn capitalised(text: &str) -> String {

@@ -4,7 +4,7 @@ use fieldmark_fl::board::{Direction, ScoreTable, WindowScores, field_change};
 use fieldmark_fl::coverage::Tally;
 use fieldmark_fl::interval::Micro;
 use fieldmark_fl::rank::{RankSet, Ranking};
-use fieldmark_fl::rehearsal::Attendance;
+use fieldmark_fl::rehearsal::{Attendance, mean};
 use fieldmark_fl::schema::pairs_of;
 use serde::{Deserialize, Serialize};
 
@@ -103,27 +103,14 @@ impl Counts {
     }
 
     pub(super) fn merge(&mut self, other: &Self) {
-        let own = [
-            &mut self.seeds,
-            &mut self.windows,
-            &mut self.released,
-            &mut self.reports,
-            &mut self.late,
-            &mut self.missing,
-            &mut self.compared,
-            &mut self.alarms,
-        ];
-        let more = [
-            other.seeds,
-            other.windows,
-            other.released,
-            other.reports,
-            other.late,
-            other.missing,
-            other.compared,
-            other.alarms,
-        ];
-        own.into_iter().zip(more).for_each(|(sum, more)| *sum += more);
+        self.seeds += other.seeds;
+        self.windows += other.windows;
+        self.released += other.released;
+        self.reports += other.reports;
+        self.late += other.late;
+        self.missing += other.missing;
+        self.compared += other.compared;
+        self.alarms += other.alarms;
         self.window.merge(&other.window);
         self.together.merge(&other.together);
     }
@@ -134,7 +121,8 @@ impl Shown {
     pub(super) fn add(&mut self, table: &ScoreTable, rates: &[Rates], is_lower_better: bool) {
         // Ranks and pairs are counted as if higher were better.
         let sign = if is_lower_better { -1.0 } else { 1.0 };
-        let fields: Vec<f64> = rates.iter().map(|rates| sign * mean(&rates.truth)).collect();
+        let field = |rates: &Rates| sign * mean(rates.truth.iter().copied());
+        let fields: Vec<f64> = rates.iter().map(field).collect();
         let mut comparisons = table.comparisons.clone();
         for pair in comparisons.iter_mut().filter(|_| is_lower_better) {
             [pair.difference, pair.interval.low, pair.interval.high] =
@@ -142,19 +130,16 @@ impl Shown {
                     .map(|value| Micro(value.0.saturating_neg()));
         }
         for (model, (row, rates)) in (0u16..).zip(table.rows.iter().zip(rates)) {
+            let slices = row.slices.iter().map(|cell| cell.score);
             self.scores
-                .field(model, row.field, mean(&rates.clear), mean(&rates.truth));
-            let cells = row.slices.iter().zip(rates.clear.iter().zip(&rates.truth));
-            for (slice, (cell, (clear, truth))) in (0u16..).zip(cells) {
-                self.scores.slice(model, slice, cell.score, *clear, *truth);
-            }
+                .model(model, (row.field, slices), &rates.clear, &rates.truth);
         }
         let ranking = Ranking {
             sets: table.rows.iter().map(|row| row.rank).collect::<Vec<RankSet>>(),
             comparisons,
             separable: table.separable,
         };
-        self.scores.ranking(&ranking, &fields);
+        self.scores.ranks.add(&ranking, &fields);
         let ahead = ranking
             .comparisons
             .iter()
@@ -170,12 +155,7 @@ impl Shown {
                 counts.compared += 1;
                 counts.first += u64::from(found.interval.low > Micro(0));
                 counts.second += u64::from(found.interval.high < Micro(0));
-                counts.width += found
-                    .interval
-                    .high
-                    .0
-                    .saturating_sub(found.interval.low.0)
-                    .unsigned_abs();
+                counts.width += found.interval.high.0.abs_diff(found.interval.low.0);
             }
         }
     }
@@ -190,8 +170,4 @@ impl Shown {
             own.width += more.width;
         }
     }
-}
-
-fn mean(rates: &[f64]) -> f64 {
-    rates.iter().sum::<f64>() / rates.len().max(1) as f64
 }

@@ -2,23 +2,18 @@
 
 use fieldmark_node_core::specs::challenges::{Draft, ranking};
 use fieldmark_node_core::views::board::{Board, Trend};
-use fieldmark_node_core::views::simulated::{self, PaperError, PaperWindow};
+use fieldmark_node_core::views::simulated::{self, PaperError};
 use fieldmark_pages::{Comparison, HalfWidth, SimulationPage};
 
 use super::report::{ShownReport, StudyReport};
-use super::{ASSUMED, PlayedWindow, Study};
+use super::{ASSUMED, Study};
 
 impl Study {
     /// A page of its own.
     #[must_use]
     pub fn html(&self) -> String {
         let report = self.report();
-        let window = |played: &PlayedWindow| PaperWindow {
-            aggregate: played.aggregate.iter().map(|value| i128::from(*value)).collect(),
-            contributors: played.contributors,
-        };
-        let windows: Vec<PaperWindow> = self.example.iter().map(window).collect();
-        let boards = simulated::boards(&self.rehearsal.challenge, &windows);
+        let boards = simulated::boards(&self.rehearsal.challenge, &self.example);
         let together = format!("{} windows pooled", report.windows);
         let one = ("one window", &report.planned, &report.window);
         let all = (together.as_str(), &report.planned_together, &report.together);
@@ -48,9 +43,7 @@ impl Study {
             run: run(&boards),
         })
     }
-}
 
-impl Study {
     /// What was simulated, so that the page can stand alone.
     fn facts(&self, report: &StudyReport) -> Vec<(&'static str, String)> {
         let (spec, assumed) = (&self.rehearsal.challenge, &self.rehearsal.assumed);

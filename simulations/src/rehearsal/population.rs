@@ -8,14 +8,14 @@
 
 use std::collections::BTreeMap;
 
-use fieldmark_fl::board::{BoardError, Direction, Series, SeriesWindow};
+use fieldmark_fl::board::{BoardError, Direction, SeriesWindow};
 use fieldmark_fl::bradley_terry::{self, Dependence, Fit, FitError, PairCount};
-use fieldmark_fl::interval::{Estimate, Score};
-use fieldmark_fl::noise::{DiscreteGaussian, NoiseError, Ratio};
+use fieldmark_fl::interval::Estimate;
+use fieldmark_fl::noise::NoiseError;
 use fieldmark_fl::normal::cdf;
-use fieldmark_fl::privacy::{Delta, Epsilon, PrivacyError, calibrate};
-use fieldmark_fl::rehearsal::{Assumed, Noise, Rehearsed, Site, Window, uniform};
-use fieldmark_fl::schema::{MeasureError, Schema, SchemaError};
+use fieldmark_fl::privacy::PrivacyError;
+use fieldmark_fl::rehearsal::{Noise, Rehearsed, Site, Window, uniform};
+use fieldmark_fl::schema::{MeasureError, Schema, SchemaError, pairs_of};
 use fieldmark_node_core::specs::challenges::ChallengeSpec;
 use fieldmark_node_core::views::simulated::PaperWindow;
 use rand_chacha::ChaCha8Rng;
@@ -33,7 +33,7 @@ pub use scenario::{FieldScenario, is_challenge_level};
 /// Clients in a block, which has a generator of its own.
 const BLOCK: u32 = 500;
 /// Blocks in a job: enough that few sums are kept until all are there, and few enough that cores stay busy to the end.
-const JOB: u32 = 25;
+const JOB: usize = 25;
 /// Why a scenario cannot be simulated.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -166,40 +166,24 @@ impl FieldScenario {
     /// Parameters that fit no challenge.
     pub fn run(&self, seed: u64, threads: usize) -> Result<FieldReport, FieldError> {
         let schema = Schema::new(&self.layout())?;
-        let names = |of: Vec<&String>| of.into_iter().cloned().collect::<Vec<_>>();
-        let models = names(self.model.iter().map(|model| &model.name).collect());
-        let slices = names(self.slice.iter().map(|slice| &slice.name).collect());
-        let (epsilon, delta) = (Epsilon::new(self.epsilon)?, Delta::new(self.delta)?);
-        let sigma_squared = calibrate(schema.l2_sensitivity_squared(), epsilon, delta)?.sigma_squared;
-        let noise = DiscreteGaussian::new(Ratio::from(sigma_squared))?;
-        let rehearsed = Rehearsed {
-            schema,
-            noise: Noise {
-                sigma_squared,
-                count: self.aggregators,
-            },
-            sites: Vec::new(),
-            assumed: Assumed::default(),
-            answers: None,
-            least_reports: 0,
-            reports_expected: 0,
-        };
+        let l2_squared = schema.l2_sensitivity_squared();
+        let noise = Noise::calibrated(l2_squared, self.epsilon, self.delta, self.aggregators)?;
+        let (sampler, rehearsed) = (noise.sampler()?, Rehearsed::new(schema, noise, Vec::new()));
         let mut hasher = blake3::Hasher::new();
-        let mut reading = report::Reading::new(self, &models, &slices)?;
+        let mut reading = report::Reading::new(self)?;
         let mut all = self.empty();
         for window in 1..=self.windows {
-            let mut totals = self.window(&rehearsed, seed, window, threads)?;
+            let totals = self.window(&rehearsed, seed, window, threads)?;
             all.add(totals.clone());
             let mut rng = stream(seed, window, 0);
             let mut groups = Vec::new();
-            for (sum, contributors) in &mut totals.groups {
+            for (sum, contributors) in &totals.groups {
                 for value in &sum.clear {
                     hasher.update(&value.to_be_bytes());
                 }
-                rehearsed.add_noise(sum, &noise, &mut rng);
                 groups.push(SeriesWindow {
-                    aggregate: sum.noisy.clone(),
-                    sigma_squared,
+                    aggregate: sampler.perturb(&sum.clear, &mut rng),
+                    sigma_squared: noise.sigma_squared,
                     aggregators: self.aggregators,
                     contributors: *contributors,
                 });
@@ -208,8 +192,8 @@ impl FieldScenario {
             let accuracy: Vec<Vec<f64>> = totals.accuracy.iter().map(mean).collect();
             reading.window(window, &groups, &accuracy, totals.records)?;
         }
-        let strengths = self.strengths(&all.wins, models.len(), seed)?;
-        Ok(reading.report(self, seed, strengths, hasher.finalize().to_hex().to_string()))
+        let strengths = self.strengths(&all.wins, seed)?;
+        Ok(reading.report(seed, strengths, hasher.finalize().to_hex().to_string()))
     }
 
     /// The totals of one window, before noise.
@@ -221,11 +205,9 @@ impl FieldScenario {
         threads: usize,
     ) -> Result<Totals, FieldError> {
         let blocks = self.clients.div_ceil(BLOCK);
-        let jobs = usize::try_from(blocks.div_ceil(JOB)).unwrap_or(usize::MAX);
-        let parts = parallel::map(jobs, parallel::threads(threads), |at| {
-            let first = u32::try_from(at).unwrap_or(u32::MAX).saturating_mul(JOB);
+        let parts = parallel::map((0..blocks).step_by(JOB), threads, |first| {
             let mut totals = self.empty();
-            for block in first..blocks.min(first.saturating_add(JOB)) {
+            for block in (first..blocks).take(JOB) {
                 totals.add(self.block(rehearsed.clone(), seed, window, block)?);
             }
             Ok::<_, FieldError>(totals)
@@ -238,7 +220,7 @@ impl FieldScenario {
     fn empty(&self) -> Totals {
         Totals {
             groups: vec![(Window::default(), 0); usize::from(self.groups)],
-            wins: vec![[0; 2]; pairs(self.model.len()).len()],
+            wins: vec![[0; 2]; pairs_of(self.layout().models).count()],
             accuracy: vec![vec![0.0; self.slice.len()]; self.model.len()],
             records: 0,
         }
@@ -270,14 +252,13 @@ impl FieldScenario {
                 *count += 1;
             }
         }
-        let pairs = pairs(self.model.len());
-        let mut turns = pairs.iter().enumerate().cycle();
+        let mut turns = pairs_of(self.layout().models).enumerate().cycle();
         for ((sum, _), sites) in totals.groups.iter_mut().zip(&members) {
             *sum = rehearsed.measure(sites, &[], &mut rng, |correct| {
                 if let Some((at, pair)) = turns.next()
                     && let Some(wins) = totals.wins.get_mut(at)
                 {
-                    compare(correct, *pair, wins);
+                    compare(correct, pair, wins);
                 }
             })?;
         }
@@ -321,21 +302,17 @@ impl FieldScenario {
     }
 
     /// Strengths from the noisy counts of wins: one record adds one to one count.
-    fn strengths(&self, wins: &[[u64; 2]], models: usize, seed: u64) -> Result<Option<Fit>, FieldError> {
-        let scale = calibrate(1, Epsilon::new(self.epsilon)?, Delta::new(self.delta)?)?;
-        let noise = DiscreteGaussian::new(Ratio::from(scale.sigma_squared))?;
-        let mut rng = stream(seed, 0, 0);
-        let blocks = f64::from(self.windows);
+    fn strengths(&self, wins: &[[u64; 2]], seed: u64) -> Result<Option<Fit>, FieldError> {
+        let noise = Noise::calibrated(1, self.epsilon, self.delta, self.aggregators)?;
+        let (sampler, mut rng) = (noise.sampler()?, stream(seed, 0, 0));
         let mut noisy = |count: u64| {
-            let added = u64::from(self.aggregators) * u64::from(self.windows);
-            let noise: i128 = (0..added).map(|_| noise.sample(&mut rng)).sum();
+            let added: i128 = (0..self.windows).map(|_| sampler.sample(&mut rng)).sum();
             Estimate {
-                value: (i128::from(count) + noise) as f64,
-                variance: scale.sigma_squared as f64 * f64::from(self.aggregators) * blocks,
+                value: (i128::from(count) + added) as f64,
+                variance: noise.variance() as f64 * f64::from(self.windows),
             }
         };
-        let counts: Vec<PairCount> = pairs(models)
-            .into_iter()
+        let counts: Vec<PairCount> = pairs_of(self.layout().models)
             .zip(wins)
             .map(|((first, second), &[won, lost])| PairCount {
                 first,
@@ -344,7 +321,7 @@ impl FieldScenario {
                 losses: noisy(lost),
             })
             .collect();
-        Ok(bradley_terry::fit(models, &counts, Dependence::Independent)?.ok())
+        Ok(bradley_terry::fit(self.model.len(), &counts, Dependence::Independent)?.ok())
     }
 }
 
@@ -377,37 +354,11 @@ fn compare(correct: &[u32], (first, second): (u16, u16), [won, lost]: &mut [u64;
     *lost += u64::from(slices(second) > slices(first));
 }
 
-/// All pairs of models, in order.
-fn pairs(models: usize) -> Vec<(u16, u16)> {
-    let models = u16::try_from(models).unwrap_or(u16::MAX);
-    (0..models)
-        .flat_map(|first| (first + 1..models).map(move |second| (first, second)))
-        .collect()
-}
-
 /// One of the independent streams of a window's generator: 0 for noise, the others for blocks of clients.
 fn stream(seed: u64, window: u16, stream: u32) -> ChaCha8Rng {
     let mut rng = generator(seed, window.into());
     rng.set_stream(stream.into());
     rng
-}
-
-/// An empty series of a scenario's layout.
-fn series(scenario: &FieldScenario, models: &[String], slices: &[String]) -> Result<Series<u32>, FieldError> {
-    Ok(Series::new(models.to_vec(), slices.to_vec(), scenario.layout())?)
-}
-
-/// Point estimate, full interval and noise-only interval.
-type Ends = (Option<f64>, Option<(f64, f64)>, Option<(f64, f64)>);
-
-/// The numbers of a score.
-fn ends(score: &Score) -> Ends {
-    let pair = |interval: fieldmark_fl::interval::Interval| (interval.low.to_f64(), interval.high.to_f64());
-    (
-        score.value().map(fieldmark_fl::interval::Micro::to_f64),
-        score.full().map(pair),
-        score.noise().map(pair),
-    )
 }
 
 #[cfg(test)]

@@ -3,16 +3,13 @@
 use fieldmark_fl::coverage::CellTally;
 use fieldmark_fl::normal::{Z95, upper_quantile};
 use fieldmark_fl::rank::FAMILY_ERROR;
-use fieldmark_fl::rehearsal::Expected;
+use fieldmark_fl::rehearsal::{Expected, NEEDED_CHANCE};
 use fieldmark_fl::schema::pairs_of;
 use fieldmark_node_core::specs::challenges::{Draft, ranking};
 use fieldmark_tables::{Table, TableError, Values};
 use serde::Serialize;
 
 use super::{Shown, Study};
-
-/// Chance with which models next in rank count as told apart.
-const NEEDED_CHANCE: f64 = 0.8;
 
 /// The figures of a study, in parts of 1.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -143,14 +140,14 @@ impl Study {
     }
 
     fn shown(&self, shown: &Shown) -> ShownReport {
-        let (fields, slices) = (pooled(&shown.scores.fields), pooled(&shown.scores.slices));
+        let [fields, slices] = [&shown.scores.fields, &shown.scores.slices].map(CellTally::pooled);
         let count = u16::try_from(self.rehearsal.challenge.models.len()).unwrap_or(u16::MAX);
         let (width, compared) = shown.pairs.iter().fold((0, 0), |(width, compared), pair| {
             (width + pair.width, compared + pair.compared)
         });
         // The board's intervals of differences all hold together.
         let deviations = upper_quantile(FAMILY_ERROR / (2.0 * shown.pairs.len().max(1) as f64));
-        let half = |cells: &CellTally| (cells.estimated > 0).then(|| cells.half_widths().1);
+        let half = |cells: &CellTally| (cells.estimated > 0).then(|| cells.half_width());
         let boards = shown.scores.ranks.trials;
         let next = pairs_of(count)
             .zip(&shown.pairs)
@@ -295,12 +292,6 @@ impl StudyReport {
             ),
         ])
     }
-}
-
-fn pooled(cells: &[CellTally]) -> CellTally {
-    let mut sum = CellTally::default();
-    cells.iter().for_each(|cell| sum.merge(cell));
-    sum
 }
 
 fn share(part: u64, whole: u64) -> Option<f64> {

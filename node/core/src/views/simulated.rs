@@ -14,6 +14,7 @@ use fieldmark_protocol::challenge::Challenge;
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::Task;
 use fieldmark_protocol::trust::TrustPolicy;
+use serde::{Deserialize, Serialize};
 
 use crate::aggregation::params::schema_params;
 use crate::aggregation::reveal;
@@ -28,7 +29,7 @@ pub(crate) use signer::conclude;
 pub use signer::{Signer, publish};
 
 /// What came of a window.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PaperWindow {
     /// The sum over all reports in weighted units, in the schema's order, with the noise of every aggregator in every replicate
     /// group. It may also be the sums of the groups, one after the other.

@@ -2,14 +2,15 @@
 
 use fieldmark_fl::board::{Series, SeriesWindow, WindowScores, field_change};
 use fieldmark_fl::bradley_terry::Fit;
+use fieldmark_fl::interval::{Interval, Micro};
+use fieldmark_fl::rehearsal::mean;
 use fieldmark_node_core::views::simulated::{self, PaperWindow};
-use fieldmark_pages::{Comparison, SimulationPage};
+use fieldmark_pages::{Comparison, SimulationPage, thousands};
 use fieldmark_tables::{Table, TableError, Values};
 
-use crate::coverage::thousands;
 use crate::rehearsal::page::run;
 
-use super::{FieldCell, FieldError, FieldReport, FieldScenario, ends, series};
+use super::{FieldCell, FieldError, FieldReport, FieldScenario};
 
 /// The boards of a simulation as its windows arrive.
 pub(super) struct Reading {
@@ -24,16 +25,14 @@ pub(super) struct Reading {
 }
 
 impl Reading {
-    pub(super) fn new(
-        scenario: &FieldScenario,
-        models: &[String],
-        slices: &[String],
-    ) -> Result<Self, FieldError> {
+    pub(super) fn new(scenario: &FieldScenario) -> Result<Self, FieldError> {
+        let models: Vec<_> = scenario.model.iter().map(|model| model.name.clone()).collect();
+        let slices: Vec<_> = scenario.slice.iter().map(|slice| slice.name.clone()).collect();
         Ok(Self {
             scenario: scenario.clone(),
-            models: models.to_vec(),
-            slices: slices.to_vec(),
-            pooled: series(scenario, models, slices)?,
+            pooled: Series::new(models.clone(), slices.clone(), scenario.layout())?,
+            models,
+            slices,
             truths: Vec::new(),
             before: None,
             cells: Vec::new(),
@@ -77,7 +76,7 @@ impl Reading {
 
     /// The board of some groups' sum.
     fn together(&self, groups: &[SeriesWindow], without: Option<usize>) -> Result<WindowScores, FieldError> {
-        let mut sum = series(&self.scenario, &self.models, &self.slices)?;
+        let mut sum = Series::new(self.models.clone(), self.slices.clone(), self.scenario.layout())?;
         for (at, group) in groups.iter().enumerate().filter(|(at, _)| Some(*at) != without) {
             sum.insert(u32::try_from(at).unwrap_or(u32::MAX), group)?;
         }
@@ -95,19 +94,10 @@ impl Reading {
             let before = self.before.as_ref().filter(|_| window > 0 && group == 0);
             let change = before.and_then(|before| field_change(before, at, scores, at));
             let change = change.map(|change| change.direction);
-            let mean = rates.iter().sum::<f64>() / rates.len().max(1) as f64;
-            let columns = std::iter::once((&"field".to_owned(), mean, field))
-                .map(|(name, truth, score)| (name.clone(), truth, *score))
-                .chain(
-                    self.slices
-                        .iter()
-                        .zip(rates)
-                        .zip(slices)
-                        .map(|((name, rate), score)| (name.clone(), *rate, *score)),
-                )
-                .collect::<Vec<_>>();
-            for (column, truth, score) in columns {
-                let (value, interval, noise) = ends(&score);
+            let field = (("field".to_owned(), mean(rates.iter().copied())), field);
+            let slices = self.slices.iter().cloned().zip(rates.iter().copied()).zip(slices);
+            let ends = |interval: Interval| (interval.low.to_f64(), interval.high.to_f64());
+            for ((column, truth), score) in std::iter::once(field).chain(slices) {
                 self.cells.push(FieldCell {
                     window,
                     group,
@@ -116,22 +106,16 @@ impl Reading {
                     change: change.filter(|_| column == "field"),
                     column,
                     truth,
-                    score: value,
-                    interval,
-                    noise,
+                    score: score.value().map(Micro::to_f64),
+                    interval: score.full().map(ends),
+                    noise: score.noise().map(ends),
                     marked: score.marked(),
                 });
             }
         }
     }
 
-    pub(super) fn report(
-        mut self,
-        scenario: &FieldScenario,
-        seed: u64,
-        strengths: Option<Fit>,
-        hash: String,
-    ) -> FieldReport {
+    pub(super) fn report(mut self, seed: u64, strengths: Option<Fit>, hash: String) -> FieldReport {
         let records: u64 = self.truths.iter().map(|(_, records)| records).sum();
         let mut truth = vec![vec![0.0; self.slices.len()]; self.models.len()];
         for (rates, weight) in &self.truths {
@@ -149,6 +133,7 @@ impl Reading {
                 .is_some_and(|(lo, hi)| lo <= cell.truth && cell.truth <= hi)
         };
         let estimated = self.cells.iter().filter(|cell| cell.interval.is_some()).count();
+        let scenario = &self.scenario;
         FieldReport {
             scenario: scenario.name.clone(),
             seed,
