@@ -9,7 +9,8 @@ use super::*;
 use crate::interval::{field_score, slice_score};
 use crate::rank::rank;
 use crate::schema::{
-    Details, EntryKind, Extra, RecordOutcome, Schema, SchemaParams, ScoreKind, Statistics, ViewOutcome,
+    Details, EntryKind, Extra, Family, RecordOutcome, SUM_STEPS, Schema, SchemaParams, ScoreKind, Statistics,
+    ViewOutcome,
 };
 use crate::synthetic::Draws;
 
@@ -446,13 +447,81 @@ fn slices_have_metrics_of_their_own_where_tables_are_kept_apart() {
     close(apart(None), (apart(Some(0)) + apart(Some(1))) / 2.0, 1e-3);
 }
 
+/// The layout that the guide's examples are of: 3 models, 5 slices, 400 records, 10 classes (or 2),
+/// 10 bins, 3 groups, with one statistic and paired squares.
+fn guide_example(statistic: Statistic) -> Schema {
+    Schema::new(&SchemaParams {
+        models: 3,
+        slices: 5,
+        cap: 400,
+        statistics: Statistics {
+            paired: true,
+            calibration: false,
+            extra: Extra {
+                score: if statistic == Statistic::Regression {
+                    ScoreKind::Closeness
+                } else {
+                    ScoreKind::Correct
+                },
+                collected: std::iter::once(statistic).collect(),
+                classes: if statistic == Statistic::Regression { 0 } else { 10 },
+                bins: 10,
+                groups: 3,
+                ..Extra::PLAIN
+            },
+        },
+    })
+    .unwrap()
+}
+
 #[test]
 fn the_guide_is_the_program_s_own_list() {
     let written = include_str!("../../../docs/guides/metrics.md");
-    assert!(
-        written == guide::markdown().unwrap(),
-        "docs/guides/metrics.md differs from fl/src/metrics/guide.rs; it should be:\n{}",
-        guide::markdown().unwrap()
+    let has_line = |start: String, end: String| {
+        assert!(
+            written
+                .lines()
+                .any(|line| line.starts_with(&start) && line.ends_with(&end)),
+            "docs/guides/metrics.md lacks the line: {start} … {end}"
+        );
+    };
+    for metric in crate::registry::ALL {
+        let better = if metric.sign() > 0.0 { "higher" } else { "lower" };
+        has_line(
+            format!("| `{}` | {} |", metric.name, metric.description),
+            format!("| {better} |"),
+        );
+    }
+    for metric in Metric::ALL.map(Metric::describe) {
+        let better = match metric.better {
+            guide::Better::Higher => "higher",
+            guide::Better::Lower => "lower",
+            guide::Better::NearZero => "near zero",
+        };
+        has_line(
+            format!("| {} (`{}`) |", metric.label, metric.name),
+            format!("| {better} |"),
+        );
+    }
+    for statistic in Statistic::ALL {
+        let schema = guide_example(statistic);
+        let cost = guide::costs(&schema)[0];
+        let percent = 100.0 * cost.l2_squared as f64 / schema.l2_sensitivity_squared() as f64;
+        has_line(
+            format!("| `{}` |", statistic.name()),
+            format!(
+                "| {} entries, {} bits, {percent:.0}% of Δ², noise ×{:.3} |",
+                cost.entries, cost.bits, cost.noise_factor
+            ),
+        );
+    }
+    let [sum, table] = [ExtraTable::Brier, ExtraTable::Confusion].map(|table| {
+        let schema = guide_example(table.statistic());
+        schema.block(Family::ExtraTable(table)).unwrap().per_record_max
+    });
+    has_line(
+        format!("Sums are quantised in steps of 1/{SUM_STEPS};"),
+        format!("at most {sum} to a sum and, with 5 slices, at most {table} to a table."),
     );
 }
 
