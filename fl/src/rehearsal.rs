@@ -21,7 +21,7 @@ mod population;
 pub use answers::{Answers, Division, Pool};
 pub(crate) use draw::below;
 pub use draw::{Attendance, Window, uniform};
-pub use expect::{Expected, NEEDED_CHANCE, PairChance, mean};
+pub use expect::{Expected, NEEDED_CHANCE, PairChance, least, mean};
 pub use noise::{Noise, NoiseSampler};
 
 /// Rates are kept this far from 0 and 1.

@@ -226,6 +226,26 @@ impl Rehearsed {
     }
 }
 
+/// The smallest number from 1 to `most` for which a monotone condition holds, by bisection.
+///
+/// # Errors
+/// The first error of the condition.
+pub fn least<E>(most: u64, holds: impl Fn(u64) -> Result<bool, E>) -> Result<Option<u64>, E> {
+    if !holds(most)? {
+        return Ok(None);
+    }
+    let (mut low, mut high) = (0u64, most);
+    while high - low > 1 {
+        let middle = low.midpoint(high);
+        (low, high) = if holds(middle)? {
+            (low, middle)
+        } else {
+            (middle, high)
+        };
+    }
+    Ok(Some(high))
+}
+
 /// The comparison of two models as the board has it.
 struct Apart {
     /// How much better the first model is than the second.

@@ -3,8 +3,9 @@
 use std::path::Path;
 
 use fieldmark_fl::schema::{Extra, Schema, SchemaParams, Statistics};
-use fieldmark_node_core::specs::challenges::{ChallengeSpec, SliceSpec};
+use fieldmark_node_core::specs::challenges::ChallengeSpec;
 use serde::Deserialize;
+use serde_json::json;
 
 use super::FieldError;
 
@@ -146,63 +147,22 @@ impl FieldScenario {
 
     /// The challenge as its operator would write it.
     pub(super) fn posed(&self) -> ChallengeSpec {
-        let slice = |slice: &SlicePlan| SliceSpec {
-            name: slice.name.clone(),
-            description: String::new(),
-        };
         let layout = self.layout();
-        ChallengeSpec {
-            name: "simulation".to_owned(),
-            scenario: String::new(),
-            clean_slice: self
-                .slice
-                .first()
-                .map(|slice| slice.name.clone())
-                .unwrap_or_default(),
-            models: self.model.iter().map(|model| model.name.clone()).collect(),
-            committee: (1..=self.aggregators)
-                .map(|at| format!("aggregator-{at}"))
-                .collect(),
-            epsilon: self.epsilon,
-            delta: self.delta,
-            records_max: layout.cap,
-            window_seconds: 86_400,
-            opens_in_seconds: 0,
-            min_batch: 2,
-            replicate_groups: self.groups.into(),
-            reports_expected: 0,
-            allow_open_early_close: false,
-            witnesses: Vec::new(),
-            submissions: None,
-            models_per_author: None,
-            eligible: None,
-            endorsed_by: None,
-            patience_seconds: 0,
-            metric: None,
-            task: None,
-            score_range: None,
-            scoring: None,
-            text_bytes_max: None,
-            pixels_max: None,
-            pin: Vec::new(),
-            statistics: Vec::new(),
-            classes: Vec::new(),
-            positive: None,
-            threshold: None,
-            multi_label: false,
-            public_rows: None,
-            groups: Vec::new(),
-            bins: None,
-            target_range: None,
-            by_slice: false,
-            missing_views: layout.statistics.extra.missing_views,
-            paired: None,
-            calibration: Some(false),
-            feedback: None,
-            label: None,
-            class: Vec::new(),
-            column: Vec::new(),
-            slice: self.slice.iter().map(slice).collect(),
-        }
+        let spec = json!({
+            "name": "simulation",
+            "clean_slice": self.slice.first().map_or("", |slice| slice.name.as_str()),
+            "models": Vec::from_iter(self.model.iter().map(|model| &model.name)),
+            "committee": Vec::from_iter((1..=self.aggregators).map(|at| format!("aggregator-{at}"))),
+            "epsilon": self.epsilon,
+            "delta": self.delta,
+            "records_max": layout.cap,
+            "window_seconds": 86_400,
+            "min_batch": 2,
+            "replicate_groups": self.groups,
+            "missing_views": layout.statistics.extra.missing_views,
+            "calibration": false,
+            "slice": Vec::from_iter(self.slice.iter().map(|slice| json!({ "name": slice.name }))),
+        });
+        serde_json::from_value(spec).expect("all required keys are set, and calibration has checked ε and δ")
     }
 }

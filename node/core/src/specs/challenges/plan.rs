@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use fieldmark_fl::metrics::guide;
 use fieldmark_fl::privacy::{self, Delta};
-use fieldmark_fl::rehearsal::{Answers, Assumed, Expected, Noise, Rehearsed, Site};
+use fieldmark_fl::rehearsal::{Answers, Assumed, Expected, NEEDED_CHANCE, Noise, Rehearsed, Site, least};
 use fieldmark_fl::schema::{ENTRIES_MAX, Family, Schema};
 use fieldmark_protocol::task::{EPSILON_MICRO, REPLICATE_GROUPS_MAX, REPORTS_MAX};
 
@@ -15,10 +15,8 @@ use super::{
     StatisticRow, Verdict, ranking,
 };
 
-/// Chance with which models next in rank must be told apart.
-const NEEDED_CHANCE: f64 = 0.8;
 /// Most windows that a plan looks for.
-const WINDOWS_MAX: u32 = 1_000;
+const WINDOWS_MAX: u64 = 1_000;
 /// Most times the records that a plan looks for.
 const TIMES_MAX: f64 = 1e6;
 /// Usual lengths of windows, in hours.
@@ -287,17 +285,17 @@ impl Draft<'_> {
 
     /// The least ε, to a hundredth, with which models next in rank are told apart.
     fn epsilon_needed(&self, sites: &[SiteSpec], options: &PlanOptions) -> Result<Option<f64>, SpecError> {
-        let enough = |hundredths: u32| {
+        let enough = |hundredths: u64| -> Result<bool, SpecError> {
             let mut spec = self.0.clone();
-            spec.epsilon = f64::from(hundredths) / 100.0;
+            spec.epsilon = hundredths as f64 / 100.0;
             match Draft(&spec).rehearsed(sites, options) {
                 // No noise can be calibrated for so small an ε.
                 Err(SpecError::Privacy(_)) => Ok(false),
                 rehearsed => Ok(is_separable(&rehearsed?.expect_more(1.0, 1.0)?)),
             }
         };
-        let most = u32::try_from(EPSILON_MICRO.1 / 10_000).unwrap_or(u32::MAX);
-        Ok(least(most, enough)?.map(|hundredths| f64::from(hundredths) / 100.0))
+        let most = EPSILON_MICRO.1 / 10_000;
+        Ok(least(most, enough)?.map(|hundredths| hundredths as f64 / 100.0))
     }
 
     fn words(&self, verdict: &Verdict, expected: &Expected, rehearsed: &Rehearsed) -> String {
@@ -468,31 +466,11 @@ fn records_needed(rehearsed: &Rehearsed) -> Result<Option<u64>, SpecError> {
 
 /// Fewest windows that together tell models next in rank apart.
 fn windows_needed(rehearsed: &Rehearsed, released: f64) -> Result<Option<u32>, SpecError> {
-    least(WINDOWS_MAX, |windows| {
-        Ok(is_separable(
-            &rehearsed.expect_more(1.0, f64::from(windows) * released)?,
-        ))
-    })
-}
-
-/// The least number from 1 to `most` from which on something holds.
-fn least<N>(most: N, holds: impl Fn(N) -> Result<bool, SpecError>) -> Result<Option<N>, SpecError>
-where
-    N: Copy + Into<u64> + TryFrom<u64>,
-{
-    if !holds(most)? {
-        return Ok(None);
-    }
-    let (mut low, mut high) = (0u64, most.into());
-    while high - low > 1 {
-        let middle = low.midpoint(high);
-        if holds(N::try_from(middle).unwrap_or(most))? {
-            high = middle;
-        } else {
-            low = middle;
-        }
-    }
-    Ok(N::try_from(high).ok())
+    let expected = |windows: u64| rehearsed.expect_more(1.0, windows as f64 * released);
+    let needed = least(WINDOWS_MAX, |windows| {
+        expected(windows).map(|all| is_separable(&all))
+    })?;
+    Ok(needed.and_then(|windows| windows.try_into().ok()))
 }
 
 /// What is collected, part by part.

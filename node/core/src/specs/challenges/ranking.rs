@@ -206,23 +206,20 @@ pub fn half_width_text(value: f64, is_ranked: bool) -> String {
 /// without such a metric.
 pub(crate) fn expected(task: &Task, records: f64) -> Option<Expected> {
     task.statistics.extra.ranking.as_ref()?;
-    let rehearsed = Rehearsed {
-        schema: Schema::new(&schema_params(task)).ok()?,
-        noise: Noise {
-            sigma_squared: task.privacy.sigma_squared,
-            count: noises(task),
-        },
-        sites: vec![Site::usual("", 1, task.statistics.slices.len())],
-        assumed: Assumed {
-            gap: 0.0,
-            has_quantile_edges: !edges::has_default(&task.statistics),
-            ..Assumed::default()
-        },
-        answers: None,
-        least_reports: 1,
-        reports_expected: 0,
+    one_record(task)?.expect_more(records, 1.0).ok()
+}
+
+/// A task with one record in each slice and equal models, to be scaled by [`Rehearsed::expect_more`]. `None` for an invalid task.
+pub(crate) fn one_record(task: &Task) -> Option<Rehearsed> {
+    let noise = Noise {
+        sigma_squared: task.privacy.sigma_squared,
+        count: noises(task),
     };
-    rehearsed.expect_more(records, 1.0).ok()
+    let sites = vec![Site::usual("", 1, task.statistics.slices.len())];
+    let mut rehearsed = Rehearsed::new(Schema::new(&schema_params(task)).ok()?, noise, sites);
+    rehearsed.assumed.gap = 0.0;
+    rehearsed.assumed.has_quantile_edges = !edges::has_default(&task.statistics);
+    Some(rehearsed)
 }
 
 /// The most that a metric may need of a release, as far as its record shows.
