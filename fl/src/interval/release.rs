@@ -105,11 +105,6 @@ impl Release {
         self.weights.as_ref()
     }
 
-    /// The variance of the noise in each entry.
-    pub fn noise_variance(&self) -> f64 {
-        self.noise_variance
-    }
-
     /// Its layout.
     pub fn schema(&self) -> &Schema {
         &self.schema

@@ -129,15 +129,9 @@ impl Runners {
         watched.into_iter().map(seen).collect()
     }
 
-    /// Runs a release on what its user asks, and watches that for drift.
+    /// Runs a release on a request, and watches that for drift.
     ///
-    /// # Errors
-    /// As [`Runners::model`], or the runner's one clear error.
-    pub async fn infer(&self, id: RecordId, inputs: Vec<Tensor>) -> Result<Inferred, CommandError> {
-        self.answer(id, inputs, None).await
-    }
-
-    /// As [`Self::infer`]. Where somebody takes `pieces`, the release is a language model that is asked one text, and they get the
+    /// Where somebody takes `pieces`, the release is a language model that is asked one text, and they get the
     /// answer as it comes.
     pub(crate) async fn answer(
         &self,

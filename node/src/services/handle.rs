@@ -14,15 +14,14 @@ use fieldmark_node_core::io::{Command, CommandError, CommandId, Event, Holdings,
 use fieldmark_node_core::kernel::audit::{External, Settings};
 use fieldmark_node_core::recovery;
 use fieldmark_node_core::views::board::TrendCache;
-use fieldmark_protocol::{PublicKey, RecordId};
+use fieldmark_protocol::PublicKey;
 use fieldmark_store::BlobStore;
 use fieldmark_supervisor::RunnerStatus;
-use fieldmark_tensors::Tensor;
 use tokio::sync::{Notify, broadcast, mpsc, oneshot};
 
 use crate::datasets::checked::Checked;
 use crate::home::Home;
-use crate::inference::runners::{Inferred, Runners};
+use crate::inference::runners::Runners;
 use crate::inference::speed::Speeds;
 use crate::services::progress::Evaluations;
 use crate::services::webhook::Authorities;
@@ -371,14 +370,6 @@ impl NodeHandle {
             cause: cause.clone(),
         };
         unreached.iter().map(told).collect()
-    }
-
-    /// Runs a release on one request.
-    ///
-    /// # Errors
-    /// `not-found` when its artifacts are not here, or the runner's one clear error.
-    pub async fn infer(&self, release: RecordId, inputs: Vec<Tensor>) -> Result<Inferred, CommandError> {
-        self.runners.infer(release, inputs).await
     }
 
     /// Asks the node to end in an orderly way.

@@ -106,18 +106,6 @@ impl Judge {
     }
 }
 
-impl Preference {
-    /// The preference of both orders, in the order of the first: a tie unless they agree.
-    #[must_use]
-    pub fn of_both(self, swapped: Self) -> Self {
-        match (self, swapped) {
-            (Self::First, Self::Second) => Self::First,
-            (Self::Second, Self::First) => Self::Second,
-            _ => Self::Tie,
-        }
-    }
-}
-
 /// A conversation as a text.
 fn shown(question: &Question) -> String {
     let messages = question.messages.iter().map(|message| message.content.as_str());
@@ -175,12 +163,5 @@ mod tests {
             Some(Preference::Tie)
         );
         assert_eq!(judge.read_preference(&reply("A and B")), None);
-    }
-
-    #[test]
-    fn a_judge_that_prefers_a_place_sees_a_tie() {
-        assert_eq!(Preference::First.of_both(Preference::First), Preference::Tie);
-        assert_eq!(Preference::First.of_both(Preference::Second), Preference::First);
-        assert_eq!(Preference::Second.of_both(Preference::Tie), Preference::Tie);
     }
 }

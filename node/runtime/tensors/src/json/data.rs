@@ -206,20 +206,8 @@ impl Collector {
         if finite { Ok(()) } else { Err(self.refuse(value)) }
     }
 
-    fn unsigned<E: Error>(&mut self, value: u64) -> Result<(), E> {
-        match self.whole(i128::from(value)) {
-            Some(()) => Ok(()),
-            #[expect(
-                clippy::cast_precision_loss,
-                reason = "an element of a floating-point tensor is meant"
-            )]
-            None if self.is_float() => self.float(value as f64),
-            None => Err(self.refuse(value)),
-        }
-    }
-
-    fn signed<E: Error>(&mut self, value: i64) -> Result<(), E> {
-        match self.whole(i128::from(value)) {
+    fn integer<E: Error>(&mut self, value: i128) -> Result<(), E> {
+        match self.whole(value) {
             Some(()) => Ok(()),
             #[expect(
                 clippy::cast_precision_loss,
@@ -340,12 +328,12 @@ impl<'de> Visitor<'de> for Item<'_> {
 
     fn visit_u64<E: Error>(self, value: u64) -> Result<(), E> {
         self.collector.at(self.depth, 1)?;
-        self.collector.unsigned(value)
+        self.collector.integer(value.into())
     }
 
     fn visit_i64<E: Error>(self, value: i64) -> Result<(), E> {
         self.collector.at(self.depth, 1)?;
-        self.collector.signed(value)
+        self.collector.integer(value.into())
     }
 
     fn visit_unit<E: Error>(self) -> Result<(), E> {
