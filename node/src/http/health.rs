@@ -54,7 +54,7 @@ fn add_states(out: &mut Exposition, node: &NodeHandle, is_private: bool) -> Resu
     let zeros = |states: &[&'static str]| BTreeMap::from_iter(states.iter().map(|state| (*state, 0_u64)));
     let mut windows = zeros(&["registered", "open", "closing", "closed", "aborted"]);
     let (mut reports, mut own) = (zeros(&["accepted", "rejected"]), BTreeMap::new());
-    let (store, now) = (&node.store, super::api::challenges::now_ms());
+    let (store, now) = (&node.store, crate::home::now_ms());
     let (identity, key) = (node.home.identity.public(), node.home.node_key.public());
     for view in tasks::tasks(store)?
         .iter()

@@ -44,6 +44,8 @@ pub const ADD_MAX: usize = 256;
 pub const ADD_BYTES_MAX: usize = 4 << 20;
 /// Time that a node needs to hear from the others: after it starts, and for the leader's abort.
 const GRACE_MS: u64 = 5_000;
+/// Longest label of a member. Five must fit into the 512 bytes of an abort's detail, or a long name could prevent the abort.
+const LABEL_BYTES_MAX: usize = 90;
 
 /// The reveal machine.
 #[derive(Debug, Default)]
@@ -225,7 +227,9 @@ fn overdue(ctx: &mut Context<'_>, batch: BatchId, late: &[Aggregator]) -> Result
     let mut names = Vec::new();
     for member in late {
         let name = identity::name(&ctx.view, &member.identity)?;
-        names.push(fingerprinted(name.as_deref(), &member.identity));
+        let label =
+            Some(fingerprinted(name.as_deref(), &member.identity)).filter(|it| it.len() <= LABEL_BYTES_MAX);
+        names.push(label.unwrap_or_else(|| member.identity.fingerprint()));
     }
     let detail = match names.join(", ").as_str() {
         "" => "this aggregator cannot tell who was late".to_owned(),
