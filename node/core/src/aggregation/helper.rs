@@ -35,7 +35,7 @@ use crate::kernel::rpc::RefusalCode;
 pub const PENDING_MAX: usize = 64;
 
 /// What a verification request is waiting for.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Pending {
     /// Decided without a job, by report id.
     decided: BTreeMap<ReportId, wire::VerifyOutcome>,
@@ -50,18 +50,25 @@ pub(crate) struct Helper {
 }
 
 /// A request that is not answered with what was asked.
-struct Refused(RefusalCode, String);
+enum Error {
+    Refused(RefusalCode, String),
+    Store(StoreError),
+}
 
-impl From<(RefusalCode, &str)> for Refused {
-    fn from((code, detail): (RefusalCode, &str)) -> Self {
-        Self(code, detail.to_owned())
+impl From<StoreError> for Error {
+    fn from(error: StoreError) -> Self {
+        Self::Store(error)
     }
 }
 
-type HelperResult<T> = Result<Result<T, Refused>, StoreError>;
+type HelperResult<T> = Result<T, Error>;
 
 fn refused<T>(code: RefusalCode, detail: &str) -> HelperResult<T> {
-    Ok(Err((code, detail).into()))
+    Err(Error::Refused(code, detail.to_owned()))
+}
+
+fn invalid<T>(detail: &str) -> HelperResult<T> {
+    refused(RefusalCode::Rejected, detail)
 }
 
 impl Helper {
@@ -74,16 +81,17 @@ impl Helper {
         body: rpc_request::Body,
     ) -> Result<(), StoreError> {
         let answer = match body {
-            rpc_request::Body::VerifyKeyShare(m) => key_share(ctx, peer, &m)?.map(Some),
-            rpc_request::Body::VerifyInit(m) => self.init(ctx, peer, inbound, m)?,
-            rpc_request::Body::VerifyFinish(m) => self.finish(ctx, peer, inbound, &m)?,
-            rpc_request::Body::Conclude(m) => conclude(ctx, peer, &m)?.map(Some),
-            _ => Err(Refused(RefusalCode::Rejected, "not a committee request".into())),
+            rpc_request::Body::VerifyKeyShare(m) => key_share(ctx, peer, &m).map(Some),
+            rpc_request::Body::VerifyInit(m) => self.init(ctx, peer, inbound, m),
+            rpc_request::Body::VerifyFinish(m) => self.finish(ctx, peer, inbound, &m),
+            rpc_request::Body::Conclude(m) => conclude(ctx, peer, &m).map(Some),
+            _ => invalid("not a committee request"),
         };
         match answer {
             Ok(Some(body)) => ctx.respond(inbound, body),
             Ok(None) => {}
-            Err(Refused(code, detail)) => ctx.refuse(inbound, code, detail),
+            Err(Error::Refused(code, detail)) => ctx.refuse(inbound, code, detail),
+            Err(Error::Store(error)) => return Err(error),
         }
         Ok(())
     }
@@ -95,25 +103,19 @@ impl Helper {
         inbound: InboundId,
         message: wire::VerifyInit,
     ) -> HelperResult<Option<rpc_response::Body>> {
-        let (batch, task, own) = match unconcluded(ctx, peer, &message.task, message.window)? {
-            Ok(found) => found,
-            Err(refusal) => return Ok(Err(refusal)),
-        };
+        let (batch, task, own) = unconcluded(ctx, peer, &message.task, message.window)?;
         let Ok(verify_key) = <[u8; 32]>::try_from(message.verify_key.as_slice()) else {
-            return refused(RefusalCode::Rejected, "the verification key is not 32 bytes long");
+            return invalid("the verification key is not 32 bytes long");
         };
         if let Some(why) = wrong_key(ctx, batch, &verify_key, &message.key_shares)? {
-            return refused(RefusalCode::Rejected, why);
+            return invalid(why);
         }
         if message.reports.len() > CHUNK || self.pending.len() >= PENDING_MAX {
             return refused(RefusalCode::Retry, "too many reports or pending requests");
         }
         let mut writes = Batch::new();
         member::put(&mut writes, batch, member::VERIFY_KEY, &[], verify_key);
-        let mut pending = Pending {
-            decided: BTreeMap::new(),
-            working: Vec::new(),
-        };
+        let mut pending = Pending::default();
         let mut jobs = Vec::new();
         let mut firsts = Firsts::default();
         for report in message.reports {
@@ -122,7 +124,7 @@ impl Helper {
                 .as_ref()
                 .and_then(|m| ReportId::from_slice(&m.report_id).ok());
             let Some(id) = id else {
-                return refused(RefusalCode::Rejected, "a report has no id");
+                return invalid("a report has no id");
             };
             match look(ctx, batch, &task, own, report, &mut firsts)? {
                 Look::Decided(outcome) => {
@@ -154,7 +156,7 @@ impl Helper {
         }
         ctx.persist(writes);
         if jobs.is_empty() {
-            return Ok(Ok(Some(outcomes(pending.decided))));
+            return Ok(Some(outcomes(pending.decided)));
         }
         self.pending.insert(inbound, pending);
         let job = ShareJob::VerifyInit {
@@ -165,7 +167,7 @@ impl Helper {
             reports: jobs,
         };
         ctx.compute(job, Work::HelperInit { batch, inbound });
-        Ok(Ok(None))
+        Ok(None)
     }
 
     /// The first step of a request is done.
@@ -213,21 +215,15 @@ impl Helper {
         inbound: InboundId,
         message: &wire::VerifyFinish,
     ) -> HelperResult<Option<rpc_response::Body>> {
-        let (batch, task, _) = match unconcluded(ctx, peer, &message.task, message.window)? {
-            Ok(found) => found,
-            Err(refusal) => return Ok(Err(refusal)),
-        };
+        let (batch, task, _) = unconcluded(ctx, peer, &message.task, message.window)?;
         if message.messages.len() > CHUNK || self.pending.len() >= PENDING_MAX {
             return refused(RefusalCode::Retry, "too many reports or pending requests");
         }
-        let mut pending = Pending {
-            decided: BTreeMap::new(),
-            working: Vec::new(),
-        };
+        let mut pending = Pending::default();
         let mut jobs = Vec::new();
         for message in &message.messages {
             let Ok(id) = ReportId::from_slice(&message.report_id) else {
-                return refused(RefusalCode::Rejected, "a report has no id");
+                return invalid("a report has no id");
             };
             if member::get(&ctx.view, batch, member::OUTPUT, id.as_bytes())?.is_some() {
                 pending.decided.insert(id, passed(&id, Vec::new()));
@@ -239,15 +235,12 @@ impl Helper {
                     jobs.push((held.report_id, message.message.clone()));
                 }
                 None => {
-                    return refused(
-                        RefusalCode::Rejected,
-                        "verification of a report was not started on this node",
-                    );
+                    return invalid("verification of a report was not started on this node");
                 }
             }
         }
         if jobs.is_empty() {
-            return Ok(Ok(Some(outcomes(pending.decided))));
+            return Ok(Some(outcomes(pending.decided)));
         }
         self.pending.insert(inbound, pending);
         let job = ShareJob::VerifyFinish {
@@ -256,7 +249,7 @@ impl Helper {
             reports: jobs,
         };
         ctx.compute(job, Work::HelperFinish { batch, inbound });
-        Ok(Ok(None))
+        Ok(None)
     }
 
     /// The second step of a request is done.
@@ -324,8 +317,7 @@ fn stored_state(
     let Some(bytes) = member::get(store, batch, member::STATE, id.as_bytes())? else {
         return Ok(None);
     };
-    let key = member::key(batch, member::STATE, id.as_bytes());
-    let damaged = |e| StoreError::damaged(fieldmark_protocol::machine::Column::Aggregation, &key, e);
+    let damaged = |e| member::damaged(batch, member::STATE, id.as_bytes(), e);
     Ok(Some(
         wire::VerifyMessage::decode(bytes.as_slice()).map_err(damaged)?,
     ))
@@ -339,28 +331,28 @@ fn assigned(
     window: u64,
 ) -> HelperResult<(BatchId, Task, usize)> {
     let Ok(batch) = BatchId::from_wire(task, window) else {
-        return refused(RefusalCode::Rejected, "invalid task id");
+        return invalid("invalid task id");
     };
     let Some(view) = tasks::task(&ctx.view, &batch.task)?.filter(|v| v.batch() == batch) else {
         return refused(RefusalCode::Retry, "the task has not reached this node yet");
     };
     if view.task.leader().map(|l| l.node_key) != Some(peer) {
-        return refused(RefusalCode::Rejected, "you are not the leader of this task");
+        return invalid("you are not the leader of this task");
     }
     let own = view.task.seat(&ctx.node_key()).filter(|seat| *seat > 0);
     let Some(own) = own else {
-        return refused(RefusalCode::Rejected, "this node is not a helper of the task");
+        return invalid("this node is not a helper of the task");
     };
     if let Err(error) = ctx.sound(&view) {
-        return refused(RefusalCode::Rejected, &error);
+        return invalid(&error);
     }
     if ctx.now + SKEW_MS < view.task.opens_at_ms {
-        return refused(RefusalCode::Rejected, "the window has not opened");
+        return invalid("the window has not opened");
     }
     if ledger_batch::batch(&ctx.view, batch)?.phase == Phase::Aborted {
         return refused(RefusalCode::Closed, "the batch was aborted");
     }
-    Ok(Ok((batch, view.task, own)))
+    Ok((batch, view.task, own))
 }
 
 /// The same, for steps that come before the conclusion: what they would add is not needed any more.
@@ -371,9 +363,7 @@ fn unconcluded(
     window: u64,
 ) -> HelperResult<(BatchId, Task, usize)> {
     let assigned = assigned(ctx, peer, task, window)?;
-    if let Ok((batch, ..)) = &assigned
-        && member::get(&ctx.view, *batch, member::CONCLUDED, &[])?.is_some()
-    {
+    if member::get(&ctx.view, assigned.0, member::CONCLUDED, &[])?.is_some() {
         return refused(RefusalCode::Closed, "the batch is concluded");
     }
     Ok(assigned)
@@ -386,15 +376,9 @@ fn conclude(
     peer: PublicKey,
     message: &wire::Conclude,
 ) -> HelperResult<rpc_response::Body> {
-    let (batch, task) = match assigned(ctx, peer, &message.task, message.window)? {
-        Ok((batch, task, _)) => (batch, task),
-        Err(refusal) => return Ok(Err(refusal)),
-    };
+    let (batch, task, _) = assigned(ctx, peer, &message.task, message.window)?;
     let Some(concluded) = Concluded::from_wire(message) else {
-        return refused(
-            RefusalCode::Rejected,
-            "the conclusion is not sorted, or lists a report twice",
-        );
+        return invalid("the conclusion is not sorted, or lists a report twice");
     };
     let group_nonce = match member::get_key(&ctx.view, batch, member::KEY_SHARE)? {
         Some(nonce) if task.has_groups() => nonce.to_vec(),
@@ -404,25 +388,19 @@ fn conclude(
     if let Some(held) = Concluded::load(&ctx.view, batch)? {
         let same = held == concluded;
         return if same {
-            Ok(Ok(done))
+            Ok(done)
         } else {
-            refused(
-                RefusalCode::Rejected,
-                "the batch was already concluded with a different result",
-            )
+            invalid("the batch was already concluded with a different result")
         };
     }
     let expected = usize::try_from(task.reports_expected).unwrap_or(usize::MAX);
     let enough = expected != 0 && concluded.accepted.len() >= expected;
     if ctx.now + SKEW_MS < task.closes_at_ms && !enough {
-        return refused(RefusalCode::Rejected, "the window is still open");
+        return invalid("the window is still open");
     }
     for id in &concluded.accepted {
         if member::get(&ctx.view, batch, member::OUTPUT, id.as_bytes())?.is_none() {
-            return refused(
-                RefusalCode::Rejected,
-                "the conclusion accepts a report that this node did not accept",
-            );
+            return invalid("the conclusion accepts a report that this node did not accept");
         }
     }
     for id in concluded.rejected.keys() {
@@ -431,20 +409,9 @@ fn conclude(
             shown |= member::get(&ctx.view, batch, tag, id.as_bytes())?.is_some();
         }
         if !shown {
-            return refused(
-                RefusalCode::Rejected,
-                "the conclusion rejects a report that this node never received",
-            );
+            return invalid("the conclusion rejects a report that this node never received");
         }
     }
-    let mut writes = Batch::new();
-    member::put(
-        &mut writes,
-        batch,
-        member::CONCLUDED,
-        &[],
-        message.encode_to_vec(),
-    );
-    ctx.persist(writes);
-    Ok(Ok(done))
+    member::save(ctx, batch, member::CONCLUDED, message.encode_to_vec());
+    Ok(done)
 }

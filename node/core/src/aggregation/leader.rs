@@ -27,7 +27,7 @@ use fieldmark_protocol::{PublicKey, wire};
 use crate::aggregation::jobs::{Combined, Initiated};
 use crate::aggregation::member::{self, Concluded};
 use crate::kernel::context::{Ask, Context};
-use crate::kernel::output::{Event, InboundId, Transition};
+use crate::kernel::output::{InboundId, Transition};
 use crate::kernel::rpc::RefusalCode;
 use inbox::taken;
 use led::{Led, Stage};
@@ -174,11 +174,7 @@ impl Leader {
         ctx.persist(writes);
         let receipt = Receipt::sign(&ctx.keys().node, batch, report.metadata.report_id, ctx.now);
         ctx.respond(inbound, rpc_response::Body::Receipt(receipt.to_wire()));
-        ctx.event(Event::Batch {
-            task: batch.task,
-            phase: "open".into(),
-            reports: led.reports,
-        });
+        member::notify(ctx, batch, "open", led.reports);
         self.tick(ctx)
     }
 
@@ -207,11 +203,7 @@ impl Leader {
 
     /// Closes windows, and asks helpers again that did not answer.
     pub(crate) fn tick(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
-        let batches: Vec<BatchId> = self.batches.keys().copied().collect();
-        for batch in batches {
-            let Some(led) = self.batches.get_mut(&batch) else {
-                continue;
-            };
+        for (&batch, led) in &mut self.batches {
             if matches!(led.stage, Stage::Collecting) && led.is_over(ctx.now) {
                 led.close(ctx, batch)?;
             }

@@ -27,6 +27,9 @@ use fieldmark_protocol::task::Task;
 use fieldmark_protocol::{ReportId, groups, merkle, wire};
 use prost::Message;
 
+use crate::kernel::context::Context;
+use crate::kernel::output::Event;
+
 pub(crate) use crate::registry::participation::eligible;
 
 pub(crate) const CLOSED: u8 = b'C';
@@ -63,6 +66,24 @@ pub(crate) fn get(
 
 pub(crate) fn put(writes: &mut Batch, batch: BatchId, tag: u8, rest: &[u8], value: impl Into<Vec<u8>>) {
     writes.put(Column::Aggregation, key(batch, tag, rest), value);
+}
+
+/// Persists one value of a batch.
+pub(crate) fn save(ctx: &mut Context<'_>, batch: BatchId, tag: u8, value: impl Into<Vec<u8>>) {
+    let mut writes = Batch::new();
+    put(&mut writes, batch, tag, &[], value);
+    ctx.persist(writes);
+}
+
+/// The error for a value of a batch that is missing or unreadable.
+pub(crate) fn damaged(batch: BatchId, tag: u8, rest: &[u8], detail: impl std::fmt::Display) -> StoreError {
+    StoreError::damaged(Column::Aggregation, &key(batch, tag, rest), detail)
+}
+
+/// Tells subscribers that a batch has progressed.
+pub(crate) fn notify(ctx: &mut Context<'_>, batch: BatchId, phase: &str, reports: u64) {
+    let (task, phase) = (batch.task, phase.to_owned());
+    ctx.event(Event::Batch { task, phase, reports });
 }
 
 pub(crate) fn delete(writes: &mut Batch, batch: BatchId, tag: u8, rest: &[u8]) {
@@ -232,13 +253,7 @@ impl Concluded {
         let Some(bytes) = get(store, batch, CONCLUDED, &[])? else {
             return Ok(None);
         };
-        let damaged = || {
-            StoreError::damaged(
-                Column::Aggregation,
-                &key(batch, CONCLUDED, &[]),
-                "not a conclusion",
-            )
-        };
+        let damaged = || damaged(batch, CONCLUDED, &[], "not a conclusion");
         let wire = wire::Conclude::decode(bytes.as_slice()).map_err(|_| damaged())?;
         Ok(Some(Self::from_wire(&wire).ok_or_else(damaged)?))
     }

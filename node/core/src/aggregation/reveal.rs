@@ -21,7 +21,7 @@ use fieldmark_protocol::aggregation::{
     Abort, AbortReason, Aggregate, AggregateShare, BatchId, NONCE_BYTES, Share, ShareBlob, ShareCommitment,
     commitment,
 };
-use fieldmark_protocol::machine::{Batch, Column, StoreError};
+use fieldmark_protocol::machine::{Batch, StoreError};
 use fieldmark_protocol::task::{Aggregator, Task};
 use fieldmark_protocol::{Kind, RecordId, ReportId, groups};
 
@@ -88,7 +88,9 @@ impl Reveal {
                 true
             }
             Phase::Aborted => {
-                second(ctx, &view)?;
+                if let Some(first) = view.aborts.first() {
+                    abort(ctx, batch, first.value.reason, first.value.detail.clone())?;
+                }
                 false
             }
             Phase::Shares if own_abort => true,
@@ -107,13 +109,9 @@ impl Reveal {
         };
         if over {
             self.active.remove(&batch);
-            let phase = phase_name(&view.phase).to_owned();
+
             let reports = view.transcript().map_or(0, |t| t.count);
-            ctx.event(Event::Batch {
-                task: batch.task,
-                phase,
-                reports,
-            });
+            member::notify(ctx, batch, phase_name(&view.phase), reports);
         }
         Ok(over)
     }
@@ -169,8 +167,7 @@ impl Reveal {
         (upto, group): (usize, usize),
         sum: Result<Vec<u8>, String>,
     ) -> Result<(), StoreError> {
-        let key = member::key(batch, member::OUTPUT, &[]);
-        let sum = sum.map_err(|detail| StoreError::damaged(Column::Aggregation, &key, detail))?;
+        let sum = sum.map_err(|detail| member::damaged(batch, member::OUTPUT, &[], detail))?;
         let count = u64::try_from(upto).unwrap_or(u64::MAX);
         let mut writes = Batch::new();
         // The sums of the groups before this one are complete.
@@ -205,20 +202,22 @@ impl Reveal {
     }
 }
 
-/// Signs this aggregator's own word to an abort of another.
-fn second(ctx: &mut Context<'_>, view: &BatchView) -> Result<(), StoreError> {
-    let Some(first) = view.aborts.first() else {
-        return Ok(());
-    };
-    abort(ctx, &first.value)
-}
-
 /// Signs an abort. It promises that this node's share is never public, so none is signed once it is, though a
 /// fork took the share's effect.
-fn abort(ctx: &mut Context<'_>, abort: &Abort) -> Result<(), StoreError> {
-    if ledger_batch::ending(&ctx.view, abort.batch, &ctx.node_key())? == Ending::Published {
+pub(super) fn abort(
+    ctx: &mut Context<'_>,
+    batch: BatchId,
+    reason: AbortReason,
+    detail: String,
+) -> Result<(), StoreError> {
+    if ledger_batch::ending(&ctx.view, batch, &ctx.node_key())? == Ending::Published {
         return Ok(());
     }
+    let abort = Abort {
+        batch,
+        reason,
+        detail,
+    };
     author::say(ctx, Signer::Node, Kind::Abort, abort.encode())
 }
 
@@ -235,15 +234,7 @@ fn overdue(ctx: &mut Context<'_>, batch: BatchId, late: &[Aggregator]) -> Result
         "" => "this aggregator cannot tell who was late".to_owned(),
         names => format!("{names} did not respond before the deadline"),
     };
-    let reason = AbortReason::Overdue;
-    abort(
-        ctx,
-        &Abort {
-            batch,
-            reason,
-            detail,
-        },
-    )
+    abort(ctx, batch, AbortReason::Overdue, detail)
 }
 
 /// The abort of a batch with fewer reports than are released.
@@ -268,7 +259,7 @@ fn step(
     let batch = view.batch;
     let accepted = u64::try_from(concluded.accepted.len()).unwrap_or(u64::MAX);
     if let Some(abort) = too_few(task, batch, accepted) {
-        return self::abort(ctx, &abort);
+        return self::abort(ctx, batch, abort.reason, abort.detail);
     }
     let group_seed = member::group_seed(&ctx.view, batch)?;
     if task.has_groups() && group_seed.is_none() {
@@ -282,12 +273,7 @@ fn step(
     }
     if view.phase == Phase::Disagreement {
         let detail = "the aggregators' transcripts differ".to_owned();
-        let abort = Abort {
-            batch,
-            reason: AbortReason::Disagreement,
-            detail,
-        };
-        return self::abort(ctx, &abort);
+        return abort(ctx, batch, AbortReason::Disagreement, detail);
     }
     if view.agreed != Some(transcript.digest()) {
         return Ok(());
@@ -351,13 +337,7 @@ fn noisy_share(
     concluded: &Concluded,
 ) -> Result<Option<NoisyShare>, StoreError> {
     if let Some(value) = member::get(&ctx.view, batch, member::NOISY, &[])? {
-        let damaged = || {
-            StoreError::damaged(
-                Column::Aggregation,
-                &member::key(batch, member::NOISY, &[]),
-                "not a share",
-            )
-        };
+        let damaged = || member::damaged(batch, member::NOISY, &[], "not a share");
         let at = value.len().checked_sub(NONCE_BYTES).ok_or_else(damaged)?;
         let (share, nonce) = value.split_at_checked(at).ok_or_else(damaged)?;
         let nonce = <[u8; NONCE_BYTES]>::try_from(nonce).map_err(|_| damaged())?;
@@ -411,10 +391,7 @@ fn added(ctx: &Context<'_>, batch: BatchId) -> Result<(usize, Vec<u8>), StoreErr
     let read = value
         .split_at_checked(8)
         .and_then(|(bytes, sum)| Some((count(bytes)?, sum.to_vec())));
-    read.ok_or_else(|| {
-        let key = member::key(batch, member::ADDED, &[]);
-        StoreError::damaged(Column::Aggregation, &key, "not a sum")
-    })
+    read.ok_or_else(|| member::damaged(batch, member::ADDED, &[], "not a sum"))
 }
 
 /// The first output shares of these reports, as many as are added up at a time.
@@ -426,8 +403,14 @@ fn outputs(
     let (mut outputs, mut bytes) = (Vec::new(), 0);
     for id in accepted.iter().take(ADD_MAX) {
         let output = member::get(&ctx.view, batch, member::OUTPUT, id.as_bytes())?;
-        let key = member::key(batch, member::OUTPUT, id.as_bytes());
-        let missing = || StoreError::damaged(Column::Aggregation, &key, "the output share is missing");
+        let missing = || {
+            member::damaged(
+                batch,
+                member::OUTPUT,
+                id.as_bytes(),
+                "the output share is missing",
+            )
+        };
         let output = output.ok_or_else(missing)?;
         bytes += output.len();
         outputs.push(output);

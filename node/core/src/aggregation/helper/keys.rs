@@ -2,15 +2,14 @@
 //! and the nonces behind the shares, from which the replicate groups are drawn.
 
 use fieldmark_protocol::aggregation::BatchId;
-use fieldmark_protocol::machine::{Batch, StoreError};
+use fieldmark_protocol::machine::StoreError;
 use fieldmark_protocol::task::Task;
 use fieldmark_protocol::wire::rpc_response;
 use fieldmark_protocol::{PublicKey, groups, wire};
 
-use super::{HelperResult, assigned, refused};
+use super::{HelperResult, assigned, invalid};
 use crate::aggregation::member;
 use crate::kernel::context::Context;
-use crate::kernel::rpc::RefusalCode;
 
 /// This node's part of the verification key, drawn once: the first round is answered with a commitment to
 /// it, the second, in which the leader shows all commitments, with the share.
@@ -19,10 +18,7 @@ pub(super) fn key_share(
     peer: PublicKey,
     message: &wire::VerifyKeyShare,
 ) -> HelperResult<rpc_response::Body> {
-    let (batch, task, seat_of) = match assigned(ctx, peer, &message.task, message.window)? {
-        Ok(found) => found,
-        Err(refusal) => return Ok(Err(refusal)),
-    };
+    let (batch, task, seat_of) = assigned(ctx, peer, &message.task, message.window)?;
     if !message.group_nonces.is_empty() {
         return group_nonces(ctx, batch, &task, &message.group_nonces);
     }
@@ -31,9 +27,7 @@ pub(super) fn key_share(
         Some(stored) => stored,
         None => {
             let drawn = ctx.random::<32>();
-            let mut writes = Batch::new();
-            member::put(&mut writes, batch, member::KEY_SHARE, &[], drawn);
-            ctx.persist(writes);
+            member::save(ctx, batch, member::KEY_SHARE, drawn);
             drawn
         }
     };
@@ -48,10 +42,7 @@ pub(super) fn key_share(
         (32, 0) => (member::LEADER_COMMITMENT, message.commitment.clone()),
         (0, listed) if listed == seats => (member::COMMITMENTS, message.commitments.concat()),
         _ => {
-            return refused(
-                RefusalCode::Rejected,
-                "expected either one commitment or the commitments of all seats",
-            );
+            return invalid("expected either one commitment or the commitments of all seats");
         }
     };
     if tag == member::COMMITMENTS {
@@ -59,10 +50,7 @@ pub(super) fn key_share(
         if leaders.as_ref() != message.commitments.first()
             || message.commitments.get(seat_of).map(Vec::as_slice) != Some(&own)
         {
-            return refused(
-                RefusalCode::Rejected,
-                "the commitments do not match those made earlier",
-            );
+            return invalid("the commitments do not match those made earlier");
         }
         answer.share = share.to_vec();
     } else {
@@ -70,16 +58,14 @@ pub(super) fn key_share(
     }
     match member::get(&ctx.view, batch, tag, &[])? {
         Some(held) if held != value => {
-            return refused(RefusalCode::Rejected, "a different commitment was sent earlier");
+            return invalid("a different commitment was sent earlier");
         }
         Some(_) => {}
         None => {
-            let mut writes = Batch::new();
-            member::put(&mut writes, batch, tag, &[], value);
-            ctx.persist(writes);
+            member::save(ctx, batch, tag, value);
         }
     }
-    Ok(Ok(rpc_response::Body::VerifyKeyShare(answer)))
+    Ok(rpc_response::Body::VerifyKeyShare(answer))
 }
 
 /// What is wrong with a verification key, if anything: its shares must open the commitments.
@@ -117,27 +103,19 @@ fn group_nonces(
     shown: &[Vec<u8>],
 ) -> HelperResult<rpc_response::Body> {
     if !task.has_groups() || shown.len() != task.committee.len() {
-        return refused(
-            RefusalCode::Rejected,
-            "the task has no replicate groups, or the request does not have one nonce per seat",
-        );
+        return invalid("the task has no replicate groups, or the request does not have one nonce per seat");
     }
     if member::get(&ctx.view, batch, member::CONCLUDED, &[])?.is_none() {
-        return refused(RefusalCode::Rejected, "the batch is not concluded on this node");
+        return invalid("the batch is not concluded on this node");
     }
     let read = |nonce: &Vec<u8>| <[u8; 32]>::try_from(nonce.as_slice()).ok();
     let Some(nonces) = shown.iter().map(read).collect::<Option<Vec<_>>>() else {
-        return refused(RefusalCode::Rejected, "a group nonce is not 32 bytes long");
+        return invalid("a group nonce is not 32 bytes long");
     };
     if member::false_nonce(&ctx.view, batch, &nonces)?.is_some() {
-        return refused(
-            RefusalCode::Rejected,
-            "the group nonces do not open the commitments",
-        );
+        return invalid("the group nonces do not open the commitments");
     }
-    let mut writes = Batch::new();
     let seed = groups::seed(batch, &nonces);
-    member::put(&mut writes, batch, member::GROUP_SEED, &[], *seed.as_bytes());
-    ctx.persist(writes);
-    Ok(Ok(rpc_response::Body::Done(wire::Done::default())))
+    member::save(ctx, batch, member::GROUP_SEED, *seed.as_bytes());
+    Ok(rpc_response::Body::Done(wire::Done::default()))
 }

@@ -109,10 +109,7 @@ pub fn count(store: &dyn Read, batch: BatchId) -> Result<u64, StoreError> {
         each(store, batch, PAGE, |_| found += 1)?;
         return Ok(found);
     };
-    let damaged = |_| {
-        let key = member::key(batch, member::UPLOADS, &[]);
-        StoreError::damaged(Column::Aggregation, &key, "not a number")
-    };
+    let damaged = |_| member::damaged(batch, member::UPLOADS, &[], "not a number");
     Ok(u64::from_be_bytes(bytes.as_slice().try_into().map_err(damaged)?))
 }
 

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_fl::seal;
 use fieldmark_ledger::batch as ledger_batch;
-use fieldmark_protocol::aggregation::{Abort, AbortReason, BatchId};
-use fieldmark_protocol::machine::{Batch, Column, StoreError};
+use fieldmark_protocol::aggregation::{AbortReason, BatchId};
+use fieldmark_protocol::machine::{Batch, StoreError};
 use fieldmark_protocol::report::Report;
 use fieldmark_protocol::task::{REPORTS_MAX, SKEW_MS, Task};
 use fieldmark_protocol::wire::rpc_request;
-use fieldmark_protocol::{Kind, PublicKey, ReportId, groups, wire};
+use fieldmark_protocol::{PublicKey, ReportId, groups, wire};
 use prost::Message;
 
 use super::inbox::{self, Body};
@@ -17,8 +17,7 @@ use super::keys::{Keys, Said};
 use super::verifying::Verifying;
 use super::{CHUNK, CHUNK_BYTES_MAX, RETRY_MS};
 use crate::aggregation::member::{self, Concluded};
-use crate::aggregation::{params, progress};
-use crate::kernel::author::{self, Signer};
+use crate::aggregation::{params, progress, reveal};
 use crate::kernel::context::{Ask, Context, Purpose};
 use crate::kernel::output::Event;
 use crate::kernel::rpc::RefusalCode;
@@ -142,57 +141,49 @@ impl Led {
         report: &Report,
         another: bool,
     ) -> Result<Option<(RefusalCode, String)>, StoreError> {
+        use RefusalCode::{Closed, Rejected, Retry};
         let no = |code, detail: &str| Ok(Some((code, detail.to_owned())));
         let clock = || ctx.shared.clocks.remark("the leader");
         if ctx.now >= self.task.closes_at_ms || self.is_concluded() {
-            return no(RefusalCode::Closed, &format!("the window is closed{}", clock()));
+            return no(Closed, &format!("the window is closed{}", clock()));
         }
         if ctx.now.saturating_add(SKEW_MS) < self.task.opens_at_ms {
-            return no(
-                RefusalCode::Retry,
-                &format!("the window has not opened yet{}", clock()),
-            );
+            return no(Retry, &format!("the window has not opened yet{}", clock()));
         }
         if !matches!(self.stage, Stage::Collecting) || self.is_over(ctx.now) {
             // Should some of the expected reports be rejected, the window opens again.
             return no(
-                RefusalCode::Retry,
+                Retry,
                 "the expected number of reports has arrived and is being verified",
             );
         }
         if ctx.now < self.task.opens_at_ms {
-            return no(
-                RefusalCode::Retry,
-                &format!("the window is not open yet{}", clock()),
-            );
+            return no(Retry, &format!("the window is not open yet{}", clock()));
         }
         if self.reports >= u64::from(REPORTS_MAX) {
             return no(
-                RefusalCode::Closed,
+                Closed,
                 &format!("the window already has {REPORTS_MAX} reports, the maximum for a batch"),
             );
         }
         if !self.sizes.fit(report) {
             return no(
-                RefusalCode::Rejected,
+                Rejected,
                 "expected one share per aggregator, each with the length of the task's statistics",
             );
         }
         if member::id_is_used(&ctx.view, &report.metadata)? {
-            return no(RefusalCode::Rejected, "this report id was already used");
+            return no(Rejected, "this report id was already used");
         }
         if another {
-            return no(
-                RefusalCode::Rejected,
-                "this identity already has a report in this window",
-            );
+            return no(Rejected, "this identity already has a report in this window");
         }
         match member::admits(&ctx.view, &self.task, &report.metadata)? {
             None => no(
-                RefusalCode::Retry,
+                Retry,
                 "the contributor's node certificate or endorsement has not reached this node yet",
             ),
-            Some(Err(reason)) => no(RefusalCode::Rejected, reason.name()),
+            Some(Err(reason)) => no(Rejected, reason.name()),
             Some(Ok(())) => Ok(None),
         }
     }
@@ -204,12 +195,7 @@ impl Led {
             ctx.persist(writes);
             let needed = params::reports_needed_words(&self.task);
             let detail = format!("{} of at least {needed}", self.reports);
-            let abort = Abort {
-                batch,
-                reason: AbortReason::TooFewReports,
-                detail,
-            };
-            author::say(ctx, Signer::Node, Kind::Abort, abort.encode())?;
+            reveal::abort(ctx, batch, AbortReason::TooFewReports, detail)?;
             self.stage = Stage::Done;
             return Ok(());
         }
@@ -219,11 +205,7 @@ impl Led {
         };
         member::put(&mut writes, batch, member::KEY_SHARE, &[], own);
         ctx.persist(writes);
-        ctx.event(Event::Batch {
-            task: batch.task,
-            phase: "closing".into(),
-            reports: self.reports,
-        });
+        member::notify(ctx, batch, "closing", self.reports);
         self.draw_key(ctx, batch, own);
         Ok(())
     }
@@ -344,12 +326,7 @@ impl Led {
         if ledger_batch::batch(&ctx.view, batch)?.any_share() {
             return Ok(());
         }
-        let abort = Abort {
-            batch,
-            reason: AbortReason::Misbehaviour,
-            detail,
-        };
-        author::say(ctx, Signer::Node, Kind::Abort, abort.encode())?;
+        reveal::abort(ctx, batch, AbortReason::Misbehaviour, detail)?;
         Ok(())
     }
 
@@ -384,8 +361,7 @@ impl Led {
             return Ok(());
         };
         let Some(own) = member::get_key(&ctx.view, batch, member::KEY_SHARE)? else {
-            let key = member::key(batch, member::KEY_SHARE, &[]);
-            return Err(StoreError::damaged(Column::Aggregation, &key, "no nonce"));
+            return Err(member::damaged(batch, member::KEY_SHARE, &[], "no nonce"));
         };
         let helpers = agreed.values().copied().flatten();
         let nonces: Vec<[u8; 32]> = std::iter::once(own).chain(helpers).collect();
@@ -393,15 +369,9 @@ impl Led {
             let what = "opened another group nonce than it committed to";
             return self.blame(ctx, batch, seat, None, what);
         }
-        let mut writes = Batch::new();
         let seed = groups::seed(batch, &nonces);
-        member::put(&mut writes, batch, member::GROUP_SEED, &[], *seed.as_bytes());
-        ctx.persist(writes);
-        ctx.event(Event::Batch {
-            task: batch.task,
-            phase: "concluded".into(),
-            reports: self.reports,
-        });
+        member::save(ctx, batch, member::GROUP_SEED, *seed.as_bytes());
+        member::notify(ctx, batch, "concluded", self.reports);
         let told = BTreeSet::new();
         self.stage = Stage::Grouping { nonces, told };
         self.ask_helpers(ctx.now, Ask::Groups);
@@ -457,28 +427,18 @@ impl Led {
         })?;
         concluded.accepted.sort_unstable();
         let accepted = u64::try_from(concluded.accepted.len()).unwrap_or(u64::MAX);
-        let mut writes = Batch::new();
         if ctx.now < self.task.closes_at_ms && accepted < u64::from(self.task.reports_expected) {
             // Too few of them count: the window goes on until enough do, or until its deadline.
             self.rejected = self.reports.saturating_sub(accepted);
             self.stage = Stage::Collecting;
-            writes.delete(Column::Aggregation, member::key(batch, member::CLOSED, &[]));
+            let mut writes = Batch::new();
+            member::delete(&mut writes, batch, member::CLOSED, &[]);
             ctx.persist(writes);
             return Ok(());
         }
-        member::put(
-            &mut writes,
-            batch,
-            member::CONCLUDED,
-            &[],
-            concluded.to_wire(batch).encode_to_vec(),
-        );
-        ctx.persist(writes);
-        ctx.event(Event::Batch {
-            task: batch.task,
-            phase: "concluded".into(),
-            reports: accepted,
-        });
+        let value = concluded.to_wire(batch).encode_to_vec();
+        member::save(ctx, batch, member::CONCLUDED, value);
+        member::notify(ctx, batch, "concluded", accepted);
         self.stage = Stage::Concluding(BTreeMap::new());
         self.ask_helpers(ctx.now, Ask::Conclude);
         Ok(())
