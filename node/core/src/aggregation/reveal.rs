@@ -109,7 +109,6 @@ impl Reveal {
         };
         if over {
             self.active.remove(&batch);
-
             let reports = view.transcript().map_or(0, |t| t.count);
             member::notify(ctx, batch, phase_name(&view.phase), reports);
         }
