@@ -9,6 +9,7 @@ pub(crate) mod audit;
 mod budgets;
 pub(crate) mod campaigns;
 mod committee;
+pub(crate) mod consent;
 mod ledgers;
 pub(crate) mod results;
 #[cfg(test)]

@@ -13,6 +13,7 @@ use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{StoreError, Topic};
 
+use crate::checkers::consent::Consents;
 use crate::disk::{Control, Disk};
 use crate::network::LinkId;
 use crate::participant::Participant;
@@ -62,6 +63,7 @@ pub(crate) struct Host {
     pub(crate) holdings: Option<Holdings>,
     /// Whether it stopped for good.
     pub(crate) gone: bool,
+    pub(crate) consents: Consents,
 }
 
 impl Host {
@@ -83,6 +85,7 @@ impl Host {
             blobs: BTreeSet::new(),
             holdings: None,
             gone: false,
+            consents: Consents::default(),
         }
     }
 

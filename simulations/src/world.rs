@@ -359,6 +359,7 @@ impl World {
         let mut options = host.participant.options(seed, at, host.life + 1, &trust);
         options.policy.refunds_at_first_abort = at_first_abort;
         host.start(NodeCore::new(options).with_connections(connections));
+        host.consents.trusted = trust.aggregators;
         host.inbox.push(Input::Start);
         if !acquainted {
             host.inbox.push(Input::Listening {
@@ -456,6 +457,7 @@ impl World {
                 for (host, id, command) in asked {
                     self.log(host, format_args!("command {id}: {}", command_name(&command)));
                     self.has_blobs(host, &command);
+                    self.host_mut(host).consents.requested(id, &command);
                     self.input(
                         host,
                         Input::Command {

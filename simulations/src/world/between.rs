@@ -91,15 +91,18 @@ impl World {
         }
     }
 
-    /// Checks that an honest host encrypted each share to the identity that the task names.
-    fn watch_recipients(&mut self, at: HostId, report: &wire::Report) {
+    /// Checks that an honest host has its owner's consent, and encrypted each share to the identity that the task names.
+    fn watch_report(&mut self, at: HostId, report: &wire::Report) {
         let host = self.host(at);
         if host.participant.honest()
             && let Ok(report) = Report::stored(report.clone())
             && let Ok(Some(view)) = tasks::task(host.disk(), &report.metadata.batch.task)
         {
             let participants = Vec::from_iter(self.hosts.iter().map(|host| &host.participant));
-            for violation in secrecy::misencrypted(&view.task, &report, &participants) {
+            let mut found = secrecy::misencrypted(&view.task, &report, &participants);
+            let missing = host.consents.missing(&view);
+            found.extend(missing.map(|what| format!("a report leaves without {what}")));
+            for violation in found {
                 self.violations.push(format!("{} n{at}: {violation}", self.now));
             }
         }
@@ -129,7 +132,7 @@ impl World {
                     self.violations.push(violation);
                 }
                 if self.uploads.insert(id, contributor).is_none() {
-                    self.watch_recipients(at, report);
+                    self.watch_report(at, report);
                 }
                 if let Ok(batch) = BatchId::from_wire(&metadata.task, metadata.window) {
                     self.reported.insert((batch, contributor));

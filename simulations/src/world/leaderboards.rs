@@ -4,6 +4,7 @@
 //! out a setting, by deleting the records that it relies on from a copy of the reader's store, or by forging them.
 
 mod aggregator;
+mod consent_tests;
 mod entrants;
 mod operator;
 mod substituted_keys;
@@ -106,6 +107,7 @@ impl World {
 
     fn try_command(&mut self, at: HostId, command: Command) -> Result<Vec<RecordId>, CommandError> {
         self.has_blobs(at, &command);
+        self.host_mut(at).consents.requested(1, &command);
         let (now, command) = (self.now, Box::new(command));
         self.host_mut(at).inbox.push(Input::Command { id: 1, command });
         let outputs = self.host_mut(at).step(now).unwrap();

@@ -55,6 +55,7 @@ impl World {
             }
             Output::Reply { id, result } => {
                 self.log(at, format_args!("reply {id}: {result:?}"));
+                self.host_mut(at).consents.replied(id, result.is_ok());
                 let Some(host) = self.hosts.get(at) else { return };
                 let before = self.workload.posed.is_some();
                 self.workload.replied(host, self.now, id, result);

@@ -1,0 +1,61 @@
+//! A company withdraws its consent or its trust while its report is being made.
+
+use fieldmark_protocol::trust::TrustPolicy;
+
+use super::*;
+
+type Withdrawal = fn(RecordId) -> Command;
+
+/// Each way to withdraw, and what a later report would lack.
+const WITHDRAWALS: [(Withdrawal, &str); 2] = [
+    (|task| Command::Leave { task }, "its owner's consent"),
+    (|_| Command::Trust(TrustPolicy::default()), "a trusted aggregator"),
+];
+
+/// A world in which every company joined a task `elapsed_ms` ago.
+fn joined(elapsed_ms: u64) -> (World, RecordId) {
+    let mut world = World::scripted(2);
+    let spec = world.duel();
+    let challenge = world.create(&spec);
+    let view = tasks::challenge(world.host(READER).disk(), &challenge).unwrap();
+    let task = view.unwrap().challenge.task;
+    for company in COMPANIES {
+        let dataset = "field".to_owned();
+        world.command(company, Command::Join { task, dataset });
+    }
+    if elapsed_ms > 0 {
+        world.advance(elapsed_ms);
+    }
+    (world, task)
+}
+
+#[test]
+fn a_withdrawal_stops_the_report_that_has_not_left() {
+    for (withdrawal, _) in WITHDRAWALS {
+        for elapsed_ms in [0, 1_000] {
+            let (mut world, task) = joined(elapsed_ms);
+            let identity = world.host(READER).participant.identity();
+            let has_left = world.uploads.values().any(|sender| *sender == identity);
+            assert!(world.try_command(READER, withdrawal(task)).is_ok() || has_left);
+            world.advance(WINDOW_SECONDS * 1_000);
+            assert_eq!(world.uploads.len(), 2 + usize::from(has_left));
+        }
+    }
+}
+
+#[test]
+fn the_checker_sees_a_node_that_ignores_a_withdrawal() {
+    for (withdrawal, missing) in WITHDRAWALS {
+        let (mut world, task) = joined(0);
+        // The planted bug: the command is acknowledged, but never reaches the node.
+        let consents = &mut world.host_mut(READER).consents;
+        consents.requested(1, &withdrawal(task));
+        consents.replied(1, true);
+        world.run_for(WINDOW_SECONDS * 1_000);
+        let (found, expected) = (
+            &world.violations,
+            format!("n{READER}: a report leaves without {missing}"),
+        );
+        assert!(found.len() == 1 && mentions(found, &expected), "{found:?}");
+    }
+}
