@@ -21,6 +21,12 @@ pub struct People {
     all: Vec<Participant>,
 }
 
+impl From<Vec<Participant>> for People {
+    fn from(all: Vec<Participant>) -> Self {
+        Self { all }
+    }
+}
+
 impl People {
     /// Makes a data folder in `folder` for each name with its roles.
     ///

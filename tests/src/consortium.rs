@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::{CommandOutput, Nodes, People, Programs, answer};
+use crate::{CommandOutput, Nodes, Participant, People, Programs, answer, together};
 
 /// The leader of the committee, who also publishes the models and creates the challenges.
 pub const OPERATOR: &str = "lab";
@@ -53,10 +53,23 @@ impl Consortium {
     /// # Errors
     /// When a node does not start.
     pub fn with_programs(programs: &Programs, companies: &'static [&'static str]) -> Result<Self> {
+        Self::mixed(|_| programs.clone(), companies)
+    }
+
+    /// The same with the programs that `programs_of` returns for each name.
+    ///
+    /// # Errors
+    /// When a node does not start.
+    pub fn mixed(
+        programs_of: impl Fn(&str) -> Programs + Sync,
+        companies: &'static [&'static str],
+    ) -> Result<Self> {
         let folder = tempfile::tempdir()?;
         let mut cast = Vec::from(COMMITTEE.map(|name| (name, &["aggregator", "provider"] as &[&str])));
         cast.extend(companies.iter().map(|name| (*name, &["contributor"] as &[&str])));
-        let people = People::init(programs, &folder.path().join("nodes"), &cast)?;
+        let people = People::from(together(&cast, |(name, roles)| {
+            Participant::init(&programs_of(name), &folder.path().join("nodes"), name, roles)
+        })?);
         people.trust(&COMMITTEE)?;
         let nodes = Nodes::start(&people, folder.path())?;
         Ok(Self {

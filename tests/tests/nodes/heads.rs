@@ -351,10 +351,8 @@ fn compressed_and_ranked(network: &Consortium) -> Result<()> {
     Ok(())
 }
 
-#[test]
-#[ignore = "slow: waits for windows"]
-fn a_regression_head_lowers_the_error_of_its_base() -> Result<()> {
-    let network = Consortium::start()?;
+/// Runs a regression campaign to its end, and verifies its result.
+fn train_on_rents(network: &Consortium) -> Result<()> {
     symlink(
         format!("{PROJECT}/tests/fixtures/compress/rents"),
         network.path("fixture"),
@@ -368,18 +366,25 @@ fn a_regression_head_lowers_the_error_of_its_base() -> Result<()> {
     )?;
     // Without targets, the base predicts the middle of the range.
     let options = "./rents --dataset public.csv --target value --target-range -4..8";
-    create(&network, options, table.lines().count() - 1)?;
+    create(network, options, table.lines().count() - 1)?;
     for company in COMPANIES {
         fs::write(network.path(&format!("{company}.csv")), &table)?;
-        join(&network, company, "--target value", "--trust-models")?;
+        join(network, company, "--target value", "--trust-models")?;
     }
-    finished(&network, TRUSTED)?;
+    finished(network, TRUSTED)?;
     let verified = network.ask(TRUSTED, &format!("campaign verify {CAMPAIGN}"))?;
     ensure!(
         at(&verified, "/computed")? == at(&verified, "/published")?,
         "{verified}"
     );
+    Ok(())
+}
 
+#[test]
+#[ignore = "slow: waits for windows"]
+fn a_regression_head_lowers_the_error_of_its_base() -> Result<()> {
+    let network = Consortium::start()?;
+    train_on_rents(&network)?;
     let refit = network.ask(TRUSTED, &format!("campaign refit {CAMPAIGN} --dataset own"))?;
     ensure!(at(&refit, "/metric")? == "mean_absolute_error", "{refit}");
     let error = |head: &str| number(&refit, &format!("/scores/{head}/value"));

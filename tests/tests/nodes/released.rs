@@ -6,10 +6,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use fieldmark_tests::{Node, NodeOptions, Participant, Programs, python3};
+use fieldmark_tests::{Node, NodeOptions, Participant, Programs, python3, until};
 use serde_json::Value;
 
 use crate::hosts::released::shared;
@@ -125,14 +125,7 @@ impl Release {
     /// Starts a node on each data folder in the archive, and asks the company's.
     fn opens(&self, archives: &Path) -> Result<()> {
         let folder = tempfile::tempdir()?;
-        let archive = archives.join(format!("{}.tar.gz", self.name));
-        let mut tar = Command::new("tar");
-        tar.arg("-xzf").arg(&archive).arg("-C").arg(folder.path());
-        ensure!(
-            tar.status()?.success(),
-            "{} cannot be unpacked",
-            archive.display()
-        );
+        unpack(&archives.join(format!("{}.tar.gz", self.name)), folder.path())?;
         let [root, nodes] = self.folders;
         let root = folder.path().join(root);
         // Any folder's owner has the commands; whose data is opened is told by the folder.
@@ -203,6 +196,17 @@ impl Release {
     }
 }
 
+fn unpack(archive: &Path, folder: &Path) -> Result<()> {
+    let mut tar = Command::new("tar");
+    tar.arg("-xzf").arg(archive).arg("-C").arg(folder);
+    ensure!(
+        tar.status()?.success(),
+        "{} cannot be unpacked",
+        archive.display()
+    );
+    Ok(())
+}
+
 fn expected(root: &Path, name: &str) -> Result<Value> {
     Ok(serde_json::from_slice(&fs::read(
         root.join(format!("expected/{name}.json")),
@@ -213,10 +217,18 @@ fn expected(root: &Path, name: &str) -> Result<Value> {
 /// delete served requests and the models of closed challenges, and skip open windows.
 fn clock_of(root: &Path) -> Result<PathBuf> {
     let made = root.join("expected/board.json").metadata()?.modified()?;
-    let age = (made + Duration::from_hours(1)).elapsed().unwrap_or_default();
+    clock_at(root, SystemTime::now().min(made + Duration::from_hours(1)))
+}
+
+/// Compiles a library that shifts the clock so that it shows `time` now.
+fn clock_at(root: &Path, time: SystemTime) -> Result<PathBuf> {
+    let age = match time.elapsed() {
+        Ok(behind) => behind.as_secs().to_string(),
+        Err(ahead) => format!("-{}", ahead.duration().as_secs()),
+    };
     let (library, mut gcc) = (root.join("clock.so"), Command::new("gcc"));
     gcc.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/released/clock.c"))
-        .arg(format!("-DAGE_SECONDS={}", age.as_secs()))
+        .arg(format!("-DAGE_SECONDS={age}"))
         .args(["-shared", "-fPIC", "-o"])
         .arg(&library);
     ensure!(gcc.status()?.success(), "cannot compile clock.c");
@@ -274,6 +286,50 @@ fn everything_that_released_versions_left_opens() -> Result<()> {
         return Ok(());
     };
     RELEASES.iter().try_for_each(|release| release.opens(&archives))
+}
+
+#[test]
+#[ignore = "slow: released versions"]
+fn an_archived_operator_opens_later_windows_and_archived_consents_join_them() -> Result<()> {
+    const LIMIT: Duration = Duration::from_secs(120);
+    let Some(archive) = shared("b2defcdf.tar.gz") else {
+        return Ok(());
+    };
+    let folder = tempfile::tempdir()?;
+    unpack(&archive, folder.path())?;
+    let root = folder.path().join("b2defcdf");
+    // The series opens a window every 30 days, and its reports are due after 18 hours.
+    let first_opening = UNIX_EPOCH + Duration::from_secs(1_801_024_981);
+    let clock = clock_at(&root, first_opening + Duration::from_hours(30 * 24 + 19))?;
+    let programs = Programs::beside_this_test()?.with_env("LD_PRELOAD", clock);
+    let someone = Participant::init(&programs, folder.path(), "someone", &["contributor"])?;
+    let [operator, company] = ["northgate", "atlas"].map(|name| {
+        let mut person = someone.with_data(&root.join("nodes").join(name));
+        name.clone_into(&mut person.name);
+        person
+    });
+    let (_operator_node, ready) = Node::started(&operator, folder.path(), &NodeOptions::default())?;
+    let options = NodeOptions {
+        bootstrap: ready.multiaddrs,
+        ..NodeOptions::default()
+    };
+    let (_company_node, _) = Node::started(&company, folder.path(), &options)?;
+    let wait_for = |window: &str, pointer: &str, expected: Value| {
+        until(&format!("{pointer} of {window} to be {expected}"), LIMIT, || {
+            let shown = company.ask_until_found(&["challenge", "show", window], LIMIT, || Ok(()))?;
+            Ok((shown.pointer(pointer) == Some(&expected)).then_some(()))
+        })
+    };
+    // The archive lacks the other aggregators, so these windows cannot finish.
+    wait_for("digits-mlp-in-use-w1", "/contribution/counts/records", 0.into())?;
+    operator.ask(&[
+        "challenge",
+        "next",
+        "digits-in-the-field",
+        "--window-seconds",
+        "3600",
+    ])?;
+    wait_for("digits-in-the-field-w2", "/consent/windows_joined", 3.into())
 }
 
 #[test]

@@ -5,12 +5,14 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Result, ensure};
-use fieldmark_tests::{Node, NodeOptions, Participant, Programs, Ready, together};
+use fieldmark_tests::{Node, NodeOptions, Participant, Programs, Ready, together, until};
 use serde_json::json;
 
-use super::{EPSILON, LIMIT, Series, ensure_before, ensure_contains, list, sleep_until, wait_until_counted};
+use super::{
+    EPSILON, LIMIT, Series, ensure_before, ensure_contains, list, sleep_until, text, wait_until_counted,
+};
 use crate::hosts::model;
-use crate::hosts::released::{THIRD, unpacked, wheel};
+use crate::hosts::released::{FOURTH, THIRD, unpacked, wheel};
 use crate::modes::at;
 
 /// Predictions of each company, of which one in eight is incorrect.
@@ -23,6 +25,12 @@ const SERIES: Series<'static> = Series {
     opens_in_seconds: 25,
     period_seconds: 72,
     ..Series::DEFAULT
+};
+/// With a label delay, which the third release lacks, reports are made when the window opens.
+const DELAYED: Series<'static> = Series {
+    period_seconds: 30,
+    feedback: "label_delay = 1",
+    ..SERIES
 };
 
 /// A participant with a running node.
@@ -92,23 +100,33 @@ fn predict_and_label(company: &Participant, folder: &Path, opening: SystemTime) 
     Ok(())
 }
 
-/// One aggregator and one company have the released binary throughout. The operator and the other company have the new one, from
-/// the start or after an upgrade with labelled predictions that wait for their window.
-fn report_together(is_upgrade: bool) -> Result<()> {
-    let Some(wheel) = wheel(THIRD)? else {
+/// The binary of the operator.
+#[derive(Clone, Copy, PartialEq)]
+enum Operator {
+    New,
+    Released,
+    /// Upgraded together with a company, whose labelled predictions wait for their window.
+    Upgraded,
+}
+
+/// One aggregator and one company have the released binary throughout. The other company reports with the new one.
+fn report_together(release: &str, operator: Operator, series: &Series<'_>) -> Result<()> {
+    let Some(wheel) = wheel(release)? else {
         return Ok(());
     };
     let scratch = tempfile::tempdir()?;
     let folder = scratch.path();
     let released = unpacked(&wheel, &folder.join("wheel"))?;
-    let first = if is_upgrade {
-        released.clone()
-    } else {
-        Programs::beside_this_test()?
-    };
-    let mut lab = Member::start(&first, folder, ("lab", "aggregator"), None)?;
+    let (new, is_upgrade) = (Programs::beside_this_test()?, operator == Operator::Upgraded);
+    let programs = |is_new: bool| if is_new { &new } else { &released };
+    let mut lab = Member::start(
+        programs(operator == Operator::New),
+        folder,
+        ("lab", "aggregator"),
+        None,
+    )?;
     let two = Member::start(&released, folder, ("two", "aggregator"), Some(&lab))?;
-    let mut acme = Member::start(&first, folder, ("acme", "contributor"), Some(&lab))?;
+    let mut acme = Member::start(programs(!is_upgrade), folder, ("acme", "contributor"), Some(&lab))?;
     let globex = Member::start(&released, folder, ("globex", "contributor"), Some(&lab))?;
     lab.user
         .ask(&["publish", &model(folder, "sides")?.to_string_lossy()])?;
@@ -122,14 +140,14 @@ fn report_together(is_upgrade: bool) -> Result<()> {
     let file = folder.join("series.toml");
     fs::write(
         &file,
-        SERIES.text((identities([&lab, &two]), identities([&acme, &globex]))),
+        series.text((identities([&lab, &two]), identities([&acme, &globex]))),
     )?;
     lab.user.ask_until_found(
         &["challenge", "create", &file.to_string_lossy()],
         LIMIT,
         || Ok(()),
     )?;
-    let opening = SystemTime::now() + Duration::from_secs(SERIES.opens_in_seconds);
+    let opening = SystemTime::now() + Duration::from_secs(series.opens_in_seconds);
     together(&[&acme.user, &globex.user], |company| {
         predict_and_label(company, folder, opening)
     })?;
@@ -143,28 +161,55 @@ fn report_together(is_upgrade: bool) -> Result<()> {
         );
     }
 
-    sleep_until(opening + Duration::from_secs(SERIES.period_seconds * 3 / 4));
+    sleep_until(opening + Duration::from_secs(series.period_seconds * 3 / 4));
     for company in [&acme.user, &globex.user] {
         wait_until_counted(company, 0, RECORDS)?;
         let board = company.ask(&["leaderboard", SERIES.name])?;
         ensure!(at(&board, "/contributors")? == 2, "{board}");
         ensure_contains(at(&board, "/models/0/slices/field")?, 0.875)?;
     }
-    // The new operator opens the next window in a form that the released node accepts.
+    // The operator opens the next window in a form that the released node accepts.
     globex
         .user
         .ask_until_found(&["challenge", "show", "sides-in-use-w1"], LIMIT, || Ok(()))?;
+    if operator != Operator::Released {
+        stop_reaches(&lab.user, &globex.user)?;
+    }
     lab.node.stop()
+}
+
+/// A released node sees a window with new terms, and that the stop of its series aborted it.
+fn stop_reaches(operator: &Participant, released: &Participant) -> Result<()> {
+    let next = operator.ask(&["challenge", "next", SERIES.name, "--records-max", "70"])?;
+    operator.ask(&["feedback", "stop", SERIES.name, "--reason", "enough"])?;
+    let show = ["challenge", "show", text(&next, "/name")?];
+    until("the abort to reach the released node", LIMIT, || {
+        let shown = released.ask_until_found(&show, LIMIT, || Ok(()))?;
+        ensure!(at(&shown, "/records_max")? == 70, "{shown}");
+        Ok((at(&shown, "/phase")? == "aborted").then_some(()))
+    })
+}
+
+#[test]
+#[ignore = "slow: released versions"]
+fn the_fourth_release_reports_to_a_new_operators_series() -> Result<()> {
+    report_together(FOURTH, Operator::New, &DELAYED)
+}
+
+#[test]
+#[ignore = "slow: released versions"]
+fn a_new_node_reports_to_a_series_of_the_fourth_release() -> Result<()> {
+    report_together(FOURTH, Operator::Released, &DELAYED)
 }
 
 #[test]
 #[ignore = "slow: released versions"]
 fn predictions_that_wait_for_a_window_are_reported_after_an_upgrade() -> Result<()> {
-    report_together(true)
+    report_together(THIRD, Operator::Upgraded, &SERIES)
 }
 
 #[test]
 #[ignore = "slow: released versions"]
 fn a_released_node_reports_to_a_new_series_of_one_model() -> Result<()> {
-    report_together(false)
+    report_together(THIRD, Operator::New, &SERIES)
 }

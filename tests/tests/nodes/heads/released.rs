@@ -3,11 +3,29 @@
 use std::fs;
 
 use anyhow::{Result, ensure};
-use fieldmark_tests::Consortium;
+use fieldmark_tests::{COMPANIES, Consortium, OPERATOR, Programs};
 
-use super::{CAMPAIGN, CLASSES, create_for_patterns, csv, images, newcomer};
-use crate::hosts::released::{THIRD, unpacked, wheel};
+use super::{CAMPAIGN, CLASSES, create_for_patterns, csv, finished, images, newcomer, train_on_rents};
+use crate::hosts::released::{FOURTH, THIRD, unpacked, wheel};
 use crate::modes::mentions;
+
+#[test]
+#[ignore = "slow: released versions"]
+fn the_fourth_release_finishes_a_campaign_as_operator_and_as_contributor() -> Result<()> {
+    let Some(wheel) = wheel(FOURTH)? else {
+        return Ok(());
+    };
+    let folder = tempfile::tempdir()?;
+    let (old, new) = (unpacked(&wheel, folder.path())?, Programs::beside_this_test()?);
+    // A round needs both companies, one of each version.
+    for released in [[OPERATOR, COMPANIES[0]], ["two", COMPANIES[1]]] {
+        let programs_of = |name: &str| Programs::clone(if released.contains(&name) { &old } else { &new });
+        let network = Consortium::mixed(programs_of, &COMPANIES)?;
+        train_on_rents(&network)?;
+        finished(&network, COMPANIES[0])?;
+    }
+    Ok(())
+}
 
 #[test]
 #[ignore = "slow: released versions"]

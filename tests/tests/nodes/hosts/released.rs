@@ -23,7 +23,7 @@ const SECOND: &str = "844cc1d";
 /// The last release without tasks of version 6.
 pub(crate) const THIRD: &str = "1143b00";
 /// The last release whose contributors do not check a committee's keys.
-const FOURTH: &str = "b2defcdf";
+pub(crate) const FOURTH: &str = "b2defcdf";
 /// Publishing loads the model, on a machine that runs other tests as well.
 const PUBLISH_MAX: Duration = Duration::from_secs(600);
 
