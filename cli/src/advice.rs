@@ -39,9 +39,8 @@ pub(crate) fn advised(message: &str, remedy: Option<&Remedy>) -> String {
         Remedy::RaiseBudget { epsilon: Some(cost) } => {
             &format!("to accept this cost, join with --budget {cost}")
         }
-        Remedy::RestrictAccess => {
-            "to restrict a new version, publish it with --access request or --access feedback"
-        }
+        Remedy::RestrictAccess => "to restrict a new version, publish it with --access request",
+        Remedy::RestrictForMirrors => "--mirror needs --access request or --access feedback",
         Remedy::SupplyScores => {
             "score each record as `fieldmark challenge show` describes, and join with --scores FILE"
         }
@@ -50,6 +49,9 @@ pub(crate) fn advised(message: &str, remedy: Option<&Remedy>) -> String {
             "read it with `fieldmark challenge show`, and if you trust it and the models, join with --trust-models"
         }
         Remedy::AddDataset => "register it with `fieldmark data add`",
+        Remedy::Endorse { operator, role } => {
+            &format!("the publisher agrees with `fieldmark endorse {operator} --as {role}`")
+        }
         Remedy::Join { series } => &format!("join it with `fieldmark {series} join`"),
         Remedy::Leave { series } => &format!("to stop contributing, run `fieldmark {series} leave NAME`"),
         Remedy::MapColumns => "if they have other names, add it again with --column THEIRS=OURS",

@@ -134,7 +134,7 @@ fn show(
         .map(|seat| seat.identity)
         .collect();
     if policy.is_none() && !strangers.is_empty() {
-        let command = fieldmark_node_core::views::board::trust_command(&strangers);
+        let command = fieldmark_api::marketplace::trust_command(&strangers);
         out.note(&format!(
             "if you trust this committee, accept it with `{command}`"
         ));

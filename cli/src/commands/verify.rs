@@ -27,11 +27,14 @@ pub(crate) fn verify(args: &Verify, out: &Output) -> anyhow::Result<()> {
         trust: args.trust.clone(),
         window: args.window.clone(),
     };
-    let found = board::verify(&bytes, &required).map_err(|error| match error {
-        VerifyError::Trust(_) => Failure::usage(error.to_string()),
+    let mut found = board::verify(&bytes, &required).map_err(|error| match error {
+        VerifyError::Trust(_) => Failure::usage(format!("--trust {error}")),
         VerifyError::NoWindow(_) => Failure::not_found(format!("{path}: {error}")),
         _ => Failure::new(Exit::Failed, "invalid", format!("{path}: {error}")),
     })?;
+    if let Some(last) = found.not_proved.last_mut().filter(|_| args.trust.is_empty()) {
+        last.push_str(" Pass the fingerprints that you know to --trust.");
+    }
     out.result(&found, || verification_text(&found))?;
     if found.verified {
         return Ok(());

@@ -2,9 +2,9 @@
 //!
 //! Everything here depends on the reader's trust policy. Scores of different leaderboards are not comparable.
 
-use fieldmark_protocol::RecordId;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::release::Access;
+use fieldmark_protocol::{PublicKey, RecordId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -95,6 +95,13 @@ pub struct UntrustedLeaderboards {
     pub aggregators: Vec<Publisher>,
     /// The command that trusts those aggregators.
     pub command: Option<String>,
+}
+
+/// The command that makes a reader accept these aggregators.
+#[must_use]
+pub fn trust_command(aggregators: &[PublicKey]) -> String {
+    let keys: Vec<String> = aggregators.iter().map(PublicKey::to_string).collect();
+    format!("fieldmark trust add {}", keys.join(" "))
 }
 
 impl UntrustedLeaderboards {

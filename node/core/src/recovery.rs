@@ -122,10 +122,8 @@ fn own_state(ctx: &Context<'_>, damage: &Damage) -> Result<(Batch, &'static str)
             "the aggregate share will be fetched from other nodes again"
         }
         Column::Downloads => "the release's files will be checked again when they are needed",
-        Column::Datasets => "add the dataset again with `fieldmark data add`; its budget is preserved",
-        Column::Served => {
-            "a served prediction, its label or an enrolment was lost; `fieldmark feedback show` lists what remains"
-        }
+        Column::Datasets => "add the dataset again; its budget is preserved",
+        Column::Served => "a served prediction, its label or an enrolment was lost; check what remains",
         Column::Aggregation => {
             let batch = damage.key.get(..BATCH_BYTES).unwrap_or(&damage.key);
             for (key, _) in ctx.view.scan_all(Column::Aggregation, batch)? {
@@ -144,9 +142,9 @@ fn own_state(ctx: &Context<'_>, damage: &Damage) -> Result<(Batch, &'static str)
         }
         _ if damage.key.starts_with(b"access/") => {
             "a customer's requests and grants were lost, and return when the other party connects; repeat any revocation that \
-             `fieldmark access list` no longer shows"
+             the access list no longer shows"
         }
-        _ => "a subscription or a delivery marker was lost; `fieldmark subscriptions` lists what remains",
+        _ => "a subscription or a delivery marker was lost; check which subscriptions remain",
     };
     Ok((writes, meaning))
 }

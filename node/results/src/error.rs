@@ -73,12 +73,14 @@ pub enum Remedy {
     OmitOrder,
     RaiseBudget { epsilon: Option<String> },
     RestrictAccess,
+    RestrictForMirrors,
     SupplyScores,
     TrustedMode,
     TrustPrompt,
 
     // Make another request. `series` is `challenge`, `feedback` or `campaign`.
     AddDataset,
+    Endorse { operator: String, role: String },
     Join { series: String },
     Leave { series: String },
     MapColumns,

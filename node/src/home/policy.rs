@@ -49,7 +49,10 @@ impl IsolationPolicy for PolicyOf {
     fn allows(&self, level: IsolationLevel) -> Result<(), String> {
         read_policy(&self.0)
             .allows_level(level)
-            .map_err(|error| error.message)
+            .map_err(|error| match error.remedy {
+                Some(_) => format!("{error}; `fieldmark doctor` shows what is missing"),
+                None => error.message,
+            })
     }
 }
 

@@ -194,6 +194,17 @@ fn client_version<'r>(request: &'r Parts, product: &str) -> Option<&'r str> {
     agent.strip_prefix(product)?.strip_prefix('/')
 }
 
+/// A failure's message with the command that requests access, because hub clients cannot word a remedy.
+fn advised(failure: &Failure) -> String {
+    let message = &failure.message;
+    match failure.remedy.as_deref() {
+        Some(fieldmark_results::Remedy::RequestAccess { model }) => {
+            format!("{message}; request access with `fieldmark access request {model} --accept-license`")
+        }
+        _ => message.clone(),
+    }
+}
+
 /// A message as one bounded line. It may quote authors, and clients print it to a terminal.
 fn one_line(message: &str) -> String {
     let plain = |c| if text::is_obeyed(c) { ' ' } else { c };

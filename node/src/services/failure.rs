@@ -215,6 +215,9 @@ impl From<NextError> for Failure {
         match error {
             NextError::Resolve(error) => error.into(),
             NextError::Store(error) => error.into(),
+            NextError::Empty => CommandError::new("invalid", error.to_string())
+                .with(Remedy::AddModel)
+                .into(),
             NextError::NoTask(_) => Self::not_found(error.to_string()),
             _ => Self::invalid(error.to_string()),
         }

@@ -1,5 +1,6 @@
 //! House rules that no other tool checks: every Rust file opens with `//!` and stays below 800 lines, and public items are
-//! documented. `missing_docs` would ask the same of every field, whose name and type mostly say enough.
+//! documented. `missing_docs` would ask the same of every field, whose name and type mostly say enough. The core names no
+//! command or flag.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -21,7 +22,9 @@ pub(super) fn run(workspace: &Workspace) -> Result<()> {
     for file in &files {
         let text = fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
         let shown = file.strip_prefix(workspace.root()).unwrap_or(file);
-        for breach in breaches_of(&text) {
+        let mut found = breaches_of(&text);
+        found.extend(commands_in_core(shown, &text));
+        for breach in found {
             eprintln!("house: {}: {breach}", shown.display());
             breaches += 1;
         }
@@ -44,6 +47,24 @@ fn breaches_of(text: &str) -> Vec<String> {
     }
     breaches.extend(undocumented(text).map(|item| format!("has no doc comment on `{item}`")));
     breaches
+}
+
+/// Lines of the core's production code that name a command or a flag.
+fn commands_in_core(path: &Path, text: &str) -> Vec<String> {
+    if !path.starts_with("node/core/src") || path.iter().any(|part| part == "tests" || part == "tests.rs") {
+        return Vec::new();
+    }
+    let names = |line: &str| {
+        let is_flag = |rest: &str| rest.starts_with(|c: char| c.is_ascii_lowercase() || c == '{');
+        line.contains("`fieldmark ") || line.split("--").skip(1).any(is_flag)
+    };
+    let code = text
+        .lines()
+        .take_while(|line| *line != "mod tests {")
+        .map(str::trim);
+    code.filter(|line| !line.starts_with("//") && names(line))
+        .map(|line| format!("names a command or flag; return a `Remedy` instead: {line}"))
+        .collect()
 }
 
 /// Public functions and types without a comment above them and their attributes.
@@ -124,6 +145,17 @@ mod tests {
             named("/// A.\npub type A = u8;\npub async fn b();"),
             ["pub async fn b();"]
         );
+    }
+
+    #[test]
+    fn the_core_names_no_command_or_flag() {
+        let count = |path: &str, text| commands_in_core(Path::new(path), text).len();
+        for text in ["no(\"run `fieldmark pull`\")", "no(\"use --force\")"] {
+            assert_eq!(count("node/core/src/a.rs", text), 1);
+            assert_eq!(count("node/core/src/a/tests.rs", text), 0);
+            assert_eq!(count("cli/src/a.rs", text), 0);
+        }
+        assert_eq!(count("node/core/src/a.rs", "// --force\nmod tests {\n--force"), 0);
     }
 
     #[test]

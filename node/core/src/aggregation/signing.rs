@@ -59,10 +59,10 @@ pub(crate) fn create_challenge(ctx: &mut Context<'_>, task: &Task, challenge: &C
             return not_found("release", release.short());
         }
     }
-    if let Some(message) =
+    if let Some(error) =
         crate::registry::access::earned::challenges::objection(&ctx.view, &ctx.identity(), task)?
     {
-        return refuse("refused", message);
+        return Ok(Err(error));
     }
     if let Err(error) = CertifiedCommittee::check(&ctx.view, task)? {
         return refuse("invalid", error.to_string());

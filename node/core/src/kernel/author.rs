@@ -9,8 +9,9 @@ use fieldmark_ledger::payload::{Body, NodeRevocation};
 use fieldmark_protocol::endorsement::Endorsement;
 use fieldmark_protocol::machine::{StoreError, Topic};
 use fieldmark_protocol::{Kind, PublicKey, Record, RecordId, wire};
+use fieldmark_results::Remedy;
 
-use crate::kernel::context::{CommandResult, Context, refuse};
+use crate::kernel::context::{CommandResult, Context, refuse, refuse_with};
 use crate::kernel::output::{CommandError, Event, Reply};
 use crate::kernel::own_log;
 
@@ -116,11 +117,8 @@ pub(crate) fn revoke(
     }
     let effects = Effects::new(&ctx.view);
     if !effects.certified(&identity, &node_key)? {
-        let message = format!(
-            "this identity never certified node {}; `fieldmark identity show` lists its nodes",
-            node_key.short()
-        );
-        return refuse("not-found", message);
+        let message = format!("this identity never certified node {}", node_key.short());
+        return refuse_with("not-found", message, Remedy::SeeNodes);
     }
     let end = effects.end(&identity, &node_key)?;
     let records = match records {

@@ -11,6 +11,7 @@ use fieldmark_protocol::release::{HubOrigin, Release};
 use fieldmark_protocol::runtime::Runtime;
 use fieldmark_protocol::task::Task;
 use fieldmark_protocol::{PublicKey, RecordId, card};
+use fieldmark_results::Remedy;
 use fieldmark_results::isolation::{FileAccess, IsolationLevel};
 use serde::{Deserialize, Serialize};
 
@@ -129,7 +130,7 @@ impl Rules {
         let mut publishers = self.publishers.iter().flatten();
         if let Some(entry) = publishers.find(|entry| !is_hub(entry) && entry.parse::<PublicKey>().is_err()) {
             return Err(format!(
-                "`publishers` has '{entry}', which is neither an identity (64 hex digits, shown by `fieldmark show MODEL`) nor \
+                "`publishers` has '{entry}', which is neither an identity (64 hex digits, shown in a model's details) nor \
                  hf:OWNER or ollama:NAME. Names are not unique, so they cannot be used"
             ));
         }
@@ -227,11 +228,10 @@ impl CompanyPolicy {
             return Ok(());
         }
         let message = format!(
-            "trusted mode is forbidden by the rule `trusted_mode = false` in {}; join in isolated mode (without --trust-models \
-             and --scores), or ask whoever maintains the policy",
+            "trusted mode is forbidden by the rule `trusted_mode = false` in {}",
             self.path
         );
-        Err(CommandError::new(REFUSED, message))
+        Err(CommandError::new(REFUSED, message).with(Remedy::IsolatedMode))
     }
 
     /// Whether models may run at this isolation level.
@@ -246,11 +246,10 @@ impl CompanyPolicy {
             return Ok(());
         };
         let message = format!(
-            "the isolation level is {level}, which the rule `isolation = \"{required}\"` in {} does not allow; `fieldmark doctor` \
-             shows what is missing",
+            "the isolation level is {level}, which the rule `isolation = \"{required}\"` in {} does not allow",
             self.path
         );
-        Err(CommandError::new(REFUSED, message))
+        Err(CommandError::new(REFUSED, message).with(Remedy::SeeIsolation))
     }
 
     fn refusal(&self, finding: &str, rule: &str, allowed: &[String]) -> CommandError {

@@ -13,8 +13,9 @@ use fieldmark_fl::budget::{Accounting, BudgetError, ChargeId, DecodeError, Filte
 use fieldmark_fl::privacy::{Delta, EPSILON_MAX, Epsilon, Relation, Rho};
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, Column, Damage, Read, StoreError};
+use fieldmark_results::Remedy;
 
-use crate::kernel::context::{CommandResult, Context};
+use crate::kernel::context::{CommandResult, Context, refuse_with};
 use crate::kernel::output::{CommandError, Reply};
 
 /// Key of the organisation's promise: names of sources start with a letter or digit.
@@ -102,26 +103,26 @@ pub(crate) fn of_source(
     if let Some(known) = known {
         if budget.order.is_some() && known.accounting() != accounting {
             let message = format!(
-                "the budget of source '{source}' is tracked {}, which was fixed when it was created; omit --order",
+                "the budget of source '{source}' is tracked {}, which was fixed when it was created",
                 known.accounting()
             );
-            return Ok(Err(CommandError::new("conflict", message)));
+            return refuse_with("conflict", message, Remedy::OmitOrder);
         }
         let (epsilon, delta) = (known.epsilon().value(), known.delta().value());
         let differs = |stated: Option<f64>, has: f64| stated.is_some_and(|stated| stated != has);
         if differs(budget.epsilon, epsilon) || differs(budget.delta, delta) {
             let message = format!(
                 "the budget of source '{source}' is epsilon {epsilon} at delta {delta:e}, which was fixed when it was \
-                 created; omit --epsilon and --delta"
+                 created"
             );
-            return Ok(Err(CommandError::new("conflict", message)));
+            return refuse_with("conflict", message, Remedy::OmitBudget);
         }
         return Ok(Ok((known, true)));
     }
     if budget.order.is_some() && !matches!(closed(organisation_promise(store))?, Ok(None)) {
         let message = "the organisation's budget uses zCDP accounting, which cannot include a source tracked at a single \
-            Rényi order; omit --order";
-        return Ok(Err(CommandError::new("conflict", message)));
+            Rényi order";
+        return refuse_with("conflict", message, Remedy::OmitOrder);
     }
     Ok(fresh(budget).map(|filter| (filter, false)))
 }
@@ -164,10 +165,9 @@ pub(crate) fn charged(
     };
     if let Err(error) = charged.reserve_under(id, relation, rho) {
         let (epsilon, delta) = (charged.epsilon().value(), charged.delta().value());
-        return no(format!(
-            "data source '{source}' (budget: epsilon {epsilon} at delta {delta:e}): {error}; `fieldmark budget` shows the \
-             reserved, committed and remaining budget"
-        ));
+        let message =
+            format!("data source '{source}' (budget: epsilon {epsilon} at delta {delta:e}): {error}");
+        return refuse_with("budget", message, Remedy::SeeBudgets);
     }
     let Some(charge) = charged.charge(&id) else {
         return no(format!("the charge was not recorded for data source '{source}'"));
@@ -186,9 +186,8 @@ pub(crate) fn charged(
             whole.reserve_under(id, charged.relation(), charge.rho)
         });
         if let Err(error) = whole {
-            return no(format!(
-                "the organisation's budget: {error}; see `fieldmark budget`"
-            ));
+            let message = format!("the organisation's budget: {error}");
+            return refuse_with("budget", message, Remedy::SeeBudgets);
         }
     }
     Ok(Ok(charged))
@@ -222,11 +221,11 @@ pub(crate) fn set_organisation_limit(
     {
         let message = format!(
             "this raises the organisation's limit from epsilon {} at delta {:e}: future results may reveal more about a \
-             record than the current guarantee allows; add --raise to confirm",
+             record than the current guarantee allows",
             before.epsilon().value(),
             before.delta().value()
         );
-        return Ok(Err(CommandError::new("refused", message)));
+        return refuse_with("refused", message, Remedy::ConfirmRaise);
     }
     if let Err(error) = fits(&promise, &sources) {
         let message = format!(

@@ -19,8 +19,9 @@ pub use fieldmark_api::datasets::Dataset;
 use fieldmark_fl::budget::{CellSketch, RecordSketch};
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_protocol::text;
+use fieldmark_results::Remedy;
 
-use crate::kernel::context::{CommandResult, Context};
+use crate::kernel::context::{CommandResult, Context, refuse_with};
 use crate::kernel::output::{CommandError, Reply};
 use crate::kernel::table::Table;
 use crate::privacy::budgets::{self, SourceBudget};
@@ -210,11 +211,14 @@ fn assign(
             assigned.left = Some(before.source.clone());
         } else {
             let (name, source) = (&before.name, &before.source);
-            let message = format!(
-                "dataset '{name}' belongs to source '{source}', whose budget is in use; to replace the data, omit --source \
-                 or set it to '{source}'; to keep both, give the new data a different --name"
+            let message = format!("dataset '{name}' belongs to source '{source}', whose budget is in use");
+            return refuse_with(
+                "conflict",
+                message,
+                Remedy::KeepSource {
+                    source: source.clone(),
+                },
             );
-            return Ok(Err(CommandError::new("conflict", message)));
         }
     }
     // The same content under another source would be a second budget for the same records.

@@ -23,6 +23,7 @@ use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
+use fieldmark_results::Remedy;
 
 use crate::kernel::context::{Context, Work};
 use crate::kernel::output::{CommandError, CommandId, Computation, Event, Reply, Transition};
@@ -218,11 +219,11 @@ impl Blobs {
     ) -> Result<(), StoreError> {
         let under_way = self.downloads.contains_key(&id);
         if !self.want(ctx, id)? {
-            let message = format!(
-                "release {} not found on this node; `fieldmark search` lists the known releases",
-                id.short()
+            let message = format!("release {} not found on this node", id.short());
+            ctx.reply(
+                command,
+                Err(CommandError::new("not-found", message).with(Remedy::SeeReleases)),
             );
-            ctx.reply(command, Err(CommandError::new("not-found", message)));
             return Ok(());
         }
         match self.downloads.get_mut(&id) {

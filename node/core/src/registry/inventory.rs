@@ -18,9 +18,10 @@ use fieldmark_ledger::{log, names, tasks};
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::{Kind, PublicKey, Record, RecordId};
+use fieldmark_results::Remedy;
 
 use crate::kernel::author::{self, Signer};
-use crate::kernel::context::{CommandResult, Context, not_found, refuse};
+use crate::kernel::context::{CommandResult, Context, not_found, refuse, refuse_with};
 use crate::kernel::output::Reply;
 use crate::registry::blobs::provenance::{self, Claim, Source};
 use crate::registry::lifecycle::{Stage, stage};
@@ -294,11 +295,8 @@ pub(crate) fn remove(
             return refuse("refused", message);
         }
         if !force {
-            let message = format!(
-                "{title} is part of the {}, which still accepts reports; use --force to remove it anyway",
-                found.by
-            );
-            return refuse("refused", message);
+            let message = format!("{title} is part of the {}, which still accepts reports", found.by);
+            return refuse_with("refused", message, Remedy::Force);
         }
     }
     forget(ctx, release)?;
@@ -333,11 +331,10 @@ pub(crate) fn withdraw(ctx: &mut Context<'_>, release: &RecordId, reason: &str) 
     if view.author != ctx.identity() {
         let author = view.author_name.clone().unwrap_or_else(|| view.author.short());
         let message = format!(
-            "{} was published by {author}; only its author can withdraw it. Use `fieldmark rm` to remove it from this node, \
-             or `fieldmark issue open` to report a problem with it",
+            "{} was published by {author}; only its author can withdraw it",
             view.label()
         );
-        return refuse("refused", message);
+        return refuse_with("refused", message, Remedy::RemoveOrReport);
     }
     if let Some(before) = &view.withdrawn {
         return refuse(

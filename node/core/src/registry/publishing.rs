@@ -6,13 +6,14 @@ use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::release::{Access, Artifact, Release};
 use fieldmark_protocol::{PublicKey, RecordId};
+use fieldmark_results::Remedy;
 
+use crate::kernel::context::refuse_with;
 use crate::kernel::output::CommandError;
 use crate::registry::blobs::provenance;
 
 /// Smallest file, besides the largest of a package, that counts as weights.
 const WEIGHTS_BYTES_MIN: u64 = 1 << 20;
-const CHOOSE: &str = "choose who may download it with --access request, --access feedback or --access public";
 
 /// A package that is to be published, and what its publisher asked for.
 #[derive(Debug, Clone, Default)]
@@ -74,8 +75,8 @@ pub fn terms(
     };
     let title = format!("{}@{}", intent.name, intent.version);
     if let Some(cause) = cause {
-        let message = format!("{title} is not published as public by default, because {cause}; {CHOOSE}");
-        return Ok(Err(CommandError::new("refused", message)));
+        let message = format!("{title} is not published as public by default, because {cause}");
+        return refuse_with("refused", message, Remedy::ChooseAccess);
     }
     let inherited = inherited.map(|view| &view.release);
     let access = intent
@@ -83,12 +84,10 @@ pub fn terms(
         .or(inherited.map(Release::access))
         .unwrap_or_default();
     Ok(match &intent.mirrors {
-        Some(mirrors) if access == Access::Public && !mirrors.is_empty() => Err(CommandError::new(
-            "invalid",
-            format!(
-                "{title} would be public, so any node can mirror it; --mirror needs --access request or --access feedback"
-            ),
-        )),
+        Some(mirrors) if access == Access::Public && !mirrors.is_empty() => {
+            let message = format!("{title} would be public, so any node can mirror it");
+            Err(CommandError::new("invalid", message).with(Remedy::RestrictForMirrors))
+        }
         Some(mirrors) => Ok((access, mirrors.clone())),
         None => Ok((
             access,
@@ -149,17 +148,13 @@ pub fn review(
             .filter(|_| !owners.contains(me) && !intent.is_confirmed)
         {
             let owner = identity::name(store, owner)?.unwrap_or_else(|| owner.short());
-            let message = format!(
-                "{path} belongs to a restricted release of {owner}. If you have the right to redistribute it, pass \
-                 --confirm-redistribution and --access"
-            );
-            return Ok(Err(CommandError::new("refused", message)));
+            let message = format!("{path} belongs to a restricted release of {owner}");
+            return refuse_with("refused", message, Remedy::ConfirmRedistribution);
         }
         let is_closed = (!restricted.is_empty() || !owners.is_empty()) && public.is_empty();
         if release.restriction.is_none() && is_closed && intent.access.is_none() {
-            let message =
-                format!("{path} belongs to a restricted release, and would become public; {CHOOSE}");
-            return Ok(Err(CommandError::new("refused", message)));
+            let message = format!("{path} belongs to a restricted release, and would become public");
+            return refuse_with("refused", message, Remedy::ChooseAccess);
         }
         let is_public = !public.is_empty() || provenance::is_public(store, &file.blake3)?;
         if release.restriction.is_some() && position == 0 && is_public {

@@ -372,7 +372,7 @@ pub fn storage(totals: &Totals, keeping: &Keeping) -> TrafficStorage {
         (
             totals.dropped,
             "samples dropped by servers, because their queue or the spool was full",
-            "keep the node running, or lower --feedback-rate",
+            "keep the node running, or lower the servers' feedback rate",
         ),
         (
             totals.duplicates,
@@ -382,7 +382,7 @@ pub fn storage(totals: &Totals, keeping: &Keeping) -> TrafficStorage {
         (
             totals.displaced,
             "requests deleted early, because the disk limit was reached",
-            "raise serving.bytes_max in config.toml, or lower --feedback-rate",
+            "raise serving.bytes_max in config.toml, or lower the servers' feedback rate",
         ),
         (
             totals.unmatched,

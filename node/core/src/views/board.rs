@@ -111,13 +111,6 @@ pub(crate) fn released_at_ms(store: &dyn Read, batch: &BatchView) -> Result<Opti
     Ok(at_ms)
 }
 
-/// The command that makes a reader accept these aggregators.
-#[must_use]
-pub fn trust_command(aggregators: &[PublicKey]) -> String {
-    let keys: Vec<String> = aggregators.iter().map(PublicKey::to_string).collect();
-    format!("fieldmark trust add {}", keys.join(" "))
-}
-
 fn publication(
     store: &dyn Read,
     inputs: &ledger_board::BoardInputs,

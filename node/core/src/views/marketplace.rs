@@ -6,13 +6,11 @@
 //! | `publishers` | what distinguishes identities of the same name |
 //! | [`first_seen`] | when this node first saw each identity |
 //! | [`texts`] | which cards and licence texts may be shown, and who is asked for them |
-//! | [`fetching`] | the commands that download a release |
 
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::trust::TrustPolicy;
 
 mod evidence;
-pub mod fetching;
 pub mod first_seen;
 mod publishers;
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Overviews of models, tasks and publishers. The private API and the public pages call the same functions.
 
+mod fetching;
 mod model;
 
 use std::cmp::Reverse;

@@ -223,7 +223,7 @@ pub(super) fn error(failure: &Failure) -> Response {
         }
         _ => (failure.status, None),
     };
-    let message = one_line(&failure.message);
+    let message = one_line(&super::advised(failure));
     let mut response = (status, Json(json!({"error": message}))).into_response();
     let headers = response.headers_mut();
     headers.insert("x-error-message", header_value(&message));

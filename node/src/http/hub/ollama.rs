@@ -176,6 +176,6 @@ pub(super) fn error(request: &Parts, failure: &Failure) -> Response {
     // It would write the body of a failed range request into the model's file.
     match request.headers.contains_key(RANGE) {
         true => status.into_response(),
-        false => (status, one_line(&failure.message)).into_response(),
+        false => (status, one_line(&super::advised(failure))).into_response(),
     }
 }

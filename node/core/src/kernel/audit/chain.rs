@@ -59,7 +59,7 @@ impl FromStr for Head {
                 hash: hash.to_ascii_lowercase(),
             })
         });
-        head.ok_or("expected SEQ:HASH, as printed by `fieldmark audit --verify`")
+        head.ok_or("expected SEQ:HASH, as printed when the log is verified")
     }
 }
 
@@ -180,7 +180,7 @@ impl<'a> Appender<'a> {
             key: entry_key(self.next_seq()),
             detail: what.clone(),
         };
-        let meaning = "the log continues after the damage; see `fieldmark audit --verify`";
+        let meaning = "the log continues after the damage; verify the audit log for details";
         self.damage = Some(damage::report(&mut self.writes, &damage, meaning, self.now));
         self.append(Entry::new(Action::LogDamage, what));
         Ok(())

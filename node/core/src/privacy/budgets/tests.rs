@@ -119,7 +119,7 @@ fn the_limit_is_raised_on_purpose_and_never_below_what_is_spent() {
     limit(&mut store, 9, 2.0, false).unwrap();
     let error = limit(&mut store, 8, 3.0, false).unwrap_err();
     assert!(
-        error.code == "refused" && error.message.contains("--raise"),
+        error.code == "refused" && error.remedy.as_deref() == Some(&Remedy::ConfirmRaise),
         "{error}"
     );
     // A clock that jumps back changes nothing.

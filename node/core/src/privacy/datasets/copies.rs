@@ -168,7 +168,7 @@ fn only_ids(asked: &str, all: &[Common]) -> Option<String> {
     }
     Some(format!(
         "its ids also occur in {} {}, but no values match: if these are the same people or entities, add the data again \
-         with `--source {first}` so that they share one budget; otherwise ignore this warning",
+         with its source set to '{first}', so that they share one budget; otherwise ignore this warning",
         if named.len() == 1 { "source" } else { "sources" },
         list.join(", ")
     ))

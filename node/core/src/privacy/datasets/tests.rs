@@ -287,7 +287,7 @@ fn where_only_ids_agree_the_owner_is_asked_and_can_change_the_source() {
     let (source, warnings) = add_patients(&mut store, "lab", "lab", &other).unwrap();
     assert_eq!(source, "lab");
     assert!(
-        warnings[0].contains("source 'ward'") && warnings[0].contains("--source ward"),
+        warnings[0].contains("source 'ward'") && warnings[0].contains("source set to 'ward'"),
         "{warnings:?}"
     );
     assert_eq!(spending::budgets(&store).unwrap().len(), 2);
@@ -313,7 +313,7 @@ fn a_budget_in_use_is_not_left() {
     assert!(
         error.code == "conflict"
             && error.message.contains("source 'lab'")
-            && error.message.contains("--name"),
+            && error.remedy.as_deref() == Some(&Remedy::KeepSource { source: "lab".into() }),
         "{error}"
     );
 }

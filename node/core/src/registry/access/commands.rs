@@ -4,12 +4,13 @@ use fieldmark_api::marketplace::fingerprinted;
 use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::{PublicKey, RecordId};
+use fieldmark_results::Remedy;
 
 use super::{
     Basis, Case, Outcome, Request, Standing, Subject, accept_license, decide, done, earned, releases,
     request, standing, subject,
 };
-use crate::kernel::context::{CommandResult, Context, not_found, refuse};
+use crate::kernel::context::{CommandResult, Context, not_found, refuse, refuse_with};
 use crate::kernel::output::CommandError;
 use crate::kernel::own_log;
 
@@ -77,8 +78,8 @@ fn request_by_user(
     let label = view.label();
     let is_granted = match standing(&ctx.view, ctx.now, &ctx.identity(), view)? {
         Standing::Public | Standing::Mirror | Standing::Publisher => {
-            let message = format!("you need no grant for {label}; download it with `fieldmark pull {label}`");
-            return refuse("conflict", message);
+            let message = format!("you need no grant for {label}");
+            return refuse_with("conflict", message, Remedy::Pull { model: label });
         }
         Standing::Granted { .. } | Standing::LicenseNotAccepted { .. } => true,
         _ => false,
@@ -117,9 +118,8 @@ pub fn undecidable(
         let message = format!("only the publisher of {name}, {owner}, decides who has access to it");
         Some(CommandError::new("refused", message))
     } else if releases(store, &subject(view, *me))?.is_empty() {
-        let message =
-            format!("{name} is public; to restrict a new version, publish it with --access request");
-        Some(CommandError::new("conflict", message))
+        let message = format!("{name} is public");
+        Some(CommandError::new("conflict", message).with(Remedy::RestrictAccess))
     } else {
         None
     })
@@ -140,10 +140,9 @@ fn decide_by_user(ctx: &mut Context<'_>, subject: &Subject, choice: Choice, reas
         Choice::Deny if case.is_pending() => Outcome::Denial,
         Choice::Deny if case.is_blocked() => return Ok(Ok(done())),
         Choice::Deny => {
-            let message = format!(
-                "{customer} has no pending request for {name}; end a grant with `fieldmark access revoke {name} {customer}`"
-            );
-            return refuse("conflict", message);
+            let message = format!("{customer} has no pending request for {name}");
+            let model = name.clone();
+            return refuse_with("conflict", message, Remedy::RevokeGrant { model, customer });
         }
     };
     decide(ctx, case, (outcome, Basis::Manual), reason)

@@ -10,8 +10,10 @@ use fieldmark_ledger::catalogue::Model;
 use fieldmark_ledger::identity;
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_results::Remedy;
 
 use super::{Case, Choice};
+use crate::kernel::context::refuse_with;
 use crate::kernel::output::CommandError;
 
 /// Most identities that an error lists.
@@ -50,10 +52,8 @@ pub fn customer(
     let (code, problem) = match found.as_slice() {
         [one] if is_key || has_customer => return Ok(Ok(*one)),
         [] => {
-            let message = format!(
-                "no identity {text:?} is known to this node; use a name or fingerprint from `fieldmark access list {name}`"
-            );
-            return Ok(Err(CommandError::new("not-found", message)));
+            let message = format!("no identity {text:?} is known to this node");
+            return refuse_with("not-found", message, Remedy::SeeCustomers { model: name.clone() });
         }
         [_] => (
             "not-found",
@@ -71,7 +71,7 @@ pub fn customer(
         candidates.push(format!("\n  {label} {state} requested it"));
     }
     let message = format!(
-        "{problem}; ask the customer for its fingerprint (`fieldmark identity show`), and use that in place of the name:{}",
+        "{problem}; ask the customer for the fingerprint of its identity, and use that in place of the name:{}",
         candidates.concat()
     );
     Ok(Err(CommandError::new(code, message)))

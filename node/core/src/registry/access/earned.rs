@@ -106,7 +106,7 @@ fn renewal(
     let deny = |reason: &str| Ok(Verdict::Deny(reason.to_owned()));
     if !takes_feedback(releases) || !case.was_granted() {
         return deny(
-            "feedback renews only an earlier grant of a model that is published with --access feedback",
+            "feedback renews only an earlier grant of a model that is published with feedback access",
         );
     }
     let Ok(batch) = BatchId::from_wire(&proof.receipt.task, proof.receipt.window) else {

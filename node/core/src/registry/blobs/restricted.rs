@@ -8,6 +8,7 @@ use fieldmark_ledger::{identity, log};
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::{Kind, PublicKey, RecordId};
+use fieldmark_results::Remedy;
 
 use super::provenance::{self, Claim, Route, Source, Sources};
 use super::{Download, is_complete};
@@ -35,27 +36,23 @@ pub fn refusal(
     if is_complete(store, release)? {
         return Ok(None);
     }
-    let reference = catalogue::shortest(store, &view)?;
-    let request = format!("`fieldmark access request {reference} --accept-license`");
+    let refused =
+        |cause: &str| CommandError::new(NO_ACCESS, format!("{} is restricted, and {cause}", view.label()));
     let cause = match (access::standing(store, now_ms, me, &view)?, &view.withdrawn) {
         (Standing::Publisher, _) => return Ok(None),
-        (_, Some(withdrawn)) => format!("it was withdrawn: {}", withdrawn.reason),
+        (_, Some(withdrawn)) => return Ok(Some(refused(&format!("it was withdrawn: {}", withdrawn.reason)))),
         (Standing::Public | Standing::Mirror | Standing::Granted { .. }, _) => return Ok(None),
-        (Standing::NotRequested, _) => format!("you have no grant; request one with {request}"),
+        (Standing::NotRequested, _) => "you have no grant",
         (Standing::Requested, _) => {
-            "its publisher has not answered your request yet; `fieldmark access list` shows its state"
-                .to_owned()
+            let error = refused("its publisher has not answered your request yet");
+            return Ok(Some(error.with(Remedy::SeeAccessRequests)));
         }
-        (Standing::Denied, _) => {
-            format!("its publisher denied your request; you can ask again with {request}")
-        }
-        (Standing::LicenseNotAccepted { .. }, _) => {
-            format!("you have not accepted the licence of this version; accept it with {request}")
-        }
-        (Standing::Ended, _) => format!("your grant has ended; request a new one with {request}"),
+        (Standing::Denied, _) => "its publisher denied your request",
+        (Standing::LicenseNotAccepted { .. }, _) => "you have not accepted the licence of this version",
+        (Standing::Ended, _) => "your grant has ended",
     };
-    let message = format!("{} is restricted, and {cause}", view.label());
-    Ok(Some(CommandError::new(NO_ACCESS, message)))
+    let model = catalogue::shortest(store, &view)?;
+    Ok(Some(refused(cause).with(Remedy::RequestAccess { model })))
 }
 
 /// The identities whose nodes serve a restricted release, its publisher first; `None` for a public release.

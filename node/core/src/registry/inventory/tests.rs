@@ -244,7 +244,7 @@ fn a_release_in_an_open_challenge_is_removed_by_force_alone() {
     node.challenge(first);
     let refused = node.remove(first, false).unwrap_err();
     assert!(refused.message.contains("challenge 'tills'"), "{refused}");
-    assert!(refused.message.contains("--force"), "{refused}");
+    assert_eq!(refused.remedy.as_deref(), Some(&Remedy::Force));
     node.remove(first, true).unwrap();
     assert!(node.kept().is_empty());
 }

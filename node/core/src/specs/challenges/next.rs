@@ -52,13 +52,13 @@ pub enum NextError {
     #[error("a result needs at least {needed} reports, but the window would get at most {possible}")]
     TooFew { possible: u32, needed: u64 },
     /// A late model is in the previous window.
-    #[error("--add {0}: the model is already in the challenge")]
+    #[error("cannot add {0}: the model is already in the challenge")]
     Entered(String),
     /// A model that leaves was not in the previous window.
-    #[error("--withdraw {0}: the previous window has no such model")]
+    #[error("cannot withdraw {0}: the previous window has no such model")]
     NotEntered(String),
     /// Every model leaves.
-    #[error("no models are left for the next window; add one with --add")]
+    #[error("no models are left for the next window")]
     Empty,
     /// The models make no schema.
     #[error(transparent)]

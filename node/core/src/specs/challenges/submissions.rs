@@ -10,10 +10,11 @@ use fieldmark_ledger::submissions::{self, SubmissionView};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::submission::{Admission, Decision, Rule, Submission};
 use fieldmark_protocol::{Kind, PublicKey, RecordId};
+use fieldmark_results::Remedy;
 
 use crate::aggregation::member;
 use crate::kernel::author::{self, Signer};
-use crate::kernel::context::{CommandResult, Context, not_found, refuse};
+use crate::kernel::context::{CommandResult, Context, not_found, refuse, refuse_with};
 use crate::kernel::output::Reply;
 
 /// Most submissions of one author to one window; the ledger reads no more.
@@ -246,7 +247,7 @@ pub(crate) fn request(ctx: &mut Context<'_>, request: Request) -> CommandResult 
     match Entrants::new(&ctx.view, &windows, latest)?.settled(&release) {
         Some((State::Entered, _)) => {
             let message = format!(
-                "{model} is already entered in '{name}'; it stays until the operator opens a window with --withdraw"
+                "{model} is already entered in '{name}'; it stays until the operator withdraws it from a later window"
             );
             return refuse("conflict", message);
         }
@@ -273,11 +274,12 @@ pub(crate) fn request(ctx: &mut Context<'_>, request: Request) -> CommandResult 
                 format!("'{name}' was created by {operator}; only its operator can decide on submissions"),
             )
         }
-        (Request::Decide { .. }, None) => refuse(
+        (Request::Decide { .. }, None) => refuse_with(
             "not-found",
-            format!(
-                "{model} has not been submitted to '{name}'; see `fieldmark challenge submissions {name}`"
-            ),
+            format!("{model} has not been submitted to '{name}'"),
+            Remedy::SeeSubmissions {
+                challenge: name.to_string(),
+            },
         ),
         (Request::Decide { accepted, reason, .. }, Some(before)) => decide(ctx, &before, accepted, reason),
     }
@@ -303,7 +305,7 @@ fn submit(ctx: &mut Context<'_>, latest: &Window, release: RecordId) -> CommandR
 
 fn decide(ctx: &mut Context<'_>, view: &SubmissionView, accepted: bool, reason: String) -> CommandResult {
     if !accepted && reason.trim().is_empty() {
-        return refuse("invalid", "a refusal needs a public reason; pass --reason");
+        return refuse_with("invalid", "a refusal needs a public reason", Remedy::GiveReason);
     }
     let decision = Decision {
         submission: view.id,

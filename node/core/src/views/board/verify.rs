@@ -43,7 +43,7 @@ pub enum VerifyError {
     NoRelease(RecordId),
     #[error("the proof has no window '{0}' in its series")]
     NoWindow(String),
-    #[error("--trust {0}: expected an identity key or its fingerprint; names are not unique")]
+    #[error("{0}: expected an identity key or its fingerprint; names are not unique")]
     Trust(String),
     #[error(transparent)]
     Board(#[from] BoardError),
@@ -89,7 +89,7 @@ pub fn verify(bytes: &[u8], required: &Requirements) -> Result<Verification, Ver
     // The operator decides who may contribute, so a stranger with an honest committee can still make up a result.
     if !counts(&inputs.challenge.author) {
         unmet.push(format!(
-            "--trust does not name the operator, {}",
+            "your trust list does not name the operator, {}",
             listed(board.publication.operator.iter().cloned())
         ));
     }
@@ -201,7 +201,7 @@ fn unmet(board: &Board, disclosures: &Disclosures, witnesses: usize, required: &
     }
     if board.committee.iter().any(|seat| !seat.trusted) {
         unmet.push(format!(
-            "--trust does not name every aggregator: {}",
+            "your trust list does not name every aggregator: {}",
             aggregators(board, true)
         ));
     }
@@ -218,7 +218,7 @@ fn unmet(board: &Board, disclosures: &Disclosures, witnesses: usize, required: &
             " that you trust"
         };
         unmet.push(format!(
-            "--witnesses {}: the proof has {witnesses} independent witnesses{whose} that confirm the result and the operator's log",
+            "witnesses required: {}; the proof has {witnesses} independent witnesses{whose} that confirm the result and the operator's log",
             required.witnesses
         ));
         let silent = disclosures
@@ -264,7 +264,7 @@ fn not_proved(required: &Requirements) -> Vec<String> {
         "That nothing else was signed: later challenges, revocations, cosignatures, or other shares by an aggregator.",
     ];
     if required.trust.is_empty() {
-        limits.push("Who is behind these keys: anyone can choose any name. Pass the fingerprints that you know to --trust.");
+        limits.push("Who is behind these keys: anyone can choose any name.");
     }
     limits.into_iter().map(str::to_owned).collect()
 }

@@ -401,7 +401,7 @@ impl Evidence {
         Ok(UntrustedLeaderboards {
             count: left_out.len(),
             aggregators: directory.publishers(first)?,
-            command: Some(board::trust_command(first)),
+            command: Some(fieldmark_api::marketplace::trust_command(first)),
         })
     }
 

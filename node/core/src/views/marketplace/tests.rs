@@ -2,12 +2,11 @@
 
 use fieldmark_api::boards::Direction;
 use fieldmark_api::marketplace::Publisher;
-use fieldmark_ledger::catalogue;
 use fieldmark_ledger::payload::Profile;
 use fieldmark_ledger::store::MemoryStore;
 use fieldmark_protocol::endorsement::Endorsement;
 use fieldmark_protocol::machine::Store as _;
-use fieldmark_protocol::{Kind, RecordId, Runtime};
+use fieldmark_protocol::{Kind, RecordId};
 
 use super::*;
 use crate::testing::{Field, Signer, release};
@@ -260,36 +259,4 @@ fn identities_of_an_older_data_directory_precede_all_newcomers() {
     let [old, new] = [&old, &new].map(|one| publisher(&store, &reader, one));
     assert!(old.standing() < new.standing());
     assert_eq!(old.notes(|at| at.to_string()), ["first seen 700, or earlier"]);
-}
-
-#[test]
-fn hub_lines_use_the_release_id_where_a_client_would_misread_a_name() {
-    let (mut store, mut ada) = (MemoryStore::new(), Signer::identity(1));
-    for (name, version, expected) in [
-        ("smol", "1.0.0+q4", "smol:1.0.0_q4"),
-        ("smol", "latest", "smol:ID"),
-        ("smol", "1_0+q4", "smol:ID"),
-        ("a--b", "1.0.0", "ID:ID"),
-    ] {
-        let id = ada.say(
-            &mut store,
-            Kind::Release,
-            release("1").with_name(name, version).encode(),
-        );
-        let mut view = catalogue::release(&store, &id).unwrap().unwrap();
-        view.release.runtime = Runtime::Gguf;
-        let fetch = fetching::instructions(&store, &view, fetching::Options::default()).unwrap();
-        let (author, expected) = (
-            ada.author.fingerprint(),
-            expected.replace("ID", &id.to_string()[..20]),
-        );
-        assert_eq!(
-            Vec::from_iter(fetch.steps.iter().map(|step| step.lines.concat())),
-            [
-                "fieldmark node run --hub".to_owned(),
-                format!("fieldmark pull {author}/{name}@{version}"),
-                format!("ollama pull --insecure 127.0.0.1:8090/{author}/{expected}"),
-            ]
-        );
-    }
 }

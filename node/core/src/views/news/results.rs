@@ -224,7 +224,7 @@ fn aggregate(model: &Model, release: &ReleaseView, board: &Measured, previous: O
             .to_owned(),
         strangers => format!(
             "; your trust policy does not accept its committee. If you trust these aggregators, run `{}`",
-            crate::views::board::trust_command(strangers)
+            fieldmark_api::marketplace::trust_command(strangers)
         ),
     };
     let scores = board.scores(&release.id).filter(|_| board.trusted);

@@ -8,13 +8,14 @@ use fieldmark_api::access::Standing;
 use fieldmark_api::marketplace::{AccessTerms, CardStatus, ModelOverview, OpenIssueRow, VersionRow};
 use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_ledger::issues;
-use fieldmark_node_core::views::marketplace::{Directory, Reader, fetching, texts};
+use fieldmark_node_core::views::marketplace::{Directory, Reader, texts};
 use fieldmark_node_core::{registry::access, series::campaigns};
 use fieldmark_package::inspect::gguf;
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::manifest::MANIFEST_FILE;
 use fieldmark_protocol::release::Access;
 
+use super::fetching;
 use crate::http::api::{invites, models};
 use crate::services::cards::{self, Audience};
 use crate::services::failure::Failure;

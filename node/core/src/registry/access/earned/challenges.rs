@@ -14,6 +14,7 @@ use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::{Eligibility, RESTRICTED_VERSION, Task};
 use fieldmark_protocol::text::NAME_BYTES_MAX;
 use fieldmark_protocol::{PublicKey, RecordId};
+use fieldmark_results::Remedy;
 
 use crate::kernel::context::{CommandResult, Context, not_found, refuse};
 use crate::kernel::output::CommandError;
@@ -54,11 +55,12 @@ pub(crate) fn objection(
     store: &dyn Read,
     operator: &PublicKey,
     task: &Task,
-) -> Result<Option<String>, StoreError> {
+) -> Result<Option<CommandError>, StoreError> {
+    let refused = |message: String| CommandError::new("refused", message);
     for view in restricted(store, task)? {
         let (label, role) = (view.label(), operator_role(&view.release.name));
         if task.training.is_some() {
-            return Ok(untrainable(&view));
+            return Ok(untrainable(&view).map(refused));
         }
         let publisher = BTreeSet::from([view.author]);
         let agreement = endorsement::standing(store, &publisher, operator, &role, task.closes_at_ms)?;
@@ -66,11 +68,12 @@ pub(crate) fn objection(
         let cause = if task.version < RESTRICTED_VERSION {
             format!("its task must have version {RESTRICTED_VERSION}; the operator must update fieldmark")
         } else if view.author != *operator && agreement != endorsement::Standing::Endorsed {
-            format!(
-                "its publisher, {}, has not agreed to this operator's challenges until the end of the window; the publisher \
-                 agrees with `fieldmark endorse {operator} --as {role}`",
+            let error = refused(format!(
+                "{label} is restricted, and its publisher, {}, has not agreed to this operator's challenges until the end of the window",
                 view.author.short()
-            )
+            ));
+            let operator = operator.to_string();
+            return Ok(Some(error.with(Remedy::Endorse { operator, role })));
         } else if is_open
             && !super::takes_feedback(&access::releases(store, &access::subject(&view, *operator))?)
         {
@@ -78,7 +81,7 @@ pub(crate) fn objection(
         } else {
             continue;
         };
-        return Ok(Some(format!("{label} is restricted, and {cause}")));
+        return Ok(Some(refused(format!("{label} is restricted, and {cause}"))));
     }
     Ok(None)
 }
@@ -100,7 +103,7 @@ pub(super) fn verdict(
         return deny("a feedback series grants no access to its models");
     }
     if let Some(objection) = objection(store, &view.author, task)? {
-        return Ok(Verdict::Deny(objection));
+        return Ok(Verdict::Deny(objection.message));
     }
     if now_ms >= task.closes_at_ms || batch::batch(store, view.batch())?.phase != Phase::Open {
         return deny("the challenge's window is closed");
@@ -165,7 +168,7 @@ pub(crate) fn request(
 /// grant, so a customer whose grant has ended can still earn a renewal.
 pub(crate) fn refusal(ctx: &Context<'_>, view: &TaskView) -> Result<Option<CommandError>, StoreError> {
     if let Some(objection) = objection(&ctx.view, &view.author, &view.task)? {
-        return Ok(Some(CommandError::new("refused", objection)));
+        return Ok(Some(objection));
     }
     for release in restricted(&ctx.view, &view.task)? {
         let Some(mut error) = blobs::refusal(&ctx.view, ctx.now, &ctx.identity(), &release.id)? else {
@@ -178,13 +181,12 @@ pub(crate) fn refusal(ctx: &Context<'_>, view: &TaskView) -> Result<Option<Comma
         let can_ask = release.withdrawn.is_none() && !case.is_blocked() && !has_asked;
         let challenge = tasks::challenges_of(&ctx.view, &view.id)?.into_iter().next();
         if let Some(challenge) = challenge.filter(|_| can_ask && view.task.recurrence.is_none()) {
-            error.message = format!(
-                "{} is restricted; to accept its licence and get access until the window closes, run `fieldmark access request \
-                 {} --challenge {} --accept-license`",
-                release.label(),
+            let (model, challenge) = (
                 catalogue::shortest(&ctx.view, &release)?,
-                challenge.challenge.name
+                challenge.challenge.name,
             );
+            error.message = format!("{} is restricted", release.label());
+            error = error.with(Remedy::RequestChallengeAccess { model, challenge });
         }
         return Ok(Some(error));
     }

@@ -260,7 +260,7 @@ fn feedback_does_not_pay_while_any_version_needs_a_request() {
     assert_eq!(market.first(5), Verdict::Manual);
     market.decide(Outcome::Grant { until_ms: 1 }, Basis::Manual);
     let proof = market.report(0);
-    denied(market.renew(CLOSES_MS, &proof), "--access feedback");
+    denied(market.renew(CLOSES_MS, &proof), "with feedback access");
     market.withdraw(paid);
     assert_eq!(market.renew(CLOSES_MS, &proof), until(125_000));
 }
@@ -362,7 +362,10 @@ fn only_the_publishers_series_of_the_same_model_renews() {
 fn another_operator_needs_an_agreement_for_this_model_and_the_whole_window() {
     let mut market = Market::new(Access::Request);
     let task = market.by_operator(&market.challenge());
-    denied(market.contribute(OPENS_MS, task), "--as operator.net");
+    denied(
+        market.contribute(OPENS_MS, task),
+        "has not agreed to this operator",
+    );
     for (model, expires_at_ms, revoked, agrees) in [
         ("other", 0, false, false),
         ("net", CLOSES_MS - 1, false, false),
@@ -425,6 +428,7 @@ fn a_task_that_earlier_nodes_would_read_is_refused() {
     assert!(
         objects(RESTRICTED_VERSION - 1)
             .unwrap()
+            .message
             .contains("must have version 7")
     );
 }

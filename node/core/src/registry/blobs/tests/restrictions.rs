@@ -163,7 +163,7 @@ fn a_mirror_serves_the_card_to_anyone_and_the_weights_while_a_grant_lasts() {
 }
 
 #[test]
-fn a_pull_without_a_grant_is_refused_at_once_with_the_command() {
+fn a_pull_without_a_grant_is_refused_at_once_with_its_remedy() {
     let (mut node, _) = Node::knowing(&closed(&[]), &[]);
     node.pull();
     let [(1, Err(error))] = &node.replies[..] else {
@@ -171,9 +171,8 @@ fn a_pull_without_a_grant_is_refused_at_once_with_the_command() {
     };
     assert_eq!(error.code, NO_ACCESS);
     assert!(
-        error.message.contains("`fieldmark access request closed"),
-        "{}",
-        error.message
+        matches!(error.remedy.as_deref(), Some(Remedy::RequestAccess { model }) if model.starts_with("closed")),
+        "{error:?}"
     );
     assert!(node.jobs.is_empty());
 }

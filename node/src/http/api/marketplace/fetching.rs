@@ -12,20 +12,20 @@ const HUB: &str = "127.0.0.1:8090";
 
 /// What the commands depend on besides the release.
 #[derive(Debug, Clone, Default)]
-pub struct Options {
+pub(super) struct Options {
     /// An invite to the network.
-    pub invite: Option<String>,
+    pub(super) invite: Option<String>,
     /// Whether the reader has yet to request access.
-    pub needs_request: bool,
+    pub(super) needs_request: bool,
     /// Whether the weights are a GGUF file in several parts, which Ollama cannot pull.
-    pub is_split: bool,
+    pub(super) is_split: bool,
 }
 
 /// The steps that download a release. Names and versions consist of letters, digits and `-_.+`, so they need no shell quoting.
 ///
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
-pub fn instructions(
+pub(super) fn instructions(
     store: &dyn Read,
     view: &ReleaseView,
     options: Options,
@@ -35,6 +35,10 @@ pub fn instructions(
         Err(ResolveError::Store(error)) => return Err(error),
         resolved => resolved.is_ok_and(|id| id == view.id),
     };
+    Ok(steps(view, is_unique, options))
+}
+
+fn steps(view: &ReleaseView, is_unique: bool, options: Options) -> FetchInstructions {
     let reference = if is_unique {
         exact(view)
     } else {
@@ -79,11 +83,11 @@ pub fn instructions(
     }
     steps.push(step("pull", "Download it", format!("fieldmark pull {reference}")));
     steps.extend(client);
-    Ok(FetchInstructions {
+    FetchInstructions {
         reference,
         invite: options.invite,
         steps,
-    })
+    }
 }
 
 /// The repository and revision for hub clients. The start of the release id replaces whatever a client would reject or misread.
@@ -104,4 +108,49 @@ fn hub_name(view: &ReleaseView, is_unique: bool) -> (String, String) {
         &id
     };
     (format!("{}/{name}", view.author.fingerprint()), revision.clone())
+}
+
+#[cfg(test)]
+mod tests {
+    use fieldmark_protocol::release::Release;
+    use fieldmark_protocol::{PublicKey, RecordId};
+
+    use super::*;
+
+    #[test]
+    fn hub_lines_use_the_release_id_where_a_client_would_misread_a_name() {
+        let id: RecordId = "12".repeat(32).parse().unwrap();
+        let author: PublicKey = "ab".repeat(32).parse().unwrap();
+        for (name, version, expected) in [
+            ("smol", "1.0.0+q4", "smol:1.0.0_q4"),
+            ("smol", "latest", "smol:ID"),
+            ("smol", "1_0+q4", "smol:ID"),
+            ("a--b", "1.0.0", "ID:ID"),
+        ] {
+            let mut view = ReleaseView {
+                id,
+                author,
+                author_name: None,
+                log: author,
+                release: Release::example().with_name(name, version),
+                created_at_ms: 0,
+                withdrawn: None,
+                author_equivocated: false,
+            };
+            view.release.runtime = Runtime::Gguf;
+            let fetch = steps(&view, true, Options::default());
+            let (author, expected) = (
+                author.fingerprint(),
+                expected.replace("ID", &id.to_string()[..20]),
+            );
+            assert_eq!(
+                Vec::from_iter(fetch.steps.iter().map(|step| step.lines.concat())),
+                [
+                    "fieldmark node run --hub".to_owned(),
+                    format!("fieldmark pull {author}/{name}@{version}"),
+                    format!("ollama pull --insecure 127.0.0.1:8090/{author}/{expected}"),
+                ]
+            );
+        }
+    }
 }
