@@ -11,6 +11,8 @@ use clap::Args;
         publishers = [\"hf:Qwen\"]          # identities (64 hex digits), hf:OWNER or ollama:NAME\n\
         runtimes = [\"onnx\", \"gguf\"]\n\
         trusted_mode = false\n\
+        min_contributors = 5              # the smallest min_batch of a task\n\
+        closed_eligibility = true         # no tasks that anyone may join\n\
         isolation = \"full\"                # the weakest isolation level"
 )]
 pub(crate) struct Policy {

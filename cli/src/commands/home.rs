@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use anyhow::Context as _;
 use fieldmark_api::challenges::{ChallengeDetail, ChallengeSeat};
+use fieldmark_api::consents::StoppedReport;
 use fieldmark_fl::seal;
-use fieldmark_node::home::{Home, InitOptions, Role};
+use fieldmark_node::home::{Endpoint, Home, InitOptions, Role};
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::trust::TrustPolicy;
 use serde_json::json;
@@ -90,8 +91,17 @@ pub(crate) fn trust(global: &Global, args: &Trust, out: &Output) -> anyhow::Resu
         TrustAction::List => return list(&policy, out),
     }
     events::save_trust(&mut home, policy.clone(), out)?;
-    list(&policy, out)?;
-    Ok(())
+    // A node that is not running checks its reports when it starts.
+    if let (TrustAction::Remove(_), Ok(endpoint)) = (&args.action, Endpoint::find(&dir)) {
+        let client = Client::with_timeout(endpoint, &dir, events::WAIT_MAX);
+        match client.post::<Vec<StoppedReport>>("trust/reload", &()) {
+            Ok(stopped) => stopped
+                .iter()
+                .for_each(|report| out.note(&text::plain(&report.to_string()))),
+            Err(error) => out.warning(&format!("cannot list the reports that this stopped: {error}")),
+        }
+    }
+    list(&policy, out)
 }
 
 /// Authors of Python models, authors for trusted mode, or aggregators.

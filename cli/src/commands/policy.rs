@@ -81,6 +81,14 @@ pub(crate) fn policy(global: &Global, args: &Policy, out: &Output) -> anyhow::Re
             ("runtimes", listed(&rules.runtimes)),
             ("trusted_mode", trusted_mode.to_owned()),
             (
+                "min_contributors",
+                rules.min_contributors.unwrap_or(1).to_string(),
+            ),
+            (
+                "closed_eligibility",
+                rules.closed_eligibility.unwrap_or(false).to_string(),
+            ),
+            (
                 "isolation",
                 rules
                     .isolation

@@ -139,7 +139,7 @@ pub enum Command {
     BindName { name: String, operator: PublicKey },
     /// Submit a model to a challenge's next window, or decide on a submission.
     Submission(crate::specs::challenges::submissions::Request),
-    /// Give or end standing consent to the windows of a challenge.
+    /// Give standing consent to the windows of a challenge.
     Consent(crate::series::consent::Request),
     /// Tell the node of a dataset, or of a new version of one.
     AddDataset {
@@ -170,7 +170,7 @@ pub enum Command {
         /// Name of the dataset.
         dataset: String,
     },
-    /// End a contribution whose report has not left, at no cost.
+    /// End the consent to the series of a Task or Campaign record, and stop its unsent reports at no cost.
     Leave { task: RecordId },
     /// Take part in a task in trusted mode, with the sums of records that are already scored.
     JoinScored {
@@ -240,8 +240,6 @@ pub enum Command {
         task: RecordId,
         joining: feedback::Joining,
     },
-    /// Stop reporting to the feedback series of this task.
-    LeaveSeries(RecordId),
     /// Request, grant, deny or revoke access to a restricted model.
     Access(crate::registry::access::Command),
     /// About a campaign.

@@ -1,6 +1,6 @@
 //! One node: its machines put together, and who gets which input.
 
-use fieldmark_api::challenges::{Mode, ScoredSums};
+use fieldmark_api::consents::StoppedReport;
 use fieldmark_ledger::tasks;
 use fieldmark_protocol::address::Roles;
 use fieldmark_protocol::aggregation::BatchId;
@@ -27,6 +27,7 @@ use crate::io::{
 use crate::kernel::audit::Cause;
 use crate::kernel::author;
 use crate::kernel::clocks::IDLE_MS_MAX;
+use crate::kernel::company_policy::CompanyPolicy;
 use crate::kernel::connections::{Calls, Connections, Listening};
 use crate::kernel::context::{CommandResult, Context, Keys, Loopback, Policy, Purpose, Shared, Work};
 use crate::kernel::limits::Traffic;
@@ -42,10 +43,10 @@ use crate::replication::addresses::Addresses;
 use crate::replication::own_log::OwnLog;
 use crate::replication::peers::{self, Peers};
 use crate::replication::sync::Sync;
-use crate::series::campaigns::Campaigns;
-use crate::series::consent::Consents;
+use crate::series::campaigns;
+use crate::series::consent::{self, Consents};
 use crate::series::contributor::{self, Contributor};
-use crate::series::feedback::Feedback;
+use crate::series::feedback;
 use crate::series::monitor::Monitor;
 use crate::series::scheduler::{self, Scheduler};
 use crate::series::witness;
@@ -92,9 +93,9 @@ struct Machines {
     reveal: Reveal,
     shares: Shares,
     subscriptions: Subscriptions,
-    feedback: Feedback,
     consents: Consents,
-    campaigns: Campaigns,
+    /// The reports that the latest change of trust stopped.
+    distrusted: Vec<StoppedReport>,
     scheduler: Scheduler,
     grants: Grants,
 }
@@ -209,8 +210,7 @@ impl Machines {
         self.shares.start(ctx)?;
         witness::start(ctx)?;
         self.subscriptions.start(ctx)?;
-        self.feedback.start(ctx)?;
-        self.campaigns.start(ctx)?;
+        consent::migrate(ctx)?;
         self.scheduler.start(ctx)?;
         Grants::start(ctx)?;
         self.contributor.start(ctx, &mut self.blobs)
@@ -412,10 +412,19 @@ impl Machines {
         inventory::tidy(ctx, at_once)
     }
 
-    fn trust(&mut self, ctx: &mut Context<'_>, trust: TrustPolicy) -> Reply {
-        ctx.shared.policy.trust = trust;
+    /// The same policy gets the same reply, because the node may read the file before the command that changed it asks.
+    fn trust(&mut self, ctx: &mut Context<'_>, trust: TrustPolicy) -> CommandResult {
+        if ctx.shared.policy.trust != trust {
+            ctx.shared.policy.trust = trust;
+            self.distrusted = self.contributor.review(ctx)?;
+        }
         self.subscriptions.look_again();
-        Reply::Recorded(Vec::new())
+        Ok(Ok(Reply::Stopped(self.distrusted.clone())))
+    }
+
+    fn company_policy(&mut self, ctx: &mut Context<'_>, policy: CompanyPolicy) -> CommandResult {
+        ctx.shared.policy.company = policy;
+        Ok(Ok(Reply::Stopped(self.contributor.review(ctx)?)))
     }
 
     /// Handles a command, and attributes what it causes to a local user.
@@ -449,13 +458,13 @@ impl Machines {
             Command::Cosign { challenge } => witness::cosign(ctx, challenge)?,
             Command::BindName { name, operator } => Ok(witness::bind_name(ctx, &name, &operator)),
             Command::Submission(request) => submissions::request(ctx, request)?,
-            Command::Consent(request) => self.consents.request(ctx, &mut self.contributor, &mut self.blobs, request)?,
+            Command::Consent(request) => self.consents.request(ctx, &mut self.contributor, request)?,
             Command::AddDataset { dataset, sketch, budget } => crate::privacy::datasets::add(ctx, &dataset, &sketch, &budget)?,
             Command::LimitBudget { epsilon, delta, raise } => crate::privacy::budgets::set_organisation_limit(ctx, epsilon, delta, raise)?,
             Command::Refund { task, one_that_aborted_is_honest } => self.contributor.refund(ctx, task, one_that_aborted_is_honest)?,
-            Command::Join { task, dataset } => self.contributor.join(ctx, &mut self.blobs, task, &dataset)?,
-            Command::Leave { task } => self.contributor.leave(ctx, task)?,
-            Command::JoinScored { dataset, scored } => self.join_scored(ctx, &dataset, scored)?,
+            Command::Join { task, dataset } => self.contributor.join(ctx, &mut self.blobs, (task, &dataset), None)?,
+            Command::Leave { task } => self.consents.leave(ctx, &mut self.contributor, task)?,
+            Command::JoinScored { dataset, scored } => self.contributor.join(ctx, &mut self.blobs, (scored.task, &dataset), Some(scored))?,
             Command::Preview { task, dataset, mode } => contributor::preview(ctx, task, &dataset, mode)?,
             Command::OpenIssue(issue) => issues::open(ctx, &issue)?,
             Command::Comment { issue, body, opens } => issues::comment(ctx, issue, &body, opens)?,
@@ -465,16 +474,15 @@ impl Machines {
             Command::Unsubscribe { subscription } => news.unsubscribe(ctx, subscription)?,
             Command::ConfirmNews { subscription, items } => news.confirm(ctx, subscription, &items)?,
             Command::Serve { release, requests } => self.serve(ctx, release, requests)?,
-            Command::Record(recorded) => traffic::record(ctx, recorded, self.feedback.windows(ctx.now))?,
-            Command::CaughtUp => Ok(self.feedback.caught_up()),
+            Command::Record(recorded) => traffic::record(ctx, recorded, self.consents.windows(ctx.now))?,
+            Command::CaughtUp => Ok(self.consents.caught_up()),
             Command::Feedback(given) => labels::give(ctx, given)?,
             Command::Label(served, label, local) => labels::label(ctx, served, label, local)?,
             Command::Erase(requests) => labels::erase(ctx, requests)?,
             Command::Forget { before_ms } => served::forget(ctx, before_ms)?,
-            Command::Enrol { task, joining } => self.feedback.enrol(ctx, task, joining)?,
-            Command::LeaveSeries(task) => self.feedback.leave(ctx, &mut self.contributor, task)?,
+            Command::Enrol { task, joining } => feedback::enrol(ctx, task, joining)?.inspect(|_| self.consents.changed()),
             Command::Access(command) => access::command(ctx, command)?,
-            Command::Campaign(request) => self.campaigns.request(ctx, request)?,
+            Command::Campaign(request) => campaigns::request(ctx, request)?.inspect(|_| self.consents.changed()),
             // Handled as if this step had found it; once that is done, the command comes again.
             Command::SetAside(damage) if recovery::is_open(&ctx.view, &damage, ctx.now)? => {
                 return Err(damage.into());
@@ -482,8 +490,8 @@ impl Machines {
             Command::AsUser(user, command) => return self.command_of(ctx, Some(user), id, *command),
             Command::Audit(external) => Ok(ctx.trail.external(external)),
             Command::SetAside(_) => Ok(Reply::Recorded(Vec::new())),
-            Command::Trust(trust) => Ok(self.trust(ctx, trust)),
-            Command::CompanyPolicy(policy) => Ok(crate::kernel::company_policy::set(ctx, policy)),
+            Command::Trust(trust) => self.trust(ctx, trust)?,
+            Command::CompanyPolicy(policy) => self.company_policy(ctx, policy)?,
             Command::Pull { release } => return self.pull(ctx, id, release),
             Command::Cache { release } => return self.cache(ctx, id, release),
             Command::FetchShares { campaign } => return self.shares.fetch(ctx, id, &campaign),
@@ -503,16 +511,7 @@ impl Machines {
         release: RecordId,
         requests: Vec<NewRequest>,
     ) -> CommandResult {
-        served::serve(ctx, release, requests, self.feedback.windows(ctx.now))
-    }
-
-    fn join_scored(&mut self, ctx: &mut Context<'_>, dataset: &str, scored: ScoredSums) -> CommandResult {
-        (self.contributor).join_in(
-            ctx,
-            &mut self.blobs,
-            (scored.task, dataset),
-            (Mode::Trusted, Some(scored)),
-        )
+        served::serve(ctx, release, requests, self.consents.windows(ctx.now))
     }
 
     /// Replies when the download ends.
@@ -566,8 +565,6 @@ impl Machines {
                 self.leader.task(ctx, &task)?;
                 self.reveal.task(ctx, &task)?;
                 self.shares.task(ctx, &task)?;
-                self.feedback.task(ctx, &task)?;
-                self.campaigns.task(ctx, &task)?;
             }
             if let Some(batch) = concerns(&record) {
                 self.batch_moved(ctx, batch)?;
@@ -610,9 +607,7 @@ impl Machines {
         }
         self.subscriptions.tick(ctx)?;
         self.scheduler.tick(ctx)?;
-        self.feedback.tick(ctx, &mut self.contributor, &mut self.blobs)?;
-        self.consents.tick(ctx, &mut self.contributor, &mut self.blobs)?;
-        self.campaigns.tick(ctx, &mut self.contributor, &mut self.blobs)?;
+        self.consents.tick(ctx, &mut self.contributor)?;
         for batch in self.reveal.active() {
             if self.reveal.advance(ctx, batch)? {
                 self.leader.ended(&batch);
@@ -635,9 +630,7 @@ impl Machines {
             self.shares.deadline(),
             self.contributor.deadline(),
             self.subscriptions.deadline(ctx.shared.ledger_revision),
-            self.feedback.deadline(),
             self.consents.deadline(),
-            self.campaigns.deadline(),
             self.scheduler.deadline(ctx),
             self.grants.deadline(ctx),
         ];

@@ -138,7 +138,7 @@ fn own_state(ctx: &Context<'_>, damage: &Damage) -> Result<(Batch, &'static str)
             "this node will not report to that batch again; any charge for it is not refunded"
         }
         _ if consent::lost(damage).is_some() => {
-            "a standing consent to a challenge's windows has ended; to renew it, join the challenge with --follow again"
+            "a consent to a series has ended; to renew it, join the series again"
         }
         _ if damage.key.starts_with(b"access/") => {
             "a customer's requests and grants were lost, and return when the other party connects; repeat any revocation that \

@@ -72,6 +72,7 @@ fn routes() -> OpenApiRouter<NodeHandle> {
         .routes(routes!(runs::stream).layer(DefaultBodyLimit::max(INFER_BYTES_MAX)))
         .routes(routes!(runs::evaluate))
         .routes(routes!(runs::progress))
+        .routes(routes!(series::reload_trust))
         .routes(routes!(audit::page))
         .routes(routes!(audit::event))
         .routes(routes!(identities::show))

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use fieldmark_api::audit::AuditEvent;
+use fieldmark_api::consents::StoppedReport;
 pub use fieldmark_api::node::{Ready, RunnerView, Status, Unreached};
 use fieldmark_ledger_rocks::RocksReader;
 use fieldmark_libp2p::{Multiaddr, NodeKey, Protocol, Scope, peer_id_of, scope_of};
@@ -254,11 +255,12 @@ impl NodeHandle {
         answer.await.map_err(|_| stopping())?
     }
 
-    /// Passes the current trust policy and company policy to the state machines.
+    /// Passes the current trust policy and company policy to the state machines. Returns the reports that the latest change of
+    /// trust stopped.
     ///
     /// # Errors
     /// `invalid` when the trust policy's file cannot be read, `stopping` when the node ends first.
-    pub async fn refresh_trust(&self) -> Result<(), CommandError> {
+    pub async fn refresh_trust(&self) -> Result<Vec<StoppedReport>, CommandError> {
         let trust = self
             .home
             .trust_now()
@@ -266,7 +268,10 @@ impl NodeHandle {
         let policy = crate::home::read_policy(self.home.path());
         self.log_policy(self.home.policy_text()).await?;
         self.command(Command::CompanyPolicy(policy)).await?;
-        self.command(Command::Trust(trust)).await.map(|_| ())
+        Ok(match self.command(Command::Trust(trust)).await? {
+            Reply::Stopped(reports) => reports,
+            _ => Vec::new(),
+        })
     }
 
     /// Adds the content of the policy file to the audit log, if it has changed.

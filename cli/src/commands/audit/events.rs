@@ -14,7 +14,7 @@ use crate::failure::{Exit, classify};
 use crate::output::{Output, causes};
 
 /// Longest wait for a node that is starting, stopping or busy.
-const WAIT_MAX: Duration = Duration::from_secs(30);
+pub(crate) const WAIT_MAX: Duration = Duration::from_secs(30);
 const RETRY: Duration = Duration::from_millis(50);
 
 /// Logs a new trust policy and saves it. A log that cannot be written does not stop anyone from withdrawing trust; the

@@ -1,5 +1,5 @@
 //! `policy.toml`: which licences, publishers and runtimes a company allows, whether it permits trusted mode, and
-//! which isolation level it requires.
+//! which isolation level and other contributors it requires.
 //!
 //! A rule that is absent allows everything. A file that cannot be read allows nothing, so a typo never lifts a rule.
 
@@ -9,14 +9,14 @@ use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_protocol::machine::StoreError;
 use fieldmark_protocol::release::{HubOrigin, Release};
 use fieldmark_protocol::runtime::Runtime;
-use fieldmark_protocol::task::Task;
+use fieldmark_protocol::task::{Eligibility, Task};
 use fieldmark_protocol::{PublicKey, RecordId, card};
 use fieldmark_results::Remedy;
 use fieldmark_results::isolation::{FileAccess, IsolationLevel};
 use serde::{Deserialize, Serialize};
 
 use crate::kernel::context::Context;
-use crate::kernel::output::{CommandError, Reply};
+use crate::kernel::output::CommandError;
 
 /// Name of the file in a data directory.
 pub const POLICY_FILE: &str = "policy.toml";
@@ -42,6 +42,10 @@ pub struct Rules {
     pub trusted_mode: Option<bool>,
     /// The weakest isolation level at which models may run.
     pub isolation: Option<IsolationLevel>,
+    /// The smallest `min_batch` of a task that gets a report.
+    pub min_contributors: Option<u32>,
+    /// Whether a task must restrict its contributors to a list or to endorsed identities.
+    pub closed_eligibility: Option<bool>,
 }
 
 /// The rules in force, or why they cannot be read.
@@ -252,6 +256,27 @@ impl CompanyPolicy {
         Err(CommandError::new(REFUSED, message).with(Remedy::SeeIsolation))
     }
 
+    /// Whether a report is summed with enough others, from known contributors.
+    fn allows_contributors(&self, task: &Task) -> Result<(), CommandError> {
+        let (rules, batch) = (self.rules()?, task.min_batch);
+        let finding = match rules.min_contributors {
+            Some(least) if batch < least => {
+                format!(
+                    "a result may have only {batch} contributors, which the rule `min_contributors = {least}`"
+                )
+            }
+            _ if rules.closed_eligibility == Some(true) && task.eligibility == Eligibility::Open => {
+                "anyone may contribute, which the rule `closed_eligibility = true`".to_owned()
+            }
+            _ => return Ok(()),
+        };
+        let message = format!(
+            "{finding} in {} does not allow; ask the operator to change that",
+            self.path
+        );
+        Err(CommandError::new(REFUSED, message))
+    }
+
     fn refusal(&self, finding: &str, rule: &str, allowed: &[String]) -> CommandError {
         let allowed = match allowed.len() {
             0 => "nothing".to_owned(),
@@ -267,12 +292,6 @@ impl CompanyPolicy {
     }
 }
 
-/// Replaces this node's policy.
-pub(crate) fn set(ctx: &mut Context<'_>, policy: CompanyPolicy) -> Reply {
-    ctx.shared.policy.company = policy;
-    Reply::Recorded(Vec::new())
-}
-
 /// Whether this node's policy allows a release. One that is not known yet cannot be fetched either, and is checked when it is.
 pub(crate) fn release(ctx: &Context<'_>, id: &RecordId) -> Result<Result<(), CommandError>, StoreError> {
     let (policy, me) = (&ctx.shared.policy.company, ctx.identity());
@@ -280,13 +299,14 @@ pub(crate) fn release(ctx: &Context<'_>, id: &RecordId) -> Result<Result<(), Com
     Ok(view.map_or(Ok(()), |view| policy.allows(&Subject::release(&view, &me))))
 }
 
-/// Whether this node's policy allows the mode, and every release of the task.
+/// Whether this node's policy allows the mode, the contributors, and every release of the task.
 pub(crate) fn task(
     ctx: &Context<'_>,
     task: &Task,
     mode: Mode,
 ) -> Result<Result<(), CommandError>, StoreError> {
-    let mut verdict = ctx.shared.policy.company.allows_mode(mode);
+    let policy = &ctx.shared.policy.company;
+    let mut verdict = policy.allows_mode(mode).and(policy.allows_contributors(task));
     for id in &task.statistics.releases {
         verdict = verdict.and(release(ctx, id)?);
         if runs_models(task, mode) {

@@ -201,6 +201,8 @@ pub enum Reply {
     Limited,
     /// The charge was given back.
     Refunded,
+    /// These reports will not be sent.
+    Stopped(Vec<fieldmark_api::consents::StoppedReport>),
     /// The subscription stands.
     Subscribed {
         subscription: ContentHash,

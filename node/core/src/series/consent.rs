@@ -1,36 +1,40 @@
-//! A company's standing consent to the later windows of a challenge: the node joins each in isolated mode when it opens.
+//! The table of consents: what this node's owner has agreed to report to, with one row per series.
 //!
-//! The same records can be in every window, so the windows' zCDP costs add up. A window counts from the write that joins it, whoever
-//! joined it and with whichever dataset, and stops counting only if its report provably never left: a refund after an abort can be
-//! charged again. Each window's cost is stored with the consent, so an operator cannot lower the total by revoking records. An ended
-//! consent stays in the store, and a renewed one inherits its windows.
+//! A single join is a consent that covers one window. Each window's cost is stored with the consent, so an operator cannot lower
+//! the total by revoking records. An ended consent stays in the table, and a renewed one inherits its windows.
 //!
-//! Whether and when a window is joined depends on public records, the clock and the checks of `Contributor::join`; no record of the
-//! dataset is read. Layout in `Column::Meta`: `consent/` ‖ agreed challenge → JSON.
+//! Whether and when a window is joined depends on public records, the clock and `contributor::may_report`; no record of the
+//! dataset is read. Layout in `Column::Meta`: `consents/` ‖ first record of the series → JSON.
 
 use std::collections::BTreeSet;
 
-use fieldmark_api::challenges::{SkippedWindow, StandingConsent};
+use fieldmark_api::challenges::{Mode, SkippedWindow, StandingConsent};
+use fieldmark_api::consents::ConsentRow;
 use fieldmark_fl::budget::ChargeState;
 use fieldmark_fl::privacy::{self, Delta, Epsilon, Rho};
-use fieldmark_ledger::series::{self, Window};
-use fieldmark_ledger::tasks;
+use fieldmark_ledger::series::Series;
+use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Batch, Column, Damage, Read, StoreError};
-use fieldmark_protocol::task::Task;
+use fieldmark_protocol::task::{SKEW_MS, Task};
 use fieldmark_protocol::{PublicKey, RecordId};
 use serde::{Deserialize, Serialize};
 
-use crate::kernel::audit::{Action, Entry};
+use crate::kernel::audit::{self, Action, Entry};
 use crate::kernel::context::Context;
+use crate::kernel::output::CommandError;
+use crate::kernel::table::Table;
 use crate::series::contributor::{self, State};
+use crate::series::{campaigns, feedback};
 use crate::{aggregation::params, privacy::budgets};
 
 mod machine;
+mod migration;
 
 pub(crate) use machine::Consents;
+pub(crate) use migration::migrate;
 
-const PREFIX: &[u8] = b"consent/";
+pub(super) const CONSENTS: Table<Consent> = Table::new(Column::Meta, b"consents/");
 
 /// What the local user asks for.
 #[derive(Debug, Clone)]
@@ -42,28 +46,55 @@ pub enum Request {
         /// Upper bound on the total ε of the series per record.
         epsilon_max: f64,
     },
-    /// End the consent to the series of this window, and withdraw the reports that have not been sent.
-    End { challenge: RecordId },
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-struct Consent {
+/// Which windows a consent joins automatically, and with which records.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Scope {
+    /// None: the owner joins each window.
+    #[default]
+    Single,
+    /// The window of this Challenge record and later ones, with a dataset.
+    Challenge(RecordId),
+    /// Every window that covers requests served since the enrolment.
+    Feedback(Box<feedback::Enrolment>),
+    /// Every step, with a dataset.
+    Campaign,
+}
+
+/// What the owner chooses when joining.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Choice {
+    pub(super) scope: Scope,
+    pub(super) dataset: String,
+    pub(super) mode: Mode,
+    /// Upper bound on the total ε of the series per record.
+    pub(super) epsilon_max: Option<f64>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Consent {
+    /// The first record of the series, with its author and name.
+    series: RecordId,
     operator: PublicKey,
-    /// Name of the series' first window.
     name: String,
-    /// The window whose terms were agreed to, with its task and number.
-    challenge: RecordId,
-    task: RecordId,
+    /// The Task or Campaign record whose terms were agreed to, with its window number and δ.
+    terms: RecordId,
     window: u64,
-    dataset: String,
-    epsilon_max: f64,
     delta: f64,
+    /// The terms that were in force before a renewal. They still apply to earlier windows.
+    earlier_terms: Option<RecordId>,
+    pub(super) choice: Choice,
     is_ended: bool,
-    /// Every window of the series that this node has seen.
     windows: Vec<Tracked>,
+    /// The rows that saving this one replaces. Their keys differ if the windows were not linked yet.
+    #[serde(skip)]
+    replaces: Vec<RecordId>,
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
+/// A window that this node has seen.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 struct Tracked {
     name: String,
     task: RecordId,
@@ -73,6 +104,9 @@ struct Tracked {
     due_at_ms: Option<u64>,
     /// Why it was not joined.
     skipped: Option<String>,
+    /// Whether it was joined, and not left since.
+    #[serde(default)]
+    is_joined: bool,
 }
 
 impl Tracked {
@@ -85,58 +119,214 @@ impl Tracked {
 }
 
 impl Consent {
-    fn key(&self) -> Vec<u8> {
-        [PREFIX, self.challenge.as_bytes().as_slice()].concat()
+    /// An unsaved consent to the terms of a window. It inherits the windows of earlier consents to the series.
+    pub(super) fn new(store: &dyn Read, agreed: &TaskView, choice: Choice) -> Result<Self, StoreError> {
+        let series = Series::of(store, &agreed.id)?;
+        let (series, name) =
+            series.map_or_else(|| (agreed.id, agreed.task.name.clone()), |one| (one.id, one.name));
+        let mut consent = Self {
+            series,
+            operator: agreed.author,
+            name,
+            terms: agreed.id,
+            window: agreed.task.window,
+            delta: agreed.task.privacy.delta(),
+            earlier_terms: None,
+            choice,
+            is_ended: false,
+            windows: Vec::new(),
+            replaces: Vec::new(),
+        };
+        consent.track(store)?;
+        for earlier in of_series(store, &agreed.id)? {
+            consent.replaces.push(earlier.series);
+            if earlier.follows() {
+                consent.earlier_terms = Some(earlier.terms_of(consent.window.saturating_sub(1)));
+            }
+            consent.inherit(earlier.windows);
+        }
+        Ok(consent)
     }
 
-    fn save(&self, ctx: &mut Context<'_>) {
+    /// The unsaved consent under which the owner joins one window: the standing one, or else one of length one.
+    pub(super) fn single(
+        store: &dyn Read,
+        view: &TaskView,
+        dataset: &str,
+        mode: Mode,
+    ) -> Result<Self, StoreError> {
+        let choice = Choice {
+            dataset: dataset.to_owned(),
+            mode,
+            ..Choice::default()
+        };
+        let mut consent = match of_series(store, &view.id)?.into_iter().find(Self::follows) {
+            Some(standing) => standing,
+            None => Self::new(store, view, choice)?,
+        };
+        consent.join(view);
+        Ok(consent)
+    }
+
+    fn inherit(&mut self, windows: Vec<Tracked>) {
+        for mut window in windows {
+            window.due_at_ms = None;
+            match self.tracked_mut(&window.task) {
+                Some(known) => (known.is_joined, known.skipped) = (window.is_joined, window.skipped),
+                None => self.windows.push(window),
+            }
+        }
+    }
+
+    pub(super) fn save(&self, ctx: &mut Context<'_>) {
         let mut writes = Batch::new();
-        // Serialising plain owned data to memory has no way to fail.
-        writes.put(
-            Column::Meta,
-            self.key(),
-            serde_json::to_vec(self).unwrap_or_default(),
-        );
+        for series in self.replaces.iter().filter(|series| **series != self.series) {
+            CONSENTS.delete(&mut writes, series.as_bytes());
+        }
+        CONSENTS.put(&mut writes, self.series.as_bytes(), self);
         ctx.persist(writes);
+    }
+
+    /// Saves a standing consent, with its audit entry.
+    pub(super) fn give(&self, ctx: &mut Context<'_>, agreed: &Task) {
+        self.save(ctx);
+        let limit = self.choice.epsilon_max;
+        let what = format!(
+            "agreed to report to every window of {} by {}{}",
+            self.title(),
+            self.operator.short(),
+            limit.map_or_else(String::new, |limit| format!(", up to epsilon {limit} in total"))
+        );
+        let entry = self
+            .entry(Action::ConsentGiven, what)
+            .to(agreed.committee.iter().map(|seat| seat.identity))
+            .privacy(limit.unwrap_or_else(|| agreed.privacy.epsilon()), self.delta);
+        ctx.audit(entry.mode(self.choice.mode));
+    }
+
+    /// Ends the consent, so that none of its reports passes `contributor::may_report` any more.
+    pub(super) fn end(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
+        if self.follows() {
+            ctx.audit(self.entry(
+                Action::ConsentEnded,
+                format!("stopped reporting to {}", self.title()),
+            ));
+        }
+        self.is_ended = true;
+        for window in &mut self.windows {
+            (window.is_joined, window.due_at_ms) = (false, None);
+        }
+        self.save(ctx);
+        if self.choice.scope == Scope::Campaign {
+            // A node that cannot sign has left all the same; rounds then wait for it until their deadlines.
+            let _signed = campaigns::announce(ctx, self.series, true)?;
+        }
+        Ok(())
+    }
+
+    fn entry(&self, action: Action, what: String) -> Entry {
+        let entry = Entry::new(action, what).consent(self.title());
+        let entry = entry.dataset(&self.choice.dataset, "");
+        match self.choice.scope {
+            Scope::Campaign => entry.id(self.terms),
+            _ => entry.task(self.terms),
+        }
     }
 
     /// Its name in the audit log.
     fn title(&self) -> String {
-        format!("challenge series '{}'", self.name)
+        match &self.choice.scope {
+            Scope::Feedback(enrolment) => audit::series_consent(&enrolment.name),
+            Scope::Campaign => audit::campaign_consent(&self.series),
+            _ => format!("challenge series '{}'", self.name),
+        }
     }
 
-    fn tracks(&self, task: &RecordId) -> bool {
-        self.windows.iter().any(|known| known.task == *task)
+    /// Whether it is in force for later windows.
+    pub(super) fn follows(&self) -> bool {
+        !self.is_ended && self.choice.scope != Scope::Single
     }
 
-    fn is_for(&self, windows: &[Window]) -> bool {
-        windows.iter().any(|window| self.tracks(&window.task.id))
+    /// Which served requests it reports, if it is in force for a feedback series.
+    pub(super) fn enrolment(&self) -> Option<&feedback::Enrolment> {
+        match &self.choice.scope {
+            Scope::Feedback(enrolment) if !self.is_ended => Some(enrolment),
+            _ => None,
+        }
     }
 
-    /// Adds the windows that are new to it; returns whether there were any.
-    fn track(&mut self, windows: &[Window]) -> bool {
-        let before = self.windows.len();
-        for Window { challenge, task } in windows {
-            if !self.tracks(&task.id) {
-                self.windows.push(Tracked {
-                    name: challenge.challenge.name.clone(),
-                    task: task.id,
-                    window: task.task.window,
-                    // Nobody can join a task with invalid parameters.
-                    rho: params::check(&task.task).unwrap_or(Rho::ZERO),
-                    due_at_ms: (task.task.window > self.window).then_some(task.task.opens_at_ms),
-                    skipped: None,
-                });
+    /// The record whose terms were agreed to for a window.
+    pub(super) fn terms_of(&self, window: u64) -> RecordId {
+        let earlier = self.earlier_terms.filter(|_| window < self.window);
+        earlier.unwrap_or(self.terms)
+    }
+
+    fn tracked(&self, task: &RecordId) -> Option<&Tracked> {
+        self.windows.iter().find(|known| known.task == *task)
+    }
+
+    fn tracked_mut(&mut self, task: &RecordId) -> Option<&mut Tracked> {
+        self.windows.iter_mut().find(|known| known.task == *task)
+    }
+
+    pub(super) fn is_joined(&self, task: &RecordId) -> bool {
+        self.tracked(task).is_some_and(|window| window.is_joined)
+    }
+
+    /// Marks a window as joined.
+    pub(super) fn join(&mut self, view: &TaskView) {
+        self.add(view);
+        if let Some(window) = self.tracked_mut(&view.id) {
+            (window.is_joined, window.due_at_ms, window.skipped) = (true, None, None);
+        }
+    }
+
+    /// Adds the new windows of its series, if it follows them.
+    fn track(&mut self, store: &dyn Read) -> Result<(), StoreError> {
+        if self.follows() {
+            for view in tasks_of(store, &self.terms)? {
+                // A task that only claims to be a step must not make this node leave the campaign.
+                if self.tracked(&view.id).is_none() && campaigns::is_step(store, &view)? {
+                    self.add(&view);
+                }
             }
         }
-        self.windows.len() > before
+        Ok(())
     }
 
-    fn limit(&self) -> Rho {
-        let bound = Epsilon::new(self.epsilon_max)
-            .ok()
-            .zip(Delta::new(self.delta).ok());
-        bound.map_or(Rho::ZERO, |(epsilon, delta)| privacy::rho_limit(epsilon, delta))
+    fn add(&mut self, TaskView { id, task, .. }: &TaskView) {
+        let due_at_ms = match &self.choice.scope {
+            _ if self.tracked(id).is_some() => return,
+            Scope::Single => None,
+            Scope::Challenge(_) => {
+                (*id == self.terms || task.window > self.window).then_some(task.opens_at_ms)
+            }
+            Scope::Feedback(enrolment) => {
+                (feedback::covers_until_ms(task) > enrolment.since_ms).then(|| feedback::reports_at_ms(task))
+            }
+            Scope::Campaign => Some(task.opens_at_ms.saturating_sub(SKEW_MS)),
+        };
+        let is_numbered = task.name == self.name && task.window > 0;
+        self.windows.push(Tracked {
+            name: if is_numbered {
+                format!("{}-w{}", task.name, task.window)
+            } else {
+                task.name.clone()
+            },
+            task: *id,
+            window: task.window,
+            // Nobody can join a task with invalid parameters.
+            rho: params::check(task).unwrap_or(Rho::ZERO),
+            due_at_ms,
+            skipped: None,
+            is_joined: false,
+        });
+    }
+
+    /// Whether another task with the same window number was joined. Challenges need not be numbered.
+    pub(super) fn is_duplicate(&self, TaskView { id, task, .. }: &TaskView) -> bool {
+        let is_twin = |other: &Tracked| other.is_joined && other.window == task.window && other.task != *id;
+        (task.recurrence.is_some() || task.training.is_some()) && self.windows.iter().any(is_twin)
     }
 
     fn epsilon(&self, rho: Rho) -> f64 {
@@ -146,10 +336,20 @@ impl Consent {
         }
     }
 
-    /// The total cost of the windows whose report was or may still be sent, and their tasks.
+    fn limit(&self) -> Option<Rho> {
+        let epsilon = Epsilon::new(self.choice.epsilon_max?).ok();
+        let bound = epsilon.zip(Delta::new(self.delta).ok());
+        Some(bound.map_or(Rho::ZERO, |(epsilon, delta)| privacy::rho_limit(epsilon, delta)))
+    }
+
+    /// The total cost of the windows that count, and their tasks.
+    ///
+    /// A window counts from the write that joins it, and stops counting only if its report provably never left: a refund after
+    /// an abort can be charged again. A campaign repeats aborted rounds, so its steps count while they are charged.
     fn spent(&self, store: &dyn Read) -> Result<(Rho, BTreeSet<RecordId>), StoreError> {
         let filters = budgets::closed(budgets::filters(store))?;
         let (mut total, mut joined) = (Rho::ZERO, BTreeSet::new());
+        let counts_reports = self.choice.scope != Scope::Campaign;
         for window in &self.windows {
             let Some(own) = contributor::kept(store, window.batch())? else {
                 continue;
@@ -157,46 +357,71 @@ impl Consent {
             let id = contributor::charge_id(window.batch());
             let is_charged = filters.as_ref().map_or(true, |filters| {
                 let mut charges = filters.iter().filter_map(|(_, filter)| filter.charge(&id));
-                charges.any(|charge| charge.state != ChargeState::Refunded || !own.schedule.held_back)
+                charges.any(|charge| {
+                    charge.state != ChargeState::Refunded || counts_reports && !own.schedule.held_back
+                })
             });
-            if own.state != State::Failed || is_charged {
-                total = plus(total, window.rho);
+            if is_charged || counts_reports && own.state != State::Failed {
+                total = match self.choice.scope {
+                    // A request enters only one window.
+                    Scope::Feedback(_) => total.max(window.rho),
+                    _ => plus(total, window.rho),
+                };
                 joined.insert(window.task);
             }
         }
         Ok((total, joined))
     }
 
-    /// Why the limit does not allow a window, if it does not.
-    fn excess(&self, store: &dyn Read, task: &RecordId) -> Result<Option<String>, StoreError> {
+    /// Whether the owner's limit allows a window, and leaves `reserve` for later ones.
+    pub(super) fn affords(
+        &self,
+        store: &dyn Read,
+        task: &RecordId,
+        reserve: Rho,
+    ) -> Result<Result<(), CommandError>, StoreError> {
+        let Some(limit) = self.choice.epsilon_max else {
+            return Ok(Ok(()));
+        };
         let (spent, joined) = self.spent(store)?;
-        let new = self
-            .windows
-            .iter()
-            .find(|known| known.task == *task && !joined.contains(task));
-        let total = plus(spent, new.map_or(Rho::ZERO, |new| new.rho));
-        Ok((total > self.limit()).then(|| {
-            format!(
-                "with this window the series would cost epsilon {:.3} per record, above --epsilon-max {}",
-                (self.epsilon(total) * 1e3).ceil() / 1e3,
-                self.epsilon_max
-            )
-        }))
+        let new = self.tracked(task).filter(|_| !joined.contains(task));
+        let total = plus(plus(spent, reserve), new.map_or(Rho::ZERO, |new| new.rho));
+        // The two conversions round differently, and each is a valid bound.
+        if Some(total) <= self.limit() || self.epsilon(total) <= limit {
+            return Ok(Ok(()));
+        }
+        let message = format!(
+            "with this window the series would cost epsilon {:.3} per record, but your limit is {limit}; join with a larger budget",
+            (self.epsilon(total) * 1e3).ceil() / 1e3
+        );
+        Ok(Err(CommandError::new("budget", message)))
     }
 
     /// Why the consent does not cover a window, if it does not.
-    fn objection(&self, store: &dyn Read, task: &RecordId) -> Result<Option<String>, StoreError> {
-        let (Some(agreed), Some(view)) = (tasks::task(store, &self.task)?, tasks::task(store, task)?) else {
-            return Ok(Some(
-                "its task, or the one that you agreed to, is no longer in effect".to_owned(),
-            ));
-        };
-        match difference(&agreed.task, &view.task) {
-            Some(what) => Ok(Some(format!(
-                "its terms differ from those that you agreed to ({what}); to accept them, join it with --follow again"
-            ))),
-            None => self.excess(store, task),
+    pub(super) fn objection(&self, store: &dyn Read, view: &TaskView) -> Result<Option<String>, StoreError> {
+        if Series::of(store, &self.series)?.is_some_and(|series| series.stopped.is_some()) {
+            return Ok(Some(format!("'{}' was stopped by its operator", self.name)));
         }
+        Ok(match self.choice.scope {
+            _ if self.is_joined(&view.id) => None,
+            _ if !self.follows() => Some(format!("this node has left '{}'", self.name)),
+            // The terms of a step follow from the Campaign record.
+            Scope::Campaign => None,
+            _ => match tasks::task(store, &self.terms_of(view.task.window))? {
+                None => Some("the task that you agreed to is no longer in effect".to_owned()),
+                Some(agreed) => difference(&agreed.task, &view.task).map(|what| {
+                    format!("the series has changed since you joined (different {what}); join again to accept the new terms")
+                }),
+            },
+        })
+    }
+
+    fn skipped(&self) -> Vec<SkippedWindow> {
+        let skipped = |window: &Tracked| {
+            let (name, reason) = (window.name.clone(), window.skipped.clone()?);
+            Some(SkippedWindow { name, reason })
+        };
+        self.windows.iter().filter_map(skipped).collect()
     }
 }
 
@@ -204,24 +429,28 @@ fn plus(one: Rho, other: Rho) -> Rho {
     Rho::from_units(one.units().saturating_add(other.units()))
 }
 
-/// What differs between two tasks, apart from their names, times and models, and the noise, version and bin edges of those.
-fn difference(agreed: &Task, now: &Task) -> Option<String> {
+/// Which term differs between two windows. Names, times and bin edges may change. So may the models and their noise, in a
+/// challenge and in a feedback series that follows releases (`feedback::agreed` checks those).
+fn difference(agreed: &Task, now: &Task) -> Option<&'static str> {
     let mut now = Task {
-        version: agreed.version,
         name: agreed.name.clone(),
         window: agreed.window,
         opens_at_ms: agreed.opens_at_ms,
         closes_at_ms: agreed.closes_at_ms,
         ..now.clone()
     };
-    now.statistics.releases.clone_from(&agreed.statistics.releases);
-    now.statistics
-        .extra
-        .external
-        .clone_from(&agreed.statistics.extra.external);
-    crate::specs::challenges::edges::disregard(&mut now.statistics.extra, &agreed.statistics.extra);
-    now.privacy.sigma_squared = agreed.privacy.sigma_squared;
-    now.privacy.l2_squared = agreed.privacy.l2_squared;
+    let (old, new) = (&agreed.statistics, &mut now.statistics);
+    crate::specs::challenges::edges::disregard(&mut new.extra, &old.extra);
+    if agreed.recurrence.is_none() {
+        now.version = agreed.version;
+        new.extra.external.clone_from(&old.extra.external);
+    }
+    if agreed.recurrence.is_none_or(|series| series.follows_releases) {
+        new.releases.clone_from(&old.releases);
+        now.privacy.sigma_squared = agreed.privacy.sigma_squared;
+        now.privacy.l2_squared = agreed.privacy.l2_squared;
+    }
+    let (promised, privacy) = (agreed.privacy, now.privacy);
     let named = [
         ("committee", now.committee != agreed.committee),
         ("eligibility", now.eligibility != agreed.eligibility),
@@ -230,42 +459,84 @@ fn difference(agreed: &Task, now: &Task) -> Option<String> {
             "replicate groups",
             now.replicate_groups != agreed.replicate_groups,
         ),
-        ("slices", now.statistics.slices != agreed.statistics.slices),
-        ("statistics", now.statistics != agreed.statistics),
-        (
-            "epsilon",
-            now.privacy.epsilon_micro != agreed.privacy.epsilon_micro,
-        ),
-        ("delta", now.privacy.delta_pico != agreed.privacy.delta_pico),
+        ("records_max", now.statistics.records_max != old.records_max),
+        ("slices", now.statistics.slices != old.slices),
+        ("statistics", now.statistics != *old),
+        ("epsilon", privacy.epsilon_micro != promised.epsilon_micro),
+        ("delta", privacy.delta_pico != promised.delta_pico),
+        ("noise", privacy != promised),
         ("closing rules", now != *agreed),
     ];
     named
         .into_iter()
-        .find(|(_, differs)| *differs)
-        .map(|(what, _)| format!("different {what}"))
+        .find_map(|(what, differs)| differs.then_some(what))
 }
 
-/// Every stored consent, ended ones included.
-fn consents(store: &dyn Read) -> Result<Vec<Consent>, StoreError> {
-    let decode = |(key, value): (Vec<u8>, Vec<u8>)| {
-        serde_json::from_slice(&value).map_err(|error| StoreError::damaged(Column::Meta, &key, error))
-    };
-    store
-        .scan_all(Column::Meta, PREFIX)?
-        .into_iter()
-        .map(decode)
-        .collect()
+/// The tasks of the series of any record.
+fn tasks_of(store: &dyn Read, record: &RecordId) -> Result<Vec<TaskView>, StoreError> {
+    Series::of(store, record)?.map_or(Ok(Vec::new()), |series| series.tasks(store))
 }
 
-/// The consents in force for the series of a challenge. There are several only if its windows were not yet linked when they were given.
-fn in_force(store: &dyn Read, challenge: &RecordId) -> Result<Vec<Consent>, StoreError> {
-    let mut found = consents(store)?;
-    found.retain(|consent| !consent.is_ended);
+/// The consents to the series of any record, ended ones included. There are several only if its windows were not yet linked
+/// when they were given.
+fn of_series(store: &dyn Read, record: &RecordId) -> Result<Vec<Consent>, StoreError> {
+    let mut found = CONSENTS.all(store)?;
     if !found.is_empty() {
-        let windows = series::windows(store, challenge)?;
-        found.retain(|consent| consent.is_for(&windows));
+        let mut ids = BTreeSet::from([*record]);
+        ids.extend(Series::of(store, record)?.map(|series| series.id));
+        ids.extend(tasks_of(store, record)?.iter().map(|view| view.id));
+        found.retain(|one| {
+            ids.contains(&one.series) || one.windows.iter().any(|window| ids.contains(&window.task))
+        });
     }
     Ok(found)
+}
+
+/// The consent that decides about a window. It may have ended.
+pub(super) fn of_task(store: &dyn Read, task: &RecordId) -> Result<Option<Consent>, StoreError> {
+    let all = CONSENTS.all(store)?.into_iter();
+    let tracking = all.filter(|one| one.tracked(task).is_some());
+    Ok(tracking.max_by_key(|one| (one.is_joined(task), one.follows())))
+}
+
+/// Why this node sent no report to a window, if it decided so.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn skipped(store: &dyn Read, batch: BatchId) -> Result<Option<String>, StoreError> {
+    Ok(of_task(store, &batch.task)?.and_then(|consent| consent.tracked(&batch.task)?.skipped.clone()))
+}
+
+/// Every consent in force, by name. A single join that ended without a report is omitted.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn list(store: &dyn Read) -> Result<Vec<ConsentRow>, StoreError> {
+    let mut rows = Vec::new();
+    for consent in CONSENTS.all(store)?.into_iter().filter(|one| !one.is_ended) {
+        let (spent, joined) = consent.spent(store)?;
+        let kind = match consent.choice.scope {
+            Scope::Single if joined.is_empty() => continue,
+            Scope::Single | Scope::Challenge(_) => "challenge",
+            Scope::Feedback(_) => "feedback",
+            Scope::Campaign => "campaign",
+        };
+        rows.push(ConsentRow {
+            series: consent.series,
+            kind: kind.to_owned(),
+            operator: consent.operator,
+            mode: consent.choice.mode,
+            follows: consent.follows(),
+            budget: consent.choice.epsilon_max,
+            epsilon_spent: consent.epsilon(spent),
+            windows_joined: joined.len() as u64,
+            skipped: consent.skipped(),
+            name: consent.name,
+            dataset: consent.choice.dataset,
+        });
+    }
+    rows.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok(rows)
 }
 
 /// This node's standing consent to the series of a challenge.
@@ -273,40 +544,32 @@ fn in_force(store: &dyn Read, challenge: &RecordId) -> Result<Vec<Consent>, Stor
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
 pub fn standing(store: &dyn Read, challenge: &RecordId) -> Result<Option<StandingConsent>, StoreError> {
-    let Some(consent) = in_force(store, challenge)?.pop() else {
+    let Some(consent) = of_series(store, challenge)?.into_iter().find(Consent::follows) else {
+        return Ok(None);
+    };
+    let (Scope::Challenge(agreed), Some(epsilon_max)) = (&consent.choice.scope, consent.choice.epsilon_max)
+    else {
         return Ok(None);
     };
     let (spent, joined) = consent.spent(store)?;
-    let each = consent.windows.iter().find(|window| window.task == consent.task);
-    let left = consent.limit().saturating_sub(spent).units();
-    let missed = consent
-        .windows
-        .iter()
-        .filter(|window| !joined.contains(&window.task));
-    let skipped = missed.filter_map(|window| {
-        Some(SkippedWindow {
-            name: window.name.clone(),
-            reason: window.skipped.clone()?,
-        })
-    });
+    let each = consent.tracked(&consent.terms).map_or(0, |one| one.rho.units());
+    let left = consent.limit().unwrap_or(Rho::ZERO).saturating_sub(spent);
     Ok(Some(StandingConsent {
-        challenge: consent.challenge,
-        dataset: consent.dataset.clone(),
-        epsilon_max: consent.epsilon_max,
+        challenge: *agreed,
+        dataset: consent.choice.dataset.clone(),
+        epsilon_max,
         delta: consent.delta,
         epsilon_spent: consent.epsilon(spent),
         windows_joined: joined.len() as u64,
-        windows_left: each
-            .and_then(|each| left.checked_div(each.rho.units()))
-            .unwrap_or(0),
-        skipped: skipped.collect(),
+        windows_left: left.units().checked_div(each).unwrap_or(0),
+        skipped: consent.skipped(),
     }))
 }
 
-/// The audit entry for a damaged value, if it was a consent.
+/// The audit entry for a damaged value, if it was a consent in this table or in that of earlier releases.
 pub(crate) fn lost(damage: &Damage) -> Option<Entry> {
-    let is_consent = damage.column == Column::Meta && damage.key.starts_with(PREFIX);
-    let what = "a standing consent to a challenge series was unreadable and has ended";
+    let is_consent = damage.column == Column::Meta && damage.key.starts_with(b"consent");
+    let what = "a consent to a series was unreadable and has ended";
     is_consent.then(|| Entry::new(Action::ConsentEnded, what.to_owned()))
 }
 

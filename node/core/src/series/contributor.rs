@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_api::challenges::{LocalCounts, Mode, ScoredSums};
 use fieldmark_ledger::batch as ledger_batch;
-use fieldmark_ledger::tasks;
+use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
@@ -38,12 +38,12 @@ use crate::aggregation::params;
 use crate::kernel::audit::{self, Cause};
 use crate::kernel::context::{CommandResult, Context, Work};
 use crate::kernel::output::{CommandError, Event, Reply};
-use crate::kernel::own_log;
 use crate::registry::blobs::Blobs;
 use crate::series::campaigns;
+use crate::series::consent::Consent;
 
-pub(crate) use admission::{affordable, reportable, suited, unchanged};
 pub use admission::{counts, describes, fitting, has_column, measurable, supports, target};
+pub(super) use admission::{may_report, permitted, suited};
 pub use inclusion::{Included, Proof, proof};
 pub(crate) use preview::preview;
 pub use preview::{Preview, Price, prices};
@@ -93,7 +93,7 @@ pub enum State {
 
 impl State {
     /// Whether nothing more happens to the contribution.
-    const fn ended(&self) -> bool {
+    pub(crate) const fn ended(&self) -> bool {
         matches!(self, Self::Counted | Self::Refunded | Self::Failed | Self::Lost)
     }
 }
@@ -186,6 +186,11 @@ impl Contribution {
             self.state,
             State::Joined | State::Reserved | State::Charged { .. } | State::Outbox
         )
+    }
+
+    /// Whether it is under way, and no part of its report has left.
+    pub(crate) fn is_unsent(&self) -> bool {
+        self.state == State::Joined || self.waits() && self.schedule.held_back
     }
 
     /// More for people: its detail, and what keeps its report from the leader.
@@ -347,6 +352,8 @@ impl Contributor {
                 self.active.insert(contribution.batch(), contribution);
             }
         }
+        // Trust and policy may have changed while the node was stopped.
+        self.review(ctx)?;
         for batch in self.batches() {
             self.advance(ctx, blobs, batch)?;
         }
@@ -357,37 +364,37 @@ impl Contributor {
         self.active.keys().copied().collect()
     }
 
-    /// Takes part in a task in isolated mode, after every check that needs no data.
+    /// Joins one window at the owner's request. In trusted mode, its records are already `scored`.
     pub(crate) fn join(
         &mut self,
         ctx: &mut Context<'_>,
         blobs: &mut Blobs,
-        task: RecordId,
-        dataset: &str,
-    ) -> CommandResult {
-        self.join_in(ctx, blobs, (task, dataset), (Mode::Isolated, None))
-    }
-
-    /// The same in either mode. In trusted mode, a challenge's records are already `scored`, the trial scores those of a
-    /// feedback window, and the steps of a campaign read cached features.
-    pub(crate) fn join_in(
-        &mut self,
-        ctx: &mut Context<'_>,
-        blobs: &mut Blobs,
         (task, dataset): (RecordId, &str),
-        (mode, scored): (Mode, Option<ScoredSums>),
+        scored: Option<ScoredSums>,
     ) -> CommandResult {
         let Some(view) = tasks::task(&ctx.view, &task)? else {
             let message = format!("task {} not found on this node", task.short());
             return Ok(Err(CommandError::new("not-found", message)));
         };
-        if scored.is_some()
-            && view.task.training.is_some()
-            && let Err(error) = supports(&view.task, Mode::Trusted)
-        {
+        let mode = scored.as_ref().map_or(Mode::Isolated, |_| Mode::Trusted);
+        if let (Some(_), Err(error)) = (&scored, supports(&view.task, mode)) {
             return Ok(Err(error));
         }
-        let batch = view.batch();
+        let mut consent = Consent::single(&ctx.view, &view, dataset, mode)?;
+        let reply = self.join_under(ctx, &mut consent, (&view, dataset), (mode, scored))?;
+        self.advance(ctx, blobs, view.batch())?;
+        Ok(reply)
+    }
+
+    /// Joins a window after every check that needs no data, and saves the consent with it. The next tick starts the work.
+    pub(super) fn join_under(
+        &mut self,
+        ctx: &mut Context<'_>,
+        consent: &mut Consent,
+        (view, dataset): (&TaskView, &str),
+        (mode, scored): (Mode, Option<ScoredSums>),
+    ) -> CommandResult {
+        let (task, batch) = (view.id, view.batch());
         if let Some(before) = kept(&ctx.view, batch)?.filter(|b| b.state != State::Failed) {
             if before.state != State::Lost && before.dataset == dataset {
                 return Ok(Ok(Reply::JoinedBefore(Box::new(before))));
@@ -397,11 +404,7 @@ impl Contributor {
                 before.describe(&view.task.name),
             )));
         }
-        // The report of a node that is still unknown to others would be refused, and its charge wasted.
-        if let Some(why) = own_log::silence(ctx)? {
-            return Ok(Err(CommandError::new("refused", why)));
-        }
-        let data = match admission::admissible(ctx, &view, dataset, mode)? {
+        let data = match admission::admissible(ctx, consent, (view, dataset), mode)? {
             Ok(data) => data,
             Err(error) => return Ok(Err(error)),
         };
@@ -412,7 +415,7 @@ impl Contributor {
             dataset: dataset.to_owned(),
             source: data.source,
             version: data.version,
-            epsilon_max: campaigns::epsilon_max(&ctx.view, &view.task)?,
+            epsilon_max: view.task.training.as_ref().and(consent.choice.epsilon_max),
             campaign: view.task.training.as_ref().map(|training| training.campaign),
             state: State::Joined,
             schedule: Schedule::default(),
@@ -427,16 +430,17 @@ impl Contributor {
         match scored {
             None => self.save(ctx, contribution, Batch::new()),
             Some(scored) => {
-                if let Err(error) = self.charge_scored(ctx, &view, contribution, scored)? {
+                if let Err(error) = self.charge_scored(ctx, view, contribution, scored)? {
                     return Ok(Err(error));
                 }
             }
         }
+        consent.join(view);
+        consent.save(ctx);
         // The way to it may take a while to find, and a report can leave at the last moment.
         if let Some(leader) = view.task.leader() {
             ctx.reach(&leader.node_key)?;
         }
-        self.advance(ctx, blobs, batch)?;
         Ok(Ok(Reply::Joined))
     }
 
@@ -507,12 +511,12 @@ impl Contributor {
             State::Reserved => measure::evaluate(ctx, &view.task, &contribution),
             State::Charged { .. } if is_sharding(ctx, batch) => Ok(()),
             State::Charged { values } => {
-                if let Some(recipients) = self.recipients(ctx, &view.task, batch)? {
+                if let Some(recipients) = self.recipients(ctx, &view)? {
                     shard(ctx, &view.task, batch, recipients, values.clone());
                 }
                 Ok(())
             }
-            State::Outbox => self.upload(ctx, &view.task, batch),
+            State::Outbox => self.upload(ctx, &view),
             _ => Ok(()),
         }
     }

@@ -40,3 +40,11 @@ pub(super) async fn stop(
     let aborted = aborted.to_vec();
     Ok(StoppedSeries { stopped, aborted })
 }
+
+/// Applies `trust.toml` now, and returns the unsent reports that its latest change stopped.
+#[utoipa::path(post, path = "/trust/reload", responses((status = OK, body = Vec<StoppedReport>), Failure))]
+pub(crate) async fn reload_trust(
+    State(handle): State<NodeHandle>,
+) -> Result<Json<Vec<StoppedReport>>, Failure> {
+    Ok(Json(handle.refresh_trust().await?))
+}

@@ -1,8 +1,4 @@
 //! A company in a campaign: it joins once, and its node takes part in every step until the ε that its owner allowed is used.
-//!
-//! Enrolments are in `Column::Contributions` under `c` ‖ campaign.
-
-use std::collections::BTreeSet;
 
 use fieldmark_api::challenges::Mode;
 use fieldmark_fl::budget::ChargeState;
@@ -10,9 +6,8 @@ use fieldmark_fl::privacy::Rho;
 use fieldmark_ledger::campaigns::{self as ledger, CampaignView};
 use fieldmark_ledger::catalogue;
 use fieldmark_ledger::tasks::TaskView;
-use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::campaign::Participation;
-use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
+use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::Task;
 use fieldmark_protocol::{Kind, RecordId};
 use serde::{Deserialize, Serialize};
@@ -20,17 +15,13 @@ use serde::{Deserialize, Serialize};
 use super::cost::{self, Cost};
 use crate::aggregation::course::{self, Stage};
 use crate::aggregation::params;
-use crate::kernel::audit::{self, Action, Entry};
 use crate::kernel::author::{self, Signer};
 use crate::kernel::context::{CommandResult, Context, refuse};
 use crate::kernel::output::{CommandError, Event, Reply};
 use crate::kernel::own_log;
 use crate::privacy::budgets;
-use crate::series::contributor::{
-    Contribution, Schedule, State, affordable, charge_id, contributions, suited,
-};
-
-const ENROLMENT: u8 = b'c';
+use crate::series::consent::{CONSENTS, Choice, Consent, Scope};
+use crate::series::contributor::{Contribution, Schedule, State, charge_id, contributions, suited};
 
 /// What the owner of a dataset allowed a campaign.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -45,20 +36,18 @@ pub struct Enrolment {
     pub mode: Mode,
 }
 
-fn key(campaign: &RecordId) -> Vec<u8> {
-    [&[ENROLMENT][..], campaign.as_bytes()].concat()
-}
-
 /// This node's part in a campaign, if it takes part.
 ///
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
 pub fn enrolment(store: &dyn Read, campaign: &RecordId) -> Result<Option<Enrolment>, StoreError> {
-    let key = key(campaign);
-    let decode = |bytes: Vec<u8>| {
-        serde_json::from_slice(&bytes).map_err(|e| StoreError::damaged(Column::Contributions, &key, e))
-    };
-    store.get(Column::Contributions, &key)?.map(decode).transpose()
+    let consent = CONSENTS.get(store, campaign.as_bytes())?.filter(Consent::follows);
+    Ok(consent.map(|Consent { choice, .. }| Enrolment {
+        campaign: *campaign,
+        dataset: choice.dataset,
+        epsilon_max: choice.epsilon_max.unwrap_or(0.0),
+        mode: choice.mode,
+    }))
 }
 
 /// A charge of this node for a step of a campaign.
@@ -77,24 +66,16 @@ pub struct Charged {
 /// # Errors
 /// [`StoreError`] when the store fails, or the budget cannot be read.
 pub fn charges(store: &dyn Read, source: &str, steps: &[TaskView]) -> Result<Vec<Charged>, StoreError> {
-    charges_of(store, source, steps.iter().map(TaskView::batch))
-}
-
-fn charges_of(
-    store: &dyn Read,
-    source: &str,
-    batches: impl IntoIterator<Item = BatchId>,
-) -> Result<Vec<Charged>, StoreError> {
     let filter = budgets::filter(store, source)?;
-    let charged = |batch: BatchId| {
-        let charge = filter.as_ref()?.charge(&charge_id(batch))?;
+    let charged = |step: &TaskView| {
+        let charge = filter.as_ref()?.charge(&charge_id(step.batch()))?;
         Some(Charged {
-            task: batch.task,
+            task: step.id,
             rho: charge.rho,
             is_refunded: charge.state == ChargeState::Refunded,
         })
     };
-    Ok(batches.into_iter().filter_map(charged).collect())
+    Ok(steps.iter().filter_map(charged).collect())
 }
 
 /// The sum of the charges that were not refunded.
@@ -104,25 +85,16 @@ pub fn spent(charges: &[Charged]) -> Rho {
     cost::sum(kept.map(|charge| charge.rho))
 }
 
-/// Runs every check of [`join`], and writes nothing.
-pub(super) fn check(ctx: &Context<'_>, wish: &Enrolment) -> CommandResult {
-    Ok(joinable(ctx, wish)?.map(|_| Reply::Recorded(Vec::new())))
-}
-
-/// The campaign, if this node can join it as wished; `None` if it already has.
-fn joinable(
-    ctx: &Context<'_>,
-    wish: &Enrolment,
-) -> Result<Result<Option<CampaignView>, CommandError>, StoreError> {
-    let no = |code, message: String| Ok(Err(CommandError::new(code, message)));
+/// Takes part in a campaign from now on. A dry run makes every check, and writes nothing.
+pub(super) fn join(ctx: &mut Context<'_>, wish: &Enrolment, is_dry_run: bool) -> CommandResult {
     let Some(view) = ledger::campaign(&ctx.view, &wish.campaign)? else {
         let message = format!("campaign {} not found on this node", wish.campaign.short());
-        return no("not-found", message);
+        return refuse("not-found", message);
     };
     let name = view.campaign.name().to_owned();
     if let Some(before) = enrolment(&ctx.view, &wish.campaign)? {
         if before == *wish {
-            return Ok(Ok(None));
+            return Ok(Ok(Reply::Joined));
         }
         let message = format!(
             "you already joined '{name}' with dataset '{}' and a limit of epsilon {}, in {} mode; to leave, run `fieldmark \
@@ -131,7 +103,7 @@ fn joinable(
             before.epsilon_max,
             before.mode.name()
         );
-        return no("conflict", message);
+        return refuse("conflict", message);
     }
     let course = course::progress(&ctx.view, &view)?;
     let has_rounds_left = match course.stage {
@@ -142,53 +114,62 @@ fn joinable(
     };
     if !has_rounds_left {
         let message = format!("the campaign '{name}' is already {}", course.stage.name());
-        return no("refused", message);
+        return refuse("refused", message);
     }
     if wish.mode == Mode::Trusted && view.campaign.head.is_none() {
         let message = format!(
             "'{name}' trains parameters inside its model, which is supported in isolated mode only; remove --trust-models"
         );
-        return no("refused", message);
+        return refuse("refused", message);
     }
-    if let Err(error) = payable(ctx, &view, wish)? {
-        return Ok(Err(error));
-    }
-    match own_log::silence(ctx)? {
-        Some(why) => no("refused", why.to_owned()),
-        None => Ok(Ok(Some(view))),
-    }
-}
-
-/// Takes part in a campaign from now on.
-pub(super) fn join(ctx: &mut Context<'_>, wish: &Enrolment) -> CommandResult {
-    let view = match joinable(ctx, wish)? {
-        Ok(Some(view)) => view,
-        Ok(None) => return Ok(Ok(Reply::Joined)),
+    let (consent, first) = consent_to(&ctx.view, &view, wish)?;
+    let data = match suited(ctx, &consent, &first)? {
+        Ok(data) => data,
         Err(error) => return Ok(Err(error)),
     };
-    let word = Participation {
-        campaign: wish.campaign,
-        leaves: false,
-    };
-    if let Err(error) = author::append(ctx, Signer::Identity, Kind::Participation, word.encode())? {
+    if let Err(error) = payable(ctx, &view, wish, &data.source)? {
         return Ok(Err(error));
     }
-    let mut writes = Batch::new();
-    // Serialising plain owned data to memory has no way to fail.
-    let json = serde_json::to_vec(wish).unwrap_or_default();
-    writes.put(Column::Contributions, key(&wish.campaign), json);
-    ctx.persist(writes);
-    let (name, round) = (view.campaign.name(), &view.campaign.round);
-    let what = format!("agreed to report to every round of campaign '{name}', up to this epsilon in total");
-    let entry = Entry::new(Action::ConsentGiven, what)
-        .consent(audit::campaign_consent(&wish.campaign))
-        .id(wish.campaign)
-        .to(round.committee.iter().map(|seat| seat.identity))
-        .dataset(&wish.dataset, "")
-        .privacy(wish.epsilon_max, round.privacy.delta())
-        .mode(wish.mode);
-    ctx.audit(entry);
+    if let Some(why) = own_log::silence(ctx)? {
+        return refuse("refused", why);
+    }
+    if !is_dry_run {
+        if let Err(error) = announce(ctx, view.id, false)? {
+            return Ok(Err(error));
+        }
+        consent.give(ctx, &first.task);
+    }
     Ok(Ok(Reply::Joined))
+}
+
+/// The unsaved consent of an enrolment, and the campaign's terms as a task.
+pub(in crate::series) fn consent_to(
+    store: &dyn Read,
+    view: &CampaignView,
+    wish: &Enrolment,
+) -> Result<(Consent, TaskView), StoreError> {
+    let first = TaskView {
+        id: view.id,
+        author: view.author,
+        author_name: None,
+        log: view.author,
+        task: view.campaign.round.clone(),
+        created_at_ms: view.created_at_ms,
+        author_equivocated: false,
+    };
+    let choice = Choice {
+        scope: Scope::Campaign,
+        dataset: wish.dataset.clone(),
+        mode: wish.mode,
+        epsilon_max: Some(wish.epsilon_max),
+    };
+    Ok((Consent::new(store, &first, choice)?, first))
+}
+
+/// Signs that this identity joins or leaves a campaign.
+pub(crate) fn announce(ctx: &mut Context<'_>, campaign: RecordId, leaves: bool) -> CommandResult {
+    let payload = Participation { campaign, leaves }.encode();
+    author::append(ctx, Signer::Identity, Kind::Participation, payload).map(author::recorded)
 }
 
 /// What a campaign costs, unless its noise breaks its promise or it does not fit its base release.
@@ -202,38 +183,41 @@ fn terms(store: &dyn Read, view: &CampaignView) -> Result<Result<Cost, String>, 
     Ok(cost.map_err(|why| format!("invalid campaign parameters: {why}")))
 }
 
-/// Why nobody may report to a task that claims to belong to a campaign, with or without an enrolment.
-pub(crate) fn refusal(store: &dyn Read, step: &TaskView) -> Result<Option<String>, StoreError> {
+/// What a limit must leave for the comparison after this step, or why nobody may report to it. Zero outside campaigns.
+pub(crate) fn reserve(store: &dyn Read, step: &TaskView) -> Result<Result<Rho, CommandError>, StoreError> {
     let Some(training) = &step.task.training else {
-        return Ok(None);
+        return Ok(Ok(Rho::ZERO));
     };
     let view = ledger::campaign(store, &training.campaign)?;
-    Ok(match view.filter(|view| course::follows(view, step)) {
-        Some(view) => terms(store, &view)?.err(),
-        None => Some("the task claims to belong to a campaign, but does not match it".to_owned()),
-    })
+    let cost = match view.filter(|view| course::follows(view, step)) {
+        Some(_) if is_over(store, &step.task)? => Err("the campaign is finished".to_owned()),
+        Some(view) => terms(store, &view)?,
+        None => Err("the task claims to belong to a campaign, but does not match it".to_owned()),
+    };
+    let reserve = cost.map(|cost| step.task.round().map_or(Rho::ZERO, |_| cost.comparison));
+    Ok(reserve.map_err(|why| CommandError::new("refused", why)))
 }
 
-/// Whether dataset, owner's limits and budget are enough for the whole campaign.
+/// Whether the campaign of a step is stopped or finished.
+pub(crate) fn is_over(store: &dyn Read, step: &Task) -> Result<bool, StoreError> {
+    let view = step
+        .training
+        .as_ref()
+        .map(|of| ledger::campaign(store, &of.campaign));
+    let Some(view) = view.transpose()?.flatten() else {
+        return Ok(false);
+    };
+    Ok(view.stopped.is_some() || course::is_compared(store, &ledger::steps(store, &view)?)?)
+}
+
+/// Whether the owner's limit and the source's budget are enough for the whole campaign.
 fn payable(
     ctx: &Context<'_>,
     view: &CampaignView,
     wish: &Enrolment,
+    source: &str,
 ) -> Result<Result<(), CommandError>, StoreError> {
     let no = |code, message: String| Ok(Err(CommandError::new(code, message)));
-    let first = TaskView {
-        id: view.id,
-        author: view.author,
-        author_name: None,
-        log: view.author,
-        task: view.campaign.round.clone(),
-        created_at_ms: view.created_at_ms,
-        author_equivocated: false,
-    };
-    let data = match suited(ctx, &first, &wish.dataset, wish.mode)? {
-        Ok(data) => data,
-        Err(error) => return Ok(Err(error)),
-    };
     let cost = match terms(&ctx.view, view)? {
         Ok(cost) => cost,
         Err(why) => return no("refused", why),
@@ -251,34 +235,9 @@ fn payable(
             ),
         );
     }
-    let relation = params::relation(&first.task);
-    let charged = budgets::charged(
-        &ctx.view,
-        &data.source,
-        *view.id.as_bytes(),
-        relation,
-        cost.total(),
-    )?;
+    let relation = params::relation(&view.campaign.round);
+    let charged = budgets::charged(&ctx.view, source, *view.id.as_bytes(), relation, cost.total())?;
     Ok(charged.map(|_| ()))
-}
-
-/// Takes part no longer.
-pub(super) fn leave(ctx: &mut Context<'_>, campaign: &RecordId) -> CommandResult {
-    if enrolment(&ctx.view, campaign)?.is_none() {
-        return refuse("not-found", "you have not joined this campaign");
-    }
-    let mut writes = Batch::new();
-    writes.delete(Column::Contributions, key(campaign));
-    ctx.persist(writes);
-    let consent = audit::campaign_consent(campaign);
-    let entry = Entry::new(Action::ConsentEnded, format!("stopped reporting to {consent}"));
-    ctx.audit(entry.consent(consent).id(campaign));
-    let word = Participation {
-        campaign: *campaign,
-        leaves: true,
-    };
-    let signed = author::append(ctx, Signer::Identity, Kind::Participation, word.encode())?;
-    Ok(author::recorded(signed))
 }
 
 /// A step failed before its charge. If this node's step before did too, the cause is lasting, and the node leaves the campaign, so
@@ -292,8 +251,9 @@ pub(crate) fn unable(ctx: &mut Context<'_>, failed: &Contribution, why: &str) ->
     let before = earlier.max_by_key(|one| one.window);
     let is_lasting =
         before.is_some_and(|one| one.state == State::Failed && one.schedule == Schedule::default());
-    if is_lasting && enrolment(&ctx.view, &campaign)?.is_some() {
-        let _left = leave(ctx, &campaign)?;
+    let consent = CONSENTS.get(&ctx.view, campaign.as_bytes())?;
+    if let Some(mut consent) = consent.filter(|one| is_lasting && one.follows()) {
+        consent.end(ctx)?;
         ctx.event(Event::Contribution {
             task: failed.task,
             state: "refused".to_owned(),
@@ -304,76 +264,4 @@ pub(crate) fn unable(ctx: &mut Context<'_>, failed: &Contribution, why: &str) ->
         });
     }
     Ok(())
-}
-
-/// Most ε that the owner allows the campaign of a task; nothing where the task belongs to none that this node takes part in.
-pub(crate) fn epsilon_max(store: &dyn Read, task: &Task) -> Result<Option<f64>, StoreError> {
-    let Some(training) = &task.training else {
-        return Ok(None);
-    };
-    Ok(enrolment(store, &training.campaign)?.map(|enrolment| enrolment.epsilon_max))
-}
-
-/// Whether this node still reports to a step of a campaign that its owner joined: the campaign goes on, and policy, budget and
-/// what the owner allowed it are enough for the step, with what is still to come of the comparison. What was allowed when the
-/// step was joined holds after the node left the campaign, and beside what a later enrolment allows.
-pub(crate) fn pays(
-    ctx: &Context<'_>,
-    step: &TaskView,
-    (dataset, allowed, mode): (&str, Option<f64>, Mode),
-) -> Result<Result<(), String>, StoreError> {
-    let now = epsilon_max(&ctx.view, &step.task)?;
-    let (Some(most), Some(training)) = (
-        allowed.into_iter().chain(now).reduce(f64::min),
-        &step.task.training,
-    ) else {
-        return Ok(Ok(()));
-    };
-    let Some(view) = ledger::campaign(&ctx.view, &training.campaign)? else {
-        return Ok(Err("the campaign's record is no longer valid".to_owned()));
-    };
-    if view.stopped.is_some() {
-        return Ok(Err("the campaign was stopped by its author".to_owned()));
-    }
-    let steps = ledger::steps(&ctx.view, &view)?;
-    if course::is_compared(&ctx.view, &steps)? {
-        return Ok(Err("the campaign is finished".to_owned()));
-    }
-    let data = match suited(ctx, step, dataset, mode)? {
-        Ok(data) => data,
-        Err(error) => return Ok(Err(error.message)),
-    };
-    if let Err(error) = affordable(ctx, step, &data)? {
-        return Ok(Err(error.message));
-    }
-    let cost = match terms(&ctx.view, &view)? {
-        Ok(cost) => cost,
-        Err(why) => return Ok(Err(why)),
-    };
-    // An author can take steps out of the ledger's view by revoking the key that signed them; their charges still count.
-    let own = contributions(&ctx.view)?;
-    let own = own.iter().filter(|one| one.campaign == Some(view.id));
-    let batches = steps
-        .iter()
-        .map(TaskView::batch)
-        .chain(own.map(Contribution::batch));
-    let others: BTreeSet<BatchId> = batches.filter(|batch| batch.task != step.id).collect();
-    let before = match budgets::closed(charges_of(&ctx.view, &data.source, others))? {
-        Ok(charges) => spent(&charges),
-        Err(error) => return Ok(Err(error.message)),
-    };
-    let next = match step.task.round().map(|_| params::check(&step.task)) {
-        Some(Ok(rho)) => rho,
-        Some(Err(error)) => return Ok(Err(error.to_string())),
-        None => Rho::ZERO,
-    };
-    let needed = cost::epsilon(&view.campaign, cost::sum([before, next, cost.comparison]));
-    Ok(if needed > most {
-        Err(format!(
-            "this step would raise the campaign's cost to epsilon {needed:.2} per record, but your limit is {most}: a \
-             repeated round is charged again"
-        ))
-    } else {
-        Ok(())
-    })
 }

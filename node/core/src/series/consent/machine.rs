@@ -1,317 +1,297 @@
-//! The state machine of standing consents: gives and ends them, and joins each window when it opens.
+//! The state machine of consents: joins each window of every kind of series when it is due.
 
 use std::collections::BTreeSet;
 
 use fieldmark_api::challenges::{Mode, Stage};
 use fieldmark_fl::privacy::Epsilon;
-use fieldmark_ledger::batch;
-use fieldmark_ledger::series::{self, WINDOWS_READ_MAX, Window};
-use fieldmark_protocol::aggregation::BatchId;
-use fieldmark_protocol::machine::{Batch, Column, StoreError};
+use fieldmark_ledger::batch::{self, Phase};
+use fieldmark_ledger::series::{Series, WINDOWS_READ_MAX};
+use fieldmark_ledger::tasks::{self, TaskView};
+use fieldmark_protocol::machine::StoreError;
+use fieldmark_protocol::task::SKEW_MS;
 use fieldmark_protocol::{Kind, PublicKey, Record, RecordId};
 
-use super::{Consent, Request, Tracked, consents, in_force};
-use crate::kernel::audit::{Action, Cause, Entry};
+use super::{CONSENTS, Choice, Consent, Request, Scope, of_series};
+use crate::kernel::audit::Cause;
 use crate::kernel::context::{CommandResult, Context, refuse};
-use crate::kernel::output::{CommandError, Event, Reply};
-use crate::kernel::own_log;
-use crate::registry::blobs::Blobs;
-use crate::registry::lifecycle;
+use crate::kernel::output::{Event, Reply};
 use crate::series::contributor::{self, Contributor, State};
+use crate::series::{campaigns, feedback};
+use crate::served::entry::{self, Windows};
+use crate::{kernel::own_log, registry::lifecycle};
 
-/// The state machine that joins windows under standing consents.
+/// The state machine. Its decisions are stored in the table, so a restart repeats none.
 #[derive(Debug, Default)]
 pub(crate) struct Consents {
     /// The operators of the consents in force.
     operators: BTreeSet<PublicKey>,
     /// When the consents need attention; 0 at the start and after a change.
     due_at_ms: u64,
+    /// Whether a record arrived that may stop unsent reports.
+    needs_review: bool,
+    /// The feedback series that take served requests, in the order of their datasets.
+    sampled: Vec<feedback::Series>,
+    /// Whether the requests and labels that were spooled while this node was stopped have been stored.
+    is_caught_up: bool,
+    /// When the inputs that were kept for a feedback window are dropped.
+    drop_at_ms: u64,
 }
 
 impl Consents {
-    /// Notes a record that may add a window.
+    /// Notes a record that may add a window, stop a series or revoke a key.
     pub(crate) fn stored(&mut self, record: &Record) {
-        let header = record.header();
-        if matches!(header.kind, Kind::Task | Kind::Challenge | Kind::NodeCertificate)
-            && self.operators.contains(&header.author)
+        let (kind, author) = (record.header().kind, record.header().author);
+        self.needs_review |= matches!(kind, Kind::Withdrawal | Kind::NodeRevocation);
+        if matches!(
+            kind,
+            Kind::Task | Kind::Challenge | Kind::NodeCertificate | Kind::Withdrawal
+        ) && self.operators.contains(&author)
         {
-            self.due_at_ms = 0;
+            self.changed();
         }
     }
 
-    pub(crate) const fn deadline(&self) -> u64 {
-        self.due_at_ms
+    /// Makes the next tick read the table again.
+    pub(crate) const fn changed(&mut self) {
+        self.due_at_ms = 0;
     }
 
-    /// Tracks new windows, and joins or skips those that have opened.
+    /// The shell has read the spool to its end.
+    pub(crate) fn caught_up(&mut self) -> Reply {
+        if !std::mem::replace(&mut self.is_caught_up, true) {
+            self.changed();
+        }
+        Reply::Recorded(Vec::new())
+    }
+
+    /// The windows that served requests can enter now.
+    pub(crate) fn windows(&mut self, now: u64) -> Windows<'_> {
+        Windows::new(&self.sampled, now, &mut self.drop_at_ms)
+    }
+
+    pub(crate) fn deadline(&self) -> u64 {
+        self.due_at_ms.min(self.drop_at_ms)
+    }
+
     pub(crate) fn tick(
         &mut self,
         ctx: &mut Context<'_>,
         contributor: &mut Contributor,
-        blobs: &mut Blobs,
     ) -> Result<(), StoreError> {
-        if ctx.now < self.due_at_ms {
-            return Ok(());
+        if std::mem::take(&mut self.needs_review) {
+            contributor.review(ctx)?;
         }
-        self.operators.clear();
-        self.due_at_ms = u64::MAX;
-        for mut consent in consents(&ctx.view)?
-            .into_iter()
-            .filter(|consent| !consent.is_ended)
-        {
-            let is_longer = consent.track(&series::windows(&ctx.view, &consent.challenge)?);
-            if consent.windows.len() > WINDOWS_READ_MAX {
-                end(ctx, contributor, consent)?;
-                continue;
+        if self.due_at_ms <= ctx.now {
+            (self.operators, self.sampled, self.due_at_ms) = (BTreeSet::new(), Vec::new(), u64::MAX);
+            let mut all = CONSENTS.all(&ctx.view)?;
+            all.sort_by(|one, other| one.choice.dataset.cmp(&other.choice.dataset));
+            for consent in all.into_iter().filter(Consent::follows) {
+                self.advance(ctx, contributor, consent)?;
             }
-            if join_due(ctx, contributor, blobs, &mut consent)? || is_longer {
-                consent.save(ctx);
-            }
-            self.operators.insert(consent.operator);
-            let due = consent.windows.iter().filter_map(|window| window.due_at_ms);
-            let retried = due.map(|at| {
-                if at <= ctx.now {
-                    ctx.now + contributor::RETRY_MS
-                } else {
-                    at
-                }
-            });
-            self.due_at_ms = retried.fold(self.due_at_ms, u64::min);
+        }
+        if self.drop_at_ms <= ctx.now {
+            self.drop_at_ms = entry::drop_closed(ctx)?;
         }
         Ok(())
     }
 
+    /// Tracks the new windows of a consent, and joins or skips those that are due.
+    fn advance(
+        &mut self,
+        ctx: &mut Context<'_>,
+        contributor: &mut Contributor,
+        mut consent: Consent,
+    ) -> Result<(), StoreError> {
+        let before = consent.clone();
+        consent.track(&ctx.view)?;
+        if consent.enrolment().is_none() && consent.windows.len() > WINDOWS_READ_MAX {
+            return consent.end(ctx);
+        }
+        let is_behind = ctx.shared.policy.keeping.has_spool && !self.is_caught_up;
+        // A node that is recovering its own log cannot report yet.
+        let waits = is_behind && consent.enrolment().is_some() || own_log::silence(ctx)?.is_some();
+        let due = consent
+            .windows
+            .iter()
+            .filter_map(|one| Some((one.task, one.due_at_ms?)));
+        for (task, at) in due.collect::<Vec<_>>() {
+            if at > ctx.now {
+                self.due_at_ms = self.due_at_ms.min(at);
+            } else if waits {
+                self.due_at_ms = self.due_at_ms.min(ctx.now + contributor::RETRY_MS);
+            } else if consent.follows() {
+                let user = ctx.trail.user.replace(Cause::Consent(consent.title()));
+                let decided = decide(ctx, contributor, &mut consent, task);
+                ctx.trail.user = user;
+                decided?;
+            }
+        }
+        if consent != before {
+            consent.save(ctx);
+        }
+        self.operators.insert(consent.operator);
+        if let Some(enrolment) = consent.enrolment()
+            && let Some(agreed) = tasks::task(&ctx.view, &consent.terms)?
+            && Series::of(&ctx.view, &consent.series)?.is_none_or(|series| series.stopped.is_none())
+        {
+            self.sampled.extend(feedback::Series::of(&agreed.task, enrolment));
+        }
+        Ok(())
+    }
+
+    /// Gives standing consent to a challenge, unless its window is open and cannot be joined.
     pub(crate) fn request(
         &mut self,
         ctx: &mut Context<'_>,
         contributor: &mut Contributor,
-        blobs: &mut Blobs,
         request: Request,
     ) -> CommandResult {
-        self.due_at_ms = 0;
-        match request {
-            Request::Give {
-                challenge,
-                dataset,
-                epsilon_max,
-            } => match draft(ctx, challenge, dataset, epsilon_max)? {
-                Ok(draft) => give(ctx, contributor, blobs, draft),
-                Err(error) => Ok(Err(error)),
-            },
-            Request::End { challenge } => {
-                let ending = in_force(&ctx.view, &challenge)?;
-                if ending.is_empty() {
-                    return refuse("not-found", "this node has no standing consent to this challenge");
-                }
-                for consent in ending {
-                    end(ctx, contributor, consent)?;
-                }
-                Ok(Ok(Reply::Recorded(Vec::new())))
-            }
+        let Request::Give {
+            challenge,
+            dataset,
+            epsilon_max,
+        } = request;
+        if let Err(error) = Epsilon::new(epsilon_max) {
+            return refuse("invalid", format!("invalid budget: {error}"));
         }
-    }
-}
-
-/// Joins or skips each window that is due; returns whether there was one.
-fn join_due(
-    ctx: &mut Context<'_>,
-    contributor: &mut Contributor,
-    blobs: &mut Blobs,
-    consent: &mut Consent,
-) -> Result<bool, StoreError> {
-    let is_due = |window: &&Tracked| window.due_at_ms.is_some_and(|at| at <= ctx.now);
-    let due: Vec<BatchId> = consent
-        .windows
-        .iter()
-        .filter(is_due)
-        .map(Tracked::batch)
-        .collect();
-    // A node that is recovering its own log cannot report yet.
-    if due.is_empty() || own_log::silence(ctx)?.is_some() {
-        return Ok(false);
-    }
-    for batch in due {
-        // The owner may have joined it, or joined and left it.
-        let is_new = contributor::kept(&ctx.view, batch)?.is_none();
-        let mut skipped = if is_new {
-            consent.objection(&ctx.view, &batch.task)?
-        } else {
-            None
+        let found = tasks::challenge(&ctx.view, &challenge)?;
+        let found = found.map(|view| tasks::task(&ctx.view, &view.challenge.task));
+        let Some(view) = found.transpose()?.flatten() else {
+            return refuse(
+                "not-found",
+                format!("challenge {} not found on this node", challenge.short()),
+            );
         };
-        if is_new && skipped.is_none() {
-            let user = ctx.trail.user.replace(Cause::Consent(consent.title()));
-            let joined = contributor.join(ctx, blobs, batch.task, &consent.dataset);
-            ctx.trail.user = user;
-            skipped = joined?.err().map(|error| error.message);
+        if view.task.recurrence.is_some() || view.task.training.is_some() {
+            let message =
+                "only challenges can be followed; join a feedback series or a campaign with its own command";
+            return refuse("refused", message);
         }
-        if let Some(detail) = skipped.clone() {
-            ctx.event(Event::Contribution {
-                task: batch.task,
-                state: "skipped".to_owned(),
-                detail,
-            });
+        let choice = Choice {
+            scope: Scope::Challenge(challenge),
+            dataset: dataset.clone(),
+            mode: Mode::Isolated,
+            epsilon_max: Some(epsilon_max),
+        };
+        let mut consent = Consent::new(&ctx.view, &view, choice)?;
+        if let Err(error) = contributor::suited(ctx, &consent, &view)? {
+            return Ok(Err(error));
         }
-        if let Some(window) = consent
-            .windows
-            .iter_mut()
-            .find(|window| window.task == batch.task)
-        {
-            (window.due_at_ms, window.skipped) = (None, skipped);
-        }
-    }
-    Ok(true)
-}
-
-/// A consent that passed its checks, with the window that it agrees to and the keys of the consents that it replaces.
-struct Draft {
-    consent: Consent,
-    agreed: Window,
-    replaced: Vec<Vec<u8>>,
-}
-
-fn stage(ctx: &Context<'_>, window: &Window) -> Result<Stage, StoreError> {
-    let phase = batch::batch(&ctx.view, window.task.batch())?.phase;
-    Ok(lifecycle::stage(&window.task.task, phase, ctx.now))
-}
-
-fn draft(
-    ctx: &Context<'_>,
-    challenge: RecordId,
-    dataset: String,
-    epsilon_max: f64,
-) -> Result<Result<Draft, CommandError>, StoreError> {
-    let no = |code, message: String| Ok(Err(CommandError::new(code, message)));
-    if let Err(error) = Epsilon::new(epsilon_max) {
-        return no("invalid", format!("--epsilon-max: {error}"));
-    }
-    let windows = series::windows(&ctx.view, &challenge)?;
-    let agreed = windows.iter().find(|window| window.challenge.id == challenge);
-    let (Some(first), Some(agreed)) = (windows.first(), agreed) else {
-        return no(
-            "not-found",
-            format!("challenge {} not found on this node", challenge.short()),
-        );
-    };
-    let task = &agreed.task.task;
-    if task.recurrence.is_some() || task.training.is_some() {
-        let message = "--follow is for challenges; join a feedback series with `fieldmark feedback join`, and a campaign with \
-            `fieldmark campaign join`";
-        return no("refused", message.to_owned());
-    }
-    if let Err(error) = contributor::suited(ctx, &agreed.task, &dataset, Mode::Isolated)? {
-        return Ok(Err(error));
-    }
-    let mut consent = Consent {
-        operator: agreed.challenge.author,
-        name: first.challenge.challenge.name.clone(),
-        challenge,
-        task: agreed.task.id,
-        window: task.window,
-        dataset,
-        epsilon_max,
-        delta: task.privacy.delta(),
-        is_ended: false,
-        windows: Vec::new(),
-    };
-    consent.track(&windows);
-    for window in &windows {
-        let is_ahead = matches!(stage(ctx, window)?, Stage::Open | Stage::Registered)
-            && (window.task.id == consent.task || window.task.task.window > consent.window);
-        if let Some(tracked) = consent
-            .windows
-            .iter_mut()
-            .find(|known| known.task == window.task.id)
-        {
-            tracked.due_at_ms = is_ahead.then_some(window.task.task.opens_at_ms);
-        }
-    }
-    let mut replaced = Vec::new();
-    for earlier in consents(&ctx.view)?
-        .into_iter()
-        .filter(|earlier| earlier.is_for(&windows))
-    {
-        replaced.push(earlier.key());
-        for window in earlier.windows {
-            if !consent.tracks(&window.task) {
-                consent.windows.push(Tracked {
-                    due_at_ms: None,
-                    skipped: None,
-                    ..window
-                });
+        let mut reply = Reply::Recorded(Vec::new());
+        let own = contributor::kept(&ctx.view, view.batch())?;
+        // A report with another dataset does not prevent a consent for later windows.
+        let is_taken = own.is_some_and(|own| own.state != State::Failed && own.dataset != dataset);
+        if stage(ctx, &view)? == Stage::Open && !is_taken {
+            match contributor.join_under(ctx, &mut consent, (&view, &dataset), (Mode::Isolated, None))? {
+                Ok(joined) => reply = joined,
+                refused => return Ok(refused),
             }
         }
+        // Windows that ended before the consent are not reported as skipped.
+        for window in &mut consent.windows {
+            if let Some(view) = tasks::task(&ctx.view, &window.task)?
+                && !matches!(stage(ctx, &view)?, Stage::Open | Stage::Registered)
+            {
+                window.due_at_ms = None;
+            }
+        }
+        consent.give(ctx, &view.task);
+        self.changed();
+        Ok(Ok(reply))
     }
-    if let Some(why) = consent.excess(&ctx.view, &consent.task)? {
-        return no("budget", format!("{why}; pass a larger limit"));
+
+    /// Ends the consent to the series of any record, and stops its unsent reports.
+    pub(crate) fn leave(
+        &mut self,
+        ctx: &mut Context<'_>,
+        contributor: &mut Contributor,
+        record: RecordId,
+    ) -> CommandResult {
+        let mut ending = of_series(&ctx.view, &record)?;
+        ending.retain(|consent| !consent.is_ended);
+        if !ending.iter().any(Consent::follows) {
+            let mut own = contributor::contributions(&ctx.view)?;
+            own.retain(|own| !own.state.ended() && ending.iter().any(|one| one.is_joined(&own.task)));
+            if own.is_empty() {
+                return refuse("not-found", "this node does not report to this series");
+            }
+            if !own.iter().any(contributor::Contribution::is_unsent) {
+                return refuse(
+                    "conflict",
+                    "the report has already been sent, so it cannot be withdrawn",
+                );
+            }
+        }
+        for consent in &mut ending {
+            consent.end(ctx)?;
+        }
+        self.changed();
+        Ok(Ok(Reply::Stopped(contributor.review(ctx)?)))
     }
-    Ok(Ok(Draft {
-        consent,
-        agreed: agreed.clone(),
-        replaced,
-    }))
 }
 
-/// Stores a consent, unless its window is open and cannot be joined.
-fn give(
+fn stage(ctx: &Context<'_>, view: &TaskView) -> Result<Stage, StoreError> {
+    let phase = batch::batch(&ctx.view, view.batch())?.phase;
+    Ok(lifecycle::stage(&view.task, phase, ctx.now))
+}
+
+/// Whether a due window needs no decision: it has a report, or it passed while this node was away.
+fn is_settled(ctx: &Context<'_>, scope: &Scope, view: &TaskView) -> Result<bool, StoreError> {
+    let is_closed = ctx.now.saturating_add(SKEW_MS) >= view.task.closes_at_ms;
+    let has_passed = match scope {
+        Scope::Feedback(_) => is_closed,
+        Scope::Campaign => {
+            is_closed
+                || batch::batch(&ctx.view, view.batch())?.phase != Phase::Open
+                || campaigns::is_over(&ctx.view, &view.task)?
+        }
+        _ => false,
+    };
+    let own = contributor::kept(&ctx.view, view.batch())?;
+    Ok(has_passed || own.is_some_and(|own| own.state != State::Failed))
+}
+
+/// Joins a due window, or records why not.
+fn decide(
     ctx: &mut Context<'_>,
     contributor: &mut Contributor,
-    blobs: &mut Blobs,
-    draft: Draft,
-) -> CommandResult {
-    let Draft {
-        consent,
-        agreed,
-        replaced,
-    } = draft;
-    let mut reply = Reply::Recorded(Vec::new());
-    let own = contributor::kept(&ctx.view, agreed.task.batch())?;
-    // A report with another dataset does not prevent a consent for later windows.
-    let is_taken = own.is_some_and(|own| own.state != State::Failed && own.dataset != consent.dataset);
-    if stage(ctx, &agreed)? == Stage::Open && !is_taken {
-        match contributor.join(ctx, blobs, consent.task, &consent.dataset)? {
-            Ok(joined) => reply = joined,
-            refused => return Ok(refused),
-        }
+    consent: &mut Consent,
+    task: RecordId,
+) -> Result<(), StoreError> {
+    if let Some(window) = consent.tracked_mut(&task) {
+        window.due_at_ms = None;
     }
-    let mut writes = Batch::new();
-    for key in replaced.into_iter().filter(|key| *key != consent.key()) {
-        writes.delete(Column::Meta, key);
+    let Choice {
+        scope, dataset, mode, ..
+    } = consent.choice.clone();
+    let view = match tasks::task(&ctx.view, &task)? {
+        Some(view) if !is_settled(ctx, &scope, &view)? => view,
+        _ => return Ok(()),
+    };
+    // An earlier join that failed does not exempt the window from the terms and the limit.
+    if let Some(window) = consent.tracked_mut(&task) {
+        window.is_joined = false;
     }
-    ctx.persist(writes);
-    consent.save(ctx);
-    let what = format!(
-        "agreed to report to every window of {} by {}, up to epsilon {} in total",
-        consent.title(),
-        consent.operator.short(),
-        consent.epsilon_max
-    );
-    let entry = Entry::new(Action::ConsentGiven, what)
-        .consent(consent.title())
-        .task(consent.task)
-        .to(agreed.task.task.committee.iter().map(|seat| seat.identity))
-        .dataset(&consent.dataset, "")
-        .privacy(consent.epsilon_max, consent.delta)
-        .mode(Mode::Isolated);
-    ctx.audit(entry);
-    Ok(Ok(reply))
-}
-
-fn end(ctx: &mut Context<'_>, contributor: &mut Contributor, mut consent: Consent) -> Result<(), StoreError> {
-    for window in &consent.windows {
-        // Most windows have no contribution that could still be withdrawn.
-        let _ = contributor.leave(ctx, window.task)?;
+    let mut verdict = contributor::permitted(ctx, consent, &view)?;
+    match (&scope, verdict.is_ok()) {
+        // Only a window that was agreed to may use up requests.
+        (Scope::Feedback(_), true) => verdict = feedback::finalise(ctx, &view, &dataset)?,
+        // The other participants need not wait for this node in every later round.
+        (Scope::Campaign, false) => consent.end(ctx)?,
+        _ => {}
     }
-    consent.is_ended = true;
-    consent.save(ctx);
-    let entry = Entry::new(
-        Action::ConsentEnded,
-        format!("stopped reporting to {}", consent.title()),
-    );
-    ctx.audit(
-        entry
-            .consent(consent.title())
-            .task(consent.task)
-            .dataset(&consent.dataset, ""),
-    );
+    if verdict.is_ok() {
+        let joined = contributor.join_under(ctx, consent, (&view, &dataset), (mode, None))?;
+        verdict = joined.map(drop);
+    }
+    if let (Err(error), Some(window)) = (verdict, consent.tracked_mut(&task)) {
+        window.skipped = Some(error.message.clone());
+        let is_challenge = matches!(scope, Scope::Challenge(_));
+        ctx.event(Event::Contribution {
+            task,
+            state: if is_challenge { "skipped" } else { "refused" }.to_owned(),
+            detail: error.message,
+        });
+    }
     Ok(())
 }

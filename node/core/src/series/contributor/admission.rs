@@ -1,21 +1,25 @@
-//! Every check a task must pass before this node's data is touched for it.
+//! Whether a report may leave ([`may_report`]), and whether a dataset and the clock allow making one.
 
 use fieldmark_api::challenges::Mode;
+use fieldmark_fl::privacy::Rho;
 use fieldmark_ledger::batch::{self as ledger_batch, Phase};
 use fieldmark_ledger::catalogue;
-use fieldmark_ledger::tasks::{self, ChallengeView, TaskView};
+use fieldmark_ledger::tasks::{ChallengeView, TaskView};
+use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::machine::StoreError;
 use fieldmark_protocol::release::Release;
-use fieldmark_protocol::task::{ColumnKind, Eligibility, Extra, Privacy, SKEW_MS, ScoreKind, Task};
-use fieldmark_protocol::{PublicKey, RecordId};
+use fieldmark_protocol::task::{ColumnKind, Eligibility, Extra, SKEW_MS, ScoreKind, Task};
+use fieldmark_results::Remedy;
 
-use super::{available_ms, contributions, free_at};
+use super::{available_ms, charge, contributions, free_at};
 use crate::aggregation::committee::CertifiedCommittee;
 use crate::aggregation::signing;
 use crate::kernel::context::Context;
 use crate::kernel::output::CommandError;
+use crate::kernel::own_log;
 use crate::privacy::datasets::Dataset;
 use crate::registry::lifecycle::phase_name;
+use crate::series::consent::{Consent, Scope};
 use crate::{aggregation::member, kernel::author, privacy::datasets, series::campaigns, series::feedback};
 
 type Verdict<T> = Result<T, CommandError>;
@@ -24,31 +28,149 @@ fn no<T>(code: &'static str, message: impl Into<String>) -> Verdict<T> {
     Err(CommandError::new(code, message))
 }
 
-/// The dataset whose source is to be charged, when this node may and can take part with it.
+/// A refusal or a failure of the store, so that checks can use `?` on both.
+#[derive(Debug, thiserror::Error)]
+enum Denied {
+    #[error(transparent)]
+    Refused(#[from] CommandError),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+fn checked<T>(checks: impl FnOnce() -> Result<T, Denied>) -> Result<Verdict<T>, StoreError> {
+    match checks() {
+        Ok(value) => Ok(Ok(value)),
+        Err(Denied::Refused(error)) => Ok(Err(error)),
+        Err(Denied::Store(error)) => Err(error),
+    }
+}
+
+/// Decides whether a report may leave, by consent, trust, mode, keys, policy and budget, and returns its recipients.
+///
+/// It runs for the preview, the join, each window, the charge and every upload, and reads no dataset. `source` is the data source
+/// that pays. It is `None` for a standing consent that is being given, whose windows are still to come.
+pub(in crate::series) fn may_report(
+    ctx: &Context<'_>,
+    consent: &Consent,
+    view: &TaskView,
+    mode: Mode,
+    source: Option<&str>,
+) -> Result<Verdict<CertifiedCommittee>, StoreError> {
+    checked(|| {
+        let (store, task) = (&ctx.view, &view.task);
+        consent
+            .objection(store, view)?
+            .map_or(Ok(()), |why| no("refused", why))?;
+        takes_unlabelled(task)?;
+        allowed(ctx, task)?;
+        // Only a consent to the whole series takes its windows or steps into trusted mode.
+        let is_agreed = mode == Mode::Isolated || mode == consent.choice.mode;
+        match consent.choice.scope {
+            Scope::Feedback(_) if is_agreed => supports_window(task, mode)?,
+            // In either mode, the node computes the reports of a campaign itself.
+            Scope::Campaign if is_agreed => supports(task, Mode::Isolated)?,
+            _ => supports(task, mode)?,
+        }
+        let committee = CertifiedCommittee::check(store, task)?.map_err(CommandError::from)?;
+        crate::kernel::company_policy::task(ctx, task, mode)??;
+        if mode == Mode::Isolated {
+            checkable(ctx, task)??;
+        }
+        // The remaining checks decide whether to charge, and a charged report has passed them.
+        if source
+            .map(|source| charge::is_paid(store, view, source))
+            .transpose()?
+            == Some(true)
+        {
+            return Ok(committee);
+        }
+        eligible(ctx, task)??;
+        crate::registry::access::earned::challenges::refusal(ctx, view)?.map_or(Ok(()), Err)?;
+        let Some(source) = source else {
+            consent.affords(store, &view.id, Rho::ZERO)??;
+            return Ok(committee);
+        };
+        feedback::agreed(store, view)??;
+        let reserve = campaigns::reserve(store, view)??;
+        // A challenge window counts from its join, and the owner may join one beyond the limit.
+        if task.training.is_some() || !consent.is_joined(&view.id) {
+            consent.affords(store, &view.id, reserve)??;
+        }
+        charge::reserved(store, view, source)??;
+        Ok(committee)
+    })
+}
+
+fn registered(ctx: &Context<'_>, dataset: &str) -> Result<Dataset, Denied> {
+    let missing = CommandError::new("not-found", format!("dataset '{dataset}' not found"));
+    Ok(datasets::dataset(&ctx.view, dataset)?.ok_or_else(|| missing.with(Remedy::AddDataset))?)
+}
+
+fn fits(task: &Task, data: &Dataset, mode: Mode) -> Verdict<()> {
+    fitting(task, data, mode).and_then(|()| has_columns(task, data))
+}
+
+/// The dataset of a standing consent, if it can be given.
+pub(in crate::series) fn suited(
+    ctx: &Context<'_>,
+    consent: &Consent,
+    view: &TaskView,
+) -> Result<Verdict<Dataset>, StoreError> {
+    checked(|| {
+        let (data, mode) = (registered(ctx, &consent.choice.dataset)?, consent.choice.mode);
+        may_report(ctx, consent, view, mode, None)??;
+        Ok(fits(&view.task, &data, mode).map(|()| data)?)
+    })
+}
+
+/// Whether a standing consent and its dataset allow a report to a window.
+pub(in crate::series) fn permitted(
+    ctx: &Context<'_>,
+    consent: &Consent,
+    view: &TaskView,
+) -> Result<Verdict<()>, StoreError> {
+    checked(|| {
+        let (data, mode) = (registered(ctx, &consent.choice.dataset)?, consent.choice.mode);
+        may_report(ctx, consent, view, mode, Some(&data.source))??;
+        Ok(fits(&view.task, &data, mode)?)
+    })
+}
+
+/// The dataset whose source is to be charged, when this node may and can join with it now.
 pub(super) fn admissible(
     ctx: &Context<'_>,
-    view: &TaskView,
-    dataset: &str,
+    consent: &Consent,
+    (view, dataset): (&TaskView, &str),
     mode: Mode,
 ) -> Result<Verdict<Dataset>, StoreError> {
-    // Only the enrolment of a campaign takes its steps into trusted mode.
-    if let Some(training) = &view.task.training
-        && campaigns::enrolment(&ctx.view, &training.campaign)?
-            .is_none_or(|own| own.mode != mode || own.dataset != dataset)
-        && let Err(error) = supports(&view.task, mode)
-    {
-        return Ok(Err(error));
-    }
-    let data = match suited(ctx, view, dataset, mode)? {
-        Ok(data) => data,
-        Err(error) => return Ok(Err(error)),
-    };
-    if let Err(error) = unchanged(ctx, view)? {
-        return Ok(Err(error));
-    }
-    if let Some(why) = campaigns::refusal(&ctx.view, view)? {
-        return Ok(no("refused", why));
-    }
+    checked(|| {
+        // The report of a node that is still unknown to others would be refused, and its charge wasted.
+        own_log::silence(ctx)?.map_or(Ok(()), |why| no("refused", why))?;
+        let data = registered(ctx, dataset)?;
+        // A window's requests are charged to the budget of its series, and to no other.
+        let is_window = feedback::members(&ctx.view, view.batch())?.is_some();
+        if consent.enrolment().map(|own| own.dataset.as_str()) != is_window.then_some(dataset) {
+            no::<()>(
+                "refused",
+                "this window takes this node's served requests, and no dataset",
+            )?;
+        }
+        // A larger budget does not help if the dataset or the time is wrong, so it is named last.
+        let paid = match may_report(ctx, consent, view, mode, Some(&data.source))? {
+            Err(error) if error.code != "budget" => return Err(error.into()),
+            verdict => verdict,
+        };
+        fits(&view.task, &data, mode)?;
+        if consent.is_duplicate(view) {
+            no::<()>("refused", "the same window was created twice")?;
+        }
+        in_time(ctx, view, mode)??;
+        Ok(paid.map(|_| data)?)
+    })
+}
+
+/// Whether the window is open, and this node has time for it.
+fn in_time(ctx: &Context<'_>, view: &TaskView, mode: Mode) -> Result<Verdict<()>, StoreError> {
     let clock = ctx.shared.clocks.remark("this machine");
     if ctx.now + SKEW_MS < view.task.opens_at_ms {
         let wait = (view.task.opens_at_ms - ctx.now).div_ceil(1_000);
@@ -77,58 +199,7 @@ pub(super) fn admissible(
         );
         return Ok(no("refused", message));
     }
-    Ok(affordable(ctx, view, &data)?.map(|()| data))
-}
-
-/// The dataset, when its owner's policy, its content and the task's list let it be reported about, whenever that is.
-pub(crate) fn suited(
-    ctx: &Context<'_>,
-    view: &TaskView,
-    dataset: &str,
-    mode: Mode,
-) -> Result<Verdict<Dataset>, StoreError> {
-    let Some(data) = datasets::dataset(&ctx.view, dataset)? else {
-        return Ok(no(
-            "not-found",
-            format!("dataset '{dataset}' not found; register it with `fieldmark data add`"),
-        ));
-    };
-    // A window's requests are charged to the budget of its series, and to no other.
-    let (is_window, enrolment) = (
-        feedback::members(&ctx.view, view.batch())?.is_some(),
-        feedback::enrolment(&ctx.view, view)?,
-    );
-    if (is_window || enrolment.is_some())
-        && !(is_window && enrolment.is_some_and(|own| own.dataset == dataset))
-    {
-        let message =
-            "this window takes this node's served requests, and no dataset; see `fieldmark feedback windows`";
-        return Ok(no("refused", message));
-    }
-    let fits = allowed(ctx, &view.task).and_then(|()| takes_unlabelled(&view.task));
-    let fits = fits.and_then(|()| match is_window {
-        true => supports_window(&view.task, mode),
-        // In either mode, the node computes the reports of a campaign itself.
-        false if view.task.training.is_some() => supports(&view.task, Mode::Isolated),
-        false => supports(&view.task, mode),
-    });
-    if let Err(error) = fits
-        .and_then(|()| fitting(&view.task, &data, mode))
-        .and_then(|()| has_columns(&view.task, &data))
-    {
-        return Ok(Err(error));
-    }
-    Ok(admitted(ctx, view, mode)?.map(|()| data))
-}
-
-/// Whether this node may report to the windows of a series in this mode.
-pub(crate) fn reportable(ctx: &Context<'_>, view: &TaskView, mode: Mode) -> Result<Verdict<()>, StoreError> {
-    let task = &view.task;
-    let fits = takes_unlabelled(task).and_then(|()| allowed(ctx, task));
-    match fits.and_then(|()| supports_window(task, mode)) {
-        Ok(()) => admitted(ctx, view, mode),
-        refused => Ok(refused),
-    }
+    Ok(Ok(()))
 }
 
 /// Whether a challenge, which the user reads before joining, describes the task that would get the report.
@@ -150,26 +221,6 @@ pub fn describes(challenge: &ChallengeView, task: &TaskView) -> Result<(), Comma
         "refused",
         format!("the challenge '{}' {why}", challenge.challenge.name),
     )
-}
-
-/// Whether the committee's keys are certified, the company policy allows the task, the task admits this identity, and its models
-/// can be obtained and run in this mode.
-fn admitted(ctx: &Context<'_>, view: &TaskView, mode: Mode) -> Result<Verdict<()>, StoreError> {
-    let task = &view.task;
-    if let Err(error) = CertifiedCommittee::check(&ctx.view, task)? {
-        return Ok(Err(error.into()));
-    }
-    if let Err(error) = crate::kernel::company_policy::task(ctx, task, mode)? {
-        return Ok(Err(error));
-    }
-    if let Err(error) = eligible(ctx, task)? {
-        return Ok(Err(error));
-    }
-    match crate::registry::access::earned::challenges::refusal(ctx, view)? {
-        Some(error) => Ok(Err(error)),
-        None if mode == Mode::Isolated => checkable(ctx, task),
-        None => Ok(Ok(())),
-    }
 }
 
 /// Whether a feedback window can be evaluated in this mode.
@@ -277,7 +328,7 @@ fn takes_unlabelled(task: &Task) -> Verdict<()> {
 
 /// Whether each model answers a record by that record alone: programs where this node's owner vouches for their author, others
 /// by how they run. Releases that are not known here yet are asked about again once they are.
-pub(super) fn checkable(ctx: &Context<'_>, task: &Task) -> Result<Verdict<()>, StoreError> {
+fn checkable(ctx: &Context<'_>, task: &Task) -> Result<Verdict<()>, StoreError> {
     for id in &task.statistics.releases {
         let Some(found) = catalogue::release(&ctx.view, id)? else {
             continue;
@@ -347,103 +398,6 @@ fn eligible(ctx: &Context<'_>, task: &Task) -> Result<Verdict<()>, StoreError> {
             "this identity is not on the task's list of eligible contributors",
         ),
     })
-}
-
-/// Whether the task is not another version of one that this node joined before: an operator that changes
-/// a task after people joined it must give it another name.
-pub(crate) fn unchanged(ctx: &Context<'_>, view: &TaskView) -> Result<Verdict<()>, StoreError> {
-    // For a series, what counts is the window that the owner agreed to last.
-    let joined = match feedback::enrolment(&ctx.view, view)?.and_then(|enrolment| enrolment.task) {
-        Some(agreed) => vec![agreed],
-        None => contributions(&ctx.view)?
-            .iter()
-            .map(|joined| joined.task)
-            .collect(),
-    };
-    for joined in joined.iter().filter(|joined| **joined != view.id) {
-        let Some(before) = tasks::task(&ctx.view, joined)? else {
-            continue;
-        };
-        // A campaign that is over may leave its name to another, which is joined anew.
-        if let (Some(before), Some(now)) = (campaign(&before.task), campaign(&view.task))
-            && before != now
-        {
-            continue;
-        }
-        if before.author != view.author || before.task.name != view.task.name {
-            continue;
-        }
-        if let Some(what) = difference(&before.task, &view.task) {
-            return Ok(no(
-                "refused",
-                format!(
-                    "the task '{}' has changed since this node joined it as {}: {what}",
-                    view.task.name,
-                    before.id.short()
-                ),
-            ));
-        }
-    }
-    Ok(Ok(()))
-}
-
-fn campaign(task: &Task) -> Option<RecordId> {
-    task.training.as_ref().map(|training| training.campaign)
-}
-
-/// How two tasks of one name differ, but for their windows.
-fn difference(before: &Task, now: &Task) -> Option<String> {
-    let promise = |privacy: &Privacy| (privacy.epsilon_micro, privacy.delta_pico);
-    let mut now = now.clone();
-    crate::specs::challenges::edges::disregard(&mut now.statistics.extra, &before.statistics.extra);
-    // New releases change the noise too. `feedback::agreed` checks them.
-    let follows = before
-        .recurrence
-        .is_some_and(|recurrence| recurrence.follows_releases);
-    if follows && promise(&before.privacy) == promise(&now.privacy) {
-        now.statistics.releases.clone_from(&before.statistics.releases);
-        now.privacy = before.privacy;
-    }
-    // The noise of a round follows from its campaign, which may give each its own.
-    if before.round().is_some() && now.round().is_some() && campaign(before) == campaign(&now) {
-        now.privacy.sigma_squared = before.privacy.sigma_squared;
-    }
-    let (a, b, now) = (&before.privacy, &now.privacy, &now);
-    if a != b && promise(a) == promise(b) {
-        return Some("the same epsilon with different noise".to_owned());
-    }
-    if a != b {
-        return Some(format!(
-            "epsilon {} at delta {:e} before, {} at {:e} now",
-            a.epsilon(),
-            a.delta(),
-            b.epsilon(),
-            b.delta()
-        ));
-    }
-    // How many reports a round of training waits for, and which one it is, follows from the campaign.
-    let rest = |task: &Task| Task {
-        window: 0,
-        opens_at_ms: 0,
-        closes_at_ms: 0,
-        reports_expected: if task.training.is_some() {
-            0
-        } else {
-            task.reports_expected
-        },
-        training: None,
-        ..task.clone()
-    };
-    if before.committee != now.committee {
-        return Some("different committee".to_owned());
-    }
-    if before.statistics != now.statistics {
-        return Some("different statistics".to_owned());
-    }
-    if rest(before) != rest(now) {
-        return Some("different rules for who contributes and when".to_owned());
-    }
-    (before.window == now.window).then(|| "the same window was created twice".to_owned())
 }
 
 /// Whether the data has the columns of the task's contract. Only their names count, never their values.
@@ -588,15 +542,6 @@ fn answering(extra: &Extra, data: &Dataset) -> Verdict<()> {
     Ok(())
 }
 
-/// Whether the source's filter can pay, without charging it yet.
-pub(crate) fn affordable(
-    ctx: &Context<'_>,
-    view: &TaskView,
-    data: &Dataset,
-) -> Result<Verdict<()>, StoreError> {
-    Ok(super::charge::reserved(&ctx.view, view, &data.source)?.map(drop))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -653,18 +598,6 @@ mod tests {
     }
 
     #[test]
-    fn a_task_that_goes_on_in_another_window_is_the_same() {
-        let before = Task::example();
-        let next = Task {
-            window: before.window + 1,
-            opens_at_ms: before.closes_at_ms,
-            closes_at_ms: before.closes_at_ms + 1_000,
-            ..before.clone()
-        };
-        assert_eq!(difference(&before, &next), None);
-    }
-
-    #[test]
     fn a_preference_needs_preferences_and_the_two_models_they_are_about() {
         let mut task = Task::example();
         let refused =
@@ -685,26 +618,5 @@ mod tests {
         assert_eq!(refused(&task, &data), Ok(()));
         data.attributes = None;
         assert_eq!(refused(&task, &data), Ok(()));
-    }
-
-    #[test]
-    fn a_task_that_changed_says_how() {
-        let before = Task::example();
-        let changed = |change: &dyn Fn(&mut Task)| {
-            let mut now = Task {
-                window: 1,
-                ..before.clone()
-            };
-            change(&mut now);
-            difference(&before, &now).unwrap()
-        };
-        assert!(changed(&|t| t.privacy.epsilon_micro *= 2).starts_with("epsilon 2 at delta 1e-6 before, 4"));
-        assert_eq!(changed(&|t| t.committee.reverse()), "different committee");
-        assert_eq!(
-            changed(&|t| t.statistics.records_max += 1),
-            "different statistics"
-        );
-        assert!(changed(&|t| t.min_batch += 1).starts_with("different rules"));
-        assert_eq!(changed(&|t| t.window = 0), "the same window was created twice");
     }
 }

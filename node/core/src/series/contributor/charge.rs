@@ -13,6 +13,13 @@ use super::{charge_id, contributions};
 use crate::kernel::output::CommandError;
 use crate::{aggregation::params, privacy::budgets, series::feedback};
 
+/// Whether the source holds a charge for the task.
+pub(super) fn is_paid(store: &dyn Read, view: &TaskView, source: &str) -> Result<bool, StoreError> {
+    let filter = budgets::closed(budgets::filter(store, source))?.ok().flatten();
+    let charge = filter.and_then(|filter| filter.charge(&charge_id(view.batch())));
+    Ok(charge.is_some_and(|charge| charge.state != ChargeState::Refunded))
+}
+
 /// The source's filter with the task's charge reserved, or why it cannot pay. The caller stores it with what it pays for.
 pub(super) fn reserved(
     store: &dyn Read,

@@ -1,25 +1,23 @@
 //! From models to a measurement. Whatever can fail without a record's doing fails before the budget is reserved, and
 //! costs nothing; from then on there is a report, whatever the records do to the models.
 
-use fieldmark_api::challenges::{LocalCounts, Mode, ScoredSums};
-use fieldmark_fl::budget::ChargeState;
+use fieldmark_api::challenges::{LocalCounts, ScoredSums};
 use fieldmark_fl::schema::{Measurement, Schema};
 use fieldmark_ledger::batch::{self as ledger_batch, Phase};
 use fieldmark_ledger::tasks::{self, TaskView};
-use fieldmark_protocol::RecordId;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Batch, StoreError};
 use fieldmark_protocol::task::{SKEW_MS, Task};
 
-use super::{Contribution, Contributor, Schedule, State, admission, because, charge_id, free_at};
-use crate::aggregation::committee::CertifiedCommittee;
-use crate::kernel::context::{CommandResult, Context, Work};
-use crate::kernel::output::{CommandError, Reply};
+use super::upload::recheck;
+use super::{Contribution, Contributor, Schedule, State, because, charge_id, free_at};
+use crate::kernel::context::{Context, Work};
+use crate::kernel::output::CommandError;
 use crate::privacy::datasets::{self, Pinned};
 use crate::registry::blobs::{self, Blobs};
 use crate::series::campaigns::{self, Lesson};
 use crate::series::jobs::ModelJob;
-use crate::{aggregation::params, privacy::budgets, series::feedback};
+use crate::{aggregation::params, privacy::budgets};
 
 impl Contribution {
     /// The dataset as it was joined with.
@@ -63,16 +61,12 @@ impl Contributor {
         if !complete || is_taken {
             return Ok(());
         }
-        let permitted = match feedback::agreed(&ctx.view, view)? {
-            Ok(()) if contribution.mode == Mode::Isolated => admission::checkable(ctx, task)?,
-            verdict => verdict,
-        };
-        if let Err(error) = permitted {
-            return self.refuse(ctx, contribution, &error.message);
-        }
         let Some(lesson) = lesson(ctx, task)? else {
             return Ok(());
         };
+        if let Err(error) = recheck(ctx, view, contribution)? {
+            return self.refuse(ctx, contribution, &error.message);
+        }
         let job = ModelJob::Trial {
             batch,
             dataset: contribution.pinned(),
@@ -105,6 +99,9 @@ impl Contributor {
         let Some((contribution, view)) = self.waiting(ctx, batch, &State::Joined)? else {
             return Ok(());
         };
+        if let Err(error) = recheck(ctx, &view, &contribution)? {
+            return self.refuse(ctx, &contribution, &error.message);
+        }
         let planned = result.and_then(|work_ms| Schedule::new(ctx.now, work_ms, &view.task));
         let reserved = match planned {
             Ok(schedule) => charge(ctx, &view, &contribution)?.map(|writes| (schedule, writes)),
@@ -231,22 +228,6 @@ impl Contributor {
         Ok(true)
     }
 
-    /// The owner ends a contribution whose report has not left.
-    pub(crate) fn leave(&mut self, ctx: &mut Context<'_>, task: RecordId) -> CommandResult {
-        let Some(contribution) = self.active.values().find(|one| one.task == task).cloned() else {
-            let message = "this node has no contribution to this challenge under way";
-            return Ok(Err(CommandError::new("not-found", message)));
-        };
-        if contribution.state != State::Joined && !contribution.schedule.held_back {
-            let message = "the report has already been sent, so it cannot be withdrawn";
-            return Ok(Err(CommandError::new("conflict", message)));
-        }
-        let detail =
-            "you left before the report was sent, so nothing is charged; you can join again".to_owned();
-        self.withhold(ctx, &contribution, detail, true)?;
-        Ok(Ok(Reply::Refunded))
-    }
-
     /// Ends a contribution of which nothing has left, and gives its charge back.
     pub(super) fn withhold(
         &mut self,
@@ -286,18 +267,6 @@ fn charge(
 ) -> Result<Result<Batch, CommandError>, StoreError> {
     if let Err(error) = datasets::pinned(&ctx.view, &contribution.pinned())? {
         return Ok(Err(error));
-    }
-    if let Err(error) = CertifiedCommittee::check(&ctx.view, &view.task)? {
-        return Ok(Err(error.into()));
-    }
-    // Several steps of a campaign may have been joined at once, and its owner may have left it.
-    let allowed = (
-        contribution.dataset.as_str(),
-        contribution.epsilon_max,
-        contribution.mode,
-    );
-    if let Err(detail) = campaigns::pays(ctx, view, allowed)? {
-        return Ok(Err(CommandError::new("refused", detail)));
     }
     let filter = super::charge::reserved(&ctx.view, view, &contribution.source)?;
     Ok(filter.map(|filter| {

@@ -15,8 +15,8 @@ use super::{State, charge_id, contributions};
 use crate::aggregation::params;
 use crate::kernel::context::{CommandResult, Context};
 use crate::kernel::output::{CommandError, Reply};
-use crate::kernel::own_log;
 use crate::privacy::{budgets, datasets};
+use crate::series::consent::Consent;
 
 /// What joining a task with a dataset would cost, and why it would be refused.
 #[derive(Debug, Clone, PartialEq)]
@@ -74,10 +74,8 @@ fn refusal(
             before.describe(&view.task.name),
         )));
     }
-    if let Some(why) = own_log::silence(ctx)? {
-        return Ok(Some(CommandError::new("refused", why)));
-    }
-    Ok(admissible(ctx, view, dataset, mode)?.err())
+    let consent = Consent::single(&ctx.view, view, dataset, mode)?;
+    Ok(admissible(ctx, &consent, (view, dataset), mode)?.err())
 }
 
 /// What a charge of `rho` for a task costs of the data source's budget, and of the organisation's.

@@ -1,6 +1,8 @@
 //! A report on its way to the leader: sent again until it is answered, and what the answer means.
 
-use fieldmark_ledger::{identity, tasks};
+use fieldmark_api::consents::StoppedReport;
+use fieldmark_ledger::identity;
+use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_protocol::report::Receipt;
@@ -9,10 +11,12 @@ use fieldmark_protocol::wire;
 use fieldmark_protocol::wire::{rpc_request, rpc_response};
 use prost::Message;
 
-use super::{Contribution, Contributor, OUTBOX, RETRY_MS, State, inclusion, key, uploaded_id};
-use crate::aggregation::committee::{Cause, CertifiedCommittee};
+use super::{Contribution, Contributor, OUTBOX, RETRY_MS, State, inclusion, kept, key, uploaded_id};
+use crate::aggregation::committee::{Cause, CertifiedCommittee, UNCERTIFIED};
 use crate::kernel::context::{Context, Purpose};
+use crate::kernel::output::CommandError;
 use crate::kernel::rpc::RefusalCode;
+use crate::series::consent;
 
 /// Tries, one a second, after which people are told that the leader cannot be reached.
 const TRIES_UNTOLD: u32 = 5;
@@ -20,12 +24,8 @@ const TRIES_UNTOLD: u32 = 5;
 const REFUSAL_MAX: usize = 200;
 
 impl Contributor {
-    pub(super) fn upload(
-        &mut self,
-        ctx: &mut Context<'_>,
-        task: &Task,
-        batch: BatchId,
-    ) -> Result<(), StoreError> {
+    pub(super) fn upload(&mut self, ctx: &mut Context<'_>, view: &TaskView) -> Result<(), StoreError> {
+        let (task, batch) = (&view.task, view.batch());
         let waiting = ctx
             .shared
             .requests
@@ -49,7 +49,7 @@ impl Contributor {
         }
         self.upload_at.insert(batch, ctx.now + RETRY_MS);
         let Some(leader) = self
-            .recipients(ctx, task, batch)?
+            .recipients(ctx, view)?
             .and_then(|committee| committee.leader())
         else {
             return Ok(());
@@ -68,26 +68,53 @@ impl Contributor {
         Ok(())
     }
 
-    /// The committee, if its keys are still valid. Otherwise a report that never left is dropped and refunded, and one that may
+    /// The committee, if the report may still leave. Otherwise a report that never left is dropped and refunded, and one that may
     /// have arrived stays charged. A missing certificate can still sync, so the report waits for it.
     pub(super) fn recipients(
         &mut self,
         ctx: &mut Context<'_>,
-        task: &Task,
-        batch: BatchId,
+        view: &TaskView,
     ) -> Result<Option<CertifiedCommittee>, StoreError> {
-        let error = match CertifiedCommittee::check(&ctx.view, task)? {
+        let Some(own) = self.active.get(&view.batch()).cloned() else {
+            return Ok(None);
+        };
+        let error = match recheck(ctx, view, &own)? {
             Ok(committee) => return Ok(Some(committee)),
             Err(error) => error,
         };
-        match self.active.get(&batch).cloned() {
-            Some(held) if held.schedule.held_back && error.cause != Cause::NoCertificate => {
-                let detail = format!("the report was not sent, so the charge was refunded: {error}");
-                self.withhold(ctx, &held, detail, true)?;
-            }
-            _ => self.hindered(ctx, batch, format!("uploading is suspended ({error})")),
+        let may_sync = error.code == UNCERTIFIED
+            && CertifiedCommittee::check(&ctx.view, &view.task)?
+                .is_err_and(|key| key.cause == Cause::NoCertificate);
+        if own.is_unsent() && !may_sync {
+            let detail = format!(
+                "the report was not sent, so nothing is charged for it: {}",
+                error.message
+            );
+            self.withhold(ctx, &own, detail, true)?;
+        } else {
+            self.hindered(
+                ctx,
+                view.batch(),
+                format!("uploading is suspended ({})", error.message),
+            );
         }
         Ok(None)
+    }
+
+    /// Stops every unsent report that may no longer leave, and returns them.
+    pub(crate) fn review(&mut self, ctx: &mut Context<'_>) -> Result<Vec<StoppedReport>, StoreError> {
+        let mut stopped = Vec::new();
+        for batch in self.batches() {
+            if self.active.get(&batch).is_some_and(Contribution::is_unsent)
+                && let Some(view) = tasks::task(&ctx.view, &batch.task)?
+                && self.recipients(ctx, &view)?.is_none()
+                && let Some(ended) = kept(&ctx.view, batch)?.filter(|own| own.state.ended())
+            {
+                let (name, window, reason) = (view.task.name, batch.window, ended.detail);
+                stopped.push(StoppedReport { name, window, reason });
+            }
+        }
+        Ok(stopped)
     }
 
     /// The leader is not connected. That is told once it is no matter of a moment.
@@ -199,6 +226,18 @@ impl Contributor {
             _ => {}
         }
         Ok(())
+    }
+}
+
+/// Whether a contribution that is under way may still report.
+pub(super) fn recheck(
+    ctx: &Context<'_>,
+    view: &TaskView,
+    own: &Contribution,
+) -> Result<Result<CertifiedCommittee, CommandError>, StoreError> {
+    match consent::of_task(&ctx.view, &view.id)? {
+        Some(consent) => super::may_report(ctx, &consent, view, own.mode, Some(&own.source)),
+        None => Ok(Err(CommandError::new("refused", "no consent covers it"))),
     }
 }
 

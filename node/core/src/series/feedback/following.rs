@@ -9,9 +9,9 @@ use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::{METRIC_VERSION, RELEASES_MAX, Task};
 
-use super::enrolment;
 use crate::aggregation::params;
 use crate::kernel::output::CommandError;
+use crate::series::consent;
 use crate::specs::challenges::{edges, ranking};
 
 /// The most new releases of one model that enter a window.
@@ -86,7 +86,8 @@ pub(crate) fn agreed(
     store: &dyn Read,
     view: &tasks::TaskView,
 ) -> Result<Result<(), CommandError>, StoreError> {
-    let joined = enrolment(store, view)?.and_then(|enrolment| enrolment.task);
+    let consent = consent::of_task(store, &view.id)?.filter(|one| one.enrolment().is_some());
+    let joined = consent.map(|one| one.terms_of(view.task.window));
     let Some(joined) = joined.map(|id| tasks::task(store, &id)).transpose()?.flatten() else {
         return Ok(Ok(()));
     };

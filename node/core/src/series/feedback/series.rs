@@ -35,7 +35,7 @@ pub(crate) struct Series {
 
 impl Series {
     /// `None` for a task that does not recur.
-    pub(super) fn of(task: &Task, enrolment: &Enrolment) -> Option<Self> {
+    pub(crate) fn of(task: &Task, enrolment: &Enrolment) -> Option<Self> {
         let recurrence = task.recurrence?;
         let passed = recurrence.period_ms.saturating_mul(task.window);
         // One window fills, one is open, and others wait for labels.

@@ -1,0 +1,113 @@
+//! Moves the consents of earlier releases into the table. The driver commits all writes of a start at once, so a node that is
+//! killed has either the old rows or the new ones. A row whose records are missing waits for a later start.
+
+use fieldmark_ledger::campaigns as ledger;
+use fieldmark_ledger::tasks;
+use fieldmark_protocol::RecordId;
+use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
+use serde::{Deserialize, Serialize};
+
+use super::{Choice, Consent, Scope, Tracked};
+use crate::kernel::audit::Cause;
+use crate::kernel::context::Context;
+use crate::kernel::table::Table;
+use crate::series::{campaigns, contributor, feedback};
+
+/// By agreed challenge.
+const CHALLENGES: Table<Standing> = Table::new(Column::Meta, b"consent/");
+/// By operator and name.
+const FEEDBACK: Table<feedback::Enrolment> = Table::new(Column::Served, b"w");
+/// Why a feedback window was skipped, by batch.
+const SKIPPED: Table<String> = Table::new(Column::Served, b"f");
+const CAMPAIGNS: Table<campaigns::Enrolment> = Table::new(Column::Contributions, b"c");
+/// Present in `Column::Meta` once single joins have consents.
+pub(super) const MIGRATED: &[u8] = b"migrated/joins";
+
+#[derive(Serialize, Deserialize)]
+struct Standing {
+    challenge: RecordId,
+    task: RecordId,
+    dataset: String,
+    epsilon_max: f64,
+    is_ended: bool,
+    windows: Vec<Tracked>,
+}
+
+/// Runs at every start, before anything reads a consent.
+pub(crate) fn migrate(ctx: &mut Context<'_>) -> Result<(), StoreError> {
+    let mut writes = Batch::new();
+    for old in CHALLENGES.all(&ctx.view)? {
+        if let Some(view) = tasks::task(&ctx.view, &old.task)? {
+            let choice = Choice {
+                scope: Scope::Challenge(old.challenge),
+                dataset: old.dataset,
+                epsilon_max: Some(old.epsilon_max),
+                ..Choice::default()
+            };
+            let mut consent = Consent::new(&ctx.view, &view, choice)?;
+            (consent.is_ended, consent.windows) = (old.is_ended, old.windows);
+            CHALLENGES.delete(&mut writes, old.challenge.as_bytes());
+            carry_over(ctx, &mut writes, consent)?;
+        }
+    }
+    for mut old in FEEDBACK.all(&ctx.view)? {
+        if let Some(view) = agreed_window(&ctx.view, &old)? {
+            old.task = Some(view.id);
+            FEEDBACK.delete(
+                &mut writes,
+                &[old.operator.as_bytes().as_slice(), old.name.as_bytes()].concat(),
+            );
+            let consent = feedback::consent_to(&ctx.view, &view, old)?;
+            carry_over(ctx, &mut writes, consent)?;
+        }
+    }
+    for old in CAMPAIGNS.all(&ctx.view)? {
+        if let Some(view) = ledger::campaign(&ctx.view, &old.campaign)? {
+            CAMPAIGNS.delete(&mut writes, old.campaign.as_bytes());
+            let (consent, _) = campaigns::consent_to(&ctx.view, &view, &old)?;
+            carry_over(ctx, &mut writes, consent)?;
+        }
+    }
+    if ctx.view.get(Column::Meta, MIGRATED)?.is_none() {
+        for own in contributor::contributions(&ctx.view)? {
+            let is_single = own.epsilon_max.is_none() && !matches!(own.cause, Some(Cause::Consent(_)));
+            if let Some(view) = tasks::task(&ctx.view, &own.task)?.filter(|_| is_single && !own.state.ended())
+            {
+                Consent::single(&ctx.view, &view, &own.dataset, own.mode)?.save(ctx);
+            }
+        }
+        writes.put(Column::Meta, MIGRATED, b"1".to_vec());
+    }
+    ctx.persist(writes);
+    Ok(())
+}
+
+/// Saves a consent with the decisions that were made under its old row.
+fn carry_over(ctx: &mut Context<'_>, writes: &mut Batch, mut consent: Consent) -> Result<(), StoreError> {
+    for window in &mut consent.windows {
+        if let Some(reason) = SKIPPED.get(&ctx.view, &window.batch().key())? {
+            SKIPPED.delete(writes, &window.batch().key());
+            (window.due_at_ms, window.skipped) = (None, Some(reason));
+        }
+        if contributor::kept(&ctx.view, window.batch())?.is_some() {
+            (window.is_joined, window.due_at_ms, window.skipped) = (!consent.is_ended, None, None);
+        }
+    }
+    consent.save(ctx);
+    Ok(())
+}
+
+/// Enrolments of release 0.2.0 do not name the agreed window. It is the first that they reported to, or else the first.
+fn agreed_window(store: &dyn Read, old: &feedback::Enrolment) -> Result<Option<tasks::TaskView>, StoreError> {
+    if let Some(task) = old.task {
+        return tasks::task(store, &task);
+    }
+    let (own, mut windows) = (contributor::contributions(store)?, tasks::tasks(store)?);
+    windows.retain(|view| {
+        view.task.recurrence.is_some() && (view.author, &view.task.name) == (old.operator, &old.name)
+    });
+    Ok(windows.into_iter().min_by_key(|view| {
+        let is_reported = own.iter().any(|one| one.task == view.id);
+        (!is_reported, view.task.window, view.task.opens_at_ms)
+    }))
+}
