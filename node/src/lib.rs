@@ -10,6 +10,7 @@ pub mod http;
 pub mod inference;
 pub mod private_eval;
 pub mod services;
+mod support;
 pub mod training;
 
 pub use daemon::run::{NodeError, RunOptions, offline, run};

@@ -21,8 +21,8 @@ use fieldmark_protocol::task::{Statistic, Statistics, Task};
 use crate::datasets::split::{is_held_out, never_trains};
 use crate::datasets::{registered, without_sizes};
 use crate::home::now_ms;
-use crate::services::blocking;
 use crate::services::handle::NodeHandle;
+use crate::support::{blocking, invalid, storage};
 
 mod answers;
 #[cfg(test)]
@@ -107,14 +107,6 @@ pub(crate) fn may_pass(error: &CommandError) -> bool {
 pub(crate) fn is_open(node: &NodeHandle, batch: BatchId) -> bool {
     let view = tasks::task(&node.store, &batch.task);
     matches!(view, Ok(Some(view)) if now_ms() < view.task.closes_at_ms)
-}
-
-fn storage(error: impl std::fmt::Display) -> CommandError {
-    CommandError::new("storage", error.to_string())
-}
-
-fn invalid(error: impl std::fmt::Display) -> CommandError {
-    CommandError::new("invalid", error.to_string())
 }
 
 fn task_of(node: &NodeHandle, batch: BatchId) -> Result<Task, CommandError> {

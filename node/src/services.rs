@@ -11,13 +11,3 @@ pub mod search;
 pub(crate) mod sharing;
 pub mod traffic;
 pub mod webhook;
-
-use fieldmark_results::CommandError;
-
-/// Runs disk work or a long computation off the async threads.
-pub(crate) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, CommandError> + Send + 'static,
-) -> Result<T, CommandError> {
-    let done = tokio::task::spawn_blocking(work).await;
-    done.unwrap_or_else(|_| Err(CommandError::new("storage", "a background job was interrupted")))
-}

@@ -1,7 +1,7 @@
 //! Does what the machines ask for: messages, jobs, timers and answers.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use fieldmark_blobs::BlobEndpoint;
@@ -16,6 +16,7 @@ use super::network;
 use crate::private_eval;
 use crate::services::handle::NodeHandle;
 use crate::services::{downloads, webhook};
+use crate::support::lock;
 use crate::training::improve;
 
 /// Evaluations and downloads worked on at a time; others wait.
@@ -117,12 +118,9 @@ fn report(output: Output, handle: &NodeHandle) {
     let counters = &handle.counters;
     match output {
         Output::Reply { id, result } => handle.reply(id, result),
-        Output::Holdings(now) => *counters.holdings.lock().unwrap_or_else(PoisonError::into_inner) = now,
+        Output::Holdings(now) => *lock(&counters.holdings) = now,
         Output::Clock { ahead_ms } => {
-            *counters
-                .clock_ahead_ms
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner) = ahead_ms;
+            *lock(&counters.clock_ahead_ms) = ahead_ms;
         }
         Output::Event(event) => {
             if let Event::Misbehaviour { task, detail, .. } = &event {

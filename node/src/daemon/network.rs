@@ -1,8 +1,8 @@
 //! Translates between the machines and the libp2p shell. Decides nothing.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use fieldmark_blobs::{BlobEndpoint, Carrier};
@@ -19,6 +19,7 @@ use tokio::time::Instant;
 
 use super::reach;
 use crate::services::handle::{self, Counters, Met, NodeHandle, Reachable};
+use crate::support::lock;
 
 /// Peers up to which another one may know much that this node does not.
 const TELLING_PEERS: usize = 4;
@@ -89,7 +90,7 @@ fn is_elsewhere(addr: &Multiaddr) -> bool {
 
 /// What a net event is to the machines, if anything.
 fn input(event: NetEvent, counters: &Counters) -> Option<Input> {
-    let peers = || counters.peers.lock().unwrap_or_else(PoisonError::into_inner);
+    let peers = || lock(&counters.peers);
     Some(match event {
         NetEvent::Connected { peer, addr, inbound } => {
             if inbound && is_elsewhere(&addr) {
@@ -261,7 +262,7 @@ impl Reached {
         // Routers pass on libp2p's ports alone.
         let blobs = reach::blobs(&reach::told(&self.announce, &self.listening), self.blobs);
         let multiaddrs: Vec<_> = told.iter().map(ToString::to_string).collect();
-        *counters.reachable.lock().unwrap_or_else(PoisonError::into_inner) = Reachable {
+        *lock(&counters.reachable) = Reachable {
             addresses: told.iter().map(|addr| handle::named(addr, node)).collect(),
             from: reach::from_where(&told),
             multiaddrs: multiaddrs.clone(),

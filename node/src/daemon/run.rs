@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use fieldmark_blobs::{BlobEndpoint, BlobServer, Carrier};
@@ -32,6 +32,7 @@ use crate::http::hub::HubOptions;
 use crate::inference::runners::Runners;
 use crate::services::handle::{NodeHandle, Parts, Ready};
 use crate::services::webhook::{self, Authorities};
+use crate::support::lock;
 
 /// Longest wait for the first address of the network.
 const FIRST_ADDRESS: Duration = Duration::from_secs(5);
@@ -180,7 +181,7 @@ pub async fn run(home: Home, options: RunOptions, on_ready: impl FnOnce(&Ready))
     let _ = inputs
         .send(reached.tell(&handle.counters, home.node_key.public().as_bytes()))
         .await;
-    *handle.ready.lock().unwrap_or_else(PoisonError::into_inner) = Some(ready.clone());
+    *lock(&handle.ready) = Some(ready.clone());
     home.write_api_address(ready.api)?;
 
     let mut tasks = JoinSet::new();

@@ -2,9 +2,11 @@
 
 use std::collections::VecDeque;
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use fieldmark_node_data::{DataError, DatasetFile, ReadOptions};
+
+use crate::support::lock;
 
 /// Most datasets that are kept in mind; the oldest one goes first.
 const KEPT_MAX: usize = 16;
@@ -34,7 +36,7 @@ impl Checked {
 
     /// The dataset, if it was checked and has not been written since.
     pub(crate) fn known(&self, path: &str, reading: &ReadOptions) -> Option<DatasetFile> {
-        let (files, key) = (self.lock(), key(path.as_ref(), reading));
+        let (files, key) = (lock(&self.0), key(path.as_ref(), reading));
         let (_, file) = files.iter().find(|(known, _)| *known == key)?;
         file.again()
     }
@@ -43,16 +45,12 @@ impl Checked {
     pub(crate) fn keep(&self, file: &DatasetFile) {
         let Some(file) = file.again() else { return };
         let key = key(file.path(), file.reading());
-        let mut files = self.lock();
+        let mut files = lock(&self.0);
         files.retain(|(known, _)| *known != key);
         files.push_back((key, file));
         if files.len() > KEPT_MAX {
             files.pop_front();
         }
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, VecDeque<(String, DatasetFile)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -8,7 +8,7 @@
 mod features;
 mod language;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use fieldmark_api::feedback::CalibrationDrift;
 use fieldmark_api::node::FeatureDrift;
@@ -16,6 +16,8 @@ use fieldmark_fl::drift::{Calibration, Finding, Outlyingness, Reference, Watch};
 use fieldmark_node_core::served::Prediction;
 use fieldmark_serving::Observer;
 use fieldmark_tensors::Tensor;
+
+use crate::support::lock;
 
 pub use features::Features;
 
@@ -108,11 +110,7 @@ impl DriftWatch {
     /// How each feature stands.
     #[must_use]
     pub fn findings(&self) -> Vec<FeatureDrift> {
-        self.lock().findings().into_iter().map(feature).collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Watch> {
-        self.watch.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.watch).findings().into_iter().map(feature).collect()
     }
 }
 
@@ -135,7 +133,7 @@ fn feature(found: Finding) -> FeatureDrift {
 impl Observer for DriftWatch {
     fn answered(&self, inputs: &[Tensor], outputs: &[Tensor]) {
         let rows = self.features.rows(inputs, outputs, ROWS_MAX);
-        let mut watch = self.lock();
+        let mut watch = lock(&self.watch);
         rows.iter().for_each(|row| watch.add(row));
     }
 

@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 use tokio::runtime::Handle;
 
 use crate::inference::runners::ask;
+use crate::support::invalid;
 
 /// Somebody waits, so there are so many times fewer questions than `fieldmark explain` asks.
 const FEWER: usize = 4;
@@ -178,10 +179,6 @@ fn decoder(signature: &Signature) -> Result<Decoder, CommandError> {
         ))),
         decoder => Ok(decoder),
     }
-}
-
-fn invalid(message: String) -> CommandError {
-    CommandError::new("invalid", message)
 }
 
 /// Why the questions ended.

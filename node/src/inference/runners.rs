@@ -6,7 +6,7 @@ pub mod laid_out;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use fieldmark_api::node::Drifted;
@@ -29,6 +29,7 @@ use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard, mpsc};
 use super::largest::{Largest, with_views};
 use super::recordable::Recordable;
 use crate::inference::drift::{DriftWatch, Features, InputBins};
+use crate::support::{lock, storage};
 
 /// Largest manifest, reference or sample that is read, as in packages.
 const TEXT_BYTES_MAX: u64 = 16 << 20;
@@ -115,7 +116,7 @@ impl Runners {
     /// State of every runner.
     #[must_use]
     pub fn status(&self) -> Vec<RunnerStatus> {
-        self.lock().values().flat_map(Model::status).collect()
+        lock(&self.running).values().flat_map(Model::status).collect()
     }
 
     /// How the releases that were asked since the node's start have drifted.
@@ -179,12 +180,12 @@ impl Runners {
     /// # Errors
     /// `not-found` when the release or its artifacts are not here, `runner` when it does not start.
     pub async fn model(&self, id: RecordId) -> Result<Model, CommandError> {
-        let held = self.lock().get(&id).cloned();
+        let held = lock(&self.running).get(&id).cloned();
         if let Some(model) = held {
             return Ok(model);
         }
         let model = self.fresh(id).await?;
-        Ok(self.lock().entry(id).or_insert(model).clone())
+        Ok(lock(&self.running).entry(id).or_insert(model).clone())
     }
 
     /// The model of a release in a process of its own, which nobody has asked anything.
@@ -354,7 +355,7 @@ impl Runners {
     /// # Errors
     /// `not-found` when it is not known here.
     pub fn signature(&self, id: RecordId) -> Result<Arc<Signature>, CommandError> {
-        let known = || self.signatures.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = || lock(&self.signatures);
         if let Some(signature) = known().get(&id) {
             return Ok(Arc::clone(signature));
         }
@@ -397,17 +398,17 @@ impl Runners {
     /// Whether a release is loaded.
     #[must_use]
     pub fn is_loaded(&self, id: &RecordId) -> bool {
-        self.lock().contains_key(id)
+        lock(&self.running).contains_key(id)
     }
 
     /// Ends every runner.
     pub fn stop(&self) {
-        self.lock().clear();
+        lock(&self.running).clear();
     }
 
     /// Ends the runners of these releases, which frees their memory.
     pub fn end(&self, ids: &[RecordId]) {
-        let mut running = self.lock();
+        let mut running = lock(&self.running);
         for id in ids {
             running.remove(id);
         }
@@ -446,12 +447,8 @@ impl Runners {
         Ok(release)
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<RecordId, Model>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn asked(&self) -> MutexGuard<'_, BTreeMap<RecordId, Option<Arc<Watched>>>> {
-        self.asked.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.asked)
     }
 }
 
@@ -471,8 +468,4 @@ pub(crate) async fn load(servable: Servable) -> Result<Model, CommandError> {
 pub(crate) async fn ask(model: &Model, inputs: Vec<Tensor>) -> Result<Vec<Tensor>, CommandError> {
     let outputs = model.infer(inputs).await;
     outputs.map_err(|failure| CommandError::new("runner", failure.message))
-}
-
-fn storage(error: impl std::fmt::Display) -> CommandError {
-    CommandError::new("storage", error.to_string())
 }

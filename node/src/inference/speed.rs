@@ -5,7 +5,7 @@
 //! are kept while the node runs.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 pub use fieldmark_api::challenges::Speed;
@@ -16,6 +16,7 @@ use fieldmark_serving::Model;
 use futures::future::join_all;
 
 use crate::inference::runners::{Runners, ask};
+use crate::support::lock;
 
 /// Requests that are timed.
 const RUNS: usize = 100;
@@ -57,7 +58,7 @@ impl Speeds {
     }
 
     fn keep(&self, speed: Speed) {
-        let mut held = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut held = lock(&self.0);
         if held.len() >= HELD_MAX {
             held.clear();
         }
@@ -67,7 +68,7 @@ impl Speeds {
     /// The figures that are kept of these releases.
     #[must_use]
     pub fn held(&self, releases: &[RecordId]) -> BTreeMap<RecordId, Speed> {
-        let held = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let held = lock(&self.0);
         let found = releases
             .iter()
             .filter_map(|id| Some((*id, held.get(id)?.clone())));

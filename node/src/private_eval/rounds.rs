@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use fieldmark_fl::gradient::GradientSum;
@@ -28,6 +28,7 @@ use super::pace::{self, Images};
 use super::{file, file_within, joined, never_trains};
 use crate::inference::largest::{Largest, with_views};
 use crate::services::handle::NodeHandle;
+use crate::support::{invalid, lock};
 use crate::training::learner::{Exercise, Learner, Trained, weights};
 
 /// How long a process waits for the next round of its campaign.
@@ -62,14 +63,14 @@ struct Kept {
 
 impl Learners {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<RecordId, Arc<Kept>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     /// The process for a campaign, for a while.
     fn get(&self, campaign: &RecordId, version: &str) -> Option<Arc<Kept>> {
         let kept = self.lock().get(campaign).cloned();
         let kept = kept.filter(|kept| kept.version == version)?;
-        *kept.used.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+        *lock(&kept.used) = Instant::now();
         Some(kept)
     }
 
@@ -87,7 +88,7 @@ impl Learners {
             while idle < KEPT {
                 tokio::time::sleep(KEPT - idle).await;
                 let Some(kept) = watched.upgrade() else { return };
-                idle = kept.used.lock().unwrap_or_else(PoisonError::into_inner).elapsed();
+                idle = lock(&kept.used).elapsed();
             }
             learners.lock().remove(&campaign);
         });
@@ -147,8 +148,7 @@ async fn gradients(
     let data = joined(node, dataset)?;
     let kept = kept(node, &data, statistics, lesson).await?;
     let shape = lesson.shape().ok_or_else(|| {
-        CommandError::new(
-            "invalid",
+        invalid(
             "the gradient's length or norm is outside the range that a report \
             supports",
         )
@@ -298,7 +298,7 @@ fn base(node: &NodeHandle, lesson: &Lesson) -> Result<Vec<f32>, CommandError> {
         let mut file = File::open(path.ok_or_else(missing)?).map_err(super::storage)?;
         let places = Weights::find(&mut file, &lesson.parameters);
         let values = places.and_then(|places| places.read(&mut file));
-        values.map_err(|error| CommandError::new("invalid", error.to_string()))
+        values.map_err(invalid)
     };
     let values: Vec<f32> = read()?;
     if u32::try_from(values.len()) != Ok(lesson.length) {
@@ -307,7 +307,7 @@ fn base(node: &NodeHandle, lesson: &Lesson) -> Result<Vec<f32>, CommandError> {
             lesson.length,
             values.len()
         );
-        return Err(CommandError::new("invalid", message));
+        return Err(invalid(message));
     }
     Ok(values)
 }

@@ -2,7 +2,7 @@
 //! a report takes. No record is read.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use fieldmark_api::challenges::{Allowance, Mode, RunTime};
@@ -26,6 +26,7 @@ use super::{fit, invalid, joined, served, storage, task_of};
 use crate::home::now_ms;
 use crate::inference::largest::Largest;
 use crate::services::handle::NodeHandle;
+use crate::support::lock;
 use crate::training::features;
 
 /// How long the models of a trial wait for their batch.
@@ -67,7 +68,7 @@ pub(crate) struct Tried(Arc<Mutex<BTreeMap<BatchId, Prepared>>>);
 
 impl Tried {
     pub(super) fn keep(&self, batch: BatchId, prepared: Prepared) {
-        self.lock().insert(batch, prepared);
+        lock(&self.0).insert(batch, prepared);
         let tried = self.clone();
         tokio::spawn(async move {
             tokio::time::sleep(KEPT).await;
@@ -76,11 +77,7 @@ impl Tried {
     }
 
     pub(super) fn take(&self, batch: &BatchId) -> Option<Prepared> {
-        self.lock().remove(batch)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<BatchId, Prepared>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0).remove(batch)
     }
 }
 

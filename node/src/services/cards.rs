@@ -6,7 +6,7 @@
 pub(crate) mod background;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
 use fieldmark_blobs::BlobEndpoint;
@@ -24,6 +24,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::services::downloads::Fetch;
 use crate::services::handle::{Counters, NodeHandle};
+use crate::support::lock;
 
 /// Largest text that is fetched or read.
 pub(crate) const TEXT_BYTES_MAX: u64 = CARD_BYTES_MAX as u64;
@@ -162,7 +163,7 @@ pub(crate) async fn fetch(
     patience: Duration,
 ) -> Option<String> {
     let here = local(handle, view, file, audience).await;
-    let failed = || handle.cards.failed.lock().unwrap_or_else(PoisonError::into_inner);
+    let failed = || lock(&handle.cards.failed);
     let key = (view.id, hash(file));
     let has_failed = failed().get(&key).is_some_and(|at| at.elapsed() < FAILURE_MEMORY);
     if here.is_some() || file.size > TEXT_BYTES_MAX || (has_failed && audience == Audience::Public) {
@@ -212,14 +213,9 @@ async fn download(
 ) -> Option<()> {
     // Separate counters, because `blob_bytes_fetched` counts downloads of releases.
     let counters = Counters::default();
-    let peers = handle
-        .counters
-        .peers
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .clone();
+    let peers = lock(&handle.counters.peers).clone();
     let connected: BTreeSet<_> = peers.keys().copied().collect();
-    *counters.peers.lock().unwrap_or_else(PoisonError::into_inner) = peers;
+    *lock(&counters.peers) = peers;
     let (node, release, blob) = (handle.clone(), view.clone(), hash(file));
     let prepare = move || {
         let cache = cache(&node)?.clone();

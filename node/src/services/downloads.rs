@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::pin;
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -25,6 +24,7 @@ use tokio::time::{Instant, interval, sleep, timeout};
 use crate::home::Home;
 use crate::services::handle::Counters;
 use crate::services::sharing;
+use crate::support::lock;
 
 /// Most texts of a provider that are looked at.
 const ADDRESSES_MAX: usize = 16;
@@ -237,12 +237,7 @@ impl<'a> Locator<'a> {
 
     fn locate(&mut self, resolved: Resolved) {
         let (node, (found, unknown)) = &resolved;
-        let peers = self
-            .fetch
-            .counters
-            .peers
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let peers = lock(&self.fetch.counters.peers);
         let met = peers.get(node).map(|met| met.addr.clone());
         drop(peers);
         // Where a relay leads says nothing about where the node is.

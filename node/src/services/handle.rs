@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use fieldmark_api::audit::AuditEvent;
@@ -26,6 +26,7 @@ use crate::inference::runners::Runners;
 use crate::inference::speed::Speeds;
 use crate::services::progress::Evaluations;
 use crate::services::webhook::Authorities;
+use crate::support::{invalid, lock};
 
 /// After a node has found others it soon knows what they know.
 const CATCH_UP: Duration = Duration::from_secs(5);
@@ -107,12 +108,12 @@ pub struct Counters {
 impl Counters {
     /// Others are being looked for, or one was found, who may have news.
     pub(crate) fn looks_for_news(&self) {
-        *self.looked.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *lock(&self.looked) = Some(Instant::now());
     }
 
     /// An address that this node was told to dial does not answer.
     pub(crate) fn does_not_answer(&self, addr: &Multiaddr, cause: String) {
-        let mut unreached = self.unreached.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut unreached = lock(&self.unreached);
         if unreached.len() < UNREACHED_MAX || unreached.contains_key(addr) {
             unreached.insert(addr.clone(), cause);
         }
@@ -120,13 +121,13 @@ impl Counters {
 
     /// A node answers at an address.
     pub(crate) fn answers(&self, addr: &Multiaddr, node: &NodeKey) {
-        let mut unreached = self.unreached.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut unreached = lock(&self.unreached);
         let peer = peer_id_of(node).ok().map(Protocol::P2p);
         unreached.retain(|known, _| known != addr && (peer.is_none() || known.iter().last() != peer));
     }
 
     pub(crate) fn is_catching_up(&self) -> bool {
-        let looked = *self.looked.lock().unwrap_or_else(PoisonError::into_inner);
+        let looked = *lock(&self.looked);
         looked.is_some_and(|looked| looked.elapsed() < CATCH_UP)
     }
 }
@@ -208,7 +209,7 @@ impl NodeHandle {
 
     /// This node's instance of a higher layer's state, whose clones must share their content.
     pub(crate) fn state<T: Clone + Default + Send + Sync + 'static>(&self) -> T {
-        let mut extensions = self.extensions.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut extensions = lock(&self.extensions);
         extensions.get_or_insert_default::<T>().clone()
     }
 
@@ -220,9 +221,9 @@ impl NodeHandle {
         let stopping = || CommandError::new("stopping", "the node is stopping");
         self.counters.looks_for_news();
         for text in addresses {
-            let addr: Multiaddr = text.parse().map_err(|_| {
-                CommandError::new("invalid", format!("'{text}' is not a valid libp2p address"))
-            })?;
+            let addr: Multiaddr = text
+                .parse()
+                .map_err(|_| invalid(format!("'{text}' is not a valid libp2p address")))?;
             let net = self.net.get().ok_or_else(stopping)?;
             net.send(fieldmark_libp2p::Command::Dial { addr })
                 .await
@@ -238,10 +239,7 @@ impl NodeHandle {
     pub async fn command(&self, command: Command) -> Result<Reply, CommandError> {
         let (reply, answer) = oneshot::channel();
         let id = self.next.fetch_add(1, Ordering::Relaxed);
-        self.waiting
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(id, reply);
+        lock(&self.waiting).insert(id, reply);
         let stopping = || CommandError::new("stopping", "the node is stopping");
         let command = match USER.try_with(String::clone) {
             Ok(user) => Command::AsUser(user, Box::new(command)),
@@ -261,10 +259,7 @@ impl NodeHandle {
     /// # Errors
     /// `invalid` when the trust policy's file cannot be read, `stopping` when the node ends first.
     pub async fn refresh_trust(&self) -> Result<Vec<StoppedReport>, CommandError> {
-        let trust = self
-            .home
-            .trust_now()
-            .map_err(|e| CommandError::new("invalid", e.to_string()))?;
+        let trust = self.home.trust_now().map_err(invalid)?;
         let policy = crate::home::read_policy(self.home.path());
         self.log_policy(self.home.policy_text()).await?;
         self.command(Command::CompanyPolicy(policy)).await?;
@@ -283,11 +278,7 @@ impl NodeHandle {
     }
 
     pub(crate) fn reply(&self, id: CommandId, result: Result<Reply, CommandError>) {
-        let waiting = self
-            .waiting
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .remove(&id);
+        let waiting = lock(&self.waiting).remove(&id);
         if let Some(waiting) = waiting {
             // A caller that left does not want to know.
             let _ = waiting.send(result);
@@ -296,10 +287,7 @@ impl NodeHandle {
 
     /// Forgets every caller that waits; they are told that the node is stopping.
     pub(crate) fn drop_waiting(&self) {
-        self.waiting
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clear();
+        lock(&self.waiting).clear();
     }
 
     /// The node's events from now on.
@@ -311,20 +299,12 @@ impl NodeHandle {
     /// The node's state; `None` until it is up.
     #[must_use]
     pub fn status(&self) -> Option<Status> {
-        let ready = self
-            .ready
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()?;
+        let ready = lock(&self.ready).clone()?;
         let usage = self.blobs.usage();
         let counters = &self.counters;
-        let reachable = counters
-            .reachable
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone();
-        let holdings = *counters.holdings.lock().unwrap_or_else(PoisonError::into_inner);
-        let peers = counters.peers.lock().unwrap_or_else(PoisonError::into_inner);
+        let reachable = lock(&counters.reachable).clone();
+        let holdings = *lock(&counters.holdings);
+        let peers = lock(&counters.peers);
         Some(Status {
             // Addresses change when a machine moves.
             ready: Ready {
@@ -337,10 +317,7 @@ impl NodeHandle {
             peers: peers.keys().copied().collect(),
             through: through(&peers),
             unreached: self.unreached(),
-            clock_ahead_ms: *counters
-                .clock_ahead_ms
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner),
+            clock_ahead_ms: *lock(&counters.clock_ahead_ms),
             reachable: reachable.addresses,
             reachable_from: reachable.from.to_owned(),
             reached: counters.reached.load(Ordering::Relaxed),
@@ -360,16 +337,12 @@ impl NodeHandle {
 
     /// Where a connected peer was met; nothing for others.
     pub(crate) fn met(&self, peer: &PublicKey) -> Option<Met> {
-        let peers = self.counters.peers.lock().unwrap_or_else(PoisonError::into_inner);
+        let peers = lock(&self.counters.peers);
         peers.get(peer).cloned()
     }
 
     fn unreached(&self) -> Vec<Unreached> {
-        let unreached = self
-            .counters
-            .unreached
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let unreached = lock(&self.counters.unreached);
         let told = |(address, cause): (&Multiaddr, &String)| Unreached {
             address: address.to_string(),
             cause: cause.clone(),

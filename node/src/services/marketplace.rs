@@ -1,7 +1,7 @@
 //! This node as a reader of the marketplace, and its cache of field evidence.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use fieldmark_node_core::io::Event;
 use fieldmark_node_core::views::marketplace::{Evidence, Reader};
@@ -12,6 +12,7 @@ use fieldmark_protocol::trust::TrustPolicy;
 use crate::home::now_ms;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
+use crate::support::lock;
 
 /// Kinds of records that cannot change a score, or whether a leaderboard counts.
 const IRRELEVANT: [Kind; 6] = [
@@ -59,11 +60,7 @@ impl NodeHandle {
 
     /// The field evidence. It is the same `Arc` until a relevant record arrives or the trust policy changes. Blocks.
     pub(crate) fn evidence(&self, store: &dyn Read, reader: &Reader) -> Result<Arc<Evidence>, Failure> {
-        let mut computed = self
-            .evidence
-            .computed
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut computed = lock(&self.evidence.computed);
         let is_stale = self.evidence.is_stale.swap(false, Ordering::SeqCst);
         let evidence = match computed.take() {
             Some((trust, evidence)) if !is_stale && trust == reader.trust => evidence,

@@ -1,11 +1,13 @@
 //! How far local evaluations are, for whoever waits for one.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 pub(crate) use fieldmark_api::runs::Progress;
 use fieldmark_node_core::io::Dataset;
 use fieldmark_protocol::task::Task;
+
+use crate::support::lock;
 
 /// Most finished evaluations whose warnings are kept.
 const WARNED_MAX: usize = 64;
@@ -81,10 +83,6 @@ fn key((task, data): (&Task, &Dataset)) -> String {
         "{:?} {} {} {}",
         task.statistics.releases, task.version, data.name, data.version
     )
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use fieldmark_api::releases::{ReleaseRow, Releases, ResultGroup, Search, Sort};
@@ -22,6 +22,7 @@ use tokio::sync::broadcast::error::RecvError;
 use super::releases;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
+use crate::support::lock;
 
 /// How long the background task collects changes before it applies them.
 const COLLECT: Duration = Duration::from_millis(100);
@@ -61,7 +62,7 @@ impl Searcher {
     }
 
     fn changes(&self) -> MutexGuard<'_, Changes> {
-        self.changes.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.changes)
     }
 }
 
@@ -101,12 +102,7 @@ impl NodeHandle {
                 .sort_by_key(|one| Some(one.leaderboard.id) != hit.leaderboard);
         }
         let ids: Vec<_> = views.iter().map(|view| view.id).collect();
-        let peers = self
-            .counters
-            .peers
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .len();
+        let peers = lock(&self.counters.peers).len();
         Ok(Releases {
             more: search.offset.saturating_add(releases.len()) < page.total,
             groups: if search.sort == Sort::Field {
@@ -167,7 +163,7 @@ impl NodeHandle {
         reader: &Reader,
         card: &dyn Fn(&ReleaseView) -> Option<String>,
     ) -> Result<MutexGuard<'_, State>, Failure> {
-        let mut state = self.searcher.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = lock(&self.searcher.state);
         // Taken under the lock, so that no search overtakes changes that another thread has yet to apply.
         let changes = std::mem::take(&mut *self.searcher.changes());
         state.indexer.update(store, reader, changes, card)?;

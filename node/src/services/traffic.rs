@@ -17,6 +17,7 @@ use fieldmark_spool::{Keys, Spool};
 
 pub use crate::inference::recordable::{Recordable, Request};
 use crate::services::handle::NodeHandle;
+use crate::support::storage;
 
 /// How often the spool is read.
 const POLL: Duration = Duration::from_millis(250);
@@ -28,10 +29,6 @@ const PURGE: Duration = Duration::from_secs(24 * 3_600);
 const REST: u32 = 9;
 /// Labels of one command, so that no step of the core takes long.
 const LABELS_AT_ONCE: usize = 4_096;
-
-fn storage(error: impl std::fmt::Display) -> CommandError {
-    CommandError::new("storage", error.to_string())
-}
 
 fn unexpected() -> CommandError {
     CommandError::new("internal", "the node gave an unexpected reply")

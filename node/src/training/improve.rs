@@ -16,17 +16,13 @@ use fieldmark_protocol::manifest::{HEAD_FILE, MANIFEST_FILE};
 use fieldmark_protocol::release::Release;
 use toml_edit::{DocumentMut, Item, value};
 
-use crate::services::blocking;
 use crate::services::handle::NodeHandle;
+use crate::support::{blocking, invalid, storage};
 use crate::training::features;
-
-fn failed(error: impl std::fmt::Display) -> CommandError {
-    CommandError::new("storage", error.to_string())
-}
 
 /// The `Improve` port: makes the release, tries it on its sample, and keeps its artifacts.
 pub(crate) async fn improve(node: &NodeHandle, finished: &Finished) -> Result<Release, CommandError> {
-    let folder = tempfile::tempdir_in(&node.runners.builder().home).map_err(failed)?;
+    let folder = tempfile::tempdir_in(&node.runners.builder().home).map_err(storage)?;
     let _files = node.runners.taking_in().await;
     let (handle, outcome, path) = (node.clone(), finished.clone(), folder.path().to_owned());
     blocking(move || lay_out(&handle, &outcome, &path)).await?;
@@ -53,13 +49,13 @@ fn hash(node: &NodeHandle, finished: &Finished) -> Result<ContentHash, CommandEr
     if let Some(start) = lesson.head {
         return Ok(hash_of(&trained_head(node, &base, lesson, start)?));
     }
-    let folder = tempfile::tempdir_in(&node.runners.builder().home).map_err(failed)?;
+    let folder = tempfile::tempdir_in(&node.runners.builder().home).map_err(storage)?;
     let archive = folder.path().join("archive");
     write_archive(&held(node, &base, &base.entry)?, &archive, lesson)?;
     let mut hasher = blake3::Hasher::new();
     hasher
-        .update_reader(File::open(archive).map_err(failed)?)
-        .map_err(failed)?;
+        .update_reader(File::open(archive).map_err(storage)?)
+        .map_err(storage)?;
     Ok(ContentHash::new(*hasher.finalize().as_bytes()))
 }
 
@@ -145,14 +141,14 @@ fn lay_out(node: &NodeHandle, finished: &Finished, folder: &Path) -> Result<(), 
     for artifact in &base.artifacts {
         let (source, target) = (held(node, &base, &artifact.path)?, folder.join(&artifact.path));
         if let Some(parent) = target.parent() {
-            fs::create_dir_all(parent).map_err(failed)?;
+            fs::create_dir_all(parent).map_err(storage)?;
         }
         if artifact.path == MANIFEST_FILE {
-            fs::write(target, manifest(node, &base, finished)?).map_err(failed)?;
+            fs::write(target, manifest(node, &base, finished)?).map_err(storage)?;
         } else if artifact.path != trained_file(&base, lesson) {
-            place::share(&source, &target).map_err(failed)?;
+            place::share(&source, &target).map_err(storage)?;
         } else if let Some(start) = lesson.head {
-            fs::write(target, trained_head(node, &base, lesson, start)?).map_err(failed)?;
+            fs::write(target, trained_head(node, &base, lesson, start)?).map_err(storage)?;
         } else {
             write_archive(&source, &target, lesson)?;
         }
@@ -162,11 +158,10 @@ fn lay_out(node: &NodeHandle, finished: &Finished, folder: &Path) -> Result<(), 
 
 /// The base's manifest with the result's version and parent; everything else stays as it is.
 fn manifest(node: &NodeHandle, base: &Release, finished: &Finished) -> Result<String, CommandError> {
-    let text = fs::read_to_string(held(node, base, MANIFEST_FILE)?).map_err(failed)?;
-    let mut document: DocumentMut = text.parse().map_err(failed)?;
+    let text = fs::read_to_string(held(node, base, MANIFEST_FILE)?).map_err(storage)?;
+    let mut document: DocumentMut = text.parse().map_err(storage)?;
     let model = document.get_mut("model").and_then(Item::as_table_like_mut);
-    let model = model
-        .ok_or_else(|| CommandError::new("invalid", "the base release's manifest has no [model] section"))?;
+    let model = model.ok_or_else(|| invalid("the base release's manifest has no [model] section"))?;
     model.insert("version", value(finished.version.as_str()));
     model.insert("parent", value(finished.lesson.base.to_string()));
     Ok(document.to_string())
@@ -186,7 +181,7 @@ fn trained_head(
             "the campaign trains {} parameters, but the head of its base release has {parameters}",
             lesson.length
         );
-        return Err(CommandError::new("invalid", message));
+        return Err(invalid(message));
     }
     let linear = features::replay(lesson, start, &linear).result();
     Ok(fieldmark_package::head::encode(&Head { projection, linear }))
@@ -194,16 +189,16 @@ fn trained_head(
 
 /// Copies a TorchScript archive, and writes the weights that follow from the released rounds into the copy.
 fn write_archive(base: &Path, target: &Path, lesson: &Lesson) -> Result<(), CommandError> {
-    place::copy(base, target).map_err(failed)?;
+    place::copy(base, target).map_err(storage)?;
     let mut file = OpenOptions::new()
         .read(true)
         .write(true)
         .open(target)
-        .map_err(failed)?;
-    let places = Weights::find(&mut file, &lesson.parameters).map_err(failed)?;
-    let mut training = Training::new(lesson.recipe, &places.read(&mut file).map_err(failed)?);
+        .map_err(storage)?;
+    let places = Weights::find(&mut file, &lesson.parameters).map_err(storage)?;
+    let mut training = Training::new(lesson.recipe, &places.read(&mut file).map_err(storage)?);
     for released in &lesson.released {
         training.step(released);
     }
-    places.write(&mut file, &training.result()).map_err(failed)
+    places.write(&mut file, &training.result()).map_err(storage)
 }

@@ -23,6 +23,7 @@ use rand_chacha::ChaCha20Rng;
 use rand_core::SeedableRng;
 
 use crate::datasets::split::never_trains;
+use crate::support::{invalid, storage};
 use crate::training::learner::{Exercise, Learner, Trained, weights};
 
 /// Fewest records on either side that say anything.
@@ -100,14 +101,6 @@ pub struct Rehearsed<'a> {
     pub processes: usize,
 }
 
-fn invalid(error: impl std::fmt::Display) -> CommandError {
-    CommandError::new("invalid", error.to_string())
-}
-
-fn storage(error: impl std::fmt::Display) -> CommandError {
-    CommandError::new("storage", error.to_string())
-}
-
 /// The names and values of the parameters in one part of a TorchScript file. It does not run the model.
 ///
 /// # Errors
@@ -162,16 +155,13 @@ impl Lab {
         let training: Vec<Exercise> = training.iter().filter_map(exercise).take(records_max).collect();
         let fewest = training.len().min(held_out.len());
         if fewest < RECORDS_MIN {
-            return Err(CommandError::new(
-                "invalid",
-                format!(
-                    "found {} training records and {} held-out records; a rehearsal needs {RECORDS_MIN} of each, about {} \
+            return Err(invalid(format!(
+                "found {} training records and {} held-out records; a rehearsal needs {RECORDS_MIN} of each, about {} \
                      in total",
-                    training.len(),
-                    held_out.len(),
-                    RECORDS_MIN * 6
-                ),
-            ));
+                training.len(),
+                held_out.len(),
+                RECORDS_MIN * 6
+            )));
         }
         Ok(Self {
             learners,

@@ -14,7 +14,7 @@ const ORDERS: &[(&str, &str)] = &[
     ),
     (
         "node/src",
-        "home datasets inference services training private_eval http daemon",
+        "support home datasets inference services training private_eval http daemon",
     ),
 ];
 

@@ -1,7 +1,5 @@
 //! Challenges: list, details, posing, aborting.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use axum::extract::State;
 use fieldmark_api::challenges::{
     AbortChallenge, AbortedChallenge, ChallengeAbort, ChallengeDetail, ChallengeEntry, ChallengeMistakes,
@@ -27,6 +25,7 @@ use fieldmark_protocol::trust::TrustPolicy;
 
 use super::committee;
 use super::extract::{Json, Path, Query};
+pub(super) use crate::home::now_ms;
 use crate::private_eval;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
@@ -410,9 +409,4 @@ pub(crate) fn detail(
         progress: None,
         consent: None,
     })
-}
-
-pub(crate) fn now_ms() -> u64 {
-    let elapsed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX)
 }

@@ -16,6 +16,7 @@ use tokio::time::Instant;
 
 use crate::services::failure::Failure;
 use crate::services::handle::{Met, NodeHandle};
+use crate::support::lock;
 
 /// Longest wait for a connection to a leader.
 const CONNECT_MAX: Duration = Duration::from_secs(3);
@@ -85,13 +86,7 @@ pub(crate) async fn await_certificates(
 
 /// What whoever poses a challenge should know of its committee.
 pub(crate) async fn for_operator(handle: &NodeHandle, task: &Task) -> Result<Vec<String>, Failure> {
-    if handle
-        .counters
-        .peers
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .is_empty()
-    {
+    if lock(&handle.counters.peers).is_empty() {
         let alone = "This node has no peers, so no other node can see the challenge yet. Run `fieldmark doctor` to find the \
             cause.";
         return Ok(vec![alone.to_owned()]);

@@ -1,7 +1,5 @@
 //! The windows of a challenge in every format, as their readers trust committees.
 
-use std::sync::PoisonError;
-
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
@@ -16,6 +14,7 @@ use super::extract::{Json, Path};
 use crate::http::export;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
+use crate::support::lock;
 
 /// A file of a trend, under this node's trust policy or under that of the request.
 macro_rules! trend_file {
@@ -94,6 +93,6 @@ pub(crate) fn trend_of(
     challenge: &RecordId,
     trust: &TrustPolicy,
 ) -> Result<Trend, Failure> {
-    let mut cache = handle.trends.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut cache = lock(&handle.trends);
     Ok(board::trend(store, challenge, trust, &mut cache)?)
 }

@@ -31,6 +31,7 @@ use crate::http::api::held::room;
 use crate::http::api::models::exchange;
 use crate::http::blocking;
 use crate::services::failure::Failure;
+use crate::support::lock;
 
 /// Most bytes read from the store at a time.
 const CHUNK_BYTES: u64 = 1 << 20;
@@ -72,11 +73,7 @@ fn download(hub: &Arc<Hub>, view: &Arc<ReleaseView>) -> Attempt {
             .boxed()
             .shared()
     };
-    let mut attempts = hub
-        .downloads
-        .attempts
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner);
+    let mut attempts = lock(&hub.downloads.attempts);
     attempts.entry(view.id).or_insert_with(start).clone()
 }
 

@@ -2,7 +2,7 @@
 //! byte limit, so that none can fill the cache or hold up the others. Nothing is stored: a start lists what is missing.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use fieldmark_api::marketplace::PublisherStanding;
@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep_until};
 use super::{CACHE_BYTES_MAX, OVERHEAD_BYTES, cache, download, hash, used_bytes};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
+use crate::support::lock;
 
 /// Largest card that is fetched in the background.
 const CARD_BYTES_MAX: u64 = 128 * 1024;
@@ -46,7 +47,7 @@ impl Inbox {
     pub(crate) fn event(&self, event: &Event) {
         let Event::Record { id, kind } = event else { return };
         if kind == Kind::Release.name() || kind == Kind::RestrictedRelease.name() {
-            let mut releases = self.releases.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut releases = lock(&self.releases);
             releases.take_if(|ids| ids.len() >= INBOX_MAX);
             releases.iter_mut().for_each(|ids| ids.push(*id));
             self.changed.notify_one();
@@ -54,7 +55,7 @@ impl Inbox {
     }
 
     fn take(&self) -> Option<Vec<RecordId>> {
-        let mut releases = self.releases.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut releases = lock(&self.releases);
         releases.replace(Vec::new())
     }
 }

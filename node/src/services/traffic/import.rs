@@ -15,6 +15,7 @@ use serde_json::Value;
 
 use crate::home::Home;
 use crate::home::now_ms;
+use crate::support::invalid;
 
 /// The most items of one request to the node.
 const CHUNK_ITEMS: usize = 20_000;
@@ -50,10 +51,6 @@ pub struct Imported {
     pub outcome: FeedbackOutcome,
     /// What the reader did without being asked.
     pub notes: Vec<String>,
-}
-
-fn invalid(message: String) -> CommandError {
-    CommandError::new("invalid", message)
 }
 
 fn text(value: &Value) -> Cow<'_, str> {

@@ -12,21 +12,21 @@ use fieldmark_protocol::task::Statistics;
 
 use super::cache;
 use super::record::{Record, Vectors};
+use crate::support::invalid;
 
 /// Reads the head of a release from `path`, which is `None` if the file is not on this node.
 pub(crate) fn read_head(release: &Release, path: Option<PathBuf>) -> Result<Head, CommandError> {
     let name = format!("{}@{}", release.name, release.version);
     if !release.has_head() {
         let message = format!("the campaign trains a head, but {name} has none");
-        return Err(CommandError::new("invalid", message));
+        return Err(invalid(message));
     }
     let path = path.ok_or_else(|| {
         let message =
             format!("the artifacts of {name} are not on this node; fetch them with `fieldmark pull {name}`");
         CommandError::new("not-found", message)
     })?;
-    fieldmark_package::head::read(&path)
-        .map_err(|error| CommandError::new("invalid", format!("{name}: {error}")))
+    fieldmark_package::head::read(&path).map_err(|error| invalid(format!("{name}: {error}")))
 }
 
 /// The state of a head's training after the rounds released so far.
@@ -87,7 +87,7 @@ impl Base {
             "cannot train {}@{}: {problem}; the author must create a new campaign",
             release.name, release.version
         );
-        Err(CommandError::new("invalid", message))
+        Err(invalid(message))
     }
 
     /// The number of trained parameters.

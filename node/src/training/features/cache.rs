@@ -23,8 +23,8 @@ use serde_json::json;
 
 use super::base::Base;
 use super::record::Record;
-use crate::services::blocking;
 use crate::services::handle::NodeHandle;
+use crate::support::blocking;
 
 /// Most bytes of rows in one cache. A round holds them in memory.
 pub(super) const BYTES_MAX: u64 = 1 << 30;

@@ -1,7 +1,6 @@
 //! The overview of one release.
 
 use std::collections::BTreeMap;
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use fieldmark_api::access::Standing;
@@ -20,6 +19,7 @@ use crate::http::api::{invites, models};
 use crate::services::cards::{self, Audience};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
+use crate::support::lock;
 
 /// Longest wait for the card and the licence text.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -85,7 +85,7 @@ fn build(
         needs_request: terms.access != Access::Public && !terms.standing.is_some_and(Standing::allows_fetch),
         is_split: gguf::parts(&view.release.entry).len() > 1,
     };
-    let mut trends = node.trends.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut trends = lock(&node.trends);
     let results = evidence.results(&mut directory, &view.id, &mut trends)?;
     drop(trends);
     let all = issues::issues(store, &view.model())?.issues;
