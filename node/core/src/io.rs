@@ -20,7 +20,6 @@ use fieldmark_results::traffic::Recorded;
 
 use crate::compute::{Job, JobResult};
 use crate::series::campaigns;
-use crate::series::contributor::Preview;
 use crate::served::labels::{Given, Prefix};
 use crate::served::prediction::NewRequest;
 use crate::subscriptions::subscription::Channel;

@@ -211,8 +211,6 @@ pub enum Reply {
     },
     /// Predictions were kept under these ids; none when the owner keeps none.
     Served(Vec<ServedId>),
-    /// The prediction as it is kept now.
-    Labelled(Box<crate::served::Prediction>),
     /// Predictions were deleted.
     Forgotten {
         count: u64,
@@ -223,18 +221,8 @@ pub enum Reply {
     Feedback(Box<FeedbackOutcome>),
     /// Requests were erased.
     Erased(ErasedRequests),
-    /// The node reports to a series.
-    Enrolled {
-        enrolment: Box<crate::series::feedback::Enrolment>,
-        /// When the window opens that covers the present.
-        opens_at_ms: u64,
-    },
     /// The node takes part.
     Joined,
-    /// The node took part before.
-    JoinedBefore(Box<crate::series::contributor::Contribution>),
-    /// What joining would come to.
-    Previewed(Box<crate::series::contributor::Preview>),
     /// The blobs that releases of this node need; the others may go.
     Kept(BTreeSet<ContentHash>),
     /// Every artifact is here.

@@ -3,7 +3,7 @@
 //! A release that the user published or pulled is held until the user removes it. One that was fetched for a challenge
 //! or for other nodes alone is lent: it goes when no running challenge needs it any more, or after a day. So is one that was
 //! fetched for clients of the hub, for a week. What blobs that leaves to be kept is told by
-//! [`Command::Tidy`](crate::io::Command::Tidy), in one step with forgetting what is no longer complete; the shell then
+//! [`Tidy`](super::RegistryCommand::Tidy), in one step with forgetting what is no longer complete; the shell then
 //! removes the other blobs.
 //!
 //! Layout in the column `meta`: `pulling/` ‖ release → when the user last asked for it, in milliseconds, 8 bytes, big

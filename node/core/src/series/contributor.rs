@@ -38,6 +38,7 @@ use crate::aggregation::params;
 use crate::kernel::audit::{self, Cause};
 use crate::kernel::context::{CommandResult, Context, Work};
 use crate::kernel::output::{CommandError, Event, Reply};
+use crate::kernel::table::Table;
 use crate::registry::blobs::Blobs;
 use crate::series::campaigns;
 use crate::series::consent::Consent;
@@ -55,6 +56,7 @@ use inclusion::Asking;
 pub const RETRY_MS: u64 = 1_000;
 
 const STATE: u8 = b's';
+const CONTRIBUTIONS: Table<Contribution> = Table::new(Column::Contributions, &[STATE]);
 const OUTBOX: u8 = b'o';
 
 /// How far a contribution has come.
@@ -157,9 +159,7 @@ impl Contribution {
     }
 
     fn put(&self, writes: &mut Batch) {
-        // Serialising plain owned data to memory has no way to fail.
-        let json = serde_json::to_vec(self).unwrap_or_default();
-        writes.put(Column::Contributions, key(self.batch(), STATE), json);
+        CONTRIBUTIONS.put(writes, &self.batch().key(), self);
     }
 
     /// Name of its state in output.
@@ -309,14 +309,7 @@ pub fn charge_id(batch: BatchId) -> [u8; 32] {
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
 pub fn contributions(store: &dyn Read) -> Result<Vec<Contribution>, StoreError> {
-    let decode = |(key, value): (Vec<u8>, Vec<u8>)| {
-        serde_json::from_slice(&value).map_err(|e| StoreError::damaged(Column::Contributions, &key, e))
-    };
-    store
-        .scan_all(Column::Contributions, &[STATE])?
-        .into_iter()
-        .map(decode)
-        .collect()
+    CONTRIBUTIONS.all(store)
 }
 
 /// This node's contribution to a batch.
@@ -324,11 +317,7 @@ pub fn contributions(store: &dyn Read) -> Result<Vec<Contribution>, StoreError> 
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
 pub fn kept(store: &dyn Read, batch: BatchId) -> Result<Option<Contribution>, StoreError> {
-    let key = key(batch, STATE);
-    let decode = |bytes: Vec<u8>| {
-        serde_json::from_slice(&bytes).map_err(|e| StoreError::damaged(Column::Contributions, &key, e))
-    };
-    store.get(Column::Contributions, &key)?.map(decode).transpose()
+    CONTRIBUTIONS.get(store, &batch.key())
 }
 
 /// The contributor machine.
@@ -397,7 +386,7 @@ impl Contributor {
         let (task, batch) = (view.id, view.batch());
         if let Some(before) = kept(&ctx.view, batch)?.filter(|b| b.state != State::Failed) {
             if before.state != State::Lost && before.dataset == dataset {
-                return Ok(Ok(Reply::JoinedBefore(Box::new(before))));
+                return Ok(Ok(Reply::of(before)));
             }
             return Ok(Err(CommandError::new(
                 "conflict",

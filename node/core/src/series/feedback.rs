@@ -127,10 +127,7 @@ pub(crate) fn enrol(ctx: &mut Context<'_>, task: RecordId, joining: Joining) -> 
         }
         consent.give(ctx, &view.task);
     }
-    Ok(Ok(Reply::Enrolled {
-        enrolment: Box::new(enrolment),
-        opens_at_ms,
-    }))
+    Ok(Ok(Reply::of((enrolment, opens_at_ms))))
 }
 
 /// The unsaved consent of an enrolment.

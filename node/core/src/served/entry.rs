@@ -12,17 +12,16 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry as Slot;
 
-use fieldmark_protocol::ServedId;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
-use fieldmark_protocol::task::Task;
+use fieldmark_protocol::task::{FIELD_SLICE, Task};
+use fieldmark_protocol::{RecordId, ServedId};
 use fieldmark_results::traffic::{ServedModel, is_sampled};
 use serde::{Deserialize, Serialize};
 
 use super::draw::Rate;
 use super::{Prediction, key, key_of, labels, prediction, put, read, view, write};
 use crate::kernel::context::Context;
-use crate::series::feedback::Series;
 
 /// Inputs dropped in one step, so that no step takes long.
 const DROPPED_AT_ONCE: usize = 1_024;
@@ -334,4 +333,67 @@ pub(super) fn remove(writes: &mut Batch, kept: &Prediction) {
         writes.delete(Column::Served, view::entered_key(id));
         writes.delete(Column::Served, key(INPUT, &[id.as_bytes()]));
     }
+}
+
+/// A series that this node reports to.
+#[derive(Debug)]
+pub(crate) struct Series {
+    pub(crate) dataset: String,
+    /// Names of the models whose traffic it takes; if there are none, it takes that of `release`.
+    pub(crate) traffic: Vec<String>,
+    pub(crate) release: RecordId,
+    pub(crate) slices: Vec<String>,
+    pub(crate) since_ms: u64,
+    pub(crate) rate_ppm: u32,
+    /// The most requests of one window.
+    pub(crate) records_max: u32,
+    /// The largest input that a window stores.
+    pub(crate) input_bytes_max: u64,
+    pub(crate) windows: u32,
+    pub(crate) first_opens_at_ms: u64,
+    pub(crate) period_ms: u64,
+    pub(crate) length_ms: u64,
+    pub(crate) label_delay_ms: u64,
+}
+
+impl Series {
+    /// The window that a request is for, if the series takes it.
+    pub(crate) fn window_of(&self, model: &ServedModel, request: &Prediction) -> Option<Entry> {
+        let is_of_model = match self.traffic.as_slice() {
+            [] => model.id == self.release,
+            names => names.contains(&model.name),
+        };
+        let has_slice = self
+            .slices
+            .iter()
+            .any(|slice| is_in(slice, request.slice.as_deref()));
+        let (window, opens_at_ms) = self.next(request.at_ms)?;
+        (is_of_model && has_slice && request.at_ms >= self.since_ms).then(|| Entry {
+            dataset: self.dataset.clone(),
+            window,
+            closes_at_ms: opens_at_ms.saturating_add(self.length_ms),
+            too_large: false,
+        })
+    }
+
+    /// The number and opening time of the window that covers a time: the first to open after its label delay.
+    pub(crate) fn next(&self, at_ms: u64) -> Option<(u64, u64)> {
+        let window = match at_ms
+            .saturating_add(self.label_delay_ms)
+            .checked_sub(self.first_opens_at_ms)
+        {
+            None => 0,
+            Some(passed) => passed.checked_div(self.period_ms)?.saturating_add(1),
+        };
+        let opens_at_ms = window
+            .saturating_mul(self.period_ms)
+            .saturating_add(self.first_opens_at_ms);
+        (window < u64::from(self.windows)).then_some((window, opens_at_ms))
+    }
+}
+
+/// Whether a request with this slice is in a slice of a series. Every request is in `field`, and case does not matter.
+#[must_use]
+pub fn is_in(slice: &str, of_request: Option<&str>) -> bool {
+    slice == FIELD_SLICE || of_request.is_some_and(|own| own.eq_ignore_ascii_case(slice))
 }

@@ -401,7 +401,7 @@ pub(crate) fn label(ctx: &mut Context<'_>, id: ServedId, matched: Matched, local
     let mut writes = Batch::new();
     put(&mut writes, &kept);
     ctx.persist(writes);
-    Ok(Ok(Reply::Labelled(Box::new(kept))))
+    Ok(Ok(Reply::of(kept)))
 }
 
 /// Deletes everything that is stored of these requests.

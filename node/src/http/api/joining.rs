@@ -7,7 +7,7 @@ use fieldmark_api::challenges::{
 use fieldmark_api::series::LeftChallenge;
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_node_core::io::{Command, CommandError, Dataset, Reply};
-use fieldmark_node_core::series::contributor::{self, State as Step};
+use fieldmark_node_core::series::contributor::{self, Contribution, State as Step};
 use fieldmark_node_core::specs::challenges::Draft;
 use fieldmark_node_core::specs::spec_file::Refused;
 use fieldmark_node_core::{privacy::datasets, registry::blobs, series::consent};
@@ -61,14 +61,11 @@ pub(crate) async fn join(
     let reply = handle
         .command(command((challenge, task), dataset, scored, epsilon_max)?)
         .await?;
-    let joined = matches!(reply, Reply::Joined | Reply::JoinedBefore(_));
+    let before = reply.value::<Contribution>();
+    let joined = reply == Reply::Joined || before.is_some();
     let consent = match epsilon_max {
         Some(_) => super::read(&handle, move |store| Ok(consent::standing(store, &challenge)?)).await?,
         None => None,
-    };
-    let before = match reply {
-        Reply::JoinedBefore(before) => Some(before),
-        _ => None,
     };
     let notes = match &before {
         Some(before) if !before.waits() => Vec::new(),

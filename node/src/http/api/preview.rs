@@ -11,7 +11,8 @@ use fieldmark_fl::privacy::meaning::Meaning;
 use fieldmark_ledger::series::Series;
 use fieldmark_ledger::{catalogue, identity};
 use fieldmark_node_core::aggregation::params;
-use fieldmark_node_core::io::{Command, CommandError, Reply};
+use fieldmark_node_core::io::{Command, CommandError};
+use fieldmark_node_core::series::contributor::Preview;
 use fieldmark_node_core::series::{campaigns, contributor};
 use fieldmark_node_core::specs::challenges::statistics;
 use fieldmark_protocol::machine::Read;
@@ -43,7 +44,7 @@ pub(crate) async fn preview(
         dataset: dataset.clone(),
         mode,
     };
-    let Reply::Previewed(mut preview) = handle.command(command).await? else {
+    let Some(mut preview) = handle.command(command).await?.value::<Preview>() else {
         return Err(super::models::unexpected());
     };
     // It voids the guarantee that the preview describes, so no other refusal may hide it.

@@ -144,10 +144,8 @@ pub(crate) async fn feedback(
         }
     };
     let command = Command::Label(request_id, label, feedback.local);
-    match handle.command(command).await? {
-        Reply::Labelled(kept) => Ok(Json(shown(*kept))),
-        _ => Err(super::models::unexpected()),
-    }
+    let labelled = handle.command(command).await?.value();
+    Ok(Json(shown(labelled.ok_or_else(super::models::unexpected)?)))
 }
 
 /// A label as the model of a prediction spells it.

@@ -4,7 +4,7 @@ use axum::extract::State;
 use fieldmark_api::challenges::{Mode, RunTime};
 use fieldmark_api::feedback::{EnrolRelease, EnrolledRelease, Enrolment, FilledWindow, Forecast, Windows};
 use fieldmark_ledger::tasks::{self, TaskView};
-use fieldmark_node_core::io::{Command, CommandError, Reply, SourceBudget};
+use fieldmark_node_core::io::{Command, CommandError, SeriesCommand, SourceBudget};
 use fieldmark_node_core::series::feedback::{self, Joining};
 use fieldmark_node_core::served::{self, view};
 use fieldmark_node_core::{registry::blobs, series::contributor};
@@ -49,11 +49,7 @@ pub(crate) async fn enrol(
     };
     let task = view.id;
     let enrol = |joining| handle.command(Command::Enrol { task, joining });
-    let Reply::Enrolled {
-        enrolment,
-        opens_at_ms,
-    } = enrol(joining.clone()).await?
-    else {
+    let Some((enrolment, opens_at_ms)) = enrol(joining.clone()).await?.value::<(Enrolment, u64)>() else {
         return Err(super::models::unexpected());
     };
     let (node, task, traffic) = (handle.clone(), view.task.clone(), enrolment.traffic.clone());

@@ -57,7 +57,7 @@ pub(crate) fn preview(ctx: &Context<'_>, task: RecordId, dataset: &str, mode: Mo
         price,
         organisation: organisation.flatten(),
     };
-    Ok(Ok(Reply::Previewed(Box::new(preview))))
+    Ok(Ok(Reply::of(preview)))
 }
 
 /// Why this node would not join, by the checks that joining makes.

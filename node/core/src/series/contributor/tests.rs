@@ -389,7 +389,7 @@ fn scored_sums_are_stored_with_their_charge_and_reported_once() {
     // Killed before the report is made, and joined again with other sums.
     node = node.restart();
     let command = scored(&node, "1", &[40, 10]);
-    assert!(matches!(node.command(command), Ok(Reply::JoinedBefore(_))));
+    assert!(node.command(command).unwrap().value::<Contribution>().is_some());
     let kept = contributions(node.store()).unwrap().swap_remove(0);
     let values = vec![40, 30];
     assert_eq!(

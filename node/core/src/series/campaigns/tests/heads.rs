@@ -11,6 +11,7 @@ use crate::aggregation::params::{self, ParamsError};
 use crate::compute::{Job, ModelJob};
 use crate::io::CommandError;
 use crate::kernel::company_policy::CompanyPolicy;
+use crate::series::contributor::Contribution;
 
 /// A company, and a campaign of somebody else.
 struct Company {
@@ -263,7 +264,7 @@ fn a_later_round_may_differ_in_noise_but_a_window_comes_once() {
     };
     let refused = second(&mut company, 0).unwrap_err().message;
     assert!(refused.contains("the same window was created twice"), "{refused}");
-    assert!(matches!(second(&mut company, 1), Ok(Reply::JoinedBefore(_))));
+    assert!(second(&mut company, 1).unwrap().value::<Contribution>().is_some());
 }
 
 #[test]

@@ -49,7 +49,8 @@ fn assert_refused(node: &mut Node, task: RecordId, cause: &str) {
             dataset: dataset(),
             mode,
         });
-        assert!(matches!(reply, Ok(Reply::Previewed(preview)) if preview.refusal.as_ref() == Some(&error)));
+        let preview: Preview = reply.unwrap().value().unwrap();
+        assert_eq!(preview.refusal.as_ref(), Some(&error));
     }
     let scored = ScoredSums {
         isolation: None,
