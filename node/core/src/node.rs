@@ -31,7 +31,7 @@ use crate::kernel::company_policy::CompanyPolicy;
 use crate::kernel::connections::{Calls, Connections, Listening};
 use crate::kernel::context::{CommandResult, Context, Keys, Loopback, Policy, Purpose, Shared, Work};
 use crate::kernel::limits::Traffic;
-use crate::kernel::machine::Machine as _;
+use crate::kernel::machine::Machine;
 use crate::kernel::rpc::{self, RefusalCode};
 use crate::recovery;
 use crate::registry::access::{self, Grants};
@@ -192,6 +192,22 @@ impl NodeCore {
 }
 
 impl Machines {
+    /// The state machines that receive every event in this order. The others are called one by one, because they need
+    /// another state machine or must run first or last.
+    fn each(&mut self) -> impl Iterator<Item = &mut dyn Machine> {
+        let machines: [&mut dyn Machine; 8] = [
+            &mut self.sync,
+            &mut self.grants,
+            &mut self.blobs,
+            &mut self.leader,
+            &mut self.reveal,
+            &mut self.shares,
+            &mut self.subscriptions,
+            &mut self.scheduler,
+        ];
+        machines.into_iter()
+    }
+
     fn start(&mut self, ctx: &mut Context<'_>, introduction: &Introduction) -> Result<(), StoreError> {
         for batch in fieldmark_ledger::index::renew(&ctx.view)? {
             ctx.persist(batch);
@@ -202,17 +218,10 @@ impl Machines {
         self.own_log.start(ctx)?;
         self.peers.start(ctx)?;
         inventory::name(ctx)?;
-        self.sync.start(ctx)?;
-        self.blobs.start(ctx)?;
         self.monitor.start(ctx)?;
-        self.leader.start(ctx)?;
-        self.reveal.start(ctx)?;
-        self.shares.start(ctx)?;
-        witness::start(ctx)?;
-        self.subscriptions.start(ctx)?;
         consent::migrate(ctx)?;
-        self.scheduler.start(ctx)?;
-        Grants::start(ctx)?;
+        self.each().try_for_each(|machine| machine.start(ctx))?;
+        witness::start(ctx)?;
         self.contributor.start(ctx, &mut self.blobs)
     }
 
@@ -553,18 +562,13 @@ impl Machines {
     fn settle_records(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
         while let Some(record) = ctx.fresh.pop_front() {
             first_seen::stored(ctx, &record.header().author)?;
-            self.sync.stored(ctx, &record)?;
-            self.scheduler.stored(ctx, &record)?;
-            self.shares.stored(ctx, &record)?;
-            self.grants.stored(&record);
+            self.each().try_for_each(|machine| machine.stored(ctx, &record))?;
             self.consents.stored(&record);
             if record.header().kind == Kind::Task
                 && let Some(task) = tasks::task(&ctx.view, &record.id())?
             {
                 self.monitor.task(ctx, &task)?;
-                self.leader.task(ctx, &task)?;
-                self.reveal.task(ctx, &task)?;
-                self.shares.task(ctx, &task)?;
+                self.each().try_for_each(|machine| machine.task(ctx, &task))?;
             }
             if let Some(batch) = concerns(&record) {
                 self.batch_moved(ctx, batch)?;
@@ -597,16 +601,11 @@ impl Machines {
                 Ok(needed)
             })?;
         }
-        self.sync.tick(ctx)?;
-        self.grants.tick(ctx)?;
-        self.blobs.tick(ctx)?;
-        self.leader.tick(ctx)?;
-        self.reveal.expire(ctx, &self.leader)?;
-        for batch in self.shares.tick(ctx)? {
+        for batch in self.shares.advance(ctx)? {
             self.scheduler.moved(ctx, batch)?;
         }
-        self.subscriptions.tick(ctx)?;
-        self.scheduler.tick(ctx)?;
+        self.each().try_for_each(|machine| machine.tick(ctx))?;
+        self.reveal.expire(ctx, &self.leader)?;
         self.consents.tick(ctx, &mut self.contributor)?;
         for batch in self.reveal.active() {
             if self.reveal.advance(ctx, batch)? {
@@ -619,22 +618,16 @@ impl Machines {
         Ok(())
     }
 
-    fn deadline(&self, ctx: &Context<'_>) -> u64 {
-        let each = [
+    fn deadline(&mut self, ctx: &Context<'_>) -> u64 {
+        let others = [
             self.own_log.deadline(),
             self.addresses.deadline(ctx),
             self.peers.deadline(),
-            self.sync.deadline(),
-            self.blobs.deadline(),
-            self.leader.deadline(),
-            self.shares.deadline(),
             self.contributor.deadline(),
-            self.subscriptions.deadline(ctx.shared.ledger_revision),
             self.consents.deadline(),
-            self.scheduler.deadline(ctx),
-            self.grants.deadline(ctx),
         ];
-        each.into_iter().min().unwrap_or(u64::MAX)
+        let deadlines = self.each().map(|machine| machine.deadline(ctx));
+        deadlines.chain(others).min().unwrap_or(u64::MAX)
     }
 }
 

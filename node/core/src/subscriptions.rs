@@ -27,6 +27,7 @@ use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{PublicKey, RecordId, webhook};
 
 use crate::kernel::context::{CommandResult, Context, Work, not_found, refuse};
+use crate::kernel::machine::Machine;
 use crate::kernel::output::{Computation, Event, Reply};
 use crate::kernel::table::Table;
 use crate::registry::access;
@@ -100,12 +101,46 @@ pub(crate) struct Subscriptions {
     next_look_ms: u64,
 }
 
-impl Subscriptions {
-    pub(crate) fn start(&mut self, ctx: &Context<'_>) -> Result<(), StoreError> {
+impl Machine for Subscriptions {
+    fn start(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
         self.all = subscriptions(&ctx.view)?;
         Ok(())
     }
 
+    /// Looks for news when the ledger has changed, and sends what is due.
+    fn tick(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
+        if self.all.is_empty() {
+            return Ok(());
+        }
+        let revision = ctx.shared.ledger_revision;
+        if self.seen != Some(revision) && (ctx.now >= self.next_look_ms || self.seen.is_none()) {
+            self.seen = Some(revision);
+            self.next_look_ms = ctx.now.saturating_add(LOOK_MS);
+            self.look(ctx)?;
+        }
+        self.send(ctx);
+        Ok(())
+    }
+
+    /// When it wants to be called.
+    fn deadline(&self, ctx: &Context<'_>) -> u64 {
+        if self.all.is_empty() {
+            return u64::MAX;
+        }
+        let look = if self.seen == Some(ctx.shared.ledger_revision) {
+            u64::MAX
+        } else {
+            self.next_look_ms
+        };
+        let next = self.deliveries.iter().filter_map(|(id, delivery)| {
+            let (at, _) = delivery.next(self.pending.get(id)?)?;
+            Some(at)
+        });
+        next.min().unwrap_or(u64::MAX).min(look)
+    }
+}
+
+impl Subscriptions {
     /// The owner changed whom it trusts: other boards count.
     pub(crate) fn look_again(&mut self) {
         self.seen = None;
@@ -257,21 +292,6 @@ impl Subscriptions {
         Ok(())
     }
 
-    /// Looks for news when the ledger has changed, and sends what is due.
-    pub(crate) fn tick(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
-        if self.all.is_empty() {
-            return Ok(());
-        }
-        let revision = ctx.shared.ledger_revision;
-        if self.seen != Some(revision) && (ctx.now >= self.next_look_ms || self.seen.is_none()) {
-            self.seen = Some(revision);
-            self.next_look_ms = ctx.now.saturating_add(LOOK_MS);
-            self.look(ctx)?;
-        }
-        self.send(ctx);
-        Ok(())
-    }
-
     fn look(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
         for subscription in &self.all {
             let items = pending(&ctx.view, subscription, &reading(ctx))?;
@@ -320,23 +340,6 @@ impl Subscriptions {
             };
             ctx.compute(post, work);
         }
-    }
-
-    /// When it wants to be called.
-    pub(crate) fn deadline(&self, revision: u64) -> u64 {
-        if self.all.is_empty() {
-            return u64::MAX;
-        }
-        let look = if self.seen == Some(revision) {
-            u64::MAX
-        } else {
-            self.next_look_ms
-        };
-        let next = self.deliveries.iter().filter_map(|(id, delivery)| {
-            let (at, _) = delivery.next(self.pending.get(id)?)?;
-            Some(at)
-        });
-        next.min().unwrap_or(u64::MAX).min(look)
     }
 }
 

@@ -27,6 +27,7 @@ use fieldmark_protocol::{PublicKey, wire};
 use crate::aggregation::jobs::{Combined, Initiated};
 use crate::aggregation::member::{self, Concluded};
 use crate::kernel::context::{Ask, Context};
+use crate::kernel::machine::Machine;
 use crate::kernel::output::{InboundId, Transition};
 use crate::kernel::rpc::RefusalCode;
 use inbox::taken;
@@ -50,9 +51,9 @@ pub(crate) struct Leader {
     batches: BTreeMap<BatchId, Led>,
 }
 
-impl Leader {
+impl Machine for Leader {
     /// Takes up the batches that the ledger says this node leads.
-    pub(crate) fn start(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
+    fn start(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
         for task in tasks::tasks(&ctx.view)? {
             self.task(ctx, &task)?;
         }
@@ -60,7 +61,7 @@ impl Leader {
     }
 
     /// Looks at a task that is new or known from before a restart.
-    pub(crate) fn task(&mut self, ctx: &mut Context<'_>, view: &TaskView) -> Result<(), StoreError> {
+    fn task(&mut self, ctx: &mut Context<'_>, view: &TaskView) -> Result<(), StoreError> {
         let batch = view.batch();
         if view.task.seat(&ctx.node_key()) != Some(0) || self.batches.contains_key(&batch) {
             return Ok(());
@@ -93,6 +94,36 @@ impl Leader {
         self.tick(ctx)
     }
 
+    /// Closes windows, and asks helpers again that did not answer.
+    fn tick(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
+        for (&batch, led) in &mut self.batches {
+            if matches!(led.stage, Stage::Collecting) && led.is_over(ctx.now) {
+                led.close(ctx, batch)?;
+            }
+            led.ask(ctx, batch)?;
+        }
+        Ok(())
+    }
+
+    fn deadline(&self, _ctx: &Context<'_>) -> u64 {
+        let of = |led: &Led| {
+            let close = if matches!(led.stage, Stage::Collecting) {
+                led.task.closes_at_ms
+            } else {
+                u64::MAX
+            };
+            led.ask_at
+                .values()
+                .copied()
+                .chain([close])
+                .min()
+                .unwrap_or(u64::MAX)
+        };
+        self.batches.values().map(of).min().unwrap_or(u64::MAX)
+    }
+}
+
+impl Leader {
     /// Forgets a batch that ended.
     pub(crate) fn ended(&mut self, batch: &BatchId) {
         self.batches.remove(batch);
@@ -200,34 +231,6 @@ impl Leader {
     }
 
     // --- time -------------------------------------------------------------------------------------
-
-    /// Closes windows, and asks helpers again that did not answer.
-    pub(crate) fn tick(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
-        for (&batch, led) in &mut self.batches {
-            if matches!(led.stage, Stage::Collecting) && led.is_over(ctx.now) {
-                led.close(ctx, batch)?;
-            }
-            led.ask(ctx, batch)?;
-        }
-        Ok(())
-    }
-
-    pub(crate) fn deadline(&self) -> u64 {
-        let of = |led: &Led| {
-            let close = if matches!(led.stage, Stage::Collecting) {
-                led.task.closes_at_ms
-            } else {
-                u64::MAX
-            };
-            led.ask_at
-                .values()
-                .copied()
-                .chain([close])
-                .min()
-                .unwrap_or(u64::MAX)
-        };
-        self.batches.values().map(of).min().unwrap_or(u64::MAX)
-    }
 
     // --- answers ----------------------------------------------------------------------------------
 

@@ -30,6 +30,7 @@ use crate::aggregation::leader::Leader;
 use crate::aggregation::member::{self, Concluded};
 use crate::kernel::author::{self, Signer};
 use crate::kernel::context::{Context, Work};
+use crate::kernel::machine::Machine;
 use crate::kernel::output::Event;
 use crate::registry::lifecycle::phase_name;
 use crate::{aggregation::params, aggregation::shares};
@@ -54,23 +55,25 @@ pub(crate) struct Reveal {
     active: BTreeMap<BatchId, (u64, u64)>,
 }
 
-impl Reveal {
+impl Machine for Reveal {
     /// Takes up the batches that this node aggregates.
-    pub(crate) fn start(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
+    fn start(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
         for task in tasks::tasks(&ctx.view)? {
             self.task(ctx, &task)?;
         }
         Ok(())
     }
 
-    pub(crate) fn task(&mut self, ctx: &mut Context<'_>, view: &TaskView) -> Result<(), StoreError> {
+    fn task(&mut self, ctx: &mut Context<'_>, view: &TaskView) -> Result<(), StoreError> {
         if view.task.seat(&ctx.node_key()).is_some() && ctx.sound(view).is_ok() {
             self.active.insert(view.batch(), (ctx.now, view.task.due_at_ms()));
             self.advance(ctx, view.batch())?;
         }
         Ok(())
     }
+}
 
+impl Reveal {
     /// Goes on with a batch as far as the ledger allows; returns whether it has ended.
     pub(crate) fn advance(&mut self, ctx: &mut Context<'_>, batch: BatchId) -> Result<bool, StoreError> {
         if !self.active.contains_key(&batch) {

@@ -26,6 +26,7 @@ use fieldmark_protocol::{Kind, PublicKey, Record, RecordId};
 
 use crate::aggregation::course;
 use crate::kernel::context::Context;
+use crate::kernel::machine::Machine;
 use crate::kernel::output::{CommandError, CommandId, Reply};
 use crate::kernel::rpc::RefusalCode;
 use crate::registry::inventory;
@@ -64,9 +65,9 @@ pub(crate) struct Shares {
     outdated: BTreeSet<PublicKey>,
 }
 
-impl Shares {
+impl Machine for Shares {
     /// Finds the blobs that are missing after a start.
-    pub(crate) fn start(&mut self, ctx: &Context<'_>) -> Result<(), StoreError> {
+    fn start(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
         for task in tasks::tasks(&ctx.view)? {
             self.look(ctx, &task)?;
         }
@@ -77,7 +78,7 @@ impl Shares {
     }
 
     /// Looks at a record that took its place in the ledger.
-    pub(crate) fn stored(&mut self, ctx: &Context<'_>, record: &Record) -> Result<(), StoreError> {
+    fn stored(&mut self, ctx: &mut Context<'_>, record: &Record) -> Result<(), StoreError> {
         match record.header().kind {
             // A company that joins late needs the earlier rounds.
             Kind::Participation if record.header().author == ctx.identity() => {
@@ -101,13 +102,28 @@ impl Shares {
     }
 
     /// Looks at a new task. The author had all blobs of the previous round when it signed this one.
-    pub(crate) fn task(&mut self, ctx: &Context<'_>, task: &TaskView) -> Result<(), StoreError> {
+    fn task(&mut self, ctx: &mut Context<'_>, task: &TaskView) -> Result<(), StoreError> {
         if let Some(previous) = task.task.round().and_then(|round| round.previous) {
             self.wake(ctx.now, |download| download.batch.task == previous);
         }
         self.look(ctx, task)
     }
 
+    /// When [`Shares::advance`] has something to do next.
+    fn deadline(&self, _ctx: &Context<'_>) -> u64 {
+        let has_room = self.active() < ACTIVE_MAX;
+        let downloads = self.downloads.values();
+        let downloads = downloads.filter(|download| has_room || download.is_active());
+        let replies = self.waiting.values();
+        downloads
+            .map(|download| download.next_at)
+            .chain(replies.map(|waiting| waiting.since.saturating_add(PATIENCE_MS)))
+            .min()
+            .unwrap_or(u64::MAX)
+    }
+}
+
+impl Shares {
     /// Looks at a task whose committee published a record.
     pub(crate) fn moved(&mut self, ctx: &Context<'_>, task: &RecordId) -> Result<(), StoreError> {
         match tasks::task(&ctx.view, task)? {
@@ -142,7 +158,7 @@ impl Shares {
         Ok(())
     }
 
-    /// Fetches the blobs of a campaign's released rounds for a user. [`Shares::tick`] replies.
+    /// Fetches the blobs of a campaign's released rounds for a user. [`Shares::advance`] replies.
     pub(crate) fn fetch(
         &mut self,
         ctx: &mut Context<'_>,
@@ -258,7 +274,7 @@ impl Shares {
     }
 
     /// Sends the requests that are due and replies to users. Returns the batches in which a share was found withheld.
-    pub(crate) fn tick(&mut self, ctx: &mut Context<'_>) -> Result<Vec<BatchId>, StoreError> {
+    pub(crate) fn advance(&mut self, ctx: &mut Context<'_>) -> Result<Vec<BatchId>, StoreError> {
         // Attempts that are under way go first, then the downloads that have failed least often.
         let mut due: Vec<(bool, usize, ShareId)> = self
             .downloads
@@ -314,19 +330,6 @@ impl Shares {
             }
         }
         Ok(())
-    }
-
-    /// When [`Shares::tick`] has something to do next.
-    pub(crate) fn deadline(&self) -> u64 {
-        let has_room = self.active() < ACTIVE_MAX;
-        let downloads = self.downloads.values();
-        let downloads = downloads.filter(|download| has_room || download.is_active());
-        let replies = self.waiting.values();
-        downloads
-            .map(|download| download.next_at)
-            .chain(replies.map(|waiting| waiting.since.saturating_add(PATIENCE_MS)))
-            .min()
-            .unwrap_or(u64::MAX)
     }
 }
 

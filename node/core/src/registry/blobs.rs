@@ -26,6 +26,7 @@ use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_results::Remedy;
 
 use crate::kernel::context::{Context, Work};
+use crate::kernel::machine::Machine;
 use crate::kernel::output::{CommandError, CommandId, Computation, Event, Reply, Transition};
 use downloaders::Downloaders;
 use help::Help;
@@ -144,9 +145,9 @@ pub(crate) struct Blobs {
     downloaders: Downloaders,
 }
 
-impl Blobs {
+impl Machine for Blobs {
     /// Resumes what was wanted before a restart.
-    pub(crate) fn start(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
+    fn start(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
         self.started_at = ctx.now;
         for (key, whose) in ctx.view.scan_all(Column::Downloads, &[WANTED])? {
             let id = key.get(1..).and_then(|k| RecordId::from_slice(k).ok());
@@ -158,6 +159,45 @@ impl Blobs {
         Ok(())
     }
 
+    /// Tells users that wait in vain, and gives out fetches whose time has come.
+    fn tick(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
+        self.ask_for_help(ctx);
+        self.tell_waiting(ctx);
+        self.end_unasked(ctx);
+        self.ask_holders(ctx)?;
+        self.add_providers(ctx)?;
+        let due = self
+            .downloads
+            .iter()
+            .filter(|(_, download)| download.is_due(ctx.now));
+        let due: Vec<RecordId> = due.map(|(id, _)| *id).collect();
+        for release in due {
+            self.go_on(ctx, release)?;
+        }
+        Ok(())
+    }
+
+    /// When [`Blobs::tick`] has something to do next.
+    fn deadline(&self, _ctx: &Context<'_>) -> u64 {
+        let idle = self
+            .downloads
+            .values()
+            .filter(|download| download.asking.is_none());
+        let next = idle.flat_map(|download| {
+            let told = download
+                .waiting
+                .values()
+                .map(|since| download.idle_since(*since).saturating_add(PATIENCE_MS));
+            told.chain([download.retry_at, download.help.deadline()])
+        });
+        let is_fetching = self.downloads.values().any(|download| download.asking.is_some());
+        next.chain([self.questions.deadline(is_fetching)])
+            .min()
+            .unwrap_or(u64::MAX)
+    }
+}
+
+impl Blobs {
     /// Starts to fetch a release, durably. Does nothing if it is here or on its way.
     pub(crate) fn want(&mut self, ctx: &mut Context<'_>, id: RecordId) -> Result<bool, StoreError> {
         let under_way = self.downloads.get(&id);
@@ -265,24 +305,6 @@ impl Blobs {
     pub(crate) fn providers(&self) -> BTreeSet<PublicKey> {
         let asking = self.downloads.values().filter_map(|d| d.asking.as_ref());
         asking.flatten().map(|provider| provider.node).collect()
-    }
-
-    /// Tells users that wait in vain, and gives out fetches whose time has come.
-    pub(crate) fn tick(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
-        self.ask_for_help(ctx);
-        self.tell_waiting(ctx);
-        self.end_unasked(ctx);
-        self.ask_holders(ctx)?;
-        self.add_providers(ctx)?;
-        let due = self
-            .downloads
-            .iter()
-            .filter(|(_, download)| download.is_due(ctx.now));
-        let due: Vec<RecordId> = due.map(|(id, _)| *id).collect();
-        for release in due {
-            self.go_on(ctx, release)?;
-        }
-        Ok(())
     }
 
     /// Passes providers that have become known to the fetches that are running.
@@ -429,25 +451,6 @@ impl Blobs {
                 ctx.reply(command, Err(CommandError::new("unreachable", message)));
             }
         }
-    }
-
-    /// When [`Blobs::tick`] has something to do next.
-    pub(crate) fn deadline(&self) -> u64 {
-        let idle = self
-            .downloads
-            .values()
-            .filter(|download| download.asking.is_none());
-        let next = idle.flat_map(|download| {
-            let told = download
-                .waiting
-                .values()
-                .map(|since| download.idle_since(*since).saturating_add(PATIENCE_MS));
-            told.chain([download.retry_at, download.help.deadline()])
-        });
-        let is_fetching = self.downloads.values().any(|download| download.asking.is_some());
-        next.chain([self.questions.deadline(is_fetching)])
-            .min()
-            .unwrap_or(u64::MAX)
     }
 }
 

@@ -20,6 +20,7 @@ use fieldmark_protocol::{Kind, PublicKey, RecordId, decode, wire};
 
 use crate::kernel::context::{Context, Purpose};
 use crate::kernel::damage;
+use crate::kernel::machine::Machine;
 use crate::kernel::output::{Event, InboundId, Verdict};
 use crate::kernel::rpc::RefusalCode;
 use crate::replication::addresses;
@@ -68,9 +69,9 @@ pub(crate) struct Sync {
     asked_after: Option<RecordId>,
 }
 
-impl Sync {
+impl Machine for Sync {
     /// Asks again for records that could not be read any more.
-    pub(crate) fn start(&mut self, ctx: &Context<'_>) -> Result<(), StoreError> {
+    fn start(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
         self.wanted = damage::lost_records(&ctx.view)?
             .into_iter()
             .take(WANTED_MAX)
@@ -78,6 +79,37 @@ impl Sync {
         Ok(())
     }
 
+    /// Looks at a record that was just stored: it may cite others that are not held, or end a node.
+    fn stored(&mut self, ctx: &mut Context<'_>, record: &Record) -> Result<(), StoreError> {
+        self.rounds.news(ctx.now);
+        self.wanted.remove(&record.id());
+        match record.header().kind {
+            Kind::Profile | Kind::NodeCertificate => return Ok(()),
+            Kind::NodeRevocation => forget_revoked(ctx, record)?,
+            _ => {}
+        }
+        for id in log::missing(&ctx.view, record)? {
+            if self.wanted.len() >= WANTED_MAX {
+                // Anyone can cite records that do not exist, so a random entry makes room: a flood cannot keep others out.
+                let drawn = RecordId::new(ctx.random());
+                let leaves = self.wanted.range(drawn..).chain(&self.wanted).next().copied();
+                leaves.map(|id| self.wanted.remove(&id));
+            }
+            self.wanted.insert(id);
+        }
+        Ok(())
+    }
+
+    fn deadline(&self, _ctx: &Context<'_>) -> u64 {
+        self.rounds.deadline()
+    }
+
+    fn tick(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
+        self.compare_if_due(ctx)
+    }
+}
+
+impl Sync {
     pub(crate) fn connected(&mut self, ctx: &mut Context<'_>, peer: PublicKey) -> Result<(), StoreError> {
         self.peers.insert(peer, Peer::default());
         self.rounds.news(ctx.now);
@@ -86,10 +118,6 @@ impl Sync {
 
     pub(crate) fn disconnected(&mut self, peer: &PublicKey) {
         self.peers.remove(peer);
-    }
-
-    pub(crate) fn deadline(&self) -> u64 {
-        self.rounds.deadline()
     }
 
     // --- what peers say ---------------------------------------------------------------------------
@@ -259,27 +287,6 @@ impl Sync {
             }
             _ => Ok(()),
         }
-    }
-
-    /// Looks at a record that was just stored: it may cite others that are not held, or end a node.
-    pub(crate) fn stored(&mut self, ctx: &mut Context<'_>, record: &Record) -> Result<(), StoreError> {
-        self.rounds.news(ctx.now);
-        self.wanted.remove(&record.id());
-        match record.header().kind {
-            Kind::Profile | Kind::NodeCertificate => return Ok(()),
-            Kind::NodeRevocation => forget_revoked(ctx, record)?,
-            _ => {}
-        }
-        for id in log::missing(&ctx.view, record)? {
-            if self.wanted.len() >= WANTED_MAX {
-                // Anyone can cite records that do not exist, so a random entry makes room: a flood cannot keep others out.
-                let drawn = RecordId::new(ctx.random());
-                let leaves = self.wanted.range(drawn..).chain(&self.wanted).next().copied();
-                leaves.map(|id| self.wanted.remove(&id));
-            }
-            self.wanted.insert(id);
-        }
-        Ok(())
     }
 }
 

@@ -10,6 +10,7 @@ use super::{
     Basis, Case, Outcome, REQUESTS_WINDOW_MS, Subject, Verdict, decide, earned, grant, inbox, outbox,
 };
 use crate::kernel::context::Context;
+use crate::kernel::machine::Machine;
 use crate::kernel::output::InboundId;
 use crate::kernel::own_log;
 
@@ -48,40 +49,19 @@ pub(crate) struct Grants {
     polled_at: u64,
 }
 
-impl Grants {
-    pub(crate) fn start(ctx: &mut Context<'_>) -> Result<(), StoreError> {
+impl Machine for Grants {
+    fn start(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
         let cases = Case::all(&ctx.view)?;
         ctx.shared.access_changed = cases.into_iter().map(|case| case.subject).collect();
         Ok(())
     }
 
-    pub(crate) fn connected(&mut self, peer: PublicKey) {
-        self.outbox.connected(peer);
-    }
-
-    pub(crate) fn stored(&mut self, record: &Record) {
+    fn stored(&mut self, _ctx: &mut Context<'_>, record: &Record) -> Result<(), StoreError> {
         self.outbox.stored(record);
+        Ok(())
     }
 
-    pub(crate) fn received(
-        &mut self,
-        ctx: &mut Context<'_>,
-        (peer, inbound): (PublicKey, InboundId),
-        statements: wire::AccessStatements,
-    ) -> Result<(), StoreError> {
-        inbox::receive(ctx, &mut self.cases, (peer, inbound), statements)
-    }
-
-    pub(crate) fn responded(
-        &mut self,
-        ctx: &mut Context<'_>,
-        (peer, serial): (PublicKey, u64),
-        body: Option<wire::rpc_response::Body>,
-    ) -> Result<(), StoreError> {
-        self.outbox.responded(ctx, (peer, serial), body)
-    }
-
-    pub(crate) fn tick(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
+    fn tick(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
         if self.cases.is_empty() && ctx.shared.access_changed.is_empty() {
             return Ok(());
         }
@@ -106,6 +86,39 @@ impl Grants {
             self.answer(ctx, &case)?;
         }
         self.outbox.tick(ctx)
+    }
+
+    fn deadline(&self, ctx: &Context<'_>) -> u64 {
+        if !ctx.shared.access_changed.is_empty() {
+            return ctx.now;
+        }
+        let polls = !self.own.is_empty() || !self.deferred.is_empty() || self.outbox.is_waiting();
+        let poll = self.polled_at.saturating_add(POLL_MS);
+        self.outbox.deadline(ctx).min(if polls { poll } else { u64::MAX })
+    }
+}
+
+impl Grants {
+    pub(crate) fn connected(&mut self, peer: PublicKey) {
+        self.outbox.connected(peer);
+    }
+
+    pub(crate) fn received(
+        &mut self,
+        ctx: &mut Context<'_>,
+        (peer, inbound): (PublicKey, InboundId),
+        statements: wire::AccessStatements,
+    ) -> Result<(), StoreError> {
+        inbox::receive(ctx, &mut self.cases, (peer, inbound), statements)
+    }
+
+    pub(crate) fn responded(
+        &mut self,
+        ctx: &mut Context<'_>,
+        (peer, serial): (PublicKey, u64),
+        body: Option<wire::rpc_response::Body>,
+    ) -> Result<(), StoreError> {
+        self.outbox.responded(ctx, (peer, serial), body)
     }
 
     fn poll(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
@@ -166,15 +179,6 @@ impl Grants {
             self.deferred.insert(case.subject.clone());
         }
         Ok(())
-    }
-
-    pub(crate) fn deadline(&self, ctx: &Context<'_>) -> u64 {
-        if !ctx.shared.access_changed.is_empty() {
-            return ctx.now;
-        }
-        let polls = !self.own.is_empty() || !self.deferred.is_empty() || self.outbox.is_waiting();
-        let poll = self.polled_at.saturating_add(POLL_MS);
-        self.outbox.deadline(ctx).min(if polls { poll } else { u64::MAX })
     }
 }
 

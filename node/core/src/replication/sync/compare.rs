@@ -79,7 +79,7 @@ pub(super) struct Exchange {
 
 impl Sync {
     /// Compares with a random peer when it is time.
-    pub(crate) fn tick(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
+    pub(super) fn compare_if_due(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
         if !self.rounds.is_due(ctx.now) {
             return Ok(());
         }
