@@ -8,7 +8,10 @@ use std::collections::BTreeMap;
 use fieldmark_ledger::tasks::TaskView;
 use fieldmark_ledger::{campaigns as ledger_campaigns, tasks};
 use fieldmark_node_core::aggregation::committee::CertifiedCommittee;
-use fieldmark_node_core::io::{Command, CommandError, CommandId, DatasetSketch, Reply, SourceBudget};
+use fieldmark_node_core::io::{
+    Command, CommandError, CommandId, DatasetSketch, PrivacyCommand, RegistryCommand, Reply, SeriesCommand,
+    SourceBudget,
+};
 use fieldmark_node_core::series::campaigns::{Enrolment, Request};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::id::ContentHash;
@@ -248,20 +251,19 @@ impl Workload {
             (Action::Publish, Role::Researcher(number)) => {
                 let restricted = self.market.release_of(user.participant.identity());
                 let has_head = self.campaign.as_ref().is_some_and(|plan| plan.head);
-                Some(Command::Publish(
+                Some(Command::Registry(RegistryCommand::Publish(
                     restricted.unwrap_or_else(|| model(number, has_head)),
-                ))
+                )))
             }
-            (Action::Publish, Role::Face { half, .. }) => Some(Command::Publish(equivocator::story(
-                release(&user.participant.name),
-                half,
+            (Action::Publish, Role::Face { half, .. }) => Some(Command::Registry(RegistryCommand::Publish(
+                equivocator::story(release(&user.participant.name), half),
             ))),
             (Action::AddDataset, Role::Company(number)) => {
                 let host = hosts
                     .iter()
                     .position(|h| h.participant.role == Role::Company(number))
                     .unwrap_or(0);
-                Some(Command::AddDataset {
+                Some(Command::Privacy(PrivacyCommand::AddDataset {
                     dataset: ports.dataset(host),
                     sketch: DatasetSketch::default(),
                     budget: SourceBudget {
@@ -269,13 +271,13 @@ impl Workload {
                         delta: Some(self.plan.delta),
                         order: None,
                     },
-                })
+                }))
             }
             (Action::Create, _) => self.create(now, user, hosts, ports)?,
             (Action::Join, _) => self.posed.map(|posed| {
                 let dataset = "field".to_owned();
                 match posed.task {
-                    Some(task) => Command::Join { task, dataset },
+                    Some(task) => Command::Series(SeriesCommand::Join { task, dataset }),
                     None => Command::Campaign(Request::Join(Enrolment {
                         campaign: posed.challenge,
                         dataset,
@@ -284,9 +286,11 @@ impl Workload {
                     })),
                 }
             }),
-            (Action::Stop, _) => self.posed.map(|posed| Command::Stop {
-                series: posed.challenge,
-                reason: "enough".to_owned(),
+            (Action::Stop, _) => self.posed.map(|posed| {
+                Command::Series(SeriesCommand::Stop {
+                    series: posed.challenge,
+                    reason: "enough".to_owned(),
+                })
             }),
             _ => None,
         })

@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_node_core::NodeCore;
 use fieldmark_node_core::compute::Job;
-use fieldmark_node_core::io::{Input, JobId};
+use fieldmark_node_core::io::{Input, JobId, PrivacyCommand, RegistryCommand, SeriesCommand};
 use fieldmark_node_core::kernel::connections::Connections;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::trust::TrustPolicy;
@@ -477,10 +477,10 @@ impl World {
 fn command_name(command: &fieldmark_node_core::io::Command) -> &'static str {
     use fieldmark_node_core::io::Command;
     match command {
-        Command::Publish(_) => "publish",
-        Command::CreateChallenge { .. } => "create a challenge",
-        Command::AddDataset { .. } => "add a dataset",
-        Command::Join { .. } => "join",
+        Command::Registry(RegistryCommand::Publish(_)) => "publish",
+        Command::Series(SeriesCommand::CreateChallenge { .. }) => "create a challenge",
+        Command::Privacy(PrivacyCommand::AddDataset { .. }) => "add a dataset",
+        Command::Series(SeriesCommand::Join { .. }) => "join",
         Command::Access(_) => "access",
         Command::Pull { .. } => "pull",
         _ => "other",

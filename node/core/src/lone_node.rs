@@ -13,7 +13,7 @@ use fieldmark_results::traffic::{Recorded, Response};
 use serde_json::json;
 
 use crate::driver::Driver;
-use crate::io::{Command, CommandError, Input, Output, Reply};
+use crate::io::{Command, CommandError, Input, Output, RegistryCommand, Reply, ServedCommand};
 use crate::kernel::context::{Keys, Policy};
 use crate::served::draw::Rate;
 use crate::served::{Keeping, NewRequest, Prediction, view};
@@ -62,7 +62,10 @@ impl Node {
             release: RecordId::new([0; 32]),
             now: 10,
         };
-        let Reply::Recorded(ids) = node.command(Command::Publish(Release::example())).unwrap() else {
+        let Reply::Recorded(ids) = node
+            .command(Command::Registry(RegistryCommand::Publish(Release::example())))
+            .unwrap()
+        else {
             panic!("a release is a record")
         };
         node.release = ids[0];
@@ -106,7 +109,10 @@ impl Node {
             exact: vec![7; bytes],
             outlying: None,
         }];
-        let Reply::Served(ids) = self.command(Command::Serve { release, requests }).unwrap() else {
+        let Reply::Served(ids) = self
+            .command(Command::Served(ServedCommand::Serve { release, requests }))
+            .unwrap()
+        else {
             panic!("requests are stored")
         };
         let response = Response {
@@ -119,7 +125,8 @@ impl Node {
             ..Recorded::default()
         };
         self.now -= 1;
-        self.command(Command::Record(recorded)).unwrap();
+        self.command(Command::Served(ServedCommand::Record(recorded)))
+            .unwrap();
         ids[0]
     }
 
@@ -144,7 +151,11 @@ impl Node {
         label: &str,
         local: bool,
     ) -> Result<Reply, CommandError> {
-        self.command(Command::Label(request_id, label.into(), local))
+        self.command(Command::Served(ServedCommand::Label(
+            request_id,
+            label.into(),
+            local,
+        )))
     }
 
     pub(crate) fn store(&self) -> &MemoryStore {

@@ -18,7 +18,6 @@ use crate::aggregation::member::{self, Concluded};
 use crate::aggregation::progress;
 use crate::aggregation::reveal::Reveal;
 use crate::aggregation::shares::{self, Shares};
-use crate::aggregation::signing;
 use crate::audit::Audit;
 use crate::compute::{Job, JobResult};
 use crate::io::{
@@ -37,7 +36,6 @@ use crate::recovery;
 use crate::registry::access::{self, Grants};
 use crate::registry::announce::Introduction;
 use crate::registry::blobs::Blobs;
-use crate::registry::issues;
 use crate::registry::{announce, inventory};
 use crate::replication::addresses::Addresses;
 use crate::replication::own_log::OwnLog;
@@ -46,11 +44,9 @@ use crate::replication::sync::Sync;
 use crate::series::campaigns;
 use crate::series::consent::{self, Consents};
 use crate::series::contributor::{self, Contributor};
-use crate::series::feedback;
 use crate::series::monitor::Monitor;
-use crate::series::scheduler::{self, Scheduler};
+use crate::series::scheduler::Scheduler;
 use crate::series::witness;
-use crate::served::{self, NewRequest, labels, traffic};
 use crate::specs::challenges::submissions;
 use crate::subscriptions::Subscriptions;
 use crate::views::marketplace::{first_seen, texts};
@@ -410,17 +406,6 @@ impl Machines {
         }
     }
 
-    fn tidy(
-        &mut self,
-        ctx: &mut Context<'_>,
-        at_once: bool,
-    ) -> Result<Result<Reply, CommandError>, StoreError> {
-        if at_once {
-            self.blobs.end_lending(ctx);
-        }
-        inventory::tidy(ctx, at_once)
-    }
-
     /// The same policy gets the same reply, because the node may read the file before the command that changed it asks.
     fn trust(&mut self, ctx: &mut Context<'_>, trust: TrustPolicy) -> CommandResult {
         if ctx.shared.policy.trust != trust {
@@ -453,43 +438,17 @@ impl Machines {
     // One line per command.
     #[rustfmt::skip]
     fn command(&mut self, ctx: &mut Context<'_>, id: CommandId, command: Command) -> Result<(), StoreError> {
-        let news = &mut self.subscriptions;
         let result = match command {
-            Command::Publish(release) => inventory::publish(ctx, &release)?,
-            Command::Restrict(release) => inventory::restrict(ctx, &release)?,
-            Command::Withdraw { release, reason } => inventory::withdraw(ctx, &release, &reason)?,
+            Command::Registry(command) => return command.run(ctx, id, &mut self.blobs),
+            Command::Privacy(command) => command.run(ctx)?,
+            Command::Served(command) => command.run(ctx, self.consents.windows(ctx.now))?,
+            Command::News(command) => command.run(ctx, &mut self.subscriptions)?,
+            Command::Series(command) => command.run(ctx, &mut self.consents, &mut self.contributor, &mut self.blobs)?,
             Command::Remove { release, force } => inventory::remove(ctx, &release, force, &running(&ctx.view)?)?,
-            Command::Lost { release } => Ok(inventory::lost(ctx, &release)),
-            Command::Tidy { at_once } => self.tidy(ctx, at_once)?,
-            Command::CreateChallenge { task, challenge } => signing::create_challenge(ctx, &task, &challenge)?,
-            Command::Abort { batch, detail } => signing::abort(ctx, batch, &detail)?,
-            Command::Stop { series, reason } => scheduler::stop(ctx, &series, reason)?,
-            Command::Cosign { challenge } => witness::cosign(ctx, challenge)?,
-            Command::BindName { name, operator } => Ok(witness::bind_name(ctx, &name, &operator)),
             Command::Submission(request) => submissions::request(ctx, request)?,
             Command::Consent(request) => self.consents.request(ctx, &mut self.contributor, request)?,
-            Command::AddDataset { dataset, sketch, budget } => crate::privacy::datasets::add(ctx, &dataset, &sketch, &budget)?,
-            Command::LimitBudget { epsilon, delta, raise } => crate::privacy::budgets::set_organisation_limit(ctx, epsilon, delta, raise)?,
-            Command::Refund { task, one_that_aborted_is_honest } => self.contributor.refund(ctx, task, one_that_aborted_is_honest)?,
-            Command::Join { task, dataset } => self.contributor.join(ctx, &mut self.blobs, (task, &dataset), None)?,
-            Command::Leave { task } => self.consents.leave(ctx, &mut self.contributor, task)?,
-            Command::JoinScored { dataset, scored } => self.contributor.join(ctx, &mut self.blobs, (scored.task, &dataset), Some(scored))?,
-            Command::Preview { task, dataset, mode } => contributor::preview(ctx, task, &dataset, mode)?,
-            Command::OpenIssue(issue) => issues::open(ctx, &issue)?,
-            Command::Comment { issue, body, opens } => issues::comment(ctx, issue, &body, opens)?,
             Command::Endorse(endorsement) => author::endorse(ctx, &endorsement)?,
             Command::Revoke { node_key, records, reason } => author::revoke(ctx, node_key, records, &reason)?,
-            Command::Subscribe { release, channel, history } => news.subscribe(ctx, release, channel, history)?,
-            Command::Unsubscribe { subscription } => news.unsubscribe(ctx, subscription)?,
-            Command::ConfirmNews { subscription, items } => news.confirm(ctx, subscription, &items)?,
-            Command::Serve { release, requests } => self.serve(ctx, release, requests)?,
-            Command::Record(recorded) => traffic::record(ctx, recorded, self.consents.windows(ctx.now))?,
-            Command::CaughtUp => Ok(self.consents.caught_up()),
-            Command::Feedback(given) => labels::give(ctx, given)?,
-            Command::Label(served, label, local) => labels::label(ctx, served, label, local)?,
-            Command::Erase(requests) => labels::erase(ctx, requests)?,
-            Command::Forget { before_ms } => served::forget(ctx, before_ms)?,
-            Command::Enrol { task, joining } => feedback::enrol(ctx, task, joining)?.inspect(|_| self.consents.changed()),
             Command::Access(command) => access::command(ctx, command)?,
             Command::Campaign(request) => campaigns::request(ctx, request)?.inspect(|_| self.consents.changed()),
             // Handled as if this step had found it; once that is done, the command comes again.
@@ -502,25 +461,13 @@ impl Machines {
             Command::Trust(trust) => self.trust(ctx, trust)?,
             Command::CompanyPolicy(policy) => self.company_policy(ctx, policy)?,
             Command::Pull { release } => return self.pull(ctx, id, release),
-            Command::Cache { release } => return self.cache(ctx, id, release),
             Command::FetchShares { campaign } => return self.shares.fetch(ctx, id, &campaign),
-            Command::CancelPull { release } => Ok(self.blobs.cancel(ctx, release)),
             Command::Reach(nodes) => Ok(texts::reach(ctx, &nodes)?),
             // Replies when the peers have.
             Command::Progress(view) => return progress::query(ctx, id, &view),
-            Command::Holders { release } => return self.blobs.holders(ctx, id, release),
         };
         ctx.reply(id, result);
         Ok(())
-    }
-
-    fn serve(
-        &mut self,
-        ctx: &mut Context<'_>,
-        release: RecordId,
-        requests: Vec<NewRequest>,
-    ) -> CommandResult {
-        served::serve(ctx, release, requests, self.consents.windows(ctx.now))
     }
 
     /// Replies when the download ends.
@@ -531,15 +478,6 @@ impl Machines {
         }
         inventory::wanted(ctx, &release)?;
         self.shares.release_held(ctx, &release)?;
-        self.blobs.pull(ctx, id, release)
-    }
-
-    fn cache(&mut self, ctx: &mut Context<'_>, id: CommandId, release: RecordId) -> Result<(), StoreError> {
-        if let Some(error) = crate::registry::blobs::refusal(&ctx.view, ctx.now, &ctx.identity(), &release)? {
-            ctx.reply(id, Err(error));
-            return Ok(());
-        }
-        inventory::cache(ctx, &release)?;
         self.blobs.pull(ctx, id, release)
     }
 

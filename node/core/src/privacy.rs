@@ -1,5 +1,49 @@
-//! Datasets, their budgets, and the company's policy.
+//! Datasets and their budgets.
 
 pub mod budgets;
 pub mod datasets;
 pub mod spending;
+
+use crate::kernel::context::{CommandResult, Context};
+use budgets::SourceBudget;
+use datasets::{Dataset, DatasetSketch};
+
+/// Commands about datasets and budgets.
+#[derive(Debug, Clone)]
+#[expect(clippy::large_enum_variant, reason = "inputs carry commands in a box")]
+pub enum PrivacyCommand {
+    /// Tell the node of a dataset, or of a new version of one.
+    AddDataset {
+        dataset: Dataset,
+        /// Sketches of its records, by which copies are found.
+        sketch: DatasetSketch,
+        /// The privacy filter of a new source; a known source keeps its own.
+        budget: SourceBudget,
+    },
+    /// Set the organisation's own budget over all data sources.
+    LimitBudget {
+        /// ε of its promise.
+        epsilon: f64,
+        /// δ of its promise.
+        delta: f64,
+        /// Whether it may be above the one before.
+        raise: bool,
+    },
+}
+
+impl PrivacyCommand {
+    pub(crate) fn run(self, ctx: &mut Context<'_>) -> CommandResult {
+        match self {
+            Self::AddDataset {
+                dataset,
+                sketch,
+                budget,
+            } => datasets::add(ctx, &dataset, &sketch, &budget),
+            Self::LimitBudget {
+                epsilon,
+                delta,
+                raise,
+            } => budgets::set_organisation_limit(ctx, epsilon, delta, raise),
+        }
+    }
+}

@@ -23,7 +23,7 @@ pub mod view;
 use fieldmark_ledger::catalogue;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_protocol::{RecordId, ServedId};
-use fieldmark_results::traffic::{ROWS_MAX, ServedModel};
+use fieldmark_results::traffic::{ROWS_MAX, Recorded, ServedModel};
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::kernel::context::{CommandResult, Context, not_found, refuse};
@@ -170,6 +170,43 @@ fn draw_key(ctx: &mut Context<'_>) -> Result<[u8; 32], StoreError> {
     write(&mut writes, vec![KEY], &secret);
     ctx.persist(writes);
     Ok(secret)
+}
+
+/// Commands about served requests and their labels.
+#[derive(Debug, Clone)]
+pub enum ServedCommand {
+    /// Store records that this node is about to pass to a release.
+    Serve {
+        release: RecordId,
+        requests: Vec<NewRequest>,
+    },
+    /// Store what a server recorded, or responses to served records, and delete traffic that is beyond its limits.
+    Record(Recorded),
+    /// Store labels and ratings.
+    Feedback(labels::Given),
+    /// Store the label that a person gives for a prediction, and whether it was given in least-confident-first order.
+    /// Replies with the [`Prediction`].
+    Label(ServedId, labels::Matched, bool),
+    /// Delete everything that is stored of these requests.
+    Erase(Vec<(labels::Prefix, String)>),
+    /// Forget what was served before this time.
+    Forget {
+        /// Milliseconds since 1970.
+        before_ms: u64,
+    },
+}
+
+impl ServedCommand {
+    pub(crate) fn run(self, ctx: &mut Context<'_>, windows: Windows<'_>) -> CommandResult {
+        match self {
+            Self::Serve { release, requests } => serve(ctx, release, requests, windows),
+            Self::Record(recorded) => traffic::record(ctx, recorded, windows),
+            Self::Feedback(given) => labels::give(ctx, given),
+            Self::Label(served, label, local) => labels::label(ctx, served, label, local),
+            Self::Erase(requests) => labels::erase(ctx, requests),
+            Self::Forget { before_ms } => forget(ctx, before_ms),
+        }
+    }
 }
 
 #[cfg(test)]

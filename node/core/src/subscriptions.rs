@@ -397,5 +397,40 @@ pub enum Cause {
     Gone,
 }
 
+/// Commands about subscriptions.
+#[derive(Debug, Clone)]
+pub enum NewsCommand {
+    /// Subscribe to the model of a release; the same wish twice is one subscription.
+    Subscribe {
+        /// Any release of the model.
+        release: RecordId,
+        /// Where its news goes.
+        channel: Channel,
+        /// Whether what happened before is news, too.
+        history: bool,
+    },
+    /// End a subscription and forget what it was told.
+    Unsubscribe { subscription: ContentHash },
+    /// A reader has these items of news.
+    ConfirmNews {
+        subscription: ContentHash,
+        items: Vec<ContentHash>,
+    },
+}
+
+impl NewsCommand {
+    pub(crate) fn run(self, ctx: &mut Context<'_>, news: &mut Subscriptions) -> CommandResult {
+        match self {
+            Self::Subscribe {
+                release,
+                channel,
+                history,
+            } => news.subscribe(ctx, release, channel, history),
+            Self::Unsubscribe { subscription } => news.unsubscribe(ctx, subscription),
+            Self::ConfirmNews { subscription, items } => news.confirm(ctx, subscription, &items),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests;

@@ -9,7 +9,7 @@ pub(crate) mod metrics;
 use std::time::{Duration, Instant};
 
 use fieldmark_api::feedback::ErasedRequests;
-use fieldmark_node_core::io::{Command, CommandError, Reply};
+use fieldmark_node_core::io::{Command, CommandError, Reply, SeriesCommand, ServedCommand};
 use fieldmark_node_core::served::labels::{Given, Matched};
 use fieldmark_prediction::LabelRules;
 use fieldmark_results::traffic::{Feedback, FeedbackOutcome, Recorded};
@@ -50,7 +50,7 @@ pub(crate) async fn follow(node: NodeHandle) {
     failure
         .iter()
         .for_each(|error| tracing::warn!(error, "cannot read the spool of served requests"));
-    let _ = node.command(Command::CaughtUp).await;
+    let _ = node.command(Command::Series(SeriesCommand::CaughtUp)).await;
     let (mut expires_at, mut purged_at, mut has_expired) = (Instant::now(), None::<Instant>, false);
     loop {
         let read = read(&node, true).await.err().map(|error| error.message);
@@ -60,9 +60,11 @@ pub(crate) async fn follow(node: NodeHandle) {
         failure = read;
         if Instant::now() >= expires_at {
             expires_at = Instant::now() + EXPIRY;
-            has_expired |= delete(&node, || Command::Record(Recorded::default()))
-                .await
-                .is_ok_and(|count| count > 0);
+            has_expired |= delete(&node, || {
+                Command::Served(ServedCommand::Record(Recorded::default()))
+            })
+            .await
+            .is_ok_and(|count| count > 0);
             if has_expired && purged_at.is_none_or(|at| at.elapsed() > PURGE) && purge(&node).await.is_ok() {
                 (purged_at, has_expired) = (Some(Instant::now()), false);
             }
@@ -87,7 +89,8 @@ async fn read(node: &NodeHandle, may_rest: bool) -> Result<(), CommandError> {
         let started = Instant::now();
         let (content, file) = blocking(move || file.read().map(|content| (content, file))).await?;
         if content.recorded != Recorded::default() {
-            node.command(Command::Record(content.recorded)).await?;
+            node.command(Command::Served(ServedCommand::Record(content.recorded)))
+                .await?;
         }
         store(node, content.feedback, true).await?;
         blocking(move || file.remove()).await?;
@@ -140,7 +143,10 @@ async fn store(
             matcher: class_of_item,
             was_queued,
         };
-        match node.command(Command::Feedback(given)).await? {
+        match node
+            .command(Command::Served(ServedCommand::Feedback(given)))
+            .await?
+        {
             Reply::Feedback(more) => outcome.merge(*more),
             _ => return Err(unexpected()),
         }
@@ -153,7 +159,10 @@ pub(crate) async fn erase(node: &NodeHandle, ids: Vec<String>) -> Result<ErasedR
     catch_up(node).await?;
     let keys = Keys::new(&node.home.dataset_secret);
     let requests = ids.into_iter().map(|id| (keys.prefix(&id), id)).collect();
-    let Reply::Erased(erased) = node.command(Command::Erase(requests)).await? else {
+    let Reply::Erased(erased) = node
+        .command(Command::Served(ServedCommand::Erase(requests)))
+        .await?
+    else {
         return Err(unexpected());
     };
     // Also if nothing was found: it may have expired, or an earlier attempt was interrupted.
@@ -163,7 +172,7 @@ pub(crate) async fn erase(node: &NodeHandle, ids: Vec<String>) -> Result<ErasedR
 /// Erases all predictions from before a time in the same way, and returns their number.
 pub(crate) async fn prune(node: &NodeHandle, before_ms: u64) -> Result<u64, CommandError> {
     catch_up(node).await?;
-    let count = delete(node, || Command::Forget { before_ms }).await?;
+    let count = delete(node, || Command::Served(ServedCommand::Forget { before_ms })).await?;
     purge(node).await.map(|()| count)
 }
 

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use fieldmark_ledger::batch::{self, Ending};
 use fieldmark_ledger::log;
 use fieldmark_node_core::aggregation::reveal;
-use fieldmark_node_core::io::{Command, CommandId, Input, Output};
+use fieldmark_node_core::io::{Command, CommandId, Input, Output, SeriesCommand};
 use fieldmark_protocol::aggregation::{AggregateShare, BatchId, NONCE_BYTES, ShareCommitment};
 use fieldmark_protocol::machine::{Column, Read, Topic};
 use fieldmark_protocol::wire::{announcement, rpc_response};
@@ -87,10 +87,10 @@ impl AbortsAside {
             return None;
         }
         self.aborted_at = Some(scene.now);
-        let command = Command::Abort {
+        let command = Command::Series(SeriesCommand::Abort {
             batch: *batch,
             detail: "the others do not answer".to_owned(),
-        };
+        });
         let command = Input::Command {
             id: COMMAND,
             command: Box::new(command),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_ledger::tasks::TaskView;
-use fieldmark_node_core::io::{Command, CommandId};
+use fieldmark_node_core::io::{Command, CommandId, SeriesCommand};
 use fieldmark_node_core::series::campaigns::Request;
 use fieldmark_protocol::{PublicKey, RecordId};
 
@@ -26,7 +26,7 @@ impl Consents {
         match self.pending.remove(&id).filter(|_| is_accepted) {
             Some(Command::Trust(policy)) => self.trusted = policy.aggregators,
             Some(Command::Series(SeriesCommand::Leave { task })) => {
-                self.joined.retain(|joined| *joined != task);
+                self.joined.retain(|joined| *joined != task)
             }
             other => self.joined.extend(other.as_ref().and_then(joins)),
         }
@@ -50,7 +50,7 @@ impl Consents {
 
 fn joins(command: &Command) -> Option<RecordId> {
     match command {
-        Command::Join { task, .. } => Some(*task),
+        Command::Series(SeriesCommand::Join { task, .. }) => Some(*task),
         Command::Campaign(Request::Join(enrolment)) => Some(enrolment.campaign),
         _ => None,
     }

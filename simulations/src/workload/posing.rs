@@ -1,6 +1,6 @@
 //! What the operator poses once its node knows all that it names: a challenge, or a campaign.
 
-use fieldmark_node_core::io::Command;
+use fieldmark_node_core::io::{Command, SeriesCommand};
 use fieldmark_node_core::series::campaigns::{self, HeadWishes, Request, Wishes};
 use fieldmark_node_core::specs::challenges::{ChallengeSpec, Draft, SliceSpec, SpecError};
 use fieldmark_node_core::specs::spec_file::Spec as _;
@@ -47,7 +47,10 @@ impl Workload {
         task.closes_at_ms = task.opens_at_ms + self.plan.window_ms;
         task.patience_ms = self.plan.patience_ms;
         self.window = [task.opens_at_ms, task.closes_at_ms];
-        Ok(Some(Command::CreateChallenge { challenge, task }))
+        Ok(Some(Command::Series(SeriesCommand::CreateChallenge {
+            challenge,
+            task,
+        })))
     }
 
     /// What the operator writes.

@@ -7,7 +7,7 @@ use std::path::Path;
 use fieldmark_fl::budget::Filter;
 use fieldmark_ledger::store::MemoryStore;
 use fieldmark_node_core::driver::Driver;
-use fieldmark_node_core::io::{Command, Dataset, DatasetSketch, Input, Output, SourceBudget};
+use fieldmark_node_core::io::{Command, Dataset, DatasetSketch, Input, Output, PrivacyCommand, SourceBudget};
 use fieldmark_node_core::{NodeCore, NodeOptions, recovery};
 use fieldmark_protocol::endorsement::Endorsement;
 use fieldmark_protocol::machine::{Batch, Column, Read as _, Store as _};
@@ -114,7 +114,7 @@ fn inputs(store: &MemoryStore) -> Vec<(u64, Input)> {
     ];
     inputs.extend(requests);
     // A name that is new, so that all that is known of data is looked at.
-    let add = Command::AddDataset {
+    let add = Command::Privacy(PrivacyCommand::AddDataset {
         dataset: Dataset {
             name: "more".into(),
             source: "source-1".into(),
@@ -123,7 +123,7 @@ fn inputs(store: &MemoryStore) -> Vec<(u64, Input)> {
         },
         sketch: DatasetSketch::default(),
         budget: SourceBudget::default(),
-    };
+    });
     for (id, command) in (1..).zip([endorse, add]) {
         let command = Box::new(command);
         inputs.push(Input::Command { id, command });

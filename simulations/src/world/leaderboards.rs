@@ -13,7 +13,10 @@ use std::path::Path;
 
 use fieldmark_ledger::store::MemoryStore;
 use fieldmark_ledger::{log, tasks};
-use fieldmark_node_core::io::{Command, CommandError, DatasetSketch, Input, Output, Reply, SourceBudget};
+use fieldmark_node_core::io::{
+    Command, CommandError, DatasetSketch, Input, Output, PrivacyCommand, RegistryCommand, Reply,
+    SeriesCommand, SourceBudget,
+};
 use fieldmark_node_core::specs::challenges::{ChallengeSpec, Draft, SliceSpec};
 use fieldmark_node_core::specs::spec_file::Spec as _;
 use fieldmark_node_core::views::board::{self, Board};
@@ -69,7 +72,7 @@ impl World {
         world.plan_beginning();
         world.advance(3 * SPREAD_MS);
         for company in COMPANIES {
-            let command = Command::AddDataset {
+            let command = Command::Privacy(PrivacyCommand::AddDataset {
                 dataset: world.ports.dataset(company),
                 sketch: DatasetSketch::default(),
                 budget: SourceBudget {
@@ -77,7 +80,7 @@ impl World {
                     delta: Some(1e-6),
                     order: None,
                 },
-            };
+            });
             world.command(company, command);
         }
         world
@@ -129,7 +132,7 @@ impl World {
     }
 
     fn publish(&mut self, at: HostId, name: &str) -> RecordId {
-        let id = self.command(at, Command::Publish(release(name)))[0];
+        let id = self.command(at, Command::Registry(RegistryCommand::Publish(release(name))))[0];
         self.advance(SPREAD_MS);
         id
     }
@@ -168,7 +171,10 @@ impl World {
         let (task, challenge) = Draft(spec)
             .resolve(operator.disk(), operator.clock(self.now))
             .unwrap();
-        let id = self.command(OPERATOR, Command::CreateChallenge { task, challenge })[0];
+        let id = self.command(
+            OPERATOR,
+            Command::Series(SeriesCommand::CreateChallenge { task, challenge }),
+        )[0];
         self.advance(SPREAD_MS);
         id
     }
@@ -180,7 +186,7 @@ impl World {
             .unwrap();
         for company in COMPANIES {
             let (task, dataset) = (view.challenge.task, "field".to_owned());
-            self.command(company, Command::Join { task, dataset });
+            self.command(company, Command::Series(SeriesCommand::Join { task, dataset }));
         }
         self.advance(WINDOW_SECONDS * 1_000 + 4 * SPREAD_MS);
     }

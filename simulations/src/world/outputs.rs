@@ -1,7 +1,7 @@
 //! What a machine asks for: messages, dials, work, timers, and answers to its user.
 
 use fieldmark_node_core::compute::{FetchJob, Job, JobResult, ModelJob, ShareJob};
-use fieldmark_node_core::io::{Command, Event, Input, JobId, Output};
+use fieldmark_node_core::io::{Command, Event, Input, JobId, Output, RegistryCommand};
 use fieldmark_node_core::registry::blobs::{FetchFailure, Provider};
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::{Kind, RecordId};
@@ -171,7 +171,7 @@ impl World {
 
     /// What a user publishes lies in its node's blob store already.
     pub(super) fn has_blobs(&mut self, at: HostId, command: &Command) {
-        if let Command::Publish(release) = command {
+        if let Command::Registry(RegistryCommand::Publish(release)) = command {
             let blobs = release.artifacts.iter().map(|artifact| artifact.blake3);
             self.host_mut(at).blobs.extend(blobs);
         }

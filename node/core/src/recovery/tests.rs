@@ -9,7 +9,10 @@ use fieldmark_protocol::record::{PAYLOAD_BYTES_MAX, RECORD_BYTES_MAX};
 use proptest::prelude::*;
 
 use super::*;
-use crate::io::{Command, CommandError, Dataset, DatasetSketch, Input, Output, Reply, SourceBudget};
+use crate::io::{
+    Command, CommandError, Dataset, DatasetSketch, Input, NewsCommand, Output, PrivacyCommand,
+    RegistryCommand, Reply, ServedCommand, SourceBudget,
+};
 use crate::lone_node::Node;
 use crate::subscriptions::Channel;
 use crate::{privacy::spending, series::contributor, series::feedback, served, subscriptions};
@@ -85,15 +88,15 @@ fn command(node: &Node, (text, more, n, number): (&str, &str, usize, f64)) -> Ve
         order: None,
     };
     vec![
-        Command::Publish(release),
-        Command::OpenIssue(issue(node.release, text, more)),
+        Command::Registry(RegistryCommand::Publish(release)),
+        Command::Registry(RegistryCommand::OpenIssue(issue(node.release, text, more))),
         Command::Endorse(Endorsement {
             subject: PublicKey::new([5; 32]),
             role: text.to_owned(),
             expires_at_ms: u64::MAX,
             revoked: false,
         }),
-        Command::AddDataset {
+        Command::Privacy(PrivacyCommand::AddDataset {
             dataset: Dataset {
                 name: text.to_owned(),
                 source: text.to_owned(),
@@ -102,28 +105,28 @@ fn command(node: &Node, (text, more, n, number): (&str, &str, usize, f64)) -> Ve
             },
             sketch: DatasetSketch::default(),
             budget: promise,
-        },
-        Command::LimitBudget {
+        }),
+        Command::Privacy(PrivacyCommand::LimitBudget {
             epsilon: number,
             delta: 1e-6,
             raise: true,
-        },
-        Command::Subscribe {
+        }),
+        Command::News(NewsCommand::Subscribe {
             release: node.release,
             channel: Channel::Webhook {
                 url: more.to_owned(),
                 allow_private: true,
             },
             history: true,
-        },
-        Command::Serve {
+        }),
+        Command::Served(ServedCommand::Serve {
             release: node.release,
             requests: vec![served::NewRequest {
                 input: serde_json::json!({ "x": more, "y": number }),
                 exact: more.as_bytes().to_vec(),
                 outlying: None,
             }],
-        },
+        }),
     ]
 }
 

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::view::{LabelOrder, waiting};
 use super::*;
-use crate::io::Command;
+use crate::io::{Command, RegistryCommand, ServedCommand};
 use crate::lone_node::Node;
 use fieldmark_protocol::release::Release;
 
@@ -69,9 +69,9 @@ fn what_is_kept_is_bounded_and_can_be_off() {
     // Without its input a prediction still counts, and its truth can be given by id.
     node.label(ids[0], "cat", false).unwrap();
     let Reply::Forgotten { count: 18, .. } = node
-        .command(Command::Forget {
+        .command(Command::Served(ServedCommand::Forget {
             before_ms: node.now - 2,
-        })
+        }))
         .unwrap()
     else {
         panic!("all but the last two were served before")
@@ -83,7 +83,7 @@ fn what_is_kept_is_bounded_and_can_be_off() {
         outlying: None,
     }];
     let release = off.release;
-    let served = off.command(Command::Serve { release, requests });
+    let served = off.command(Command::Served(ServedCommand::Serve { release, requests }));
     assert_eq!(served.unwrap(), Reply::Served(Vec::new()));
 }
 
@@ -108,7 +108,10 @@ fn free_text_is_right_wrong_or_corrected_and_goes_with_its_input() {
     (release.name, release.runtime) = ("writer".to_owned(), fieldmark_protocol::Runtime::Gguf);
     release.outputs.truncate(1);
     release.outputs[0].datatype = "BYTES".to_owned();
-    let Reply::Recorded(records) = node.command(Command::Publish(release)).unwrap() else {
+    let Reply::Recorded(records) = node
+        .command(Command::Registry(RegistryCommand::Publish(release)))
+        .unwrap()
+    else {
         panic!("a release is a record")
     };
     let release = records[0];

@@ -10,7 +10,7 @@ use fieldmark_protocol::{PublicKey, SecretKey};
 use super::*;
 use crate::compute::{Job, JobResult};
 use crate::driver::Driver;
-use crate::io::{Command, CommandError, Input, JobId, Output};
+use crate::io::{Command, CommandError, Input, JobId, NewsCommand, Output, RegistryCommand};
 use crate::kernel::context::{Keys, Policy};
 use crate::testing::release;
 use crate::{NodeCore, NodeOptions};
@@ -69,18 +69,18 @@ impl Desk {
     }
 
     fn publish(&mut self, version: &str) -> RecordId {
-        match self.command(Command::Publish(release(version))) {
+        match self.command(Command::Registry(RegistryCommand::Publish(release(version)))) {
             Ok(Reply::Recorded(ids)) => ids[0],
             other => panic!("{other:?}"),
         }
     }
 
     fn subscribe(&mut self, release: RecordId, channel: Channel, history: bool) -> ContentHash {
-        let subscribe = Command::Subscribe {
+        let subscribe = Command::News(NewsCommand::Subscribe {
             release,
             channel,
             history,
-        };
+        });
         match self.command(subscribe) {
             Ok(Reply::Subscribed { subscription, .. }) => subscription,
             other => panic!("{other:?}"),
@@ -328,10 +328,10 @@ fn a_reader_gets_what_it_has_not_confirmed() {
     };
     let items: Vec<_> = waiting(&desk).iter().map(|item| item.id).collect();
     assert_eq!(items.len(), 1);
-    let confirm = Command::ConfirmNews {
+    let confirm = Command::News(NewsCommand::ConfirmNews {
         subscription: id,
         items,
-    };
+    });
     desk.command(confirm).unwrap();
     assert!(waiting(&desk).is_empty());
     let desk = desk.crash();
@@ -345,9 +345,10 @@ fn the_same_wish_is_the_same_subscription_and_its_end_forgets_it() {
     let id = desk.subscribe(first, webhook(), false);
     assert_eq!(desk.subscribe(first, webhook(), true), id);
     assert_ne!(desk.subscribe(first, Channel::Reader, false), id);
-    desk.command(Command::Unsubscribe { subscription: id }).unwrap();
+    desk.command(Command::News(NewsCommand::Unsubscribe { subscription: id }))
+        .unwrap();
     let error = desk
-        .command(Command::Unsubscribe { subscription: id })
+        .command(Command::News(NewsCommand::Unsubscribe { subscription: id }))
         .unwrap_err();
     assert_eq!(error.code, "not-found");
     desk.publish("2.0.0");

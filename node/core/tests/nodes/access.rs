@@ -13,7 +13,7 @@ use fieldmark_api::access::{AccessRow, Standing};
 use fieldmark_api::audit::AuditQuery;
 use fieldmark_api::subscriptions::NewsKind;
 use fieldmark_ledger::catalogue::{self, ReleaseView};
-use fieldmark_node_core::io::{Command, CommandError, Reply};
+use fieldmark_node_core::io::{Command, CommandError, NewsCommand, RegistryCommand, Reply};
 use fieldmark_node_core::registry::access::{self, Case, Choice, view};
 use fieldmark_node_core::subscriptions::{self, Channel};
 use fieldmark_node_core::{kernel::audit, views::news};
@@ -64,7 +64,8 @@ impl Net {
         let mut release = Release::example().with_name("tumour-net", version);
         license.clone_into(&mut release.license);
         let release = release.with_access(Access::Request, vec![self.identity(MIRROR)]);
-        self.settle(VENDOR, &Command::Publish(release)).unwrap();
+        self.settle(VENDOR, &Command::Registry(RegistryCommand::Publish(release)))
+            .unwrap();
         catalogue::by_author(self.store(VENDOR), &self.identity(VENDOR))
             .unwrap()
             .remove(0)
@@ -100,11 +101,11 @@ impl Net {
         let (release, channel, history) = (release.id, Channel::Reader, false);
         self.command(
             at,
-            &Command::Subscribe {
+            &Command::News(NewsCommand::Subscribe {
                 release,
                 channel,
                 history,
-            },
+            }),
         )
         .unwrap();
     }
@@ -409,10 +410,14 @@ fn a_mirror_learns_nothing_more_once_its_versions_are_withdrawn() {
     let second = Release::example()
         .with_name("tumour-net", "2.0.0")
         .with_access(Access::Request, Vec::new());
-    net.settle(VENDOR, &Command::Publish(second)).unwrap();
-    let (release, reason) = (first.id, "replaced".to_owned());
-    net.settle(VENDOR, &Command::Withdraw { release, reason })
+    net.settle(VENDOR, &Command::Registry(RegistryCommand::Publish(second)))
         .unwrap();
+    let (release, reason) = (first.id, "replaced".to_owned());
+    net.settle(
+        VENDOR,
+        &Command::Registry(RegistryCommand::Withdraw { release, reason }),
+    )
+    .unwrap();
     net.sent.clear();
     net.decide(VENDOR, &first, GRANT).unwrap();
     for at in [MIRROR, VENDOR] {

@@ -21,7 +21,7 @@ use fieldmark_node_core::aggregation::committee::CertifiedCommittee;
 use fieldmark_node_core::aggregation::leader::{CHUNK, CHUNKS_MAX};
 use fieldmark_node_core::compute::{self, Job, JobResult, ShareJob};
 use fieldmark_node_core::driver::Driver;
-use fieldmark_node_core::io::{Command, Input, Output};
+use fieldmark_node_core::io::{Command, Input, Output, SeriesCommand};
 use fieldmark_node_core::kernel::context::{Keys, Policy};
 use fieldmark_node_core::kernel::limits::Traffic;
 use fieldmark_node_core::views::simulated::Signer;
@@ -390,10 +390,10 @@ fn a_leader_killed_between_chunks_goes_on_where_it_was() {
 fn an_abort_by_an_operator_who_also_aggregates_is_signed_by_its_seat_too() {
     let mut world = World::operated_by(&SecretKey::from_seed(&seed("identity", 0)), 4);
     world.settle();
-    let command = Box::new(Command::Abort {
+    let command = Box::new(Command::Series(SeriesCommand::Abort {
         batch: world.batch,
         detail: "a typo".into(),
-    });
+    }));
     world.waiting.push_back((0, Input::Command { id: 1, command }));
     world.settle();
     let endings = batch::endings(world.leader(), world.batch).unwrap();

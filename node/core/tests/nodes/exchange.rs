@@ -16,7 +16,7 @@ use fieldmark_ledger::frontier::{Holdings, RecordIndex};
 use fieldmark_ledger::log::{self, Ingest};
 use fieldmark_ledger::store::MemoryStore;
 use fieldmark_node_core::driver::Driver;
-use fieldmark_node_core::io::{Command, Input, Output, Verdict};
+use fieldmark_node_core::io::{Command, Input, NewsCommand, Output, RegistryCommand, Verdict};
 use fieldmark_node_core::kernel::connections::Connections;
 use fieldmark_node_core::kernel::context::{Keys, Policy};
 use fieldmark_node_core::kernel::rpc::{self, RefusalCode};
@@ -490,15 +490,15 @@ fn a_new_address_costs_the_same_reads_whatever_is_subscribed_to() {
         let mut store = MemoryStore::new();
         (0..10).for_each(|number| introduce(&mut store, number, Some(NOW)));
         let mut net = Net::new(vec![store]);
-        net.command(0, Command::Publish(Release::example()));
+        net.command(0, Command::Registry(RegistryCommand::Publish(Release::example())));
         net.run(1_000);
         let release = catalogue::all(net.nodes[0].driver.store()).unwrap()[0].id;
         if subscribes {
-            let subscribe = Command::Subscribe {
+            let subscribe = Command::News(NewsCommand::Subscribe {
                 release,
                 channel: Channel::Reader,
                 history: true,
-            };
+            });
             net.command(0, subscribe);
         }
         net.run(HOUR_MS / 2);

@@ -2,7 +2,7 @@
 
 use fieldmark_fl::seal;
 use fieldmark_node_core::NodeOptions;
-use fieldmark_node_core::io::{Command, Reply};
+use fieldmark_node_core::io::{Command, RegistryCommand, Reply, ServedCommand};
 use fieldmark_node_core::kernel::context::{Keys, Policy};
 use fieldmark_node_core::served::NewRequest;
 use fieldmark_protocol::address::Roles;
@@ -45,7 +45,11 @@ fn drawn() -> Vec<ServedId> {
     let (inputs, input_queue) = mpsc::channel(INPUTS_MAX);
     let (output_queue, mut outputs) = mpsc::channel(OUTPUTS_MAX);
     let thread = std::thread::spawn(move || run(resumed(), store, input_queue, &output_queue));
-    let Reply::Recorded(ids) = ask(&inputs, &mut outputs, Command::Publish(Release::example())) else {
+    let Reply::Recorded(ids) = ask(
+        &inputs,
+        &mut outputs,
+        Command::Registry(RegistryCommand::Publish(Release::example())),
+    ) else {
         panic!("a release is a record")
     };
     let release: RecordId = ids[0];
@@ -55,7 +59,11 @@ fn drawn() -> Vec<ServedId> {
         outlying: None,
     };
     let requests = vec![answer; 3];
-    let Reply::Served(ids) = ask(&inputs, &mut outputs, Command::Serve { release, requests }) else {
+    let Reply::Served(ids) = ask(
+        &inputs,
+        &mut outputs,
+        Command::Served(ServedCommand::Serve { release, requests }),
+    ) else {
         panic!("answers are served")
     };
     drop((inputs, outputs));

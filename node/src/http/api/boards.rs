@@ -8,7 +8,7 @@ use axum::middleware::Next;
 use axum::response::{Html, IntoResponse, Response};
 use fieldmark_api::boards::{BoardWithSpeed, Disclosures, Provenance, Weighting};
 use fieldmark_ledger::{catalogue, series, tasks};
-use fieldmark_node_core::io::Command;
+use fieldmark_node_core::io::{Command, SeriesCommand};
 use fieldmark_node_core::registry::blobs::provenance::is_provider;
 use fieldmark_node_core::views::board::{self, Board};
 use fieldmark_pages::SpeedView;
@@ -157,7 +157,9 @@ pub(crate) async fn cosign(
         Ok(if is_series { board::latest(store, &id)? } else { id })
     })
     .await?;
-    handle.command(Command::Cosign { challenge }).await?;
+    handle
+        .command(Command::Series(SeriesCommand::Cosign { challenge }))
+        .await?;
     let trust = handle.trust()?;
     super::read(&handle, move |store| {
         Ok(Json(board::disclosures(store, &challenge, &trust)?))
@@ -174,7 +176,11 @@ pub(crate) async fn bind_name(State(handle): State<NodeHandle>, request: Request
         let unbound = super::blocking(move || Ok(tasks::name_to_bind(&node.store, &reference)?)).await;
         // The handler reports whatever fails here.
         if let Ok(Some((name, operator))) = unbound {
-            drop(handle.command(Command::BindName { name, operator }).await);
+            drop(
+                handle
+                    .command(Command::Series(SeriesCommand::BindName { name, operator }))
+                    .await,
+            );
         }
     }
     next.run(request).await

@@ -2,7 +2,7 @@
 
 use axum::extract::State;
 use fieldmark_api::budgets::{Budgets, LimitBudget, RefundCharge};
-use fieldmark_node_core::io::{Command, Reply};
+use fieldmark_node_core::io::{Command, PrivacyCommand, Reply, SeriesCommand};
 use fieldmark_node_core::privacy::spending;
 
 use super::challenges::find;
@@ -33,11 +33,11 @@ pub(crate) async fn limit(
         delta,
         raise,
     } = limit;
-    let command = Command::LimitBudget {
+    let command = Command::Privacy(PrivacyCommand::LimitBudget {
         epsilon,
         delta,
         raise,
-    };
+    });
     let Reply::Limited = handle.command(command).await? else {
         return Err(super::models::unexpected());
     };
@@ -53,10 +53,10 @@ pub(crate) async fn refund(
     let found = super::read(&handle, move |store| find(store, &refund.challenge)).await?;
     // The owner may have changed whom it trusts since the node started.
     handle.refresh_trust().await?;
-    let command = Command::Refund {
+    let command = Command::Series(SeriesCommand::Refund {
         task: found.task.id,
         one_that_aborted_is_honest: refund.one_that_aborted_is_honest,
-    };
+    });
     let Reply::Refunded = handle.command(command).await? else {
         return Err(super::models::unexpected());
     };

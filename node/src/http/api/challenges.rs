@@ -12,7 +12,7 @@ use fieldmark_ledger::series::{self, Series, SeriesKind};
 use fieldmark_ledger::tasks::{self, ChallengeView, TaskView};
 use fieldmark_ledger::{catalogue, identity};
 use fieldmark_node_core::aggregation::committee::key_error;
-use fieldmark_node_core::io::{Command, phase_name};
+use fieldmark_node_core::io::{Command, SeriesCommand, phase_name};
 use fieldmark_node_core::registry::lifecycle;
 use fieldmark_node_core::specs::challenges::{Draft, PlanOptions, to_join};
 use fieldmark_node_core::specs::challenges::{edges, ranking};
@@ -162,7 +162,10 @@ pub(crate) async fn create(
             .map(super::windows::too_few),
     );
     let reply = handle
-        .command(Command::CreateChallenge { task, challenge })
+        .command(Command::Series(SeriesCommand::CreateChallenge {
+            task,
+            challenge,
+        }))
         .await?;
     let challenge = super::models::recorded(reply)?;
     let view = super::read(&handle, move |store| Ok(tasks::challenge(store, &challenge)?)).await?;
@@ -198,10 +201,10 @@ pub(crate) async fn abort(
 ) -> Result<Json<AbortedChallenge>, Failure> {
     let found = super::read(&handle, move |store| find(store, &reference)).await?;
     let reply = handle
-        .command(Command::Abort {
+        .command(Command::Series(SeriesCommand::Abort {
             batch: found.task.batch(),
             detail: abort.reason,
-        })
+        }))
         .await?;
     let record = super::models::recorded(reply)?;
     Ok(Json(AbortedChallenge {

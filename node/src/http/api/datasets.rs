@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use fieldmark_api::datasets::{AddDataset, AddedDataset, DatasetViews, Datasets};
-use fieldmark_node_core::io::{Command, Dataset, DatasetSketch, Reply, SourceBudget};
+use fieldmark_node_core::io::{Command, Dataset, DatasetSketch, PrivacyCommand, Reply, SourceBudget};
 use fieldmark_node_core::{privacy::budgets, privacy::datasets};
 use fieldmark_node_data::{DatasetFile, ReadOptions};
 use fieldmark_results::Profile;
@@ -118,11 +118,11 @@ async fn look_again(handle: &NodeHandle) -> Result<Vec<String>, Failure> {
         let source = dataset.source.clone();
         let added = match sketch {
             Ok(sketch) => {
-                let command = Command::AddDataset {
+                let command = Command::Privacy(PrivacyCommand::AddDataset {
                     dataset,
                     sketch,
                     budget: SourceBudget::default(),
-                };
+                });
                 handle.command(command).await.map(drop).map_err(Failure::from)
             }
             Err(failure) => Err(failure),
@@ -171,11 +171,11 @@ pub(crate) async fn add(
     let reading = reading(&handle, &add).await?;
     let (dataset, sketch, (profile, views)) =
         super::blocking(move || noted(add, &reading, (&checked, &secret))).await?;
-    let command = Command::AddDataset {
+    let command = Command::Privacy(PrivacyCommand::AddDataset {
         dataset: dataset.clone(),
         sketch,
         budget,
-    };
+    });
     let reply = handle.command(command).await?;
     let Reply::DatasetAdded {
         known_source,

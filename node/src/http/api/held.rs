@@ -12,7 +12,7 @@ use fieldmark_api::releases::{
 };
 use fieldmark_ledger::catalogue::{self, ResolveError};
 use fieldmark_ledger::identity;
-use fieldmark_node_core::io::{Command, Reply};
+use fieldmark_node_core::io::{Command, RegistryCommand, Reply};
 use fieldmark_node_core::{registry::blobs, registry::inventory, series::campaigns};
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::release::Release;
@@ -126,7 +126,9 @@ pub(crate) async fn remove(
     let _files = handle.runners.tidying().await;
     handle.command(Command::Remove { release: id, force }).await?;
     // Nothing comes of it where nothing is being fetched.
-    let _ = handle.command(Command::CancelPull { release: id }).await;
+    let _ = handle
+        .command(Command::Registry(RegistryCommand::CancelPull { release: id }))
+        .await;
     handle.runners.end(&[id]);
     let node = handle.clone();
     super::blocking(move || let_go(&node, &release)).await?;
@@ -175,7 +177,9 @@ pub(crate) async fn withdraw(
     });
     let view = view.await?;
     let release = view.id;
-    let reply = handle.command(Command::Withdraw { release, reason }).await?;
+    let reply = handle
+        .command(Command::Registry(RegistryCommand::Withdraw { release, reason }))
+        .await?;
     Ok(Json(WithdrawnRelease {
         release,
         name: view.label(),
@@ -190,7 +194,9 @@ pub(crate) async fn cancel(
     Path(reference): Path<String>,
 ) -> Result<Json<CancelledPull>, Failure> {
     let release = super::read(&handle, move |store| here(store, &reference)).await?;
-    handle.command(Command::CancelPull { release }).await?;
+    handle
+        .command(Command::Registry(RegistryCommand::CancelPull { release }))
+        .await?;
     Ok(Json(CancelledPull { release }))
 }
 
@@ -203,7 +209,11 @@ pub(crate) async fn holders(
     Path(reference): Path<String>,
 ) -> Result<Json<Holders>, Failure> {
     let release = super::models::resolve(&handle, reference).await?;
-    let asked = tokio::time::timeout(HOLDERS_MAX, handle.command(Command::Holders { release })).await;
+    let asked = tokio::time::timeout(
+        HOLDERS_MAX,
+        handle.command(Command::Registry(RegistryCommand::Holders { release })),
+    )
+    .await;
     let keys = match asked {
         Err(_) => Vec::new(),
         Ok(reply) => match reply? {

@@ -7,7 +7,7 @@ use fieldmark_api::issues::{
 };
 use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_ledger::issues::{self, Collapsed, IssueView, Thread};
-use fieldmark_node_core::io::Command;
+use fieldmark_node_core::io::{Command, RegistryCommand};
 use fieldmark_pages::{Author, ChangeEntry, CommentEntry, Hidden, IssueEntry, IssueList, IssuePage};
 use fieldmark_protocol::Runtime;
 use fieldmark_protocol::issue::{Environment, Issue};
@@ -103,7 +103,11 @@ pub(crate) async fn open(
         environment: issue.environment.as_ref().map(told),
     };
     if !open.dry_run {
-        answer.issue = Some(recorded(handle.command(Command::OpenIssue(issue)).await?)?);
+        answer.issue = Some(recorded(
+            handle
+                .command(Command::Registry(RegistryCommand::OpenIssue(issue)))
+                .await?,
+        )?);
     }
     Ok(Json(answer))
 }
@@ -118,7 +122,11 @@ pub(crate) async fn comment(
     Json(WriteComment { body, opens }): Json<WriteComment>,
 ) -> Result<Json<WrittenComment>, Failure> {
     let issue = super::read(&handle, move |store| Ok(issues::resolve(store, &id)?)).await?;
-    let comment = recorded(handle.command(Command::Comment { issue, body, opens }).await?)?;
+    let comment = recorded(
+        handle
+            .command(Command::Registry(RegistryCommand::Comment { issue, body, opens }))
+            .await?,
+    )?;
     Ok(Json(WrittenComment {
         issue,
         comment,

@@ -6,7 +6,7 @@ use fieldmark_api::challenges::{
 };
 use fieldmark_api::series::LeftChallenge;
 use fieldmark_ledger::tasks::{self, TaskView};
-use fieldmark_node_core::io::{Command, CommandError, Dataset, Reply};
+use fieldmark_node_core::io::{Command, CommandError, Dataset, Reply, SeriesCommand};
 use fieldmark_node_core::series::contributor::{self, Contribution, State as Step};
 use fieldmark_node_core::specs::challenges::Draft;
 use fieldmark_node_core::specs::spec_file::Refused;
@@ -93,7 +93,7 @@ fn command(
     epsilon_max: Option<f64>,
 ) -> Result<Command, CommandError> {
     match (scored, epsilon_max) {
-        (None, None) => Ok(Command::Join { task, dataset }),
+        (None, None) => Ok(Command::Series(SeriesCommand::Join { task, dataset })),
         (None, Some(epsilon_max)) => Ok(Command::Consent(consent::Request::Give {
             challenge,
             dataset,
@@ -103,7 +103,9 @@ fn command(
             "invalid",
             "standing consent uses isolated mode; omit either scored or epsilon_max",
         )),
-        (Some(scored), None) if scored.task == task => Ok(Command::JoinScored { dataset, scored }),
+        (Some(scored), None) if scored.task == task => {
+            Ok(Command::Series(SeriesCommand::JoinScored { dataset, scored }))
+        }
         (Some(_), None) => Err(CommandError::new(
             "conflict",
             "the window closed while the records were scored; nothing was charged, so join the next one",

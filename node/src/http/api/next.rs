@@ -2,7 +2,7 @@
 
 use axum::extract::State;
 use fieldmark_api::challenges::{NextWindow, RegisteredWindow};
-use fieldmark_node_core::io::Command;
+use fieldmark_node_core::io::{Command, SeriesCommand};
 use fieldmark_node_core::series::scheduler;
 use fieldmark_node_core::specs::challenges::Next;
 
@@ -47,10 +47,10 @@ pub(crate) async fn next(
     Box::pin(crate::private_eval::place_edges(&handle, &mut task, public_rows)).await?;
     let previous = challenge.previous;
     let reply = handle
-        .command(Command::CreateChallenge {
+        .command(Command::Series(SeriesCommand::CreateChallenge {
             task: task.clone(),
             challenge: challenge.clone(),
-        })
+        }))
         .await?;
     let id = super::models::recorded(reply)?;
     let found = super::read(&handle, move |store| challenges::find(store, &id.to_string())).await?;

@@ -11,7 +11,7 @@ use fieldmark_fl::privacy::meaning::Meaning;
 use fieldmark_ledger::series::Series;
 use fieldmark_ledger::{catalogue, identity};
 use fieldmark_node_core::aggregation::params;
-use fieldmark_node_core::io::{Command, CommandError};
+use fieldmark_node_core::io::{Command, CommandError, SeriesCommand};
 use fieldmark_node_core::series::contributor::Preview;
 use fieldmark_node_core::series::{campaigns, contributor};
 use fieldmark_node_core::specs::challenges::statistics;
@@ -39,11 +39,11 @@ pub(crate) async fn preview(
     let key_error = super::committee::await_certificates(&handle, &found.task.task).await?;
     // The owner may have changed whom it trusts since the node started.
     handle.refresh_trust().await?;
-    let command = Command::Preview {
+    let command = Command::Series(SeriesCommand::Preview {
         task: found.task.id,
         dataset: dataset.clone(),
         mode,
-    };
+    });
     let Some(mut preview) = handle.command(command).await?.value::<Preview>() else {
         return Err(super::models::unexpected());
     };

@@ -8,7 +8,7 @@ use axum::response::sse::{Event, KeepAlive, Sse};
 use fieldmark_api::failure::Refusal;
 use fieldmark_api::runs::{Evaluate, Infer, Inferred, Progress, Writing};
 use fieldmark_ledger::catalogue;
-use fieldmark_node_core::io::Command;
+use fieldmark_node_core::io::{Command, ServedCommand};
 use fieldmark_node_data::{DatasetFile, ReadOptions};
 use fieldmark_pipeline::{Entrant, Run, compare};
 use fieldmark_prediction::{output_tensors, predictions};
@@ -122,7 +122,9 @@ impl Asked {
                 responses: model.responses(&rows, &inferred.outputs),
                 ..Recorded::default()
             };
-            handle.command(Command::Record(recorded)).await?;
+            handle
+                .command(Command::Served(ServedCommand::Record(recorded)))
+                .await?;
         }
         let (signature, request_ids) = (
             handle.runners.signature(id)?,

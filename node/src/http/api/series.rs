@@ -3,7 +3,7 @@
 use axum::extract::State;
 use fieldmark_api::consents::StoppedReport;
 use fieldmark_api::series::{Consents, StoppedSeries};
-use fieldmark_node_core::io::{Command, Reply};
+use fieldmark_node_core::io::{Command, Reply, SeriesCommand};
 use fieldmark_node_core::series::consent;
 use fieldmark_protocol::RecordId;
 
@@ -21,7 +21,10 @@ pub(super) async fn consents(State(handle): State<NodeHandle>) -> Result<Json<Co
 
 /// Ends the consent to the series of a Task or Campaign record.
 pub(super) async fn leave(handle: &NodeHandle, task: RecordId) -> Result<Vec<StoppedReport>, Failure> {
-    match handle.command(Command::Leave { task }).await? {
+    match handle
+        .command(Command::Series(SeriesCommand::Leave { task }))
+        .await?
+    {
         Reply::Stopped(reports) => Ok(reports),
         _ => Err(unexpected()),
     }
@@ -33,7 +36,10 @@ pub(super) async fn stop(
     series: RecordId,
     reason: String,
 ) -> Result<StoppedSeries, Failure> {
-    let Reply::Recorded(records) = handle.command(Command::Stop { series, reason }).await? else {
+    let Reply::Recorded(records) = handle
+        .command(Command::Series(SeriesCommand::Stop { series, reason }))
+        .await?
+    else {
         return Err(unexpected());
     };
     let (&stopped, aborted) = records.split_first().ok_or_else(unexpected)?;

@@ -12,7 +12,7 @@ use fieldmark_api::feedback::{
 };
 use fieldmark_fl::drift::Calibration;
 use fieldmark_ledger::catalogue;
-use fieldmark_node_core::io::{Command, Reply};
+use fieldmark_node_core::io::{Command, Reply, ServedCommand};
 use fieldmark_node_core::served::{self, INPUT_BYTES_MAX, NewRequest, Prediction, view};
 use fieldmark_pages as pages;
 use fieldmark_protocol::machine::Read;
@@ -53,7 +53,10 @@ pub(crate) async fn keep(
             }
         };
         let (release, requests) = (model.model().id, (0..rows.min(records)).map(request).collect());
-        return match handle.command(Command::Serve { release, requests }).await? {
+        return match handle
+            .command(Command::Served(ServedCommand::Serve { release, requests }))
+            .await?
+        {
             Reply::Served(ids) => Ok((0..=u16::MAX).zip(ids).collect()),
             _ => Err(super::models::unexpected()),
         };
@@ -87,7 +90,9 @@ pub(crate) async fn keep(
         samples,
         ..Recorded::default()
     };
-    handle.command(Command::Record(recorded)).await?;
+    handle
+        .command(Command::Served(ServedCommand::Record(recorded)))
+        .await?;
     Ok(stored)
 }
 
@@ -143,7 +148,7 @@ pub(crate) async fn feedback(
             ));
         }
     };
-    let command = Command::Label(request_id, label, feedback.local);
+    let command = Command::Served(ServedCommand::Label(request_id, label, feedback.local));
     let labelled = handle.command(command).await?.value();
     Ok(Json(shown(labelled.ok_or_else(super::models::unexpected)?)))
 }

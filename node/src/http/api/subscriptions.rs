@@ -11,7 +11,7 @@ use fieldmark_api::subscriptions::{
     SubscriptionRow, Subscriptions, WaitForNews,
 };
 use fieldmark_ledger::catalogue;
-use fieldmark_node_core::io::{Command, Event, Reply};
+use fieldmark_node_core::io::{Command, Event, NewsCommand, Reply};
 use fieldmark_node_core::subscriptions::{self, Channel, Subscription};
 use fieldmark_node_core::views::news::{self, News};
 use fieldmark_pages::{Author, FEED_ITEMS_MAX, FeedPage};
@@ -65,11 +65,11 @@ pub(crate) async fn create(
         }
     };
     let release = resolve(&handle, wish.model).await?;
-    let subscribe = Command::Subscribe {
+    let subscribe = Command::News(NewsCommand::Subscribe {
         release,
         channel,
         history: wish.history,
-    };
+    });
     let Reply::Subscribed { subscription, known } = handle.command(subscribe).await? else {
         return Err(unexpected());
     };
@@ -92,7 +92,9 @@ pub(crate) async fn end(
 ) -> Result<Json<EndedSubscription>, Failure> {
     let found = super::read(&handle, move |store| find(store, &id)).await?;
     let subscription = found.id;
-    handle.command(Command::Unsubscribe { subscription }).await?;
+    handle
+        .command(Command::News(NewsCommand::Unsubscribe { subscription }))
+        .await?;
     Ok(Json(EndedSubscription { ended: found }))
 }
 
@@ -155,7 +157,7 @@ pub(crate) async fn confirm(
     let subscription = super::read(&handle, move |store| find(store, &id)).await?.id;
     let count = items.len();
     handle
-        .command(Command::ConfirmNews { subscription, items })
+        .command(Command::News(NewsCommand::ConfirmNews { subscription, items }))
         .await?;
     Ok(Json(ConfirmedNews { confirmed: count }))
 }

@@ -5,7 +5,7 @@ use fieldmark_api::challenges::{Mode, RunTime};
 use fieldmark_api::feedback::{EnrolRelease, EnrolledRelease, Enrolment, FilledWindow, Forecast, Windows};
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_node_core::io::{Command, CommandError, SeriesCommand, SourceBudget};
-use fieldmark_node_core::series::feedback::{self, Joining};
+use fieldmark_node_core::series::feedback::{self, Enrolment, Joining};
 use fieldmark_node_core::served::{self, view};
 use fieldmark_node_core::{registry::blobs, series::contributor};
 use fieldmark_protocol::machine::{Read, StoreError};
@@ -48,7 +48,7 @@ pub(crate) async fn enrol(
         is_dry_run: true,
     };
     let task = view.id;
-    let enrol = |joining| handle.command(Command::Enrol { task, joining });
+    let enrol = |joining| handle.command(Command::Series(SeriesCommand::Enrol { task, joining }));
     let Some((enrolment, opens_at_ms)) = enrol(joining.clone()).await?.value::<(Enrolment, u64)>() else {
         return Err(super::models::unexpected());
     };

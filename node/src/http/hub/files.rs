@@ -14,7 +14,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use fieldmark_ledger::catalogue::ReleaseView;
-use fieldmark_node_core::io::Command;
+use fieldmark_node_core::io::{Command, RegistryCommand};
 use fieldmark_node_core::registry::blobs::provenance;
 use fieldmark_package::inspect::gguf;
 use fieldmark_protocol::RecordId;
@@ -61,7 +61,11 @@ fn download(hub: &Arc<Hub>, view: &Arc<ReleaseView>) -> Attempt {
         let task = tokio::spawn(async move {
             let result = async {
                 room::prepare(&hub.node, &view).await?;
-                exchange::fetch(&hub.node, Command::Cache { release: view.id }).await
+                exchange::fetch(
+                    &hub.node,
+                    Command::Registry(RegistryCommand::Cache { release: view.id }),
+                )
+                .await
             };
             let result = result.await.map(drop);
             let attempts = hub.downloads.attempts.lock();

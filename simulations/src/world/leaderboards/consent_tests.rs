@@ -1,5 +1,6 @@
 //! A company withdraws its consent or its trust while its report is being made.
 
+use fieldmark_node_core::io::SeriesCommand;
 use fieldmark_protocol::trust::TrustPolicy;
 
 use super::*;
@@ -8,7 +9,10 @@ type Withdrawal = fn(RecordId) -> Command;
 
 /// Each way to withdraw, and what a later report would lack.
 const WITHDRAWALS: [(Withdrawal, &str); 2] = [
-    (|task| Command::Leave { task }, "its owner's consent"),
+    (
+        |task| Command::Series(SeriesCommand::Leave { task }),
+        "its owner's consent",
+    ),
     (|_| Command::Trust(TrustPolicy::default()), "a trusted aggregator"),
 ];
 
@@ -21,7 +25,7 @@ fn joined(elapsed_ms: u64) -> (World, RecordId) {
     let task = view.unwrap().challenge.task;
     for company in COMPANIES {
         let dataset = "field".to_owned();
-        world.command(company, Command::Join { task, dataset });
+        world.command(company, Command::Series(SeriesCommand::Join { task, dataset }));
     }
     if elapsed_ms > 0 {
         world.advance(elapsed_ms);

@@ -1,6 +1,7 @@
 //! An operator who hides a window: aborts it, and leaves it out of a proof.
 
 use fieldmark_api::challenges::NextWindow;
+use fieldmark_node_core::io::{RegistryCommand, SeriesCommand};
 use fieldmark_node_core::specs::challenges::{self, Next};
 use fieldmark_node_core::views::board::Requirements;
 use fieldmark_protocol::aggregation::BatchId;
@@ -26,15 +27,21 @@ impl Series {
         let (identity, now) = (operator.participant.identity(), operator.clock(world.now));
         let next = challenges::next(operator.disk(), "field", &identity, &NextWindow::default(), now);
         let Next { task, challenge, .. } = next.unwrap();
-        let hidden = world.command(OPERATOR, Command::CreateChallenge { task, challenge });
+        let hidden = world.command(
+            OPERATOR,
+            Command::Series(SeriesCommand::CreateChallenge { task, challenge }),
+        );
         let batch = BatchId {
             task: hidden[1],
             window: 1,
         };
         let detail = "wrong slice".to_owned();
-        world.command(OPERATOR, Command::Abort { batch, detail });
+        world.command(OPERATOR, Command::Series(SeriesCommand::Abort { batch, detail }));
         // The operator's log goes on after the window.
-        world.command(OPERATOR, Command::Publish(release("unrelated")));
+        world.command(
+            OPERATOR,
+            Command::Registry(RegistryCommand::Publish(release("unrelated"))),
+        );
         world.contribute(&shown);
         Self { world, shown, hidden }
     }

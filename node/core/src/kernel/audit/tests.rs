@@ -8,6 +8,7 @@ use fieldmark_protocol::trust::TrustPolicy;
 
 use super::chain::{HEAD, entry_key};
 use super::*;
+use crate::audit::external;
 use crate::io::{Command, PrivacyCommand, RegistryCommand};
 use crate::lone_node::Node;
 
@@ -187,7 +188,8 @@ fn a_record_is_logged_with_its_user_and_without_its_text() {
         slice: None,
         environment: None,
     };
-    node.command(as_ada(Command::OpenIssue(issue))).unwrap();
+    node.command(as_ada(Command::Registry(RegistryCommand::OpenIssue(issue))))
+        .unwrap();
     let before = entries(node.store());
     let last = before.last().unwrap();
     assert_eq!(
@@ -216,10 +218,12 @@ fn each_change_to_trust_policy_and_budgets_is_logged_once() {
         let settings = Settings { trust: None, policy };
         Command::Audit(External { event, settings })
     };
-    let limit = |epsilon| Command::LimitBudget {
-        epsilon,
-        delta: 1e-6,
-        raise: true,
+    let limit = |epsilon| {
+        Command::Privacy(PrivacyCommand::LimitBudget {
+            epsilon,
+            delta: 1e-6,
+            raise: true,
+        })
     };
     for command in [
         external(AuditEvent::Trust { trust: trust.clone() }, None),

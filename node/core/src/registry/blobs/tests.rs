@@ -15,7 +15,7 @@ use prost::Message as _;
 use super::*;
 use crate::compute::{FetchJob, Job, JobResult};
 use crate::driver::Driver;
-use crate::io::{Command, Input, JobId, Output};
+use crate::io::{Command, Input, JobId, Output, RegistryCommand};
 use crate::kernel::context::{Keys, Policy};
 use crate::testing::Signer;
 use crate::{NodeCore, NodeOptions};
@@ -317,7 +317,7 @@ fn a_download_that_its_user_ends_is_ended_everywhere() {
     node.pull();
     let (job, ..) = node.jobs.pop().unwrap();
     let release = node.release;
-    node.command(2, Command::CancelPull { release });
+    node.command(2, Command::Registry(RegistryCommand::CancelPull { release }));
     assert_eq!(node.cancelled, [job]);
     assert!(matches!(&node.replies[0], (1, Err(error)) if error.code == "cancelled"));
     assert_eq!(node.replies[1], (2, Ok(Reply::PullCancelled)));
@@ -342,7 +342,7 @@ fn holders_are_those_who_say_so_in_time() {
         .iter()
         .for_each(|peer| node.step(Input::Connected { peer: *peer }));
     let release = node.release;
-    node.command(5, Command::Holders { release });
+    node.command(5, Command::Registry(RegistryCommand::Holders { release }));
     assert_eq!(node.asked.len(), 3);
     let (holder, (request, _)) = (node.asked[0].1, node.asked[0]);
     let releases = vec![release.to_vec()];

@@ -11,7 +11,7 @@ use fieldmark_protocol::machine::{Column, Store as _};
 
 use super::*;
 use crate::driver::Driver;
-use crate::io::{Command, CommandError, InboundId, Input, Output, Reply, RequestId};
+use crate::io::{Command, CommandError, InboundId, Input, Output, RegistryCommand, Reply, RequestId};
 use crate::kernel::context::{Keys, Policy};
 use crate::kernel::own_log::{MARK, REVOKED, WAITING, put_back};
 use crate::testing::release;
@@ -104,7 +104,10 @@ impl Room {
     }
 
     fn publish(&mut self, node: &PublicKey, version: &str) -> Result<Reply, CommandError> {
-        self.ask(node, Command::Publish(release(version)))
+        self.ask(
+            node,
+            Command::Registry(RegistryCommand::Publish(release(version))),
+        )
     }
 
     fn settle(&mut self) {

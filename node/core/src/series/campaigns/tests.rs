@@ -10,7 +10,10 @@ use fieldmark_protocol::{Kind, SecretKey};
 
 use super::*;
 use crate::compute::{Job, JobResult, ModelJob, ShareJob};
-use crate::io::{Command, Dataset, DatasetSketch, Input, JobId, Output, Reply, SourceBudget};
+use crate::io::{
+    Command, Dataset, DatasetSketch, Input, JobId, Output, PrivacyCommand, RegistryCommand, Reply,
+    SeriesCommand, SourceBudget,
+};
 use crate::lone_node::{Node, committee};
 use crate::series::contributor::{self, State};
 
@@ -88,7 +91,7 @@ pub(super) fn with_head(mut release: Release) -> Release {
 /// Publishes a release with a head, and returns a campaign that trains it.
 fn head_campaign(node: &mut Node, rounds: u32) -> Campaign {
     let release = with_head(Release::example().with_name("pets", "1.0.0"));
-    let base = recorded(node, Command::Publish(release));
+    let base = recorded(node, Command::Registry(RegistryCommand::Publish(release)));
     compose(head_wishes(base, rounds)).unwrap()
 }
 
@@ -108,7 +111,7 @@ fn with_data() -> Node {
     let mut node = Node::keeping(0, 1_000_000);
     node.options.policy.trust.aggregators = [committee()[0].identity].into();
     node.options.policy.epsilon_max = 10.0;
-    node.command(Command::AddDataset {
+    node.command(Command::Privacy(PrivacyCommand::AddDataset {
         dataset: Dataset {
             name: "july".into(),
             source: "july".into(),
@@ -122,7 +125,7 @@ fn with_data() -> Node {
             epsilon: Some(20.0),
             ..SourceBudget::default()
         },
-    })
+    }))
     .unwrap();
     node
 }
@@ -157,10 +160,10 @@ fn enrolled() -> (Node, RecordId, Vec<RecordId>) {
 fn join(node: &mut Node, steps: &[RecordId]) -> BTreeMap<RecordId, JobId> {
     let mut trials = BTreeMap::new();
     for task in steps {
-        let join = Command::Join {
+        let join = Command::Series(SeriesCommand::Join {
             task: *task,
             dataset: "july".into(),
-        };
+        });
         let command = Box::new(join);
         for output in node
             .driver
@@ -266,7 +269,10 @@ fn a_company_takes_part_in_the_comparison_that_follows_from_the_campaign_alone()
         let records_max = task.statistics.records_max;
         let task = node.learn(&author(), Kind::Task, task.encode());
         let dataset = "july".into();
-        (records_max, node.command(Command::Join { task, dataset }))
+        (
+            records_max,
+            node.command(Command::Series(SeriesCommand::Join { task, dataset })),
+        )
     };
     let (most, refused) = join(&before, 2);
     assert_eq!(most, 50);

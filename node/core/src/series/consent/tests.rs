@@ -10,7 +10,10 @@ use fieldmark_protocol::task::Eligibility;
 
 use super::*;
 use crate::compute::{Job, JobResult, ModelJob};
-use crate::io::{Command, CommandError, Dataset, DatasetSketch, Event, Input, Output, Reply, SourceBudget};
+use crate::io::{
+    Command, CommandError, Dataset, DatasetSketch, Event, Input, Output, PrivacyCommand, RegistryCommand,
+    Reply, SeriesCommand, SourceBudget,
+};
 use crate::kernel::audit::Cause;
 use crate::lone_node::{Node, committee};
 use crate::{kernel::audit, recovery, specs::challenges};
@@ -54,8 +57,11 @@ impl Series {
             witnesses: Vec::new(),
             submissions: Rule::default(),
         };
-        node.command(Command::CreateChallenge { task, challenge })
-            .unwrap();
+        node.command(Command::Series(SeriesCommand::CreateChallenge {
+            task,
+            challenge,
+        }))
+        .unwrap();
         let dataset = Dataset {
             name: "july".into(),
             source: "july".into(),
@@ -65,11 +71,11 @@ impl Series {
             ..Dataset::default()
         };
         let (sketch, budget) = (DatasetSketch::default(), SourceBudget::default());
-        node.command(Command::AddDataset {
+        node.command(Command::Privacy(PrivacyCommand::AddDataset {
             dataset,
             sketch,
             budget,
-        })
+        }))
         .unwrap();
         let first = tasks::challenges(node.store()).unwrap()[0].id;
         Self { node, first }
@@ -101,7 +107,10 @@ impl Series {
         let (mut task, challenge) = (next.task, next.challenge);
         change(&mut task);
         self.node
-            .command(Command::CreateChallenge { task, challenge })
+            .command(Command::Series(SeriesCommand::CreateChallenge {
+                task,
+                challenge,
+            }))
             .unwrap();
         series::windows(self.node.store(), &self.first)
             .unwrap()
@@ -195,7 +204,9 @@ fn later_windows_are_joined_when_they_open_until_the_limit_is_reached() {
     series.sent(0, State::Counted, false);
     series
         .node
-        .command(Command::Publish(Release::example().with_name("dogs", "1.0.0")))
+        .command(Command::Registry(RegistryCommand::Publish(
+            Release::example().with_name("dogs", "1.0.0"),
+        )))
         .unwrap();
     series.next(&["dogs"], |_| ());
     series.next(&[], |_| ());

@@ -6,7 +6,9 @@ use fieldmark_protocol::wire::rpc_request;
 
 use super::*;
 use crate::compute::{self, Job, JobResult, ModelJob};
-use crate::io::{Command, Dataset, DatasetSketch, Input, Output, RequestId, SourceBudget};
+use crate::io::{
+    Command, Dataset, DatasetSketch, Input, Output, PrivacyCommand, RequestId, SeriesCommand, SourceBudget,
+};
 use crate::lone_node::{Node, committee};
 use crate::privacy::datasets::{self, Pinned};
 
@@ -50,8 +52,11 @@ fn posed(node: &Node) -> (Task, Challenge) {
 fn joined() -> Node {
     let mut node = Node::keeping(0, 1_000_000);
     let (task, challenge) = posed(&node);
-    node.command(Command::CreateChallenge { task, challenge })
-        .unwrap();
+    node.command(Command::Series(SeriesCommand::CreateChallenge {
+        task,
+        challenge,
+    }))
+    .unwrap();
     node.options.policy.trust.aggregators = [committee()[0].identity].into();
     node.options.policy.epsilon_max = 10.0;
     node = node.restart();
@@ -63,11 +68,11 @@ fn joined() -> Node {
         slices: vec!["field".into()],
         ..Dataset::default()
     };
-    node.command(Command::AddDataset {
+    node.command(Command::Privacy(PrivacyCommand::AddDataset {
         dataset,
         sketch: DatasetSketch::default(),
         budget: SourceBudget::default(),
-    })
+    }))
     .unwrap();
     node.now = OPENS_AT_MS;
     node
@@ -85,10 +90,10 @@ struct Taking {
 impl Taking {
     fn part(work_ms: u64, result: &Result<Vec<u64>, String>) -> Self {
         let node = joined();
-        let join = Command::Join {
+        let join = Command::Series(SeriesCommand::Join {
             task: tasks::tasks(node.store()).unwrap()[0].id,
             dataset: "july".into(),
-        };
+        });
         let command = Box::new(join);
         Self {
             inputs: vec![(node.now, Input::Command { id: 1, command })],
@@ -170,10 +175,10 @@ fn whoever_is_too_late_by_a_wrong_clock_is_told_so() {
         result: Ok(wire::RpcResponse { body }.encode_to_vec()),
     };
     node.driver.step([(now, answer)]).unwrap();
-    let join = Command::Join {
+    let join = Command::Series(SeriesCommand::Join {
         task: tasks::tasks(node.store()).unwrap()[0].id,
         dataset: "july".into(),
-    };
+    });
     let refused = node.command(join).unwrap_err().message;
     let cause = "the window is closed; the clock of this machine is 61 minutes ahead of its only peer";
     assert_eq!(refused, cause);
@@ -246,7 +251,7 @@ fn a_report_that_never_left_costs_nothing() {
     };
     let dataset = "july".to_owned();
     let id = 1;
-    let command = Box::new(Command::Join { task, dataset });
+    let command = Box::new(Command::Series(SeriesCommand::Join { task, dataset }));
     let mut inputs = vec![Input::Command { id, command }];
     while let Some(input) = inputs.pop() {
         for output in node.driver.step([(node.now, input)]).unwrap() {
@@ -280,7 +285,7 @@ fn what_is_charged_for_one_version_is_read_from_no_other() {
     let task = tasks::tasks(node.store()).unwrap()[0].id;
     let id = 1;
     let dataset = "july".to_owned();
-    let command = Box::new(Command::Join { task, dataset });
+    let command = Box::new(Command::Series(SeriesCommand::Join { task, dataset }));
     let outputs = node.driver.step([(node.now, Input::Command { id, command })]);
     let tried = outputs.unwrap().into_iter().find_map(|output| match output {
         Output::Compute { job, work } => match *work {
@@ -296,11 +301,11 @@ fn what_is_charged_for_one_version_is_read_from_no_other() {
         version: "2".into(),
         ..datasets::dataset(node.store(), "july").unwrap().unwrap()
     };
-    node.command(Command::AddDataset {
+    node.command(Command::Privacy(PrivacyCommand::AddDataset {
         dataset: newer,
         sketch: DatasetSketch::default(),
         budget: SourceBudget::default(),
-    })
+    }))
     .unwrap();
     let refused = datasets::pinned(node.store(), &pinned).unwrap();
     assert_eq!(refused.unwrap_err().code, "conflict");
@@ -338,12 +343,17 @@ fn a_second_task_starts_at_the_planned_end_of_the_first() {
         let (task, challenge) = posed(&taking.node);
         let (task, name) = (task.with_name("dogs"), "dogs".to_owned());
         let challenge = Challenge { name, ..challenge };
-        let Ok(Reply::Recorded(ids)) = taking.node.command(Command::CreateChallenge { task, challenge })
+        let Ok(Reply::Recorded(ids)) = taking
+            .node
+            .command(Command::Series(SeriesCommand::CreateChallenge {
+                task,
+                challenge,
+            }))
         else {
             panic!("the challenge is signed")
         };
         let (task, dataset) = (ids[1], "july".to_owned());
-        let command = Box::new(Command::Join { task, dataset });
+        let command = Box::new(Command::Series(SeriesCommand::Join { task, dataset }));
         taking
             .inputs
             .push((OPENS_AT_MS + 500, Input::Command { id: 2, command }));
@@ -372,7 +382,7 @@ fn scored(node: &Node, version: &str, values: &[u64]) -> Command {
         counts: LocalCounts::default(),
     };
     let dataset = "july".into();
-    Command::JoinScored { dataset, scored }
+    Command::Series(SeriesCommand::JoinScored { dataset, scored })
 }
 
 #[test]
@@ -405,7 +415,13 @@ fn leaving_refunds_a_report_only_until_it_is_sent() {
         taking.connect();
         assert_eq!(taking.sends(end_ms).is_some(), is_sent);
         let task = taking.contribution().task;
-        assert_eq!(taking.node.command(Command::Leave { task }).is_err(), is_sent);
+        assert_eq!(
+            taking
+                .node
+                .command(Command::Series(SeriesCommand::Leave { task }))
+                .is_err(),
+            is_sent
+        );
         let budgets = crate::privacy::spending::budgets(taking.node.store()).unwrap();
         assert_eq!(budgets[0].rho_reserved > 0.0, is_sent);
         if !is_sent {

@@ -11,7 +11,7 @@ use fieldmark_protocol::{Kind, SecretKey};
 use super::*;
 use crate::aggregation::params;
 use crate::compute::{Job, JobResult, ModelJob};
-use crate::io::{Command, Input, Output, SourceBudget};
+use crate::io::{Command, Input, Output, SeriesCommand, SourceBudget};
 use crate::lone_node::{Node, committee};
 
 mod neighbours;
@@ -75,8 +75,11 @@ fn enrolled_in(change: impl Fn(&mut Task)) -> Node {
     };
     challenge.slices = task.statistics.slices.iter().map(slice).collect();
     challenge.clean_slice.clone_from(&task.statistics.slices[0]);
-    node.command(Command::CreateChallenge { task, challenge })
-        .unwrap();
+    node.command(Command::Series(SeriesCommand::CreateChallenge {
+        task,
+        challenge,
+    }))
+    .unwrap();
     let trust = TrustPolicy {
         aggregators: [committee()[0].identity].into(),
         ..TrustPolicy::default()
@@ -98,7 +101,7 @@ fn enrol(task: RecordId, budget: SourceBudget) -> Command {
         budget,
         ..Joining::default()
     };
-    Command::Enrol { task, joining }
+    Command::Series(SeriesCommand::Enrol { task, joining })
 }
 
 /// Passes time up to `until`, a second at a time; returns the windows that were asked to be evaluated.
@@ -202,8 +205,11 @@ fn only_feedback_windows_are_enrolled_in() {
     let mut node = Node::keeping(10, 1_000_000);
     let (mut task, challenge) = posed(&node);
     task.recurrence = None;
-    node.command(Command::CreateChallenge { task, challenge })
-        .unwrap();
+    node.command(Command::Series(SeriesCommand::CreateChallenge {
+        task,
+        challenge,
+    }))
+    .unwrap();
     let budget = SourceBudget::default();
     let task = tasks::tasks(node.store()).unwrap()[0].id;
     let error = node.command(enrol(task, budget)).unwrap_err();
@@ -219,10 +225,10 @@ fn windows_without_a_place_for_unlabelled_predictions_are_neither_opened_nor_joi
     let (mut task, challenge) = posed(&node);
     task.statistics.extra.missing_views = false;
     calibrate(&mut task);
-    let command = Command::CreateChallenge {
+    let command = Command::Series(SeriesCommand::CreateChallenge {
         task: task.clone(),
         challenge,
-    };
+    });
     let error = node.command(command).unwrap_err();
     assert!(
         error.code == "invalid" && error.message.contains("may never get a label"),

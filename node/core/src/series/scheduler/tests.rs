@@ -4,7 +4,7 @@ use fieldmark_protocol::SecretKey;
 use fieldmark_protocol::task::Eligibility;
 
 use super::*;
-use crate::io::{Command, Input};
+use crate::io::{Command, Input, SeriesCommand};
 use crate::lone_node::{Node, committee};
 use crate::specs::challenges::{ChallengeSpec, Draft};
 use crate::specs::spec_file::Spec as _;
@@ -41,14 +41,20 @@ fn recorded(node: &mut Node, command: Command) -> Vec<RecordId> {
 fn create(node: &mut Node, epsilon: f64, section: &str) -> Series {
     let spec = spec(node, epsilon, section);
     let (task, challenge) = Draft(&spec).resolve(node.store(), node.now).unwrap();
-    let id = recorded(node, Command::CreateChallenge { task, challenge })[0];
+    let id = recorded(
+        node,
+        Command::Series(SeriesCommand::CreateChallenge { task, challenge }),
+    )[0];
     Series::of(node.store(), &id).unwrap().unwrap()
 }
 
 fn next(node: &mut Node, series: &Series, changes: &NextWindow) -> Result<RecordId, NextError> {
     let Next { task, challenge, .. } =
         next_window(node.store(), "cats", &series.operator, changes, node.now)?;
-    Ok(recorded(node, Command::CreateChallenge { task, challenge })[1])
+    Ok(recorded(
+        node,
+        Command::Series(SeriesCommand::CreateChallenge { task, challenge }),
+    )[1])
 }
 
 /// Restarts the node and lets two periods pass.
@@ -63,7 +69,7 @@ fn two_periods_later(node: Node) -> Node {
 
 fn stop_command(series: RecordId) -> Command {
     let reason = "a mistake".to_owned();
-    Command::Stop { series, reason }
+    Command::Series(SeriesCommand::Stop { series, reason })
 }
 
 #[test]

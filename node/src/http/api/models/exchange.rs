@@ -9,7 +9,7 @@ use axum::extract::State;
 use fieldmark_api::releases::{Publish, Published, Pull, Pulled, ReleasePreview};
 use fieldmark_api::runs::Inferred;
 use fieldmark_ledger::catalogue;
-use fieldmark_node_core::io::{Command, CommandError, Reply};
+use fieldmark_node_core::io::{Command, CommandError, RegistryCommand, Reply};
 use fieldmark_node_core::registry::announce;
 use fieldmark_package::{self as package, Packed};
 use fieldmark_prediction::{output_tensors, predictions};
@@ -112,7 +112,11 @@ async fn import(handle: &NodeHandle, plan: &Plan) -> Result<(RecordId, Packed), 
     let artifacts = packed.release.artifacts.clone();
     let signed = async {
         let packed = plan.apply(handle, packed).await?;
-        let reply = handle.command(Command::Publish(packed.release.clone())).await?;
+        let reply = handle
+            .command(Command::Registry(RegistryCommand::Publish(
+                packed.release.clone(),
+            )))
+            .await?;
         Ok((recorded(reply)?, packed))
     };
     let signed = signed.await;

@@ -2,6 +2,7 @@
 //! a node does for others.
 
 use super::*;
+use crate::io::RegistryCommand;
 use crate::registry::inventory;
 
 const HOUR_MS: u64 = 3_600_000;
@@ -183,7 +184,7 @@ fn a_release_that_others_want_is_fetched_and_lent() {
     let view = catalogue::release(store, &release).unwrap().unwrap();
     assert!(!fieldmark_ledger::names::is_held(store, &view).unwrap());
     // The day's bytes are used up, also after a restart.
-    node.command(3, Command::Lost { release });
+    node.command(3, Command::Registry(RegistryCommand::Lost { release }));
     assert!(node.wanted().unwrap_err().contains("per day for other nodes"));
     node.now += 24 * HOUR_MS;
     assert!(node.wanted().unwrap().wanted);

@@ -4,6 +4,7 @@ use fieldmark_protocol::access::{Acceptance, Basis, Body, Content, Decision, Out
 use fieldmark_protocol::release::{Access, Artifact, Release};
 
 use super::*;
+use crate::io::RegistryCommand;
 use crate::registry::access;
 
 /// Seeds of identities; the node of each has the next seed.
@@ -117,7 +118,7 @@ impl Node {
             let (blob, route) = self.routes[&job];
             if route.from_scratch && blob == hash(WEIGHTS) {
                 self.done(job, Err("not offered".into()));
-                self.command(2, Command::CancelPull { release });
+                self.command(2, Command::Registry(RegistryCommand::CancelPull { release }));
                 self.jobs.clear();
             } else {
                 self.done(job, Ok(()));
@@ -193,7 +194,7 @@ fn a_customer_asks_only_the_publisher_and_answers_like_a_node_without_the_releas
     node.refuses_eve(&[]);
 
     assert!(node.download(id));
-    node.command(3, Command::Holders { release: id });
+    node.command(3, Command::Registry(RegistryCommand::Holders { release: id }));
     assert_eq!(answers(&mut node), before);
     assert!(node.providers.values().all(|providers| *providers == [adas()]));
     assert_eq!((node.asked.len(), node.helpers.len()), (0, 0));
@@ -218,7 +219,7 @@ fn a_strangers_release_of_the_same_hash_unlocks_nothing() {
         let mirrors: &[u8] = if role == "mirror" { &[ME] } else { &[] };
         let (mut node, forged) = Node::knowing(&closed(mirrors), &forgeries());
         match role {
-            "publisher" => node.command(1, Command::Publish(closed(&[]))),
+            "publisher" => node.command(1, Command::Registry(RegistryCommand::Publish(closed(&[])))),
             "customer" => node.grant(node.release, ADA, ME),
             _ => {}
         }
@@ -265,9 +266,9 @@ fn a_public_download_that_began_earlier_does_not_expose_the_weights() {
     );
 
     let own = release("own", [CARD, "weights"], Access::Request, &[]);
-    node.command(1, Command::Restrict(own.clone()));
+    node.command(1, Command::Registry(RegistryCommand::Restrict(own.clone())));
     assert!(!node.serves(EVE, "weights", None));
-    node.command(2, Command::Publish(own));
+    node.command(2, Command::Registry(RegistryCommand::Publish(own)));
     // The fetch finds the file that was just imported.
     node.done(weights, Ok(()));
     assert!(!is_complete(node.driver.store(), &forged[0]).unwrap());

@@ -9,7 +9,7 @@ use fieldmark_protocol::task::{HEAD_VERSION, Round, Step, Task};
 use super::*;
 use crate::aggregation::params::{self, ParamsError};
 use crate::compute::{Job, ModelJob};
-use crate::io::CommandError;
+use crate::io::{CommandError, SeriesCommand};
 use crate::kernel::company_policy::CompanyPolicy;
 use crate::series::contributor::Contribution;
 
@@ -204,7 +204,9 @@ fn nobody_reports_to_rounds_that_together_exceed_the_promise() {
     );
     let (task, _) = company.open(&round);
     let dataset = "july".into();
-    let alone = company.node.command(Command::Join { task, dataset });
+    let alone = company
+        .node
+        .command(Command::Series(SeriesCommand::Join { task, dataset }));
     assert_eq!(alone.unwrap_err().message, refused);
 }
 
@@ -260,7 +262,9 @@ fn a_later_round_may_differ_in_noise_but_a_window_comes_once() {
         // The first round is not released yet.
         assert!(trial.is_none());
         let dataset = "july".into();
-        company.node.command(Command::Join { task, dataset })
+        company
+            .node
+            .command(Command::Series(SeriesCommand::Join { task, dataset }))
     };
     let refused = second(&mut company, 0).unwrap_err().message;
     assert!(refused.contains("the same window was created twice"), "{refused}");
@@ -310,7 +314,9 @@ fn trusted_mode_needs_a_head_the_policy_and_an_enrolment() {
         counts: LocalCounts::default(),
     };
     let dataset = "july".into();
-    let refused = company.node.command(Command::JoinScored { dataset, scored });
+    let refused = company
+        .node
+        .command(Command::Series(SeriesCommand::JoinScored { dataset, scored }));
     assert!(refused.unwrap_err().message.contains("is a step of a campaign"));
 
     let policy = CompanyPolicy::parse("policy.toml", "trusted_mode = false");

@@ -19,7 +19,7 @@ use prost::Message;
 use super::super::{OUTBOX, STATE, key};
 use super::*;
 use crate::driver::Driver;
-use crate::io::{Command, Input, Output};
+use crate::io::{Command, Input, Output, SeriesCommand};
 use crate::kernel::context::{Keys, Policy};
 use crate::testing::Signer;
 use crate::{NodeCore, NodeOptions};
@@ -162,10 +162,10 @@ impl Field {
 
     /// Asks for the charge; what the node answers when it does not give it.
     fn refund(&mut self, one_that_aborted_is_honest: bool) -> Result<(), CommandError> {
-        let command = Box::new(Command::Refund {
+        let command = Box::new(Command::Series(SeriesCommand::Refund {
             task: self.batch.task,
             one_that_aborted_is_honest,
-        });
+        }));
         let outputs = self.step(Input::Command { id: 2, command });
         let answer = outputs.into_iter().find_map(|output| match output {
             Output::Reply { id: 2, result } => Some(result),

@@ -8,6 +8,7 @@ use fieldmark_protocol::{Kind, SecretKey};
 
 use super::*;
 use crate::aggregation::committee::{UNCERTIFIED, key_error};
+use crate::io::SeriesCommand;
 
 fn secret(seed: u8) -> SecretKey {
     SecretKey::from_seed(&[seed; 32])
@@ -34,21 +35,21 @@ fn reserved(node: &Node) -> f64 {
 fn assert_refused(node: &mut Node, task: RecordId, cause: &str) {
     let dataset = || "july".to_owned();
     let error = node
-        .command(Command::Join {
+        .command(Command::Series(SeriesCommand::Join {
             task,
             dataset: dataset(),
-        })
+        }))
         .unwrap_err();
     assert!(
         error.code == UNCERTIFIED && error.message.contains(cause),
         "{error:?}"
     );
     for mode in [Mode::Isolated, Mode::Trusted] {
-        let reply = node.command(Command::Preview {
+        let reply = node.command(Command::Series(SeriesCommand::Preview {
             task,
             dataset: dataset(),
             mode,
-        });
+        }));
         let preview: Preview = reply.unwrap().value().unwrap();
         assert_eq!(preview.refusal.as_ref(), Some(&error));
     }
@@ -60,10 +61,10 @@ fn assert_refused(node: &mut Node, task: RecordId, cause: &str) {
         counts: LocalCounts::default(),
     };
     assert_eq!(
-        node.command(Command::JoinScored {
+        node.command(Command::Series(SeriesCommand::JoinScored {
             dataset: dataset(),
             scored
-        }),
+        })),
         Err(error)
     );
     assert_eq!(
@@ -110,7 +111,10 @@ fn a_task_can_be_joined_once_its_certificate_has_arrived() {
         Roles(Roles::AGGREGATOR),
     );
     let dataset = "july".into();
-    assert_eq!(node.command(Command::Join { task, dataset }), Ok(Reply::Joined));
+    assert_eq!(
+        node.command(Command::Series(SeriesCommand::Join { task, dataset })),
+        Ok(Reply::Joined)
+    );
 }
 
 #[test]

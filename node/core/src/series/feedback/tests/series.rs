@@ -6,6 +6,7 @@ use fieldmark_results::traffic::Sample;
 
 use super::traffic::{record, sample};
 use super::*;
+use crate::io::{RegistryCommand, SeriesCommand};
 
 fn current(change: impl Fn(&mut Task, &mut Recurrence)) -> Node {
     enrolled_in(|task| {
@@ -62,7 +63,7 @@ fn after_a_start_windows_wait_for_the_spool() {
     node = node.restart();
     assert_eq!(pass(&mut node, 133_000), []);
     record(&mut node, samples, &[0.9, 0.1]);
-    node.command(Command::CaughtUp).unwrap();
+    node.command(Command::Series(SeriesCommand::CaughtUp)).unwrap();
     pass(&mut node, 135_000);
     assert_eq!(entered(&node, 0).len(), 1);
 }
@@ -108,10 +109,10 @@ fn a_series_is_charged_once_and_no_abort_refunds_what_a_later_window_relies_on()
         "{charges:?}"
     );
     assert_eq!(charges[1].epsilon, Some(0.0));
-    node.command(Command::Abort {
+    node.command(Command::Series(SeriesCommand::Abort {
         batch: first,
         detail: String::new(),
-    })
+    }))
     .unwrap();
     tell(&mut node);
     assert_eq!(spent(&node).0, cost);
@@ -127,7 +128,10 @@ fn a_new_release_enters_the_next_window_beside_its_predecessor() {
             version: version.to_owned(),
             ..original.clone().with_labels(labels)
         };
-        match node.command(Command::Publish(release)).unwrap() {
+        match node
+            .command(Command::Registry(RegistryCommand::Publish(release)))
+            .unwrap()
+        {
             Reply::Recorded(ids) => ids[0],
             other => panic!("{other:?}"),
         }
@@ -141,7 +145,8 @@ fn a_new_release_enters_the_next_window_beside_its_predecessor() {
             .clone()
             .with_access(fieldmark_protocol::release::Access::Request, Vec::new())
     };
-    node.command(Command::Publish(restricted)).unwrap();
+    node.command(Command::Registry(RegistryCommand::Publish(restricted)))
+        .unwrap();
     pass(&mut node, 161_000);
     let (before, view) = (window(&node, 0).task, window(&node, 1));
     assert_eq!(view.task.statistics.releases, [first, second]);
@@ -185,8 +190,11 @@ fn a_budget_that_pays_for_no_window_is_refused_when_joining() {
         name: task.name.clone(),
         ..challenge
     };
-    node.command(Command::CreateChallenge { task, challenge })
-        .unwrap();
+    node.command(Command::Series(SeriesCommand::CreateChallenge {
+        task,
+        challenge,
+    }))
+    .unwrap();
     let dear = tasks::tasks(node.store())
         .unwrap()
         .into_iter()

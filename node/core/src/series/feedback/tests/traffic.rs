@@ -6,6 +6,7 @@ use fieldmark_results::traffic::{
 use serde_json::{Value, json};
 
 use super::*;
+use crate::io::ServedCommand;
 use crate::served::labels::{Given, Prefix};
 use crate::served::traffic::Totals;
 
@@ -53,7 +54,8 @@ pub(super) fn record(node: &mut Node, samples: Vec<Sample>, probabilities: &[f32
         samples,
         dropped: 0,
     };
-    node.command(Command::Record(recorded)).unwrap();
+    node.command(Command::Served(ServedCommand::Record(recorded)))
+        .unwrap();
 }
 
 fn give(node: &mut Node, at_ms: u64, items: &[Value]) -> FeedbackOutcome {
@@ -70,7 +72,10 @@ fn give(node: &mut Node, at_ms: u64, items: &[Value]) -> FeedbackOutcome {
         },
         was_queued: false,
     };
-    match node.command(Command::Feedback(given)).unwrap() {
+    match node
+        .command(Command::Served(ServedCommand::Feedback(given)))
+        .unwrap()
+    {
         Reply::Feedback(outcome) => *outcome,
         other => panic!("{other:?}"),
     }
@@ -224,7 +229,8 @@ fn the_disk_limit_deletes_the_oldest_but_takes_nothing_from_a_window() {
     pass(&mut node, 141_000);
     assert_eq!(stored(&node, "r0", 0), None);
     node.now += 31 * 86_400_000;
-    node.command(Command::Record(Recorded::default())).unwrap();
+    node.command(Command::Served(ServedCommand::Record(Recorded::default())))
+        .unwrap();
     assert_eq!(
         (
             node.predictions().len(),
@@ -241,7 +247,10 @@ fn an_erased_request_leaves_the_store_and_its_window_and_admits_no_other() {
     let samples = vec![sample(&node, "private", 1), sample(&node, "b", 2)];
     record(&mut node, samples, &[0.9, 0.1]);
     let requests = ["private", "never"].map(|id| (prefix(id), id.to_owned())).into();
-    let Reply::Erased(erased) = node.command(Command::Erase(requests)).unwrap() else {
+    let Reply::Erased(erased) = node
+        .command(Command::Served(ServedCommand::Erase(requests)))
+        .unwrap()
+    else {
         panic!("requests are erased")
     };
     assert_eq!(

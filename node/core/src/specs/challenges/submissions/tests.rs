@@ -10,7 +10,7 @@ use fieldmark_protocol::task::{Eligibility, RELEASES_MAX, Task};
 
 use super::*;
 use crate::aggregation::params;
-use crate::io::{Command, CommandError};
+use crate::io::{Command, CommandError, RegistryCommand, SeriesCommand};
 use crate::lone_node::{Node, committee};
 use crate::specs::challenges::{Next, next};
 
@@ -57,8 +57,11 @@ impl Operator {
                 models_per_author,
             },
         };
-        node.command(Command::CreateChallenge { task, challenge })
-            .unwrap();
+        node.command(Command::Series(SeriesCommand::CreateChallenge {
+            task,
+            challenge,
+        }))
+        .unwrap();
         let challenge = tasks::challenges(node.store()).unwrap()[0].id;
         Self { node, challenge }
     }
@@ -113,7 +116,10 @@ impl Operator {
         let next = next(self.node.store(), "pets", &operator, &ask, self.node.now).unwrap();
         let (task, challenge) = (next.task.clone(), next.challenge.clone());
         self.node
-            .command(Command::CreateChallenge { task, challenge })
+            .command(Command::Series(SeriesCommand::CreateChallenge {
+                task,
+                challenge,
+            }))
             .unwrap();
         next
     }
@@ -231,7 +237,10 @@ fn only_the_author_submits_and_repeating_a_command_signs_nothing() {
         operator.submit(operator.node.release).unwrap_err().code,
         "conflict"
     );
-    let Ok(Reply::Recorded(ids)) = operator.node.command(Command::Publish(model("own"))) else {
+    let Ok(Reply::Recorded(ids)) = operator
+        .node
+        .command(Command::Registry(RegistryCommand::Publish(model("own"))))
+    else {
         panic!("a release is a record")
     };
     let release = ids[0];
@@ -256,7 +265,7 @@ fn only_the_author_submits_and_repeating_a_command_signs_nothing() {
     let reason = "broken".to_owned();
     operator
         .node
-        .command(Command::Withdraw { release, reason })
+        .command(Command::Registry(RegistryCommand::Withdraw { release, reason }))
         .unwrap();
     assert_eq!(operator.state(release), format!("refused {WITHDRAWN}"));
     assert_eq!(operator.submit(release).unwrap_err().code, "refused");
