@@ -36,11 +36,10 @@ use crate::aggregation::committee::CertifiedCommittee;
 use crate::aggregation::jobs::ShareJob;
 use crate::aggregation::params;
 use crate::kernel::audit::{self, Cause};
-use crate::kernel::context::{CommandResult, Context, Work};
+use crate::kernel::context::{CommandResult, Context, Work, not_found};
 use crate::kernel::output::{CommandError, Event, Reply};
 use crate::kernel::table::Table;
 use crate::registry::blobs::Blobs;
-use crate::series::campaigns;
 use crate::series::consent::Consent;
 
 pub use admission::{counts, describes, fitting, has_column, measurable, supports, target};
@@ -362,8 +361,7 @@ impl Contributor {
         scored: Option<ScoredSums>,
     ) -> CommandResult {
         let Some(view) = tasks::task(&ctx.view, &task)? else {
-            let message = format!("task {} not found on this node", task.short());
-            return Ok(Err(CommandError::new("not-found", message)));
+            return not_found("task", task.short());
         };
         let mode = scored.as_ref().map_or(Mode::Isolated, |_| Mode::Trusted);
         if let (Some(_), Err(error)) = (&scored, supports(&view.task, mode)) {

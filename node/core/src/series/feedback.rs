@@ -19,7 +19,7 @@ pub use fieldmark_protocol::task::FIELD_SLICE;
 use fieldmark_protocol::task::Task;
 use fieldmark_protocol::{RecordId, ServedId};
 
-use crate::kernel::context::{CommandResult, Context, refuse};
+use crate::kernel::context::{CommandResult, Context, not_found, refuse};
 use crate::kernel::output::{CommandError, Reply};
 use crate::privacy::budgets::SourceBudget;
 use crate::privacy::datasets::{Dataset, DatasetSketch};
@@ -88,10 +88,7 @@ pub fn members(store: &dyn Read, batch: BatchId) -> Result<Option<Vec<ServedId>>
 /// Joins the series of a task, once everything that would refuse its windows has been checked.
 pub(crate) fn enrol(ctx: &mut Context<'_>, task: RecordId, joining: Joining) -> CommandResult {
     let Some(view) = tasks::task(&ctx.view, &task)? else {
-        return refuse(
-            "not-found",
-            format!("task {} not found on this node", task.short()),
-        );
+        return not_found("task", task.short());
     };
     let (name, before) = (&view.task.name, enrolment(&ctx.view, &view)?);
     let enrolment = Enrolment {

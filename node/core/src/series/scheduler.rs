@@ -18,7 +18,7 @@ use fieldmark_protocol::{Kind, PublicKey, Record, RecordId};
 
 use crate::aggregation::signing;
 use crate::kernel::author::{self, Signer};
-use crate::kernel::context::{CommandResult, Context, refuse};
+use crate::kernel::context::{CommandResult, Context, not_found, refuse};
 use crate::kernel::machine::Machine;
 use crate::kernel::output::{Event, Reply};
 use crate::registry::inventory;
@@ -174,10 +174,7 @@ pub fn next_window(
 /// the aborted tasks.
 pub(crate) fn stop(ctx: &mut Context<'_>, record: &RecordId, reason: String) -> CommandResult {
     let Some(series) = Series::of(&ctx.view, record)? else {
-        return refuse(
-            "not-found",
-            format!("series {} not found on this node", record.short()),
-        );
+        return not_found("series", record.short());
     };
     let noun = series.kind.noun();
     if series.operator != ctx.identity() {

@@ -16,7 +16,7 @@ use super::cost::{self, Cost};
 use crate::aggregation::course::{self, Stage};
 use crate::aggregation::params;
 use crate::kernel::author::{self, Signer};
-use crate::kernel::context::{CommandResult, Context, refuse};
+use crate::kernel::context::{CommandResult, Context, not_found, refuse};
 use crate::kernel::output::{CommandError, Event, Reply};
 use crate::kernel::own_log;
 use crate::privacy::budgets;
@@ -88,8 +88,7 @@ pub fn spent(charges: &[Charged]) -> Rho {
 /// Takes part in a campaign from now on. A dry run makes every check, and writes nothing.
 pub(super) fn join(ctx: &mut Context<'_>, wish: &Enrolment, is_dry_run: bool) -> CommandResult {
     let Some(view) = ledger::campaign(&ctx.view, &wish.campaign)? else {
-        let message = format!("campaign {} not found on this node", wish.campaign.short());
-        return refuse("not-found", message);
+        return not_found("campaign", wish.campaign.short());
     };
     let name = view.campaign.name().to_owned();
     if let Some(before) = enrolment(&ctx.view, &wish.campaign)? {

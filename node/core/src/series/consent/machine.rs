@@ -13,7 +13,7 @@ use fieldmark_protocol::{Kind, PublicKey, Record, RecordId};
 
 use super::{CONSENTS, Choice, Consent, Request, Scope, of_series};
 use crate::kernel::audit::Cause;
-use crate::kernel::context::{CommandResult, Context, refuse};
+use crate::kernel::context::{CommandResult, Context, not_found, refuse};
 use crate::kernel::output::{Event, Reply};
 use crate::series::contributor::{self, Contributor, State};
 use crate::series::{campaigns, feedback};
@@ -157,10 +157,7 @@ impl Consents {
         let found = tasks::challenge(&ctx.view, &challenge)?;
         let found = found.map(|view| tasks::task(&ctx.view, &view.challenge.task));
         let Some(view) = found.transpose()?.flatten() else {
-            return refuse(
-                "not-found",
-                format!("challenge {} not found on this node", challenge.short()),
-            );
+            return not_found("challenge", challenge.short());
         };
         if view.task.recurrence.is_some() || view.task.training.is_some() {
             let message =

@@ -13,7 +13,7 @@ use fieldmark_protocol::task::Task;
 use super::admission::admissible;
 use super::{State, charge_id, contributions};
 use crate::aggregation::params;
-use crate::kernel::context::{CommandResult, Context};
+use crate::kernel::context::{CommandResult, Context, not_found};
 use crate::kernel::output::{CommandError, Reply};
 use crate::privacy::{budgets, datasets};
 use crate::series::consent::Consent;
@@ -45,8 +45,7 @@ fn price_of(source: &str, filter: &Filter, cost: Rho) -> Price {
 /// What joining a task with a dataset would cost, and why it would be refused.
 pub(crate) fn preview(ctx: &Context<'_>, task: RecordId, dataset: &str, mode: Mode) -> CommandResult {
     let Some(view) = tasks::task(&ctx.view, &task)? else {
-        let message = format!("task {} not found on this node", task.short());
-        return Ok(Err(CommandError::new("not-found", message)));
+        return not_found("task", task.short());
     };
     let (price, organisation) = match params::check(&view.task) {
         Ok(rho) => prices(&ctx.view, (view.id, &view.task), dataset, rho)?.unzip(),
