@@ -19,7 +19,7 @@ mod golden;
 mod lead;
 mod summary;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 
 pub(crate) use crate::aggregation::course::awaits_outcome;
 pub use crate::aggregation::course::{

@@ -256,4 +256,4 @@ pub(super) fn finalise(
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

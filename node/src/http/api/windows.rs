@@ -30,7 +30,11 @@ pub(crate) async fn enrol(
     handle.refresh_trust().await?;
     let trust = handle.home.trust_now()?;
     let (view, standing) = super::read(&handle, move |store| {
-        let found = challenges::find_to_join(store, &reference)?;
+        let mut found = challenges::find_to_join(store, &reference)?;
+        // The last window has the terms of all that follow.
+        if let Some(last) = fieldmark_ledger::series::windows(store, &found.challenge.id)?.pop() {
+            found = challenges::find_to_join(store, &last.challenge.id.to_string())?;
+        }
         contributor::describes(&found.challenge, &found.task)?;
         let mode = challenges::detail(store, &found, &trust)?.mode;
         Ok((found.task, mode))

@@ -1,12 +1,14 @@
 //! A company in a campaign of somebody else, whose steps it joins and leaves.
 
+use std::collections::BTreeMap;
+
 use fieldmark_api::challenges::Mode;
 use fieldmark_ledger::campaigns as ledger;
 use fieldmark_protocol::campaign::{Loss, TaskPosition};
 use fieldmark_protocol::manifest::HEAD_FILE;
-use fieldmark_protocol::release::Artifact;
+use fieldmark_protocol::release::{Artifact, Release};
 use fieldmark_protocol::task::{Eligibility, Extra, Statistics, TRAINING_VERSION};
-use fieldmark_protocol::{Kind, SecretKey};
+use fieldmark_protocol::{Kind, RecordId, SecretKey};
 
 use super::*;
 use crate::compute::{Job, JobResult, ModelJob, ShareJob};
@@ -23,7 +25,7 @@ mod heads;
 const OPENS_AT_MS: u64 = 100_000;
 
 /// A campaign of one round.
-fn campaign(node: &Node) -> Campaign {
+pub(crate) fn campaign(node: &Node) -> Campaign {
     compose(wishes(node.release)).unwrap()
 }
 
@@ -107,7 +109,7 @@ fn author() -> SecretKey {
 }
 
 /// A company with the dataset `july`. Its policy takes effect with its next start.
-fn with_data() -> Node {
+pub(crate) fn with_data() -> Node {
     let mut node = Node::keeping(0, 1_000_000);
     node.options.policy.trust.aggregators = [committee()[0].identity].into();
     node.options.policy.epsilon_max = 10.0;
@@ -181,7 +183,7 @@ fn join(node: &mut Node, steps: &[RecordId]) -> BTreeMap<RecordId, JobId> {
 }
 
 #[test]
-fn steps_that_were_joined_keep_to_what_was_allowed_after_the_company_left() {
+fn steps_that_were_joined_together_share_the_limit() {
     let (mut node, campaign, steps) = enrolled();
     let view = ledger::campaign(node.store(), &campaign).unwrap().unwrap();
     assert_eq!(ledger::steps(node.store(), &view).unwrap().len(), 2);
@@ -198,16 +200,13 @@ fn steps_that_were_joined_keep_to_what_was_allowed_after_the_company_left() {
         })
     };
     let learning = done(&mut node, trials[&steps[0]], JobResult::Tried(Ok(500))).unwrap();
-    node.command(Command::Campaign(Request::Leave { campaign }))
-        .unwrap();
     node.now = OPENS_AT_MS + 500;
     let trial = done(
         &mut node,
         learning,
         JobResult::Evaluated(Err("no records".into())),
-    )
-    .unwrap();
-    done(&mut node, trial, JobResult::Tried(Ok(500)));
+    );
+    assert_eq!(trial, None);
     let found = contributor::contributions(node.store()).unwrap();
     let of = |step: RecordId| found.iter().find(|held| held.task == step).unwrap();
     assert!(matches!(of(steps[0]).state, State::Charged { .. }));

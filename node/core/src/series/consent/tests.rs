@@ -2,6 +2,7 @@
 
 use fieldmark_api::challenges::{Mode, NextWindow};
 use fieldmark_fl::schema::Schema;
+use fieldmark_ledger::series;
 use fieldmark_protocol::challenge::{Challenge, Slice};
 use fieldmark_protocol::machine::Store as _;
 use fieldmark_protocol::release::Release;
@@ -17,6 +18,8 @@ use crate::io::{
 use crate::kernel::audit::Cause;
 use crate::lone_node::{Node, committee};
 use crate::{kernel::audit, recovery, specs::challenges};
+
+mod kinds;
 
 /// At δ = 1e-6, two windows of ε = 1 cost ε = 1.45, and three cost 1.80.
 const TWO_WINDOWS: f64 = 1.5;
@@ -91,9 +94,7 @@ impl Series {
     }
 
     fn leave(&mut self) -> Result<Reply, CommandError> {
-        self.node.command(Command::Consent(Request::End {
-            challenge: self.first,
-        }))
+        self.node.command(Command::Leave { task: self.first })
     }
 
     /// Registers the next window, which opens when the latest closes.
@@ -223,7 +224,7 @@ fn later_windows_are_joined_when_they_open_until_the_limit_is_reached() {
     );
     series.sent(1, State::Counted, false);
     let skipped = series.open(2);
-    assert!(skipped[0].ends_with("above --epsilon-max 1.5"), "{skipped:?}");
+    assert!(skipped[0].contains("your limit is 1.5"), "{skipped:?}");
     series.restart();
     let standing = series.standing().unwrap();
     assert_eq!(
@@ -286,7 +287,7 @@ fn leaving_ends_the_consent_and_renewing_it_does_not_reset_the_total() {
     assert_eq!(series.follow(second, 1.0).unwrap_err().code, "budget");
     assert_eq!(series.follow(second, TWO_WINDOWS), Ok(Reply::Joined));
     assert_eq!(series.standing().unwrap().windows_left, 0);
-    assert_eq!(consents(series.node.store()).unwrap().len(), 1);
+    assert_eq!(CONSENTS.all(series.node.store()).unwrap().len(), 1);
     series.leave().unwrap();
     let all = contributor::contributions(series.node.store()).unwrap();
     assert!(
@@ -315,9 +316,7 @@ fn each_difference_is_named() {
     let changed = |change: fn(&mut Task)| {
         let mut now = Task::example().with_name("other").with_window(5, 6);
         change(&mut now);
-        difference(&Task::example(), &now)
-            .unwrap_or_default()
-            .replace("different ", "")
+        difference(&Task::example(), &now).unwrap_or_default()
     };
     assert_eq!(changed(|task| task.statistics.releases.clear()), "");
     assert_eq!(changed(|task| task.privacy.sigma_squared += 1), "");
@@ -332,6 +331,15 @@ fn each_difference_is_named() {
     assert_eq!(changed(|task| task.privacy.epsilon_micro -= 1), "epsilon");
     assert_eq!(changed(|task| task.privacy.delta_pico += 1), "delta");
     assert_eq!(changed(|task| task.reports_expected = 2), "closing rules");
+    assert_eq!(changed(|task| task.statistics.records_max += 1), "records_max");
+    // A feedback series that does not follow releases keeps its models and noise.
+    let (agreed, _) = feedback::tests::posed(&Node::keeping(0, 1_000_000));
+    let mut now = agreed.clone().with_window(5, 6);
+    assert_eq!(difference(&agreed, &now), None);
+    now.privacy.sigma_squared += 1;
+    assert_eq!(difference(&agreed, &now), Some("noise"));
+    now.statistics.releases.clear();
+    assert_eq!(difference(&agreed, &now), Some("statistics"));
 }
 
 #[test]
@@ -341,7 +349,7 @@ fn a_corrupt_consent_has_ended_and_its_reports_still_count() {
     series.sent(0, State::Counted, false);
     let second = series.next(&[], |_| ());
     let (mut store, mut writes) = (series.node.store().clone(), Batch::new());
-    writes.put(Column::Meta, consents(&store).unwrap()[0].key(), b"{".to_vec());
+    writes.put(Column::Meta, CONSENTS.key(series.first.as_bytes()), b"{".to_vec());
     store.commit(&writes).unwrap();
     series.node.start_from(store);
     series.open(1);
@@ -349,7 +357,7 @@ fn a_corrupt_consent_has_ended_and_its_reports_still_count() {
     assert!(
         recovery::unreadable(series.node.store()).unwrap()[0]
             .meaning
-            .contains("--follow")
+            .contains("join the series again")
     );
     assert_eq!(series.audited("consent-ended"), 1);
     assert_eq!(series.follow(second, 1.0).unwrap_err().code, "budget");

@@ -19,7 +19,7 @@ mod series;
 mod traffic;
 
 /// A feedback window of 40 s every minute, its first from second 100 on, that draws half of what is served.
-fn posed(node: &Node) -> (Task, Challenge) {
+pub(crate) fn posed(node: &Node) -> (Task, Challenge) {
     let mut task = Task::example()
         .with_name("cats-in-use")
         .with_committee(committee())

@@ -3,6 +3,7 @@
 use fieldmark_fl::vdaf::AggregateShare as Elements;
 use fieldmark_ledger::campaigns::CampaignView;
 use fieldmark_ledger::store::MemoryStore;
+use fieldmark_ledger::tasks;
 use fieldmark_protocol::aggregation::{AggregateShare, ShareBlob, ShareCommitment, Transcript, commitment};
 use fieldmark_protocol::campaign::Participation;
 use fieldmark_protocol::id::ContentHash;

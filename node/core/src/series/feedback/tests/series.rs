@@ -211,6 +211,36 @@ fn a_budget_that_pays_for_no_window_is_refused_when_joining() {
     assert_eq!(enrolments(node.store()).unwrap().len(), 1);
 }
 
+/// Signs a later window of the series, without the operator's checks.
+fn sign(node: &mut Node, task: &Task) -> RecordId {
+    let operator = node.options.keys.identity.clone();
+    let first = tasks::challenges_of(node.store(), &window(node, 0).id)
+        .unwrap()
+        .remove(0);
+    let challenge = Challenge {
+        name: format!("{}-w{}", task.name, task.window),
+        task: node.learn(&operator, Kind::Task, task.encode()),
+        previous: Some(first.id),
+        ..first.challenge
+    };
+    node.learn(&operator, Kind::Challenge, challenge.encode());
+    challenge.task
+}
+
+#[test]
+fn accepting_the_terms_of_a_later_window_keeps_those_of_earlier_ones() {
+    let mut node = current(|_, _| ());
+    let first = window(&node, 0);
+    let mut changed = first.task.clone().with_window(160_000, 200_000);
+    (changed.window, changed.min_batch) = (1, changed.min_batch + 1);
+    let task = sign(&mut node, &changed);
+    node.command(enrol(task, SourceBudget::default())).unwrap();
+    assert_eq!(
+        pass(&mut node, 192_000),
+        [first.batch(), BatchId { task, window: 1 }]
+    );
+}
+
 #[test]
 fn a_window_that_is_created_twice_or_changed_gets_no_requests() {
     let mut node = current(|_, _| ());
@@ -222,9 +252,8 @@ fn a_window_that_is_created_twice_or_changed_gets_no_requests() {
     let mut changed = window(&node, 0).task;
     (changed.window, changed.opens_at_ms, changed.closes_at_ms) = (2, 219_000, 260_000);
     changed.statistics.records_max = 1;
-    let operator = node.options.keys.identity.clone();
     let copy = window(&node, 1).task;
-    let [copy, changed] = [copy, changed].map(|task| node.learn(&operator, Kind::Task, task.encode()));
+    let [copy, changed] = [copy, changed].map(|task| sign(&mut node, &task));
     pass(&mut node, 255_000);
     let windows = tasks::tasks(node.store()).unwrap();
     let reason = |view: &TaskView| skipped(node.store(), view.batch()).unwrap().unwrap_or_default();
@@ -246,10 +275,10 @@ fn a_window_that_is_created_twice_or_changed_gets_no_requests() {
 fn a_node_that_has_left_reports_nothing_more() {
     let mut node = current(|_, _| ());
     let task = window(&node, 0).id;
-    node.command(Command::LeaveSeries(task)).unwrap();
+    node.command(Command::Leave { task }).unwrap();
     assert_eq!(pass(&mut node, 135_000), []);
     assert_eq!(
-        node.command(Command::LeaveSeries(task)).unwrap_err().code,
+        node.command(Command::Leave { task }).unwrap_err().code,
         "not-found"
     );
 }

@@ -1,0 +1,386 @@
+//! Every kind of series through every way of withdrawing a report, and through the migration.
+
+use fieldmark_ledger::log;
+use fieldmark_ledger::payload::NodeRevocation;
+use fieldmark_ledger::payload::Withdrawal;
+use fieldmark_protocol::campaign::TaskPosition;
+use fieldmark_protocol::machine::Topic;
+use fieldmark_protocol::{Kind, Record, SecretKey, wire};
+use prost::Message as _;
+use serde_json::json;
+
+use super::*;
+use crate::driver::Driver;
+use crate::kernel::company_policy::CompanyPolicy;
+use crate::{NodeCore, compute};
+
+const KINDS: [&str; 4] = ["single", "challenge", "feedback", "campaign"];
+/// The states of a report, from before its window until just before its upload.
+const STATES: [&str; 5] = ["none", "joined", "reserved", "charged", "outbox"];
+/// When the first window of every kind is due.
+const DUE_MS: u64 = 130_000;
+/// Seeds of the identities.
+const OPERATOR: u8 = 77;
+const HELPER: u8 = 30;
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Change {
+    Nothing,
+    Leave,
+    Stop,
+    RemoveTrust,
+    RevokeKey,
+    Policy(&'static str),
+    SpendBudget,
+}
+
+/// Each change, with part of the reason that the owner is given.
+const CHANGES: [(Change, &str); 8] = [
+    (Change::Nothing, ""),
+    (Change::Leave, "has left"),
+    (Change::Stop, "stopped by its operator"),
+    (Change::RemoveTrust, "trust policy"),
+    (Change::RevokeKey, "was revoked"),
+    (Change::Policy("min_contributors = 99"), "min_contributors"),
+    (Change::Policy("closed_eligibility = true"), "closed_eligibility"),
+    (Change::SpendBudget, "budget"),
+];
+
+/// A contributor to another identity's series.
+struct Company {
+    node: Node,
+    series: RecordId,
+    batch: BatchId,
+    /// Results of jobs, not yet delivered.
+    results: Vec<Input>,
+    uploads: usize,
+}
+
+impl Company {
+    fn joining(kind: &str) -> Self {
+        let mut node = campaigns::tests::with_data();
+        node.options.policy.keeping.inputs_max = 10;
+        let (series, task) = announce(&mut node, kind);
+        let (dataset, epsilon_max, mode) = ("july".to_owned(), 10.0, Mode::Isolated);
+        let join = match kind {
+            "single" => {
+                node.now = DUE_MS;
+                Command::Join { task, dataset }
+            }
+            "challenge" => Command::Consent(Request::Give {
+                challenge: series,
+                dataset,
+                epsilon_max,
+            }),
+            "feedback" => Command::Enrol {
+                task,
+                joining: feedback::Joining::default(),
+            },
+            _ => Command::Campaign(campaigns::Request::Join(campaigns::Enrolment {
+                campaign: series,
+                dataset,
+                epsilon_max,
+                mode,
+            })),
+        };
+        let mut company = Self {
+            node,
+            series,
+            batch: BatchId { task, window: 0 },
+            results: Vec::new(),
+            uploads: 0,
+        };
+        company.command(join);
+        let rows = list(company.node.store()).unwrap();
+        assert_eq!(
+            (rows.len(), rows[0].series, rows[0].follows),
+            (1, series, kind != "single")
+        );
+        company
+    }
+
+    fn handle(&mut self, input: Input) -> Option<Reply> {
+        let mut reply = None;
+        for output in self.node.driver.step([(self.node.now, input)]).unwrap() {
+            match output {
+                Output::Compute { job, work } => {
+                    let result = match &*work {
+                        Job::Model(ModelJob::Trial { .. }) => JobResult::Tried(Ok(2_000)),
+                        Job::Model(_) => JobResult::Evaluated(Err("no records".into())),
+                        pure => compute::run(pure).unwrap(),
+                    };
+                    self.results.push(Input::Done { job, result });
+                }
+                Output::Send { data, .. } => {
+                    let body = wire::RpcRequest::decode(data.as_slice()).unwrap().body;
+                    self.uploads += usize::from(matches!(body, Some(wire::rpc_request::Body::Upload(_))));
+                }
+                Output::Reply { result, .. } => reply = Some(result.unwrap()),
+                _ => {}
+            }
+        }
+        reply
+    }
+
+    fn command(&mut self, command: Command) -> Option<Reply> {
+        let command = Box::new(command);
+        self.handle(Input::Command { id: 1, command })
+    }
+
+    fn hear(&mut self, author: u8, kind: Kind, payload: Vec<u8>) -> Option<Reply> {
+        let key = SecretKey::from_seed(&[author; 32]);
+        let previous = log::last(self.node.store(), &key.public()).unwrap();
+        let record = Record::sign(&key, key.public(), previous, kind, payload, self.node.now);
+        let body = Some(wire::announcement::Body::Record(record.to_wire()));
+        self.handle(Input::Gossip {
+            message: *record.id().as_bytes(),
+            topic: Topic::of(kind),
+            from: committee()[0].node_key,
+            data: wire::Announcement { body }.encode_to_vec(),
+        })
+    }
+
+    /// A copy that has started from this disk after `writes`, and is connected to the leader.
+    fn started_after(&self, writes: &Batch) -> Self {
+        let mut store = self.node.store().clone();
+        store.commit(writes).unwrap();
+        let options = self.node.options.clone();
+        let driver = Driver::new(NodeCore::new(options.clone()), store);
+        let node = Node {
+            driver,
+            options,
+            ..self.node
+        };
+        let mut copy = Self {
+            node,
+            results: Vec::new(),
+            ..*self
+        };
+        copy.handle(Input::Start);
+        let peer = committee()[0].node_key;
+        copy.handle(Input::Connected { peer });
+        copy
+    }
+
+    fn restarted(&self) -> Self {
+        let copy = self.started_after(&Batch::new());
+        let [before, after] = [self, &copy].map(|one| CONSENTS.all(one.node.store()).unwrap());
+        assert_eq!(before, after, "a restart changes no consent");
+        copy
+    }
+
+    /// Delivers one result, or lets time pass.
+    fn step(&mut self) {
+        let input = self.results.pop().unwrap_or_else(|| {
+            self.node.now = DUE_MS.max(self.node.now + 1_000);
+            Input::Timer
+        });
+        self.handle(input);
+    }
+
+    /// Whether a report is sent by its planned time.
+    fn sends(&mut self) -> bool {
+        while self.uploads == 0 && self.node.now < DUE_MS + 4_000 {
+            self.step();
+        }
+        self.uploads > 0
+    }
+
+    fn own(&self) -> Option<contributor::Contribution> {
+        contributor::kept(self.node.store(), self.batch).unwrap()
+    }
+
+    fn is_charged(&self) -> bool {
+        let (filters, id) = (
+            budgets::filters(self.node.store()).unwrap(),
+            contributor::charge_id(self.batch),
+        );
+        let mut charges = filters.iter().filter_map(|(_, filter)| filter.charge(&id));
+        charges.any(|charge| charge.state != ChargeState::Refunded)
+    }
+
+    fn apply(&mut self, change: Change) -> Option<Reply> {
+        let (policy, reason) = (&mut self.node.options.policy, "a mistake".to_owned());
+        match change {
+            Change::Nothing => None,
+            Change::Leave => self.command(Command::Leave {
+                task: self.batch.task,
+            }),
+            Change::Stop => {
+                let release = self.series;
+                self.hear(
+                    OPERATOR,
+                    Kind::Withdrawal,
+                    Withdrawal { release, reason }.encode(),
+                )
+            }
+            Change::RemoveTrust => {
+                policy.trust.aggregators.clear();
+                let command = Command::Trust(policy.trust.clone());
+                let reply = self.command(command.clone());
+                assert_eq!(self.command(command), reply);
+                reply
+            }
+            Change::RevokeKey => {
+                let revocation = NodeRevocation {
+                    node_key: committee()[1].node_key,
+                    reason,
+                    records: 0,
+                };
+                self.hear(HELPER, Kind::NodeRevocation, revocation.encode())
+            }
+            Change::Policy(rule) => {
+                policy.company = CompanyPolicy::parse("policy.toml", rule);
+                let command = Command::CompanyPolicy(policy.company.clone());
+                self.command(command)
+            }
+            Change::SpendBudget => {
+                let mut writes = Batch::new();
+                for (source, mut filter) in budgets::filters(self.node.store()).unwrap() {
+                    filter.reserve([1; 32], filter.remaining()).unwrap();
+                    budgets::put_filter(&mut writes, &source, &filter);
+                }
+                *self = self.started_after(&writes);
+                None
+            }
+        }
+    }
+}
+
+/// The operator signs a series and its first task; returns their IDs.
+fn announce(node: &mut Node, kind: &str) -> (RecordId, RecordId) {
+    let operator = SecretKey::from_seed(&[OPERATOR; 32]);
+    if kind == "campaign" {
+        let terms = campaigns::tests::campaign(node);
+        let campaign = node.learn(&operator, Kind::Campaign, terms.encode());
+        let round = terms.task(&TaskPosition {
+            campaign,
+            reports_expected: 2,
+            opens_at_ms: DUE_MS,
+            ..TaskPosition::default()
+        });
+        return (campaign, node.learn(&operator, Kind::Task, round.encode()));
+    }
+    let (mut terms, challenge) = feedback::tests::posed(node);
+    terms.eligibility = Eligibility::Open;
+    terms.recurrence = terms.recurrence.filter(|_| kind == "feedback");
+    let task = node.learn(&operator, Kind::Task, terms.encode());
+    let challenge = Challenge { task, ..challenge };
+    (node.learn(&operator, Kind::Challenge, challenge.encode()), task)
+}
+
+/// Visits each kind in each state of its report, with a restart after every step.
+fn each_state(visit: impl Fn(&str, &str, &Company)) {
+    for kind in KINDS {
+        let mut company = Company::joining(kind);
+        for state in STATES.into_iter().skip(usize::from(kind == "single")) {
+            company = company.restarted();
+            assert_eq!(company.own().map_or("none", |own| own.name()), state, "{kind}");
+            visit(kind, state, &company);
+            company.step();
+        }
+    }
+}
+
+#[test]
+fn every_withdrawal_stops_an_unsent_report_of_every_kind() {
+    each_state(|kind, state, before| {
+        for (change, reason) in CHANGES {
+            let case = format!("{kind}, {state}, {change:?}");
+            let is_sent = change == Change::Nothing || change == Change::SpendBudget && before.is_charged();
+            let mut company = before.restarted();
+            if let Some(reply) = company.apply(change) {
+                let named = usize::from(state != "none");
+                assert!(
+                    matches!(reply, Reply::Stopped(reports) if reports.len() == named),
+                    "{case}"
+                );
+            }
+            for mut company in [company.restarted(), company] {
+                assert_eq!(
+                    (company.sends(), company.is_charged()),
+                    (is_sent, is_sent),
+                    "{case}"
+                );
+                let skipped = skipped(company.node.store(), company.batch).unwrap();
+                match company.own().map(|own| own.detail).or(skipped) {
+                    Some(why) => assert!(is_sent || why.contains(reason), "{case}: {why}"),
+                    None => assert!(matches!(change, Change::Leave | Change::Stop), "{case}"),
+                }
+            }
+        }
+    });
+}
+
+#[test]
+fn a_report_that_left_stays_charged_and_is_not_repeated_after_a_withdrawal() {
+    for kind in KINDS.into_iter().skip(1) {
+        let mut sent = Company::joining(kind).restarted();
+        assert!(sent.sends(), "{kind}");
+        for (change, _) in CHANGES {
+            let mut company = sent.restarted();
+            let reply = company.apply(change);
+            assert!(reply.is_none_or(|reply| reply == Reply::Stopped(Vec::new())));
+            company.uploads = 0;
+            company = company.restarted();
+            let is_repeated = matches!(change, Change::Nothing | Change::SpendBudget);
+            assert_eq!(
+                (company.sends(), company.is_charged()),
+                (is_repeated, true),
+                "{kind}, {change:?}"
+            );
+            // In particular, a restart after the end of a campaign does not make the node forget its part.
+            assert_eq!(
+                list(company.node.store()).unwrap().is_empty(),
+                change == Change::Leave
+            );
+        }
+    }
+}
+
+#[test]
+fn consents_of_earlier_releases_carry_on() {
+    each_state(|kind, state, before| {
+        let (store, series, task) = (before.node.store(), before.series, before.batch.task);
+        let own = CONSENTS.all(store).unwrap().remove(0);
+        let old = match kind {
+            "challenge" => Some((
+                Column::Meta,
+                [b"consent/".as_slice(), series.as_bytes()].concat(),
+                json!({
+                    "operator": own.operator, "name": own.name, "challenge": series, "task": task, "window": 0,
+                    "dataset": "july", "epsilon_max": 10.0, "delta": 1e-6, "is_ended": false,
+                    "windows": [{
+                        "name": own.name, "task": task, "window": 0, "rho": own.windows[0].rho,
+                        "due_at_ms": own.windows[0].due_at_ms, "skipped": null,
+                    }],
+                }),
+            )),
+            "feedback" => Some((
+                Column::Served,
+                [b"w".as_slice(), own.operator.as_bytes(), own.name.as_bytes()].concat(),
+                // Release 0.2.0 did not store the task.
+                json!({
+                    "operator": own.operator, "name": own.name, "release": before.node.release,
+                    "dataset": own.choice.dataset, "since_ms": 10, "task": (state == "outbox").then_some(task),
+                }),
+            )),
+            "campaign" => Some((
+                Column::Contributions,
+                [b"c".as_slice(), series.as_bytes()].concat(),
+                json!({ "campaign": series, "dataset": "july", "epsilon_max": 10.0 }),
+            )),
+            _ => None,
+        };
+        let mut writes = Batch::new();
+        CONSENTS.delete(&mut writes, series.as_bytes());
+        writes.delete(Column::Meta, migration::MIGRATED);
+        if let Some((column, key, value)) = old.clone() {
+            writes.put(column, key, value.to_string().into_bytes());
+        }
+        let mut after = before.started_after(&writes).restarted();
+        assert_eq!(list(after.node.store()).unwrap(), list(store).unwrap());
+        assert!(old.is_none_or(|(column, key, _)| after.node.store().get(column, &key).unwrap().is_none()));
+        assert!(after.sends(), "{kind}, {state}");
+    });
+}
