@@ -14,15 +14,21 @@ pub(crate) fn advised(message: &str, remedy: Option<&Remedy>) -> String {
         Remedy::SeeCustomers { model } => {
             &format!("use a name or fingerprint from `fieldmark access list {model}`")
         }
-        Remedy::SeeFeedbackWindows => "see `fieldmark feedback windows`",
         Remedy::SeeIsolation => "`fieldmark doctor` shows what is missing",
         Remedy::SeeNodes => "`fieldmark identity show` lists its nodes",
+        Remedy::SeeReceipt { challenge } => {
+            &format!("`fieldmark challenge receipt {challenge}` shows the proof")
+        }
         Remedy::SeeReleases => "`fieldmark search` lists the known releases",
         Remedy::SeeSubmissions { challenge } => &format!("see `fieldmark challenge submissions {challenge}`"),
         Remedy::AddModel => "add one with --add",
+        Remedy::AvoidQueue => {
+            "if you trust the models of a challenge, join it with --trust-models; `fieldmark challenge leave` ends the other task"
+        }
         Remedy::ChooseAccess => {
             "choose who may download it with --access request, --access feedback or --access public"
         }
+        Remedy::ConfirmAbort => "add --trust-abort to confirm that at least one is honest",
         Remedy::ConfirmRaise => "add --raise to confirm",
         Remedy::ConfirmRedistribution => {
             "if you have the right to redistribute it, pass --confirm-redistribution and --access"
@@ -80,6 +86,7 @@ pub(crate) fn advised(message: &str, remedy: Option<&Remedy>) -> String {
         Remedy::SetTarget { target } => {
             &format!("add the data again with `fieldmark data add --target {target}`")
         }
+        Remedy::Unsubscribe => "remove one with `fieldmark unsubscribe`",
         Remedy::TrustAggregator => "if you trust one of them, add it with `fieldmark trust add IDENTITY`",
         Remedy::TrustAuthor { author } => &format!(
             "if you trust its author, run `fieldmark trust add --author {author}`, or join a challenge or a head campaign \

@@ -226,7 +226,7 @@ fn label_delay(series: &Recurring) -> Option<String> {
 
 /// How far this node's report is.
 pub(super) fn own_text(own: &OwnContribution) -> String {
-    let state = match own.detail.as_str() {
+    let state = match crate::advice::advised(&own.detail, own.remedy.as_deref()).as_str() {
         "" => own.state.clone(),
         detail => format!("{}: {detail}", own.state),
     };

@@ -214,6 +214,10 @@ pub struct OwnContribution {
     pub state: String,
     /// Human-readable details, such as the cause of a failure or what the report is waiting for.
     pub detail: String,
+    /// What the owner can do about a failure.
+    #[serde(default, deserialize_with = "crate::failure::known_remedy")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub remedy: Option<Box<fieldmark_results::Remedy>>,
     /// How the records are scored.
     #[serde(default)]
     pub mode: Mode,
@@ -362,6 +366,10 @@ pub struct JoinedChallenge {
     /// That status as a human-readable sentence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub told: Option<String>,
+    /// Where to find more about the earlier report.
+    #[serde(default, deserialize_with = "crate::failure::known_remedy")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub remedy: Option<Box<fieldmark_results::Remedy>>,
     /// Warnings for the participant, such as an unreachable aggregator.
     #[serde(default)]
     pub notes: Vec<String>,

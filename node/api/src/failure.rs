@@ -24,7 +24,11 @@ pub struct Refusal {
     /// Human-readable message: what failed, where and why.
     pub message: String,
     /// How to fix it, unless the message says so.
-    #[serde(default, deserialize_with = "known", skip_serializing_if = "Option::is_none")]
+    #[serde(
+        default,
+        deserialize_with = "known_remedy",
+        skip_serializing_if = "Option::is_none"
+    )]
     pub remedy: Option<Box<Remedy>>,
 }
 
@@ -39,6 +43,6 @@ impl From<CommandError> for Refusal {
 }
 
 /// Drops a remedy of a later release, so that the rest of the error is still read.
-fn known<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Box<Remedy>>, D::Error> {
+pub fn known_remedy<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Box<Remedy>>, D::Error> {
     Ok(serde_json::from_value(serde_json::Value::deserialize(deserializer)?).ok())
 }

@@ -25,8 +25,9 @@ use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{PublicKey, RecordId, webhook};
+use fieldmark_results::Remedy;
 
-use crate::kernel::context::{CommandResult, Context, Work, not_found, refuse};
+use crate::kernel::context::{CommandResult, Context, Work, not_found, refuse, refuse_with};
 use crate::kernel::machine::Machine;
 use crate::kernel::output::{Computation, Event, Reply};
 use crate::kernel::table::Table;
@@ -170,12 +171,10 @@ impl Subscriptions {
         let id = subscription.id;
         let before = self.all.iter().position(|s| s.id == id);
         if before.is_none() && self.all.len() >= SUBSCRIPTIONS_MAX {
-            return refuse(
+            return refuse_with(
                 "refused",
-                format!(
-                    "this node has reached the limit of {SUBSCRIPTIONS_MAX} subscriptions; remove one with `fieldmark \
-                     unsubscribe`"
-                ),
+                format!("this node has reached the limit of {SUBSCRIPTIONS_MAX} subscriptions"),
+                Remedy::Unsubscribe,
             );
         }
         let mut batch = Batch::new();

@@ -54,15 +54,17 @@ pub enum Remedy {
     SeeAccessRequests,
     SeeBudgets,
     SeeCustomers { model: String },
-    SeeFeedbackWindows,
     SeeIsolation,
     SeeNodes,
+    SeeReceipt { challenge: String },
     SeeReleases,
     SeeSubmissions { challenge: String },
 
     // Repeat the request with another setting.
     AddModel,
+    AvoidQueue,
     ChooseAccess,
+    ConfirmAbort,
     ConfirmRaise,
     ConfirmRedistribution,
     Force,
@@ -93,6 +95,7 @@ pub enum Remedy {
     RestoreIdentity,
     RevokeGrant { model: String, customer: String },
     SetTarget { target: String },
+    Unsubscribe,
     TrustAggregator,
     TrustAuthor { author: String },
 }

@@ -16,6 +16,7 @@ use serde_json::json;
 
 use super::dataset::{self, Named};
 use super::{entering, preview, tell};
+use crate::advice::advised;
 use crate::answer::Answer;
 use crate::args::Global;
 use crate::args::challenges::Join;
@@ -100,7 +101,7 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
     }
     out.result(&value, || {
         let window = match &joined.told {
-            Some(told) => text::plain(told),
+            Some(told) => text::plain(&advised(told, joined.remedy.as_deref())),
             None if joined.joined => joining.joined_text(name, own.as_ref()),
             None => "the node joins the next window when it opens".to_owned(),
         };
@@ -317,9 +318,12 @@ impl<'a> Joining<'a> {
         };
         spinner.finish_and_clear();
         match own {
-            Some(own) if own.state == "failed" => {
-                Err(Failure::new(Exit::Failed, "refused", own.detail).into())
-            }
+            Some(own) if own.state == "failed" => Err(Failure::new(
+                Exit::Failed,
+                "refused",
+                advised(&own.detail, own.remedy.as_deref()),
+            )
+            .into()),
             own => Ok(own),
         }
     }

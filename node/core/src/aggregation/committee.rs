@@ -60,8 +60,8 @@ pub struct KeyError {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Cause {
     #[error(
-        "has no valid certificate from that identity on this node; either the certificate has not synced yet (run `fieldmark \
-         doctor`, and try again), or the operator listed somebody else's key"
+        "has no valid certificate from that identity on this node; either the certificate has not synced yet (check the node's \
+         connections, and try again), or the operator listed somebody else's key"
     )]
     NoCertificate,
     #[error("was revoked; the operator must create a new challenge or campaign with a current node")]

@@ -30,8 +30,8 @@ pub(crate) fn append(
     kind: Kind,
     payload: Vec<u8>,
 ) -> Result<Result<RecordId, CommandError>, StoreError> {
-    if let Some(why) = own_log::silence(ctx)? {
-        return Ok(Err(CommandError::new("refused", why)));
+    if let Some(error) = own_log::silence(ctx)? {
+        return Ok(Err(error));
     }
     let key = match signer {
         Signer::Identity => ctx.keys().identity.clone(),

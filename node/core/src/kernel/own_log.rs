@@ -4,6 +4,7 @@ use fieldmark_ledger::effect::Effects;
 use fieldmark_ledger::log;
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
+use fieldmark_results::{CommandError, Remedy};
 
 use crate::kernel::context::Context;
 
@@ -11,11 +12,10 @@ use crate::kernel::context::Context;
 pub(crate) const MARK: &[u8] = b"put-back";
 /// Why nothing is signed while the mark stands.
 pub(crate) const WAITING: &str = "this data directory was restored, and its node has not yet recovered its previously signed records \
-    from other nodes: keep it running and connect it to a node that knows its identity with `fieldmark join LINE`; \
-    `fieldmark identity show` shows the progress";
+    from other nodes";
 /// Why a node with a revoked key signs nothing.
-pub(crate) const REVOKED: &str = "this node's key was revoked by its identity, so the node can no longer sign; to use the identity on \
-    this machine, create a new data directory with `fieldmark identity restore`";
+pub(crate) const REVOKED: &str =
+    "this node's key was revoked by its identity, so the node can no longer sign";
 
 /// Marks a data folder as put back: its identity had signed at least `records` records.
 pub fn put_back(writes: &mut Batch, records: u64) {
@@ -46,12 +46,14 @@ pub fn length(store: &dyn Read, log: &PublicKey) -> Result<u64, StoreError> {
 }
 
 /// Why this node may not sign now, if it may not.
-pub(crate) fn silence(ctx: &Context<'_>) -> Result<Option<&'static str>, StoreError> {
+pub(crate) fn silence(ctx: &Context<'_>) -> Result<Option<CommandError>, StoreError> {
     if awaited(&ctx.view)?.is_some() {
-        return Ok(Some(WAITING));
+        return Ok(Some(
+            CommandError::new("refused", WAITING).with(Remedy::RecoverLog),
+        ));
     }
     let revoked = is_revoked(&ctx.view, &ctx.identity(), &ctx.node_key())?;
-    Ok(revoked.then_some(REVOKED))
+    Ok(revoked.then(|| CommandError::new("refused", REVOKED).with(Remedy::RestoreIdentity)))
 }
 
 /// Whether an identity has certified a node and revoked it since.

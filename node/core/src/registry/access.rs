@@ -213,8 +213,8 @@ fn decide(
 
 /// Signs, logs and stores a statement; the outbox sends it afterwards.
 fn sign(ctx: &mut Context<'_>, mut case: Case, body: Body) -> CommandResult {
-    if let Some(why) = own_log::silence(ctx)? {
-        return refuse("refused", why);
+    if let Some(error) = own_log::silence(ctx)? {
+        return Ok(Err(error));
     }
     let contents = case.statements().iter().map(Statement::content);
     let own = contents.filter(|content| content.signer() == ctx.identity());

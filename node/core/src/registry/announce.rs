@@ -25,7 +25,7 @@ pub(crate) fn introduce(ctx: &mut Context<'_>, introduction: &Introduction) -> R
     if let Some(why) = own_log::silence(ctx)? {
         ctx.event(Event::Unsigned {
             kind: Kind::Profile.name().to_owned(),
-            detail: why.to_owned(),
+            detail: why.message,
         });
         return Ok(());
     }

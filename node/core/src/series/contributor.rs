@@ -28,6 +28,7 @@ use fieldmark_protocol::report::{Metadata, Report};
 use fieldmark_protocol::task::{SKEW_MS, Task};
 use fieldmark_protocol::wire::rpc_response;
 use fieldmark_protocol::{PublicKey, RecordId, ReportId, wire};
+use fieldmark_results::Remedy;
 use fieldmark_results::isolation::IsolationLevel;
 use prost::Message;
 use serde::{Deserialize, Serialize};
@@ -127,6 +128,10 @@ pub struct Contribution {
     pub schedule: Schedule,
     /// More for people, e.g. why it failed.
     pub detail: String,
+    /// What the owner can do about a failure.
+    #[serde(default, deserialize_with = "fieldmark_api::failure::known_remedy")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub remedy: Option<Box<Remedy>>,
     /// What keeps its report from the leader; empty where nothing does, and in notes of old.
     #[serde(default)]
     pub obstacle: String,
@@ -207,25 +212,19 @@ impl Contribution {
         format!("{}{before}{}{lasts}", self.detail, self.obstacle)
     }
 
-    /// That this node took part in a challenge, what became of it, and how to see the proof.
+    /// That this node took part in a challenge, and what became of it.
     #[must_use]
     pub fn describe(&self, challenge: &str) -> String {
-        let (became, has_report) = match self.state {
-            State::Joined => (
-                "the models are being fetched and tested on their sample inputs",
-                false,
-            ),
-            State::Reserved => (
-                "the budget is reserved, and the models are being evaluated",
-                false,
-            ),
-            State::Charged { .. } => ("the budget is charged, and the report is being prepared", false),
-            State::Outbox => ("the report is ready and will be sent at its scheduled time", true),
-            State::Uploaded { .. } => ("the leader received the report", true),
-            State::Refused => ("the leader rejected the report", true),
-            State::Counted => ("the report was counted", true),
-            State::Refunded => ("the challenge was aborted and the budget was refunded", false),
-            State::Failed => ("the contribution ended without a report", false),
+        let became = match self.state {
+            State::Joined => "the models are being fetched and tested on their sample inputs",
+            State::Reserved => "the budget is reserved, and the models are being evaluated",
+            State::Charged { .. } => "the budget is charged, and the report is being prepared",
+            State::Outbox => "the report is ready and will be sent at its scheduled time",
+            State::Uploaded { .. } => "the leader received the report",
+            State::Refused => "the leader rejected the report",
+            State::Counted => "the report was counted",
+            State::Refunded => "the challenge was aborted and the budget was refunded",
+            State::Failed => "the contribution ended without a report",
             State::Lost => return format!("you already took part in '{challenge}': {}", self.detail),
         };
         let detail = self.explained();
@@ -236,12 +235,19 @@ impl Contribution {
         if !detail.is_empty() {
             text.push_str(&format!(" ({detail})"));
         }
-        if has_report {
-            text.push_str(&format!(
-                "; `fieldmark challenge receipt {challenge}` shows the proof"
-            ));
-        }
         text
+    }
+
+    /// The refusal of a second report.
+    pub fn conflict(&self, challenge: &str) -> CommandError {
+        let error = CommandError::new("conflict", self.describe(challenge));
+        let challenge = challenge.to_owned();
+        match self.state {
+            State::Outbox | State::Uploaded { .. } | State::Refused | State::Counted => {
+                error.with(Remedy::SeeReceipt { challenge })
+            }
+            _ => error,
+        }
     }
 }
 
@@ -277,6 +283,7 @@ pub(crate) fn give_up(writes: &mut Batch, batch: BatchId, damaged: &[u8]) {
             "the stored state of this node's report for this batch was unreadable, so the node will not report again"
                 .to_owned(),
         obstacle: String::new(),
+        remedy: None,
         trusted: BTreeSet::new(),
         mode: Mode::default(),
         isolation: None,
@@ -386,10 +393,7 @@ impl Contributor {
             if before.state != State::Lost && before.dataset == dataset {
                 return Ok(Ok(Reply::of(before)));
             }
-            return Ok(Err(CommandError::new(
-                "conflict",
-                before.describe(&view.task.name),
-            )));
+            return Ok(Err(before.conflict(&view.task.name)));
         }
         let data = match admission::admissible(ctx, consent, (view, dataset), mode)? {
             Ok(data) => data,
@@ -408,6 +412,7 @@ impl Contributor {
             schedule: Schedule::default(),
             detail: String::new(),
             obstacle: String::new(),
+            remedy: None,
             trusted: trusted.into_iter().copied().collect(),
             mode,
             isolation: None,

@@ -18,8 +18,9 @@ use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 pub use fieldmark_protocol::task::FIELD_SLICE;
 use fieldmark_protocol::task::Task;
 use fieldmark_protocol::{RecordId, ServedId};
+use fieldmark_results::Remedy;
 
-use crate::kernel::context::{CommandResult, Context, not_found, refuse};
+use crate::kernel::context::{CommandResult, Context, not_found, refuse, refuse_with};
 use crate::kernel::output::{CommandError, Reply};
 use crate::privacy::budgets::SourceBudget;
 use crate::privacy::datasets::{Dataset, DatasetSketch};
@@ -102,9 +103,12 @@ pub(crate) fn enrol(ctx: &mut Context<'_>, task: RecordId, joining: Joining) -> 
         task: Some(task),
     };
     let Some(series) = Series::of(&view.task, &enrolment) else {
-        return refuse(
+        return refuse_with(
             "invalid",
-            format!("'{name}' is not a feedback series; join it with `fieldmark challenge join`"),
+            format!("'{name}' is not a feedback series"),
+            Remedy::Join {
+                series: "challenge".into(),
+            },
         );
     };
     let Some((_, opens_at_ms)) = series.next(ctx.now) else {
@@ -205,16 +209,16 @@ fn joinable(
         &view.task.privacy,
         (filter.epsilon().value(), filter.delta().value()),
     );
-    refused(
+    refuse_with(
         "budget",
         format!(
-            "a budget of epsilon {} at delta {:e} pays for no window of this series, which declares epsilon {} at delta {:e}; \
-             pass a larger --epsilon",
+            "a budget of epsilon {} at delta {:e} pays for no window of this series, which declares epsilon {} at delta {:e}",
             limit.0,
             limit.1,
             asked.epsilon(),
             asked.delta()
         ),
+        Remedy::RaiseBudget { epsilon: None },
     )
 }
 

@@ -81,6 +81,7 @@ pub(crate) async fn join(
         joined,
         consent,
         before: before.as_ref().map(|before| before.name().to_owned()),
+        remedy: before.as_ref().and_then(|before| before.conflict(&named).remedy),
         told: before.map(|before| before.describe(&named)),
         notes,
     }))
@@ -155,6 +156,7 @@ pub(crate) fn own(handle: &NodeHandle, view: &TaskView) -> Result<Option<OwnCont
     Ok(Some(OwnContribution {
         state: own.name().to_owned(),
         detail: own.explained(),
+        remedy: own.remedy.clone(),
         mode: own.mode,
         is_fetching,
         starts_at_ms: Some(contributor::free_at(&all)).filter(|at| is_joined && *at > now_ms()),

@@ -50,8 +50,8 @@ pub(crate) fn command(ctx: &mut Context<'_>, command: Command) -> CommandResult 
     let Some(view) = catalogue::release(&ctx.view, &release)? else {
         return not_found("release", release.short());
     };
-    if let Some(why) = own_log::silence(ctx)? {
-        return refuse("refused", why);
+    if let Some(error) = own_log::silence(ctx)? {
+        return Ok(Err(error));
     }
     match command {
         Command::Request {

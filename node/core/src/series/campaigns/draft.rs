@@ -369,15 +369,14 @@ fn unsuited(spec: &CampaignSpec, view: &ReleaseView) -> Option<Mistake> {
                 true => ", or name a part of the model with a line such as `train = \"head\"`",
                 false => "",
             };
-            let message =
-                format!("{label} has no head to train; add one with `fieldmark campaign plan`{part}");
+            let message = format!("{label} has no head to train; add one by planning the campaign{part}");
             ("model", message)
         }
         (false, false) if !has_gradients => (
             "model",
             format!(
                 "{label} uses the runtime '{}'; only TorchScript models can be trained with `train`. To train a head on it, \
-                 start with `fieldmark campaign plan`",
+                 start by planning the campaign",
                 release.runtime
             ),
         ),
@@ -471,7 +470,7 @@ fn refused(error: &ComposeError, outputs: Option<usize>) -> Refused {
             let steps = |dimension| gradient::steps_for(Trained::head(dimension, outputs).length);
             let mut smaller = (1..dimension_of(*length, outputs)).rev();
             let fitting = smaller.find(|dimension| holds(*norm, steps(*dimension)));
-            let other = fitting.map(|dimension| format!(", or plan again with --dimension {dimension}"));
+            let other = fitting.map(|dimension| format!(", or plan again with dimension {dimension}"));
             let other = other.unwrap_or_default();
             ("records", format!("{error}; lower `records` or `bounds`{other}"))
         }

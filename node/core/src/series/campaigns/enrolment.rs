@@ -10,13 +10,14 @@ use fieldmark_protocol::campaign::Participation;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::Task;
 use fieldmark_protocol::{Kind, RecordId};
+use fieldmark_results::Remedy;
 use serde::{Deserialize, Serialize};
 
 use super::cost::{self, Cost};
 use crate::aggregation::course::{self, Stage};
 use crate::aggregation::params;
 use crate::kernel::author::{self, Signer};
-use crate::kernel::context::{CommandResult, Context, not_found, refuse};
+use crate::kernel::context::{CommandResult, Context, not_found, refuse, refuse_with};
 use crate::kernel::output::{CommandError, Event, Reply};
 use crate::kernel::own_log;
 use crate::privacy::budgets;
@@ -96,13 +97,18 @@ pub(super) fn join(ctx: &mut Context<'_>, wish: &Enrolment, is_dry_run: bool) ->
             return Ok(Ok(Reply::Joined));
         }
         let message = format!(
-            "you already joined '{name}' with dataset '{}' and a limit of epsilon {}, in {} mode; to leave, run `fieldmark \
-             campaign leave {name}`",
+            "you already joined '{name}' with dataset '{}' and a limit of epsilon {}, in {} mode",
             before.dataset,
             before.epsilon_max,
             before.mode.name()
         );
-        return refuse("conflict", message);
+        return refuse_with(
+            "conflict",
+            message,
+            Remedy::Leave {
+                series: "campaign".into(),
+            },
+        );
     }
     let course = course::progress(&ctx.view, &view)?;
     let has_rounds_left = match course.stage {
@@ -116,10 +122,9 @@ pub(super) fn join(ctx: &mut Context<'_>, wish: &Enrolment, is_dry_run: bool) ->
         return refuse("refused", message);
     }
     if wish.mode == Mode::Trusted && view.campaign.head.is_none() {
-        let message = format!(
-            "'{name}' trains parameters inside its model, which is supported in isolated mode only; remove --trust-models"
-        );
-        return refuse("refused", message);
+        let message =
+            format!("'{name}' trains parameters inside its model, which is supported in isolated mode only");
+        return refuse_with("refused", message, Remedy::IsolatedMode);
     }
     let (consent, first) = consent_to(&ctx.view, &view, wish)?;
     let data = match suited(ctx, &consent, &first)? {
@@ -129,8 +134,8 @@ pub(super) fn join(ctx: &mut Context<'_>, wish: &Enrolment, is_dry_run: bool) ->
     if let Err(error) = payable(ctx, &view, wish, &data.source)? {
         return Ok(Err(error));
     }
-    if let Some(why) = own_log::silence(ctx)? {
-        return refuse("refused", why);
+    if let Some(error) = own_log::silence(ctx)? {
+        return Ok(Err(error));
     }
     if !is_dry_run {
         if let Err(error) = announce(ctx, view.id, false)? {
@@ -223,16 +228,13 @@ fn payable(
     };
     let needed = cost::epsilon(&view.campaign, cost.total());
     if needed > wish.epsilon_max {
-        return no(
-            "refused",
-            format!(
-                "the rounds and the comparison cost epsilon {:.2} per record, but your limit is {}; to accept this \
-                 cost, join with --epsilon-max {:.1}",
-                (needed * 100.0).ceil() / 100.0,
-                wish.epsilon_max,
-                (needed * 10.0).ceil() / 10.0
-            ),
+        let message = format!(
+            "the rounds and the comparison cost epsilon {:.2} per record, but your limit is {}",
+            (needed * 100.0).ceil() / 100.0,
+            wish.epsilon_max
         );
+        let epsilon = Some(format!("{:.1}", (needed * 10.0).ceil() / 10.0));
+        return refuse_with("refused", message, Remedy::RaiseBudget { epsilon });
     }
     let relation = params::relation(&view.campaign.round);
     let charged = budgets::charged(&ctx.view, source, *view.id.as_bytes(), relation, cost.total())?;

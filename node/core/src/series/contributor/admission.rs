@@ -14,7 +14,7 @@ use fieldmark_results::Remedy;
 use super::{available_ms, charge, contributions, free_at};
 use crate::aggregation::committee::CertifiedCommittee;
 use crate::aggregation::signing;
-use crate::kernel::context::Context;
+use crate::kernel::context::{Context, refuse_with};
 use crate::kernel::output::CommandError;
 use crate::kernel::own_log;
 use crate::privacy::datasets::Dataset;
@@ -145,7 +145,7 @@ pub(super) fn admissible(
 ) -> Result<Verdict<Dataset>, StoreError> {
     checked(|| {
         // The report of a node that is still unknown to others would be refused, and its charge wasted.
-        own_log::silence(ctx)?.map_or(Ok(()), |why| no("refused", why))?;
+        own_log::silence(ctx)?.map_or(Ok(()), Err)?;
         let data = registered(ctx, dataset)?;
         // A window's requests are charged to the budget of its series, and to no other.
         let is_window = feedback::members(&ctx.view, view.batch())?.is_some();
@@ -193,11 +193,10 @@ fn in_time(ctx: &Context<'_>, view: &TaskView, mode: Mode) -> Result<Verdict<()>
     let is_scheduled = mode == Mode::Isolated || view.task.training.is_some();
     if is_scheduled && free_at > ctx.now && available_ms(&view.task, free_at) == 0 {
         let message = format!(
-            "this node evaluates one isolated task at a time, and is busy for another {} s, until this window has closed; if \
-             you trust the models of a challenge, join it with --trust-models; `fieldmark challenge leave` ends the other task",
+            "this node evaluates one isolated task at a time, and is busy for another {} s, until this window has closed",
             (free_at - ctx.now).div_ceil(1_000)
         );
-        return Ok(no("refused", message));
+        return refuse_with("refused", message, Remedy::AvoidQueue);
     }
     Ok(Ok(()))
 }
@@ -237,8 +236,8 @@ fn supports_window(task: &Task, mode: Mode) -> Verdict<()> {
              operator must create it again"
         }
         (true, 1, 0) | (true, 0, 1) if mode == Mode::Isolated => {
-            "this series reports ratings, which belong to the responses that were served, so the served model must be trusted; \
-             if you trust it, join with --trust-models"
+            let why = "this series reports ratings, which belong to the responses that were served, so the served model must be trusted";
+            return no_with(why, Remedy::TrustedMode);
         }
         (true, 1, 0) | (true, 0, 1) => return Ok(()),
         (false, _, 0) if extra.prompt.is_none() && extra.score != ScoreKind::Preference => return Ok(()),
@@ -253,34 +252,36 @@ fn supports_window(task: &Task, mode: Mode) -> Verdict<()> {
 /// `refused`, naming the mode that can.
 pub fn supports(task: &Task, mode: Mode) -> Result<(), CommandError> {
     let extra = &task.statistics.extra;
-    let why = match mode {
-        Mode::Trusted if task.recurrence.is_some() => {
-            "this is a feedback series; join it with `fieldmark feedback join`, which takes --trust-models"
-        }
-        Mode::Trusted if task.training.is_some() => {
-            "this task is a step of a campaign; remove --trust-models and --scores, or join the campaign with `fieldmark \
-             campaign join`, which takes --trust-models if it trains a head"
-        }
-        Mode::Isolated if extra.supplied.is_some() => {
-            "contributors compute this challenge's scores themselves; score each record as `fieldmark challenge show` describes, \
-             and join with --scores FILE"
-        }
-        Mode::Isolated if extra.prompt.is_some() => {
-            "this challenge has a prompt, whose templates and servers run outside the isolation of models; read it with \
-             `fieldmark challenge show`, and if you trust it and the models, join with --trust-models"
-        }
-        _ => return Ok(()),
+    let join = |series: &str| Remedy::Join {
+        series: series.into(),
     };
-    no("refused", why)
+    match mode {
+        Mode::Trusted if task.recurrence.is_some() => no_with("this is a feedback series", join("feedback")),
+        Mode::Trusted if task.training.is_some() => {
+            no_with("this task is a step of a campaign", join("campaign"))
+        }
+        Mode::Isolated if extra.supplied.is_some() => no_with(
+            "contributors compute this challenge's scores themselves",
+            Remedy::SupplyScores,
+        ),
+        Mode::Isolated if extra.prompt.is_some() => no_with(
+            "this challenge has a prompt, whose templates and servers run outside the isolation of models",
+            Remedy::TrustPrompt,
+        ),
+        _ => Ok(()),
+    }
+}
+
+fn no_with(message: impl Into<String>, remedy: Remedy) -> Verdict<()> {
+    Err(CommandError::new("refused", message).with(remedy))
 }
 
 /// What the owner's policy and the task's own list say.
 fn allowed(ctx: &Context<'_>, task: &Task) -> Verdict<()> {
     if !ctx.shared.policy.trust.protects(task) {
-        return no(
-            "refused",
-            "your trust policy includes none of this committee's aggregators, so the report's privacy is not guaranteed; if \
-             you trust one of them, add it with `fieldmark trust add IDENTITY`",
+        return no_with(
+            "your trust policy includes none of this committee's aggregators, so the report's privacy is not guaranteed",
+            Remedy::TrustAggregator,
         );
     }
     let policy = &ctx.shared.policy;
@@ -319,8 +320,7 @@ fn takes_unlabelled(task: &Task) -> Verdict<()> {
     no(
         "refused",
         format!(
-            "the feedback windows of '{}' do not support unlabelled predictions; windows that the operator creates with \
-             `fieldmark challenge create` do",
+            "the feedback windows of '{}' do not support unlabelled predictions; the operator must create the series again",
             task.name
         ),
     )
@@ -366,11 +366,15 @@ fn alone(release: &Release, author: PublicKey, vouched: bool) -> Verdict<()> {
     if runtime.is_code() && !vouched {
         let message = format!(
             "{title} runs {}, which could memorise one record and leak it through its prediction for another, and this \
-             cannot be checked; if you trust its author, run `fieldmark trust add --author {author}`, or join a \
-             challenge or a head campaign with --trust-models",
+             cannot be checked",
             runtime.title()
         );
-        return no("refused", message);
+        return no_with(
+            message,
+            Remedy::TrustAuthor {
+                author: author.to_string(),
+            },
+        );
     }
     Ok(())
 }
@@ -417,10 +421,10 @@ fn has_columns(task: &Task, data: &Dataset) -> Verdict<()> {
         return Ok(());
     }
     let message = format!(
-        "dataset '{}' lacks the data contract's columns {missing:?}; if they have other names, add it again with --column THEIRS=OURS",
+        "dataset '{}' lacks the data contract's columns {missing:?}",
         data.name
     );
-    no("refused", message)
+    no_with(message, Remedy::MapColumns)
 }
 
 /// Whether a dataset has a column, ignoring case, spaces, `-` and `_`. True if its column names were not recorded.
@@ -512,15 +516,16 @@ fn answering(extra: &Extra, data: &Dataset) -> Verdict<()> {
     let needed = target(extra);
     let is_text = (needed, data.target.as_str()) == ("class", "text");
     if !data.target.is_empty() && data.target != needed && !is_text {
-        return no(
-            "refused",
+        return no_with(
             format!(
-                "the task's metric '{}' requires labels of type {needed}, but dataset '{}' has labels of type {}; add the \
-                 data again with `fieldmark data add --target {needed}`",
+                "the task's metric '{}' requires labels of type {needed}, but dataset '{}' has labels of type {}",
                 extra.metric(),
                 data.name,
                 data.target
             ),
+            Remedy::SetTarget {
+                target: needed.into(),
+            },
         );
     }
     let lacks = |name: &&&str| {
@@ -530,13 +535,13 @@ fn answering(extra: &Extra, data: &Dataset) -> Verdict<()> {
     if extra.score == ScoreKind::Preference
         && let Some(missing) = ["a", "b"].iter().find(lacks)
     {
-        return no(
-            "refused",
+        return no_with(
             format!(
                 "the task compares pairs of models, but dataset '{}' has no attribute '{missing}' to identify one model of \
-                 each pair; specify both columns with `fieldmark data add --attributes a,b`",
+                 each pair",
                 data.name
             ),
+            Remedy::NamePairColumns,
         );
     }
     Ok(())
@@ -611,7 +616,13 @@ mod tests {
         };
         assert_eq!(refused(&task, &data), Ok(()));
         task.statistics.extra.score = ScoreKind::Preference;
-        assert!(refused(&task, &data).unwrap_err().contains("--target preference"));
+        let remedy = fitting(&task, &data, Mode::Isolated).unwrap_err().remedy.unwrap();
+        assert_eq!(
+            *remedy,
+            Remedy::SetTarget {
+                target: "preference".into()
+            }
+        );
         data.target = "preference".into();
         assert!(refused(&task, &data).unwrap_err().contains("no attribute 'b'"));
         data.attributes = Some(vec!["a".into(), "b".into()]);

@@ -8,6 +8,7 @@ use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Batch, StoreError};
 use fieldmark_protocol::task::{SKEW_MS, Task};
+use fieldmark_results::Remedy;
 
 use super::upload::recheck;
 use super::{Contribution, Contributor, Schedule, State, because, charge_id, free_at};
@@ -42,10 +43,10 @@ impl Contributor {
         let (batch, task) = (contribution.batch(), &view.task);
         // The policy may have changed, or a release arrived, since the task was joined.
         if let Err(error) = crate::kernel::company_policy::task(ctx, task, contribution.mode)? {
-            return self.refuse(ctx, contribution, &error.message);
+            return self.refuse(ctx, contribution, error);
         }
         if let Some(error) = crate::registry::access::earned::challenges::refusal(ctx, view)? {
-            return self.refuse(ctx, contribution, &error.message);
+            return self.refuse(ctx, contribution, error);
         }
         let mut complete = true;
         for release in &task.statistics.releases {
@@ -65,7 +66,7 @@ impl Contributor {
             return Ok(());
         };
         if let Err(error) = recheck(ctx, view, contribution)? {
-            return self.refuse(ctx, contribution, &error.message);
+            return self.refuse(ctx, contribution, error);
         }
         let job = ModelJob::Trial {
             batch,
@@ -82,10 +83,13 @@ impl Contributor {
         &mut self,
         ctx: &mut Context<'_>,
         contribution: &Contribution,
-        why: &str,
+        error: CommandError,
     ) -> Result<(), StoreError> {
-        self.fail(ctx, contribution.batch(), why.to_owned());
-        campaigns::unable(ctx, contribution, why)
+        if let Some(active) = self.active.get_mut(&contribution.batch()) {
+            active.remedy = error.remedy;
+        }
+        self.fail(ctx, contribution.batch(), error.message.clone());
+        campaigns::unable(ctx, contribution, &error.message)
     }
 
     /// The models passed their samples: reserves the budget, in the same write as the time at which the report leaves.
@@ -100,11 +104,15 @@ impl Contributor {
             return Ok(());
         };
         if let Err(error) = recheck(ctx, &view, &contribution)? {
-            return self.refuse(ctx, &contribution, &error.message);
+            return self.refuse(ctx, &contribution, error);
         }
+        let may_be_trusted = result.as_ref().is_ok_and(|ms| *ms > 0) && view.task.training.is_none();
         let planned = result.and_then(|work_ms| Schedule::new(ctx.now, work_ms, &view.task));
         let reserved = match planned {
             Ok(schedule) => charge(ctx, &view, &contribution)?.map(|writes| (schedule, writes)),
+            Err(detail) if may_be_trusted => {
+                Err(CommandError::new("refused", detail).with(Remedy::TrustedMode))
+            }
             Err(detail) => Err(CommandError::new("refused", detail)),
         };
         match reserved {
@@ -117,7 +125,7 @@ impl Contributor {
                 self.save(ctx, reserved, writes);
                 self.advance(ctx, blobs, batch)
             }
-            Err(error) => self.refuse(ctx, &contribution, &error.message),
+            Err(error) => self.refuse(ctx, &contribution, error),
         }
     }
 

@@ -68,10 +68,7 @@ fn refusal(
 ) -> Result<Option<CommandError>, StoreError> {
     let mut before = contributions(&ctx.view)?.into_iter();
     if let Some(before) = before.find(|one| one.batch() == view.batch() && one.state != State::Failed) {
-        return Ok(Some(CommandError::new(
-            "conflict",
-            before.describe(&view.task.name),
-        )));
+        return Ok(Some(before.conflict(&view.task.name)));
     }
     let consent = Consent::single(&ctx.view, view, dataset, mode)?;
     Ok(admissible(ctx, &consent, (view, dataset), mode)?.err())

@@ -14,15 +14,13 @@ use fieldmark_ledger::{identity, tasks};
 use fieldmark_protocol::aggregation::{Abort, BatchId};
 use fieldmark_protocol::machine::{Batch, Read, StoreError};
 use fieldmark_protocol::{PublicKey, RecordId};
+use fieldmark_results::Remedy;
 
 use super::settle::ABORTED_LATE;
 use super::{Contribution, Contributor, State, charge_id, kept, uploaded_id};
-use crate::kernel::context::{CommandResult, Context};
+use crate::kernel::context::{CommandResult, Context, refuse_with};
 use crate::kernel::output::{CommandError, Reply};
 use crate::privacy::budgets;
-
-/// The flag by which the owner states what a refund rests on.
-const FLAG: &str = "--trust-abort";
 
 /// Parts what was known of a contribution from what its charge waits for.
 const SINCE: &str = "; since then ";
@@ -98,7 +96,7 @@ pub(super) fn waiting(
         .map_or("CHALLENGE".to_owned(), |challenge| challenge.id.short());
     let text = format!(
         "the batch was aborted, but not yet by {silent}; the charge stays reserved until then, or until you confirm that at \
-         least one aggregator that aborted is honest: `fieldmark budget refund {challenge} {FLAG}`"
+         least one aggregator that aborted is honest, with a budget refund for {challenge}"
     );
     Ok(match contribution.state {
         State::Refused => format!("{}{SINCE}{text}", before(&contribution.detail)),
@@ -249,9 +247,9 @@ impl Contributor {
         if !one_that_aborted_is_honest {
             let message = format!(
                 "'{name}' was aborted by {aborted}: if none of them is honest, its result can still be released without \
-                 being counted in the budget; add {FLAG} to confirm that at least one is honest"
+                 being counted in the budget"
             );
-            return no("refused", message);
+            return refuse_with("refused", message, Remedy::ConfirmAbort);
         }
         let detail = format!(
             "refunded because you confirmed that at least one aggregator that aborted is honest: {aborted}"

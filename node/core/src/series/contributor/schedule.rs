@@ -29,9 +29,9 @@ impl Schedule {
         let leaves_at_ms = now.saturating_add(work_ms);
         if leaves_at_ms > latest(task) {
             let other_mode = if task.training.is_none() {
-                "If you trust the models, join with --trust-models, which needs no padding and can use a GPU. Otherwise the"
+                "Trusted mode needs no padding and can use a GPU. Otherwise the"
             } else if task.version >= HEAD_VERSION {
-                "If the campaign trains a head and you trust its model, leave it and join again with --trust-models. Otherwise the"
+                "If the campaign trains a head and you trust its model, leave it and join again in trusted mode. Otherwise the"
             } else {
                 "The"
             };
@@ -121,6 +121,6 @@ mod tests {
     fn work_that_does_not_fit_the_window_is_refused_with_both_times() {
         let error = Schedule::new(10_000, 3_600_000, &window(100_000)).unwrap_err();
         assert!(error.contains("60 minutes") && error.contains("90 s"), "{error}");
-        assert!(error.contains("--trust-models"), "{error}");
+        assert!(error.contains("Trusted mode"), "{error}");
     }
 }

@@ -98,8 +98,7 @@ pub(crate) fn agreed(
         .find(|new| !agreed.iter().any(|old| succeeds(new, old)));
     Ok(stranger.map_or(Ok(()), |stranger| {
         let message = format!(
-            "the window measures {}, which is not a new release of a model that you agreed to; run \
-             `fieldmark feedback join SERIES` again to accept it",
+            "the window measures {}, which is not a new release of a model that you agreed to; join the series again to accept it",
             stranger.label()
         );
         Err(CommandError::new("refused", message))

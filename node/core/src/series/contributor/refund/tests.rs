@@ -247,6 +247,7 @@ fn reported(ledger: &MemoryStore, batch: BatchId, options: &NodeOptions) -> Memo
         schedule: super::super::Schedule::default(),
         detail: String::new(),
         obstacle: String::new(),
+        remedy: None,
         trusted: options.policy.trust.aggregators.clone(),
     };
     let metadata = Metadata {
@@ -329,7 +330,7 @@ fn the_owner_has_a_charge_back_by_saying_what_that_rests_on() {
         "{refused}"
     );
     assert!(
-        refused.message.contains(FLAG) && field.charge() == Reserved,
+        refused.remedy.as_deref() == Some(&Remedy::ConfirmAbort) && field.charge() == Reserved,
         "{refused}"
     );
     field.refund(true).unwrap();

@@ -205,7 +205,7 @@ fn a_budget_that_pays_for_no_window_is_refused_when_joining() {
     };
     let error = node.command(enrol(dear.unwrap().id, budget)).unwrap_err();
     assert!(
-        error.code == "budget" && error.message.contains("--epsilon"),
+        error.code == "budget" && error.remedy.as_deref() == Some(&Remedy::RaiseBudget { epsilon: None }),
         "{error:?}"
     );
     assert_eq!(enrolments(node.store()).unwrap().len(), 1);
