@@ -1,11 +1,11 @@
 //! `challenge`: show, next, abort. `create`, `plan`, `join` and submissions have their own files.
 
+pub(super) mod create;
 mod dataset;
 mod entering;
 mod join;
 mod new;
 mod plan;
-pub(super) mod pose;
 mod preview;
 pub(super) mod run_time;
 pub(crate) mod sites;
@@ -31,7 +31,7 @@ use crate::text;
 pub(crate) fn challenge(global: &Global, args: &Challenge, out: &Output) -> anyhow::Result<()> {
     match &args.action {
         ChallengeAction::New(args) => new::new(global, args, out),
-        ChallengeAction::Create(args) => pose::create(global, &args.spec, out),
+        ChallengeAction::Create(args) => create::create(global, &args.spec, out),
         ChallengeAction::Plan(args) => plan::plan(global, args, out),
         ChallengeAction::List => series::list(global, SeriesKind::Challenge, out),
         ChallengeAction::Show(args) => show(global, SeriesKind::Challenge, &args.reference, out),

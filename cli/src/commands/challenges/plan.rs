@@ -10,7 +10,7 @@ use fieldmark_node_core::specs::challenges::ranking::half_width_text;
 use fieldmark_node_core::specs::challenges::{Draft, PlanOptions};
 use serde_json::json;
 
-use super::pose::{read, refusals, tell_withdrawn};
+use super::create::{read, refusals, tell_withdrawn};
 use super::{run_time, sites};
 use crate::args::Global;
 use crate::args::challenges::{Assumptions, ChallengePlan};

@@ -29,7 +29,7 @@ pub(in crate::commands) fn of_series(client: &Client, spec: &ChallengeSpec, out:
         let release = client.get::<ReleaseDetail>(&format!("releases/{}", encoded(name)));
         release.is_ok_and(|release| release.row.whole)
     };
-    let is_valid = || super::pose::refusals(client, spec).is_ok_and(|mistakes| mistakes.is_empty());
+    let is_valid = || super::create::refusals(client, spec).is_ok_and(|mistakes| mistakes.is_empty());
     let is_timed =
         spec.feedback.is_some() && is_replayed(spec) && Draft(spec).releases().all(is_here) && is_valid();
     is_timed.then(|| of_spec(client, spec, out))?

@@ -11,7 +11,7 @@ use serde_json::json;
 use crate::args::Global;
 use crate::args::feedback::{JoinWindows, RequestSeries};
 use crate::client::{Client, encoded};
-use crate::commands::challenges::{pose, run_time};
+use crate::commands::challenges::{create, run_time};
 use crate::commands::{preview, pull, spec_files};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
@@ -274,12 +274,12 @@ pub(super) fn create(
         return Ok(());
     }
     let client = Client::connect(global)?;
-    pose::fetch_ranked(global, &spec, out);
-    refuse(&pose::refusals(&client, &spec)?)?;
-    pose::tell_withdrawn(global, &spec, out);
+    create::fetch_ranked(global, &spec, out);
+    refuse(&create::refusals(&client, &spec)?)?;
+    create::tell_withdrawn(global, &spec, out);
     let run_time = run_time::of_series(&client, &spec, out);
     let created = client.post::<CreatedChallenge>("challenges", &spec)?;
-    pose::announce(&spec, &created, run_time.as_ref(), out)
+    create::announce(&spec, &created, run_time.as_ref(), out)
 }
 
 /// Refuses a request with mistakes, and names them by the options that cause them.

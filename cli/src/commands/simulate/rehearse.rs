@@ -52,7 +52,7 @@ pub(super) fn is_challenge(path: &Path) -> bool {
 
 /// `simulate --from`
 pub(super) fn rehearse(global: &Global, args: &Simulate, from: &Path, out: &Output) -> anyhow::Result<()> {
-    let file = crate::commands::challenges::pose::read(from)?;
+    let file = crate::commands::challenges::create::read(from)?;
     let mistakes = Draft(file.spec()).mistakes();
     if mistakes.iter().any(|mistake| !mistake.is_unknown) {
         file.refused(&mistakes, Exit::Failed)?;
