@@ -389,11 +389,9 @@ impl Contributor {
         (mode, scored): (Mode, Option<ScoredSums>),
     ) -> CommandResult {
         let (task, batch) = (view.id, view.batch());
-        if let Some(before) = kept(&ctx.view, batch)?.filter(|b| b.state != State::Failed) {
-            if before.state != State::Lost && before.dataset == dataset {
-                return Ok(Ok(Reply::of(before)));
-            }
-            return Ok(Err(before.conflict(&view.task.name)));
+        let before = kept(&ctx.view, batch)?.filter(|own| !matches!(own.state, State::Failed | State::Lost));
+        if let Some(before) = before.filter(|own| own.dataset == dataset) {
+            return Ok(Ok(Reply::of(before)));
         }
         let data = match admission::admissible(ctx, consent, (view, dataset), mode)? {
             Ok(data) => data,
@@ -463,17 +461,6 @@ impl Contributor {
         }
     }
 
-    fn fail(&mut self, ctx: &mut Context<'_>, batch: BatchId, detail: String) {
-        if let Some(contribution) = self.active.get(&batch).cloned() {
-            let failed = Contribution {
-                state: State::Failed,
-                detail,
-                ..contribution
-            };
-            self.save(ctx, failed, Batch::new());
-        }
-    }
-
     /// Does the next thing a contribution needs, if it can be done now.
     pub(crate) fn advance(
         &mut self,
@@ -494,7 +481,7 @@ impl Contributor {
         match &contribution.state {
             State::Joined if late => {
                 let detail = "the window closed before the models passed the test on their sample inputs";
-                self.fail(ctx, batch, detail.into());
+                self.end(ctx, &contribution, State::Failed, detail.into(), Batch::new());
                 Ok(())
             }
             // What is charged waits for the end of the batch: only aborts give it back.
@@ -522,32 +509,25 @@ impl Contributor {
         result: Result<(Vec<u8>, Vec<Vec<u8>>), String>,
     ) -> Result<(), StoreError> {
         let batch = metadata.batch;
-        let Some(contribution) = self.active.get(&batch).cloned() else {
+        let Some(mut contribution) = self.active.get(&batch).cloned() else {
             return Ok(());
         };
         if !matches!(contribution.state, State::Charged { .. }) {
             return Ok(());
         }
-        match result {
+        let (public_share, sealed) = match result {
+            Ok(shares) => shares,
             Err(detail) => {
-                self.fail(ctx, batch, detail);
-                Ok(())
+                self.end(ctx, &contribution, State::Failed, detail, Batch::new());
+                return Ok(());
             }
-            Ok((public_share, sealed)) => {
-                let report = Report::sign(&ctx.keys().node, metadata, public_share, sealed);
-                let mut writes = Batch::new();
-                writes.put(Column::Contributions, key(batch, OUTBOX), report.encode());
-                self.save(
-                    ctx,
-                    Contribution {
-                        state: State::Outbox,
-                        ..contribution
-                    },
-                    writes,
-                );
-                self.advance(ctx, blobs, batch)
-            }
-        }
+        };
+        let report = Report::sign(&ctx.keys().node, metadata, public_share, sealed);
+        let mut writes = Batch::new();
+        writes.put(Column::Contributions, key(batch, OUTBOX), report.encode());
+        contribution.state = State::Outbox;
+        self.save(ctx, contribution, writes);
+        self.advance(ctx, blobs, batch)
     }
 
     /// An aggregator said whether a report was counted, or did not answer.

@@ -33,7 +33,7 @@ pub(crate) async fn enrol(
         let mut found = challenges::find_to_join(store, &reference)?;
         // The last window has the terms of all that follow.
         if let Some(last) = fieldmark_ledger::series::windows(store, &found.challenge.id)?.pop() {
-            found = challenges::find_to_join(store, &last.challenge.id.to_string())?;
+            found = challenges::held(store, last.challenge.id)?;
         }
         contributor::describes(&found.challenge, &found.task)?;
         let mode = challenges::detail(store, &found, &trust)?.mode;

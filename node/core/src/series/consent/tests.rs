@@ -94,7 +94,8 @@ impl Series {
     }
 
     fn leave(&mut self) -> Result<Reply, CommandError> {
-        self.node.command(Command::Leave { task: self.first })
+        self.node
+            .command(Command::Series(SeriesCommand::Leave { task: self.first }))
     }
 
     /// Registers the next window, which opens when the latest closes.

@@ -11,7 +11,7 @@ use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::{ColumnKind, Eligibility, Extra, SKEW_MS, ScoreKind, Task};
 use fieldmark_results::Remedy;
 
-use super::{available_ms, charge, contributions, free_at};
+use super::{State, available_ms, charge, contributions, free_at, kept};
 use crate::aggregation::committee::CertifiedCommittee;
 use crate::aggregation::signing;
 use crate::kernel::context::{Context, refuse_with};
@@ -144,6 +144,9 @@ pub(super) fn admissible(
     mode: Mode,
 ) -> Result<Verdict<Dataset>, StoreError> {
     checked(|| {
+        if let Some(before) = kept(&ctx.view, view.batch())?.filter(|own| own.state != State::Failed) {
+            return Err(before.conflict(&view.task.name).into());
+        }
         // The report of a node that is still unknown to others would be refused, and its charge wasted.
         own_log::silence(ctx)?.map_or(Ok(()), Err)?;
         let data = registered(ctx, dataset)?;

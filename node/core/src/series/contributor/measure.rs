@@ -85,10 +85,9 @@ impl Contributor {
         contribution: &Contribution,
         error: CommandError,
     ) -> Result<(), StoreError> {
-        if let Some(active) = self.active.get_mut(&contribution.batch()) {
-            active.remedy = error.remedy;
-        }
-        self.fail(ctx, contribution.batch(), error.message.clone());
+        let mut failed = contribution.clone();
+        failed.remedy = error.remedy;
+        self.end(ctx, &failed, State::Failed, error.message.clone(), Batch::new());
         campaigns::unable(ctx, contribution, &error.message)
     }
 
@@ -257,12 +256,7 @@ impl Contributor {
             }
             budgets::put_filter(&mut writes, &contribution.source, &filter);
         }
-        let ended = Contribution {
-            state: State::Failed,
-            detail,
-            ..contribution.clone()
-        };
-        self.save(ctx, ended, writes);
+        self.end(ctx, contribution, State::Failed, detail, writes);
         Ok(())
     }
 }

@@ -4,14 +4,14 @@ pub use fieldmark_api::budgets::Price;
 use fieldmark_api::challenges::Mode;
 use fieldmark_fl::budget::{ChargeState, Filter};
 use fieldmark_fl::privacy::Rho;
-use fieldmark_ledger::tasks::{self, TaskView};
+use fieldmark_ledger::tasks;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::Task;
 
 use super::admission::admissible;
-use super::{State, charge_id, contributions};
+use super::charge_id;
 use crate::aggregation::params;
 use crate::kernel::context::{CommandResult, Context, not_found};
 use crate::kernel::output::{CommandError, Reply};
@@ -51,27 +51,13 @@ pub(crate) fn preview(ctx: &Context<'_>, task: RecordId, dataset: &str, mode: Mo
         Ok(rho) => prices(&ctx.view, (view.id, &view.task), dataset, rho)?.unzip(),
         Err(_) => (None, None),
     };
+    let consent = Consent::single(&ctx.view, &view, dataset, mode)?;
     let preview = Preview {
-        refusal: refusal(ctx, &view, dataset, mode)?,
+        refusal: admissible(ctx, &consent, (&view, dataset), mode)?.err(),
         price,
         organisation: organisation.flatten(),
     };
     Ok(Ok(Reply::of(preview)))
-}
-
-/// Why this node would not join, by the checks that joining makes.
-fn refusal(
-    ctx: &Context<'_>,
-    view: &TaskView,
-    dataset: &str,
-    mode: Mode,
-) -> Result<Option<CommandError>, StoreError> {
-    let mut before = contributions(&ctx.view)?.into_iter();
-    if let Some(before) = before.find(|one| one.batch() == view.batch() && one.state != State::Failed) {
-        return Ok(Some(before.conflict(&view.task.name)));
-    }
-    let consent = Consent::single(&ctx.view, view, dataset, mode)?;
-    Ok(admissible(ctx, &consent, (view, dataset), mode)?.err())
 }
 
 /// What a charge of `rho` for a task costs of the data source's budget, and of the organisation's.

@@ -65,17 +65,17 @@ impl Company {
         let join = match kind {
             "single" => {
                 node.now = DUE_MS;
-                Command::Join { task, dataset }
+                Command::Series(SeriesCommand::Join { task, dataset })
             }
             "challenge" => Command::Consent(Request::Give {
                 challenge: series,
                 dataset,
                 epsilon_max,
             }),
-            "feedback" => Command::Enrol {
+            "feedback" => Command::Series(SeriesCommand::Enrol {
                 task,
                 joining: feedback::Joining::default(),
-            },
+            }),
             _ => Command::Campaign(campaigns::Request::Join(campaigns::Enrolment {
                 campaign: series,
                 dataset,
@@ -203,9 +203,9 @@ impl Company {
         let (policy, reason) = (&mut self.node.options.policy, "a mistake".to_owned());
         match change {
             Change::Nothing => None,
-            Change::Leave => self.command(Command::Leave {
+            Change::Leave => self.command(Command::Series(SeriesCommand::Leave {
                 task: self.batch.task,
-            }),
+            })),
             Change::Stop => {
                 let release = self.series;
                 self.hear(

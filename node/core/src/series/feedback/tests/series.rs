@@ -275,10 +275,13 @@ fn a_window_that_is_created_twice_or_changed_gets_no_requests() {
 fn a_node_that_has_left_reports_nothing_more() {
     let mut node = current(|_, _| ());
     let task = window(&node, 0).id;
-    node.command(Command::Leave { task }).unwrap();
+    node.command(Command::Series(SeriesCommand::Leave { task }))
+        .unwrap();
     assert_eq!(pass(&mut node, 135_000), []);
     assert_eq!(
-        node.command(Command::Leave { task }).unwrap_err().code,
+        node.command(Command::Series(SeriesCommand::Leave { task }))
+            .unwrap_err()
+            .code,
         "not-found"
     );
 }
