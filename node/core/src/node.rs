@@ -1,6 +1,7 @@
 //! One node: its machines put together, and who gets which input.
 
 use fieldmark_api::consents::StoppedReport;
+use fieldmark_ledger::payload::Body;
 use fieldmark_ledger::tasks;
 use fieldmark_protocol::address::Roles;
 use fieldmark_protocol::aggregation::BatchId;
@@ -8,7 +9,6 @@ use fieldmark_protocol::machine::{Damage, Read, StoreError};
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::wire::{rpc_request, rpc_response};
 use fieldmark_protocol::{Kind, PublicKey, Record, RecordId, ReportId, wire};
-use prost::Message;
 use rand_chacha::ChaCha20Rng;
 use rand_core::SeedableRng;
 
@@ -20,9 +20,7 @@ use crate::aggregation::reveal::Reveal;
 use crate::aggregation::shares::{self, Shares};
 use crate::audit::Audit;
 use crate::compute::{Job, JobResult};
-use crate::io::{
-    Command, CommandError, CommandId, InboundId, Input, JobId, Output, Reply, RequestId, Verdict,
-};
+use crate::io::{self, Command, CommandError, CommandId, InboundId, Input, JobId, Reply, RequestId};
 use crate::kernel::audit::Cause;
 use crate::kernel::author;
 use crate::kernel::clocks::IDLE_MS_MAX;
@@ -31,6 +29,7 @@ use crate::kernel::connections::{Calls, Connections, Listening};
 use crate::kernel::context::{CommandResult, Context, Keys, Loopback, Policy, Purpose, Shared, Work};
 use crate::kernel::limits::Traffic;
 use crate::kernel::machine::Machine;
+use crate::kernel::output::Output;
 use crate::kernel::rpc::{self, RefusalCode};
 use crate::recovery;
 use crate::registry::access::{self, Grants};
@@ -143,7 +142,7 @@ impl NodeCore {
         let next = machines
             .deadline(&ctx)
             .clamp(now + 1, now.saturating_add(IDLE_MS_MAX));
-        ctx.timer(next);
+        ctx.push(Output::Timer { at_ms: next });
         Ok(())
     }
 
@@ -181,7 +180,7 @@ impl NodeCore {
     }
 
     /// The next output, in the order they are to be done.
-    pub fn poll(&mut self) -> Option<Output> {
+    pub fn poll(&mut self) -> Option<io::Output> {
         let output = self.shared.outputs.pop_front()?;
         Some(output.map_job(|job| Box::new(Job::downcast(job))))
     }
@@ -270,13 +269,7 @@ impl Machines {
                 topic,
                 from,
                 data,
-            } => {
-                if !ctx.admits(from, Traffic::Gossip) {
-                    ctx.verdict(message, Verdict::Ignore);
-                    return Ok(());
-                }
-                self.sync.gossip(ctx, message, topic, from, &data)
-            }
+            } => self.sync.gossip(ctx, message, topic, from, &data),
             Input::Request { peer, inbound, data } => self.request(ctx, peer, inbound, &data),
             Input::Response { request, result } => self.response(ctx, request, result),
             Input::Done { job, result } => self.done(ctx, job, result),
@@ -602,24 +595,10 @@ fn included(
 
 /// The batch that a committee record is about.
 fn concerns(record: &Record) -> Option<BatchId> {
-    let batch = |task: &[u8], window| BatchId::from_wire(task, window).ok();
-    let payload = record.payload();
     match record.header().kind {
-        Kind::Transcript => wire::Transcript::decode(payload)
-            .ok()
-            .and_then(|m| batch(&m.task, m.window)),
-        Kind::ShareCommitment => wire::ShareCommitment::decode(payload)
-            .ok()
-            .and_then(|m| batch(&m.task, m.window)),
-        Kind::AggregateShare => wire::AggregateShare::decode(payload)
-            .ok()
-            .and_then(|m| batch(&m.task, m.window)),
-        Kind::Aggregate => wire::Aggregate::decode(payload)
-            .ok()
-            .and_then(|m| batch(&m.task, m.window)),
-        Kind::Abort => wire::Abort::decode(payload)
-            .ok()
-            .and_then(|m| batch(&m.task, m.window)),
+        Kind::Transcript | Kind::ShareCommitment | Kind::AggregateShare | Kind::Aggregate | Kind::Abort => {
+            Body::of(record)?.batch()
+        }
         _ => None,
     }
 }

@@ -9,7 +9,7 @@ use fieldmark_protocol::task::Task;
 use crate::aggregation::committee::CertifiedCommittee;
 use crate::aggregation::params;
 use crate::kernel::author::{Signer, append, recorded};
-use crate::kernel::context::{CommandResult, Context, not_found, refuse};
+use crate::kernel::context::{CommandResult, Context, invalid, not_found, or_refuse, refuse};
 use crate::kernel::output::Reply;
 
 /// Whether a challenge and its task can be signed, regardless of the identities that they name.
@@ -64,13 +64,8 @@ pub(crate) fn create_challenge(ctx: &mut Context<'_>, task: &Task, challenge: &C
     {
         return Ok(Err(error));
     }
-    if let Err(error) = CertifiedCommittee::check(&ctx.view, task)? {
-        return refuse("invalid", error.to_string());
-    }
-    let task_id = match append(ctx, Signer::Identity, Kind::Task, task.encode())? {
-        Ok(id) => id,
-        Err(error) => return Ok(Err(error)),
-    };
+    or_refuse!(CertifiedCommittee::check(&ctx.view, task)?.map_err(invalid));
+    let task_id = or_refuse!(append(ctx, Signer::Identity, Kind::Task, task.encode())?);
     let challenge = Challenge {
         task: task_id,
         ..challenge.clone()
@@ -107,9 +102,7 @@ pub(crate) fn abort(ctx: &mut Context<'_>, batch: BatchId, detail: &str) -> Comm
         reason: AbortReason::ByHand,
         detail: detail.to_owned(),
     };
-    if let Err(error) = Abort::decode(&abort.encode()) {
-        return refuse("invalid", error.to_string());
-    }
+    or_refuse!(Abort::decode(&abort.encode()).map_err(invalid));
     let signer = if task.author == ctx.identity() {
         Signer::Identity
     } else {

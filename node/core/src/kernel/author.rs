@@ -11,7 +11,7 @@ use fieldmark_protocol::machine::{StoreError, Topic};
 use fieldmark_protocol::{Kind, PublicKey, Record, RecordId, wire};
 use fieldmark_results::Remedy;
 
-use crate::kernel::context::{CommandResult, Context, refuse, refuse_with};
+use crate::kernel::context::{CommandResult, Context, invalid, or_refuse, refuse, refuse_with};
 use crate::kernel::output::{CommandError, Event, Reply};
 use crate::kernel::own_log;
 
@@ -91,9 +91,7 @@ pub(crate) fn recorded(signed: Result<RecordId, CommandError>) -> Result<Reply, 
 
 /// Signs a word on another identity, in the identity's own log.
 pub(crate) fn endorse(ctx: &mut Context<'_>, endorsement: &Endorsement) -> CommandResult {
-    if let Err(error) = endorsement.check() {
-        return refuse("invalid", error.to_string());
-    }
+    or_refuse!(endorsement.check().map_err(invalid));
     if endorsement.subject == ctx.identity() {
         return refuse("invalid", "an identity cannot endorse itself");
     }
@@ -137,8 +135,6 @@ pub(crate) fn revoke(
         reason: reason.to_owned(),
         records,
     };
-    if let Err(error) = NodeRevocation::decode(&revocation.encode()) {
-        return refuse("invalid", error.to_string());
-    }
+    or_refuse!(NodeRevocation::decode(&revocation.encode()).map_err(invalid));
     append(ctx, Signer::Identity, Kind::NodeRevocation, revocation.encode()).map(recorded)
 }

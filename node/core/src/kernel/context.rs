@@ -26,7 +26,7 @@ use crate::kernel::connections::{Calls, Connections, Listening, is_relayed, wait
 use crate::kernel::limits::{Admission, Limiter, Traffic};
 use crate::kernel::output::{
     CommandError, CommandId, Computation, Event, InboundId, JobId, Output, Provider, Reply, RequestId,
-    Transition, Verdict,
+    Transition,
 };
 use crate::kernel::retention::Keeping;
 use crate::kernel::rpc;
@@ -84,6 +84,22 @@ pub(crate) fn refuse_with<T>(
     remedy: Remedy,
 ) -> Result<Result<T, CommandError>, StoreError> {
     Ok(Err(CommandError::new(code, message).with(remedy)))
+}
+
+/// Like `?`, for the inner result of a [`CommandResult`].
+macro_rules! or_refuse {
+    ($result:expr) => {
+        match $result {
+            Ok(value) => value,
+            Err(refusal) => return Ok(Err(refusal)),
+        }
+    };
+}
+pub(crate) use or_refuse;
+
+/// The refusal of invalid input.
+pub(crate) fn invalid(error: impl std::fmt::Display) -> CommandError {
+    CommandError::new("invalid", error.to_string())
 }
 
 /// Refuses a command that names an unknown record.
@@ -341,7 +357,7 @@ impl<'a> Context<'a> {
         self.shared.next_id
     }
 
-    fn push(&mut self, output: Output) {
+    pub(crate) fn push(&mut self, output: Output) {
         self.shared.outputs.push_back(output);
     }
 
@@ -392,11 +408,6 @@ impl<'a> Context<'a> {
     pub(crate) fn index(&mut self) -> Result<&mut RecordIndex, StoreError> {
         self.shared.index.refresh(&self.view)?;
         Ok(&mut self.shared.index)
-    }
-
-    /// Takes note of a proven fork that was stored.
-    pub(crate) fn forked(&mut self, log: &PublicKey, seq: u64) -> Result<(), StoreError> {
-        self.shared.index.forked(&self.view, log, seq)
     }
 
     /// Takes note of a node's address that was stored, or dropped.
@@ -451,11 +462,6 @@ impl<'a> Context<'a> {
         Ok(has_address)
     }
 
-    /// Closes the connections to a peer.
-    pub(crate) fn disconnect(&mut self, peer: PublicKey) {
-        self.push(Output::Disconnect { peer });
-    }
-
     pub(crate) fn respond(&mut self, inbound: InboundId, body: wire::rpc_response::Body) {
         let data = wire::RpcResponse { body: Some(body) }.encode_to_vec();
         if inbound & TO_SELF != 0 {
@@ -491,10 +497,6 @@ impl<'a> Context<'a> {
             self.push(Output::Score { peer, score });
         }
         admission == Admission::Admitted
-    }
-
-    pub(crate) fn verdict(&mut self, message: [u8; 32], verdict: Verdict) {
-        self.push(Output::Verdict { message, verdict });
     }
 
     pub(crate) fn compute(&mut self, work: impl Computation, purpose: Work) {
@@ -548,10 +550,6 @@ impl<'a> Context<'a> {
 
     pub(crate) fn log(&mut self, transition: Transition) {
         self.push(Output::Transition(transition));
-    }
-
-    pub(crate) fn timer(&mut self, at_ms: u64) {
-        self.push(Output::Timer { at_ms });
     }
 
     /// Takes note of a record that was stored: tells watchers now and the other machines afterwards.

@@ -240,7 +240,7 @@ pub enum Reply {
 impl Reply {
     /// A reply with a value whose type belongs to a higher layer.
     pub(crate) fn of(value: impl Any + Send + Sync) -> Self {
-        Self::Value(Payload::new(value))
+        Self::Value(Payload(Arc::new(value)))
     }
 
     /// The value of the reply, if it is a `T`.
@@ -256,12 +256,6 @@ impl Reply {
 /// A value that the kernel passes on without knowing its type. It is equal only to its own clones.
 #[derive(Debug, Clone)]
 pub struct Payload(Arc<dyn Any + Send + Sync>);
-
-impl Payload {
-    pub(crate) fn new(value: impl Any + Send + Sync) -> Self {
-        Self(Arc::new(value))
-    }
-}
 
 impl PartialEq for Payload {
     fn eq(&self, other: &Self) -> bool {

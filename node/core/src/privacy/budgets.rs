@@ -15,7 +15,7 @@ use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, Column, Damage, Read, StoreError};
 use fieldmark_results::Remedy;
 
-use crate::kernel::context::{CommandResult, Context, refuse_with};
+use crate::kernel::context::{CommandResult, Context, invalid, or_refuse, refuse_with};
 use crate::kernel::output::{CommandError, Reply};
 
 /// Key of the organisation's promise: names of sources start with a letter or digit.
@@ -61,20 +61,19 @@ pub(crate) fn unreadable(store: &dyn Read) -> Result<Vec<(Damage, String)>, Stor
 /// How a new source's losses are added up.
 fn accounting(budget: &SourceBudget) -> Result<Accounting, CommandError> {
     let order = budget.order.map(Order::new).transpose();
-    let order = order.map_err(|error| CommandError::new("invalid", error.to_string()))?;
+    let order = order.map_err(invalid)?;
     Ok(order.map_or(Accounting::Zcdp, Accounting::Renyi))
 }
 
 /// The filter of a new source.
 fn fresh(budget: &SourceBudget) -> Result<Filter, CommandError> {
-    let invalid = |error: String| CommandError::new("invalid", error);
     let accounting = accounting(budget)?;
     let (epsilon, delta) = (
         budget.epsilon.unwrap_or(EPSILON_DEFAULT),
         budget.delta.unwrap_or(DELTA_DEFAULT),
     );
-    let epsilon = Epsilon::new(epsilon).map_err(|e| invalid(e.to_string()))?;
-    let delta = Delta::new(delta).map_err(|e| invalid(e.to_string()))?;
+    let epsilon = Epsilon::new(epsilon).map_err(invalid)?;
+    let delta = Delta::new(delta).map_err(invalid)?;
     let relation = Relation::AddOrRemoveOneRecord;
     Filter::with_accounting(relation, accounting, epsilon, delta).map_err(|error| match accounting {
         Accounting::Renyi(order) => invalid(format!(
@@ -82,7 +81,7 @@ fn fresh(budget: &SourceBudget) -> Result<Filter, CommandError> {
             epsilon.value(),
             delta.value()
         )),
-        _ => invalid(error.to_string()),
+        _ => invalid(error),
     })
 }
 
@@ -92,14 +91,8 @@ pub(crate) fn of_source(
     source: &str,
     budget: &SourceBudget,
 ) -> Result<Result<(Filter, bool), CommandError>, StoreError> {
-    let accounting = match accounting(budget) {
-        Ok(accounting) => accounting,
-        Err(error) => return Ok(Err(error)),
-    };
-    let known = match closed(filter(store, source))? {
-        Ok(known) => known,
-        Err(error) => return Ok(Err(error)),
-    };
+    let accounting = or_refuse!(accounting(budget));
+    let known = or_refuse!(closed(filter(store, source))?);
     if let Some(known) = known {
         if budget.order.is_some() && known.accounting() != accounting {
             let message = format!(
@@ -155,13 +148,9 @@ pub(crate) fn charged(
     rho: Rho,
 ) -> Result<Result<Filter, CommandError>, StoreError> {
     let no = |message: String| Ok(Err(CommandError::new("budget", message)));
-    let mut charged = match closed(filter(store, source))? {
-        Ok(Some(filter)) => filter,
-        Ok(None) => {
-            let message = format!("data source '{source}' has no budget");
-            return Ok(Err(CommandError::new("not-found", message)));
-        }
-        Err(error) => return Ok(Err(error)),
+    let Some(mut charged) = or_refuse!(closed(filter(store, source))?) else {
+        let message = format!("data source '{source}' has no budget");
+        return Ok(Err(CommandError::new("not-found", message)));
     };
     if let Err(error) = charged.reserve_under(id, relation, rho) {
         let (epsilon, delta) = (charged.epsilon().value(), charged.delta().value());
@@ -172,15 +161,9 @@ pub(crate) fn charged(
     let Some(charge) = charged.charge(&id) else {
         return no(format!("the charge was not recorded for data source '{source}'"));
     };
-    let promise = match closed(organisation_promise(store))? {
-        Ok(promise) => promise,
-        Err(error) => return Ok(Err(error)),
-    };
+    let promise = or_refuse!(closed(organisation_promise(store))?);
     if let Some(promise) = promise {
-        let sources = match closed(filters(store))? {
-            Ok(sources) => sources,
-            Err(error) => return Ok(Err(error)),
-        };
+        let sources = or_refuse!(closed(filters(store))?);
         let whole = over_sources(&promise, &sources).and_then(|mut whole| {
             let id = organisation_charge(source, &id);
             whole.reserve_under(id, charged.relation(), charge.rho)
@@ -200,21 +183,12 @@ pub(crate) fn set_organisation_limit(
     delta: f64,
     raise: bool,
 ) -> CommandResult {
-    let invalid = |error: String| Ok(Err(CommandError::new("invalid", error)));
     let parts = Epsilon::new(epsilon).and_then(|epsilon| Ok((epsilon, Delta::new(delta)?)));
-    let (epsilon, delta) = match parts {
-        Ok(parts) => parts,
-        Err(error) => return invalid(error.to_string()),
-    };
-    let promise = match Filter::new(Relation::AddOrRemoveOneRecord, epsilon, delta) {
-        Ok(promise) => promise,
-        Err(error) => return invalid(error.to_string()),
-    };
-    let (before, sources) =
-        match closed(organisation_promise(&ctx.view).and_then(|p| Ok((p, filters(&ctx.view)?))))? {
-            Ok(known) => known,
-            Err(error) => return Ok(Err(error)),
-        };
+    let (epsilon, delta) = or_refuse!(parts.map_err(invalid));
+    let promise = or_refuse!(Filter::new(Relation::AddOrRemoveOneRecord, epsilon, delta).map_err(invalid));
+    let (before, sources) = or_refuse!(closed(
+        organisation_promise(&ctx.view).and_then(|p| Ok((p, filters(&ctx.view)?)))
+    )?);
     if let Some(before) = before
         && promise.limit() > before.limit()
         && !raise

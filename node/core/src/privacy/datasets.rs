@@ -21,7 +21,7 @@ use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_protocol::text;
 use fieldmark_results::Remedy;
 
-use crate::kernel::context::{CommandResult, Context, refuse_with};
+use crate::kernel::context::{CommandResult, Context, or_refuse, refuse_with};
 use crate::kernel::output::{CommandError, Reply};
 use crate::kernel::table::Table;
 use crate::privacy::budgets::{self, SourceBudget};
@@ -118,10 +118,7 @@ pub(crate) fn add(
         }
     }
     let known = datasets(&ctx.view)?;
-    let SourceAssignment { source, left } = match assign(&ctx.view, &known, dataset)? {
-        Ok(assigned) => assigned,
-        Err(error) => return Ok(Err(error)),
-    };
+    let SourceAssignment { source, left } = or_refuse!(assign(&ctx.view, &known, dataset)?);
     let owner = copies::owner(&ctx.view, &source, sketch, left.as_deref());
     let (source, mut warnings) = match budgets::closed(owner)?.flatten() {
         Ok(owner) => (owner.source, owner.warnings),

@@ -31,7 +31,7 @@ use fieldmark_protocol::access::{Acceptance, Body, Content, Decision, Statement}
 pub use fieldmark_protocol::access::{Basis, Claim, Outcome, ReportProof, Request, Subject};
 use fieldmark_protocol::machine::{Batch, Read, StoreError};
 
-use crate::kernel::context::{CommandResult, Context, refuse};
+use crate::kernel::context::{CommandResult, Context, invalid, or_refuse};
 use crate::kernel::output::Reply;
 use crate::kernel::own_log;
 
@@ -227,10 +227,7 @@ fn sign(ctx: &mut Context<'_>, mut case: Case, body: Body) -> CommandResult {
         node_key: ctx.node_key(),
         body,
     };
-    let statement = match Statement::sign(&ctx.keys().identity, &content) {
-        Ok(statement) => statement,
-        Err(error) => return refuse("invalid", error.to_string()),
-    };
+    let statement = or_refuse!(Statement::sign(&ctx.keys().identity, &content).map_err(invalid));
     ctx.audit(audit::entry(&ctx.view, &content)?);
     ctx.log(audit::transition(&content));
     case.merge(statement);

@@ -8,7 +8,7 @@ use fieldmark_protocol::{Kind, PublicKey, RecordId, wire};
 use prost::Message;
 
 use crate::kernel::author::{Signer, append, recorded, say};
-use crate::kernel::context::{CommandResult, Context, refuse};
+use crate::kernel::context::{CommandResult, Context, invalid, or_refuse};
 use crate::kernel::output::{CommandError, Event, Reply};
 use crate::kernel::own_log;
 use crate::registry::blobs;
@@ -119,9 +119,7 @@ pub fn published(
 
 /// Publishes a release; its artifacts are in the blob store already.
 pub(crate) fn publish(ctx: &mut Context<'_>, release: &Release) -> CommandResult {
-    if let Err(error) = release.check() {
-        return refuse("invalid", error.to_string());
-    }
+    or_refuse!(release.check().map_err(invalid));
     match published(&ctx.view, &ctx.identity(), release)? {
         Ok(None) => {}
         Ok(Some(before)) => {

@@ -21,7 +21,7 @@ use fieldmark_protocol::{Kind, PublicKey, Record, RecordId};
 use fieldmark_results::Remedy;
 
 use crate::kernel::author::{self, Signer};
-use crate::kernel::context::{CommandResult, Context, not_found, refuse, refuse_with};
+use crate::kernel::context::{CommandResult, Context, invalid, not_found, or_refuse, refuse, refuse_with};
 use crate::kernel::output::Reply;
 use crate::registry::blobs::provenance::{self, Claim, Source};
 use crate::registry::lifecycle::{Stage, stage};
@@ -346,9 +346,7 @@ pub(crate) fn withdraw(ctx: &mut Context<'_>, release: &RecordId, reason: &str) 
         release: *release,
         reason: reason.to_owned(),
     };
-    if let Err(error) = Withdrawal::decode(&withdrawal.encode()) {
-        return refuse("invalid", error.to_string());
-    }
+    or_refuse!(Withdrawal::decode(&withdrawal.encode()).map_err(invalid));
     let signed = author::append(ctx, Signer::Identity, Kind::Withdrawal, withdrawal.encode())?;
     if signed.is_ok() && names::is_held(&ctx.view, &view)? {
         let mut batch = Batch::new();

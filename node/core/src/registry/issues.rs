@@ -8,13 +8,11 @@ use fieldmark_protocol::issue::{Action, Comment, Issue};
 use fieldmark_protocol::{Kind, RecordId};
 
 use crate::kernel::author::{self, Signer};
-use crate::kernel::context::{CommandResult, Context, not_found, refuse};
+use crate::kernel::context::{CommandResult, Context, invalid, not_found, or_refuse, refuse};
 
 /// Signs and announces an issue on a release that is known here.
 pub(crate) fn open(ctx: &mut Context<'_>, issue: &Issue) -> CommandResult {
-    if let Err(error) = issue.check() {
-        return refuse("invalid", error.to_string());
-    }
+    or_refuse!(issue.check().map_err(invalid));
     if catalogue::release(&ctx.view, &issue.release)?.is_none() {
         return not_found("release", issue.release.short());
     }
@@ -54,8 +52,6 @@ pub(crate) fn comment(
             Some(true) => Action::Reopen { after },
         },
     };
-    if let Err(error) = comment.check() {
-        return refuse("invalid", error.to_string());
-    }
+    or_refuse!(comment.check().map_err(invalid));
     author::append(ctx, Signer::Identity, Kind::Comment, comment.encode()).map(author::recorded)
 }

@@ -21,6 +21,7 @@ use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 
 use crate::kernel::connections::{ANSWER_MS, Connections, is_relayed};
 use crate::kernel::context::Context;
+use crate::kernel::output::Output;
 
 /// Time between two looks at the connections, in milliseconds.
 pub const LOOK_MS: u64 = 3_000;
@@ -185,7 +186,7 @@ impl Peers {
         for (peer, since) in newest {
             if ctx.now.abs_diff(since) >= STAY_MS && !asked.contains(&peer) {
                 self.leaving.insert(peer);
-                ctx.disconnect(peer);
+                ctx.push(Output::Disconnect { peer });
             }
         }
     }

@@ -20,8 +20,9 @@ use fieldmark_protocol::{Kind, PublicKey, RecordId, decode, wire};
 
 use crate::kernel::context::{Context, Purpose};
 use crate::kernel::damage;
+use crate::kernel::limits::Traffic;
 use crate::kernel::machine::Machine;
-use crate::kernel::output::{Event, InboundId, Verdict};
+use crate::kernel::output::{Event, InboundId, Output, Verdict};
 use crate::kernel::rpc::RefusalCode;
 use crate::replication::addresses;
 
@@ -130,6 +131,11 @@ impl Sync {
         from: PublicKey,
         data: &[u8],
     ) -> Result<(), StoreError> {
+        if !ctx.admits(from, Traffic::Gossip) {
+            let verdict = Verdict::Ignore;
+            ctx.push(Output::Verdict { message, verdict });
+            return Ok(());
+        }
         let announced = decode::bounded("an announcement", data, topic.bytes_max());
         let verdict = match announced.map(|a: wire::Announcement| a.body) {
             Ok(Some(Announced::Record(record))) => self.gossiped_record(ctx, topic, from, record)?,
@@ -142,7 +148,7 @@ impl Sync {
             Ok(None) => Verdict::Ignore,
             Err(_) => Verdict::Reject,
         };
-        ctx.verdict(message, verdict);
+        ctx.push(Output::Verdict { message, verdict });
         Ok(())
     }
 
@@ -213,7 +219,7 @@ impl Sync {
     ) -> Result<Verdict, StoreError> {
         if let Some(batch) = log::ingest_proof(&ctx.view, proof)? {
             ctx.persist(batch);
-            ctx.forked(&proof.log(), proof.seq())?;
+            ctx.shared.index.forked(&ctx.view, &proof.log(), proof.seq())?;
             self.rounds.news(ctx.now);
             ctx.event(Event::Fork {
                 log: proof.log(),

@@ -18,7 +18,7 @@ use fieldmark_protocol::{Kind, PublicKey, Record, RecordId};
 
 use crate::aggregation::signing;
 use crate::kernel::author::{self, Signer};
-use crate::kernel::context::{CommandResult, Context, not_found, refuse};
+use crate::kernel::context::{CommandResult, Context, invalid, not_found, or_refuse, refuse};
 use crate::kernel::machine::Machine;
 use crate::kernel::output::{Event, Reply};
 use crate::registry::inventory;
@@ -191,9 +191,7 @@ pub(crate) fn stop(ctx: &mut Context<'_>, record: &RecordId, reason: String) -> 
     }
     let release = series.id;
     let payload = Withdrawal { release, reason }.encode();
-    if let Err(error) = Withdrawal::decode(&payload) {
-        return refuse("invalid", error.to_string());
-    }
+    or_refuse!(Withdrawal::decode(&payload).map_err(invalid));
     let mut ids = match author::append(ctx, Signer::Identity, Kind::Withdrawal, payload)? {
         Ok(id) => vec![id],
         Err(error) => return Ok(Err(error)),

@@ -12,7 +12,7 @@ use super::keep::Counts;
 use super::report::is_named;
 use super::traffic::Totals;
 use super::{Prediction, Rating, TRAFFIC, Truth, decode, key, key_of, model, prediction, put, text, view};
-use crate::kernel::context::{CommandResult, Context, refuse};
+use crate::kernel::context::{CommandResult, Context, or_refuse, refuse};
 use crate::kernel::output::Reply;
 
 /// The most models that an error lists.
@@ -237,9 +237,7 @@ fn addressed(
     (prefix, item): (&Prefix, &Feedback),
     classes: &mut Classes,
 ) -> Result<Result<Vec<Addressed>, String>, StoreError> {
-    if let Err(reason) = item.check() {
-        return Ok(Err(reason));
-    }
+    or_refuse!(item.check());
     let stored = match item
         .row
         .map(|row| of_row(store, prefix, row))

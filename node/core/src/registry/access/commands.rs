@@ -10,7 +10,7 @@ use super::{
     Basis, Case, Outcome, Request, Standing, Subject, accept_license, decide, done, earned, releases,
     request, standing, subject,
 };
-use crate::kernel::context::{CommandResult, Context, not_found, refuse, refuse_with};
+use crate::kernel::context::{CommandResult, Context, invalid, not_found, or_refuse, refuse, refuse_with};
 use crate::kernel::output::CommandError;
 use crate::kernel::own_log;
 
@@ -85,15 +85,11 @@ fn request_by_user(
         _ => false,
     };
     let limit = fieldmark_protocol::access::MESSAGE_BYTES_MAX;
-    if let Err(error) = fieldmark_protocol::text::free("the message", message, limit) {
-        return refuse("invalid", error.to_string());
-    }
+    or_refuse!(fieldmark_protocol::text::free("the message", message, limit).map_err(invalid));
     if let Some(task) = challenge {
         return earned::challenges::request(ctx, view, message, task);
     }
-    if let Err(error) = accept_license(ctx, view)? {
-        return Ok(Err(error));
-    }
+    or_refuse!(accept_license(ctx, view)?);
     let case = Case::load(&ctx.view, &subject(view, ctx.identity()))?;
     let is_repeated = |(_, known): (_, &Request)| known.claim.is_none() && known.message == message;
     // With a grant, only a new message asks for something, such as an extension.

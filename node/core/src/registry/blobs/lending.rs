@@ -13,7 +13,7 @@ use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::{Column, Read as _, StoreError};
 
 use super::{Blobs, Download, restricted};
-use crate::kernel::context::Context;
+use crate::kernel::context::{Context, or_refuse};
 use crate::registry::inventory;
 
 /// Most releases that are fetched for others at a time.
@@ -72,9 +72,7 @@ impl Blobs {
             ));
         }
         let Some(download) = self.downloads.get_mut(&id) else {
-            if let Err(cause) = self.has_room(ctx, &id)? {
-                return Ok(Err(cause));
-            }
+            or_refuse!(self.has_room(ctx, &id)?);
             inventory::lend(ctx, &id);
             self.begin(ctx, id, true)?;
             return Ok(Ok(()));

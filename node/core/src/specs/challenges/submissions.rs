@@ -14,7 +14,7 @@ use fieldmark_results::Remedy;
 
 use crate::aggregation::member;
 use crate::kernel::author::{self, Signer};
-use crate::kernel::context::{CommandResult, Context, not_found, refuse, refuse_with};
+use crate::kernel::context::{CommandResult, Context, invalid, not_found, or_refuse, refuse, refuse_with};
 use crate::kernel::output::Reply;
 
 /// Most submissions of one author to one window; the ledger reads no more.
@@ -312,9 +312,7 @@ fn decide(ctx: &mut Context<'_>, view: &SubmissionView, accepted: bool, reason: 
         accepted,
         reason,
     };
-    if let Err(error) = Decision::decode(&decision.encode()) {
-        return refuse("invalid", error.to_string());
-    }
+    or_refuse!(Decision::decode(&decision.encode()).map_err(invalid));
     if view.decision.as_ref() == Some(&decision) {
         return Ok(Ok(Reply::Recorded(Vec::new())));
     }
