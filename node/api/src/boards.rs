@@ -194,7 +194,7 @@ pub struct Estimate {
 }
 
 /// A score with its 95% confidence interval. Values are absent if the score cannot be estimated.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Cell {
     /// Point estimate of the score.
     pub score: Option<Fixed>,

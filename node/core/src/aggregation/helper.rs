@@ -126,7 +126,7 @@ impl Helper {
             let Some(id) = id else {
                 return invalid("a report has no id");
             };
-            match look(ctx, batch, &task, own, report, &mut firsts)? {
+            match look(ctx, batch, &task, own, (id, report), &mut firsts)? {
                 Look::Decided(outcome) => {
                     note_rejection(&mut writes, batch, &id, &outcome);
                     pending.decided.insert(id, outcome);

@@ -106,20 +106,13 @@ impl Machine for Leader {
     }
 
     fn deadline(&self, _ctx: &Context<'_>) -> u64 {
-        let of = |led: &Led| {
-            let close = if matches!(led.stage, Stage::Collecting) {
-                led.task.closes_at_ms
-            } else {
-                u64::MAX
-            };
-            led.ask_at
-                .values()
-                .copied()
-                .chain([close])
-                .min()
-                .unwrap_or(u64::MAX)
-        };
-        self.batches.values().map(of).min().unwrap_or(u64::MAX)
+        let batches = self.batches.values();
+        let open = batches
+            .clone()
+            .filter(|led| matches!(led.stage, Stage::Collecting));
+        let closes = open.map(|led| led.task.closes_at_ms);
+        let retries = batches.flat_map(|led| led.ask_at.values().copied());
+        closes.chain(retries).min().unwrap_or(u64::MAX)
     }
 }
 

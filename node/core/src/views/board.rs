@@ -170,12 +170,11 @@ pub fn weighted(
     let weights = parse_weights(weights, &task.statistics.slices)?;
     let sums = reveal::group_sums(task, &inputs.batch);
     let released = inputs.batch.phase == Phase::Released;
-    let added = sums.as_deref().map(reveal::total);
-    let sum = added.as_deref().filter(|_| released);
+    let sum = noisy_sum(task, &inputs.batch);
     let seats = seats::seats(store, &inputs, sums.as_deref(), policy)?;
-    let strengths = sum.and_then(|sum| strengths::of_models(task, &schema, sum));
+    let strengths = sum.as_ref().and_then(strengths::of_models);
 
-    let metrics = sum.map(|sum| metrics::of_models(&inputs, &schema, sum));
+    let metrics = sum.as_ref().map(|sum| metrics::of_models(&inputs, sum));
     let scored = sums
         .filter(|_| released)
         .map(|sums| scored(&inputs, &schema, sums, &weights))
@@ -214,7 +213,7 @@ pub fn weighted(
         weights: shares(&weights, &task.statistics.slices),
         separable: table.as_ref().is_some_and(|t| t.separable),
         strengths: strengths.as_ref().map(|(all, _)| all.clone()),
-        in_use: in_use::of_task(task, &schema, sum),
+        in_use: in_use::of_task(task, sum.as_ref()),
         previous: challenge.previous,
         influence: table.as_ref().and_then(|t| t.influence).map(fixed),
         expected: expectation(task, &schema),
@@ -228,11 +227,17 @@ pub fn weighted(
         inputs: inputs.ids(),
         publication: publication(store, &inputs, policy)?,
     };
-    let read = |sum| interval::Release::new(&schema, sum, task.privacy.sigma_squared, noises(task)).ok();
-    if let Some(release) = sum.and_then(read) {
+    if let Some(release) = sum {
         ranked::complete(&mut board, &inputs, &release.weighted(&weights));
     }
     Ok(board)
+}
+
+/// The sum of a released batch with its noise; `None` before the release, or if it does not fit the task.
+pub(crate) fn noisy_sum(task: &Task, batch: &BatchView) -> Option<interval::Release> {
+    let sum = reveal::sum(task, batch).filter(|_| batch.phase == Phase::Released)?;
+    let schema = Schema::new(&schema_params(task)).ok()?;
+    interval::Release::new(&schema, &sum, task.privacy.sigma_squared, noises(task)).ok()
 }
 
 /// The table of the sum of all groups, and what every model would be without one of them.
@@ -288,17 +293,6 @@ fn estimate(value: Micro, interval: interval::Interval) -> Estimate {
     }
 }
 
-const NO_CELL: Cell = Cell {
-    score: None,
-    lo: None,
-    hi: None,
-    noise_lo: None,
-    noise_hi: None,
-    conservative: false,
-    bound: false,
-    hidden: None,
-};
-
 fn cell(score: &Score) -> Cell {
     let (conservative, bound) = match score {
         Score::Estimated {
@@ -340,7 +334,7 @@ fn rows(
             author: view.map(|v| v.author),
             origin: origin::of(&task.statistics, id).map(str::to_owned),
             rank: scored.map_or([1, models], |row| [row.rank.best, row.rank.worst]),
-            field: scored.map_or(NO_CELL, |row| cell(&row.field)),
+            field: scored.map_or_else(Cell::default, |row| cell(&row.field)),
             slices: slices.map(Iterator::collect).unwrap_or_default(),
             worst_slice: worst.map(|s| s.slice.clone()),
             worst_score: worst

@@ -32,14 +32,9 @@ pub(super) fn look(
     batch: BatchId,
     task: &Task,
     own: usize,
-    report: wire::HelperReport,
+    (id, report): (ReportId, wire::HelperReport),
     firsts: &mut Firsts,
 ) -> Result<Look, StoreError> {
-    let id = report
-        .metadata
-        .as_ref()
-        .and_then(|m| ReportId::from_slice(&m.report_id).ok());
-    let id = id.unwrap_or(ReportId::new([0; 16]));
     let no = |reason| Ok(Look::Decided(rejected(&id, reason)));
     let report = match SeatReport::check(report, own) {
         Ok(report) if report.metadata.batch == batch && report.seats() == task.committee.len() => report,

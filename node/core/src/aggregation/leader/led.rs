@@ -7,7 +7,7 @@ use fieldmark_ledger::batch as ledger_batch;
 use fieldmark_protocol::aggregation::{AbortReason, BatchId};
 use fieldmark_protocol::machine::{Batch, StoreError};
 use fieldmark_protocol::report::Report;
-use fieldmark_protocol::task::{REPORTS_MAX, SKEW_MS, Task};
+use fieldmark_protocol::task::{REPORTS_MAX, Task};
 use fieldmark_protocol::wire::rpc_request;
 use fieldmark_protocol::{PublicKey, ReportId, groups, wire};
 use prost::Message;
@@ -147,7 +147,7 @@ impl Led {
         if ctx.now >= self.task.closes_at_ms || self.is_concluded() {
             return no(Closed, &format!("the window is closed{}", clock()));
         }
-        if ctx.now.saturating_add(SKEW_MS) < self.task.opens_at_ms {
+        if ctx.now < self.task.opens_at_ms {
             return no(Retry, &format!("the window has not opened yet{}", clock()));
         }
         if !matches!(self.stage, Stage::Collecting) || self.is_over(ctx.now) {
@@ -156,9 +156,6 @@ impl Led {
                 Retry,
                 "the expected number of reports has arrived and is being verified",
             );
-        }
-        if ctx.now < self.task.opens_at_ms {
-            return no(Retry, &format!("the window is not open yet{}", clock()));
         }
         if self.reports >= u64::from(REPORTS_MAX) {
             return no(

@@ -2,7 +2,6 @@
 
 use fieldmark_fl::interval::{Micro, Release};
 use fieldmark_fl::metrics::{self, Context, Measured, Metric, MetricValue};
-use fieldmark_fl::schema::Schema;
 use fieldmark_ledger::board::BoardInputs;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::release::{ClassScores, Release as ReleaseManifest};
@@ -10,17 +9,12 @@ use fieldmark_protocol::task::Task;
 
 use super::{Fixed, MetricCell, calibration, fixed, ranked};
 
-/// The metrics of every model, in the order of the task's releases; none if the sum cannot be read,
-/// which the table of scores then says.
-pub(super) fn of_models(inputs: &BoardInputs, schema: &Schema, sum: &[i128]) -> Vec<Vec<MetricCell>> {
+/// The metrics of every model, in the order of the task's releases.
+pub(super) fn of_models(inputs: &BoardInputs, release: &Release) -> Vec<Vec<MetricCell>> {
     let task = &inputs.task.task;
-    let noises = crate::aggregation::params::noises(task);
-    let Ok(release) = Release::new(schema, sum, task.privacy.sigma_squared, noises) else {
-        return Vec::new();
-    };
     let context = context(inputs);
     let cells = |model| {
-        let found = metrics::metrics(&release, model, &context);
+        let found = metrics::metrics(release, model, &context);
         let id = task.statistics.releases.get(usize::from(model));
         let has_probabilities = id.is_some_and(|id| calibration::applies(inputs, id));
         let scores = id.map(|id| calibration::scores(inputs, id)).unwrap_or_default();
@@ -29,10 +23,10 @@ pub(super) fn of_models(inputs: &BoardInputs, schema: &Schema, sum: &[i128]) -> 
             Metric::Ece if !has_probabilities => hidden(measured),
             Metric::Brier | Metric::LogLoss if scores != ClassScores::Unstated => hidden(measured),
             Metric::Auroc if scores == ClassScores::Unusable => hidden(measured),
-            Metric::Auroc => with_binning_error(cell(measured, task), &release, model, measured.slice),
+            Metric::Auroc => with_binning_error(cell(measured, task), release, model, measured.slice),
             _ => cell(measured, task),
         };
-        let mut cells = ranked::metrics(&release, model, &task.statistics);
+        let mut cells = ranked::metrics(release, model, &task.statistics);
         let columns: Vec<String> = cells.iter().map(MetricCell::column).collect();
         cells.extend(
             found
@@ -42,7 +36,7 @@ pub(super) fn of_models(inputs: &BoardInputs, schema: &Schema, sum: &[i128]) -> 
         );
         cells
     };
-    (0..schema.params().models).map(cells).collect()
+    (0..release.schema().params().models).map(cells).collect()
 }
 
 /// The AUROC of a `score-histogram`, with intervals that are wider by its binning error.

@@ -71,8 +71,7 @@ pub fn provenance(
         trust_policy: policy.hash(),
     };
     let released = inputs.batch.phase == Phase::Released;
-    let sum = crate::aggregation::reveal::sum(task, &inputs.batch).filter(|_| released);
-    let metrics = sum.map(|sum| super::metrics::of_models(&inputs, &schema, &sum));
+    let metrics = super::noisy_sum(task, &inputs.batch).map(|sum| super::metrics::of_models(&inputs, &sum));
     Ok(Provenance {
         challenge: inputs.challenge.id,
         task: inputs.task.id,

@@ -2,34 +2,20 @@
 
 use fieldmark_fl::bradley_terry::{self, Fit, NotEstimable};
 use fieldmark_fl::interval::Release;
-use fieldmark_fl::schema::Schema;
-use fieldmark_protocol::task::Task;
 
 use super::{Strength, Strengths, fixed};
 
 /// What the board says of all strengths, and the strength of each model in the task's order; nothing for
 /// tasks without win counts.
-pub(super) fn of_models(task: &Task, schema: &Schema, sum: &[i128]) -> Option<(Strengths, Vec<Strength>)> {
-    let aggregators = crate::aggregation::params::noises(task);
-    let release = Release::new(schema, sum, task.privacy.sigma_squared, aggregators).ok()?;
-    Some(match bradley_terry::of_release(&release)? {
-        Ok(fit) => (
-            Strengths {
-                separable: fit.separable,
-                conservative: fit.conservative,
-                reason: None,
-            },
-            strengths(&fit),
-        ),
-        Err(reason) => (
-            Strengths {
-                separable: false,
-                conservative: false,
-                reason: Some(words(reason).to_owned()),
-            },
-            Vec::new(),
-        ),
-    })
+pub(super) fn of_models(release: &Release) -> Option<(Strengths, Vec<Strength>)> {
+    let fit = bradley_terry::of_release(release)?;
+    let each = fit.as_ref().map(strengths).unwrap_or_default();
+    let all = Strengths {
+        separable: fit.as_ref().is_ok_and(|fit| fit.separable),
+        conservative: fit.as_ref().is_ok_and(|fit| fit.conservative),
+        reason: fit.err().map(|reason| words(reason).to_owned()),
+    };
+    Some((all, each))
 }
 
 fn strengths(fit: &Fit) -> Vec<Strength> {

@@ -57,9 +57,9 @@ pub(super) fn comparisons<'a>(
             found,
             how,
         };
-        comparison.news()
+        [true, false].map(|is_worse| comparison.item(is_worse))
     };
-    found.into_iter().flat_map(news).collect()
+    found.into_iter().flat_map(news).flatten().collect()
 }
 
 /// What differs, and how that was found.
@@ -137,14 +137,8 @@ pub(super) fn line(what: &str, difference: Micro, low: Micro, high: Micro) -> St
 }
 
 impl Comparison<'_> {
-    /// One item for what is worse, and one for what is better.
-    fn news(&self) -> Vec<News> {
-        let worse = self.item(NewsKind::Regression, true);
-        let better = self.item(NewsKind::Aggregate, false);
-        worse.into_iter().chain(better).collect()
-    }
-
-    fn item(&self, kind: NewsKind, is_worse: bool) -> Option<News> {
+    /// The item for what is worse, or for what is better.
+    fn item(&self, is_worse: bool) -> Option<News> {
         let (release, before) = (self.release, self.before);
         let (first, last) = (self.boards.first()?, self.boards.last()?);
         let (told, others): (Vec<_>, Vec<_>) = self.found.iter().partition(|(worse, _)| *worse == is_worse);
@@ -162,10 +156,10 @@ impl Comparison<'_> {
             1 => first.name().to_owned(),
             _ => format!("{}, compared with {}", first.name(), last.name()),
         };
-        let way = match (is_worse, others.is_empty()) {
-            (true, _) => "worse",
-            (false, true) => "better",
-            (false, false) => "better on some slices",
+        let (kind, way) = match (is_worse, others.is_empty()) {
+            (true, _) => (NewsKind::Regression, "worse"),
+            (false, true) => (NewsKind::Aggregate, "better"),
+            (false, false) => (NewsKind::Aggregate, "better on some slices"),
         };
         let at_ms = self.boards.iter().map(|board| board.at_ms).max()?;
         let (label, other) = (release.label(), before.label());

@@ -6,8 +6,6 @@ use fieldmark_fl::board::ModelScores;
 use fieldmark_fl::interval::{Micro, Release as Aggregate};
 use fieldmark_fl::metrics::{self, Metric};
 use fieldmark_fl::regression::Standing;
-use fieldmark_fl::schema::Schema;
-use fieldmark_ledger::batch::Phase;
 use fieldmark_ledger::board::{self as ledger_board, BoardInputs};
 use fieldmark_ledger::catalogue::{Model, ReleaseView};
 use fieldmark_ledger::tasks;
@@ -17,9 +15,7 @@ use fieldmark_protocol::task::ScoreKind;
 use fieldmark_protocol::trust::TrustPolicy;
 
 use super::{News, NewsKind, comparisons, news_id, published};
-use crate::aggregation::params::{noises, schema_params};
-use crate::aggregation::reveal;
-use crate::views::board::{context, contributor_change};
+use crate::views::board::{context, contributor_change, noisy_sum};
 
 /// Challenges with a model's releases that are read, newest first by their operators' clocks. Each costs
 /// about a millisecond.
@@ -86,15 +82,9 @@ impl Measured {
         let worst = scores.worst_slice().filter(|_| scores.slices.len() > 1);
         let worst = worst.and_then(|at| {
             let name = self.inputs.task.task.statistics.slices.get(at)?;
-            Some(format!("{name} {}", shown(scores.slices.get(at)?.value()?)))
+            Some(format!(", {name} {}", shown(scores.slices.get(at)?.value()?)))
         });
-        Some(
-            [Some(field), worst]
-                .into_iter()
-                .flatten()
-                .collect::<Vec<_>>()
-                .join(", "),
-        )
+        Some(field + &worst.unwrap_or_default())
     }
 }
 
@@ -187,13 +177,8 @@ fn measure(
         return Ok(None);
     };
     let task = &inputs.task.task;
-    let read = || {
-        let sum = reveal::sum(task, &inputs.batch)?;
-        let schema = Schema::new(&schema_params(task)).ok()?;
-        Aggregate::new(&schema, &sum, task.privacy.sigma_squared, noises(task)).ok()
-    };
     // What cannot be read has a board that says so.
-    let Some(aggregate) = (inputs.batch.phase == Phase::Released).then(read).flatten() else {
+    let Some(aggregate) = noisy_sum(task, &inputs.batch) else {
         return Ok(None);
     };
     let at_ms = crate::views::board::released_at_ms(store, &inputs.batch)?.unwrap_or(0);
