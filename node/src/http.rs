@@ -50,7 +50,7 @@ pub fn pages(handle: NodeHandle) -> Router {
         .route("/tasks/{task}", get(pages::task))
         .route("/publishers/{id}", get(pages::publisher))
         .route("/issues/{id}", get(pages::issue))
-        .route("/issues/{id}/issue.json", get(issues::public_show))
+        .route("/issues/{id}/issue.json", get(issues::show))
         .route("/challenges", get(pages::challenges))
         .route("/challenges/{id}", get(pages::challenge))
         .route("/challenges/{id}/live", get(live::challenge))

@@ -163,3 +163,15 @@ pub enum Command {
     /// Dial these nodes, without waiting for them.
     Reach(Vec<PublicKey>),
 }
+
+/// Converts the commands of each layer into a [`Command`].
+macro_rules! wrap {
+    ($($layer:ident($inner:ty)),*) => {$(
+        impl From<$inner> for Command {
+            fn from(command: $inner) -> Self {
+                Self::$layer(command)
+            }
+        }
+    )*};
+}
+wrap! { Registry(RegistryCommand), Privacy(PrivacyCommand), Served(ServedCommand), News(NewsCommand), Series(SeriesCommand) }

@@ -30,7 +30,7 @@ use crate::home::{Home, Role};
 use crate::http;
 use crate::http::hub::HubOptions;
 use crate::inference::runners::Runners;
-use crate::services::handle::{NodeHandle, Parts, Ready};
+use crate::services::handle::{NodeHandle, Ready};
 use crate::services::webhook::{self, Authorities};
 use crate::support::lock;
 
@@ -226,7 +226,7 @@ fn spawn_background_tasks(tasks: &mut JoinSet<()>, handle: &NodeHandle, endpoint
     tasks.spawn(crate::training::features::prune(handle.clone()));
     tasks.spawn(crate::services::search::follow(handle.clone()));
     tasks.spawn(crate::services::traffic::follow(handle.clone()));
-    tasks.spawn(http::held::room::follow(handle.clone()));
+    tasks.spawn(http::api::held::room::follow(handle.clone()));
     tasks.spawn(crate::services::cards::background::run(
         handle.clone(),
         endpoint.clone(),
@@ -286,14 +286,13 @@ pub(crate) fn handle(
     let blobs = BlobStore::open_with(config)?;
     let runners =
         Runners::new(builder(home, supervisor), store.reader(), blobs.clone()).under(home.policy_gate());
-    Ok(NodeHandle::new(Parts {
-        authorities: Arc::new(authorities),
-        store: store.reader(),
-        blobs,
-        home: Arc::clone(home),
-        runners: Arc::new(runners),
+    Ok(NodeHandle::new(
+        Arc::clone(home),
+        (store.reader(), blobs),
+        runners,
+        authorities,
         inputs,
-    }))
+    ))
 }
 
 /// Where releases are made ready to run; what is being built is told to whoever reads the log.

@@ -11,15 +11,24 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::services::failure::Failure;
+use crate::services::handle::NodeHandle;
+
+impl FromRequestParts<Self> for NodeHandle {
+    type Rejection = Failure;
+
+    async fn from_request_parts(_: &mut Parts, handle: &Self) -> Result<Self, Failure> {
+        Ok(handle.clone())
+    }
+}
 
 /// JSON, as the body of a request or of an answer.
 #[derive(Debug)]
 pub(crate) struct Json<T>(pub(crate) T);
 
 impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for Json<T> {
-    type Rejection = Rejection;
+    type Rejection = Failure;
 
-    async fn from_request(request: Request, state: &S) -> Result<Self, Rejection> {
+    async fn from_request(request: Request, state: &S) -> Result<Self, Failure> {
         let axum::Json(value) = axum::Json::from_request(request, state).await?;
         Ok(Self(value))
     }
@@ -36,9 +45,9 @@ impl<T: Serialize> IntoResponse for Json<T> {
 pub(crate) struct Query<T>(pub(crate) T);
 
 impl<S: Send + Sync, T: DeserializeOwned> FromRequestParts<S> for Query<T> {
-    type Rejection = Rejection;
+    type Rejection = Failure;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Rejection> {
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Failure> {
         let axum::extract::Query(value) = axum::extract::Query::from_request_parts(parts, state).await?;
         Ok(Self(value))
     }
@@ -49,25 +58,15 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequestParts<S> for Query<T> {
 pub(crate) struct Path<T>(pub(crate) T);
 
 impl<S: Send + Sync, T: DeserializeOwned + Send> FromRequestParts<S> for Path<T> {
-    type Rejection = Rejection;
+    type Rejection = Failure;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Rejection> {
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Failure> {
         let axum::extract::Path(value) = axum::extract::Path::from_request_parts(parts, state).await?;
         Ok(Self(value))
     }
 }
 
-/// A request that does not parse.
-#[derive(Debug)]
-pub(crate) struct Rejection(Failure);
-
-impl IntoResponse for Rejection {
-    fn into_response(self) -> Response {
-        self.0.into_response()
-    }
-}
-
-impl From<JsonRejection> for Rejection {
+impl From<JsonRejection> for Failure {
     fn from(rejection: JsonRejection) -> Self {
         let told = match &rejection {
             // The field and what is wrong with it; people who typed the value at a prompt know of no body or line.
@@ -79,18 +78,18 @@ impl From<JsonRejection> for Rejection {
             None => text,
         });
         let message = told.unwrap_or_else(|| rejection.body_text());
-        Self(Failure::new(rejection.status(), "invalid", message))
+        Self::new(rejection.status(), "invalid", message)
     }
 }
 
-impl From<QueryRejection> for Rejection {
+impl From<QueryRejection> for Failure {
     fn from(rejection: QueryRejection) -> Self {
-        Self(Failure::new(rejection.status(), "invalid", rejection.body_text()))
+        Self::new(rejection.status(), "invalid", rejection.body_text())
     }
 }
 
-impl From<PathRejection> for Rejection {
+impl From<PathRejection> for Failure {
     fn from(rejection: PathRejection) -> Self {
-        Self(Failure::new(rejection.status(), "invalid", rejection.body_text()))
+        Self::new(rejection.status(), "invalid", rejection.body_text())
     }
 }

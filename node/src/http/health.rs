@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 
 use axum::Router;
-use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::get;
@@ -27,7 +26,7 @@ pub(super) fn routes(is_private: bool) -> Router<NodeHandle> {
 }
 
 /// `GET readyz`
-async fn ready(State(handle): State<NodeHandle>) -> Result<(StatusCode, &'static str), Failure> {
+async fn ready(handle: NodeHandle) -> Result<(StatusCode, &'static str), Failure> {
     let status = super::blocking(move || Ok(handle.status())).await?;
     Ok(match status {
         Some(status) if !status.catching_up => (StatusCode::OK, "ready\n"),
@@ -37,7 +36,7 @@ async fn ready(State(handle): State<NodeHandle>) -> Result<(StatusCode, &'static
 }
 
 /// `GET metrics`
-async fn metrics(State(handle): State<NodeHandle>, is_private: bool) -> Result<impl IntoResponse, Failure> {
+async fn metrics(handle: NodeHandle, is_private: bool) -> Result<impl IntoResponse, Failure> {
     let text = super::blocking(move || {
         let mut out = exposition(handle.status().as_ref());
         // A damaged value must not hide the other metrics, one of which reports it.

@@ -3,7 +3,6 @@
 pub(super) mod live;
 
 use axum::Extension;
-use axum::extract::State;
 use axum::extract::rejection::QueryRejection;
 use axum::http::header::{CONTENT_SECURITY_POLICY, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderValue, StatusCode, Uri};
@@ -12,7 +11,6 @@ use fieldmark_api::boards::Weighting;
 use fieldmark_api::marketplace::Publisher;
 use fieldmark_api::releases::Search;
 use fieldmark_ledger::catalogue;
-use fieldmark_ledger::issues;
 use fieldmark_node_core::io::phase_name;
 use fieldmark_node_core::series::campaigns;
 use fieldmark_node_core::specs::challenges::submissions;
@@ -68,8 +66,8 @@ impl IntoResponse for PageFailure {
     }
 }
 
-fn html(markup: impl Into<String>) -> Html<String> {
-    Html(markup.into())
+fn html(markup: impl Into<String>) -> Response {
+    Html::<String>(markup.into()).into_response()
 }
 
 fn site(handle: &NodeHandle) -> Site {
@@ -80,7 +78,7 @@ fn site(handle: &NodeHandle) -> Site {
 }
 
 /// The page for what is missing, and headers that keep what authors wrote from doing anything.
-pub(super) async fn finished(State(handle): State<NodeHandle>, mut response: Response) -> Response {
+pub(super) async fn finished(handle: NodeHandle, mut response: Response) -> Response {
     if let Some(Missing(failure)) = response.extensions_mut().remove() {
         let choices = marketplace::publishers(&handle, failure.identities.into()).await;
         let mut choices = choices.unwrap_or_default();
@@ -108,7 +106,7 @@ pub(super) async fn nowhere(uri: Uri) -> PageFailure {
 
 /// `GET /`. An invalid search shows the form with the error.
 pub(super) async fn catalogue(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     query: Result<axum::extract::Query<Search>, QueryRejection>,
 ) -> Page {
     let (search, results) = match query {
@@ -137,26 +135,21 @@ pub(super) async fn catalogue(
 }
 
 /// `GET /models/{author}/{name}`
-pub(super) async fn model_of_author(
-    node: State<NodeHandle>,
-    Path((author, name)): Path<(String, String)>,
-) -> Page {
+pub(super) async fn model_of_author(node: NodeHandle, Path((author, name)): Path<(String, String)>) -> Page {
     model(node, Path(format!("{author}/{name}"))).await
 }
 
 /// `GET /models/{id}`
-pub(super) async fn model(State(handle): State<NodeHandle>, Path(id): Path<String>) -> Page {
+pub(super) async fn model(handle: NodeHandle, Path(id): Path<String>) -> Page {
     let page = model_page(&handle, id).await?;
-    Ok(html(pages::model(site(&handle), &page)).into_response())
+    Ok(html(pages::model(site(&handle), &page)))
 }
 
 pub(super) async fn model_page(handle: &NodeHandle, id: String) -> Result<ModelPage, Failure> {
     let overview = marketplace::model_overview(handle, id, Audience::Public).await?;
     let node = handle.clone();
     let page = super::read(handle, move |store| {
-        let id = overview.release.row.id;
-        let view = catalogue::release(store, &id)?;
-        let view = view.ok_or_else(|| Failure::not_found(format!("release {id} not found on this node")))?;
+        let view = super::api::models::known(store, &overview.release.row.id)?;
         let mut issues = issue_views::section(store, &view)?;
         issues.reference.clone_from(&overview.fetch.reference);
         let authors = issues.issues.iter().map(|issue| &issue.author);
@@ -172,32 +165,28 @@ pub(super) async fn model_page(handle: &NodeHandle, id: String) -> Result<ModelP
 }
 
 /// `GET /tasks`
-pub(super) async fn tasks(State(handle): State<NodeHandle>) -> Page {
+pub(super) async fn tasks(handle: NodeHandle) -> Page {
     let list = marketplace::task_list(&handle).await?;
-    Ok(html(pages::tasks(site(&handle), &list)).into_response())
+    Ok(html(pages::tasks(site(&handle), &list)))
 }
 
 /// `GET /tasks/{task}`
-pub(super) async fn task(State(handle): State<NodeHandle>, Path(task): Path<String>) -> Page {
+pub(super) async fn task(handle: NodeHandle, Path(task): Path<String>) -> Page {
     let overview = marketplace::task_overview(&handle, task).await?;
-    Ok(html(pages::task(site(&handle), &overview)).into_response())
+    Ok(html(pages::task(site(&handle), &overview)))
 }
 
 /// `GET /publishers/{id}`
-pub(super) async fn publisher(State(handle): State<NodeHandle>, Path(id): Path<String>) -> Page {
+pub(super) async fn publisher(handle: NodeHandle, Path(id): Path<String>) -> Page {
     let overview = marketplace::publisher_overview(&handle, id).await?;
-    Ok(html(pages::publisher(site(&handle), &overview)).into_response())
+    Ok(html(pages::publisher(site(&handle), &overview)))
 }
 
 /// `GET /issues/{id}`
-pub(super) async fn issue(State(handle): State<NodeHandle>, Path(id): Path<String>) -> Page {
+pub(super) async fn issue(handle: NodeHandle, Path(id): Path<String>) -> Page {
     let node = handle.clone();
     let (page, identities) = super::read(&handle, move |store| {
-        let id = issues::resolve(store, &id)?;
-        let thread = issues::thread(store, &id)?;
-        let page = issue_views::page(
-            thread.ok_or_else(|| Failure::not_found(format!("issue {id} not found on this node")))?,
-        );
+        let page = issue_views::page(issue_views::thread(store, &id)?);
         let authors = [&page.issue.author]
             .into_iter()
             .chain(page.change.iter().map(|change| &change.by))
@@ -207,16 +196,16 @@ pub(super) async fn issue(State(handle): State<NodeHandle>, Path(id): Path<Strin
         Ok((page, identities))
     })
     .await?;
-    Ok(html(pages::issue(site(&handle), &page, &identities)).into_response())
+    Ok(html(pages::issue(site(&handle), &page, &identities)))
 }
 
 /// `GET /challenges`
-pub(super) async fn challenges(State(handle): State<NodeHandle>) -> Page {
+pub(super) async fn challenges(handle: NodeHandle) -> Page {
     let (trust, node) = (handle.trust()?, handle.clone());
     let page = super::read(&handle, move |store| {
         challenges_page(&node, store, &challenges::all(store)?, &trust)
     });
-    Ok(html(pages::challenges(site(&handle), &page.await?)).into_response())
+    Ok(html(pages::challenges(site(&handle), &page.await?)))
 }
 
 pub(super) fn challenges_page(
@@ -233,18 +222,18 @@ pub(super) fn challenges_page(
 }
 
 /// `GET /campaigns`
-pub(super) async fn campaigns(State(handle): State<NodeHandle>) -> Page {
+pub(super) async fn campaigns(handle: NodeHandle) -> Page {
     let trust = handle.trust()?;
     let all = super::read(&handle, move |store| {
         let all = fieldmark_ledger::campaigns::campaigns(store)?;
         let all = all.iter().map(|view| campaigns::summary(store, view, &trust));
         Ok(all.collect::<Result<Vec<_>, _>>()?)
     });
-    Ok(html(pages::campaigns(site(&handle), &all.await?)).into_response())
+    Ok(html(pages::campaigns(site(&handle), &all.await?)))
 }
 
 /// `GET /campaigns/{id}`
-pub(super) async fn campaign(State(handle): State<NodeHandle>, Path(id): Path<String>) -> Page {
+pub(super) async fn campaign(handle: NodeHandle, Path(id): Path<String>) -> Page {
     let trust = handle.trust()?;
     let node = handle.clone();
     let (summary, board, identities) = super::read(&handle, move |store| {
@@ -263,17 +252,16 @@ pub(super) async fn campaign(State(handle): State<NodeHandle>, Path(id): Path<St
         &summary,
         board.as_ref(),
         &identities,
-    ))
-    .into_response())
+    )))
 }
 
 /// `GET /challenges/{id}`
 pub(super) async fn challenge(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(id): Path<String>,
     Query(weighting): Query<Weighting>,
 ) -> Page {
-    Ok(html(challenge_page(&handle, site(&handle), id, weighting).await?).into_response())
+    Ok(html(challenge_page(&handle, site(&handle), id, weighting).await?))
 }
 
 pub(super) async fn challenge_page(
@@ -287,7 +275,7 @@ pub(super) async fn challenge_page(
     super::read(handle, move |store| {
         let found = challenges::find(store, &id)?;
         let id = found.challenge.id;
-        let board = boards::weighted(store, &id, &trust, &weighting)?;
+        let board = board::weighted(store, &id, &trust, &weighting.w)?;
         let disclosures = board::disclosures(store, &id, &trust)?;
         let eligible = disclosures.eligible.iter();
         let parties = eligible.chain(disclosures.witnesses.iter().map(|witness| &witness.party));
@@ -310,7 +298,7 @@ pub(super) async fn challenge_page(
 
 /// `GET /challenges/{id}/board.json`, `….csv`, `….parquet` and `…/provenance.json`
 pub(super) async fn board(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(id): Path<String>,
     Query(weighting): Query<Weighting>,
     format: Format,
@@ -320,7 +308,7 @@ pub(super) async fn board(
 }
 
 /// `GET /challenges/{id}/trend.json`
-pub(super) async fn trend(State(handle): State<NodeHandle>, Path(id): Path<String>) -> Page {
+pub(super) async fn trend(handle: NodeHandle, Path(id): Path<String>) -> Page {
     let trust = handle.trust()?;
     let node = handle.clone();
     let found = super::read(&handle, move |store| {
@@ -331,18 +319,10 @@ pub(super) async fn trend(State(handle): State<NodeHandle>, Path(id): Path<Strin
 }
 
 /// `GET /status`
-pub(super) async fn status(State(handle): State<NodeHandle>) -> Page {
+pub(super) async fn status(handle: NodeHandle) -> Page {
     let home = std::sync::Arc::clone(&handle.home);
-    let state = handle.clone();
+    let status = super::api::node::status(handle.clone()).await?.0;
     let page = super::read(&handle, move |store| {
-        let starting = || {
-            Failure::new(
-                StatusCode::SERVICE_UNAVAILABLE,
-                "starting",
-                "the node is starting",
-            )
-        };
-        let status = state.status().ok_or_else(starting)?;
         Ok(StatusPage {
             node: status.name,
             network: home.config.network.clone(),
@@ -363,7 +343,7 @@ pub(super) async fn status(State(handle): State<NodeHandle>) -> Page {
             challenges: fieldmark_ledger::tasks::challenges(store)?.len() as u64,
         })
     });
-    Ok(html(pages::status(site(&handle), &page.await?)).into_response())
+    Ok(html(pages::status(site(&handle), &page.await?)))
 }
 
 /// What the node knows about these identities.

@@ -5,7 +5,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
-use axum::extract::State;
 use fieldmark_api::releases::Publish;
 use fieldmark_node_core::io::{Dataset, Input, Output};
 use fieldmark_node_data::DatasetFile;
@@ -64,7 +63,7 @@ pub(crate) async fn publish(node: &NodeHandle, package: &Path) -> RecordId {
         access: None,
         mirrors: None,
     });
-    let published = Box::pin(super::api::models::exchange::publish(State(node.clone()), body)).await;
+    let published = Box::pin(super::api::models::exchange::publish(node.clone(), body)).await;
     published.unwrap().0.release
 }
 

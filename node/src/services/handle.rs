@@ -169,26 +169,22 @@ pub struct NodeHandle {
     pub(crate) net: Arc<OnceLock<mpsc::Sender<fieldmark_libp2p::Command>>>,
 }
 
-/// What a handle is made of.
-pub(crate) struct Parts {
-    pub(crate) store: RocksReader,
-    pub(crate) blobs: BlobStore,
-    pub(crate) home: Arc<Home>,
-    pub(crate) runners: Arc<Runners>,
-    pub(crate) authorities: Arc<Authorities>,
-    pub(crate) inputs: mpsc::Sender<Input>,
-}
-
 impl NodeHandle {
-    pub(crate) fn new(parts: Parts) -> Self {
+    pub(crate) fn new(
+        home: Arc<Home>,
+        (store, blobs): (RocksReader, BlobStore),
+        runners: Runners,
+        authorities: Authorities,
+        inputs: mpsc::Sender<Input>,
+    ) -> Self {
         Self {
-            store: parts.store,
-            blobs: parts.blobs,
-            home: parts.home,
-            runners: parts.runners,
-            authorities: parts.authorities,
+            store,
+            blobs,
+            home,
+            runners: Arc::new(runners),
+            authorities: Arc::new(authorities),
             counters: Arc::default(),
-            inputs: parts.inputs,
+            inputs,
             events: broadcast::Sender::new(EVENTS_MAX),
             ready: Arc::default(),
             stop: Arc::default(),
@@ -236,7 +232,8 @@ impl NodeHandle {
     ///
     /// # Errors
     /// What the machines say, or `stopping` when the node ends first.
-    pub async fn command(&self, command: Command) -> Result<Reply, CommandError> {
+    pub async fn command(&self, command: impl Into<Command>) -> Result<Reply, CommandError> {
+        let command = command.into();
         let (reply, answer) = oneshot::channel();
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         lock(&self.waiting).insert(id, reply);

@@ -50,7 +50,7 @@ pub(crate) async fn follow(node: NodeHandle) {
     failure
         .iter()
         .for_each(|error| tracing::warn!(error, "cannot read the spool of served requests"));
-    let _ = node.command(Command::Series(SeriesCommand::CaughtUp)).await;
+    let _ = node.command(SeriesCommand::CaughtUp).await;
     let (mut expires_at, mut purged_at, mut has_expired) = (Instant::now(), None::<Instant>, false);
     loop {
         let read = read(&node, true).await.err().map(|error| error.message);
@@ -89,8 +89,7 @@ async fn read(node: &NodeHandle, may_rest: bool) -> Result<(), CommandError> {
         let started = Instant::now();
         let (content, file) = blocking(move || file.read().map(|content| (content, file))).await?;
         if content.recorded != Recorded::default() {
-            node.command(Command::Served(ServedCommand::Record(content.recorded)))
-                .await?;
+            node.command(ServedCommand::Record(content.recorded)).await?;
         }
         store(node, content.feedback, true).await?;
         blocking(move || file.remove()).await?;
@@ -143,10 +142,7 @@ async fn store(
             matcher: class_of_item,
             was_queued,
         };
-        match node
-            .command(Command::Served(ServedCommand::Feedback(given)))
-            .await?
-        {
+        match node.command(ServedCommand::Feedback(given)).await? {
             Reply::Feedback(more) => outcome.merge(*more),
             _ => return Err(unexpected()),
         }
@@ -159,10 +155,7 @@ pub(crate) async fn erase(node: &NodeHandle, ids: Vec<String>) -> Result<ErasedR
     catch_up(node).await?;
     let keys = Keys::new(&node.home.dataset_secret);
     let requests = ids.into_iter().map(|id| (keys.prefix(&id), id)).collect();
-    let Reply::Erased(erased) = node
-        .command(Command::Served(ServedCommand::Erase(requests)))
-        .await?
-    else {
+    let Reply::Erased(erased) = node.command(ServedCommand::Erase(requests)).await? else {
         return Err(unexpected());
     };
     // Also if nothing was found: it may have expired, or an earlier attempt was interrupted.

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use axum::extract::State;
 use fieldmark_api::access::{
     AccessFilter, AccessList, AccessRow, DecideAccess, GRANT_DAYS, GRANT_DAYS_MAX, RequestAccess,
     RequestTerms,
@@ -36,10 +35,7 @@ pub(crate) fn routes() -> OpenApiRouter<NodeHandle> {
 
 /// Lists requests, grants and accepted licences: one row for each model and customer.
 #[utoipa::path(get, path = "/access", params(AccessFilter), responses((status = OK, body = AccessList), Failure))]
-async fn list(
-    State(handle): State<NodeHandle>,
-    Query(filter): Query<AccessFilter>,
-) -> Result<Json<AccessList>, Failure> {
+async fn list(handle: NodeHandle, Query(filter): Query<AccessFilter>) -> Result<Json<AccessList>, Failure> {
     let me = handle.home.identity.public();
     read(&handle, move |store| {
         let release = filter
@@ -64,10 +60,7 @@ async fn list(
 ///
 /// A model name resolves to its newest release.
 #[utoipa::path(get, path = "/releases/{reference}/access", responses((status = OK, body = RequestTerms), Failure))]
-async fn terms(
-    State(handle): State<NodeHandle>,
-    Path(reference): Path<String>,
-) -> Result<Json<RequestTerms>, Failure> {
+async fn terms(handle: NodeHandle, Path(reference): Path<String>) -> Result<Json<RequestTerms>, Failure> {
     let view = newest(&handle, reference).await?;
     let me = handle.home.identity.public();
     read(&handle, move |store| {
@@ -94,10 +87,7 @@ async fn terms(
 ///
 /// The request is stored, and sent until the publisher has it. Repeating it changes nothing.
 #[utoipa::path(post, path = "/access/requests", responses((status = OK, body = AccessRow), Failure))]
-async fn request(
-    State(handle): State<NodeHandle>,
-    Json(request): Json<RequestAccess>,
-) -> Result<Json<AccessRow>, Failure> {
+async fn request(handle: NodeHandle, Json(request): Json<RequestAccess>) -> Result<Json<AccessRow>, Failure> {
     let view = newest(&handle, request.model).await?;
     handle.home.policy_gate().check(&view)?;
     if !request.accept_license {
@@ -125,7 +115,7 @@ async fn request(
 /// Grants a customer access to every version of one of this identity's models, in place of any earlier grant.
 #[utoipa::path(post, path = "/access/grants", responses((status = OK, body = AccessRow), Failure))]
 async fn grant(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Json(mut decision): Json<DecideAccess>,
 ) -> Result<Json<AccessRow>, Failure> {
     let days = decision.days.take().unwrap_or(GRANT_DAYS);
@@ -143,19 +133,13 @@ async fn grant(
 
 /// Denies a customer's pending request. A current grant continues.
 #[utoipa::path(post, path = "/access/denials", responses((status = OK, body = AccessRow), Failure))]
-async fn deny(
-    State(handle): State<NodeHandle>,
-    Json(decision): Json<DecideAccess>,
-) -> Result<Json<AccessRow>, Failure> {
+async fn deny(handle: NodeHandle, Json(decision): Json<DecideAccess>) -> Result<Json<AccessRow>, Failure> {
     decide(&handle, decision, Choice::Deny).await
 }
 
 /// Ends a customer's access and stops automatic grants. The customer keeps the files that it has downloaded.
 #[utoipa::path(post, path = "/access/revocations", responses((status = OK, body = AccessRow), Failure))]
-async fn revoke(
-    State(handle): State<NodeHandle>,
-    Json(decision): Json<DecideAccess>,
-) -> Result<Json<AccessRow>, Failure> {
+async fn revoke(handle: NodeHandle, Json(decision): Json<DecideAccess>) -> Result<Json<AccessRow>, Failure> {
     decide(&handle, decision, Choice::Revoke).await
 }
 

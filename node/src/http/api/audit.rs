@@ -1,6 +1,6 @@
 //! The audit log, and the local user to whom it attributes a request.
 
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::middleware::Next;
 use axum::response::Response;
@@ -18,7 +18,7 @@ use crate::services::handle::{NodeHandle, USER};
 /// Any request may name its local user in the header `Fieldmark-User` (percent-encoded), which the log records.
 #[utoipa::path(get, path = "/audit", params(AuditQuery), responses((status = OK, body = AuditPage), Failure))]
 pub(crate) async fn page(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Query(query): Query<AuditQuery>,
 ) -> Result<Json<AuditPage>, Failure> {
     super::read(&handle, move |store| Ok(Json(audit::page(store, &query)?))).await
@@ -26,10 +26,7 @@ pub(crate) async fn page(
 
 /// Adds an event outside the node to the audit log. The entry is on disk when this returns.
 #[utoipa::path(post, path = "/audit/events", responses((status = NO_CONTENT), Failure))]
-pub(crate) async fn event(
-    State(handle): State<NodeHandle>,
-    Json(event): Json<AuditEvent>,
-) -> Result<StatusCode, Failure> {
+pub(crate) async fn event(handle: NodeHandle, Json(event): Json<AuditEvent>) -> Result<StatusCode, Failure> {
     let settings = handle.home.settings();
     handle
         .command(Command::Audit(External { event, settings }))

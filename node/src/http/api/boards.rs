@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::middleware::Next;
 use axum::response::{Html, IntoResponse, Response};
 use fieldmark_api::boards::{BoardWithSpeed, Disclosures, Provenance, Weighting};
 use fieldmark_ledger::{catalogue, series, tasks};
-use fieldmark_node_core::io::{Command, SeriesCommand};
+use fieldmark_node_core::io::SeriesCommand;
 use fieldmark_node_core::registry::blobs::provenance::is_provider;
 use fieldmark_node_core::views::board::{self, Board};
 use fieldmark_pages::SpeedView;
@@ -56,7 +56,7 @@ macro_rules! board_file {
                                         responses((status = OK, body = $body, content_type = $kind), Failure)
                                     )]
             pub(crate) async fn own(
-                State(handle): State<NodeHandle>,
+                handle: NodeHandle,
                 Path(reference): Path<String>,
                 Query(weighting): Query<Weighting>,
             ) -> Result<Response, Failure> {
@@ -69,7 +69,7 @@ macro_rules! board_file {
                                         responses((status = OK, body = $body, content_type = $kind), Failure)
                                     )]
             pub(crate) async fn under(
-                State(handle): State<NodeHandle>,
+                handle: NodeHandle,
                 Path(reference): Path<String>,
                 Query(weighting): Query<Weighting>,
                 Json(trust): Json<TrustPolicy>,
@@ -143,7 +143,7 @@ board_file!(
 /// Returns the disclosures, which then list this identity as a witness.
 #[utoipa::path(post, path = "/challenges/{reference}/cosign", responses((status = OK, body = Disclosures), Failure))]
 pub(crate) async fn cosign(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(reference): Path<String>,
 ) -> Result<Json<Disclosures>, Failure> {
     let challenge = super::read(&handle, move |store| {
@@ -157,9 +157,7 @@ pub(crate) async fn cosign(
         Ok(if is_series { board::latest(store, &id)? } else { id })
     })
     .await?;
-    handle
-        .command(Command::Series(SeriesCommand::Cosign { challenge }))
-        .await?;
+    handle.command(SeriesCommand::Cosign { challenge }).await?;
     let trust = handle.trust()?;
     super::read(&handle, move |store| {
         Ok(Json(board::disclosures(store, &challenge, &trust)?))
@@ -168,7 +166,7 @@ pub(crate) async fn cosign(
 }
 
 /// Middleware of the private API that binds a challenge's name to its operator when the user first refers to it.
-pub(crate) async fn bind_name(State(handle): State<NodeHandle>, request: Request, next: Next) -> Response {
+pub(crate) async fn bind_name(handle: NodeHandle, request: Request, next: Next) -> Response {
     let rest = request.uri().path().strip_prefix("/api/v1/challenges/");
     if let Some(reference) = rest.and_then(|rest| rest.split('/').next()) {
         let reference = percent_decode_str(reference).decode_utf8_lossy().into_owned();
@@ -176,11 +174,7 @@ pub(crate) async fn bind_name(State(handle): State<NodeHandle>, request: Request
         let unbound = super::blocking(move || Ok(tasks::name_to_bind(&node.store, &reference)?)).await;
         // The handler reports whatever fails here.
         if let Ok(Some((name, operator))) = unbound {
-            drop(
-                handle
-                    .command(Command::Series(SeriesCommand::BindName { name, operator }))
-                    .await,
-            );
+            drop(handle.command(SeriesCommand::BindName { name, operator }).await);
         }
     }
     next.run(request).await
@@ -233,7 +227,7 @@ pub(crate) async fn respond(
     .await
 }
 
-fn json_file(value: &impl Serialize) -> Result<Response, Failure> {
+pub(crate) fn json_file(value: &impl Serialize) -> Result<Response, Failure> {
     Ok(([(CONTENT_TYPE, "application/json")], pretty(value)?).into_response())
 }
 
@@ -285,16 +279,6 @@ pub(crate) fn shown(speeds: &BTreeMap<RecordId, Speed>) -> BTreeMap<RecordId, Sp
         energy_joules: speed.energy_joules,
     };
     speeds.iter().map(|(id, speed)| (*id, view(speed))).collect()
-}
-
-/// The board of a challenge as its page shows it.
-pub(crate) fn weighted(
-    store: &dyn Read,
-    challenge: &RecordId,
-    trust: &TrustPolicy,
-    weighting: &Weighting,
-) -> Result<Board, Failure> {
-    Ok(board::weighted(store, challenge, trust, &weighting.w)?)
 }
 
 /// JSON as its readers compare it: byte-identical on all nodes with the same records.

@@ -1,6 +1,5 @@
 //! Budgets of the data sources and of the whole organisation.
 
-use axum::extract::State;
 use fieldmark_api::budgets::{Budgets, LimitBudget, RefundCharge};
 use fieldmark_node_core::io::{Command, PrivacyCommand, Reply, SeriesCommand};
 use fieldmark_node_core::privacy::spending;
@@ -12,7 +11,7 @@ use crate::services::handle::NodeHandle;
 
 /// Lists the privacy budgets of the data sources, and the organisation's budget if one is set.
 #[utoipa::path(get, path = "/budgets", responses((status = OK, body = Budgets), Failure))]
-pub(crate) async fn list(State(handle): State<NodeHandle>) -> Result<Json<Budgets>, Failure> {
+pub(crate) async fn list(handle: NodeHandle) -> Result<Json<Budgets>, Failure> {
     super::read(&handle, |store| {
         Ok(Json(Budgets {
             budgets: spending::budgets(store)?,
@@ -25,7 +24,7 @@ pub(crate) async fn list(State(handle): State<NodeHandle>) -> Result<Json<Budget
 /// Sets the organisation-wide privacy budget. Every charge to a data source must also fit within it.
 #[utoipa::path(post, path = "/budgets/limit", responses((status = OK, body = Budgets), Failure))]
 pub(crate) async fn limit(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Json(limit): Json<LimitBudget>,
 ) -> Result<Json<Budgets>, Failure> {
     let LimitBudget {
@@ -41,13 +40,13 @@ pub(crate) async fn limit(
     let Reply::Limited = handle.command(command).await? else {
         return Err(super::models::unexpected());
     };
-    list(State(handle)).await
+    list(handle).await
 }
 
 /// Refunds the charge for an aborted challenge when a trusted aggregator has not responded.
 #[utoipa::path(post, path = "/budgets/refund", responses((status = OK, body = Budgets), Failure))]
 pub(crate) async fn refund(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Json(refund): Json<RefundCharge>,
 ) -> Result<Json<Budgets>, Failure> {
     let found = super::read(&handle, move |store| find(store, &refund.challenge)).await?;
@@ -60,5 +59,5 @@ pub(crate) async fn refund(
     let Reply::Refunded = handle.command(command).await? else {
         return Err(super::models::unexpected());
     };
-    list(State(handle)).await
+    list(handle).await
 }

@@ -2,7 +2,6 @@
 
 use std::fs::File;
 
-use axum::extract::State;
 use fieldmark_api::campaigns::{
     CampaignDetail, CampaignPreview, CampaignSpec, Campaigns, JoinCampaign, LeftCampaign, OwnPart,
     StepCharge, StopCampaign, StoppedCampaign, VerifiedCampaign,
@@ -34,7 +33,7 @@ pub(crate) fn find(store: &dyn Read, reference: &str) -> Result<CampaignView, Fa
 
 /// Lists the campaigns known to this node.
 #[utoipa::path(get, path = "/campaigns", responses((status = OK, body = Campaigns), Failure))]
-pub(crate) async fn list(State(handle): State<NodeHandle>) -> Result<Json<Campaigns>, Failure> {
+pub(crate) async fn list(handle: NodeHandle) -> Result<Json<Campaigns>, Failure> {
     let trust = handle.trust()?;
     super::read(&handle, move |store| {
         let all = ledger::campaigns(store)?;
@@ -51,7 +50,7 @@ pub(crate) async fn list(State(handle): State<NodeHandle>) -> Result<Json<Campai
     get, path = "/campaigns/{reference}", responses((status = OK, body = CampaignDetail), Failure)
 )]
 pub(crate) async fn show(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(reference): Path<String>,
 ) -> Result<Json<CampaignDetail>, Failure> {
     let (node, trust) = (handle.clone(), handle.trust()?);
@@ -135,7 +134,7 @@ fn trained(node: &NodeHandle, release: &Release, part: &str) -> Result<Trained, 
 /// Checks a campaign specification as far as possible without its model. Signs nothing.
 #[utoipa::path(post, path = "/campaign-previews", responses((status = OK, body = CampaignPreview), Failure))]
 pub(crate) async fn preview(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Json(spec): Json<CampaignSpec>,
 ) -> Result<Json<CampaignPreview>, Failure> {
     let author = handle.home.identity.public();
@@ -152,7 +151,7 @@ pub(crate) async fn preview(
 /// Creates and signs a campaign.
 #[utoipa::path(post, path = "/campaigns", responses((status = OK, body = CampaignDetail), Failure))]
 pub(crate) async fn create(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Json(spec): Json<CampaignSpec>,
 ) -> Result<Json<CampaignDetail>, Failure> {
     let (node, author) = (handle.clone(), handle.home.identity.public());
@@ -173,7 +172,7 @@ pub(crate) async fn create(
         .command(Command::Campaign(Request::Create(Box::new(campaign))))
         .await?;
     let id = super::models::recorded(reply)?;
-    show(State(handle), Path(id.to_string())).await
+    show(handle, Path(id.to_string())).await
 }
 
 /// Joins a campaign. The node contributes to every step until its ε (epsilon) limit is reached.
@@ -181,7 +180,7 @@ pub(crate) async fn create(
     post, path = "/campaigns/{reference}/join", responses((status = OK, body = CampaignDetail), Failure)
 )]
 pub(crate) async fn join(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(reference): Path<String>,
     Json(join): Json<JoinCampaign>,
 ) -> Result<Json<CampaignDetail>, Failure> {
@@ -202,7 +201,7 @@ pub(crate) async fn join(
         false => Request::Join(wish),
     };
     handle.command(Command::Campaign(request)).await?;
-    show(State(handle), Path(campaign.to_string())).await
+    show(handle, Path(campaign.to_string())).await
 }
 
 /// Leaves a campaign. The node contributes to no further steps.
@@ -210,7 +209,7 @@ pub(crate) async fn join(
     post, path = "/campaigns/{reference}/leave", responses((status = OK, body = LeftCampaign), Failure)
 )]
 pub(crate) async fn leave(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(reference): Path<String>,
 ) -> Result<Json<LeftCampaign>, Failure> {
     let campaign = super::read(&handle, move |store| Ok(find(store, &reference)?.id)).await?;
@@ -226,7 +225,7 @@ pub(crate) async fn leave(
     post, path = "/campaigns/{reference}/stop", responses((status = OK, body = StoppedCampaign), Failure)
 )]
 pub(crate) async fn stop(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(reference): Path<String>,
     Json(stop): Json<StopCampaign>,
 ) -> Result<Json<StoppedCampaign>, Failure> {
@@ -244,7 +243,7 @@ pub(crate) async fn stop(
     post, path = "/campaigns/{reference}/verify", responses((status = OK, body = VerifiedCampaign), Failure)
 )]
 pub(crate) async fn verify(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(reference): Path<String>,
 ) -> Result<Json<VerifiedCampaign>, Failure> {
     let (view, course) = super::read(&handle, move |store| {

@@ -1,6 +1,5 @@
 //! Challenges: list, details, posing, aborting.
 
-use axum::extract::State;
 use fieldmark_api::challenges::{
     AbortChallenge, AbortedChallenge, ChallengeAbort, ChallengeDetail, ChallengeEntry, ChallengeMistakes,
     ChallengeRow, ChallengeSeat, ChallengeSpec, Challenges, CreatedChallenge, Mode, ModelSpeed, ModelSpeeds,
@@ -12,7 +11,7 @@ use fieldmark_ledger::series::{self, Series, SeriesKind};
 use fieldmark_ledger::tasks::{self, ChallengeView, TaskView};
 use fieldmark_ledger::{catalogue, identity};
 use fieldmark_node_core::aggregation::committee::key_error;
-use fieldmark_node_core::io::{Command, SeriesCommand, phase_name};
+use fieldmark_node_core::io::{SeriesCommand, phase_name};
 use fieldmark_node_core::registry::lifecycle;
 use fieldmark_node_core::specs::challenges::{Draft, PlanOptions, to_join};
 use fieldmark_node_core::specs::challenges::{edges, ranking};
@@ -43,7 +42,7 @@ pub(crate) struct Found {
 
 /// Lists the challenges known to this node.
 #[utoipa::path(get, path = "/challenges", responses((status = OK, body = Challenges), Failure))]
-pub(crate) async fn list(State(handle): State<NodeHandle>) -> Result<Json<Challenges>, Failure> {
+pub(crate) async fn list(handle: NodeHandle) -> Result<Json<Challenges>, Failure> {
     super::read(&handle, |store| {
         let rows: Vec<ChallengeRow> = all(store)?.iter().map(row).collect();
         Ok(Json(Challenges {
@@ -80,7 +79,7 @@ fn series_rows(store: &dyn Read) -> Result<Vec<SeriesRow>, Failure> {
     get, path = "/challenges/{reference}", params(ShowWindow), responses((status = OK, body = ChallengeDetail), Failure)
 )]
 pub(crate) async fn show(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(reference): Path<String>,
     Query(ShowWindow { to_join }): Query<ShowWindow>,
 ) -> Result<Json<ChallengeDetail>, Failure> {
@@ -109,7 +108,7 @@ pub(crate) async fn show(
 /// Validates a challenge without signing it. Returns the errors found, if any.
 #[utoipa::path(post, path = "/challenge-checks", responses((status = OK, body = ChallengeMistakes), Failure))]
 pub(crate) async fn check(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Json(spec): Json<ChallengeSpec>,
 ) -> Result<Json<ChallengeMistakes>, Failure> {
     let operator = handle.home.identity.public();
@@ -129,7 +128,7 @@ const DEFAULT_EDGES: &str = "warning: this window uses the default bin edges, so
 /// Creates and signs a challenge.
 #[utoipa::path(post, path = "/challenges", responses((status = OK, body = CreatedChallenge), Failure))]
 pub(crate) async fn create(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Json(spec): Json<ChallengeSpec>,
 ) -> Result<Json<CreatedChallenge>, Failure> {
     let (now_ms, operator) = (now_ms(), handle.home.identity.public());
@@ -162,10 +161,7 @@ pub(crate) async fn create(
             .map(super::windows::too_few),
     );
     let reply = handle
-        .command(Command::Series(SeriesCommand::CreateChallenge {
-            task,
-            challenge,
-        }))
+        .command(SeriesCommand::CreateChallenge { task, challenge })
         .await?;
     let challenge = super::models::recorded(reply)?;
     let view = super::read(&handle, move |store| Ok(tasks::challenge(store, &challenge)?)).await?;
@@ -182,7 +178,7 @@ pub(crate) async fn create(
 /// Stops a challenge or feedback series: its unfinished windows are aborted, and no more are opened.
 #[utoipa::path(post, path = "/challenges/{reference}/stop", responses((status = OK, body = StoppedSeries), Failure))]
 pub(super) async fn stop(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(reference): Path<String>,
     Json(AbortChallenge { reason }): Json<AbortChallenge>,
 ) -> Result<Json<StoppedSeries>, Failure> {
@@ -195,16 +191,16 @@ pub(super) async fn stop(
     post, path = "/challenges/{reference}/abort", responses((status = OK, body = AbortedChallenge), Failure)
 )]
 pub(crate) async fn abort(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(reference): Path<String>,
     Json(abort): Json<AbortChallenge>,
 ) -> Result<Json<AbortedChallenge>, Failure> {
     let found = super::read(&handle, move |store| find(store, &reference)).await?;
     let reply = handle
-        .command(Command::Series(SeriesCommand::Abort {
+        .command(SeriesCommand::Abort {
             batch: found.task.batch(),
             detail: abort.reason,
-        }))
+        })
         .await?;
     let record = super::models::recorded(reply)?;
     Ok(Json(AbortedChallenge {
@@ -219,7 +215,7 @@ pub(crate) async fn abort(
     get, path = "/challenges/{reference}/speed", responses((status = OK, body = ModelSpeeds), Failure)
 )]
 pub(crate) async fn speed(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(reference): Path<String>,
 ) -> Result<Json<ModelSpeeds>, Failure> {
     let found = super::read(&handle, move |store| find(store, &reference)).await?;

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use axum::extract::State;
 use fieldmark_api::datasets::{AddDataset, AddedDataset, DatasetViews, Datasets};
 use fieldmark_node_core::io::{Command, Dataset, DatasetSketch, PrivacyCommand, Reply, SourceBudget};
 use fieldmark_node_core::{privacy::budgets, privacy::datasets};
@@ -17,7 +16,7 @@ use crate::services::handle::NodeHandle;
 
 /// Lists the private datasets registered on this node.
 #[utoipa::path(get, path = "/datasets", responses((status = OK, body = Datasets), Failure))]
-pub(crate) async fn list(State(handle): State<NodeHandle>) -> Result<Json<Datasets>, Failure> {
+pub(crate) async fn list(handle: NodeHandle) -> Result<Json<Datasets>, Failure> {
     super::read(&handle, |store| {
         Ok(Json(Datasets {
             datasets: datasets::datasets(store)?,
@@ -155,7 +154,7 @@ fn sketched_again(dataset: &Dataset, secret: &[u8; 32]) -> Result<DatasetSketch,
 /// Reads and registers a private dataset. The data is not copied or moved.
 #[utoipa::path(post, path = "/datasets", responses((status = OK, body = AddedDataset), Failure))]
 pub(crate) async fn add(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Json(add): Json<AddDataset>,
 ) -> Result<Json<AddedDataset>, Failure> {
     if !add.path.is_absolute() {

@@ -1,6 +1,5 @@
 //! Endorsements: signing one, and who endorses an identity.
 
-use axum::extract::State;
 use fieldmark_api::identities::{Endorse, Endorsed, EndorsementRow, Endorsements};
 use fieldmark_ledger::{endorsement, identity};
 use fieldmark_node_core::io::Command;
@@ -15,7 +14,7 @@ use crate::services::handle::NodeHandle;
 /// Signs or revokes an endorsement of another identity.
 #[utoipa::path(post, path = "/endorsements", responses((status = OK, body = Endorsed), Failure))]
 pub(crate) async fn endorse(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Json(wanted): Json<Endorse>,
 ) -> Result<Json<Endorsed>, Failure> {
     let endorsement = Endorsement {
@@ -41,7 +40,7 @@ pub(crate) async fn endorse(
     responses((status = OK, body = Endorsements), Failure)
 )]
 pub(crate) async fn list(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(subject): Path<PublicKey>,
 ) -> Result<Json<Endorsements>, Failure> {
     super::read(&handle, move |store| {

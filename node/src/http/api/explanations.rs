@@ -1,6 +1,5 @@
 //! Why a model answered as it did about a prediction that this node served. Nothing is kept of it.
 
-use axum::extract::State;
 use fieldmark_explain::Explanation;
 use fieldmark_node_core::served::{self, Prediction, view};
 use fieldmark_protocol::machine::Read;
@@ -23,10 +22,7 @@ static TURN: Semaphore = Semaphore::const_new(1);
 /// The model runs on perturbed copies of the input. These are not served predictions and do not count towards feedback or drift.
 /// Closing the connection cancels the explanation.
 #[utoipa::path(get, path = "/served/{id}/explanation", params(("id" = ServedId, Path)), responses((status = OK, body = Explanation), Failure))]
-pub(crate) async fn show(
-    State(handle): State<NodeHandle>,
-    Path(id): Path<ServedId>,
-) -> Result<Json<Explanation>, Failure> {
+pub(crate) async fn show(handle: NodeHandle, Path(id): Path<ServedId>) -> Result<Json<Explanation>, Failure> {
     let turn = TURN.acquire().await;
     let (release, input, others) = super::read(&handle, move |store| inputs(store, &id)).await?;
     let served = Served {

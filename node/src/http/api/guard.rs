@@ -13,7 +13,7 @@ use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 
 /// Middleware that admits the node's API token to every route, and a scoped token only to the routes of its scope.
-pub(crate) async fn authorize(State(handle): State<NodeHandle>, request: Request, next: Next) -> Response {
+pub(crate) async fn authorize(handle: NodeHandle, request: Request, next: Next) -> Response {
     let token = handle.home.token();
     let is_presented = |scope: &Scope| {
         let guard = Guard::new(Some(&scope.token(token)), true);

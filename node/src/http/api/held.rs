@@ -6,7 +6,6 @@ pub mod room;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use axum::extract::State;
 use fieldmark_api::releases::{
     CancelledPull, Held, HeldRow, Holder, Holders, Removal, Removed, WithdrawRelease, WithdrawnRelease,
 };
@@ -32,7 +31,7 @@ const HOLDERS_MAX: Duration = Duration::from_millis(blobs::ANSWERS_MS + 2_000);
 
 /// Lists the releases stored on this node and their disk usage.
 #[utoipa::path(get, path = "/held", responses((status = OK, body = Held), Failure))]
-pub(crate) async fn list(State(handle): State<NodeHandle>) -> Result<Json<Held>, Failure> {
+pub(crate) async fn list(handle: NodeHandle) -> Result<Json<Held>, Failure> {
     let node = handle.clone();
     super::read(&handle, move |store| {
         let mut ids: BTreeSet<RecordId> = inventory::complete(store)?.into_iter().collect();
@@ -98,7 +97,7 @@ fn row(store: &dyn Read, id: &RecordId, handle: &NodeHandle) -> Result<Option<He
     delete, path = "/releases/{reference}", params(Removal), responses((status = OK, body = Removed), Failure)
 )]
 pub(crate) async fn remove(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(reference): Path<String>,
     Query(Removal { force }): Query<Removal>,
 ) -> Result<Json<Removed>, Failure> {
@@ -126,9 +125,7 @@ pub(crate) async fn remove(
     let _files = handle.runners.tidying().await;
     handle.command(Command::Remove { release: id, force }).await?;
     // Nothing comes of it where nothing is being fetched.
-    let _ = handle
-        .command(Command::Registry(RegistryCommand::CancelPull { release: id }))
-        .await;
+    let _ = handle.command(RegistryCommand::CancelPull { release: id }).await;
     handle.runners.end(&[id]);
     let node = handle.clone();
     super::blocking(move || let_go(&node, &release)).await?;
@@ -163,7 +160,7 @@ fn here(store: &dyn Read, reference: &str) -> Result<RecordId, Failure> {
     post, path = "/releases/{reference}/withdrawal", responses((status = OK, body = WithdrawnRelease), Failure)
 )]
 pub(crate) async fn withdraw(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(reference): Path<String>,
     Json(WithdrawRelease { reason }): Json<WithdrawRelease>,
 ) -> Result<Json<WithdrawnRelease>, Failure> {
@@ -178,7 +175,7 @@ pub(crate) async fn withdraw(
     let view = view.await?;
     let release = view.id;
     let reply = handle
-        .command(Command::Registry(RegistryCommand::Withdraw { release, reason }))
+        .command(RegistryCommand::Withdraw { release, reason })
         .await?;
     Ok(Json(WithdrawnRelease {
         release,
@@ -190,13 +187,11 @@ pub(crate) async fn withdraw(
 /// Cancels a pull. Downloaded data is kept for a week, and the next pull resumes from it.
 #[utoipa::path(delete, path = "/pulls/{reference}", responses((status = OK, body = CancelledPull), Failure))]
 pub(crate) async fn cancel(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(reference): Path<String>,
 ) -> Result<Json<CancelledPull>, Failure> {
     let release = super::read(&handle, move |store| here(store, &reference)).await?;
-    handle
-        .command(Command::Registry(RegistryCommand::CancelPull { release }))
-        .await?;
+    handle.command(RegistryCommand::CancelPull { release }).await?;
     Ok(Json(CancelledPull { release }))
 }
 
@@ -205,15 +200,11 @@ pub(crate) async fn cancel(
     get, path = "/releases/{reference}/holders", responses((status = OK, body = Holders), Failure)
 )]
 pub(crate) async fn holders(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(reference): Path<String>,
 ) -> Result<Json<Holders>, Failure> {
     let release = super::models::resolve(&handle, reference).await?;
-    let asked = tokio::time::timeout(
-        HOLDERS_MAX,
-        handle.command(Command::Registry(RegistryCommand::Holders { release })),
-    )
-    .await;
+    let asked = tokio::time::timeout(HOLDERS_MAX, handle.command(RegistryCommand::Holders { release })).await;
     let keys = match asked {
         Err(_) => Vec::new(),
         Ok(reply) => match reply? {

@@ -1,6 +1,5 @@
 //! This node's identity: its nodes, how far its log is learned, and ending a lost node's certificate.
 
-use axum::extract::State;
 use fieldmark_api::identities::{IdentityView, NodeView, RevokeNode, RevokedNode, Spent};
 use fieldmark_ledger::{addresses, identity};
 use fieldmark_node_core::io::Command;
@@ -82,7 +81,7 @@ fn role_names(roles: Roles) -> Vec<String> {
 
 /// Returns this node's identity, based on the records that the node has.
 #[utoipa::path(get, path = "/identity", responses((status = OK, body = IdentityView), Failure))]
-pub(crate) async fn show(State(handle): State<NodeHandle>) -> Result<Json<IdentityView>, Failure> {
+pub(crate) async fn show(handle: NodeHandle) -> Result<Json<IdentityView>, Failure> {
     let home = handle.home.clone();
     super::read(&handle, move |store| Ok(Json(view(store, &home)?))).await
 }
@@ -90,7 +89,7 @@ pub(crate) async fn show(State(handle): State<NodeHandle>) -> Result<Json<Identi
 /// Revokes the certificate of one of the identity's nodes.
 #[utoipa::path(post, path = "/identity/revocations", responses((status = OK, body = RevokedNode), Failure))]
 pub(crate) async fn revoke(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Json(revoke): Json<RevokeNode>,
 ) -> Result<Json<RevokedNode>, Failure> {
     let node_key = revoke.node_key;

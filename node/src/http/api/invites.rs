@@ -1,6 +1,5 @@
 //! Invites for people on other machines, and connecting to the nodes that one names.
 
-use axum::extract::State;
 use fieldmark_api::network::{
     ConnectTo, Connecting, InviteContents, InviteTo, InvitedTo, MadeInvite, NamedIdentity,
 };
@@ -21,10 +20,10 @@ const DIALS_MAX: usize = 64;
 /// Returns a signed invite that another machine can use to join this network, and its decoded contents.
 #[utoipa::path(get, path = "/invite", params(InviteTo), responses((status = OK, body = MadeInvite), Failure))]
 pub(crate) async fn invite(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Query(wanted): Query<InviteTo>,
 ) -> Result<Json<MadeInvite>, Failure> {
-    let Json(status) = super::node::status(State(handle.clone())).await?;
+    let Json(status) = super::node::status(handle.clone()).await?;
     let addresses = to_join_through(&status);
     if addresses.is_empty() {
         return Err(Failure::refused(
@@ -151,7 +150,7 @@ fn to_challenge(store: &dyn Read, reference: &str) -> Result<ChallengeInvite, Fa
 /// Starts connecting to the given nodes. The node's status shows whether the connections succeeded.
 #[utoipa::path(post, path = "/peers", responses((status = OK, body = Connecting), Failure))]
 pub(crate) async fn dial(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Json(peers): Json<ConnectTo>,
 ) -> Result<Json<Connecting>, Failure> {
     let count = peers.addresses.len();

@@ -1,13 +1,12 @@
 //! Issues: list, show, open, comment; as JSON, and as what the pages render.
 
-use axum::extract::State;
 use fieldmark_api::issues::{
     CollapsedRow, CommentRow, IssueChange, IssueDetail, IssueEnvironment, IssueRow, IssueRows, OpenIssue,
     OpenedIssue, WriteComment, WrittenComment,
 };
 use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_ledger::issues::{self, Collapsed, IssueView, Thread};
-use fieldmark_node_core::io::{Command, RegistryCommand};
+use fieldmark_node_core::io::RegistryCommand;
 use fieldmark_pages::{Author, ChangeEntry, CommentEntry, Hidden, IssueEntry, IssueList, IssuePage};
 use fieldmark_protocol::Runtime;
 use fieldmark_protocol::issue::{Environment, Issue};
@@ -21,7 +20,7 @@ use crate::services::handle::NodeHandle;
 /// Lists the issues of a model.
 #[utoipa::path(get, path = "/models/{reference}/issues", responses((status = OK, body = IssueRows), Failure))]
 pub(crate) async fn list(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(reference): Path<String>,
 ) -> Result<Json<IssueRows>, Failure> {
     super::read(&handle, move |store| {
@@ -39,23 +38,13 @@ pub(crate) async fn list(
 
 /// Returns an issue and its comments.
 #[utoipa::path(get, path = "/issues/{id}", responses((status = OK, body = IssueDetail), Failure))]
-pub(crate) async fn show(
-    State(handle): State<NodeHandle>,
-    Path(id): Path<String>,
-) -> Result<Json<IssueDetail>, Failure> {
-    super::read(&handle, move |store| {
-        let id = issues::resolve(store, &id)?;
-        let thread = issues::thread(store, &id)?;
-        let thread = thread
-            .ok_or_else(|| Failure::not_found(format!("issue {} not found on this node", id.short())))?;
-        Ok(Json(detail(thread)))
-    })
-    .await
+pub(crate) async fn show(handle: NodeHandle, Path(id): Path<String>) -> Result<Json<IssueDetail>, Failure> {
+    super::read(&handle, move |store| Ok(Json(detail(thread(store, &id)?)))).await
 }
 
 /// `GET /models/{id}/issues.json` of the public pages.
 pub(crate) async fn public_list(
-    state: State<NodeHandle>,
+    state: NodeHandle,
     Path(reference): Path<String>,
 ) -> Result<Json<IssueRows>, Failure> {
     let id = super::read(&state, move |store| {
@@ -65,20 +54,12 @@ pub(crate) async fn public_list(
     list(state, Path(id.to_string())).await
 }
 
-/// `GET /issues/{id}/issue.json` of the public pages.
-pub(crate) async fn public_show(
-    state: State<NodeHandle>,
-    id: Path<String>,
-) -> Result<Json<IssueDetail>, Failure> {
-    show(state, id).await
-}
-
 /// Opens a signed issue on the referenced release, or previews it without signing.
 #[utoipa::path(
     post, path = "/models/{reference}/issues", responses((status = OK, body = OpenedIssue), Failure)
 )]
 pub(crate) async fn open(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(reference): Path<String>,
     Json(open): Json<OpenIssue>,
 ) -> Result<Json<OpenedIssue>, Failure> {
@@ -104,9 +85,7 @@ pub(crate) async fn open(
     };
     if !open.dry_run {
         answer.issue = Some(recorded(
-            handle
-                .command(Command::Registry(RegistryCommand::OpenIssue(issue)))
-                .await?,
+            handle.command(RegistryCommand::OpenIssue(issue)).await?,
         )?);
     }
     Ok(Json(answer))
@@ -117,14 +96,14 @@ pub(crate) async fn open(
     post, path = "/issues/{id}/comments", responses((status = OK, body = WrittenComment), Failure)
 )]
 pub(crate) async fn comment(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(id): Path<String>,
     Json(WriteComment { body, opens }): Json<WriteComment>,
 ) -> Result<Json<WrittenComment>, Failure> {
     let issue = super::read(&handle, move |store| Ok(issues::resolve(store, &id)?)).await?;
     let comment = recorded(
         handle
-            .command(Command::Registry(RegistryCommand::Comment { issue, body, opens }))
+            .command(RegistryCommand::Comment { issue, body, opens })
             .await?,
     )?;
     Ok(Json(WrittenComment {
@@ -158,9 +137,14 @@ fn told(environment: &Environment) -> IssueEnvironment {
 }
 
 fn release(store: &dyn Read, reference: &str) -> Result<ReleaseView, Failure> {
-    let id = catalogue::resolve(store, reference)?;
-    let view = catalogue::release(store, &id)?;
-    view.ok_or_else(|| Failure::not_found(format!("release {} not found on this node", id.short())))
+    super::models::known(store, &catalogue::resolve(store, reference)?)
+}
+
+/// The issue that a reference names, with its comments.
+pub(crate) fn thread(store: &dyn Read, reference: &str) -> Result<Thread, Failure> {
+    let id = issues::resolve(store, reference)?;
+    let thread = issues::thread(store, &id)?;
+    thread.ok_or_else(|| Failure::not_found(format!("issue {} not found on this node", id.short())))
 }
 
 pub(crate) fn row(view: IssueView) -> IssueRow {

@@ -1,6 +1,5 @@
 //! Joining a challenge, how far this node's contribution is, and how long one takes on this machine.
 
-use axum::extract::State;
 use fieldmark_api::challenges::{
     ChallengeSpec, JoinChallenge, JoinedChallenge, Mode, OwnContribution, RunTime, RunTimeWith, ScoredSums,
 };
@@ -28,7 +27,7 @@ use crate::services::handle::NodeHandle;
     post, path = "/challenges/{reference}/join", responses((status = OK, body = JoinedChallenge), Failure)
 )]
 pub(crate) async fn join(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(reference): Path<String>,
     Json(JoinChallenge {
         dataset,
@@ -119,7 +118,7 @@ fn command(
     post, path = "/challenges/{reference}/leave", responses((status = OK, body = LeftChallenge), Failure)
 )]
 pub(crate) async fn leave(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(reference): Path<String>,
 ) -> Result<Json<LeftChallenge>, Failure> {
     let view = super::read(&handle, move |store| Ok(find_to_join(store, &reference)?.task)).await?;
@@ -178,7 +177,7 @@ pub(crate) fn own(handle: &NodeHandle, view: &TaskView) -> Result<Option<OwnCont
     get, path = "/challenges/{reference}/run-time", params(RunTimeWith), responses((status = OK, body = RunTime), Failure)
 )]
 pub(crate) async fn run_time(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(reference): Path<String>,
     Query(RunTimeWith { dataset }): Query<RunTimeWith>,
 ) -> Result<Json<RunTime>, Failure> {
@@ -193,7 +192,7 @@ pub(crate) async fn run_time(
 /// The same for a challenge that is not signed yet.
 #[utoipa::path(post, path = "/challenge-run-times", responses((status = OK, body = RunTime), Failure))]
 pub(crate) async fn planned_run_time(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Json(spec): Json<ChallengeSpec>,
 ) -> Result<Json<RunTime>, Failure> {
     let (task, _) = super::read(&handle, move |store| {

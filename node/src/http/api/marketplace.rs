@@ -7,7 +7,6 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use axum::extract::State;
 use fieldmark_api::marketplace::{
     IdentityLookup, LicenseText, ModelOverview, OpenChallenge, Publisher, PublisherOverview, Publishers,
     TaskList, TaskOverview, TaskSummary,
@@ -43,7 +42,7 @@ const LICENSE_PATIENCE: Duration = Duration::from_secs(10);
     get, path = "/releases/{reference}/overview", responses((status = OK, body = ModelOverview), Failure)
 )]
 pub(crate) async fn overview(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(reference): Path<String>,
 ) -> Result<Json<ModelOverview>, Failure> {
     Ok(Json(model_overview(&handle, reference, Audience::Owner).await?))
@@ -54,7 +53,7 @@ pub(crate) async fn overview(
     get, path = "/releases/{reference}/license", params(WhichRelease), responses((status = OK, body = LicenseText), Failure)
 )]
 pub(crate) async fn license(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(reference): Path<String>,
     Query(which): Query<WhichRelease>,
 ) -> Result<Json<LicenseText>, Failure> {
@@ -70,14 +69,14 @@ pub(crate) async fn license(
 
 /// Lists the tasks that releases are published for, such as `text-classification`.
 #[utoipa::path(get, path = "/tasks", responses((status = OK, body = TaskList), Failure))]
-pub(crate) async fn tasks(State(handle): State<NodeHandle>) -> Result<Json<TaskList>, Failure> {
+pub(crate) async fn tasks(handle: NodeHandle) -> Result<Json<TaskList>, Failure> {
     Ok(Json(task_list(&handle).await?))
 }
 
 /// Returns a task's trusted leaderboards and open challenges.
 #[utoipa::path(get, path = "/tasks/{task}", responses((status = OK, body = TaskOverview), Failure))]
 pub(crate) async fn task(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(task): Path<String>,
 ) -> Result<Json<TaskOverview>, Failure> {
     Ok(Json(task_overview(&handle, task).await?))
@@ -86,7 +85,7 @@ pub(crate) async fn task(
 /// Returns a publisher, by name, fingerprint or key, with its models and namesakes.
 #[utoipa::path(get, path = "/publishers/{reference}", responses((status = OK, body = PublisherOverview), Failure))]
 pub(crate) async fn publisher(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(reference): Path<String>,
 ) -> Result<Json<PublisherOverview>, Failure> {
     Ok(Json(publisher_overview(&handle, reference).await?))
@@ -95,7 +94,7 @@ pub(crate) async fn publisher(
 /// Describes identities by their keys: fingerprint, trust, endorsements, and when this node first saw them.
 #[utoipa::path(post, path = "/publisher-lookups", responses((status = OK, body = Publishers), Failure))]
 pub(crate) async fn lookup(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Json(IdentityLookup { identities }): Json<IdentityLookup>,
 ) -> Result<Json<Publishers>, Failure> {
     if identities.len() > LOOKUP_MAX {

@@ -3,7 +3,6 @@
 pub(crate) mod exchange;
 mod plan;
 
-use axum::extract::State;
 use fieldmark_api::releases::{ArtifactRow, ReleaseDetail, ReleaseRow, TensorRow, WhichRelease};
 use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_ledger::names;
@@ -31,7 +30,7 @@ const CARD_SHOWN_BYTES: usize = 64 * 1024;
     get, path = "/releases/{reference}", params(WhichRelease), responses((status = OK, body = ReleaseDetail), Failure)
 )]
 pub(crate) async fn show(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(reference): Path<String>,
     Query(which): Query<WhichRelease>,
 ) -> Result<Json<ReleaseDetail>, Failure> {

@@ -1,8 +1,7 @@
 //! The next window of a challenge: everything as before, with late models and without those that left.
 
-use axum::extract::State;
 use fieldmark_api::challenges::{NextWindow, RegisteredWindow};
-use fieldmark_node_core::io::{Command, SeriesCommand};
+use fieldmark_node_core::io::SeriesCommand;
 use fieldmark_node_core::series::scheduler;
 use fieldmark_node_core::specs::challenges::Next;
 
@@ -16,7 +15,7 @@ use crate::services::handle::NodeHandle;
     post, path = "/challenges/{reference}/next", responses((status = OK, body = RegisteredWindow), Failure)
 )]
 pub(crate) async fn next(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(reference): Path<String>,
     Json(ask): Json<NextWindow>,
 ) -> Result<Json<RegisteredWindow>, Failure> {
@@ -47,10 +46,10 @@ pub(crate) async fn next(
     Box::pin(crate::private_eval::place_edges(&handle, &mut task, public_rows)).await?;
     let previous = challenge.previous;
     let reply = handle
-        .command(Command::Series(SeriesCommand::CreateChallenge {
+        .command(SeriesCommand::CreateChallenge {
             task: task.clone(),
             challenge: challenge.clone(),
-        }))
+        })
         .await?;
     let id = super::models::recorded(reply)?;
     let found = super::read(&handle, move |store| challenges::find(store, &id.to_string())).await?;

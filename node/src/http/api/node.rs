@@ -2,7 +2,6 @@
 
 use std::convert::Infallible;
 
-use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use fieldmark_api::node::{Event as Happened, Status, Stopping};
@@ -15,7 +14,7 @@ use crate::services::handle::NodeHandle;
 
 /// Returns the node's status.
 #[utoipa::path(get, path = "/status", responses((status = OK, body = Status), Failure))]
-pub(crate) async fn status(State(handle): State<NodeHandle>) -> Result<Json<Status>, Failure> {
+pub(crate) async fn status(handle: NodeHandle) -> Result<Json<Status>, Failure> {
     let status = super::blocking(move || Ok(handle.status())).await?;
     let starting = || {
         Failure::new(
@@ -29,7 +28,7 @@ pub(crate) async fn status(State(handle): State<NodeHandle>) -> Result<Json<Stat
 
 /// Shuts the node down gracefully. The response is sent before the shutdown.
 #[utoipa::path(post, path = "/shutdown", responses((status = ACCEPTED, body = Stopping), Failure))]
-pub(crate) async fn shutdown(State(handle): State<NodeHandle>) -> (StatusCode, Json<Stopping>) {
+pub(crate) async fn shutdown(handle: NodeHandle) -> (StatusCode, Json<Stopping>) {
     handle.shutdown();
     (StatusCode::ACCEPTED, Json(Stopping { stopping: true }))
 }
@@ -40,9 +39,7 @@ pub(crate) async fn shutdown(State(handle): State<NodeHandle>) -> (StatusCode, J
 #[utoipa::path(
     get, path = "/events", responses((status = OK, body = Happened, content_type = "text/event-stream"), Failure)
 )]
-pub(crate) async fn events(
-    State(handle): State<NodeHandle>,
-) -> Sse<impl Stream<Item = Result<Event, Infallible>> + Send> {
+pub(crate) async fn events(handle: NodeHandle) -> Sse<impl Stream<Item = Result<Event, Infallible>> + Send> {
     let receiver = handle.subscribe();
     drop(handle);
     let stream = stream::unfold(receiver, |mut receiver| async move {

@@ -1,6 +1,5 @@
 //! The preview of joining a challenge, a feedback series or a campaign. Joins and charges nothing.
 
-use axum::extract::State;
 use fieldmark_api::campaigns::Participant;
 use fieldmark_api::challenges::{
     JoinPreview, Mode, PreviewWith, PreviewedModel, PreviewedSeat, ReportPart, ReportSize, Revealed,
@@ -30,7 +29,7 @@ use crate::services::handle::NodeHandle;
     get, path = "/challenges/{reference}/preview", params(PreviewWith), responses((status = OK, body = JoinPreview), Failure)
 )]
 pub(crate) async fn preview(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(reference): Path<String>,
     Query(PreviewWith { dataset, mode }): Query<PreviewWith>,
 ) -> Result<Json<JoinPreview>, Failure> {
@@ -78,7 +77,7 @@ pub(crate) async fn preview(
     get, path = "/campaigns/{reference}/preview", params(PreviewWith), responses((status = OK, body = JoinPreview), Failure)
 )]
 pub(crate) async fn campaign(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(reference): Path<String>,
     Query(PreviewWith { dataset, mode }): Query<PreviewWith>,
 ) -> Result<Json<JoinPreview>, Failure> {

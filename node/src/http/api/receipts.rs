@@ -1,6 +1,5 @@
 //! What a contributor can show for its report: the leader's receipt and the proof that it was counted.
 
-use axum::extract::State;
 use fieldmark_api::challenges::ShownReceipt;
 use fieldmark_node_core::series::contributor;
 
@@ -14,7 +13,7 @@ use crate::services::handle::NodeHandle;
     get, path = "/challenges/{reference}/receipt", responses((status = OK, body = ShownReceipt), Failure)
 )]
 pub(crate) async fn receipt(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(reference): Path<String>,
 ) -> Result<Json<ShownReceipt>, Failure> {
     super::read(&handle, move |store| {

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use axum::extract::State;
 use fieldmark_api::feedback::{ReleaseTally, Served, Tally};
 use fieldmark_api::traffic::{AskTraffic, ModelTraffic, TrafficReport};
 use fieldmark_fl::drift::Calibration;
@@ -35,7 +34,7 @@ struct Counted {
 /// Reports the accuracy, satisfaction, label coverage and drift of the served models, over time and by slice.
 #[utoipa::path(get, path = "/served/report", params(AskTraffic), responses((status = OK, body = TrafficReport), Failure))]
 pub(crate) async fn traffic_report(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Query(AskTraffic {
         model: wanted,
         metric,

@@ -3,12 +3,11 @@
 
 use std::path::PathBuf;
 
-use axum::extract::State;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use fieldmark_api::failure::Refusal;
 use fieldmark_api::runs::{Evaluate, Infer, Inferred, Progress, Writing};
 use fieldmark_ledger::catalogue;
-use fieldmark_node_core::io::{Command, ServedCommand};
+use fieldmark_node_core::io::ServedCommand;
 use fieldmark_node_data::{DatasetFile, ReadOptions};
 use fieldmark_pipeline::{Entrant, Run, compare};
 use fieldmark_prediction::{output_tensors, predictions};
@@ -33,10 +32,7 @@ const EVENTS_MAX: usize = 256;
 
 /// Runs a release on one request.
 #[utoipa::path(post, path = "/infer", responses((status = OK, body = Inferred), Failure))]
-pub(crate) async fn infer(
-    State(handle): State<NodeHandle>,
-    Json(infer): Json<Infer>,
-) -> Result<Json<Inferred>, Failure> {
+pub(crate) async fn infer(handle: NodeHandle, Json(infer): Json<Infer>) -> Result<Json<Inferred>, Failure> {
     let asked = Asked::read(&handle, infer).await?;
     Ok(Json(asked.answer(&handle, None).await?))
 }
@@ -48,7 +44,7 @@ pub(crate) async fn infer(
     post, path = "/infer/stream", responses((status = OK, body = Writing, content_type = "text/event-stream"), Failure)
 )]
 pub(crate) async fn stream(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Json(infer): Json<Infer>,
 ) -> Result<Sse<impl Stream<Item = Result<Event, axum::Error>> + Send>, Failure> {
     let asked = Asked::read(&handle, infer).await?;
@@ -122,9 +118,7 @@ impl Asked {
                 responses: model.responses(&rows, &inferred.outputs),
                 ..Recorded::default()
             };
-            handle
-                .command(Command::Served(ServedCommand::Record(recorded)))
-                .await?;
+            handle.command(ServedCommand::Record(recorded)).await?;
         }
         let (signature, request_ids) = (
             handle.runners.signature(id)?,
@@ -164,7 +158,7 @@ impl Asked {
 /// Returns the progress of a running evaluation.
 #[utoipa::path(get, path = "/evaluations/{name}", responses((status = OK, body = Progress), Failure))]
 pub(crate) async fn progress(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(name): Path<String>,
 ) -> Result<Json<Progress>, Failure> {
     let found = handle.evaluations.progress(&name);
@@ -176,7 +170,7 @@ pub(crate) async fn progress(
 /// Compares releases on a private dataset. No data leaves the machine, and no privacy budget is spent.
 #[utoipa::path(post, path = "/evaluate", responses((status = OK, body = Evaluated), Failure))]
 pub(crate) async fn evaluate(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Json(evaluate): Json<Evaluate>,
 ) -> Result<Json<Evaluated>, Failure> {
     let Evaluate {

@@ -1,6 +1,5 @@
 //! The search route.
 
-use axum::extract::State;
 use fieldmark_api::releases::{Releases, Search};
 
 use super::extract::{Json, Query};
@@ -10,7 +9,7 @@ use crate::services::handle::NodeHandle;
 /// Searches releases and their model cards.
 #[utoipa::path(get, path = "/releases", params(Search), responses((status = OK, body = Releases), Failure))]
 pub(crate) async fn list(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Query(search): Query<Search>,
 ) -> Result<Json<Releases>, Failure> {
     run(&handle, search).await.map(Json)

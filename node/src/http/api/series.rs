@@ -1,9 +1,8 @@
 //! What all kinds of series share: consents, leaving and stopping.
 
-use axum::extract::State;
 use fieldmark_api::consents::StoppedReport;
 use fieldmark_api::series::{Consents, StoppedSeries};
-use fieldmark_node_core::io::{Command, Reply, SeriesCommand};
+use fieldmark_node_core::io::{Reply, SeriesCommand};
 use fieldmark_node_core::series::consent;
 use fieldmark_protocol::RecordId;
 
@@ -14,17 +13,14 @@ use crate::services::handle::NodeHandle;
 
 /// Lists the challenges, feedback series and campaigns that this node has agreed to report to.
 #[utoipa::path(get, path = "/consents", responses((status = OK, body = Consents), Failure))]
-pub(super) async fn consents(State(handle): State<NodeHandle>) -> Result<Json<Consents>, Failure> {
+pub(super) async fn consents(handle: NodeHandle) -> Result<Json<Consents>, Failure> {
     let rows = super::read(&handle, |store| Ok(consent::list(store)?)).await?;
     Ok(Json(Consents { consents: rows }))
 }
 
 /// Ends the consent to the series of a Task or Campaign record.
 pub(super) async fn leave(handle: &NodeHandle, task: RecordId) -> Result<Vec<StoppedReport>, Failure> {
-    match handle
-        .command(Command::Series(SeriesCommand::Leave { task }))
-        .await?
-    {
+    match handle.command(SeriesCommand::Leave { task }).await? {
         Reply::Stopped(reports) => Ok(reports),
         _ => Err(unexpected()),
     }
@@ -36,10 +32,7 @@ pub(super) async fn stop(
     series: RecordId,
     reason: String,
 ) -> Result<StoppedSeries, Failure> {
-    let Reply::Recorded(records) = handle
-        .command(Command::Series(SeriesCommand::Stop { series, reason }))
-        .await?
-    else {
+    let Reply::Recorded(records) = handle.command(SeriesCommand::Stop { series, reason }).await? else {
         return Err(unexpected());
     };
     let (&stopped, aborted) = records.split_first().ok_or_else(unexpected)?;
@@ -49,8 +42,6 @@ pub(super) async fn stop(
 
 /// Applies `trust.toml` now, and returns the unsent reports that its latest change stopped.
 #[utoipa::path(post, path = "/trust/reload", responses((status = OK, body = Vec<StoppedReport>), Failure))]
-pub(crate) async fn reload_trust(
-    State(handle): State<NodeHandle>,
-) -> Result<Json<Vec<StoppedReport>>, Failure> {
+pub(crate) async fn reload_trust(handle: NodeHandle) -> Result<Json<Vec<StoppedReport>>, Failure> {
     Ok(Json(handle.refresh_trust().await?))
 }

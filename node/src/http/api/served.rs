@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use axum::extract::State;
 use axum::http::HeaderValue;
 use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS};
 use axum::response::{Html, IntoResponse, Response};
@@ -53,10 +52,7 @@ pub(crate) async fn keep(
             }
         };
         let (release, requests) = (model.model().id, (0..rows.min(records)).map(request).collect());
-        return match handle
-            .command(Command::Served(ServedCommand::Serve { release, requests }))
-            .await?
-        {
+        return match handle.command(ServedCommand::Serve { release, requests }).await? {
             Reply::Served(ids) => Ok((0..=u16::MAX).zip(ids).collect()),
             _ => Err(super::models::unexpected()),
         };
@@ -90,9 +86,7 @@ pub(crate) async fn keep(
         samples,
         ..Recorded::default()
     };
-    handle
-        .command(Command::Served(ServedCommand::Record(recorded)))
-        .await?;
+    handle.command(ServedCommand::Record(recorded)).await?;
     Ok(stored)
 }
 
@@ -130,7 +124,7 @@ fn shortest(datatype: Datatype, value: f64) -> Value {
 /// Records the ground truth for one prediction.
 #[utoipa::path(post, path = "/feedback", responses((status = OK, body = ServedPrediction), Failure))]
 pub(crate) async fn feedback(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Json(feedback): Json<GiveTruth>,
 ) -> Result<Json<ServedPrediction>, Failure> {
     let request_id = feedback.request_id;
@@ -166,7 +160,7 @@ fn spelled(store: &dyn Read, id: &ServedId, label: String) -> Result<served::lab
 /// earlier feedback.
 #[utoipa::path(post, path = "/served/labels", responses((status = OK, body = FeedbackOutcome), Failure))]
 pub(crate) async fn labels(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Json(GiveFeedback { items }): Json<GiveFeedback>,
 ) -> Result<Json<FeedbackOutcome>, Failure> {
     Ok(Json(traffic::give(&handle, items).await?))
@@ -175,7 +169,7 @@ pub(crate) async fn labels(
 /// Erases requests with their inputs, responses, labels and ratings, also from the files of the store.
 #[utoipa::path(post, path = "/served/erase", responses((status = OK, body = ErasedRequests), Failure))]
 pub(crate) async fn erase(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Json(EraseRequests { ids }): Json<EraseRequests>,
 ) -> Result<Json<ErasedRequests>, Failure> {
     Ok(Json(traffic::erase(&handle, ids).await?))
@@ -231,10 +225,7 @@ fn shown(kept: Prediction) -> ServedPrediction {
 
 /// Lists unlabelled predictions, and the number of labelled predictions per release.
 #[utoipa::path(get, path = "/served", params(AskServed), responses((status = OK, body = Served), Failure))]
-pub(crate) async fn list(
-    State(handle): State<NodeHandle>,
-    Query(ask): Query<AskServed>,
-) -> Result<Json<Served>, Failure> {
+pub(crate) async fn list(handle: NodeHandle, Query(ask): Query<AskServed>) -> Result<Json<Served>, Failure> {
     let limit = ask.limit.unwrap_or(LIMIT).min(LIMIT_MAX);
     let runners = std::sync::Arc::clone(&handle.runners);
     traffic::catch_up(&handle).await?;
@@ -316,7 +307,7 @@ fn about(store: &dyn Read, release: &RecordId) -> Result<(String, Vec<String>), 
 /// Deletes the predictions served before a given time.
 #[utoipa::path(post, path = "/served/forget", responses((status = OK, body = ForgottenServed), Failure))]
 pub(crate) async fn forget(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Json(ForgetServed { before_ms }): Json<ForgetServed>,
 ) -> Result<Json<ForgottenServed>, Failure> {
     let forgotten = traffic::prune(&handle, before_ms).await?;

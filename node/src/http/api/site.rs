@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use axum::extract::State;
 use fieldmark_api::boards::Weighting;
 use fieldmark_api::marketplace::{SiteFile, SiteLayout, SiteSelection, SiteSource};
 use fieldmark_ledger::series::{self, Window};
@@ -27,7 +26,7 @@ const RESERVED: [&str; 3] = ["index.html", "models", "publishers"];
 /// Lists the files of a static site with leaderboards, proofs, models, feeds and publishers.
 #[utoipa::path(get, path = "/site", params(SiteSelection), responses((status = OK, body = SiteLayout), Failure))]
 pub(crate) async fn files(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Query(selection): Query<SiteSelection>,
 ) -> Result<Json<SiteLayout>, Failure> {
     let (node, trust) = (handle.clone(), handle.trust()?);
@@ -222,7 +221,7 @@ impl Layout {
     responses((status = OK, body = Vec<u8>, content_type = "application/octet-stream"), Failure)
 )]
 pub(crate) async fn file(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Query(SiteSource { source }): Query<SiteSource>,
 ) -> Result<Vec<u8>, Failure> {
     let segments: Vec<&str> = source.split('/').collect();

@@ -1,6 +1,5 @@
 //! Models submitted to a challenge's next window, and the operator's decisions.
 
-use axum::extract::State;
 use fieldmark_api::challenges::{DecideSubmission, SubmissionRow, Submissions, SubmitModel};
 use fieldmark_ledger::catalogue;
 use fieldmark_node_core::io::Command;
@@ -18,7 +17,7 @@ use crate::services::handle::NodeHandle;
     get, path = "/challenges/{reference}/submissions", responses((status = OK, body = Submissions), Failure)
 )]
 pub(crate) async fn list(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(reference): Path<String>,
 ) -> Result<Json<Submissions>, Failure> {
     super::read(&handle, move |store| {
@@ -35,7 +34,7 @@ pub(crate) async fn list(
     post, path = "/challenges/{reference}/submissions", responses((status = OK, body = SubmissionRow), Failure)
 )]
 pub(crate) async fn submit(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(reference): Path<String>,
     Json(SubmitModel { model }): Json<SubmitModel>,
 ) -> Result<Json<SubmissionRow>, Failure> {
@@ -57,7 +56,7 @@ pub(crate) async fn submit(
     post, path = "/challenges/{reference}/decisions", responses((status = OK, body = SubmissionRow), Failure)
 )]
 pub(crate) async fn decide(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(reference): Path<String>,
     Json(DecideSubmission {
         model,

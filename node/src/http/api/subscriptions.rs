@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use axum::extract::State;
 use axum::http::header::{CONTENT_TYPE, HOST};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -32,7 +31,7 @@ const DIGITS_MIN: usize = 6;
 
 /// Lists this node's subscriptions.
 #[utoipa::path(get, path = "/subscriptions", responses((status = OK, body = Subscriptions), Failure))]
-pub(crate) async fn list(State(handle): State<NodeHandle>) -> Result<Json<Subscriptions>, Failure> {
+pub(crate) async fn list(handle: NodeHandle) -> Result<Json<Subscriptions>, Failure> {
     let trust = handle.trust()?;
     super::read(&handle, move |store| {
         let mut rows = Vec::new();
@@ -51,7 +50,7 @@ pub(crate) async fn list(State(handle): State<NodeHandle>) -> Result<Json<Subscr
 /// Subscribes to a model.
 #[utoipa::path(post, path = "/subscriptions", responses((status = OK, body = Subscribed), Failure))]
 pub(crate) async fn create(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Json(wish): Json<Subscribe>,
 ) -> Result<Json<Subscribed>, Failure> {
     let channel = match wish.webhook {
@@ -87,14 +86,12 @@ pub(crate) async fn create(
     delete, path = "/subscriptions/{id}", responses((status = OK, body = EndedSubscription), Failure)
 )]
 pub(crate) async fn end(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(id): Path<String>,
 ) -> Result<Json<EndedSubscription>, Failure> {
     let found = super::read(&handle, move |store| find(store, &id)).await?;
     let subscription = found.id;
-    handle
-        .command(Command::News(NewsCommand::Unsubscribe { subscription }))
-        .await?;
+    handle.command(NewsCommand::Unsubscribe { subscription }).await?;
     Ok(Json(EndedSubscription { ended: found }))
 }
 
@@ -103,7 +100,7 @@ pub(crate) async fn end(
     get, path = "/subscriptions/{id}/news", params(WaitForNews), responses((status = OK, body = PendingNews), Failure)
 )]
 pub(crate) async fn news_of(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(id): Path<String>,
     Query(wait): Query<WaitForNews>,
 ) -> Result<Json<PendingNews>, Failure> {
@@ -150,14 +147,14 @@ async fn heard(
     post, path = "/subscriptions/{id}/confirm", responses((status = OK, body = ConfirmedNews), Failure)
 )]
 pub(crate) async fn confirm(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(id): Path<String>,
     Json(ConfirmNews { items }): Json<ConfirmNews>,
 ) -> Result<Json<ConfirmedNews>, Failure> {
     let subscription = super::read(&handle, move |store| find(store, &id)).await?.id;
     let count = items.len();
     handle
-        .command(Command::News(NewsCommand::ConfirmNews { subscription, items }))
+        .command(NewsCommand::ConfirmNews { subscription, items })
         .await?;
     Ok(Json(ConfirmedNews { confirmed: count }))
 }
@@ -165,7 +162,7 @@ pub(crate) async fn confirm(
 /// Lists all news of a model, whether or not this node subscribes to it.
 #[utoipa::path(get, path = "/models/{reference}/news", responses((status = OK, body = ModelNews), Failure))]
 pub(crate) async fn all(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(reference): Path<String>,
 ) -> Result<Json<ModelNews>, Failure> {
     let id = resolve(&handle, reference).await?;
@@ -174,11 +171,7 @@ pub(crate) async fn all(
 }
 
 /// `GET /models/{id}/feed.atom` of the public pages.
-pub(crate) async fn feed(
-    State(handle): State<NodeHandle>,
-    Path(reference): Path<String>,
-    headers: HeaderMap,
-) -> Response {
+pub(crate) async fn feed(handle: NodeHandle, Path(reference): Path<String>, headers: HeaderMap) -> Response {
     let (view, mut items) = match of_model(&handle, reference).await {
         Ok(found) => found,
         Err(failure) if failure.status == StatusCode::NOT_FOUND => return failure.into_response(),

@@ -1,15 +1,13 @@
 //! The windows of a challenge in every format, as their readers trust committees.
 
-use axum::extract::State;
-use axum::http::header::CONTENT_TYPE;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use fieldmark_ledger::tasks;
 use fieldmark_node_core::views::board::{self, Trend};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::trust::TrustPolicy;
 
-use super::boards::{csv_file, parquet_file, pretty};
+use super::boards::{csv_file, json_file, parquet_file};
 use super::extract::{Json, Path};
 use crate::http::export;
 use crate::services::failure::Failure;
@@ -26,7 +24,7 @@ macro_rules! trend_file {
                 get, path = $path, summary = $about, responses((status = OK, body = $body, content_type = $kind), Failure)
             )]
             pub(crate) async fn own(
-                State(handle): State<NodeHandle>,
+                handle: NodeHandle,
                 Path(reference): Path<String>,
             ) -> Result<Response, Failure> {
                 let trust = handle.trust()?;
@@ -37,7 +35,7 @@ macro_rules! trend_file {
                 post, path = $path, summary = $about, responses((status = OK, body = $body, content_type = $kind), Failure)
             )]
             pub(crate) async fn under(
-                State(handle): State<NodeHandle>,
+                handle: NodeHandle,
                 Path(reference): Path<String>,
                 Json(trust): Json<TrustPolicy>,
             ) -> Result<Response, Failure> {
@@ -53,7 +51,7 @@ trend_file!(
     Trend,
     "application/json",
     "The results of a challenge across its windows, with increases and decreases",
-    |trend| Ok(([(CONTENT_TYPE, "application/json")], pretty(trend)?).into_response())
+    json_file
 );
 trend_file!(
     csv,

@@ -1,11 +1,10 @@
 //! Feedback series: joining one, and what became of each window.
 
-use axum::extract::State;
 use fieldmark_api::challenges::{Mode, RunTime};
 use fieldmark_api::feedback::{EnrolRelease, EnrolledRelease, Enrolment, FilledWindow, Forecast, Windows};
 use fieldmark_ledger::tasks::{self, TaskView};
-use fieldmark_node_core::io::{Command, CommandError, SeriesCommand, SourceBudget};
-use fieldmark_node_core::series::feedback::{self, Enrolment, Joining};
+use fieldmark_node_core::io::{CommandError, SeriesCommand, SourceBudget};
+use fieldmark_node_core::series::feedback::{self, Joining};
 use fieldmark_node_core::served::{self, view};
 use fieldmark_node_core::{registry::blobs, series::contributor};
 use fieldmark_protocol::machine::{Read, StoreError};
@@ -23,7 +22,7 @@ use crate::services::handle::NodeHandle;
     post, path = "/challenges/{reference}/enrol", responses((status = OK, body = EnrolledRelease), Failure)
 )]
 pub(crate) async fn enrol(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(reference): Path<String>,
     Json(asked): Json<EnrolRelease>,
 ) -> Result<Json<EnrolledRelease>, Failure> {
@@ -52,7 +51,7 @@ pub(crate) async fn enrol(
         is_dry_run: true,
     };
     let task = view.id;
-    let enrol = |joining| handle.command(Command::Series(SeriesCommand::Enrol { task, joining }));
+    let enrol = |joining| handle.command(SeriesCommand::Enrol { task, joining });
     let Some((enrolment, opens_at_ms)) = enrol(joining.clone()).await?.value::<(Enrolment, u64)>() else {
         return Err(super::models::unexpected());
     };
@@ -97,12 +96,12 @@ pub(crate) async fn enrol(
 /// Leaves a feedback series. A report that has not been sent is withdrawn. Returns the remaining series and their windows.
 #[utoipa::path(delete, path = "/challenges/{reference}/enrol", responses((status = OK, body = Windows), Failure))]
 pub(crate) async fn leave(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(reference): Path<String>,
 ) -> Result<Json<Windows>, Failure> {
     let found = super::read(&handle, move |store| challenges::find(store, &reference)).await?;
     let stopped_reports = super::series::leave(&handle, found.task.id).await?;
-    let Json(mut remaining) = list(State(handle)).await?;
+    let Json(mut remaining) = list(handle).await?;
     remaining.stopped_reports = stopped_reports;
     Ok(Json(remaining))
 }
@@ -198,7 +197,7 @@ fn outlook(
 
 /// Lists the series that this node reports to, and what it contributed to each window, or why it did not.
 #[utoipa::path(get, path = "/windows", responses((status = OK, body = Windows), Failure))]
-pub(crate) async fn list(State(handle): State<NodeHandle>) -> Result<Json<Windows>, Failure> {
+pub(crate) async fn list(handle: NodeHandle) -> Result<Json<Windows>, Failure> {
     super::read(&handle, |store| {
         let mut windows = Vec::new();
         for view in tasks::tasks(store)? {

@@ -2,7 +2,7 @@
 
 use axum::body::{Body, to_bytes};
 use axum::http::HeaderMap;
-use fieldmark_node_core::io::{Command, RegistryCommand};
+use fieldmark_node_core::io::RegistryCommand;
 use fieldmark_package::inspect::gguf::example::Example;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::release::{Artifact, Release};
@@ -91,10 +91,7 @@ impl Fixture {
             parent,
             ..Release::example().with_name("m", version)
         };
-        let reply = self
-            .node
-            .command(Command::Registry(RegistryCommand::Publish(release)))
-            .await;
+        let reply = self.node.command(RegistryCommand::Publish(release)).await;
         crate::http::api::models::recorded(reply.unwrap()).unwrap()
     }
 
@@ -269,10 +266,10 @@ async fn names_and_revisions_resolve_as_in_pull() {
     }
     let reason = "wrong\nlabels é".to_owned();
     hub.node
-        .command(Command::Registry(RegistryCommand::Withdraw {
+        .command(RegistryCommand::Withdraw {
             release: second,
             reason,
-        }))
+        })
         .await
         .unwrap();
     assert_eq!(hub.get("/api/models/AUTHOR/m").await.json()["sha"], commit(first));

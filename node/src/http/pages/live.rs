@@ -7,11 +7,11 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::sse::{Event as Message, KeepAlive, Sse};
+use axum::response::{IntoResponse as _, Response};
 use fieldmark_node_core::io::Event;
-use futures::stream::{self, Stream};
+use futures::stream;
 use tokio::sync::Semaphore;
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
@@ -60,40 +60,25 @@ const OF_CAMPAIGNS: [&str; 7] = [
     "challenge",
 ];
 
-type Messages = Sse<
-    axum::response::sse::KeepAliveStream<
-        std::pin::Pin<Box<dyn Stream<Item = Result<Message, Infallible>> + Send>>,
-    >,
->;
-
 /// `GET /models/{id}/live`
-pub(crate) async fn model(
-    State(handle): State<NodeHandle>,
-    Path(id): Path<String>,
-) -> Result<Messages, Failure> {
+pub(crate) async fn model(handle: NodeHandle, Path(id): Path<String>) -> Result<Response, Failure> {
     read(&handle, move |store| models::resolve_public(store, &id)).await?;
     changes(handle.subscribe(), &OF_MODELS)
 }
 
 /// `GET /challenges/{id}/live`
-pub(crate) async fn challenge(
-    State(handle): State<NodeHandle>,
-    Path(id): Path<String>,
-) -> Result<Messages, Failure> {
+pub(crate) async fn challenge(handle: NodeHandle, Path(id): Path<String>) -> Result<Response, Failure> {
     read(&handle, move |store| challenges::find(store, &id).map(drop)).await?;
     changes(handle.subscribe(), &OF_CHALLENGES)
 }
 
 /// `GET /campaigns/{id}/live`
-pub(crate) async fn campaign(
-    State(handle): State<NodeHandle>,
-    Path(id): Path<String>,
-) -> Result<Messages, Failure> {
+pub(crate) async fn campaign(handle: NodeHandle, Path(id): Path<String>) -> Result<Response, Failure> {
     read(&handle, move |store| campaigns::find(store, &id).map(drop)).await?;
     changes(handle.subscribe(), &OF_CAMPAIGNS)
 }
 
-fn changes(receiver: Receiver<Event>, kinds: &'static [&'static str]) -> Result<Messages, Failure> {
+fn changes(receiver: Receiver<Event>, kinds: &'static [&'static str]) -> Result<Response, Failure> {
     let slot = READERS.try_acquire().map_err(|_| {
         let message = "too many clients are watching this node's pages; reload, or try again later";
         Failure::new(StatusCode::SERVICE_UNAVAILABLE, "busy", message)
@@ -117,13 +102,12 @@ fn changes(receiver: Receiver<Event>, kinds: &'static [&'static str]) -> Result<
             while receiver.try_recv().is_ok() {}
             Some((
                 // A message without data is none to a browser.
-                Ok(Message::default().event("changed").data("changed")),
+                Ok::<_, Infallible>(Message::default().event("changed").data("changed")),
                 (receiver, slot, true),
             ))
         },
     );
-    let stream: std::pin::Pin<Box<dyn Stream<Item = _> + Send>> = Box::pin(stream);
-    Ok(Sse::new(stream).keep_alive(KeepAlive::default()))
+    Ok(Sse::new(stream).keep_alive(KeepAlive::default()).into_response())
 }
 
 fn concerns(event: &Event, kinds: &[&str]) -> bool {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use fieldmark_ledger::catalogue::{self, ReleaseView};
-use fieldmark_node_core::io::{Command, Event, RegistryCommand, Reply};
+use fieldmark_node_core::io::{Event, RegistryCommand, Reply};
 use fieldmark_node_core::registry::blobs;
 use fieldmark_package::PackageError;
 use fieldmark_store::{BlobError, BlobHash, Collected};
@@ -52,10 +52,7 @@ fn full(error: &dyn std::fmt::Display) -> Failure {
 /// Which blobs are to be kept. Who removes others holds [`Runners::tidying`](crate::inference::runners::Runners::tidying) from
 /// before this question on.
 async fn kept(handle: &NodeHandle, at_once: bool) -> Result<BTreeSet<BlobHash>, Failure> {
-    match handle
-        .command(Command::Registry(RegistryCommand::Tidy { at_once }))
-        .await?
-    {
+    match handle.command(RegistryCommand::Tidy { at_once }).await? {
         Reply::Kept(kept) => Ok(kept.iter().map(|hash| BlobHash(*hash.as_bytes())).collect()),
         _ => Err(unexpected()),
     }
@@ -91,9 +88,7 @@ pub(crate) async fn prepare(handle: &NodeHandle, view: &ReleaseView) -> Result<(
         return Ok(());
     }
     if blobs::is_complete(&handle.store, &view.id)? {
-        handle
-            .command(Command::Registry(RegistryCommand::Lost { release: view.id }))
-            .await?;
+        handle.command(RegistryCommand::Lost { release: view.id }).await?;
     }
     let (now, me) = (crate::home::now_ms(), handle.home.identity.public());
     if let Some(refusal) = blobs::refusal(&handle.store, now, &me, &view.id)? {

@@ -5,7 +5,6 @@ use std::future::ready;
 use std::pin::pin;
 use std::sync::Arc;
 
-use axum::extract::State;
 use fieldmark_api::releases::{Publish, Published, Pull, Pulled, ReleasePreview};
 use fieldmark_api::runs::Inferred;
 use fieldmark_ledger::catalogue;
@@ -30,7 +29,7 @@ use crate::services::handle::NodeHandle;
 /// Publishes a package directory as a release.
 #[utoipa::path(post, path = "/releases", responses((status = OK, body = Published), Failure))]
 pub(crate) async fn publish(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Json(publish): Json<Publish>,
 ) -> Result<Json<Published>, Failure> {
     let plan = Plan::new(&handle, publish).await?;
@@ -61,19 +60,19 @@ pub(crate) async fn publish(
 /// `POST /releases` does the same, but a node of an earlier version would ignore `access` there and publish the weights.
 #[utoipa::path(post, path = "/restricted-releases", responses((status = OK, body = Published), Failure))]
 pub(crate) async fn publish_restricted(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Json(request): Json<Publish>,
 ) -> Result<Json<Published>, Failure> {
     if request.access.unwrap_or_default() == Access::Public {
         return Err(Failure::invalid("'access' must be \"request\" or \"feedback\""));
     }
-    Box::pin(publish(State(handle), Json(request))).await
+    Box::pin(publish(handle, Json(request))).await
 }
 
 /// Checks and runs a package as publishing does, but stores and signs nothing.
 #[utoipa::path(post, path = "/release-previews", responses((status = OK, body = ReleasePreview), Failure))]
 pub(crate) async fn preview(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Json(publish): Json<Publish>,
 ) -> Result<Json<ReleasePreview>, Failure> {
     let plan = Plan::new(&handle, publish).await?;
@@ -113,9 +112,7 @@ async fn import(handle: &NodeHandle, plan: &Plan) -> Result<(RecordId, Packed), 
     let signed = async {
         let packed = plan.apply(handle, packed).await?;
         let reply = handle
-            .command(Command::Registry(RegistryCommand::Publish(
-                packed.release.clone(),
-            )))
+            .command(RegistryCommand::Publish(packed.release.clone()))
             .await?;
         Ok((recorded(reply)?, packed))
     };
@@ -134,10 +131,7 @@ async fn import(handle: &NodeHandle, plan: &Plan) -> Result<(RecordId, Packed), 
 ///
 /// A model name resolves to its newest release, and refers to that release from then on.
 #[utoipa::path(post, path = "/pulls", responses((status = OK, body = Pulled), Failure))]
-pub(crate) async fn pull(
-    State(handle): State<NodeHandle>,
-    Json(pull): Json<Pull>,
-) -> Result<Json<Pulled>, Failure> {
+pub(crate) async fn pull(handle: NodeHandle, Json(pull): Json<Pull>) -> Result<Json<Pulled>, Failure> {
     let view = read(&handle, move |store| {
         let view = known(store, &catalogue::newest(store, &pull.release)?)?;
         let worse = fieldmark_node_core::series::campaigns::worse_than_parent(store, &view)?;
@@ -182,7 +176,7 @@ pub(crate) async fn fetch(handle: &NodeHandle, command: Command) -> Result<Reply
     post, path = "/releases/{reference}/sample", responses((status = OK, body = Inferred), Failure)
 )]
 pub(crate) async fn sample(
-    State(handle): State<NodeHandle>,
+    handle: NodeHandle,
     Path(reference): Path<String>,
 ) -> Result<Json<Inferred>, Failure> {
     let view = read(&handle, move |store| {

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use fieldmark_api::releases::Publish;
-use fieldmark_node_core::io::{Command, RegistryCommand};
+use fieldmark_node_core::io::RegistryCommand;
 use fieldmark_node_core::registry::publishing::{self, Intent, Terms};
 use fieldmark_package::{Package, Packed};
 use fieldmark_protocol::release::{Access, MIRRORS_MAX, Release};
@@ -94,9 +94,7 @@ impl Plan {
         }
         let release = blocking(move || Ok(package.hash()?)).await?;
         handle
-            .command(Command::Registry(RegistryCommand::Restrict(
-                self.with_terms(release),
-            )))
+            .command(RegistryCommand::Restrict(self.with_terms(release)))
             .await?;
         Ok(())
     }
