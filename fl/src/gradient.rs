@@ -10,6 +10,8 @@
 //! where both values have one sign, and by no more than before where they have not, so √d steps in all. What floating-point
 //! numbers lose before is far below one step.
 
+use crate::cast::to_u32;
+
 /// Steps in one clip norm on the coarsest grid, which is that of tasks below version 8.
 pub const STEPS: u32 = 1_024;
 /// Most parameters of one gradient.
@@ -35,13 +37,8 @@ pub fn steps_for(length: u32) -> u32 {
 /// The bound of a report's norm in steps: `bound` × `records_max` clip norms, at least one clip norm and at most
 /// [`NORM_MAX`].
 #[must_use]
-#[expect(
-    clippy::cast_possible_truncation,
-    clippy::cast_sign_loss,
-    reason = "the cast saturates, and the result is clamped"
-)]
 pub fn norm_max(bound: f64, records_max: u32, steps: u32) -> u32 {
-    let norm = (bound * f64::from(records_max) * f64::from(steps)).round() as u32;
+    let norm = to_u32((bound * f64::from(records_max) * f64::from(steps)).round());
     norm.min(NORM_MAX).max(steps)
 }
 

@@ -19,6 +19,7 @@ pub mod audit;
 pub mod board;
 pub mod bradley_terry;
 pub mod budget;
+pub mod cast;
 pub mod corrupt;
 pub mod coverage;
 pub mod drift;

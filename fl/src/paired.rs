@@ -14,6 +14,7 @@
 mod sums;
 
 use self::sums::{Centred, Explained, Sums};
+use crate::cast::to_usize;
 use crate::normal::{Z95, upper_quantile};
 
 /// The chance to find a difference as large as the one seen, for which records are counted.
@@ -161,13 +162,8 @@ impl Answers {
 
     /// Rows so far.
     #[must_use]
-    #[expect(
-        clippy::cast_possible_truncation,
-        clippy::cast_sign_loss,
-        reason = "it is a count"
-    )]
     pub fn rows(&self) -> usize {
-        self.ones.sum() as usize
+        to_usize(self.ones.sum())
     }
 
     /// Source records with rows.

@@ -14,6 +14,7 @@
 //! Determinism: everything follows from the seed, by `libm` and a fixed table; Φ is interpolated
 //! with an error below 1e-6.
 
+use crate::cast::to_usize;
 use crate::normal::cdf;
 use crate::schema::{Details, RecordOutcome, ViewOutcome};
 use libm::{cos, exp, log, sin, sqrt};
@@ -315,12 +316,7 @@ impl PhiTable {
 
     fn at(&self, x: f64) -> f64 {
         let position = ((x + Self::REACH) * Self::STEPS_PER_UNIT).clamp(0.0, 8191.0);
-        #[expect(
-            clippy::cast_possible_truncation,
-            clippy::cast_sign_loss,
-            reason = "clamped to 0..=8191"
-        )]
-        let below = position as usize;
+        let below = to_usize(position);
         match self.0.get(below..).and_then(<[f64]>::first_chunk::<2>) {
             Some([low, high]) => low + (high - low) * (position - below as f64),
             None => 1.0,

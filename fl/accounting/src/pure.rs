@@ -5,6 +5,7 @@
 //! δ(ε) is a binomial sum. It is exact for binary randomised response and for discrete Laplace noise
 //! on a query of sensitivity 1, whose losses take only the values ±ε₀.
 
+use fieldmark_fl::cast::to_u64;
 use libm::{exp, log, tanh};
 
 use super::hockey::least_epsilon;
@@ -43,7 +44,7 @@ pub(crate) fn basic_epsilon(parts: impl IntoIterator<Item = (f64, u64)>) -> f64 
 /// the number of successes of the first.
 fn binomial(epsilon0: f64, count: u64) -> (u64, Vec<f64>) {
     let chance = (1.0 + tanh(epsilon0 / 2.0)) / 2.0;
-    let mode = floor_to(count as f64 * chance, count);
+    let mode = to_u64(count as f64 * chance).min(count);
     let odds = exp(epsilon0);
     let mut below = Vec::new();
     let (mut at, mut weight) = (mode, 1.0);
@@ -62,16 +63,6 @@ fn binomial(epsilon0: f64, count: u64) -> (u64, Vec<f64>) {
         below.push(weight);
     }
     (first, below)
-}
-
-/// The integer below, between 0 and `most`.
-#[expect(
-    clippy::cast_possible_truncation,
-    clippy::cast_sign_loss,
-    reason = "clamped to the range of the type"
-)]
-fn floor_to(value: f64, most: u64) -> u64 {
-    (value.max(0.0) as u64).min(most)
 }
 
 /// ε after each record is in a Poisson sample, or a sample of fixed size, with probability `rate`:

@@ -4,6 +4,7 @@
 //! by α. A release that is ρ-zCDP has a Rényi loss of αρ at every order, so its charge is the same
 //! number in both.
 
+use crate::cast::to_u64;
 use crate::privacy::{Delta, Epsilon, Rho, rho_limit};
 use libm::{log, log1p};
 use std::fmt;
@@ -34,7 +35,7 @@ impl Order {
     pub fn new(value: f64) -> Result<Self, OrderError> {
         let units = libm::round(value * ORDER_UNIT as f64);
         if units >= 0.0 {
-            Self::from_units(whole(units)).map_err(|_| OrderError { found: value })
+            Self::from_units(to_u64(units)).map_err(|_| OrderError { found: value })
         } else {
             Err(OrderError { found: value })
         }
@@ -90,7 +91,7 @@ impl Accounting {
                 let left = (epsilon.value() - conversion(order, delta)) / order.value();
                 // A margin over the rounding of the terms.
                 let margin = 16.0 * f64::EPSILON * (epsilon.value() + conversion(order, delta).abs());
-                Rho::from_units(whole(((left - margin) * RHO_UNIT).max(0.0)))
+                Rho::from_units(to_u64(((left - margin) * RHO_UNIT).max(0.0)))
             }
         }
     }
@@ -128,16 +129,6 @@ impl fmt::Display for Accounting {
 fn conversion(order: Order, delta: Delta) -> f64 {
     let alpha = order.value();
     log1p(-1.0 / alpha) - (log(delta.value()) + log(alpha)) / (alpha - 1.0)
-}
-
-/// A number in 0..2⁶⁴ without its fraction.
-#[expect(
-    clippy::cast_possible_truncation,
-    clippy::cast_sign_loss,
-    reason = "the caller holds the number in the range; the cast saturates"
-)]
-fn whole(number: f64) -> u64 {
-    number as u64
 }
 
 #[cfg(test)]

@@ -15,6 +15,7 @@
 mod compression;
 
 use super::{CorruptError, RecordKey, Stream, level};
+use crate::cast::to_usize;
 
 /// Largest width and height.
 pub const SIDE_MAX: usize = 16_384;
@@ -234,12 +235,7 @@ fn blur(pixels: &mut [f32], width: usize, height: usize, reach: f32) {
 }
 
 fn smoothed(line: &[f32], reach: f32) -> Vec<f32> {
-    #[expect(
-        clippy::cast_possible_truncation,
-        clippy::cast_sign_loss,
-        reason = "positive and below 16384"
-    )]
-    let whole = reach as usize;
+    let whole = to_usize(reach.into());
     let at = |centre: usize| {
         let first = centre.saturating_sub(whole);
         let near = line.iter().enumerate().take(centre + whole + 1).skip(first);
@@ -255,13 +251,7 @@ fn smoothed(line: &[f32], reach: f32) -> Vec<f32> {
 
 /// A random stretch of a side, `part` of its length but at least one pixel.
 fn span(side: usize, part: f32, stream: &mut Stream) -> std::ops::Range<usize> {
-    #[expect(
-        clippy::cast_possible_truncation,
-        clippy::cast_sign_loss,
-        clippy::cast_precision_loss,
-        reason = "sides are at most 16384"
-    )]
-    let length = ((side as f32 * part + 0.5) as usize).clamp(1, side);
+    let length = to_usize((side as f32 * part + 0.5).into()).clamp(1, side);
     let room = side - length + 1;
     let start = (usize::from(stream.next_u16()) * room) >> 16;
     start..start + length

@@ -19,6 +19,7 @@ use thiserror::Error;
 
 use super::median::{NoisyMedian, ROUND_NUMBERS, round_number};
 use super::{Calibration, Distribution, Sample};
+use crate::cast::to_u64;
 use crate::noise::{DiscreteGaussian, NoiseError, Ratio};
 use crate::privacy::{Delta, Epsilon, PrivacyError, Rho, calibrate_rho, rho_limit};
 
@@ -252,13 +253,8 @@ impl NoisyBins {
 }
 
 /// The nearest whole number, zero at least.
-#[expect(
-    clippy::cast_possible_truncation,
-    clippy::cast_sign_loss,
-    reason = "rounded first, and float casts saturate"
-)]
 pub(super) fn whole(value: f64) -> u64 {
-    libm::round(value) as u64
+    to_u64(libm::round(value))
 }
 
 #[cfg(test)]

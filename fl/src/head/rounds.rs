@@ -12,6 +12,7 @@
 use super::kernel::{add_scaled, dot, norm, scale};
 use super::model::{BIAS_INPUT, Model, Row, Target};
 use super::{Example, Linear, Objective, finite};
+use crate::cast::to_u64;
 use crate::gradient::{GradientSum, Shape};
 use crate::privacy::{Delta, Epsilon, PrivacyError, Rho, calibrate_rho, rho_limit};
 use crate::training::{Recipe, Training};
@@ -38,12 +39,7 @@ pub fn noise(
     if rounds <= 1 {
         return Ok(vec![within(limit)?]);
     }
-    #[expect(
-        clippy::cast_possible_truncation,
-        clippy::cast_sign_loss,
-        reason = "the cast saturates, and NaN becomes 0"
-    )]
-    let first = ((limit as f64 * sums_share) as u64).min(limit);
+    let first = to_u64(limit as f64 * sums_share).min(limit);
     let (sums, gradients) = (within(first)?, within((limit - first) / u64::from(rounds - 1))?);
     let of_round = |round| if round == 0 { sums } else { gradients };
     Ok((0..rounds).map(of_round).collect())

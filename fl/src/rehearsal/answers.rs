@@ -3,6 +3,7 @@
 use super::draw::{below, uniform};
 use super::moments::{Totals, released_mean};
 use super::{Rehearsed, Site};
+use crate::cast::to_usize;
 use crate::schema::{EntryKind, MeasureError, RecordOutcome, Schema, pairs_of};
 use libm::{log, pow, sqrt};
 use rand_chacha::ChaCha8Rng;
@@ -199,7 +200,7 @@ impl Answers {
         let (mut taken, mut part_before) = (0, 0.0);
         for ((group, left), part) in self.groups.iter().zip(left).zip(&pool.parts) {
             part_before += part;
-            let until = whole(f64::from(records) * part_before);
+            let until = to_usize(libm::round(f64::from(records) * part_before));
             for _ in taken..until {
                 let again = || group.records.get(below(group.records.len(), rng)).copied();
                 if let Some(record) = left.pop().or_else(again) {
@@ -251,17 +252,6 @@ impl Answers {
         let sum: u32 = (0..schema.params().slices).filter_map(cell).sum();
         f64::from(sum) / f64::from(schema.score_steps()) / schema.slices() as f64
     }
-}
-
-/// The nearest whole number of records.
-fn whole(records: f64) -> usize {
-    #[expect(
-        clippy::cast_possible_truncation,
-        clippy::cast_sign_loss,
-        reason = "float casts saturate"
-    )]
-    let whole = libm::round(records) as usize;
-    whole
 }
 
 fn shuffled(records: &[usize], rng: &mut ChaCha8Rng) -> Vec<usize> {

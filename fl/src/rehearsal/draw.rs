@@ -3,6 +3,7 @@
 use super::answers::Pool;
 use super::population::Population;
 use super::{NoiseSampler, Rehearsed, Site};
+use crate::cast::to_u32;
 use crate::schema::{CONFIDENCE_MAX, EntryKind, MeasureError, Measurement, SQUARE_STEPS};
 use rand_chacha::ChaCha8Rng;
 use rand_core::Rng;
@@ -301,13 +302,7 @@ impl<'r> Views<'r> {
 
 /// A uniform 32-bit number lies below it with this chance.
 fn threshold(chance: f64) -> u32 {
-    #[expect(
-        clippy::cast_possible_truncation,
-        clippy::cast_sign_loss,
-        reason = "float casts saturate"
-    )]
-    let threshold = (chance * 4_294_967_296.0) as u32;
-    threshold
+    to_u32(chance * 4_294_967_296.0)
 }
 
 /// A uniform number in 0..1.

@@ -8,6 +8,7 @@
 
 use super::draw::uniform;
 use super::{RATE_MARGIN, Rehearsed, Site};
+use crate::cast::to_u64;
 use crate::normal::{cdf, quantile};
 use crate::registry::{Kind, Layout, Observation, Setting, default_edges, quantile_edges};
 use crate::schema::EntryKind;
@@ -231,11 +232,6 @@ impl<'r> Population<'r> {
     }
 
     /// Draws a site's records and adds them to its report.
-    #[expect(
-        clippy::cast_possible_truncation,
-        clippy::cast_sign_loss,
-        reason = "sums of whole numbers"
-    )]
     pub(super) fn draw(&mut self, site: &Site, report: &mut [u64], rng: &mut ChaCha8Rng) {
         let Rehearsed { schema, assumed, .. } = self.rehearsed;
         let mut counts = vec![0_u32; schema.models() * schema.slices() * POINTS];
@@ -264,6 +260,6 @@ impl<'r> Population<'r> {
         report
             .iter_mut()
             .zip(sums)
-            .for_each(|(value, sum)| *value += sum as u64);
+            .for_each(|(value, sum)| *value += to_u64(sum));
     }
 }

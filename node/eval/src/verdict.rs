@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use fieldmark_fl::cast::to_u64;
 use fieldmark_fl::paired::{Answers, Difference};
 use fieldmark_results::{Baseline, Compared, Evaluated, LocalScores, Overall};
 use fieldmark_scorers::{ABSOLUTE_ERROR, ACCURACY, Target};
@@ -257,12 +258,7 @@ pub(crate) fn comparisons(
             true => (second, first, difference(second, first)?),
             false => (first, second, found),
         };
-        #[expect(
-            clippy::cast_possible_truncation,
-            clippy::cast_sign_loss,
-            reason = "positive, and saturates"
-        )]
-        let needed = found.records_needed.map(|needed| needed.ceil() as u64);
+        let needed = found.records_needed.map(|needed| to_u64(needed.ceil()));
         Some(Compared {
             better: better as u64,
             worse: worse as u64,

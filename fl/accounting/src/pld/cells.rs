@@ -6,6 +6,7 @@
     reason = "lengths are at most CELLS_MAX or POINTS_MAX"
 )]
 
+use fieldmark_fl::cast::to_usize;
 use libm::{ceil, exp, floor, round};
 
 use super::Direction;
@@ -76,7 +77,7 @@ impl Cells {
         if high - low > CELLS_MAX {
             return None;
         }
-        let (first, count) = (to_index(low), to_length(high - low));
+        let (first, count) = (to_index(low), to_usize(high - low));
         let bounds = (0..=count).map(|k| (first + k as i64) as f64 * step);
         let mut inside: Vec<Both> = pair
             .masses(bounds)
@@ -194,13 +195,4 @@ impl Cells {
 )]
 fn to_index(value: f64) -> i64 {
     value as i64
-}
-
-#[expect(
-    clippy::cast_possible_truncation,
-    clippy::cast_sign_loss,
-    reason = "between 0 and CELLS_MAX"
-)]
-fn to_length(value: f64) -> usize {
-    value as usize
 }

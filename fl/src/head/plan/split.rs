@@ -1,5 +1,6 @@
 //! Dividing records among companies with different label mixes.
 
+use crate::cast::to_usize;
 use crate::head::{Example, Label};
 use crate::synthetic::Draws;
 
@@ -135,11 +136,6 @@ pub(super) fn pick<'a, T>(items: &'a [T], draws: &mut Draws) -> Option<&'a T> {
     items.get(below(items.len(), draws))
 }
 
-#[expect(
-    clippy::cast_possible_truncation,
-    clippy::cast_sign_loss,
-    reason = "the product is between 0 and the bound"
-)]
 fn below(bound: usize, draws: &mut Draws) -> usize {
-    ((draws.uniform() * bound as f64) as usize).min(bound.saturating_sub(1))
+    to_usize(draws.uniform() * bound as f64).min(bound.saturating_sub(1))
 }

@@ -3,6 +3,7 @@
 use super::super::block::{Block, ExtraTable, STEPS, SUM_STEPS};
 use super::super::outcome::{Details, ViewOutcome};
 use super::super::{LOG_LOSS_MAX, Schema, Statistic};
+use crate::cast::{to_u64, to_usize};
 
 impl Schema {
     /// Adds a record's views to the sums of the ranking metric.
@@ -118,21 +119,11 @@ fn cell_of(table: ExtraTable, details: &Details, view: &ViewOutcome, cells: usiz
 }
 
 /// A number in 0..1 (clamped) in steps, rounded half up.
-#[expect(
-    clippy::cast_possible_truncation,
-    clippy::cast_sign_loss,
-    reason = "clamped to the steps; what is not a number saturates to zero"
-)]
 pub(crate) fn steps_of(value: f64, steps: u32) -> u64 {
-    libm::floor(value.clamp(0.0, 1.0) * f64::from(steps) + 0.5) as u64
+    to_u64(value.clamp(0.0, 1.0) * f64::from(steps) + 0.5)
 }
 
 /// The bin of a number in 0..1, the last one closed.
-#[expect(
-    clippy::cast_possible_truncation,
-    clippy::cast_sign_loss,
-    reason = "clamped to the bins; what is not a number saturates to zero"
-)]
 pub(crate) fn bin_of(value: f64, bins: usize) -> usize {
-    (libm::floor(value.clamp(0.0, 1.0) * bins as f64) as usize).min(bins.saturating_sub(1))
+    to_usize(value.clamp(0.0, 1.0) * bins as f64).min(bins.saturating_sub(1))
 }

@@ -1,5 +1,6 @@
 //! From a task's fields to the parameters of `fl`, and the check that they belong together.
 
+use fieldmark_fl::cast::to_u64;
 use fieldmark_fl::gradient;
 use fieldmark_fl::privacy::{self, Delta, Epsilon, PrivacyError, Relation, Rho};
 use fieldmark_fl::registry::Ranked;
@@ -167,12 +168,7 @@ pub fn promise(
     l2_squared: u64,
     releases: u32,
 ) -> Result<Privacy, PrivacyError> {
-    #[expect(
-        clippy::cast_possible_truncation,
-        clippy::cast_sign_loss,
-        reason = "checked to be small and positive"
-    )]
-    let whole = |number: f64| number.round() as u64;
+    let whole = |number: f64| to_u64(number.round());
     let mut privacy = Privacy {
         epsilon_micro: whole(Epsilon::new(epsilon)?.value() * 1e6),
         delta_pico: whole(Delta::new(delta)?.value() * 1e12),

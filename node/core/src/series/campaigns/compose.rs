@@ -1,5 +1,6 @@
 //! From what an author decides to the campaign that is signed: bounds, noise and the first round follow.
 
+use fieldmark_fl::cast::to_u64;
 use fieldmark_fl::gradient::{self, INLINE_LENGTH_MAX, LENGTH_MAX, NORM_MAX};
 use fieldmark_fl::head;
 use fieldmark_fl::privacy::{self, Delta, Epsilon, PrivacyError, Rho};
@@ -267,11 +268,6 @@ pub fn norm_max(records_max: u32, steps: u32) -> u32 {
     gradient::norm_max(NORM, records_max, steps)
 }
 
-#[expect(
-    clippy::cast_possible_truncation,
-    clippy::cast_sign_loss,
-    reason = "rounded; what is negative or too large is refused where it is signed"
-)]
 fn whole(value: f64) -> u64 {
-    value.round() as u64
+    to_u64(value.round())
 }

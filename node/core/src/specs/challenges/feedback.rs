@@ -1,5 +1,6 @@
 //! A feedback series in a challenge's specification.
 
+use fieldmark_fl::cast::to_u32;
 use fieldmark_protocol::task::{FIELD_SLICE, PERIOD_MS, Recurrence, ScoreKind, SuppliedScore};
 
 use super::{ChallengeSpec, Draft, FeedbackSpec, SpecError};
@@ -9,12 +10,7 @@ const RATING: &str = "rating";
 
 /// How the window recurs, in a task, which checks the bounds.
 pub(super) fn recurrence(spec: &FeedbackSpec) -> Recurrence {
-    #[expect(
-        clippy::cast_possible_truncation,
-        clippy::cast_sign_loss,
-        reason = "clamped to 0 to 2000000; NaN becomes 0, which the task refuses"
-    )]
-    let rate_ppm = (spec.rate.clamp(0.0, 2.0) * 1e6).round() as u32;
+    let rate_ppm = to_u32((spec.rate.clamp(0.0, 2.0) * 1e6).round());
     let delay = spec.label_delay.as_ref().and_then(|delay| delay.seconds());
     Recurrence {
         period_ms: spec.period_seconds.saturating_mul(1_000),

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use fieldmark_fl::cast::to_u64;
 use fieldmark_fl::metrics::guide;
 use fieldmark_fl::privacy::{self, Delta};
 use fieldmark_fl::rehearsal::{Answers, Assumed, Expected, NEEDED_CHANCE, Noise, Rehearsed, Site, least};
@@ -406,12 +407,7 @@ fn planned(rehearsed: &Rehearsed, sites: &[SiteSpec]) -> Result<PlannedSites, Sp
         late <= (1.0 - IN_TIME) * hours.len() as f64
     };
     let window = WINDOW_HOURS.iter().find(in_time).or(WINDOW_HOURS.last());
-    #[expect(
-        clippy::cast_possible_truncation,
-        clippy::cast_sign_loss,
-        reason = "a few usual lengths"
-    )]
-    let seconds = window.map(|hours| (hours * 3_600.0) as u64);
+    let seconds = window.map(|hours| to_u64(hours * 3_600.0));
     Ok(PlannedSites {
         sites: sites.len(),
         records: records(rehearsed),
@@ -453,12 +449,7 @@ fn row(rehearsed: &Rehearsed) -> Result<PlanRow, SpecError> {
 fn records_needed(rehearsed: &Rehearsed) -> Result<Option<u64>, SpecError> {
     let now = records(rehearsed) as f64;
     let times = |records: u64| records as f64 / now.max(1.0);
-    #[expect(
-        clippy::cast_possible_truncation,
-        clippy::cast_sign_loss,
-        reason = "float casts saturate"
-    )]
-    let most = (now * TIMES_MAX) as u64;
+    let most = to_u64(now * TIMES_MAX);
     least(most, |records| {
         Ok(is_separable(&rehearsed.expect_more(times(records), 1.0)?))
     })
