@@ -71,17 +71,17 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
     let (ordinary, workspace) = (workspace, &workspace.optimised());
     match &options.suite {
         Suite::Smoke { json } => smoke::run(workspace, &stages, *json),
-        Suite::Privacy(options) => programs::run(workspace, &programs::PRIVACY, options),
-        Suite::Aggregation(options) => programs::run(workspace, &programs::AGGREGATION, options),
+        Suite::Privacy(options) => programs::run(workspace, "privacy", options),
+        Suite::Aggregation(options) => programs::run(workspace, "aggregation", options),
         Suite::Search(options) => programs::search(workspace, options),
-        Suite::Verify(options) => programs::run(workspace, &programs::VERIFY, options),
+        Suite::Verify(options) => programs::run(workspace, "verify", options),
         Suite::Serving(options) => programs::serving(workspace, options),
         Suite::Private(options) => programs::private(workspace, options),
         // Its arithmetic is optimised in every build, and the demo is timed as `cargo xtask demo` builds it.
         Suite::Training(options) => training::run(ordinary, options),
         Suite::Evaluate(options) => evaluate::run(workspace, options),
         Suite::Blobs(options) => blobs::run(workspace, options),
-        Suite::Ranking(options) => programs::run(workspace, &programs::RANKING, options),
+        Suite::Ranking(options) => programs::run(workspace, "ranking", options),
         Suite::Network(options) => network::run(workspace, options),
     }
 }

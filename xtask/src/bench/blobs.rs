@@ -7,11 +7,12 @@
 //! the whole workspace, so that nothing is compiled for them alone.
 
 use std::path::PathBuf;
-use std::process::{Command, ExitCode};
+use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::Args;
 
+use super::programs::bench;
 use crate::process;
 use crate::workspace::{PROGRAMS, Workspace};
 
@@ -41,7 +42,7 @@ pub(crate) struct Options {
 /// When cargo cannot be started.
 pub(super) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> {
     let [mut near, restricted] = ["blobs", "restricted"].map(|name| {
-        let mut command = bench(workspace, name, options.json);
+        let mut command = bench(workspace, name);
         command
             .args(["--size-mib", &options.size_mib.to_string()])
             .args(["--runs", &options.runs.to_string()]);
@@ -51,24 +52,15 @@ pub(super) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
         near.arg("--dir").arg(dir);
     }
     workspace.build(PROGRAMS)?;
-    let [line, swarm] = ["line", "swarm"].map(|name| bench(workspace, name, options.json));
+    let [line, swarm] = ["line", "swarm"].map(|name| bench(workspace, name));
     let commands = match options.restricted {
         true => vec![restricted],
         false => vec![near, restricted, line, swarm],
     };
     for mut command in commands {
-        if !process::status(&mut command)?.success() {
+        if !process::status(command.args(options.json.then_some("--json")))?.success() {
             return Ok(ExitCode::FAILURE);
         }
     }
     Ok(ExitCode::SUCCESS)
-}
-
-fn bench(workspace: &Workspace, name: &str, as_json: bool) -> Command {
-    let mut command = workspace.cargo();
-    command
-        .args(["bench", "--quiet", "--locked", "--profile", "dev"])
-        .args(["--workspace", "--bench", name, "--"])
-        .args(as_json.then_some("--json"));
-    command
 }

@@ -10,6 +10,7 @@ use anyhow::Result;
 use clap::{Args, ValueEnum};
 use fieldmark_tests::LANGUAGE_MODELS;
 
+use super::programs::bench;
 use crate::process;
 use crate::setup::language_models;
 use crate::setup::packages::EVALUATION;
@@ -88,14 +89,6 @@ pub(super) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
     } else {
         ExitCode::FAILURE
     })
-}
-
-fn bench(workspace: &Workspace, name: &str) -> Command {
-    let mut command = workspace.cargo();
-    command
-        .args(["bench", "--quiet", "--locked", "--profile", "dev"])
-        .args(["--workspace", "--bench", name, "--"]);
-    command
 }
 
 fn ends_well(command: &mut Command, options: &Options) -> Result<bool> {

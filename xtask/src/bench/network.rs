@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::Args;
 
-use crate::process;
+use super::programs;
 use crate::workspace::{PROGRAMS, Workspace};
 
 /// What the measure is asked for.
@@ -26,15 +26,9 @@ pub(crate) struct Options {
 /// When the build fails.
 pub(super) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> {
     workspace.build(PROGRAMS)?;
-    let mut command = workspace.cargo();
-    command
-        .args(["bench", "--quiet", "--locked", "--profile", "dev"])
-        .args(["--workspace", "--bench", "network", "--"])
-        .args(["--seconds", &options.seconds.to_string()])
-        .args(options.json.then_some("--json"));
-    Ok(if process::status(&mut command)?.success() {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
-    })
+    let options = programs::Options {
+        json: options.json,
+        arguments: vec!["--seconds".to_owned(), options.seconds.to_string()],
+    };
+    programs::run(workspace, "network", &options)
 }

@@ -12,34 +12,6 @@ use crate::setup::language_models;
 use crate::setup::packages::EVALUATION;
 use crate::workspace::{PROGRAMS, Workspace};
 
-/// A bench program.
-#[derive(Debug)]
-pub(super) struct Program {
-    bench: &'static str,
-}
-
-/// Accountants and samplers.
-pub(super) const PRIVACY: Program = Program { bench: "privacy" };
-/// A committee under load.
-pub(super) const AGGREGATION: Program = Program { bench: "aggregation" };
-/// Private records, one at a time.
-const PRIVATE: Program = Program { bench: "private" };
-/// Trusted mode beside `evaluate`.
-const TRUSTED: Program = Program { bench: "trusted" };
-/// Heads trained on BANKING77.
-pub(super) const TRAINING: Program = Program { bench: "training" };
-/// Rankings and boards.
-pub(super) const RANKING: Program = Program { bench: "ranking" };
-/// The search index.
-const SEARCH: Program = Program { bench: "search" };
-/// The proof of a long series.
-pub(super) const VERIFY: Program = Program { bench: "verify" };
-
-/// A server under load.
-pub(super) const SERVING: Program = Program { bench: "serving" };
-/// A forward without a server.
-const FORWARD: Program = Program { bench: "forward" };
-
 /// What a bench program is asked for.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
@@ -65,7 +37,7 @@ pub(crate) struct PrivateOptions {
 pub(super) fn serving(workspace: &Workspace, options: &Options) -> Result<ExitCode> {
     workspace.build(PROGRAMS)?;
     let model = workspace.root().join("tests/fixtures/reference/layer/model.pt");
-    let forward = process::capture(bench(workspace, &FORWARD).arg(model))?;
+    let forward = process::capture(bench(workspace, "forward").arg(model))?;
     let arguments = [
         vec!["--forward-us".to_owned(), forward],
         options.arguments.clone(),
@@ -75,7 +47,7 @@ pub(super) fn serving(workspace: &Workspace, options: &Options) -> Result<ExitCo
         json: options.json,
         arguments,
     };
-    let mut command = bench(workspace, &SERVING);
+    let mut command = bench(workspace, "serving");
     run_command(command.envs(language_models::variables()?), &options)
 }
 
@@ -83,7 +55,7 @@ pub(super) fn serving(workspace: &Workspace, options: &Options) -> Result<ExitCo
 pub(super) fn private(workspace: &Workspace, options: &PrivateOptions) -> Result<ExitCode> {
     let packages = EVALUATION.ensure(workspace)?;
     workspace.build(PROGRAMS)?;
-    let (mut isolated, mut trusted) = (bench(workspace, &PRIVATE), bench(workspace, &TRUSTED));
+    let (mut isolated, mut trusted) = (bench(workspace, "private"), bench(workspace, "trusted"));
     if let Some(folder) = &options.distilbert {
         trusted.arg("--distilbert").arg(path::absolute(folder)?);
     }
@@ -99,20 +71,21 @@ pub(super) fn private(workspace: &Workspace, options: &PrivateOptions) -> Result
 /// Builds the launcher, without which a node's handle cannot be made, and measures searches.
 pub(super) fn search(workspace: &Workspace, options: &Options) -> Result<ExitCode> {
     workspace.build_programs(&["fieldmark-launcher"])?;
-    run(workspace, &SEARCH, options)
+    run(workspace, "search", options)
 }
 
-fn bench(workspace: &Workspace, program: &Program) -> Command {
+/// The command that builds and runs a bench program.
+pub(super) fn bench(workspace: &Workspace, program: &str) -> Command {
     let mut command = workspace.cargo();
     command
         .args(["bench", "--quiet", "--locked", "--profile", "dev"])
         // With the features that everything is built with already.
-        .args(["--workspace", "--bench", program.bench, "--"]);
+        .args(["--workspace", "--bench", program, "--"]);
     command
 }
 
 /// Builds and runs a program; what it prints is its own.
-pub(super) fn run(workspace: &Workspace, program: &Program, options: &Options) -> Result<ExitCode> {
+pub(super) fn run(workspace: &Workspace, program: &str, options: &Options) -> Result<ExitCode> {
     run_command(&mut bench(workspace, program), options)
 }
 

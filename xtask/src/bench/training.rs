@@ -67,7 +67,7 @@ pub(super) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
         json: options.program.json,
         arguments: own.chain(options.program.arguments.iter().cloned()).collect(),
     };
-    let done = programs::run(workspace, &programs::TRAINING, &measured)?;
+    let done = programs::run(workspace, "training", &measured)?;
 
     let mut command = Command::new(program);
     command
