@@ -113,3 +113,19 @@ fn further(peer: fieldmark_protocol::PublicKey, number: u64, body: wire::rpc_req
         data: of_request(body),
     }
 }
+
+/// The record that a message announces.
+fn announced(data: &[u8]) -> Option<wire::SignedRecord> {
+    match wire::Announcement::decode(data).ok()?.body? {
+        wire::announcement::Body::Record(record) => Some(record),
+        _ => None,
+    }
+}
+
+/// Changes an encoded message in place, unless it cannot be decoded.
+fn edit<M: Message + Default>(data: &mut Vec<u8>, change: impl FnOnce(&mut M)) {
+    if let Ok(mut message) = M::decode(data.as_slice()) {
+        change(&mut message);
+        *data = message.encode_to_vec();
+    }
+}

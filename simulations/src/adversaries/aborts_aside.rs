@@ -17,7 +17,7 @@ use fieldmark_protocol::wire::{announcement, rpc_response};
 use fieldmark_protocol::{Kind, PublicKey, Record, wire};
 use prost::Message;
 
-use super::{Adversary, Scene};
+use super::{Adversary, Scene, announced, edit};
 use crate::disk::NOISY;
 
 /// How long contributors have the abort before the share follows.
@@ -51,27 +51,19 @@ impl AbortsAside {
     }
 
     /// What its node may hear of an input.
-    fn heard(&mut self, input: Input) -> Option<Input> {
-        match input {
-            Input::Gossip { ref data, .. } => match announced(data) {
-                Some(record) if self.hides(&record) => None,
-                _ => Some(input),
-            },
-            Input::Response {
-                request,
-                result: Ok(data),
-            } => {
-                let mut response = wire::RpcResponse::decode(data.as_slice()).unwrap_or_default();
-                let Some(rpc_response::Body::Records(records)) = &mut response.body else {
-                    let result = Ok(data);
-                    return Some(Input::Response { request, result });
-                };
-                records.records.retain(|record| !self.hides(record));
-                let result = Ok(response.encode_to_vec());
-                Some(Input::Response { request, result })
+    fn heard(&mut self, mut input: Input) -> Option<Input> {
+        match &mut input {
+            Input::Gossip { data, .. } if announced(data).is_some_and(|record| self.hides(&record)) => {
+                return None;
             }
-            other => Some(other),
+            Input::Response { result: Ok(data), .. } => edit(data, |response: &mut wire::RpcResponse| {
+                if let Some(rpc_response::Body::Records(records)) = &mut response.body {
+                    records.records.retain(|record| !self.hides(record));
+                }
+            }),
+            _ => {}
         }
+        Some(input)
     }
 
     /// The abort, once only its own promise is missing.
@@ -179,13 +171,5 @@ impl Adversary for AbortsAside {
             }
             _ => vec![output],
         }
-    }
-}
-
-/// The record that a message announces.
-fn announced(data: &[u8]) -> Option<wire::SignedRecord> {
-    match wire::Announcement::decode(data).ok()?.body? {
-        announcement::Body::Record(record) => Some(record),
-        _ => None,
     }
 }

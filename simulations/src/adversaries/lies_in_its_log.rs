@@ -11,9 +11,8 @@ use fieldmark_node_core::io::{Input, Output};
 use fieldmark_protocol::aggregation::{Aggregate, AggregateShare, Share, Transcript};
 use fieldmark_protocol::wire::{announcement, rpc_request, rpc_response};
 use fieldmark_protocol::{Kind, PublicKey, Record, RecordId, SecretKey, wire};
-use prost::Message;
 
-use super::{Adversary, Scene};
+use super::{Adversary, Scene, announced, edit};
 use crate::participant::Participant;
 
 /// The lie: the payload to show in the place of this one.
@@ -121,103 +120,52 @@ impl LiesInItsLog {
         Record::check(record.clone()).is_ok_and(|record| record.header().log == self.log())
     }
 
-    /// A response as the world sees it.
-    fn response(&mut self, data: Vec<u8>) -> Vec<u8> {
-        let Ok(mut response) = wire::RpcResponse::decode(data.as_slice()) else {
-            return data;
-        };
+    /// Turns a response into what the world sees, or into what its node may hear.
+    fn response(&mut self, response: &mut wire::RpcResponse, outwards: bool) {
         match &mut response.body {
-            Some(rpc_response::Body::Records(records)) => {
-                for record in &mut records.records {
-                    self.show(record);
-                }
+            Some(rpc_response::Body::Records(records)) if outwards => {
+                records.records.iter_mut().for_each(|record| self.show(record));
             }
-            Some(rpc_response::Body::Frontier(frontier)) => self.turn(frontier, true),
-            _ => return data,
-        }
-        response.encode_to_vec()
-    }
-
-    /// A response as its node may hear it.
-    fn heard(&self, data: Vec<u8>) -> Vec<u8> {
-        let Ok(mut response) = wire::RpcResponse::decode(data.as_slice()) else {
-            return data;
-        };
-        match &mut response.body {
             Some(rpc_response::Body::Records(records)) => {
                 records.records.retain(|record| !self.is_own(record));
             }
-            Some(rpc_response::Body::Frontier(frontier)) => self.turn(frontier, false),
-            _ => return data,
+            Some(rpc_response::Body::Frontier(frontier)) => self.turn(frontier, outwards),
+            _ => {}
         }
-        response.encode_to_vec()
     }
 
-    /// A request with its own head turned round, if it is a frontier.
-    fn frontier(&self, data: Vec<u8>, outwards: bool) -> Vec<u8> {
-        let Ok(mut request) = wire::RpcRequest::decode(data.as_slice()) else {
-            return data;
-        };
-        let Some(rpc_request::Body::Frontier(frontier)) = &mut request.body else {
-            return data;
-        };
-        self.turn(frontier, outwards);
-        request.encode_to_vec()
+    /// The same for a request.
+    fn request(&self, request: &mut wire::RpcRequest, outwards: bool) {
+        if let Some(rpc_request::Body::Frontier(frontier)) = &mut request.body {
+            self.turn(frontier, outwards);
+        }
     }
 }
 
 impl Adversary for LiesInItsLog {
-    fn hears(&mut self, _scene: &mut Scene<'_>, input: Input) -> (Option<Input>, Vec<Output>) {
-        let heard = match input {
-            Input::Gossip { ref data, .. } => {
-                let announced = wire::Announcement::decode(data.as_slice())
-                    .ok()
-                    .and_then(|a| a.body);
-                let own =
-                    matches!(announced, Some(announcement::Body::Record(record)) if self.is_own(&record));
-                if own {
-                    return (None, Vec::new());
-                }
-                input
+    fn hears(&mut self, _scene: &mut Scene<'_>, mut input: Input) -> (Option<Input>, Vec<Output>) {
+        match &mut input {
+            Input::Gossip { data, .. } if announced(data).is_some_and(|record| self.is_own(&record)) => {
+                return (None, Vec::new());
             }
-            Input::Request { peer, inbound, data } => Input::Request {
-                peer,
-                inbound,
-                data: self.frontier(data, false),
-            },
-            Input::Response { request, result } => Input::Response {
-                request,
-                result: result.map(|data| self.heard(data)),
-            },
-            other => other,
-        };
-        (Some(heard), Vec::new())
+            Input::Request { data, .. } => edit(data, |request| self.request(request, false)),
+            Input::Response { result: Ok(data), .. } => edit(data, |response| self.response(response, false)),
+            _ => {}
+        }
+        (Some(input), Vec::new())
     }
 
-    fn says(&mut self, _scene: &mut Scene<'_>, output: Output) -> Vec<Output> {
-        let said = match output {
-            Output::Broadcast { topic, data } => {
-                let mut announced = wire::Announcement::decode(data.as_slice()).unwrap_or_default();
-                match &mut announced.body {
-                    Some(announcement::Body::Record(record)) => {
-                        self.show(record);
-                        let data = announced.encode_to_vec();
-                        Output::Broadcast { topic, data }
-                    }
-                    _ => Output::Broadcast { topic, data },
+    fn says(&mut self, _scene: &mut Scene<'_>, mut output: Output) -> Vec<Output> {
+        match &mut output {
+            Output::Broadcast { data, .. } => edit(data, |message: &mut wire::Announcement| {
+                if let Some(announcement::Body::Record(record)) = &mut message.body {
+                    self.show(record);
                 }
-            }
-            Output::Respond { inbound, data } => Output::Respond {
-                inbound,
-                data: self.response(data),
-            },
-            Output::Send { peer, request, data } => Output::Send {
-                peer,
-                request,
-                data: self.frontier(data, true),
-            },
-            other => other,
-        };
-        vec![said]
+            }),
+            Output::Respond { data, .. } => edit(data, |response| self.response(response, true)),
+            Output::Send { data, .. } => edit(data, |request| self.request(request, true)),
+            _ => {}
+        }
+        vec![output]
     }
 }

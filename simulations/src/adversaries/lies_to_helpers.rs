@@ -74,31 +74,17 @@ impl Adversary for SecondKey {
 pub(super) struct TwoStories;
 
 impl Adversary for TwoStories {
-    fn says(&mut self, scene: &mut Scene<'_>, output: Output) -> Vec<Output> {
-        let Output::Send {
-            peer,
-            request: id,
-            data,
-        } = &output
-        else {
-            return vec![output];
-        };
-        let Some(rpc_request::Body::Conclude(mut conclusion)) = request(data) else {
-            return vec![output];
-        };
-        let last = helpers(scene.task(&conclusion.task).as_ref()).pop();
-        if last != Some(*peer) {
-            return vec![output];
-        }
-        if let Some(report_id) = conclusion.report_ids.pop() {
+    fn says(&mut self, scene: &mut Scene<'_>, mut output: Output) -> Vec<Output> {
+        if let Output::Send { peer, data, .. } = &mut output
+            && let Some(rpc_request::Body::Conclude(mut conclusion)) = request(data)
+            && helpers(scene.task(&conclusion.task).as_ref()).pop() == Some(*peer)
+            && let Some(report_id) = conclusion.report_ids.pop()
+        {
             let rejection = RejectionReason::Proof.number();
             conclusion.rejected.push(wire::Verdict { report_id, rejection });
+            *data = of_request(rpc_request::Body::Conclude(conclusion));
         }
-        vec![Output::Send {
-            peer: *peer,
-            request: *id,
-            data: of_request(rpc_request::Body::Conclude(conclusion)),
-        }]
+        vec![output]
     }
 }
 

@@ -10,13 +10,8 @@ use super::{Adversary, Scene, of_request, request};
 pub(super) struct Replays;
 
 impl Adversary for Replays {
-    fn says(&mut self, _scene: &mut Scene<'_>, output: Output) -> Vec<Output> {
-        let Output::Send {
-            peer,
-            request: id,
-            data,
-        } = &output
-        else {
+    fn says(&mut self, _scene: &mut Scene<'_>, mut output: Output) -> Vec<Output> {
+        let Output::Send { data, .. } = &mut output else {
             return vec![output];
         };
         let Some(rpc_request::Body::VerifyInit(mut init)) = request(data) else {
@@ -43,10 +38,7 @@ impl Adversary for Replays {
             init.reports.push(again);
         }
         init.reports.push(first);
-        vec![Output::Send {
-            peer: *peer,
-            request: *id,
-            data: of_request(rpc_request::Body::VerifyInit(init)),
-        }]
+        *data = of_request(rpc_request::Body::VerifyInit(init));
+        vec![output]
     }
 }
