@@ -28,7 +28,7 @@ pub(crate) struct Asked<'a> {
 }
 
 impl<'a> Asked<'a> {
-    fn one(text: &'a str) -> Self {
+    pub(super) fn one(text: &'a str) -> Self {
         Self {
             text,
             other: None,
@@ -98,17 +98,6 @@ impl Task {
         })
     }
 
-    /// Questions with short answers, which a text may hold.
-    #[must_use]
-    pub fn answers(question_column: &str, answer_column: &str, context_column: Option<&str>) -> Self {
-        let asked = Asked {
-            text: question_column,
-            other: context_column,
-            is_optional: true,
-        };
-        Self::answers_of(asked, answer_column, None)
-    }
-
     /// Prompts that are sent as they are, and whose responses must match after normalisation.
     #[must_use]
     pub fn verbatim(prompt_column: &str, answer_column: &str) -> Self {
@@ -116,6 +105,7 @@ impl Task {
         sound(definition(metric, answer_column, template::place(prompt_column)))
     }
 
+    /// Questions with short answers, which a text may hold.
     /// With a pattern that finds the answer in what a model says and in what the data says.
     pub(crate) fn answers_of(asked: Asked<'_>, answer_column: &str, pattern: Option<String>) -> Self {
         let context = asked.other("", "\n\n");
@@ -133,12 +123,6 @@ impl Task {
     }
 
     /// Multiple choice. The choices stand in one column, or each in its own.
-    #[must_use]
-    pub fn choices(question_column: &str, choice_columns: &[String], answer_column: &str) -> Self {
-        let asked = Asked::one(question_column);
-        Self::choices_of_record(asked, choice_columns, answer_column, AnswerIs::Text)
-    }
-
     pub(crate) fn choices_of_record(
         asked: Asked<'_>,
         choices: &[String],
@@ -171,11 +155,6 @@ impl Task {
     }
 
     /// Summaries, by the words that they share with a given one.
-    #[must_use]
-    pub fn summaries(text_column: &str, summary_column: &str) -> Self {
-        Self::summaries_of(Asked::one(text_column), summary_column)
-    }
-
     pub(crate) fn summaries_of(asked: Asked<'_>, summary_column: &str) -> Self {
         let prompt = format!(
             "Summarize this text in a few sentences. Answer with the summary and nothing else.\n\n{}",
@@ -189,11 +168,6 @@ impl Task {
     }
 
     /// Translations into a language, by the characters that they share with a given one.
-    #[must_use]
-    pub fn translations(text_column: &str, translation_column: &str, language: &str) -> Self {
-        Self::translations_of(Asked::one(text_column), translation_column, language)
-    }
-
     pub(crate) fn translations_of(asked: Asked<'_>, translation_column: &str, language: &str) -> Self {
         let context = asked.other("Context: ", "\n\n");
         let prompt = format!(
@@ -208,17 +182,6 @@ impl Task {
     }
 
     /// Facts of a text as JSON, by the fields that are right.
-    ///
-    /// # Errors
-    /// The schema is none.
-    pub fn json(
-        text_column: &str,
-        json_column: Option<&str>,
-        schema: Option<String>,
-    ) -> Result<Self, DefinitionError> {
-        Self::json_of(Asked::one(text_column), json_column, schema, None)
-    }
-
     /// Without a schema, `outline` names the fields.
     pub(crate) fn json_of(
         asked: Asked<'_>,

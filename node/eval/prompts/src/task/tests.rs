@@ -5,6 +5,8 @@ use std::io::Write;
 use proptest::prelude::*;
 use serde_json::json;
 
+use super::definition::AnswerIs;
+use super::made::Asked;
 use super::*;
 use crate::Reply;
 
@@ -31,18 +33,24 @@ fn read(text: &str) -> Result<Task, String> {
 }
 
 fn every_task() -> Vec<Task> {
+    let [question, text, german] = ["question", "text", "de"].map(Asked::one);
+    let with_context = Asked {
+        other: Some("con text"),
+        is_optional: true,
+        ..question
+    };
     vec![
         Task::labels(
             "text",
             "label",
             vec!["refund".into(), "C++".into(), "退款".into()],
         ),
-        Task::answers("question", "answer", Some("con text")),
-        Task::choices("question", &["choices".into()], "answer"),
-        Task::choices("question", &["A".into(), "B".into()], "answer"),
-        Task::summaries("text", "summary"),
-        Task::translations("de", "en", "English"),
-        Task::json("text", Some("json"), Some("{\"type\": \"object\"}".into())).unwrap(),
+        Task::answers_of(with_context, "answer", None),
+        Task::choices_of_record(question, &["choices".into()], "answer", AnswerIs::Text),
+        Task::choices_of_record(question, &["A".into(), "B".into()], "answer", AnswerIs::Text),
+        Task::summaries_of(text, "summary"),
+        Task::translations_of(german, "en", "English"),
+        Task::json_of(text, Some("json"), Some("{\"type\": \"object\"}".into()), None).unwrap(),
     ]
 }
 
