@@ -4,6 +4,7 @@
 mod import;
 pub(super) mod series;
 mod show;
+mod spec;
 
 use std::fmt::Write as _;
 

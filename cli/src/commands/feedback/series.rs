@@ -3,7 +3,7 @@
 use fieldmark_api::challenges::{ChallengeSeat, ChallengeSpec, CreatedChallenge, Mistake, Mode, RunTime};
 use fieldmark_api::feedback::{EnrolRelease, EnrolledRelease, FilledWindow, Forecast, Windows};
 use fieldmark_node_core::privacy::budgets::{DELTA_DEFAULT, EPSILON_DEFAULT};
-use fieldmark_node_core::series::feedback::offers::{self, SeriesRequest};
+use fieldmark_node_core::series::feedback::offers;
 use fieldmark_node_core::specs::challenges::Draft;
 use fieldmark_node_core::specs::spec_file::SpecFile;
 use serde_json::json;
@@ -231,29 +231,9 @@ pub(super) fn create(
     is_plan: bool,
     out: &Output,
 ) -> anyhow::Result<()> {
-    let request = SeriesRequest {
-        name: args.name.clone(),
-        models: args.models.clone(),
-        committee: args.committee.clone(),
-        slices: args.slices.clone(),
-        eligible: args.eligible.clone(),
-        period_seconds: args.every,
-        label_delay_seconds: args.label_delay,
-        windows: args.windows,
-        epsilon: args.epsilon,
-        records_max: args.records_max,
-        has_ratings: args.ratings,
-        follows_releases: !args.no_follow,
-        metric: args.metric.clone(),
-        positive: args.positive.clone(),
-        threshold: args.threshold,
-        public_rows: args
-            .public_rows
-            .as_deref()
-            .map(|path| spec_files::public_rows(path, out))
-            .transpose()?,
-    };
-    let file = request.file();
+    let rows = args.public_rows.as_deref();
+    let rows = rows.map(|path| spec_files::public_rows(path, out)).transpose()?;
+    let file = super::spec::file(args, rows.as_deref());
     let read = SpecFile::<ChallengeSpec>::read(file.as_bytes());
     let spec = read
         .map_err(|mistakes| Failure::usage(format!("cannot create the series: {}", mistakes.join("; "))))?

@@ -1,0 +1,121 @@
+//! The challenge file that the options of `feedback plan` and `feedback create` describe.
+
+use fieldmark_fl::registry::Definition;
+use fieldmark_protocol::task::{ExternalModel, FIELD_SLICE};
+use serde_json::{Value, json};
+
+use crate::args::feedback::RequestSeries;
+
+/// The longest time for which a window accepts reports.
+const WINDOW_SECONDS_MAX: u64 = 86_400;
+/// The fewest reports that a window releases.
+const REPORTS_MIN: usize = 2;
+
+/// The first window opens once a whole period's labels have had their time.
+pub(super) fn file(args: &RequestSeries, public_rows: Option<&str>) -> String {
+    let name = args.name.clone().unwrap_or_else(|| default_name(args));
+    let field = vec![FIELD_SLICE.to_owned()];
+    let slices = if args.slices.is_empty() {
+        &field
+    } else {
+        &args.slices
+    };
+    let ranking = args.metric.as_deref().and_then(Definition::named);
+    let (metric, measure) = match args.ratings {
+        true => (Some("rating"), "User ratings"),
+        false => (
+            args.metric.as_deref(),
+            ranking.map_or("Accuracy", |metric| metric.title),
+        ),
+    };
+    let opens_in = args.every.saturating_add(args.label_delay.unwrap_or(0));
+    let eligible = (!args.eligible.is_empty()).then_some(&args.eligible);
+    let follows = !args.no_follow && !args.ratings;
+    let mut file = keys(&[
+        ("name", json!(name)),
+        ("scenario", json!(format!("{measure} on production traffic."))),
+        ("models", json!(args.models)),
+        ("committee", json!(args.committee)),
+        ("clean_slice", json!(slices.first())),
+        ("epsilon", json!(args.epsilon)),
+        ("delta", json!(1e-6)),
+        ("records_max", json!(args.records_max)),
+        ("min_batch", json!(REPORTS_MIN)),
+        ("window_seconds", json!(args.every.min(WINDOW_SECONDS_MAX))),
+        ("opens_in_seconds", json!(opens_in)),
+        ("eligible", json!(eligible)),
+        ("metric", json!(metric)),
+        ("positive", json!(args.positive)),
+        ("public_rows", json!(public_rows)),
+        ("threshold", json!(args.threshold)),
+    ]);
+    file += "\n[feedback]\n";
+    file += &keys(&[
+        ("period_seconds", json!(args.every)),
+        ("windows", json!(args.windows)),
+        ("rate", json!(1.0)),
+        ("label_delay", json!(args.label_delay)),
+        ("follow_releases", json!(follows.then_some(true))),
+    ]);
+    for slice in slices {
+        file += &format!("\n[[slice]]\nname = {}\n", json!(slice));
+    }
+    file
+}
+
+/// A line for each key that has a value. These JSON values are also TOML.
+fn keys(keys: &[(&str, Value)]) -> String {
+    let stated = keys.iter().filter(|(_, value)| !value.is_null());
+    stated.map(|(key, value)| format!("{key} = {value}\n")).collect()
+}
+
+fn default_name(args: &RequestSeries) -> String {
+    let model = args.models.first().map_or("", String::as_str);
+    let model = ExternalModel::parse(model).map_or_else(|| model.to_owned(), |model| model.name);
+    let name = model.rsplit('/').next().and_then(|name| name.split('@').next());
+    let name = name.unwrap_or_default().to_ascii_lowercase();
+    let name = name.replace(|c: char| !c.is_ascii_alphanumeric(), "-");
+    format!("{name:.48}-in-use")
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Args as _, FromArgMatches as _};
+    use fieldmark_api::challenges::ChallengeSpec;
+    use fieldmark_node_core::series::feedback::offers::planned;
+    use fieldmark_node_core::specs::challenges::Draft;
+    use fieldmark_node_core::specs::spec_file::SpecFile;
+
+    use super::*;
+
+    fn spec(options: &str) -> ChallengeSpec {
+        let line = format!("plan {options} --committee a,b");
+        let command = RequestSeries::augment_args(clap::Command::new("plan"));
+        let matches = command.try_get_matches_from(line.split(' ')).unwrap();
+        let text = file(&RequestSeries::from_arg_matches(&matches).unwrap(), None);
+        let spec = SpecFile::<ChallengeSpec>::read(text.as_bytes()).unwrap().spec;
+        assert_eq!(Draft(&spec).mistakes(), []);
+        spec
+    }
+
+    #[test]
+    fn a_requested_series_is_valid_and_shows_scores_in_all_its_windows() {
+        let spec = spec("acme/triage@1.0.0 rival --slices north,south --label-delay 1h");
+        assert_eq!(
+            (spec.name.as_str(), spec.opens_in_seconds),
+            ("triage-in-use", 608_400)
+        );
+        let forecast = planned(&spec).unwrap().unwrap();
+        assert!(
+            forecast.windows == 52 && forecast.half_width.is_some(),
+            "{forecast:?}"
+        );
+    }
+
+    #[test]
+    fn a_series_of_ratings_follows_no_releases() {
+        let spec = spec("ollama:qwen3:8b --ratings");
+        assert_eq!(spec.name, "qwen3-8b-in-use");
+        assert!(!spec.feedback.unwrap().follow_releases);
+    }
+}
