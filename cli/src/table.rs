@@ -17,7 +17,7 @@ pub(crate) fn table(header: &[&str], rows: &[Vec<String>]) -> String {
 }
 
 /// A table of at least one row, whose cells carry the names of their columns.
-pub(crate) fn columns(rows: impl Iterator<Item = Vec<(&'static str, String)>>) -> String {
+pub(crate) fn columns<'a>(rows: impl Iterator<Item = Vec<(&'a str, String)>>) -> String {
     let (mut headers, rows): (Vec<Vec<&str>>, Vec<Vec<String>>) = rows
         .map(|row| row.into_iter().unzip::<_, _, Vec<_>, Vec<_>>())
         .unzip();

@@ -251,22 +251,11 @@ fn list(client: &Client, model: Option<&str>, out: &Output) -> anyhow::Result<()
         }
         let mut rows: Vec<&AccessRow> = list.access.iter().collect();
         rows.sort_by_key(|row| (!row.pending, &row.model));
-        let rows: Vec<Vec<String>> = rows.into_iter().map(cells).collect();
-        text::table(
-            &[
-                "model",
-                "publisher",
-                "customer",
-                "state",
-                "accepted licence",
-                "message",
-            ],
-            &rows,
-        )
+        text::columns(rows.into_iter().map(cells))
     })
 }
 
-fn cells(row: &AccessRow) -> Vec<String> {
+fn cells(row: &AccessRow) -> Vec<(&'static str, String)> {
     let you = |role, name| if row.role == role { "you".to_owned() } else { name };
     let license = row
         .licenses
@@ -283,15 +272,12 @@ fn cells(row: &AccessRow) -> Vec<String> {
         .map(|it| &it.reason)
         .filter(|it| !it.is_empty() && !row.pending);
     vec![
-        row.model.clone(),
-        you(AccessRole::Publisher, publisher(row)),
-        you(AccessRole::Customer, customer(row)),
-        state(row),
-        license.unwrap_or_else(|| "none".to_owned()),
-        reason
-            .or(request)
-            .map(|message| text::plain(message))
-            .unwrap_or_default(),
+        ("model", row.model.clone()),
+        ("publisher", you(AccessRole::Publisher, publisher(row))),
+        ("customer", you(AccessRole::Customer, customer(row))),
+        ("state", state(row)),
+        ("accepted licence", license.unwrap_or_else(|| "none".to_owned())),
+        ("message", reason.or(request).cloned().unwrap_or_default()),
     ]
 }
 

@@ -75,16 +75,6 @@ fn show_text(challenge: &ChallengeDetail, data: &str) -> String {
     let slices: Vec<Vec<String>> = slices
         .map(|slice| vec![slice.name.clone(), slice.description.clone()])
         .collect();
-    let seats: Vec<Vec<String>> = challenge.committee.iter().map(seat).collect();
-    let header = [
-        "aggregator",
-        "identity",
-        "trusted",
-        "transcript",
-        "committed",
-        "share",
-        "faults",
-    ];
     let aborted = challenge
         .aborts
         .first()
@@ -109,7 +99,7 @@ fn show_text(challenge: &ChallengeDetail, data: &str) -> String {
             .map(|part| format!("\n\n{part}"))
             .collect::<String>(),
         text::table(&["slice", "description"], &slices),
-        text::table(&header, &seats),
+        text::columns(challenge.committee.iter().map(seat)),
         trusting(challenge, data)
     )
 }
@@ -273,15 +263,15 @@ fn eligible(challenge: &ChallengeDetail) -> String {
     }
 }
 
-fn seat(seat: &ChallengeSeat) -> Vec<String> {
+fn seat(seat: &ChallengeSeat) -> Vec<(&'static str, String)> {
     vec![
-        seat.name.clone().unwrap_or_default(),
-        seat.identity.fingerprint(),
-        text::yes(seat.trusted).to_owned(),
-        text::yes(seat.transcript).to_owned(),
-        text::yes(seat.committed).to_owned(),
-        text::yes(seat.share).to_owned(),
-        seat.faults.join("; "),
+        ("aggregator", seat.name.clone().unwrap_or_default()),
+        ("identity", seat.identity.fingerprint()),
+        ("trusted", text::yes(seat.trusted).to_owned()),
+        ("transcript", text::yes(seat.transcript).to_owned()),
+        ("committed", text::yes(seat.committed).to_owned()),
+        ("share", text::yes(seat.share).to_owned()),
+        ("faults", seat.faults.join("; ")),
     ]
 }
 

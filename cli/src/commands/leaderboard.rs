@@ -29,6 +29,32 @@ const LOOK: Duration = Duration::from_millis(250);
 /// Phases after which nothing changes any more. Only nodes of earlier versions report `void`.
 const FINAL: [&str; 4] = ["released", "aborted", "void", "disagreement"];
 
+/// Reads the files of one window, under the trust policy that the user chose.
+struct Reader {
+    client: Client,
+    /// The window's path in the API.
+    challenge: String,
+    policy: Option<TrustPolicy>,
+}
+
+impl Reader {
+    fn bytes(&self, file: &str) -> anyhow::Result<Vec<u8>> {
+        let path = format!("{}/{file}", self.challenge);
+        match &self.policy {
+            Some(policy) => self.client.post_bytes(&path, policy),
+            None => self.client.get_bytes(&path),
+        }
+    }
+
+    fn text(&self, file: &str) -> anyhow::Result<String> {
+        let path = format!("{}/{file}", self.challenge);
+        match &self.policy {
+            Some(policy) => self.client.post_text(&path, policy),
+            None => self.client.get_text(&path),
+        }
+    }
+}
+
 /// `leaderboard`
 pub(crate) fn leaderboard(global: &Global, args: &Leaderboard, out: &Output) -> anyhow::Result<()> {
     let client = Client::connect(global)?;
@@ -52,20 +78,19 @@ pub(crate) fn leaderboard(global: &Global, args: &Leaderboard, out: &Output) -> 
         }
     }
     let policy = args.trust_policy.as_deref().map(home::read_trust).transpose()?;
+    let reader = Reader {
+        client,
+        challenge,
+        policy,
+    };
     if args.trend {
-        return trend_of(&client, &challenge, policy.as_ref(), args, out);
+        return trend_of(&reader, args, out);
     }
     let query = query_of(args.weights.as_deref(), args.speed);
-    let path = format!("{challenge}/board{query}");
-    let board = wait(&client, &path, policy.as_ref(), args.wait, out)?;
+    let board = wait(&reader, &format!("board{query}"), args.wait, out)?;
     for (file, end) in [(&args.html, "html"), (&args.proof, "proof")] {
         if let Some(file) = file {
-            let bytes = fetch_bytes(
-                &client,
-                &format!("{challenge}/board.{end}{query}"),
-                policy.as_ref(),
-            )?;
-            write(file, &bytes, out)?;
+            write(file, &reader.bytes(&format!("board.{end}{query}"))?, out)?;
         }
     }
     let path = match args.format {
@@ -76,7 +101,7 @@ pub(crate) fn leaderboard(global: &Global, args: &Leaderboard, out: &Output) -> 
         Some(BoardFormat::Disclosures) => "disclosures",
         Some(format @ (BoardFormat::Markdown | BoardFormat::Badge | BoardFormat::EveryEvalEver)) => {
             let board = Answer::<Board>::parse(&board)?;
-            let disclosures = fetch(&client, &format!("{challenge}/disclosures"), policy.as_ref())?;
+            let disclosures = reader.text("disclosures")?;
             if let Some(latest) = &Answer::<Disclosures>::parse(&disclosures)?.latest {
                 out.note(&format!(
                     "this series has a later result, {}; export it with --latest",
@@ -87,33 +112,18 @@ pub(crate) fn leaderboard(global: &Global, args: &Leaderboard, out: &Output) -> 
         }
         // The node's own bytes, which are the same on every node with the same records.
         None if out.is_json() => return out.raw(&board),
-        None => return show(&client, (&challenge, is_latest), policy.as_ref(), args, out),
+        None => return show(&reader, is_latest, args, out),
     };
-    export(
-        &client,
-        &format!("{challenge}/{path}{query}"),
-        policy.as_ref(),
-        args,
-        out,
-    )
+    export(&reader, &format!("{path}{query}"), args, out)
 }
 
 /// Prints the leaderboard for people, with this node's timings and the disclosures.
-fn show(
-    client: &Client,
-    (challenge, is_latest): (&str, bool),
-    policy: Option<&TrustPolicy>,
-    args: &Leaderboard,
-    out: &Output,
-) -> anyhow::Result<()> {
-    let part = |path: &str| fetch(client, &format!("{challenge}/{path}"), policy);
-    let found = Answer::<BoardWithSpeed>::parse(&part(&format!(
-        "board{}",
-        query_of(args.weights.as_deref(), true)
-    ))?)?;
-    let disclosures = Answer::<Disclosures>::parse(&part("disclosures")?)?;
+fn show(reader: &Reader, is_latest: bool, args: &Leaderboard, out: &Output) -> anyhow::Result<()> {
+    let query = query_of(args.weights.as_deref(), true);
+    let found = Answer::<BoardWithSpeed>::parse(&reader.text(&format!("board{query}"))?)?;
+    let disclosures = Answer::<Disclosures>::parse(&reader.text("disclosures")?)?;
     let trend = is_latest
-        .then(|| Answer::<Trend>::parse(&part("trend")?))
+        .then(|| Answer::<Trend>::parse(&reader.text("trend")?))
         .transpose()?;
     out.result(&found, || {
         let trend = trend.as_deref().filter(|trend| trend.windows.len() > 1);
@@ -123,7 +133,7 @@ fn show(
     let board = &found.board;
     let authors = board.models.iter().filter_map(|model| model.author);
     let committee = board.committee.iter().map(|seat| seat.identity);
-    super::publishers::note_namesakes(client, authors.chain(committee), out);
+    super::publishers::note_namesakes(&reader.client, authors.chain(committee), out);
     if let Some(note) = trend::other_windows(&disclosures).filter(|_| !is_latest) {
         out.note(&note);
     }
@@ -133,7 +143,7 @@ fn show(
         .filter(|seat| !seat.trusted)
         .map(|seat| seat.identity)
         .collect();
-    if policy.is_none() && !strangers.is_empty() {
+    if reader.policy.is_none() && !strangers.is_empty() {
         let command = fieldmark_api::marketplace::trust_command(&strangers);
         out.note(&format!(
             "if you trust this committee, accept it with `{command}`"
@@ -143,14 +153,7 @@ fn show(
 }
 
 /// All windows, as text or as a file.
-fn trend_of(
-    client: &Client,
-    challenge: &str,
-    policy: Option<&TrustPolicy>,
-    args: &Leaderboard,
-    out: &Output,
-) -> anyhow::Result<()> {
-    let path = format!("{challenge}/trend");
+fn trend_of(reader: &Reader, args: &Leaderboard, out: &Output) -> anyhow::Result<()> {
     let end = match args.format {
         Some(BoardFormat::Csv) => ".csv",
         Some(BoardFormat::Json) => "",
@@ -161,7 +164,7 @@ fn trend_of(
             return Err(Failure::usage(message).into());
         }
         None => {
-            let found = fetch(client, &path, policy)?;
+            let found = reader.text("trend")?;
             if out.is_json() {
                 return out.raw(&found);
             }
@@ -169,7 +172,7 @@ fn trend_of(
             return out.result(&found, || trend::trend_text(&distinguished_trend(&found)));
         }
     };
-    export(client, &format!("{path}{end}"), policy, args, out)
+    export(reader, &format!("trend{end}"), args, out)
 }
 
 /// The reader's wishes as a query.
@@ -187,17 +190,11 @@ fn query_of(weights: Option<&str>, speed: bool) -> String {
 }
 
 /// Writes the bytes to the file that was named, or prints them if they are text.
-fn export(
-    client: &Client,
-    path: &str,
-    policy: Option<&TrustPolicy>,
-    args: &Leaderboard,
-    out: &Output,
-) -> anyhow::Result<()> {
+fn export(reader: &Reader, path: &str, args: &Leaderboard, out: &Output) -> anyhow::Result<()> {
     if args.out.is_none() && args.format == Some(BoardFormat::Parquet) {
         return Err(Failure::usage("Parquet is a binary format; specify an output file with --out").into());
     }
-    let bytes = fetch_bytes(client, path, policy)?;
+    let bytes = reader.bytes(path)?;
     match &args.out {
         Some(file) => write(file, &bytes, out),
         None => out.raw(&String::from_utf8_lossy(&bytes)),
@@ -210,35 +207,15 @@ fn write(file: &std::path::Path, bytes: &[u8], out: &Output) -> anyhow::Result<(
     Ok(())
 }
 
-fn fetch_bytes(client: &Client, path: &str, policy: Option<&TrustPolicy>) -> anyhow::Result<Vec<u8>> {
-    match policy {
-        Some(policy) => client.post_bytes(path, policy),
-        None => client.get_bytes(path),
-    }
-}
-
-fn fetch(client: &Client, path: &str, policy: Option<&TrustPolicy>) -> anyhow::Result<String> {
-    match policy {
-        Some(policy) => client.post_text(path, policy),
-        None => client.get_text(path),
-    }
-}
-
 /// The board, once it is final or the time is up. A challenge that is not here yet may still come.
-fn wait(
-    client: &Client,
-    path: &str,
-    policy: Option<&TrustPolicy>,
-    seconds: Option<u64>,
-    out: &Output,
-) -> anyhow::Result<String> {
+fn wait(reader: &Reader, path: &str, seconds: Option<u64>, out: &Output) -> anyhow::Result<String> {
     let Some(seconds) = seconds else {
-        return fetch(client, path, policy);
+        return reader.text(path);
     };
     let deadline = Instant::now() + Duration::from_secs(seconds);
     let spinner = out.spinner("waiting for the result");
     loop {
-        let phase = match fetch(client, path, policy) {
+        let phase = match reader.text(path) {
             Ok(board) => {
                 let phase = Answer::<Board>::parse(&board)?.into_read().phase;
                 if FINAL.contains(&phase.as_str()) {

@@ -29,30 +29,25 @@ struct Left {
 pub(crate) fn consents(global: &Global, out: &Output) -> anyhow::Result<()> {
     let found = Client::connect(global)?.get::<Consents>("consents")?;
     let row = |consent: &ConsentRow| {
+        let budget = consent
+            .budget
+            .map_or_else(|| "dataset's".to_owned(), text::decimal);
         vec![
-            consent.name.clone(),
-            consent.kind.clone(),
-            consent.dataset.clone(),
-            consent.mode.name().to_owned(),
-            text::yes(consent.follows).to_owned(),
-            format_epsilon(consent.epsilon_spent),
-            consent
-                .budget
-                .map_or_else(|| "dataset's".to_owned(), text::decimal),
-            consent.series.short(),
+            ("name", consent.name.clone()),
+            ("kind", consent.kind.clone()),
+            ("dataset", consent.dataset.clone()),
+            ("mode", consent.mode.name().to_owned()),
+            ("recurs", text::yes(consent.follows).to_owned()),
+            ("ε spent", format_epsilon(consent.epsilon_spent)),
+            ("budget", budget),
+            ("id", consent.series.short()),
         ]
     };
     out.result(&found, || {
         if found.consents.is_empty() {
             return "this node has no consents".to_owned();
         }
-        let header = [
-            "name", "kind", "dataset", "mode", "recurs", "ε spent", "budget", "id",
-        ];
-        let mut lines = vec![text::table(
-            &header,
-            &Vec::from_iter(found.consents.iter().map(row)),
-        )];
+        let mut lines = vec![text::columns(found.consents.iter().map(row))];
         for window in found.consents.iter().filter_map(|consent| consent.skipped.last()) {
             lines.push(text::plain(&format!(
                 "skipped {}: {}",
@@ -73,43 +68,33 @@ pub(super) fn list(global: &Global, kind: SeriesKind, out: &Output) -> anyhow::R
         SeriesKind::Feedback => (json!({ "series": listed }), "feedback series"),
         _ => (json!(found), "challenges"),
     };
-    let header = [
-        kind.noun(),
-        "windows",
-        "stage",
-        "aggregation phase",
-        "operator",
-        "models",
-        "slices",
-        "ε",
-        "closes",
-        "id",
-    ];
     out.result(&value, || match listed.is_empty() {
         true => format!("no {plural} found"),
-        false => text::table(&header, &Vec::from_iter(listed.iter().copied().map(row))),
+        false => text::columns(listed.iter().copied().map(row)),
     })?;
     super::publishers::note_namesakes(&client, listed.iter().map(|row| row.latest.operator), out);
     Ok(())
 }
 
-fn row(series: &SeriesRow) -> Vec<String> {
+fn row(series: &SeriesRow) -> Vec<(&'static str, String)> {
     let window = &series.latest;
     let stage = series.stopped.as_ref().map_or(window.stage.name(), |_| "stopped");
+    let operator = text::named(window.operator_name.as_deref(), &window.operator);
+    let closes = match window.stage.goes_on() {
+        true => text::when(window.closes_at_ms),
+        false => "–".to_owned(),
+    };
     vec![
-        series.name.clone(),
-        series.windows.to_string(),
-        stage.to_owned(),
-        window.phase.clone(),
-        text::named(window.operator_name.as_deref(), &window.operator),
-        window.models.to_string(),
-        window.slices.to_string(),
-        text::decimal(window.epsilon),
-        match window.stage.goes_on() {
-            true => text::when(window.closes_at_ms),
-            false => "–".to_owned(),
-        },
-        series.id.short(),
+        ("name", series.name.clone()),
+        ("windows", series.windows.to_string()),
+        ("stage", stage.to_owned()),
+        ("aggregation phase", window.phase.clone()),
+        ("operator", operator),
+        ("models", window.models.to_string()),
+        ("slices", window.slices.to_string()),
+        ("ε", text::decimal(window.epsilon)),
+        ("closes", closes),
+        ("id", series.id.short()),
     ]
 }
 

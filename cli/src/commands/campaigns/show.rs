@@ -40,32 +40,23 @@ fn list_text(campaigns: &[CampaignSummary]) -> String {
     let row = |campaign: &CampaignSummary| {
         let base = campaign.base.as_ref().and_then(|base| base.name.clone());
         let open = if campaign.is_open() { " (open)" } else { "" };
+        let stage = match campaign.worse_than_parent() {
+            Some(_) => format!("{} (result {WORSE_LABEL})", campaign.stage),
+            None => campaign.stage.clone(),
+        };
+        let author = text::named(campaign.author_name.as_deref(), &campaign.author);
         vec![
-            campaign.name.clone(),
-            match campaign.worse_than_parent() {
-                Some(_) => format!("{} (result {WORSE_LABEL})", campaign.stage),
-                None => campaign.stage.clone(),
-            },
-            text::named(campaign.author_name.as_deref(), &campaign.author),
-            base.unwrap_or_default(),
-            format!("{} of {}", campaign.released, campaign.rounds),
-            format!("{}{open}", campaign.participants.len()),
-            format_epsilon(campaign.epsilon_total),
-            campaign.id.short(),
+            ("campaign", campaign.name.clone()),
+            ("stage", stage),
+            ("author", author),
+            ("base model", base.unwrap_or_default()),
+            ("rounds", format!("{} of {}", campaign.released, campaign.rounds)),
+            ("companies", format!("{}{open}", campaign.participants.len())),
+            ("ε", format_epsilon(campaign.epsilon_total)),
+            ("id", campaign.id.short()),
         ]
     };
-    let rows: Vec<Vec<String>> = campaigns.iter().map(row).collect();
-    let header = [
-        "campaign",
-        "stage",
-        "author",
-        "base model",
-        "rounds",
-        "companies",
-        "ε",
-        "id",
-    ];
-    text::table(&header, &rows)
+    text::columns(campaigns.iter().map(row))
 }
 
 /// Rounds an ε up to a hundredth, so that it suffices as a limit.

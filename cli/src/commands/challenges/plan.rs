@@ -174,6 +174,7 @@ fn plan_text(spec: &ChallengeSpec, plan: &Plan) -> String {
             plan.view_correlation
         ),
     };
+    let cells = |row| expected_cells(row, compares, is_ranked);
     let parts = [
         Some(heading(spec, plan)),
         Some(plan.verdict.words.clone()),
@@ -184,7 +185,7 @@ fn plan_text(spec: &ChallengeSpec, plan: &Plan) -> String {
             .and_then(|_| series_text(spec, &plan.epsilons)),
         plan.sites
             .is_none()
-            .then(|| expected_table(&plan.expected, compares, is_ranked)),
+            .then(|| text::columns(plan.expected.iter().map(cells))),
         early_close_text(spec, plan),
         groups,
         Some(cost_table(&plan.statistics)),
@@ -304,60 +305,37 @@ fn epsilons_table(rows: &[EpsilonRow], compares: bool, is_ranked: bool) -> Strin
             (_, None, Some(windows)) => format!("{windows} windows"),
             (_, None, None) => "not achievable".to_owned(),
         };
+        let power = if chances.is_empty() {
+            "–".to_owned()
+        } else {
+            format!("{}%", chances.join(", "))
+        };
         vec![
-            row.epsilon.to_string(),
-            width(row.field),
-            width(row.slice),
-            comparison(compares, width(row.difference)),
-            if chances.is_empty() {
-                "–".to_owned()
-            } else {
-                format!("{}%", chances.join(", "))
-            },
-            needed,
-            format!("ε = {:.2}", row.cost),
+            ("ε", row.epsilon.to_string()),
+            ("field score", width(row.field)),
+            ("per slice", width(row.slice)),
+            ("difference", comparison(compares, width(row.difference))),
+            ("power (adjacent ranks)", power),
+            ("needed for 80% power", needed),
+            ("privacy cost", format!("ε = {:.2}", row.cost)),
         ]
     };
-    let rows: Vec<Vec<String>> = rows.iter().map(row).collect();
-    let header = [
-        "ε",
-        "field score",
-        "per slice",
-        "difference",
-        "power (adjacent ranks)",
-        "needed for 80% power",
-        "privacy cost",
-    ];
-    text::table(&header, &rows)
+    text::columns(rows.iter().map(row))
 }
 
 /// What replicate groups cost, beside what would be without them.
 fn groups_text(cost: &GroupsCost, compares: bool, is_ranked: bool) -> String {
-    let width = |value: f64| half_width_text(value, is_ranked);
-    let row = |name: String, row: &PlanRow| {
-        vec![
-            name,
-            width(row.field),
-            comparison(compares, width(row.difference)),
-            width(row.field_noise),
-            comparison(compares, format!("{:.1} ranks", row.rank_set)),
-            comparison(compares, gap_text(row.told_apart, is_ranked)),
-        ]
+    let row = |(name, row): (String, &PlanRow)| {
+        let mut cells = expected_cells(row, compares, is_ranked);
+        cells.retain(|(column, _)| !["reports", "records", "per slice"].contains(column));
+        cells.insert(0, ("replicate groups", name));
+        cells
     };
-    let table = text::table(
-        &[
-            "replicate groups",
-            "field score",
-            "difference",
-            "privacy noise only",
-            "rank set",
-            "detectable gap",
-        ],
-        &[
-            row("1 (none)".to_owned(), &cost.without),
-            row(cost.groups.to_string(), &cost.with),
-        ],
-    );
+    let rows = [
+        ("1 (none)".to_owned(), &cost.without),
+        (cost.groups.to_string(), &cost.with),
+    ];
+    let table = text::columns(rows.into_iter().map(row));
     let problem = cost
         .problem
         .as_ref()
@@ -369,54 +347,32 @@ fn groups_text(cost: &GroupsCost, compares: bool, is_ranked: bool) -> String {
     )
 }
 
-fn expected_table(rows: &[PlanRow], compares: bool, is_ranked: bool) -> String {
+fn expected_cells(row: &PlanRow, compares: bool, is_ranked: bool) -> Vec<(&'static str, String)> {
     let width = |value: f64| half_width_text(value, is_ranked);
-    let row = |row: &PlanRow| {
-        vec![
-            row.reports.to_string(),
-            row.records.to_string(),
-            width(row.field),
-            width(row.slice),
-            comparison(compares, width(row.difference)),
-            width(row.field_noise),
-            comparison(compares, format!("{:.1} ranks", row.rank_set)),
-            comparison(compares, gap_text(row.told_apart, is_ranked)),
-        ]
-    };
-    let rows: Vec<Vec<String>> = rows.iter().map(row).collect();
-    text::table(
-        &[
-            "reports",
-            "records",
-            "field score",
-            "per slice",
-            "difference",
-            "privacy noise only",
-            "rank set",
-            "detectable gap",
-        ],
-        &rows,
-    )
+    let compared = |cell: String| comparison(compares, cell);
+    vec![
+        ("reports", row.reports.to_string()),
+        ("records", row.records.to_string()),
+        ("field score", width(row.field)),
+        ("per slice", width(row.slice)),
+        ("difference", compared(width(row.difference))),
+        ("privacy noise only", width(row.field_noise)),
+        ("rank set", compared(format!("{:.1} ranks", row.rank_set))),
+        ("detectable gap", compared(gap_text(row.told_apart, is_ranked))),
+    ]
 }
 
 fn cost_table(rows: &[StatisticRow]) -> String {
     let row = |row: &StatisticRow| {
         vec![
-            row.name.clone(),
-            row.entries.to_string(),
-            format!("{:.1}%", row.share * 100.0),
-            format!("× {:.3}", row.noise_factor),
+            ("statistic", row.name.clone()),
+            ("values", row.entries.to_string()),
+            ("share of privacy cost", format!("{:.1}%", row.share * 100.0)),
+            ("noise multiplier", format!("× {:.3}", row.noise_factor)),
         ]
     };
-    let rows: Vec<Vec<String>> = rows.iter().map(row).collect();
-    let table = text::table(
-        &["statistic", "values", "share of privacy cost", "noise multiplier"],
-        &rows,
-    );
-    if rows
-        .iter()
-        .any(|row| row.first().is_some_and(|name| name == "paired"))
-    {
+    let table = text::columns(rows.iter().map(row));
+    if rows.iter().any(|row| row.name == "paired") {
         format!("{table}\n'paired' is the statistic that compares models and slices on the same records.")
     } else {
         table

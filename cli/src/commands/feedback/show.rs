@@ -151,58 +151,24 @@ fn table<'a>(
     rows: impl Iterator<Item = (String, &'a TrafficScores)>,
     model: &ModelTraffic,
 ) -> String {
-    fn shown<T>(cells: [T; 7], overall: &TrafficScores) -> Vec<T> {
-        let counts = [
-            1,
-            1,
-            overall.failed,
-            overall.labelled,
-            overall.labelled,
-            overall.rated,
-            overall.rated,
-        ];
-        cells
-            .into_iter()
-            .zip(counts)
-            .filter_map(|(cell, count)| (count > 0).then_some(cell))
-            .collect()
-    }
-    let (overall, requested) = (
-        &model.overall,
-        model.scoring.as_ref().and_then(MetricSummary::ranking),
-    );
-    let row = |(name, scores): (String, &TrafficScores)| {
-        let [requests, failed, rated] =
-            [scores.requests, scores.failed, scores.rated].map(|count| count.to_string());
-        let [accuracy, satisfaction] = [scores.accuracy, scores.satisfaction].map(estimate_text);
-        let mut cells = shown(
-            [
-                name,
-                requests,
-                failed,
-                labelled(scores),
-                accuracy,
-                rated,
-                satisfaction,
-            ],
-            overall,
-        );
-        cells.extend(requested.map(|metric| metrics::estimate(metric, scores.metrics.get(&metric.name))));
-        cells
-    };
+    let overall = &model.overall;
+    let requested = model.scoring.as_ref().and_then(MetricSummary::ranking);
     let title = requested.map(|metric| text::plain(&metrics::title(metric)));
-    let mut header = shown(
-        [
-            heading,
-            "requests",
-            "failed",
-            "labelled",
-            "accuracy",
-            "rated",
-            "satisfaction",
-        ],
-        overall,
-    );
-    header.extend(title.as_deref());
-    text::table(&header, &Vec::from_iter(rows.map(row)))
+    text::columns(rows.map(|(name, scores)| {
+        let mut cells = vec![(heading, name), ("requests", scores.requests.to_string())];
+        if overall.failed > 0 {
+            cells.push(("failed", scores.failed.to_string()));
+        }
+        if overall.labelled > 0 {
+            cells.push(("labelled", labelled(scores)));
+            cells.push(("accuracy", estimate_text(scores.accuracy)));
+        }
+        if overall.rated > 0 {
+            cells.push(("rated", scores.rated.to_string()));
+            cells.push(("satisfaction", estimate_text(scores.satisfaction)));
+        }
+        let value = requested.map(|metric| metrics::estimate(metric, scores.metrics.get(&metric.name)));
+        cells.extend(title.as_deref().zip(value));
+        cells
+    }))
 }
