@@ -135,7 +135,7 @@ pub struct Drifted {
 }
 
 /// Drift of one feature.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct FeatureDrift {
     /// Feature name.
     pub name: String,

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use fieldmark_api::boards::Disclosures;
+use fieldmark_api::challenges::Speed;
 use fieldmark_node_core::registry::lifecycle::Stage;
 use fieldmark_node_core::views::board::Board;
 use fieldmark_protocol::RecordId;
@@ -14,7 +15,7 @@ use crate::layout::{Document, PageHost, Section};
 use crate::leaderboard::{self, Setting};
 use crate::phase;
 use crate::text;
-use crate::view::{ChallengePage, Site, SpeedView};
+use crate::view::{ChallengePage, Site};
 
 /// The page of one challenge, in any phase.
 #[must_use]
@@ -67,11 +68,7 @@ fn description(board: &Board) -> String {
 /// The leaderboard as one self-contained HTML file: style inside, no script, nothing loaded, no link
 /// into a node.
 #[must_use]
-pub fn standalone(
-    board: &Board,
-    disclosures: &Disclosures,
-    speeds: &BTreeMap<RecordId, SpeedView>,
-) -> String {
+pub fn standalone(board: &Board, disclosures: &Disclosures, speeds: &BTreeMap<RecordId, Speed>) -> String {
     let board = &with_distinct_names(board);
     let setting = Setting {
         host: PageHost::File,

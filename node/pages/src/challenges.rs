@@ -12,7 +12,7 @@ use crate::view::{ChallengeSummary, ChallengesPage, Site};
 /// All challenges a node knows, in the order given.
 #[must_use]
 pub fn challenges(site: Site, page: &ChallengesPage) -> Markup {
-    let refreshes = page.challenges.iter().any(|c| phase::under_way(&c.phase));
+    let refreshes = page.challenges.iter().any(|c| phase::under_way(&c.row.phase));
     let title = if site.is_static {
         "Leaderboards"
     } else {
@@ -41,7 +41,8 @@ pub fn challenges(site: Site, page: &ChallengesPage) -> Markup {
     )
 }
 
-fn entry(challenge: &ChallengeSummary, identities: &Identities) -> Markup {
+fn entry(summary: &ChallengeSummary, identities: &Identities) -> Markup {
+    let challenge = &summary.row;
     html! {
         li {
             div.entry-head {
@@ -50,12 +51,12 @@ fn entry(challenge: &ChallengeSummary, identities: &Identities) -> Markup {
             }
             p.meta { "Created by " (identities.byline(challenge.operator, None)) }
             p.summary { (challenge.scenario) }
-            @if let Some(leader) = &challenge.leader {
+            @if let Some(leader) = &summary.leader {
                 p.lead { "Highest field score: " strong { (leader) } }
-                @for warning in &challenge.warnings { p.banner { (warning) } }
+                @for warning in &summary.warnings { p.banner { (warning) } }
             }
             p.meta {
-                (text::plural(challenge.models, "model")) " · " (text::plural(challenge.slices, "slice"))
+                (text::plural(challenge.models as u64, "model")) " · " (text::plural(challenge.slices as u64, "slice"))
                 " · " (text::plural(challenge.reports, "report"))
                 @if phase::under_way(&challenge.phase) { " of at least " (challenge.min_batch) }
                 " · " span.nobreak { "ε = " (challenge.epsilon) }

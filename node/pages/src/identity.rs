@@ -8,7 +8,6 @@ use maud::{Markup, html};
 
 use crate::layout::{by_host, on_node};
 use crate::text;
-use crate::view::Author;
 
 /// What the node knows about the identities that a page mentions.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -34,10 +33,6 @@ impl Identities {
             Some(publisher) => byline(publisher),
             None => byline(&Publisher::unknown(identity, name.map(str::to_owned))),
         }
-    }
-
-    pub(crate) fn author(&self, author: &Author) -> Markup {
-        self.byline(author.identity, author.name.as_deref())
     }
 }
 

@@ -1,5 +1,6 @@
 //! Issues: the list on a model's page, and an issue's own page with its comments.
 
+use fieldmark_api::issues::{CollapsedRow, CommentRow, IssueDetail, IssueRow};
 use fieldmark_card::markdown;
 use fieldmark_protocol::issue::Environment;
 use maud::{Markup, html};
@@ -7,13 +8,13 @@ use maud::{Markup, html};
 use crate::identity::Identities;
 use crate::layout::{Document, PageHost, Region, Section};
 use crate::text;
-use crate::view::{CommentEntry, Hidden, IssueEntry, IssueList, IssuePage, Site};
+use crate::view::{IssueList, Site};
 
 /// The issues of a model as a section of its page.
 pub(crate) fn section(list: &IssueList, identities: &Identities) -> Markup {
     let (open, closed): (Vec<_>, Vec<_>) = list.issues.iter().partition(|issue| issue.open);
     let rows =
-        |issues: &[&IssueEntry]| html! { ul.issues { @for issue in issues { (row(issue, identities)) } } };
+        |issues: &[&IssueRow]| html! { ul.issues { @for issue in issues { (row(issue, identities)) } } };
     Region::new("issues", "Issues").around(html! {
         @if list.issues.is_empty() { p.note { "No issues have been reported for this model." } }
         @else {
@@ -26,7 +27,7 @@ pub(crate) fn section(list: &IssueList, identities: &Identities) -> Markup {
     })
 }
 
-fn row(issue: &IssueEntry, identities: &Identities) -> Markup {
+fn row(issue: &IssueRow, identities: &Identities) -> Markup {
     html! {
         li {
             (badge(issue.open)) " "
@@ -34,7 +35,7 @@ fn row(issue: &IssueEntry, identities: &Identities) -> Markup {
             p.meta {
                 (text::day(issue.created_at_ms)) " · on " (issue.version)
                 @if let Some(slice) = &issue.slice { " · slice " (slice) }
-                " · by " (identities.author(&issue.author))
+                " · by " (identities.byline(issue.author, issue.author_name.as_deref()))
             }
         }
     }
@@ -45,12 +46,12 @@ fn badge(open: bool) -> Markup {
 }
 
 /// What a flood was cut down by.
-fn hidden(hidden: &[Hidden], what: &str, identities: &Identities) -> Markup {
+fn hidden(hidden: &[CollapsedRow], what: &str, identities: &Identities) -> Markup {
     html! {
         @for one in hidden {
             p.note.collapsed {
                 (text::plural(u64::try_from(one.count).unwrap_or(u64::MAX), what)) " more by "
-                (identities.author(&one.author)) " collapsed: only the newest from each identity are shown."
+                (identities.byline(one.author, one.author_name.as_deref())) " collapsed: only the newest from each identity are shown."
             }
         }
     }
@@ -58,18 +59,18 @@ fn hidden(hidden: &[Hidden], what: &str, identities: &Identities) -> Markup {
 
 /// The page of one issue.
 #[must_use]
-pub fn issue(site: Site, page: &IssuePage, identities: &Identities) -> Markup {
-    let issue = &page.issue;
+pub fn issue(site: Site, page: &IssueDetail, identities: &Identities) -> Markup {
+    let issue = &page.row;
     let body = html! {
         p.eyebrow {
-            "Issue on " a href={ "/models/" (page.release) } { (text::reference(&page.reference)) } " " (badge(issue.open))
+            "Issue on " a href={ "/models/" (issue.release) } { (release(&page.row)) } " " (badge(issue.open))
         }
         h1 { bdi { (issue.title) } }
         p.meta {
-            "Reported by " (identities.author(&issue.author)) " · opened " (text::time(issue.created_at_ms))
-            @if let Some(change) = &page.change {
+            "Reported by " (identities.byline(issue.author, issue.author_name.as_deref())) " · opened " (text::time(issue.created_at_ms))
+            @if let Some(change) = &issue.changed {
                 " · " @if issue.open { "reopened by " } @else { "closed by " }
-                (identities.author(&change.by)) " on " (text::time(change.at_ms))
+                (identities.byline(change.by, change.by_name.as_deref())) " on " (text::time(change.at_ms))
             }
         }
         @if !page.body.is_empty() { (markdown(&page.body)) }
@@ -80,49 +81,45 @@ pub fn issue(site: Site, page: &IssuePage, identities: &Identities) -> Markup {
         title: &issue.title,
         host: PageHost::Site(site, Section::Models),
         refreshes: false,
-        live: Some(&format!("/models/{}/live", page.release)),
+        live: Some(&format!("/models/{}/live", issue.release)),
         body,
     }
     .render()
 }
 
-fn facts(page: &IssuePage) -> Markup {
-    let told = |environment: &Environment| {
-        environment
-            .values()
-            .into_iter()
-            .filter(|(_, value)| !value.is_empty())
-            .map(|(name, value)| (name, value.to_owned()))
-            .collect::<Vec<_>>()
-    };
+fn release(issue: &IssueRow) -> Markup {
+    text::reference(&format!("{}@{}", issue.model, issue.version))
+}
+
+fn facts(page: &IssueDetail) -> Markup {
+    let value = |name: &str| page.environment.as_ref()?.get(&name.replace(' ', "_"));
+    let names = Environment::default().values().map(|(name, _)| name);
     html! {
         dl.facts {
-            div { dt { "Release" } dd { (text::reference(&page.reference)) } }
-            @if let Some(slice) = &page.issue.slice { div { dt { "Slice" } dd { (slice) } } }
-            @if let Some(environment) = &page.environment {
-                @for (name, value) in told(environment) { div { dt { (name) } dd { (value) } } }
+            div { dt { "Release" } dd { (release(&page.row)) } }
+            @if let Some(slice) = &page.row.slice { div { dt { "Slice" } dd { (slice) } } }
+            @for name in names {
+                @if let Some(value) = value(name) { div { dt { (name) } dd { (value) } } }
             }
-            div.wide { dt { "Issue record" } dd { code.hash { (page.issue.id) } } }
+            div.wide { dt { "Issue record" } dd { code.hash { (page.row.id) } } }
         }
     }
 }
 
-fn comments(page: &IssuePage, identities: &Identities) -> Markup {
+fn comments(page: &IssueDetail, identities: &Identities) -> Markup {
     Region::new("comments", "Comments").around(html! {
         @if page.comments.is_empty() { p.note { "No comments." } }
         ol.comments { @for comment in &page.comments { (entry(comment, identities)) } }
-        (hidden(&page.hidden, "comment", identities))
+        (hidden(&page.collapsed, "comment", identities))
     })
 }
 
-fn entry(comment: &CommentEntry, identities: &Identities) -> Markup {
+fn entry(comment: &CommentRow, identities: &Identities) -> Markup {
     html! {
         li {
             p.meta {
-                (text::time(comment.created_at_ms)) " · " (identities.author(&comment.author))
-                @if let Some(opens) = comment.opens {
-                    " · " @if opens { "reopened this" } @else { "closed this" }
-                }
+                (text::time(comment.created_at_ms)) " · " (identities.byline(comment.author, comment.author_name.as_deref()))
+                @if let Some(action) = &comment.action { " · " (action) " this" }
             }
             @if !comment.body.is_empty() { (markdown(&comment.body)) }
         }

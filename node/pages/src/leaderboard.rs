@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use fieldmark_api::boards::{Disclosures, Party};
+use fieldmark_api::challenges::Speed;
 use fieldmark_api::challenges::SubmissionRow;
 use fieldmark_node_core::views::board::{Board, Cell, ModelRow, Trend};
 use fieldmark_protocol::RecordId;
@@ -15,7 +16,6 @@ use crate::identity::Identities;
 use crate::layout::{PageHost, trust_policy};
 use crate::phase;
 use crate::text;
-use crate::view::SpeedView;
 
 mod committee;
 mod disclosures;
@@ -45,7 +45,7 @@ pub(crate) use scale::{Scale, values as cell_values};
 pub(crate) struct Setting<'a> {
     pub(crate) host: PageHost,
     pub(crate) slices: &'a [Slice],
-    pub(crate) speeds: &'a BTreeMap<RecordId, SpeedView>,
+    pub(crate) speeds: &'a BTreeMap<RecordId, Speed>,
     pub(crate) trend: Option<&'a Trend>,
     pub(crate) identities: &'a Identities,
 }

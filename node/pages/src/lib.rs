@@ -57,7 +57,7 @@ pub use layout::content_security_policy;
 pub use leaderboard::doubts;
 pub use model::model;
 pub use publisher::publisher;
-pub use server::{DriftView, ServedModel, ServerPage, server};
+pub use server::{ServedModel, ServerPage, server};
 pub use share::{badge, every_eval_ever, markdown_table};
 pub use simulation::{Comparison, HalfWidth, SimulationPage, simulation};
 pub use site::{Links, Paths};
@@ -68,6 +68,6 @@ pub use traffic::{
     SATISFACTION_NOTE, estimate_text, period_start, traffic, traffic_findings, traffic_metrics,
 };
 pub use view::{
-    Author, CataloguePage, ChallengePage, ChallengeSummary, ChallengesPage, ChangeEntry, CommentEntry,
-    FeedPage, Hidden, IssueEntry, IssueList, IssuePage, ModelPage, Site, SpeedView, StatusPage,
+    Author, CataloguePage, ChallengePage, ChallengeSummary, ChallengesPage, FeedPage, IssueList, ModelPage,
+    Site, StatusPage,
 };

@@ -1,6 +1,7 @@
 //! The private page of a server: which models it serves, how they do, and whether what they are asked has
 //! drifted. It is for the server's owner alone, because live inputs are the owner's data.
 
+use fieldmark_api::node::{FeatureDrift, feature_title};
 use maud::{Markup, html};
 
 use crate::layout::{Document, PageHost, isolation_off};
@@ -52,21 +53,7 @@ pub struct ServedModel {
     /// 99% of them.
     pub p99_ms: f64,
     /// Drift of each feature; empty for a model that came without a reference.
-    pub drift: Vec<DriftView>,
-}
-
-/// How a feature stands against the release's reference.
-#[derive(Debug, Clone, PartialEq)]
-pub struct DriftView {
-    pub name: String,
-    /// Rows in the window.
-    pub records: u64,
-    /// PSI and about what chance alone makes of it; nothing while there are too few rows.
-    pub psi: Option<(f64, f64)>,
-    /// KS and what chance alone exceeds.
-    pub ks: Option<(f64, f64)>,
-    /// Whether the feature has drifted: judged by χ², KS and the values that are no numbers.
-    pub drifted: bool,
+    pub drift: Vec<FeatureDrift>,
 }
 
 /// The page. It loads itself again every ten seconds.
@@ -172,9 +159,9 @@ fn drift(model: &ServedModel) -> Markup {
                 tbody {
                     @for feature in &model.drift {
                         tr {
-                            th scope="row" { (feature.name) }
+                            th scope="row" { (feature_title(&feature.name)) }
                             td.number { (text::count(feature.records)) }
-                            @for pair in [feature.psi, feature.ks] {
+                            @for pair in [feature.psi.zip(feature.psi_threshold), feature.ks.zip(feature.ks_threshold)] {
                                 @match pair {
                                     Some((value, chance)) => {
                                         td.number { (format!("{value:.3}")) }
@@ -238,19 +225,20 @@ mod tests {
     #[test]
     fn drift_is_shown_with_what_chance_makes_and_names_are_escaped() {
         let drift = vec![
-            DriftView {
+            FeatureDrift {
                 name: "image.mean".into(),
                 records: 400,
-                psi: Some((0.4, 0.1)),
-                ks: Some((0.2, 0.1)),
+                psi: Some(0.4),
+                psi_threshold: Some(0.1),
+                ks: Some(0.2),
+                ks_threshold: Some(0.1),
                 drifted: true,
+                ..FeatureDrift::default()
             },
-            DriftView {
+            FeatureDrift {
                 name: "confidence".into(),
                 records: 12,
-                psi: None,
-                ks: None,
-                drifted: false,
+                ..FeatureDrift::default()
             },
         ];
         let shown = page(ServedModel { drift, ..model() });

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use fieldmark_api::boards::Disclosures;
-use fieldmark_api::challenges::SubmissionRow;
+use fieldmark_api::challenges::{ChallengeRow, Speed, SubmissionRow};
+use fieldmark_api::issues::{CollapsedRow, IssueRow};
 use fieldmark_api::marketplace::ModelOverview;
 use fieldmark_api::releases::{Releases, Search};
 use fieldmark_node_core::registry::lifecycle::Stage;
 use fieldmark_node_core::views::board::{Board, Trend};
 use fieldmark_node_core::views::news::News;
 use fieldmark_protocol::challenge::Slice;
-use fieldmark_protocol::issue::Environment;
 use fieldmark_protocol::{PublicKey, RecordId};
 
 use crate::identity::Identities;
@@ -92,75 +92,9 @@ pub struct IssueList {
     /// What `fieldmark issue open` calls the model.
     pub reference: String,
     /// Issues to show, in order.
-    pub issues: Vec<IssueEntry>,
+    pub issues: Vec<IssueRow>,
     /// What is left out of a flood, by author.
-    pub hidden: Vec<Hidden>,
-}
-
-/// One issue in a list.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct IssueEntry {
-    /// The Issue record.
-    pub id: RecordId,
-    /// Who reported it.
-    pub author: Author,
-    /// One line.
-    pub title: String,
-    /// Version of the release it is about.
-    pub version: String,
-    /// Slice it was seen on.
-    pub slice: Option<String>,
-    /// The author's clock.
-    pub created_at_ms: u64,
-    /// Whether it is open.
-    pub open: bool,
-}
-
-/// What one author has beyond what is shown.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Hidden {
-    pub author: Author,
-    pub count: usize,
-}
-
-/// One issue with its comments.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct IssuePage {
-    pub issue: IssueEntry,
-    /// `name@version` of its release.
-    pub reference: String,
-    pub release: RecordId,
-    /// Markdown.
-    pub body: String,
-    /// What it was seen on.
-    pub environment: Option<Environment>,
-    /// The close or reopen in force.
-    pub change: Option<ChangeEntry>,
-    /// Oldest first.
-    pub comments: Vec<CommentEntry>,
-    /// What is left out of a flood, by author.
-    pub hidden: Vec<Hidden>,
-}
-
-/// Who closed or reopened an issue.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ChangeEntry {
-    pub by: Author,
-    /// Their clock.
-    pub at_ms: u64,
-}
-
-/// One comment.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct CommentEntry {
-    /// Who wrote it.
-    pub author: Author,
-    /// Markdown.
-    pub body: String,
-    /// The author's clock.
-    pub created_at_ms: u64,
-    /// Set when it closed (`false`) or reopened (`true`) the issue.
-    pub opens: Option<bool>,
+    pub hidden: Vec<CollapsedRow>,
 }
 
 /// All challenges a node knows.
@@ -175,50 +109,12 @@ pub struct ChallengesPage {
 /// One challenge in the list.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ChallengeSummary {
-    /// The Challenge record.
-    pub id: RecordId,
-    pub name: String,
-    /// The identity that created it.
-    pub operator: PublicKey,
-    /// The scenario, for people.
-    pub scenario: String,
-    /// Where it stands in its life.
-    pub stage: Stage,
-    /// Phase of its batch, as [`fieldmark_node_core::io::phase_name`] gives it.
-    pub phase: String,
-    /// Models entered.
-    pub models: u64,
-    /// Slices measured.
-    pub slices: u64,
-    /// Reports received or accepted so far.
-    pub reports: u64,
-    /// Fewest reports that are released.
-    pub min_batch: u32,
-    /// ε per source record.
-    pub epsilon: f64,
-    /// Reports are taken from here.
-    pub opens_at_ms: u64,
-    /// Until here.
-    pub closes_at_ms: u64,
+    /// Its terms and state.
+    pub row: ChallengeRow,
     /// `name@version` of the highest field score, once released.
     pub leader: Option<String>,
     /// Reasons to doubt that result.
     pub warnings: Vec<String>,
-}
-
-/// How fast one node found a release on its public sample.
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub struct SpeedView {
-    /// Half of the requests took at most this long, in milliseconds.
-    pub p50_ms: f64,
-    /// 95% of them.
-    pub p95_ms: f64,
-    /// 99% of them.
-    pub p99_ms: f64,
-    /// The most memory that the runner held, in bytes.
-    pub memory_bytes: Option<u64>,
-    /// Energy of the machine's processors by request, in joules; absent where it cannot be read.
-    pub energy_joules: Option<f64>,
 }
 
 /// One challenge with its leaderboard.
@@ -231,7 +127,7 @@ pub struct ChallengePage<'a> {
     /// Its windows in a row; shown where there are several.
     pub trend: Option<&'a Trend>,
     /// What this node timed of its models.
-    pub speeds: &'a BTreeMap<RecordId, SpeedView>,
+    pub speeds: &'a BTreeMap<RecordId, Speed>,
     /// The slices with words for people.
     pub slices: &'a [Slice],
     /// Its witnesses, and what else its operator and its authors tried.

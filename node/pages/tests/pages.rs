@@ -147,14 +147,14 @@ fn a_hostile_release_is_escaped_and_its_card_is_inert() {
     model.issues.reference = HOSTILE.into();
     model.issues.issues[0].title = HOSTILE.into();
     model.issues.issues[0].slice = Some(HOSTILE.into());
-    model.issues.hidden[0].author.name = Some(HOSTILE.into());
+    model.issues.hidden[0].author_name = Some(HOSTILE.into());
     assert_inert(&pages::model(SITE, &model).into_string());
 
     let mut issue = sample::issue();
-    (issue.body, issue.reference) = (format!("{HOSTILE}\n\n[x](javascript:alert(1))"), HOSTILE.into());
-    issue.issue.title = HOSTILE.into();
+    (issue.body, issue.row.model) = (format!("{HOSTILE}\n\n[x](javascript:alert(1))"), HOSTILE.into());
+    issue.row.title = HOSTILE.into();
     issue.comments[0].body = HOSTILE.into();
-    issue.comments[0].author.name = Some(HOSTILE.into());
+    issue.comments[0].author_name = Some(HOSTILE.into());
     assert_inert(&pages::issue(SITE, &issue, Identities::NONE).into_string());
 
     let mut catalogue = sample::catalogue();

@@ -11,7 +11,6 @@ use fieldmark_api::boards::Weighting;
 use fieldmark_api::marketplace::Publisher;
 use fieldmark_api::releases::Search;
 use fieldmark_ledger::catalogue;
-use fieldmark_node_core::io::phase_name;
 use fieldmark_node_core::series::campaigns;
 use fieldmark_node_core::specs::challenges::submissions;
 use fieldmark_node_core::views::board::{self, Board};
@@ -152,9 +151,9 @@ pub(super) async fn model_page(handle: &NodeHandle, id: String) -> Result<ModelP
         let view = super::api::models::known(store, &overview.release.row.id)?;
         let mut issues = issue_views::section(store, &view)?;
         issues.reference.clone_from(&overview.fetch.reference);
-        let authors = issues.issues.iter().map(|issue| &issue.author);
-        let authors = authors.chain(issues.hidden.iter().map(|hidden| &hidden.author));
-        let identities = identities(&node, store, authors.map(|author| author.identity))?;
+        let authors = issues.issues.iter().map(|issue| issue.author);
+        let authors = authors.chain(issues.hidden.iter().map(|hidden| hidden.author));
+        let identities = identities(&node, store, authors)?;
         Ok(ModelPage {
             overview,
             issues,
@@ -186,13 +185,13 @@ pub(super) async fn publisher(handle: NodeHandle, Path(id): Path<String>) -> Pag
 pub(super) async fn issue(handle: NodeHandle, Path(id): Path<String>) -> Page {
     let node = handle.clone();
     let (page, identities) = super::read(&handle, move |store| {
-        let page = issue_views::page(issue_views::thread(store, &id)?);
-        let authors = [&page.issue.author]
+        let page = issue_views::detail(issue_views::thread(store, &id)?);
+        let authors = [page.row.author]
             .into_iter()
-            .chain(page.change.iter().map(|change| &change.by))
-            .chain(page.comments.iter().map(|comment| &comment.author))
-            .chain(page.hidden.iter().map(|hidden| &hidden.author));
-        let identities = identities(&node, store, authors.map(|author| author.identity))?;
+            .chain(page.row.changed.iter().map(|change| change.by))
+            .chain(page.comments.iter().map(|comment| comment.author))
+            .chain(page.collapsed.iter().map(|hidden| hidden.author));
+        let identities = identities(&node, store, authors)?;
         Ok((page, identities))
     })
     .await?;
@@ -284,7 +283,7 @@ pub(super) async fn challenge_page(
             board: &board,
             stage: challenges::row(&found).stage,
             trend: Some(&trends::trend_of(&node, store, &id, &trust)?),
-            speeds: &boards::shown(&boards::speeds(&node, store, &board, Audience::Public)?),
+            speeds: &boards::speeds(&node, store, &board, Audience::Public)?,
             slices: &found.challenge.challenge.slices,
             disclosures: &disclosures,
             submissions: &submissions::list(store, &id)?.submissions,
@@ -368,8 +367,8 @@ fn challenge_summary(
     found: &Found,
     trust: &TrustPolicy,
 ) -> Result<ChallengeSummary, Failure> {
-    let phase = phase_name(&found.batch.phase);
-    let board: Option<Board> = match phase {
+    let row = challenges::row(found);
+    let board: Option<Board> = match row.phase.as_str() {
         "released" => Some(pages::with_distinct_names(&board::board(
             store,
             &found.challenge.id,
@@ -377,21 +376,8 @@ fn challenge_summary(
         )?)),
         _ => None,
     };
-    let row = challenges::row(found);
     Ok(ChallengeSummary {
-        id: row.id,
-        name: row.name,
-        operator: row.operator,
-        scenario: row.scenario,
-        stage: row.stage,
-        phase: phase.to_owned(),
-        models: row.models as u64,
-        slices: row.slices as u64,
-        reports: row.reports,
-        min_batch: row.min_batch,
-        epsilon: row.epsilon,
-        opens_at_ms: row.opens_at_ms,
-        closes_at_ms: row.closes_at_ms,
+        row,
         leader: board.as_ref().and_then(|board| Some(board.first()?.name.clone())),
         warnings: board.as_ref().map(pages::doubts).unwrap_or_default(),
     })

@@ -1,8 +1,9 @@
 //! The state of a server as its private page shows it.
 
-use fieldmark_pages::{DriftView, ServedModel, ServerPage};
+use fieldmark_api::node::FeatureDrift;
+use fieldmark_pages::{ServedModel, ServerPage};
 use fieldmark_serving::{Page, Snapshot, VersionSnapshot};
-use serde_json::Value;
+use serde::Deserialize as _;
 
 /// The page of a server.
 pub(super) fn page() -> Page {
@@ -29,6 +30,10 @@ fn model(version: &VersionSnapshot) -> ServedModel {
             )
         });
     let reason = Some(version.reason.clone()).filter(|reason| !reason.is_empty());
+    let drift = version
+        .observed
+        .get("drift")
+        .map(Vec::<FeatureDrift>::deserialize);
     ServedModel {
         title: format!("{}@{}", version.name, version.version),
         state: version.state.to_owned(),
@@ -49,29 +54,6 @@ fn model(version: &VersionSnapshot) -> ServedModel {
         failed: version.failed,
         p50_ms: version.latency.p50_us as f64 / 1e3,
         p99_ms: version.latency.p99_us as f64 / 1e3,
-        drift: version
-            .observed
-            .get("drift")
-            .and_then(Value::as_array)
-            .into_iter()
-            .flatten()
-            .map(drift)
-            .collect(),
-    }
-}
-
-fn drift(feature: &Value) -> DriftView {
-    let number = |name: &str| feature.get(name).and_then(Value::as_f64);
-    DriftView {
-        name: feature
-            .get("name")
-            .and_then(Value::as_str)
-            .map(fieldmark_api::node::feature_title)
-            .unwrap_or_default()
-            .to_owned(),
-        records: feature.get("records").and_then(Value::as_u64).unwrap_or_default(),
-        psi: number("psi").zip(number("psi_threshold")),
-        ks: number("ks").zip(number("ks_threshold")),
-        drifted: feature.get("drifted") == Some(&Value::Bool(true)),
+        drift: drift.and_then(Result::ok).unwrap_or_default(),
     }
 }

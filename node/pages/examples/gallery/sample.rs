@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 
 use fieldmark_api::boards::{Disclosures, Party, Publication};
+use fieldmark_api::challenges::{ChallengeRow, Speed};
 use fieldmark_node_core::registry::lifecycle::Stage;
 use fieldmark_node_core::views::board::{
     Board, Cell, Estimate, Expectation, Fixed, MetricCell, ModelRow, Seat,
 };
-use fieldmark_pages::{
-    Author, ChallengePage, ChallengeSummary, ChallengesPage, Identities, SpeedView, StatusPage,
-};
+use fieldmark_pages::{ChallengePage, ChallengeSummary, ChallengesPage, Identities, StatusPage};
 use fieldmark_protocol::challenge::Slice;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::{PublicKey, RecordId};
@@ -297,19 +296,23 @@ fn stage_of(phase: &str) -> Stage {
 }
 
 /// Two models were timed, one of them where energy can be read.
-fn speeds() -> &'static BTreeMap<RecordId, SpeedView> {
-    static SPEEDS: std::sync::LazyLock<BTreeMap<RecordId, SpeedView>> = std::sync::LazyLock::new(|| {
-        let speed = |p50_ms: f64, energy_joules| SpeedView {
+fn speeds() -> &'static BTreeMap<RecordId, Speed> {
+    static SPEEDS: std::sync::LazyLock<BTreeMap<RecordId, Speed>> = std::sync::LazyLock::new(|| {
+        let speed = |name: &str, p50_ms: f64, energy_joules| Speed {
+            release: id(name),
+            name: name.into(),
+            runs: 100,
             p50_ms,
             p95_ms: 1.3 * p50_ms,
             p99_ms: 1.9 * p50_ms,
-            memory_bytes: Some(182_000_000),
+            memory_bytes_peak: 182_000_000,
             energy_joules,
         };
-        BTreeMap::from([
-            (id("digits-augmented@2.0.0"), speed(0.412, Some(0.018))),
-            (id("digits-vit-tiny@0.3.0"), speed(1.237, None)),
-        ])
+        let all = [
+            speed("digits-augmented@2.0.0", 0.412, Some(0.018)),
+            speed("digits-vit-tiny@0.3.0", 1.237, None),
+        ];
+        all.map(|speed| (speed.release, speed)).into()
     });
     &SPEEDS
 }
@@ -346,28 +349,30 @@ fn slices() -> &'static [Slice] {
     &SLICES
 }
 
-pub(crate) fn author(name: &str) -> Author {
-    Author {
-        identity: key(name),
-        name: Some(name.to_owned()),
-    }
-}
-
 pub(crate) fn challenges() -> ChallengesPage {
     let summary = |name: &str, phase: &str, leader: Option<&str>| ChallengeSummary {
-        id: id(name),
-        name: name.into(),
-        operator: key("North University"),
-        scenario: board().scenario,
-        stage: stage_of(phase),
-        phase: phase.into(),
-        models: 6,
-        slices: 5,
-        reports: 7,
-        min_batch: 5,
-        epsilon: 4.0,
-        opens_at_ms: MARCH,
-        closes_at_ms: MARCH + 7_200_000,
+        row: ChallengeRow {
+            id: id(name),
+            name: name.into(),
+            operator: key("North University"),
+            scenario: board().scenario,
+            stage: stage_of(phase),
+            phase: phase.into(),
+            models: 6,
+            slices: 5,
+            reports: 7,
+            min_batch: 5,
+            epsilon: 4.0,
+            opens_at_ms: MARCH,
+            closes_at_ms: MARCH + 7_200_000,
+            task: id("task"),
+            operator_name: None,
+            window: 0,
+            previous: None,
+            replicate_groups: 1,
+            reports_expected: 0,
+            delta: 1e-6,
+        },
         leader: leader.map(str::to_owned),
         warnings: Vec::new(),
     };

@@ -1,6 +1,7 @@
 //! Invented marketplace and issue pages. No number here was measured.
 
 use fieldmark_api::boards::{Direction, Estimate};
+use fieldmark_api::issues::{CollapsedRow, CommentRow, IssueChange, IssueDetail, IssueRow};
 use fieldmark_api::marketplace::{
     AccessTerms, CardStatus, ConditionScore, Endorser, FetchInstructions, FetchStep, FieldEvidence,
     FieldResult, HistoryPoint, LeaderboardEntry, LeaderboardSummary, ModelOverview, Publisher,
@@ -8,15 +9,12 @@ use fieldmark_api::marketplace::{
     VersionRow, WorstSlice,
 };
 use fieldmark_api::releases::{ArtifactRow, ReleaseDetail, ReleaseRow, Releases, Search, TensorRow};
-use fieldmark_pages::{
-    CataloguePage, ChangeEntry, CommentEntry, Hidden, Identities, IssueEntry, IssueList, IssuePage, ModelPage,
-};
+use fieldmark_pages::{CataloguePage, Identities, IssueList, ModelPage};
 use fieldmark_protocol::id::ContentHash;
-use fieldmark_protocol::issue::Environment;
 use fieldmark_protocol::release::Access;
 
 use super::sample_campaign::verdict;
-use super::{MARCH, author, cell, fixed, id, key};
+use super::{MARCH, cell, fixed, id, key};
 
 const DAY_MS: u64 = 86_400_000;
 const TASK: &str = "image-classification";
@@ -272,8 +270,9 @@ pub(crate) fn model() -> ModelPage {
                 issue_entry("Blurred eights are read as threes", true),
                 closed_issue(),
             ],
-            hidden: vec![Hidden {
-                author: author("Very Eager"),
+            hidden: vec![CollapsedRow {
+                author: key("Very Eager"),
+                author_name: Some("Very Eager".into()),
                 count: 12,
             }],
         },
@@ -292,47 +291,58 @@ pub(crate) fn trained_model(difference: f64) -> ModelPage {
     page
 }
 
-fn issue_entry(title: &str, open: bool) -> IssueEntry {
-    IssueEntry {
+fn issue_entry(title: &str, open: bool) -> IssueRow {
+    IssueRow {
         id: id(title),
-        author: author("Atlas Retail"),
+        author: key("Atlas Retail"),
+        author_name: Some("Atlas Retail".into()),
         title: title.into(),
         version: "2.0.0".into(),
         slice: Some("low-light".into()),
         created_at_ms: MARCH,
         open,
+        model: "digits-augmented".into(),
+        owner: key("North University"),
+        release: id("digits-augmented@2.0.0"),
+        changed: (!open).then(|| IssueChange {
+            comment: id("comment"),
+            by: key("North University"),
+            by_name: Some("North University".into()),
+            at_ms: MARCH + 86_400_000,
+        }),
     }
 }
 
-fn closed_issue() -> IssueEntry {
+fn closed_issue() -> IssueRow {
     issue_entry("Sevens with a bar are read as ones", false)
 }
 
-pub(crate) fn issue() -> IssuePage {
-    IssuePage {
-        issue: closed_issue(),
-        reference: "digits-augmented@2.0.0".into(),
-        release: id("digits-augmented@2.0.0"),
+pub(crate) fn issue() -> IssueDetail {
+    let environment = [
+        ("os", "linux"),
+        ("arch", "x86_64"),
+        ("runtime", "torchscript"),
+        ("runtime_version", "libtorch 2.11.0"),
+        ("device", "cpu"),
+        ("program", "fieldmark 0.1.0"),
+    ];
+    IssueDetail {
+        row: closed_issue(),
         body: "Since 2.0.0 **every** barred seven is a one.\n\n- till 7, at night\n- about 3 in 100".into(),
-        environment: Some(Environment {
-            os: "linux".into(),
-            arch: "x86_64".into(),
-            runtime: "torchscript".into(),
-            runtime_version: "libtorch 2.11.0".into(),
-            device: "cpu".into(),
-            program: "fieldmark 0.1.0".into(),
-        }),
-        change: Some(ChangeEntry {
-            by: author("North University"),
-            at_ms: MARCH + 86_400_000,
-        }),
-        comments: vec![CommentEntry {
-            author: author("North University"),
+        environment: Some(
+            environment
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .into(),
+        ),
+        comments: vec![CommentRow {
+            id: id("comment"),
+            author: key("North University"),
+            author_name: Some("North University".into()),
             body: "Fixed in 2.0.1: barred sevens were missing from the training set.".into(),
             created_at_ms: MARCH + 86_400_000,
-            opens: Some(false),
+            action: Some("closed".into()),
         }],
-        hidden: vec![],
+        collapsed: vec![],
     }
 }
 

@@ -1,6 +1,7 @@
 //! An invented server. No number here was measured.
 
-use fieldmark_pages::{DriftView, ServedModel, ServerPage};
+use fieldmark_api::node::FeatureDrift;
+use fieldmark_pages::{ServedModel, ServerPage};
 
 pub(crate) fn server() -> ServerPage {
     let digits = ServedModel {
@@ -44,12 +45,16 @@ pub(crate) fn server() -> ServerPage {
     }
 }
 
-fn feature(name: &str, psi: Option<(f64, f64)>, ks: Option<(f64, f64)>, drifted: bool) -> DriftView {
-    DriftView {
+fn feature(name: &str, psi: Option<(f64, f64)>, ks: Option<(f64, f64)>, drifted: bool) -> FeatureDrift {
+    let ((psi, psi_threshold), (ks, ks_threshold)) = (psi.unzip(), ks.unzip());
+    FeatureDrift {
         name: name.into(),
         records: if psi.is_some() { 2_048 } else { 37 },
         psi,
         ks,
+        psi_threshold,
+        ks_threshold,
         drifted,
+        ..FeatureDrift::default()
     }
 }

@@ -1,12 +1,12 @@
 //! Latency, memory and energy beside the scores: of public inputs, on one machine, unprotected by need.
 
+use fieldmark_api::challenges::Speed;
 use fieldmark_node_core::views::board::Board;
 use maud::{Markup, html};
 
 use super::Setting;
 use crate::layout::{Region, by_host};
 use crate::text;
-use crate::view::SpeedView;
 
 /// The table of all models, with dashes for those that were not measured; nothing if none was.
 pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
@@ -43,7 +43,7 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
     })
 }
 
-fn values(speed: Option<&SpeedView>) -> [String; 5] {
+fn values(speed: Option<&Speed>) -> [String; 5] {
     let none = || "–".to_owned();
     let Some(speed) = speed else {
         return [none(), none(), none(), none(), none()];
@@ -53,7 +53,7 @@ fn values(speed: Option<&SpeedView>) -> [String; 5] {
         ms(speed.p50_ms),
         ms(speed.p95_ms),
         ms(speed.p99_ms),
-        speed.memory_bytes.map_or_else(none, text::bytes),
+        speed.memory_bytes().map_or_else(none, text::bytes),
         speed
             .energy_joules
             .map_or_else(none, |joules| format!("{joules:.3} J")),

@@ -11,7 +11,6 @@ use fieldmark_ledger::{catalogue, series, tasks};
 use fieldmark_node_core::io::SeriesCommand;
 use fieldmark_node_core::registry::blobs::provenance::is_provider;
 use fieldmark_node_core::views::board::{self, Board};
-use fieldmark_pages::SpeedView;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::trust::TrustPolicy;
@@ -210,12 +209,7 @@ pub(crate) async fn respond(
             Format::Parquet => parquet_file(table()?, "board.parquet"),
             Format::Html => {
                 let (board, disclosures) = (leaderboard()?, board::disclosures(store, &id, &trust)?);
-                Ok(Html(fieldmark_pages::standalone(
-                    &board,
-                    &disclosures,
-                    &shown(&timed(&board)?),
-                ))
-                .into_response())
+                Ok(Html(fieldmark_pages::standalone(&board, &disclosures, &timed(&board)?)).into_response())
             }
             Format::Json => {
                 let board = leaderboard()?;
@@ -267,18 +261,6 @@ pub(crate) fn speeds(
         }
     }
     Ok(handle.speeds.held(&releases))
-}
-
-/// Timings as the pages show them.
-pub(crate) fn shown(speeds: &BTreeMap<RecordId, Speed>) -> BTreeMap<RecordId, SpeedView> {
-    let view = |speed: &Speed| SpeedView {
-        p50_ms: speed.p50_ms,
-        p95_ms: speed.p95_ms,
-        p99_ms: speed.p99_ms,
-        memory_bytes: speed.memory_bytes(),
-        energy_joules: speed.energy_joules,
-    };
-    speeds.iter().map(|(id, speed)| (*id, view(speed))).collect()
 }
 
 /// JSON as its readers compare it: byte-identical on all nodes with the same records.

@@ -7,7 +7,7 @@ use fieldmark_api::issues::{
 use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_ledger::issues::{self, Collapsed, IssueView, Thread};
 use fieldmark_node_core::io::RegistryCommand;
-use fieldmark_pages::{Author, ChangeEntry, CommentEntry, Hidden, IssueEntry, IssueList, IssuePage};
+use fieldmark_pages::IssueList;
 use fieldmark_protocol::Runtime;
 use fieldmark_protocol::issue::{Environment, Issue};
 use fieldmark_protocol::machine::Read;
@@ -178,7 +178,7 @@ fn collapsed(collapsed: Collapsed) -> CollapsedRow {
     }
 }
 
-fn detail(thread: Thread) -> IssueDetail {
+pub(crate) fn detail(thread: Thread) -> IssueDetail {
     let comments = thread.comments.into_iter().map(|comment| CommentRow {
         id: comment.id,
         author: comment.author,
@@ -198,72 +198,14 @@ fn detail(thread: Thread) -> IssueDetail {
     }
 }
 
-// --- for the pages --------------------------------------------------------------------------------
-
-fn entry(view: &IssueView) -> IssueEntry {
-    IssueEntry {
-        id: view.id,
-        author: Author {
-            identity: view.author,
-            name: view.author_name.clone(),
-        },
-        title: view.title.clone(),
-        version: view.version.clone(),
-        slice: view.slice.clone(),
-        created_at_ms: view.created_at_ms,
-        open: view.state.open,
-    }
-}
-
-fn hidden(collapsed: Vec<Collapsed>) -> Vec<Hidden> {
-    let one = |c: Collapsed| Hidden {
-        author: Author {
-            identity: c.author,
-            name: c.author_name,
-        },
-        count: c.count,
-    };
-    collapsed.into_iter().map(one).collect()
-}
-
 /// The issues of a release's model, for its page.
 pub(crate) fn section(store: &dyn Read, release: &ReleaseView) -> Result<IssueList, Failure> {
     let found = issues::issues(store, &release.model())?;
     Ok(IssueList {
         reference: release.label(),
-        issues: found.issues.iter().map(entry).collect(),
-        hidden: hidden(found.collapsed),
+        issues: found.issues.into_iter().map(row).collect(),
+        hidden: found.collapsed.into_iter().map(collapsed).collect(),
     })
-}
-
-/// The page of one issue.
-pub(crate) fn page(thread: Thread) -> IssuePage {
-    let issue = &thread.issue;
-    let comment = |c: issues::CommentView| CommentEntry {
-        author: Author {
-            identity: c.author,
-            name: c.author_name,
-        },
-        body: c.body,
-        created_at_ms: c.created_at_ms,
-        opens: c.opens,
-    };
-    IssuePage {
-        issue: entry(issue),
-        reference: format!("{}@{}", issue.model.name, issue.version),
-        release: issue.release,
-        body: issue.body.clone(),
-        environment: issue.environment.clone(),
-        change: issue.state.change.as_ref().map(|change| ChangeEntry {
-            by: Author {
-                identity: change.by,
-                name: change.by_name.clone(),
-            },
-            at_ms: change.at_ms,
-        }),
-        comments: thread.comments.into_iter().map(comment).collect(),
-        hidden: hidden(thread.collapsed),
-    }
 }
 
 #[cfg(test)]
