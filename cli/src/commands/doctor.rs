@@ -453,24 +453,17 @@ fn isolation_policy(home: &Home) -> Check {
 }
 
 fn layer(probe: LayerProbe) -> Check {
-    let LayerProbe {
-        layer,
-        available,
-        detail,
-        hint,
-        ..
-    } = probe;
-    let detail = if detail.is_empty() && available {
-        "available".to_owned()
-    } else {
-        detail
-    };
+    let is_plain = probe.detail.is_empty() && probe.available;
     Check {
-        name: format!("isolation: {layer}"),
-        ok: available,
+        name: format!("isolation: {}", probe.layer),
+        ok: probe.available,
         required: false,
-        detail,
-        fix: hint,
+        detail: if is_plain {
+            "available".into()
+        } else {
+            probe.detail
+        },
+        fix: probe.hint,
     }
 }
 

@@ -157,31 +157,26 @@ fn leaderboard(entries: &[(&ReleaseRow, &FieldEvidence)], machine: &Machine) -> 
         return String::new();
     };
     let row = |(release, evidence): &(&ReleaseRow, &FieldEvidence)| {
-        let worst = evidence.worst_slice.as_ref();
-        let worst = worst.map(|slice| format!("{} {}", slice.name, slice.score));
-        let origin = evidence.origin.as_ref().map(|origin| format!(" ({origin})"));
-        let cells = vec![
-            evidence.rank_text(),
-            label(release),
-            author(release),
-            evidence.score.to_string() + &origin.unwrap_or_default(),
-            worst.unwrap_or_default(),
-        ];
-        [cells, terms(release, machine)].concat()
+        [
+            evidence_cells(evidence, label(release), author(release)),
+            terms(release, machine),
+        ]
+        .concat()
     };
-    let header = [
-        "rank",
-        "release",
-        "author",
-        "score [95% CI]",
-        "worst slice",
-        "licence",
-        "size",
-        "fits",
-        "id",
-    ];
+    let header = [&EVIDENCE[..], &["licence", "size", "fits", "id"][..]].concat();
     let table = text::table(&header, &entries.iter().map(row).collect::<Vec<_>>());
     format!("{}\n{table}", text::plain(&heading(&first.leaderboard)))
+}
+
+/// The columns of [`evidence_cells`].
+pub(super) const EVIDENCE: [&str; 5] = ["rank", "release", "author", "score [95% CI]", "worst slice"];
+
+pub(super) fn evidence_cells(evidence: &FieldEvidence, release: String, author: String) -> Vec<String> {
+    let worst = evidence.worst_slice.as_ref();
+    let worst = worst.map_or_else(String::new, |slice| format!("{} {}", slice.name, slice.score));
+    let origin = evidence.origin.as_ref().map(|origin| format!(" ({origin})"));
+    let score = evidence.score.to_string() + &origin.unwrap_or_default();
+    vec![evidence.rank_text(), release, author, score, worst]
 }
 
 /// The line above a leaderboard's results.

@@ -372,25 +372,17 @@ fn table(models: &[Value]) -> String {
             0 => "OFF: the model has your full user permissions".to_owned(),
             _ => text::string(model, "isolation"),
         };
+        let memory = text::bytes(text::number(model, "memory_bytes_max"));
         vec![
-            text::string(model, "name"),
-            text::string(model, "version"),
-            text::string(model, "platform"),
-            text::string(model, "replicas"),
-            text::bytes(text::number(model, "memory_bytes_max")),
-            isolation,
+            ("model", text::string(model, "name")),
+            ("version", text::string(model, "version")),
+            ("runtime", text::string(model, "platform")),
+            ("runners", text::string(model, "replicas")),
+            ("memory limit each", memory),
+            ("isolation", isolation),
         ]
     };
-    let rows: Vec<Vec<String>> = models.iter().map(row).collect();
-    let head = [
-        "model",
-        "version",
-        "runtime",
-        "runners",
-        "memory limit each",
-        "isolation",
-    ];
-    text::table(&head, &rows)
+    text::columns(models.iter().map(row))
 }
 
 fn ready_text(ready: &Ready, repository: &Repository) -> String {

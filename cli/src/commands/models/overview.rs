@@ -11,7 +11,7 @@ use fieldmark_protocol::release::Access;
 
 use crate::args::Global;
 use crate::client::{Client, encoded};
-use crate::commands::search::heading;
+use crate::commands::search::{EVIDENCE, evidence_cells, heading};
 use crate::output::Output;
 use crate::text;
 
@@ -227,34 +227,11 @@ pub(super) fn task(global: &Global, name: &str, out: &Output) -> anyhow::Result<
 
 fn leaderboard(board: &TaskLeaderboard) -> String {
     let row = |entry: &LeaderboardEntry| {
-        let (evidence, withdrawn) = (&entry.evidence, if entry.withdrawn { " (withdrawn)" } else { "" });
-        let worst = evidence.worst_slice.as_ref();
-        let worst = worst.map(|slice| format!("{} {}", slice.name, slice.score));
-        let origin = evidence.origin.as_ref().map(|origin| format!(" ({origin})"));
-        vec![
-            evidence.rank_text(),
-            format!(
-                "{}{withdrawn}{}",
-                entry.name,
-                super::worse_mark(entry.worse_than_parent)
-            ),
-            entry
-                .publisher
-                .as_ref()
-                .map(|one| one.label())
-                .unwrap_or_default(),
-            evidence.score.to_string() + &origin.unwrap_or_default(),
-            worst.unwrap_or_default(),
-        ]
+        let withdrawn = if entry.withdrawn { " (withdrawn)" } else { "" };
+        let release = entry.name.clone() + withdrawn + &super::worse_mark(entry.worse_than_parent);
+        let author = entry.publisher.as_ref().map(|one| one.label());
+        evidence_cells(&entry.evidence, release, author.unwrap_or_default())
     };
-    let entries = table(
-        &["rank", "release", "author", "score [95% CI]", "worst slice"],
-        &board.entries,
-        row,
-    );
-    format!(
-        "{}\n{}",
-        text::plain(&heading(&board.leaderboard)),
-        entries.unwrap_or_default()
-    )
+    let entries = table(&EVIDENCE, &board.entries, row).unwrap_or_default();
+    format!("{}\n{entries}", text::plain(&heading(&board.leaderboard)))
 }
