@@ -284,8 +284,12 @@ pub(crate) fn handle(
         None => Authorities::default(),
     };
     let blobs = BlobStore::open_with(config)?;
-    let runners =
-        Runners::new(builder(home, supervisor), store.reader(), blobs.clone()).under(home.policy_gate());
+    let runners = Runners::new(
+        builder(home, supervisor),
+        store.reader(),
+        blobs.clone(),
+        home.policy_gate(),
+    );
     Ok(NodeHandle::new(
         Arc::clone(home),
         (store.reader(), blobs),

@@ -21,16 +21,16 @@ pub(super) fn create_secret(path: &Path) -> Result<Zeroizing<[u8; 32]>, HomeErro
         detail: e.to_string(),
     })?;
     let text = Zeroizing::new(format!("{}\n", hex::encode(*secret)));
-    let file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(path);
-    let mut file = file.map_err(HomeError::io("create", path))?;
-    file.write_all(text.as_bytes())
-        .map_err(HomeError::io("write", path))?;
-    file.sync_all().map_err(HomeError::io("write", path))?;
+    write_synced(OpenOptions::new().create_new(true), path, text.as_bytes())?;
     Ok(secret)
+}
+
+/// Writes a file of mode 0600 to the disk.
+fn write_synced(options: &mut OpenOptions, path: &Path, content: &[u8]) -> Result<(), HomeError> {
+    let file = options.write(true).mode(0o600).open(path);
+    let mut file = file.map_err(HomeError::io("create", path))?;
+    let written = file.write_all(content).and_then(|()| file.sync_all());
+    written.map_err(HomeError::io("write", path))
 }
 
 /// Reads a file that [`create_secret`] wrote, if only the owner can.
@@ -94,16 +94,8 @@ pub(super) fn read_text(path: &Path) -> Result<String, HomeError> {
 /// Replaces a file atomically: after a crash it has its old or its new content. Mode 0600.
 pub(super) fn replace(path: &Path, content: &[u8]) -> Result<(), HomeError> {
     let temporary = path.with_extension("new");
-    let file = OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(&temporary);
-    let mut file = file.map_err(HomeError::io("create", &temporary))?;
-    file.write_all(content)
-        .map_err(HomeError::io("write", &temporary))?;
-    file.sync_all().map_err(HomeError::io("write", &temporary))?;
+    let mut options = OpenOptions::new();
+    write_synced(options.create(true).truncate(true), &temporary, content)?;
     fs::rename(&temporary, path).map_err(HomeError::io("replace", path))?;
     let folder = path
         .parent()

@@ -6,7 +6,7 @@ pub mod laid_out;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use fieldmark_api::node::Drifted;
@@ -28,8 +28,9 @@ use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard, mpsc};
 
 use super::largest::{Largest, with_views};
 use super::recordable::Recordable;
+use crate::home::PolicyGate;
 use crate::inference::drift::{DriftWatch, Features, InputBins};
-use crate::support::{lock, storage};
+use crate::support::{invalid, lock, storage};
 
 /// Largest manifest, reference or sample that is read, as in packages.
 const TEXT_BYTES_MAX: u64 = 16 << 20;
@@ -52,7 +53,7 @@ pub struct Runners {
     /// Shared by those who take files in that nothing in the ledger names yet, and held alone by who removes files.
     files: RwLock<()>,
     /// Checks each release before it is loaded.
-    policy: Option<crate::home::PolicyGate>,
+    policy: PolicyGate,
 }
 
 /// What a release is asked and answers, against the reference that it came with.
@@ -62,16 +63,10 @@ struct Watched {
     drift: DriftWatch,
 }
 
-/// What a release answered.
-#[derive(Debug, Clone)]
-pub struct Inferred {
-    pub outputs: Vec<Tensor>,
-}
-
 impl Runners {
     /// Runners of releases in this ledger, with artifacts in this store; none is started yet.
     #[must_use]
-    pub fn new(builder: RunnerBuilder, store: RocksReader, blobs: BlobStore) -> Self {
+    pub fn new(builder: RunnerBuilder, store: RocksReader, blobs: BlobStore, policy: PolicyGate) -> Self {
         Self {
             builder,
             store,
@@ -80,15 +75,8 @@ impl Runners {
             asked: Mutex::default(),
             signatures: Mutex::default(),
             files: RwLock::default(),
-            policy: None,
+            policy,
         }
-    }
-
-    /// The same, loading only the releases that a company policy allows.
-    #[must_use]
-    pub fn under(mut self, policy: crate::home::PolicyGate) -> Self {
-        self.policy = Some(policy);
-        self
     }
 
     /// To be held while files are taken in that nothing in the ledger names yet: nobody removes them meanwhile.
@@ -122,7 +110,7 @@ impl Runners {
     /// How the releases that were asked since the node's start have drifted.
     #[must_use]
     pub fn drift(&self) -> Vec<Drifted> {
-        let watched: Vec<Arc<Watched>> = self.asked().values().flatten().cloned().collect();
+        let watched: Vec<Arc<Watched>> = lock(&self.asked).values().flatten().cloned().collect();
         let seen = |watched: Arc<Watched>| Drifted {
             name: watched.title.clone(),
             features: watched.drift.findings(),
@@ -139,7 +127,7 @@ impl Runners {
         id: RecordId,
         inputs: Vec<Tensor>,
         pieces: Option<mpsc::Sender<String>>,
-    ) -> Result<Inferred, CommandError> {
+    ) -> Result<Vec<Tensor>, CommandError> {
         let model = self.model(id).await?;
         let watched = self.watched(id)?;
         let asked = watched.as_ref().map(|_| inputs.clone());
@@ -151,7 +139,7 @@ impl Runners {
         if let (Some(watched), Some(asked)) = (watched, asked) {
             watched.drift.answered(&asked, &outputs);
         }
-        Ok(Inferred { outputs })
+        Ok(outputs)
     }
 
     /// Where the inputs of a release lie in its reference; nothing where it has none that can be read here.
@@ -166,12 +154,7 @@ impl Runners {
     /// `not-found` when it is not known here.
     pub fn release(&self, id: RecordId) -> Result<Release, CommandError> {
         let view = catalogue::release(&self.store, &id).map_err(storage)?;
-        let missing = || {
-            CommandError::new(
-                "not-found",
-                format!("release {} not found on this node", id.short()),
-            )
-        };
+        let missing = || CommandError::not_found(format!("release {} not found on this node", id.short()));
         Ok(view.ok_or_else(missing)?.release)
     }
 
@@ -302,7 +285,7 @@ impl Runners {
     }
 
     fn watched(&self, id: RecordId) -> Result<Option<Arc<Watched>>, CommandError> {
-        let known = self.asked().get(&id).cloned();
+        let known = lock(&self.asked).get(&id).cloned();
         if let Some(watched) = known {
             return Ok(watched);
         }
@@ -314,7 +297,7 @@ impl Runners {
                 drift: DriftWatch::new(reference, &features),
             })
         });
-        Ok(self.asked().entry(id).or_insert(watched).clone())
+        Ok(lock(&self.asked).entry(id).or_insert(watched).clone())
     }
 
     fn features(&self, release: &Release) -> Features {
@@ -335,10 +318,7 @@ impl Runners {
     pub fn sample(&self, release: &Release) -> Result<Vec<Tensor>, CommandError> {
         let unfit = |detail: String| {
             let (name, version) = (&release.name, &release.version);
-            CommandError::new(
-                "invalid",
-                format!("the sample input of {name}@{version}: {detail}"),
-            )
+            invalid(format!("the sample input of {name}@{version}: {detail}"))
         };
         let sample = self.manifest(release).and_then(|manifest| manifest.sample);
         let Some(sample) = sample else {
@@ -431,11 +411,8 @@ impl Runners {
     /// A release that the policy allows, and whose artifacts are all here.
     fn loadable(&self, id: RecordId) -> Result<Release, CommandError> {
         let release = self.release(id)?;
-        if let (Some(policy), Some(view)) = (
-            &self.policy,
-            catalogue::release(&self.store, &id).map_err(storage)?,
-        ) {
-            policy.check(&view)?;
+        if let Some(view) = catalogue::release(&self.store, &id).map_err(storage)? {
+            self.policy.check(&view)?;
         }
         if !blobs::is_complete(&self.store, &id).map_err(storage)? {
             let name = format!("{}@{}", release.name, release.version);
@@ -445,10 +422,6 @@ impl Runners {
             return Err(CommandError::new("not-found", message));
         }
         Ok(release)
-    }
-
-    fn asked(&self) -> MutexGuard<'_, BTreeMap<RecordId, Option<Arc<Watched>>>> {
-        lock(&self.asked)
     }
 }
 

@@ -82,10 +82,7 @@ impl Asked {
     async fn read(handle: &NodeHandle, infer: Infer) -> Result<Self, Failure> {
         super::read(handle, move |store| {
             let id = catalogue::resolve(store, &infer.release)?;
-            let view = catalogue::release(store, &id)?;
-            let view = view.ok_or_else(|| {
-                Failure::not_found(format!("release {} not found on this node", id.short()))
-            })?;
+            let view = super::models::known(store, &id)?;
             Ok(Self {
                 id,
                 name: view.label(),
@@ -112,10 +109,10 @@ impl Asked {
             Some(model) => super::served::keep(handle, model, asked, self.caller).await?,
             None => Vec::new(),
         };
-        let inferred = handle.runners.answer(id, self.inputs.clone(), pieces).await?;
+        let outputs = handle.runners.answer(id, self.inputs.clone(), pieces).await?;
         if let Some(model) = recordable.filter(|_| !rows.is_empty()) {
             let recorded = Recorded {
-                responses: model.responses(&rows, &inferred.outputs),
+                responses: model.responses(&rows, &outputs),
                 ..Recorded::default()
             };
             handle.command(ServedCommand::Record(recorded)).await?;
@@ -124,12 +121,12 @@ impl Asked {
             handle.runners.signature(id)?,
             rows.iter().map(|(_, id)| *id).collect(),
         );
-        let mut predictions = predictions(&signature, &inferred.outputs);
+        let mut predictions = predictions(&signature, &outputs);
         predictions.truncate(self.records);
         Ok(Inferred {
             release: Some(id),
             name: self.name,
-            outputs: output_tensors(&inferred.outputs)?,
+            outputs: output_tensors(&outputs)?,
             predictions,
             request_ids,
         })

@@ -210,9 +210,7 @@ pub(crate) async fn of_model(
     let trust = handle.trust()?;
     super::read(handle, move |store| {
         let id = super::models::resolve_public(store, &reference)?;
-        let view = catalogue::release(store, &id)?;
-        let view =
-            view.ok_or_else(|| Failure::not_found(format!("release {} not found on this node", id.short())))?;
+        let view = super::models::known(store, &id)?;
         let items = news::news(store, &view.model(), &trust)?;
         Ok((view, items))
     })
