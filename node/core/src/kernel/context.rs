@@ -69,8 +69,10 @@ pub struct Policy {
     pub refunds_at_first_abort: bool,
 }
 
-/// The reply to a command, or why it is refused. The outer error is the store's.
-pub(crate) type CommandResult = Result<Result<Reply, CommandError>, StoreError>;
+/// A value, or why it is refused. The outer error is the store's.
+pub(crate) type Checked<T> = Result<Result<T, CommandError>, StoreError>;
+/// The reply to a command.
+pub(crate) type CommandResult = Checked<Reply>;
 
 /// Refuses a command with a stable word and a message.
 pub(crate) fn refuse(code: &'static str, message: impl Into<String>) -> CommandResult {

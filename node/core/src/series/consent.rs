@@ -21,7 +21,7 @@ use fieldmark_protocol::{PublicKey, RecordId};
 use serde::{Deserialize, Serialize};
 
 use crate::kernel::audit::{self, Action, Entry};
-use crate::kernel::context::Context;
+use crate::kernel::context::{Checked, Context};
 use crate::kernel::output::CommandError;
 use crate::kernel::table::Table;
 use crate::series::contributor::{self, State};
@@ -374,12 +374,7 @@ impl Consent {
     }
 
     /// Whether the owner's limit allows a window, and leaves `reserve` for later ones.
-    pub(super) fn affords(
-        &self,
-        store: &dyn Read,
-        task: &RecordId,
-        reserve: Rho,
-    ) -> Result<Result<(), CommandError>, StoreError> {
+    pub(super) fn affords(&self, store: &dyn Read, task: &RecordId, reserve: Rho) -> Checked<()> {
         let Some(limit) = self.choice.epsilon_max else {
             return Ok(Ok(()));
         };

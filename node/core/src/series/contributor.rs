@@ -37,7 +37,7 @@ use crate::aggregation::committee::CertifiedCommittee;
 use crate::aggregation::jobs::ShareJob;
 use crate::aggregation::params;
 use crate::kernel::audit::{self, Cause};
-use crate::kernel::context::{CommandResult, Context, Work, not_found};
+use crate::kernel::context::{CommandResult, Context, Work, not_found, or_refuse};
 use crate::kernel::output::{CommandError, Event, Reply};
 use crate::kernel::table::Table;
 use crate::registry::blobs::Blobs;
@@ -45,6 +45,7 @@ use crate::series::consent::Consent;
 
 pub use admission::{counts, describes, fitting, has_column, measurable, supports, target};
 pub(super) use admission::{may_report, permitted, suited};
+pub(super) use charge::cost;
 pub use inclusion::{Included, Proof, proof};
 pub(crate) use preview::preview;
 pub use preview::{Preview, Price, prices};
@@ -293,15 +294,16 @@ counts: None,
     lost.put(writes);
 }
 
-/// The id of the report that was made for a batch, if one was.
+/// The report that was made for a batch, if one was.
+fn outbox(store: &dyn Read, batch: BatchId) -> Result<Option<wire::Report>, StoreError> {
+    let key = key(batch, OUTBOX);
+    let bytes = store.get(Column::Contributions, &key)?;
+    let report = bytes.as_deref().map(wire::Report::decode).transpose();
+    report.map_err(|error| StoreError::damaged(Column::Contributions, &key, error))
+}
+
 fn uploaded_id(store: &dyn Read, batch: BatchId) -> Result<Option<ReportId>, StoreError> {
-    let Some(bytes) = store.get(Column::Contributions, &key(batch, OUTBOX))? else {
-        return Ok(None);
-    };
-    let report = wire::Report::decode(bytes.as_slice())
-        .map_err(|e| StoreError::damaged(Column::Contributions, &key(batch, OUTBOX), e))?;
-    let metadata = report.metadata.unwrap_or_default();
-    Ok(ReportId::from_slice(&metadata.report_id).ok())
+    Ok(outbox(store, batch)?.and_then(|report| ReportId::from_slice(&report.metadata?.report_id).ok()))
 }
 
 /// What a batch charges a filter under: the same for every try.
@@ -393,10 +395,7 @@ impl Contributor {
         if let Some(before) = before.filter(|own| own.dataset == dataset) {
             return Ok(Ok(Reply::of(before)));
         }
-        let data = match admission::admissible(ctx, consent, (view, dataset), mode)? {
-            Ok(data) => data,
-            Err(error) => return Ok(Err(error)),
-        };
+        let data = or_refuse!(admission::admissible(ctx, consent, (view, dataset), mode)?);
         let trusted = ctx.shared.policy.trust.trusted(&view.task);
         let contribution = Contribution {
             task,
@@ -420,9 +419,7 @@ impl Contributor {
         match scored {
             None => self.save(ctx, contribution, Batch::new()),
             Some(scored) => {
-                if let Err(error) = self.charge_scored(ctx, view, contribution, scored)? {
-                    return Ok(Err(error));
-                }
+                or_refuse!(self.charge_scored(ctx, view, contribution, scored)?);
             }
         }
         consent.join(view);

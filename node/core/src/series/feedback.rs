@@ -20,7 +20,7 @@ use fieldmark_protocol::task::Task;
 use fieldmark_protocol::{RecordId, ServedId};
 use fieldmark_results::Remedy;
 
-use crate::kernel::context::{CommandResult, Context, not_found, refuse, refuse_with};
+use crate::kernel::context::{Checked, CommandResult, Context, not_found, or_refuse, refuse, refuse_with};
 use crate::kernel::output::{CommandError, Reply};
 use crate::privacy::budgets::SourceBudget;
 use crate::privacy::datasets::{Dataset, DatasetSketch};
@@ -118,14 +118,15 @@ pub(crate) fn enrol(ctx: &mut Context<'_>, task: RecordId, joining: Joining) -> 
         );
     };
     let consent = consent_to(&ctx.view, &view, enrolment.clone())?;
-    if let Err(error) = joinable(ctx, &view, &consent, &joining.budget)? {
-        return Ok(Err(error));
-    }
+    or_refuse!(joinable(ctx, &view, &consent, &joining.budget)?);
     if !joining.is_dry_run {
         let stand_in = stand_in(&view, &enrolment.dataset);
-        if let Err(error) = datasets::add(ctx, &stand_in, &DatasetSketch::default(), &joining.budget)? {
-            return Ok(Err(error));
-        }
+        or_refuse!(datasets::add(
+            ctx,
+            &stand_in,
+            &DatasetSketch::default(),
+            &joining.budget
+        )?);
         consent.give(ctx, &view.task);
     }
     Ok(Ok(Reply::of((enrolment, opens_at_ms))))
@@ -169,57 +170,31 @@ fn traffic(store: &dyn Read, task: &Task, chosen: Vec<String>) -> Result<Vec<Str
 }
 
 /// Checks the owner's policy and budget against a series.
-fn joinable(
-    ctx: &Context<'_>,
-    view: &TaskView,
-    consent: &Consent,
-    budget: &SourceBudget,
-) -> Result<Result<(), CommandError>, StoreError> {
-    let refused = |code, message: String| Ok(Err(CommandError::new(code, message)));
+fn joinable(ctx: &Context<'_>, view: &TaskView, consent: &Consent, budget: &SourceBudget) -> Checked<()> {
     let Choice { dataset, mode, .. } = &consent.choice;
-    if let Err(error) = contributor::may_report(ctx, consent, view, *mode, None)? {
-        return Ok(Err(error));
-    }
+    or_refuse!(contributor::may_report(ctx, consent, view, *mode, None)?);
     let own = enrolment(&ctx.view, view)?;
     let is_others = |other: &&Enrolment| other.dataset == *dataset && Some(*other) != own.as_ref();
     if let Some(other) = enrolments(&ctx.view)?.iter().find(is_others) {
         let operator = other.operator.short();
-        return refused(
-            "conflict",
-            format!(
-                "this node already reports to a series of this name, by the operator {operator}; leave that one first"
-            ),
-        );
+        let message =
+            format!("this node already reports to a series of this name, by the operator {operator}");
+        let series = "feedback".into();
+        return refuse_with("conflict", message, Remedy::Leave { series });
     }
-    let (filter, cost) = match (
-        budgets::of_source(&ctx.view, dataset, budget)?,
-        params::check(&view.task),
-    ) {
-        (Ok((filter, _)), Ok(cost)) => (filter, cost),
-        (Err(error), _) => return Ok(Err(error)),
-        (_, Err(error)) => return refused("refused", format!("invalid task parameters: {error}")),
-    };
-    if filter
-        .cost_under(params::relation(&view.task), cost)
-        .is_ok_and(|cost| cost <= filter.limit())
-    {
+    let (filter, _) = or_refuse!(budgets::of_source(&ctx.view, dataset, budget)?);
+    let cost = filter.cost_under(params::relation(&view.task), or_refuse!(contributor::cost(view)));
+    if cost.is_ok_and(|cost| cost <= filter.limit()) {
         return Ok(Ok(()));
     }
-    let (asked, limit) = (
-        &view.task.privacy,
-        (filter.epsilon().value(), filter.delta().value()),
+    let message = format!(
+        "a budget of epsilon {} at delta {:e} pays for no window of this series, which declares epsilon {} at delta {:e}",
+        filter.epsilon().value(),
+        filter.delta().value(),
+        view.task.privacy.epsilon(),
+        view.task.privacy.delta()
     );
-    refuse_with(
-        "budget",
-        format!(
-            "a budget of epsilon {} at delta {:e} pays for no window of this series, which declares epsilon {} at delta {:e}",
-            limit.0,
-            limit.1,
-            asked.epsilon(),
-            asked.delta()
-        ),
-        Remedy::RaiseBudget { epsilon: None },
-    )
+    refuse_with("budget", message, Remedy::RaiseBudget { epsilon: None })
 }
 
 /// What the machines of datasets and budgets know of a release's served predictions.
@@ -234,11 +209,7 @@ fn stand_in(view: &TaskView, name: &str) -> Dataset {
 }
 
 /// Makes the members of a window final, in one durable write. They are the records of its report.
-pub(super) fn finalise(
-    ctx: &mut Context<'_>,
-    window: &TaskView,
-    dataset: &str,
-) -> Result<Result<(), CommandError>, StoreError> {
+pub(super) fn finalise(ctx: &mut Context<'_>, window: &TaskView, dataset: &str) -> Checked<()> {
     let refused = |message: &str| Ok(Err(CommandError::new("refused", message)));
     if ctx.shared.policy.keeping.inputs_max == 0 {
         return refused(

@@ -18,6 +18,7 @@ use fieldmark_protocol::{PublicKey, RecordId, text};
 
 use super::compose::{compose_for, holds};
 use super::{ComposeError, HeadWishes, Wishes, compose, under_way};
+use crate::kernel::context::or_refuse;
 use crate::specs::challenges::ranking::{self, Keys};
 use crate::specs::challenges::{SpecError, aggregator, eligibility, identity_of, target_range, text_limit};
 use crate::specs::spec_file::{Checks, ContractSections, Refused, Spec, told};
@@ -233,16 +234,9 @@ pub fn draft(
     trained: impl FnOnce(&Release, &str) -> Result<Trained, Mistake>,
 ) -> Result<Campaign, Refused> {
     let mut checks = known(spec, store, author)?;
-    let model = match model(spec, store)? {
-        Ok(view) => trained(&view.release, &spec.train).map(|trained| (view, trained)),
-        Err(mistake) => Err(mistake),
-    };
-    let (view, trained) = match model {
-        Ok(model) => model,
-        Err(mistake) => {
-            checks.0.push(mistake);
-            return Err(Refused::Mistakes(checks.0));
-        }
+    let model = model(spec, store)?.and_then(|view| Ok((trained(&view.release, &spec.train)?, view)));
+    let Ok((trained, view)) = model.map_err(|mistake| checks.0.push(mistake)) else {
+        return Err(Refused::Mistakes(checks.0));
     };
     contract_sections(spec).check_classes(&view.release.labels, &mut checks);
     if spec.train.is_empty() || trained.length > INLINE_LENGTH_MAX {
@@ -328,10 +322,7 @@ fn check_participants(spec: &CampaignSpec, checks: &mut Checks) {
 /// The release to improve.
 fn model(spec: &CampaignSpec, store: &dyn Read) -> Result<Result<ReleaseView, Mistake>, StoreError> {
     let found = catalogue::resolve(store, &spec.model).map_err(SpecError::from);
-    let id = match told(found, "model", None)? {
-        Ok(id) => id,
-        Err(mistake) => return Ok(Err(mistake)),
-    };
+    let id = or_refuse!(told(found, "model", None)?);
     let Some(view) = catalogue::release(store, &id)? else {
         let message = format!("release '{}' not found on this node", spec.model);
         return Ok(Err(Mistake {

@@ -17,7 +17,7 @@ use super::cost::{self, Cost};
 use crate::aggregation::course::{self, Stage};
 use crate::aggregation::params;
 use crate::kernel::author::{self, Signer};
-use crate::kernel::context::{CommandResult, Context, not_found, refuse, refuse_with};
+use crate::kernel::context::{Checked, CommandResult, Context, not_found, or_refuse, refuse, refuse_with};
 use crate::kernel::output::{CommandError, Event, Reply};
 use crate::kernel::own_log;
 use crate::privacy::budgets;
@@ -127,20 +127,13 @@ pub(super) fn join(ctx: &mut Context<'_>, wish: &Enrolment, is_dry_run: bool) ->
         return refuse_with("refused", message, Remedy::IsolatedMode);
     }
     let (consent, first) = consent_to(&ctx.view, &view, wish)?;
-    let data = match suited(ctx, &consent, &first)? {
-        Ok(data) => data,
-        Err(error) => return Ok(Err(error)),
-    };
-    if let Err(error) = payable(ctx, &view, wish, &data.source)? {
-        return Ok(Err(error));
-    }
+    let data = or_refuse!(suited(ctx, &consent, &first)?);
+    or_refuse!(payable(ctx, &view, wish, &data.source)?);
     if let Some(error) = own_log::silence(ctx)? {
         return Ok(Err(error));
     }
     if !is_dry_run {
-        if let Err(error) = announce(ctx, view.id, false)? {
-            return Ok(Err(error));
-        }
+        or_refuse!(announce(ctx, view.id, false)?);
         consent.give(ctx, &first.task);
     }
     Ok(Ok(Reply::Joined))
@@ -177,29 +170,31 @@ pub(crate) fn announce(ctx: &mut Context<'_>, campaign: RecordId, leaves: bool) 
 }
 
 /// What a campaign costs, unless its noise breaks its promise or it does not fit its base release.
-fn terms(store: &dyn Read, view: &CampaignView) -> Result<Result<Cost, String>, StoreError> {
+fn terms(store: &dyn Read, view: &CampaignView) -> Checked<Cost> {
     let base = view.campaign.base().map(|base| catalogue::release(store, &base));
     let base = base.transpose()?.flatten();
     let cost = match base.and_then(|base| cost::mismatch(&view.campaign, &base)) {
         Some(why) => Err(why),
         None => Cost::of(&view.campaign).map_err(|error| error.to_string()),
     };
-    Ok(cost.map_err(|why| format!("invalid campaign parameters: {why}")))
+    Ok(cost.map_err(|why| CommandError::new("refused", format!("invalid campaign parameters: {why}"))))
 }
 
 /// What a limit must leave for the comparison after this step, or why nobody may report to it. Zero outside campaigns.
-pub(crate) fn reserve(store: &dyn Read, step: &TaskView) -> Result<Result<Rho, CommandError>, StoreError> {
+pub(crate) fn reserve(store: &dyn Read, step: &TaskView) -> Checked<Rho> {
     let Some(training) = &step.task.training else {
         return Ok(Ok(Rho::ZERO));
     };
     let view = ledger::campaign(store, &training.campaign)?;
-    let cost = match view.filter(|view| course::follows(view, step)) {
-        Some(_) if is_over(store, &step.task)? => Err("the campaign is finished".to_owned()),
-        Some(view) => terms(store, &view)?,
-        None => Err("the task claims to belong to a campaign, but does not match it".to_owned()),
+    let why = match view.filter(|view| course::follows(view, step)) {
+        Some(_) if is_over(store, &step.task)? => "the campaign is finished",
+        Some(view) => {
+            let cost = or_refuse!(terms(store, &view)?);
+            return Ok(Ok(step.task.round().map_or(Rho::ZERO, |_| cost.comparison)));
+        }
+        None => "the task claims to belong to a campaign, but does not match it",
     };
-    let reserve = cost.map(|cost| step.task.round().map_or(Rho::ZERO, |_| cost.comparison));
-    Ok(reserve.map_err(|why| CommandError::new("refused", why)))
+    Ok(Err(CommandError::new("refused", why)))
 }
 
 /// Whether the campaign of a step is stopped or finished.
@@ -215,17 +210,8 @@ pub(crate) fn is_over(store: &dyn Read, step: &Task) -> Result<bool, StoreError>
 }
 
 /// Whether the owner's limit and the source's budget are enough for the whole campaign.
-fn payable(
-    ctx: &Context<'_>,
-    view: &CampaignView,
-    wish: &Enrolment,
-    source: &str,
-) -> Result<Result<(), CommandError>, StoreError> {
-    let no = |code, message: String| Ok(Err(CommandError::new(code, message)));
-    let cost = match terms(&ctx.view, view)? {
-        Ok(cost) => cost,
-        Err(why) => return no("refused", why),
-    };
+fn payable(ctx: &Context<'_>, view: &CampaignView, wish: &Enrolment, source: &str) -> Checked<()> {
+    let cost = or_refuse!(terms(&ctx.view, view)?);
     let needed = cost::epsilon(&view.campaign, cost.total());
     if needed > wish.epsilon_max {
         let message = format!(

@@ -16,18 +16,15 @@ use crate::aggregation::committee::CertifiedCommittee;
 use crate::aggregation::{course, reveal, shares};
 use crate::kernel::author::{self, Signer};
 use crate::kernel::context::{CommandResult, Context, Work, invalid, or_refuse, refuse};
+use crate::kernel::output::Event;
 use crate::registry::access::earned::challenges::untrainable;
 use crate::series::jobs::ModelJob;
 use crate::series::scheduler::Step;
 
 /// Signs a campaign.
 pub(super) fn create(ctx: &mut Context<'_>, campaign: &Campaign) -> CommandResult {
-    if let Err(error) = Campaign::decode(&campaign.encode()) {
-        return refuse("invalid", error.to_string());
-    }
-    if let Err(error) = Cost::of(campaign) {
-        return refuse("invalid", error.to_string());
-    }
+    or_refuse!(Campaign::decode(&campaign.encode()).map_err(invalid));
+    or_refuse!(Cost::of(campaign).map_err(invalid));
     let base = match campaign.base() {
         Some(base) => catalogue::release(&ctx.view, &base)?,
         None => None,
@@ -55,9 +52,7 @@ pub(super) fn create(ctx: &mut Context<'_>, campaign: &Campaign) -> CommandResul
         );
         return refuse("conflict", message);
     }
-    if let Err(error) = CertifiedCommittee::check(&ctx.view, &campaign.round)? {
-        return refuse("invalid", error.to_string());
-    }
+    or_refuse!(CertifiedCommittee::check(&ctx.view, &campaign.round)?.map_err(invalid));
     let signed = author::append(ctx, Signer::Identity, Kind::Campaign, campaign.encode())?;
     Ok(author::recorded(signed))
 }

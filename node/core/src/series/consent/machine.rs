@@ -13,7 +13,7 @@ use fieldmark_protocol::{Kind, PublicKey, Record, RecordId};
 
 use super::{CONSENTS, Choice, Consent, Request, Scope, of_series};
 use crate::kernel::audit::Cause;
-use crate::kernel::context::{CommandResult, Context, not_found, refuse};
+use crate::kernel::context::{CommandResult, Context, not_found, or_refuse, refuse};
 use crate::kernel::output::{Event, Reply};
 use crate::series::contributor::{self, Contributor, State};
 use crate::series::{campaigns, feedback};
@@ -171,9 +171,7 @@ impl Consents {
             epsilon_max: Some(epsilon_max),
         };
         let mut consent = Consent::new(&ctx.view, &view, choice)?;
-        if let Err(error) = contributor::suited(ctx, &consent, &view)? {
-            return Ok(Err(error));
-        }
+        or_refuse!(contributor::suited(ctx, &consent, &view)?);
         let mut reply = Reply::Recorded(Vec::new());
         let own = contributor::kept(&ctx.view, view.batch())?;
         // A report with another dataset does not prevent a consent for later windows.

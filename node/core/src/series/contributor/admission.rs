@@ -6,7 +6,6 @@ use fieldmark_ledger::batch::{self as ledger_batch, Phase};
 use fieldmark_ledger::catalogue;
 use fieldmark_ledger::tasks::{ChallengeView, TaskView};
 use fieldmark_protocol::PublicKey;
-use fieldmark_protocol::machine::StoreError;
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::{ColumnKind, Eligibility, Extra, SKEW_MS, ScoreKind, Task};
 use fieldmark_results::Remedy;
@@ -14,35 +13,18 @@ use fieldmark_results::Remedy;
 use super::{State, available_ms, charge, contributions, free_at, kept};
 use crate::aggregation::committee::CertifiedCommittee;
 use crate::aggregation::signing;
-use crate::kernel::context::{Context, refuse_with};
+use crate::kernel::context::{Checked, Context, or_refuse, refuse_with};
 use crate::kernel::output::CommandError;
 use crate::kernel::own_log;
 use crate::privacy::datasets::Dataset;
 use crate::registry::lifecycle::phase_name;
-use crate::series::consent::{Consent, Scope};
-use crate::{aggregation::member, kernel::author, privacy::datasets, series::campaigns, series::feedback};
+use crate::series::consent::{Choice, Consent, Scope};
+use crate::{aggregation::member, privacy::datasets, series::campaigns, series::feedback};
 
 type Verdict<T> = Result<T, CommandError>;
 
-fn no<T>(code: &'static str, message: impl Into<String>) -> Verdict<T> {
-    Err(CommandError::new(code, message))
-}
-
-/// A refusal or a failure of the store, so that checks can use `?` on both.
-#[derive(Debug, thiserror::Error)]
-enum Denied {
-    #[error(transparent)]
-    Refused(#[from] CommandError),
-    #[error(transparent)]
-    Store(#[from] StoreError),
-}
-
-fn checked<T>(checks: impl FnOnce() -> Result<T, Denied>) -> Result<Verdict<T>, StoreError> {
-    match checks() {
-        Ok(value) => Ok(Ok(value)),
-        Err(Denied::Refused(error)) => Ok(Err(error)),
-        Err(Denied::Store(error)) => Err(error),
-    }
+fn no<T>(message: impl Into<String>) -> Verdict<T> {
+    Err(CommandError::new("refused", message))
 }
 
 /// Decides whether a report may leave, by consent, trust, mode, keys, policy and budget, and returns its recipients.
@@ -55,55 +37,44 @@ pub(in crate::series) fn may_report(
     view: &TaskView,
     mode: Mode,
     source: Option<&str>,
-) -> Result<Verdict<CertifiedCommittee>, StoreError> {
-    checked(|| {
-        let (store, task) = (&ctx.view, &view.task);
-        consent
-            .objection(store, view)?
-            .map_or(Ok(()), |why| no("refused", why))?;
-        takes_unlabelled(task)?;
-        allowed(ctx, task)?;
-        // Only a consent to the whole series takes its windows or steps into trusted mode.
-        let is_agreed = mode == Mode::Isolated || mode == consent.choice.mode;
-        match consent.choice.scope {
-            Scope::Feedback(_) if is_agreed => supports_window(task, mode)?,
-            // In either mode, the node computes the reports of a campaign itself.
-            Scope::Campaign if is_agreed => supports(task, Mode::Isolated)?,
-            _ => supports(task, mode)?,
-        }
-        let committee = CertifiedCommittee::check(store, task)?.map_err(CommandError::from)?;
-        crate::kernel::company_policy::task(ctx, task, mode)??;
-        if mode == Mode::Isolated {
-            checkable(ctx, task)??;
-        }
-        // The remaining checks decide whether to charge, and a charged report has passed them.
-        if source
-            .map(|source| charge::is_paid(store, view, source))
-            .transpose()?
-            == Some(true)
-        {
-            return Ok(committee);
-        }
-        eligible(ctx, task)??;
-        crate::registry::access::earned::challenges::refusal(ctx, view)?.map_or(Ok(()), Err)?;
-        let Some(source) = source else {
-            consent.affords(store, &view.id, Rho::ZERO)??;
-            return Ok(committee);
-        };
-        feedback::agreed(store, view)??;
-        let reserve = campaigns::reserve(store, view)??;
-        // A challenge window counts from its join, and the owner may join one beyond the limit.
-        if task.training.is_some() || !consent.is_joined(&view.id) {
-            consent.affords(store, &view.id, reserve)??;
-        }
-        charge::reserved(store, view, source)??;
-        Ok(committee)
-    })
+) -> Checked<CertifiedCommittee> {
+    let (store, task) = (&ctx.view, &view.task);
+    or_refuse!(consent.objection(store, view)?.map_or(Ok(()), no));
+    or_refuse!(takes_unlabelled(task).and_then(|()| allowed(ctx, task)));
+    // Only a consent to the whole series takes its windows or steps into trusted mode.
+    let is_agreed = mode == Mode::Isolated || mode == consent.choice.mode;
+    or_refuse!(match consent.choice.scope {
+        Scope::Feedback(_) if is_agreed => supports_window(task, mode),
+        // In either mode, the node computes the reports of a campaign itself.
+        Scope::Campaign if is_agreed => supports(task, Mode::Isolated),
+        _ => supports(task, mode),
+    });
+    let committee = or_refuse!(CertifiedCommittee::check(store, task)?.map_err(CommandError::from));
+    or_refuse!(crate::kernel::company_policy::task(ctx, task, mode)?);
+    if mode == Mode::Isolated {
+        or_refuse!(checkable(ctx, task)?);
+    }
+    // The remaining checks decide whether to charge, and a charged report has passed them.
+    if source.map_or(Ok(false), |source| charge::is_paid(store, view, source))? {
+        return Ok(Ok(committee));
+    }
+    or_refuse!(eligible(ctx, task)?);
+    or_refuse!(crate::registry::access::earned::challenges::refusal(ctx, view)?.map_or(Ok(()), Err));
+    let Some(source) = source else {
+        return Ok(consent.affords(store, &view.id, Rho::ZERO)?.map(|()| committee));
+    };
+    or_refuse!(feedback::agreed(store, view)?);
+    let reserve = or_refuse!(campaigns::reserve(store, view)?);
+    // A challenge window counts from its join, and the owner may join one beyond the limit.
+    if task.training.is_some() || !consent.is_joined(&view.id) {
+        or_refuse!(consent.affords(store, &view.id, reserve)?);
+    }
+    Ok(charge::reserved(store, view, source, consent.enrolment().is_some())?.map(|_| committee))
 }
 
-fn registered(ctx: &Context<'_>, dataset: &str) -> Result<Dataset, Denied> {
+fn registered(ctx: &Context<'_>, dataset: &str) -> Checked<Dataset> {
     let missing = CommandError::new("not-found", format!("dataset '{dataset}' not found"));
-    Ok(datasets::dataset(&ctx.view, dataset)?.ok_or_else(|| missing.with(Remedy::AddDataset))?)
+    Ok(datasets::dataset(&ctx.view, dataset)?.ok_or_else(|| missing.with(Remedy::AddDataset)))
 }
 
 fn fits(task: &Task, data: &Dataset, mode: Mode) -> Verdict<()> {
@@ -111,29 +82,18 @@ fn fits(task: &Task, data: &Dataset, mode: Mode) -> Verdict<()> {
 }
 
 /// The dataset of a standing consent, if it can be given.
-pub(in crate::series) fn suited(
-    ctx: &Context<'_>,
-    consent: &Consent,
-    view: &TaskView,
-) -> Result<Verdict<Dataset>, StoreError> {
-    checked(|| {
-        let (data, mode) = (registered(ctx, &consent.choice.dataset)?, consent.choice.mode);
-        may_report(ctx, consent, view, mode, None)??;
-        Ok(fits(&view.task, &data, mode).map(|()| data)?)
-    })
+pub(in crate::series) fn suited(ctx: &Context<'_>, consent: &Consent, view: &TaskView) -> Checked<Dataset> {
+    let data = or_refuse!(registered(ctx, &consent.choice.dataset)?);
+    or_refuse!(may_report(ctx, consent, view, consent.choice.mode, None)?);
+    Ok(fits(&view.task, &data, consent.choice.mode).map(|()| data))
 }
 
 /// Whether a standing consent and its dataset allow a report to a window.
-pub(in crate::series) fn permitted(
-    ctx: &Context<'_>,
-    consent: &Consent,
-    view: &TaskView,
-) -> Result<Verdict<()>, StoreError> {
-    checked(|| {
-        let (data, mode) = (registered(ctx, &consent.choice.dataset)?, consent.choice.mode);
-        may_report(ctx, consent, view, mode, Some(&data.source))??;
-        Ok(fits(&view.task, &data, mode)?)
-    })
+pub(in crate::series) fn permitted(ctx: &Context<'_>, consent: &Consent, view: &TaskView) -> Checked<()> {
+    let Choice { dataset, mode, .. } = &consent.choice;
+    let data = or_refuse!(registered(ctx, dataset)?);
+    or_refuse!(may_report(ctx, consent, view, *mode, Some(&data.source))?);
+    Ok(fits(&view.task, &data, *mode))
 }
 
 /// The dataset whose source is to be charged, when this node may and can join with it now.
@@ -142,55 +102,47 @@ pub(super) fn admissible(
     consent: &Consent,
     (view, dataset): (&TaskView, &str),
     mode: Mode,
-) -> Result<Verdict<Dataset>, StoreError> {
-    checked(|| {
-        if let Some(before) = kept(&ctx.view, view.batch())?.filter(|own| own.state != State::Failed) {
-            return Err(before.conflict(&view.task.name).into());
-        }
-        // The report of a node that is still unknown to others would be refused, and its charge wasted.
-        own_log::silence(ctx)?.map_or(Ok(()), Err)?;
-        let data = registered(ctx, dataset)?;
-        // A window's requests are charged to the budget of its series, and to no other.
-        let is_window = feedback::members(&ctx.view, view.batch())?.is_some();
-        if consent.enrolment().map(|own| own.dataset.as_str()) != is_window.then_some(dataset) {
-            no::<()>(
-                "refused",
-                "this window takes this node's served requests, and no dataset",
-            )?;
-        }
-        // A larger budget does not help if the dataset or the time is wrong, so it is named last.
-        let paid = match may_report(ctx, consent, view, mode, Some(&data.source))? {
-            Err(error) if error.code != "budget" => return Err(error.into()),
-            verdict => verdict,
-        };
-        fits(&view.task, &data, mode)?;
-        if consent.is_duplicate(view) {
-            no::<()>("refused", "the same window was created twice")?;
-        }
-        in_time(ctx, view, mode)??;
-        Ok(paid.map(|_| data)?)
-    })
+) -> Checked<Dataset> {
+    if let Some(before) = kept(&ctx.view, view.batch())?.filter(|own| own.state != State::Failed) {
+        return Ok(Err(before.conflict(&view.task.name)));
+    }
+    // The report of a node that is still unknown to others would be refused, and its charge wasted.
+    or_refuse!(own_log::silence(ctx)?.map_or(Ok(()), Err));
+    let data = or_refuse!(registered(ctx, dataset)?);
+    // A window's requests are charged to the budget of its series, and to no other.
+    let is_window = feedback::members(&ctx.view, view.batch())?.is_some();
+    if consent.enrolment().map(|own| own.dataset.as_str()) != is_window.then_some(dataset) {
+        return Ok(no(
+            "this window takes this node's served requests, and no dataset",
+        ));
+    }
+    // A larger budget does not help if the dataset or the time is wrong, so it is named last.
+    let paid = match may_report(ctx, consent, view, mode, Some(&data.source))? {
+        Err(error) if error.code != "budget" => return Ok(Err(error)),
+        verdict => verdict,
+    };
+    or_refuse!(fits(&view.task, &data, mode));
+    if consent.is_duplicate(view) {
+        return Ok(no("the same window was created twice"));
+    }
+    Ok(in_time(ctx, view, mode)?.and(paid).map(|_| data))
 }
 
 /// Whether the window is open, and this node has time for it.
-fn in_time(ctx: &Context<'_>, view: &TaskView, mode: Mode) -> Result<Verdict<()>, StoreError> {
+fn in_time(ctx: &Context<'_>, view: &TaskView, mode: Mode) -> Checked<()> {
     let clock = ctx.shared.clocks.remark("this machine");
     if ctx.now + SKEW_MS < view.task.opens_at_ms {
         let wait = (view.task.opens_at_ms - ctx.now).div_ceil(1_000);
-        return Ok(no(
-            "refused",
-            format!("the challenge is registered and opens in {wait} s; join it then{clock}"),
-        ));
+        return Ok(no(format!(
+            "the challenge is registered and opens in {wait} s; join it then{clock}"
+        )));
     }
     if ctx.now + SKEW_MS >= view.task.closes_at_ms {
-        return Ok(no("refused", format!("the window is closed{clock}")));
+        return Ok(no(format!("the window is closed{clock}")));
     }
     let phase = ledger_batch::batch(&ctx.view, view.batch())?.phase;
     if phase != Phase::Open {
-        return Ok(no(
-            "refused",
-            format!("the batch is already {}", phase_name(&phase)),
-        ));
+        return Ok(no(format!("the batch is already {}", phase_name(&phase))));
     }
     let free_at = free_at(&contributions(&ctx.view)?);
     let is_scheduled = mode == Mode::Isolated || view.task.training.is_some();
@@ -219,10 +171,7 @@ pub fn describes(challenge: &ChallengeView, task: &TaskView) -> Result<(), Comma
     } else {
         return Ok(());
     };
-    no(
-        "refused",
-        format!("the challenge '{}' {why}", challenge.challenge.name),
-    )
+    no(format!("the challenge '{}' {why}", challenge.challenge.name))
 }
 
 /// Whether a feedback window can be evaluated in this mode.
@@ -246,7 +195,7 @@ fn supports_window(task: &Task, mode: Mode) -> Verdict<()> {
         (false, _, 0) if extra.prompt.is_none() && extra.score != ScoreKind::Preference => return Ok(()),
         _ => "a feedback series must measure releases against labels, or the ratings of one model",
     };
-    no("refused", why)
+    no(why)
 }
 
 /// Whether a task can be joined on its own in this mode.
@@ -290,26 +239,21 @@ fn allowed(ctx: &Context<'_>, task: &Task) -> Verdict<()> {
     let policy = &ctx.shared.policy;
     let (epsilon, most) = (task.privacy.epsilon(), policy.epsilon_max);
     if epsilon > most {
-        return no(
-            "refused",
-            format!("the task requires epsilon {epsilon}, but your policy allows at most {most}"),
-        );
+        return no(format!(
+            "the task requires epsilon {epsilon}, but your policy allows at most {most}"
+        ));
     }
     let (delta, most) = (task.privacy.delta(), policy.delta_max);
     if most > 0.0 && delta > most {
-        return no(
-            "refused",
-            format!("the task requires delta {delta:e}, but your policy allows at most {most:e}"),
-        );
+        return no(format!(
+            "the task requires delta {delta:e}, but your policy allows at most {most:e}"
+        ));
     }
     let (records, most) = (task.statistics.records_max, policy.records_max);
     if most > 0 && records > most {
-        return no(
-            "refused",
-            format!(
-                "a report for this task covers up to {records} records, but your policy allows at most {most}"
-            ),
-        );
+        return no(format!(
+            "a report for this task covers up to {records} records, but your policy allows at most {most}"
+        ));
     }
     Ok(())
 }
@@ -320,27 +264,22 @@ fn takes_unlabelled(task: &Task) -> Verdict<()> {
     if task.counts_unlabelled() {
         return Ok(());
     }
-    no(
-        "refused",
-        format!(
-            "the feedback windows of '{}' do not support unlabelled predictions; the operator must create the series again",
-            task.name
-        ),
-    )
+    no(format!(
+        "the feedback windows of '{}' do not support unlabelled predictions; the operator must create the series again",
+        task.name
+    ))
 }
 
 /// Whether each model answers a record by that record alone: programs where this node's owner vouches for their author, others
 /// by how they run. Releases that are not known here yet are asked about again once they are.
-fn checkable(ctx: &Context<'_>, task: &Task) -> Result<Verdict<()>, StoreError> {
+fn checkable(ctx: &Context<'_>, task: &Task) -> Checked<()> {
     for id in &task.statistics.releases {
         let Some(found) = catalogue::release(&ctx.view, id)? else {
             continue;
         };
         let author = found.author;
         let vouched = author == ctx.identity() || ctx.shared.policy.trust.authors.contains(&author);
-        if let Err(error) = alone(&found.release, author, vouched) {
-            return Ok(Err(error));
-        }
+        or_refuse!(alone(&found.release, author, vouched));
     }
     Ok(Ok(()))
 }
@@ -355,7 +294,7 @@ pub fn counts(release: &Release) -> Result<(), CommandError> {
         return Ok(());
     }
     let message = format!("{title} uses the runtime '{runtime}', which is not supported in private tasks");
-    no("refused", message)
+    no(message)
 }
 
 fn title(release: &Release) -> String {
@@ -383,7 +322,7 @@ fn alone(release: &Release, author: PublicKey, vouched: bool) -> Verdict<()> {
 }
 
 /// Whether the task's list or its endorsers admit this identity.
-fn eligible(ctx: &Context<'_>, task: &Task) -> Result<Verdict<()>, StoreError> {
+fn eligible(ctx: &Context<'_>, task: &Task) -> Checked<()> {
     let eligible = member::eligible(&ctx.view, task, &ctx.identity())?;
     Ok(match (&task.eligibility, eligible) {
         (_, Some(true)) => Ok(()),
@@ -393,17 +332,11 @@ fn eligible(ctx: &Context<'_>, task: &Task) -> Result<Verdict<()>, StoreError> {
             } else {
                 "this identity's endorsement has expired, expires before the window closes, or was revoked"
             };
-            no(
-                "refused",
-                format!(
-                    "the task only accepts reports from identities that its endorsers have endorsed; {why}"
-                ),
-            )
+            no(format!(
+                "the task only accepts reports from identities that its endorsers have endorsed; {why}"
+            ))
         }
-        _ => no(
-            "refused",
-            "this identity is not on the task's list of eligible contributors",
-        ),
+        _ => no("this identity is not on the task's list of eligible contributors"),
     })
 }
 
@@ -450,13 +383,10 @@ pub fn has_column(data: &Dataset, name: &str, kind: ColumnKind) -> bool {
 pub fn fitting(task: &Task, data: &Dataset, mode: Mode) -> Result<(), CommandError> {
     let most = task.statistics.records_max;
     if task.counted(u32::try_from(data.records).unwrap_or(u32::MAX)) > most {
-        return no(
-            "refused",
-            format!(
-                "the dataset has {} source records, but a report for this task covers at most {most}",
-                data.records
-            ),
-        );
+        return no(format!(
+            "the dataset has {} source records, but a report for this task covers at most {most}",
+            data.records
+        ));
     }
     let (slices, extra) = (&task.statistics.slices, &task.statistics.extra);
     // Prompts read their own columns, and scores from a file need no labels.
@@ -481,24 +411,18 @@ fn has_slices((slices, extra): (&[String], &Extra), data: &Dataset) -> Verdict<(
         .zip(&data.slice_records)
         .find(|(slice, records)| slices.contains(slice) && **records < data.records);
     if let Some((slice, records)) = lacking.filter(|_| !extra.missing_views) {
-        return no(
-            "refused",
-            format!(
-                "the task requires every record in every slice, but only {records} of the dataset's {} records have a view \
+        return no(format!(
+            "the task requires every record in every slice, but only {records} of the dataset's {} records have a view \
                  in '{slice}'",
-                data.records
-            ),
-        );
+            data.records
+        ));
     }
     let missing: Vec<&String> = slices.iter().filter(|s| !data.slices.contains(s)).collect();
     if !missing.is_empty() {
-        return no(
-            "refused",
-            format!(
-                "the dataset is missing the task's slices {missing:?}; it has {:?}",
-                data.slices
-            ),
-        );
+        return no(format!(
+            "the dataset is missing the task's slices {missing:?}; it has {:?}",
+            data.slices
+        ));
     }
     Ok(())
 }

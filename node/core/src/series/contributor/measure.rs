@@ -1,7 +1,7 @@
 //! From models to a measurement. Whatever can fail without a record's doing fails before the budget is reserved, and
 //! costs nothing; from then on there is a report, whatever the records do to the models.
 
-use fieldmark_api::challenges::{LocalCounts, ScoredSums};
+use fieldmark_api::challenges::{LocalCounts, Mode, ScoredSums};
 use fieldmark_fl::schema::{Measurement, Schema};
 use fieldmark_ledger::batch::{self as ledger_batch, Phase};
 use fieldmark_ledger::tasks::{self, TaskView};
@@ -11,14 +11,14 @@ use fieldmark_protocol::task::{SKEW_MS, Task};
 use fieldmark_results::Remedy;
 
 use super::upload::recheck;
-use super::{Contribution, Contributor, Schedule, State, because, charge_id, free_at};
-use crate::kernel::context::{Context, Work};
+use super::{Contribution, Contributor, Schedule, State, because, free_at, refund};
+use crate::kernel::context::{Checked, Context, Work, invalid, or_refuse};
 use crate::kernel::output::CommandError;
 use crate::privacy::datasets::{self, Pinned};
 use crate::registry::blobs::{self, Blobs};
 use crate::series::campaigns::{self, Lesson};
 use crate::series::jobs::ModelJob;
-use crate::{aggregation::params, privacy::budgets};
+use crate::{aggregation::params, series::feedback};
 
 impl Contribution {
     /// The dataset as it was joined with.
@@ -135,33 +135,27 @@ impl Contributor {
         view: &TaskView,
         contribution: Contribution,
         scored: ScoredSums,
-    ) -> Result<Result<(), CommandError>, StoreError> {
+    ) -> Checked<()> {
         if (scored.task, &scored.version) != (view.id, &contribution.version) {
             let message = "the dataset or the challenge's window changed while the records were scored; nothing was charged, so \
                 join again";
             return Ok(Err(CommandError::new("conflict", message)));
         }
-        let schema = Schema::new(&params::schema_params(&view.task)).map_err(|error| error.to_string());
-        let fitting = schema.and_then(|schema| {
-            Measurement::new(&schema, scored.values.clone())
-                .map_err(|error| format!("the sums do not fit the task: {error}"))
-        });
-        let schedule = match fitting.and_then(|_| Schedule::new(ctx.now, 0, &view.task)) {
-            Ok(schedule) => schedule,
-            Err(detail) => return Ok(Err(CommandError::new("invalid", detail))),
+        let schema = or_refuse!(Schema::new(&params::schema_params(&view.task)).map_err(invalid));
+        let values = scored.values;
+        let fitting = Measurement::new(&schema, values.clone());
+        or_refuse!(fitting.map_err(|error| invalid(format!("the sums do not fit the task: {error}"))));
+        let schedule = or_refuse!(Schedule::new(ctx.now, 0, &view.task).map_err(invalid));
+        let writes = or_refuse!(charge(ctx, view, &contribution)?);
+        let charged = Contribution {
+            state: State::Charged { values },
+            schedule,
+            isolation: scored.isolation,
+            counts: Some(scored.counts),
+            ..contribution
         };
-        Ok(charge(ctx, view, &contribution)?.map(|writes| {
-            let charged = Contribution {
-                state: State::Charged {
-                    values: scored.values,
-                },
-                schedule,
-                isolation: scored.isolation,
-                counts: Some(scored.counts),
-                ..contribution
-            };
-            self.save(ctx, charged, writes);
-        }))
+        self.save(ctx, charged, writes);
+        Ok(Ok(()))
     }
 
     /// The models were evaluated. Where that failed, no record can have caused it, and a report of nothing takes the place
@@ -243,39 +237,21 @@ impl Contributor {
         detail: String,
         may_join_again: bool,
     ) -> Result<(), StoreError> {
-        let mut writes = Batch::new();
         // One that has only joined holds no charge of its own.
-        if contribution.schedule.held_back
-            && let Ok(Some(mut filter)) = budgets::closed(budgets::filter(&ctx.view, &contribution.source))?
-            // A later window of its series may rely on it.
-            && filter.charge(&charge_id(contribution.batch())).is_some_and(|charge| charge.state == ChargeState::Reserved)
-            && filter.refund(&charge_id(contribution.batch())).is_ok()
-        {
-            if may_join_again {
-                filter.forget_refunded(&charge_id(contribution.batch()));
-            }
-            budgets::put_filter(&mut writes, &contribution.source, &filter);
-        }
+        let writes = match contribution.schedule.held_back {
+            true => refund::refunded(ctx, contribution, may_join_again)?,
+            false => Batch::new(),
+        };
         self.end(ctx, contribution, State::Failed, detail, writes);
         Ok(())
     }
 }
 
 /// The write that charges a contribution to its source's budget, or why it cannot be charged.
-fn charge(
-    ctx: &Context<'_>,
-    view: &TaskView,
-    contribution: &Contribution,
-) -> Result<Result<Batch, CommandError>, StoreError> {
-    if let Err(error) = datasets::pinned(&ctx.view, &contribution.pinned())? {
-        return Ok(Err(error));
-    }
-    let filter = super::charge::reserved(&ctx.view, view, &contribution.source)?;
-    Ok(filter.map(|filter| {
-        let mut writes = Batch::new();
-        budgets::put_filter(&mut writes, &contribution.source, &filter);
-        writes
-    }))
+fn charge(ctx: &Context<'_>, view: &TaskView, contribution: &Contribution) -> Checked<Batch> {
+    or_refuse!(datasets::pinned(&ctx.view, &contribution.pinned())?);
+    let is_served = feedback::members(&ctx.view, view.batch())?.is_some();
+    super::charge::reserved(&ctx.view, view, &contribution.source, is_served)
 }
 
 /// What a round of training asks for, with the weights that it begins from; nothing inside where the task is none, nothing at

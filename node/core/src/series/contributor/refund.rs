@@ -18,8 +18,8 @@ use fieldmark_results::Remedy;
 
 use super::settle::ABORTED_LATE;
 use super::{Contribution, Contributor, State, charge_id, kept, uploaded_id};
-use crate::kernel::context::{CommandResult, Context, refuse_with};
-use crate::kernel::output::{CommandError, Reply};
+use crate::kernel::context::{Checked, CommandResult, Context, not_found, or_refuse, refuse, refuse_with};
+use crate::kernel::output::Reply;
 use crate::privacy::budgets;
 
 /// Parts what was known of a contribution from what its charge waits for.
@@ -114,13 +114,28 @@ pub(super) fn before(detail: &str) -> &str {
 pub(super) fn charged(
     ctx: &Context<'_>,
     contribution: &Contribution,
-) -> Result<Result<Option<(Filter, ChargeState)>, CommandError>, StoreError> {
+) -> Checked<Option<(Filter, ChargeState)>> {
     let filter = budgets::closed(budgets::filter(&ctx.view, &contribution.source))?;
     Ok(filter.map(|filter| {
         let filter = filter?;
         let charge = filter.charge(&charge_id(contribution.batch()))?;
         Some((filter, charge.state))
     }))
+}
+
+/// The write that refunds a contribution's charge. With `forget`, its batch can be charged again.
+pub(super) fn refunded(ctx: &Context<'_>, own: &Contribution, forget: bool) -> Result<Batch, StoreError> {
+    let (id, mut writes) = (charge_id(own.batch()), Batch::new());
+    // A charge that a later window of its series relies on is final.
+    if let Ok(Some((mut filter, ChargeState::Reserved))) = charged(ctx, own)?
+        && filter.refund(&id).is_ok()
+    {
+        if forget {
+            filter.forget_refunded(&id);
+        }
+        budgets::put_filter(&mut writes, &own.source, &filter);
+    }
+    Ok(writes)
 }
 
 impl Contributor {
@@ -131,13 +146,7 @@ impl Contributor {
         contribution: &Contribution,
         detail: String,
     ) -> Result<(), StoreError> {
-        let mut writes = Batch::new();
-        // A charge that a later window of its series relies on is final.
-        if let Ok(Some((mut filter, ChargeState::Reserved))) = charged(ctx, contribution)?
-            && filter.refund(&charge_id(contribution.batch())).is_ok()
-        {
-            budgets::put_filter(&mut writes, &contribution.source, &filter);
-        }
+        let writes = refunded(ctx, contribution, false)?;
         self.end(ctx, contribution, State::Refunded, detail, writes);
         Ok(())
     }
@@ -208,33 +217,26 @@ impl Contributor {
         task: RecordId,
         one_that_aborted_is_honest: bool,
     ) -> CommandResult {
-        let no = |code, message: String| Ok(Err(CommandError::new(code, message)));
         let Some(view) = tasks::task(&ctx.view, &task)? else {
-            return no(
-                "not-found",
-                format!("task {} not found on this node", task.short()),
-            );
+            return not_found("task", task.short());
         };
         let name = &view.task.name;
         let Some(contribution) = kept(&ctx.view, view.batch())? else {
-            return no("not-found", format!("this node did not take part in '{name}'"));
+            return refuse("not-found", format!("this node did not take part in '{name}'"));
         };
-        let charge = match charged(ctx, &contribution)? {
-            Ok(charge) => charge.map(|(_, state)| state),
-            Err(error) => return Ok(Err(error)),
-        };
+        let charge = or_refuse!(charged(ctx, &contribution)?).map(|(_, state)| state);
         let batch = ledger_batch::batch(&ctx.view, view.batch())?;
         let guardians = guardians(ctx, &contribution)?;
         if charge == Some(ChargeState::Committed) || is_public(&batch, &guardians) {
             let message = format!("a share of '{name}' is public, so the charge cannot be refunded");
-            return no("conflict", message);
+            return refuse("conflict", message);
         }
         if contribution.state.ended() || charge != Some(ChargeState::Reserved) {
             let message = format!(
                 "'{name}' has no charge awaiting an abort: {}",
                 contribution.describe(name)
             );
-            return no("conflict", message);
+            return refuse("conflict", message);
         }
         let aborted = names(&ctx.view, &guardians, |one| one.abort(&batch).is_some())?;
         if aborted.is_empty() {
@@ -242,7 +244,7 @@ impl Contributor {
                 "no aggregator that you trust has aborted '{name}', so its result may still be released; the charge stays \
                  reserved"
             );
-            return no("refused", message);
+            return refuse("refused", message);
         }
         if !one_that_aborted_is_honest {
             let message = format!(

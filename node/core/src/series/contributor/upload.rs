@@ -4,16 +4,14 @@ use fieldmark_api::consents::StoppedReport;
 use fieldmark_ledger::identity;
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::aggregation::BatchId;
-use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
+use fieldmark_protocol::machine::{Batch, Read, StoreError};
 use fieldmark_protocol::report::Receipt;
 use fieldmark_protocol::task::Task;
-use fieldmark_protocol::wire;
 use fieldmark_protocol::wire::{rpc_request, rpc_response};
-use prost::Message;
 
-use super::{Contribution, Contributor, OUTBOX, RETRY_MS, State, inclusion, kept, key, uploaded_id};
+use super::{Contribution, Contributor, RETRY_MS, State, inclusion, kept, outbox, uploaded_id};
 use crate::aggregation::committee::{Cause, CertifiedCommittee, UNCERTIFIED};
-use crate::kernel::context::{Context, Purpose};
+use crate::kernel::context::{Checked, Context, Purpose};
 use crate::kernel::output::CommandError;
 use crate::kernel::rpc::RefusalCode;
 use crate::series::consent;
@@ -57,12 +55,7 @@ impl Contributor {
         if !ctx.reach(&leader)? {
             return self.not_reached(ctx, task, batch);
         }
-        let bytes = ctx
-            .view
-            .get(Column::Contributions, &key(batch, OUTBOX))?
-            .unwrap_or_default();
-        let report = wire::Report::decode(bytes.as_slice())
-            .map_err(|e| StoreError::damaged(Column::Contributions, &key(batch, OUTBOX), e))?;
+        let report = outbox(&ctx.view, batch)?.unwrap_or_default();
         self.leaves(ctx, batch);
         ctx.send(leader, rpc_request::Body::Upload(report), Purpose::Upload(batch));
         Ok(())
@@ -169,7 +162,7 @@ impl Contributor {
         batch: BatchId,
         body: Option<rpc_response::Body>,
     ) -> Result<(), StoreError> {
-        let Some(contribution) = self.active.get(&batch).cloned() else {
+        let Some(mut contribution) = self.active.get(&batch).cloned() else {
             return Ok(());
         };
         let Some(view) = tasks::task(&ctx.view, &batch.task)? else {
@@ -184,18 +177,11 @@ impl Contributor {
                     && contribution.state == State::Outbox
                 {
                     let received_at_ms = receipt.received_at_ms;
-                    let state = State::Uploaded { received_at_ms };
                     self.upload_at.remove(&batch);
                     let mut writes = Batch::new();
                     inclusion::keep_receipt(&mut writes, &receipt);
-                    self.save(
-                        ctx,
-                        Contribution {
-                            state,
-                            ..contribution
-                        },
-                        writes,
-                    );
+                    contribution.state = State::Uploaded { received_at_ms };
+                    self.save(ctx, contribution, writes);
                 }
             }
             (Some(rpc_response::Body::Refusal(refusal)), _)
@@ -230,11 +216,7 @@ impl Contributor {
 }
 
 /// Whether a contribution that is under way may still report.
-pub(super) fn recheck(
-    ctx: &Context<'_>,
-    view: &TaskView,
-    own: &Contribution,
-) -> Result<Result<CertifiedCommittee, CommandError>, StoreError> {
+pub(super) fn recheck(ctx: &Context<'_>, view: &TaskView, own: &Contribution) -> Checked<CertifiedCommittee> {
     match consent::of_task(&ctx.view, &view.id)? {
         Some(consent) => super::may_report(ctx, &consent, view, own.mode, Some(&own.source)),
         None => Ok(Err(CommandError::new("refused", "no consent covers it"))),

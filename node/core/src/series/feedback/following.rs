@@ -10,6 +10,7 @@ use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::{METRIC_VERSION, RELEASES_MAX, Task};
 
 use crate::aggregation::params;
+use crate::kernel::context::Checked;
 use crate::kernel::output::CommandError;
 use crate::series::consent;
 use crate::specs::challenges::{edges, ranking};
@@ -82,10 +83,7 @@ pub(crate) fn with_new_releases(store: &dyn Read, task: Task) -> Result<Task, St
 }
 
 /// Checks that a window measures only the releases that the owner agreed to, or their successors. Its releases must be known.
-pub(crate) fn agreed(
-    store: &dyn Read,
-    view: &tasks::TaskView,
-) -> Result<Result<(), CommandError>, StoreError> {
+pub(crate) fn agreed(store: &dyn Read, view: &tasks::TaskView) -> Checked<()> {
     let consent = consent::of_task(store, &view.id)?.filter(|one| one.enrolment().is_some());
     let joined = consent.map(|one| one.terms_of(view.task.window));
     let Some(joined) = joined.map(|id| tasks::task(store, &id)).transpose()?.flatten() else {

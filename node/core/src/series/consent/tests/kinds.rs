@@ -384,3 +384,29 @@ fn consents_of_earlier_releases_carry_on() {
         assert!(after.sends(), "{kind}, {state}");
     });
 }
+
+#[test]
+fn a_later_feedback_window_needs_no_further_budget() {
+    let mut company = Company::joining("feedback").restarted();
+    assert!(company.sends());
+    company.apply(Change::SpendBudget);
+    let first = series::windows(company.node.store(), &company.series)
+        .unwrap()
+        .remove(0);
+    let (mut next, operator) = (
+        first.task.task.with_window(160_000, 200_000),
+        SecretKey::from_seed(&[OPERATOR; 32]),
+    );
+    next.window = 1;
+    let task = company.node.learn(&operator, Kind::Task, next.encode());
+    let challenge = Challenge {
+        task,
+        previous: Some(company.series),
+        ..first.challenge.challenge
+    };
+    company.hear(OPERATOR, Kind::Challenge, challenge.encode());
+    (company.node.now, company.batch) = (190_000, BatchId { task, window: 1 });
+    company.step();
+    company.step();
+    assert_eq!(company.own().unwrap().state, State::Reserved);
+}

@@ -19,7 +19,7 @@ use prost::Message;
 use super::super::{OUTBOX, STATE, key};
 use super::*;
 use crate::driver::Driver;
-use crate::io::{Command, Input, Output, SeriesCommand};
+use crate::io::{Command, CommandError, Input, Output, SeriesCommand};
 use crate::kernel::context::{Keys, Policy};
 use crate::testing::Signer;
 use crate::{NodeCore, NodeOptions};
