@@ -29,7 +29,6 @@ const KEYS_OF: u64 = 0;
 
 /// The participant in a role, with the keys that it has in every acquainted network.
 pub(crate) fn participant(at: HostId, role: Role) -> Participant {
-    static PARTICIPANTS: OnceLock<Mutex<BTreeMap<u64, Participant>>> = OnceLock::new();
     let number = match role {
         Role::Operator => 0,
         Role::Aggregator(seat) => 1_000 + seat,
@@ -38,17 +37,10 @@ pub(crate) fn participant(at: HostId, role: Role) -> Participant {
         Role::Relay => 4_000 + u64::try_from(at).unwrap_or(0),
         Role::Face { equivocator, .. } => 10_000 + equivocator,
     };
-    let participants = PARTICIPANTS.get_or_init(Mutex::default);
-    let mut participants = participants
-        .lock()
-        .unwrap_or_else(std::sync::PoisonError::into_inner);
-    let known = participants
-        .entry(number)
-        .or_insert_with(|| Participant::new(KEYS_OF, at, role, number));
-    Participant {
-        role,
-        ..known.clone()
-    }
+    let known = remembered(&PARTICIPANTS, number, || {
+        Participant::new(KEYS_OF, at, role, number)
+    });
+    Participant { role, ..known }
 }
 
 /// Who publishes the models of an acquainted network; it has no host.
@@ -141,6 +133,7 @@ fn put_address(store: &mut MemoryStore, at: HostId, participant: &Participant) {
 
 type Remembered<K, V> = OnceLock<Mutex<BTreeMap<K, V>>>;
 
+static PARTICIPANTS: Remembered<u64, Participant> = OnceLock::new();
 static ADDRESSES: Remembered<(HostId, PublicKey), NodeAddress> = OnceLock::new();
 static INTRODUCTIONS: Remembered<PublicKey, Vec<Record>> = OnceLock::new();
 static ENDORSING: Remembered<u64, Vec<Record>> = OnceLock::new();

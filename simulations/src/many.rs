@@ -16,7 +16,7 @@ use crate::{Report, Scenario, SimulationError, parallel, run};
 pub const FAILURES_MAX: usize = 20;
 
 /// The outcome of many seeds.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Many {
     /// Name of the scenario.
     pub scenario: String,
@@ -82,13 +82,7 @@ pub fn run_many(
         seeds: range.end.saturating_sub(range.start),
         passed: first.hash == again.hash,
         first_hash: first.hash,
-        events: 0,
-        crashes: 0,
-        lost: 0,
-        outcomes: BTreeMap::new(),
-        deeds: BTreeMap::new(),
-        failed: 0,
-        failures: Vec::new(),
+        ..Many::default()
     };
     let (next, found) = (AtomicU64::new(range.start), Mutex::new(&mut many));
     let work = || -> Result<(), SimulationError> {

@@ -377,17 +377,14 @@ impl Scenario {
         })?;
         match scenario.out_of_range() {
             None => Ok(scenario),
-            Some((field, min, max, found)) => {
-                let line = line_of(text, field);
-                Err(ScenarioError::Range {
-                    path: path.to_owned(),
-                    line,
-                    field,
-                    min,
-                    max,
-                    found,
-                })
-            }
+            Some((field, min, max, found)) => Err(ScenarioError::Range {
+                path: path.to_owned(),
+                line: line_of(text, field),
+                field,
+                min,
+                max,
+                found,
+            }),
         }
     }
 
@@ -446,18 +443,6 @@ impl Scenario {
             ("replicate_groups", 1, 16, c.replicate_groups),
             ("window_ms", 5_000, 3_600_000, c.window_ms),
             ("patience_ms", 10_000, 604_800_000, c.patience_ms),
-            (
-                "rounds",
-                1,
-                100,
-                self.campaign.as_ref().map_or(1, |plan| plan.rounds),
-            ),
-            (
-                "stopped_percent",
-                0,
-                100,
-                self.campaign.as_ref().map_or(0, |plan| plan.stopped_percent),
-            ),
             ("adversary", 0, 8, count(self.adversary.len())),
             ("partition", 0, count(FAULTS_MAX), count(self.partition.len())),
             ("crash", 0, count(FAULTS_MAX), count(self.crash.len())),
@@ -481,6 +466,10 @@ impl Scenario {
         for crash in &self.crash {
             range("commits", crash.commits, 10_000);
             range("down_ms", crash.down_ms, self.duration_ms);
+        }
+        if let Some(plan) = &self.campaign {
+            checks.push(("rounds", 1, 100, plan.rounds));
+            checks.push(("stopped_percent", 0, 100, plan.stopped_percent));
         }
         checks.extend(self.section_ranges());
         checks

@@ -344,21 +344,14 @@ impl Workload {
                 self.published.insert(host, *release);
                 self.market.published(host, *release);
             }
-            (Action::Create, _, [challenge, task]) => {
+            // A campaign has no task yet, and leaves the window at zero.
+            (Action::Create, _, [first, task @ ..]) => {
                 let [opens_at_ms, closes_at_ms] = self.window;
                 self.posed = Some(Posed {
-                    challenge: *challenge,
-                    task: Some(*task),
+                    challenge: *first,
+                    task: task.first().copied(),
                     opens_at_ms,
                     closes_at_ms,
-                });
-            }
-            (Action::Create, _, [campaign]) => {
-                self.posed = Some(Posed {
-                    challenge: *campaign,
-                    task: None,
-                    opens_at_ms: 0,
-                    closes_at_ms: 0,
                 });
             }
             _ => {}

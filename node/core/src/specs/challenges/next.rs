@@ -1,7 +1,5 @@
 //! The next window of a challenge: everything as before, with late models and accepted submissions, and without those that left.
 
-use std::time::Duration;
-
 use fieldmark_api::challenges::{NextWindow, SubmissionRow, SubmissionState};
 use fieldmark_fl::privacy::PrivacyError;
 use fieldmark_fl::schema::{Schema, SchemaError};
@@ -106,23 +104,7 @@ pub fn next(
             operator: last.challenge.author,
         });
     }
-    compose(
-        store,
-        &first.challenge.challenge.name,
-        (&windows, last),
-        ask,
-        now_ms,
-    )
-}
-
-fn compose(
-    store: &dyn Read,
-    name: &str,
-    (windows, last): (&[Window], &Window),
-    ask: &NextWindow,
-    now_ms: u64,
-) -> Result<Next, NextError> {
-    let before = &last.task.task;
+    let (name, before) = (&first.challenge.challenge.name, &last.task.task);
     if before.recurrence.is_some() {
         return Err(NextError::Recurs(name.to_owned()));
     }
@@ -131,9 +113,9 @@ fn compose(
     left.extend(left_external);
     let window = before.window.saturating_add(1);
     let length = before.closes_at_ms.saturating_sub(before.opens_at_ms);
-    let length = ask.window_seconds.map_or(length, |seconds| {
-        u64::try_from(Duration::from_secs(seconds).as_millis()).unwrap_or(u64::MAX)
-    });
+    let length = ask
+        .window_seconds
+        .map_or(length, |seconds| seconds.saturating_mul(1_000));
     // Windows do not overlap: one that is still open is waited for.
     let opens_at_ms = now_ms.max(before.closes_at_ms.min(ended_at(store, last)?));
     let name = format!("{name}-w{window}");
@@ -153,12 +135,12 @@ fn compose(
         ..before.clone()
     };
     amend(store, &mut task, &ask)?;
-    let (submitted, waiting) = enter(store, before, &mut task, submissions::rows(store, windows)?)?;
+    let (submitted, waiting) = enter(store, before, &mut task, submissions::rows(store, &windows)?)?;
     if task.statistics.models().is_empty() {
         return Err(NextError::Empty);
     }
     adapt(store, before, &mut task)?;
-    edges::refine(store, windows, &mut task.statistics)?;
+    edges::refine(store, &windows, &mut task.statistics)?;
     let challenge = Challenge {
         name,
         previous: Some(last.challenge.id),
@@ -258,7 +240,11 @@ fn adapt(store: &dyn Read, before: &Task, task: &mut Task) -> Result<(), NextErr
         &added,
         task.recurrence.is_none(),
     )?);
-    calibrate(task)
+    // The same ε and δ, with the noise that these models need.
+    let schema = Schema::new(&schema_params(task))?;
+    let promised = (task.privacy.epsilon(), task.privacy.delta());
+    task.privacy = promise(promised, schema.l2_sensitivity_squared(), 1)?;
+    Ok(())
 }
 
 /// When the previous window's batch is over, whatever its deadline: at once if its committee concluded it.
@@ -335,12 +321,4 @@ fn entered_as(store: &dyn Read, entered: &[RecordId], text: &str) -> Result<Reco
         return Ok(id);
     }
     Err(NextError::NotEntered(text.to_owned()))
-}
-
-/// The same ε and δ, with the noise that the models of this window need.
-fn calibrate(task: &mut Task) -> Result<(), NextError> {
-    let schema = Schema::new(&schema_params(task))?;
-    let promised = (task.privacy.epsilon(), task.privacy.delta());
-    task.privacy = promise(promised, schema.l2_sensitivity_squared(), 1)?;
-    Ok(())
 }
