@@ -289,7 +289,7 @@ impl Client {
         let message = format!(
             "the node for {data} is not responding at {address}: {error}; start it with `fieldmark node run --home {data}`"
         );
-        Failure::new(Exit::NoNode, "no-node", message).into()
+        Failure::new("no-node", message).into()
     }
 }
 
@@ -311,7 +311,7 @@ fn refused(status: StatusCode, text: &str) -> Failure {
             mistakes,
             ..error.into()
         },
-        Err(_) => Failure::new(Exit::Failed, "failed", format!("the node returned {status}")),
+        Err(_) => Failure::new("failed", format!("the node returned {status}")),
     }
 }
 

@@ -11,33 +11,23 @@ use fieldmark_package::PackageError;
 /// How the command ended; documented in `fieldmark --help`. Code 2 is given by the parser.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Exit {
-    Ok,
-    Failed,
-    Usage,
-    NotFound,
-    NoNode,
-    Budget,
-    Network,
-    TimedOut,
-    Interrupted,
+    Ok = 0,
+    Failed = 1,
+    Usage = 2,
+    NotFound = 3,
+    NoNode = 4,
+    Budget = 5,
+    Network = 6,
+    TimedOut = 7,
+    Interrupted = 130,
 }
 
 impl Exit {
     pub(crate) fn code(self) -> u8 {
-        match self {
-            Self::Ok => 0,
-            Self::Failed => 1,
-            Self::Usage => 2,
-            Self::NotFound => 3,
-            Self::NoNode => 4,
-            Self::Budget => 5,
-            Self::Network => 6,
-            Self::TimedOut => 7,
-            Self::Interrupted => 130,
-        }
+        self as u8
     }
 
-    /// The exit for a stable word that the node answered with.
+    /// The exit for an error code of the node or of this command.
     pub(crate) fn of_code(code: &str) -> Self {
         match code {
             "usage" => Self::Usage,
@@ -63,9 +53,10 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
-    pub(crate) fn new(exit: Exit, code: &str, message: impl Into<String>) -> Self {
+    /// A failure that exits as [`Exit::of_code`] says.
+    pub(crate) fn new(code: &str, message: impl Into<String>) -> Self {
         Self {
-            exit,
+            exit: Exit::of_code(code),
             code: code.to_owned(),
             message: message.into(),
             mistakes: Vec::new(),
@@ -73,18 +64,18 @@ impl Failure {
     }
 
     pub(crate) fn usage(message: impl Into<String>) -> Self {
-        Self::new(Exit::Usage, "usage", message)
+        Self::new("usage", message)
     }
 
     pub(crate) fn not_found(message: impl Into<String>) -> Self {
-        Self::new(Exit::NotFound, "not-found", message)
+        Self::new("not-found", message)
     }
 }
 
 impl From<Refusal> for Failure {
     fn from(refusal: Refusal) -> Self {
         let message = crate::advice::advised(&refusal.message, refusal.remedy.as_deref());
-        Self::new(Exit::of_code(&refusal.code), &refusal.code, message)
+        Self::new(&refusal.code, message)
     }
 }
 

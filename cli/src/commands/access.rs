@@ -14,7 +14,7 @@ use serde_json::json;
 use crate::args::Global;
 use crate::args::access::{Access, AccessAction, Decide, Request};
 use crate::client::{Client, encoded};
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::output::Output;
 use crate::text;
 
@@ -50,7 +50,7 @@ fn license(client: &Client, model: &str, out: &Output) -> anyhow::Result<()> {
         let message = format!(
             "cannot download the licence text of {label}; try again when its publisher or a mirror is online"
         );
-        return Err(Failure::new(Exit::Network, "unreachable", message).into());
+        return Err(Failure::new("unreachable", message).into());
     }
     out.result(
         &json!({ "terms": terms, "file": license.file, "text": license.text }),
@@ -108,8 +108,8 @@ fn request(client: &Client, args: &Request, out: &Output) -> anyhow::Result<()> 
     match row.standing {
         Standing::Granted { .. } | Standing::LicenseNotAccepted { .. } => {}
         _ if args.wait.is_none() => {}
-        Standing::Requested => return Err(Failure::new(Exit::TimedOut, "timed-out", summary).into()),
-        _ => return Err(Failure::new(Exit::Failed, "no-access", summary).into()),
+        Standing::Requested => return Err(Failure::new("timed-out", summary).into()),
+        _ => return Err(Failure::new("no-access", summary).into()),
     }
     out.result(&row, || {
         let hash = terms.license_hash.map(|hash| hash.short()).unwrap_or_default();

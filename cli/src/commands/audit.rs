@@ -18,7 +18,7 @@ use fieldmark_protocol::machine::Read;
 use crate::args::Global;
 use crate::args::audit::{Audit, AuditFormat};
 use crate::client::data_dir;
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::output::Output;
 use crate::text;
 
@@ -91,7 +91,7 @@ fn verify_file(path: &Path, args: &Audit, out: &Output) -> anyhow::Result<()> {
     if !file.fill_buf().with_context(failed)?.starts_with(b"{") {
         let message =
             format!("{name}: empty or not JSON lines; export the log with `fieldmark audit --format jsonl`");
-        return Err(Failure::new(Exit::Failed, "invalid", message).into());
+        return Err(Failure::new("invalid", message).into());
     }
     let (mut verifier, mut line) = (Verifier::default(), Vec::new());
     if let Some(head) = &args.head {
@@ -114,7 +114,7 @@ fn verify_file(path: &Path, args: &Audit, out: &Output) -> anyhow::Result<()> {
         // A file that continues from the head is complete in that sense.
         if args.head.as_ref().is_some_and(|head| head.seq >= first) {
             let message = format!("{absent}; --head needs an export without --since");
-            return Err(Failure::new(Exit::Failed, "broken-chain", message).into());
+            return Err(Failure::new("broken-chain", message).into());
         }
         out.warning(&absent);
     }
@@ -135,7 +135,7 @@ fn broken(chain: &AuditChain, name: &str) -> Option<String> {
 
 fn report(chain: &AuditChain, name: &str, out: &Output) -> anyhow::Result<()> {
     if let Some(message) = broken(chain, name) {
-        return Err(Failure::new(Exit::Failed, "broken-chain", message).into());
+        return Err(Failure::new("broken-chain", message).into());
     }
     let (Some(first), Some(head)) = (chain.first, &chain.head) else {
         return out.result(chain, || "no entries".to_owned());

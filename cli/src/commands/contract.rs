@@ -205,7 +205,7 @@ pub(super) fn refuse_errors(found: &Findings) -> anyhow::Result<()> {
     if found.errors.is_empty() {
         return Ok(());
     }
-    Err(Failure::new(Exit::Failed, "refused", found.errors.join("\n  ")).into())
+    Err(Failure::new("refused", found.errors.join("\n  ")).into())
 }
 
 /// Prints the findings before a join. Errors refuse it. Warnings about values never do, but a user at a terminal is asked.
@@ -221,6 +221,6 @@ pub(super) fn confirm(found: &Findings, is_confirmed: bool, out: &Output) -> any
     std::io::stdin().read_line(&mut answer)?;
     match answer.trim().to_lowercase().as_str() {
         "y" | "yes" => Ok(()),
-        _ => Err(Failure::new(Exit::Failed, "refused", "not joined; nothing was charged or sent").into()),
+        _ => Err(Failure::new("refused", "not joined; nothing was charged or sent").into()),
     }
 }

@@ -19,7 +19,7 @@ use crate::args::Global;
 use crate::args::datasets::{Dataset, DatasetAction, DatasetAdd, DatasetCheck, Views};
 use crate::args::scopes::Fact;
 use crate::client::{Client, data_dir};
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::output::Output;
 use crate::text;
 
@@ -180,7 +180,7 @@ fn check(global: &Global, args: &DatasetCheck, out: &Output) -> anyhow::Result<(
         rows => format!("{rows} rows cannot be used; see the errors above"),
     };
     let message = format!("{}: {what}", args.file.display());
-    Err(Failure::new(Exit::Failed, "data", message).into())
+    Err(Failure::new("data", message).into())
 }
 
 fn list(global: &Global, out: &Output) -> anyhow::Result<()> {

@@ -3,7 +3,7 @@
 use anyhow::Context as _;
 use fieldmark_demo::scenario::{self, Ended, Options};
 
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 
 /// `demo`
 pub(crate) fn demo(options: &Options) -> anyhow::Result<()> {
@@ -15,7 +15,7 @@ pub(crate) fn demo(options: &Options) -> anyhow::Result<()> {
         Ended::Done => Ok(()),
         Ended::Interrupted => {
             let message = "all processes were stopped";
-            Err(Failure::new(Exit::Interrupted, "interrupted", message).into())
+            Err(Failure::new("interrupted", message).into())
         }
     }
 }

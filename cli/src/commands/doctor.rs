@@ -99,7 +99,7 @@ pub(crate) fn doctor(global: &Global, out: &Output) -> anyhow::Result<()> {
         "{failed} of {} checks failed; see the suggested fix for each",
         checks.len()
     );
-    Err(Failure::new(Exit::Failed, "unfit", message).into())
+    Err(Failure::new("unfit", message).into())
 }
 
 fn checks_text(checks: &[Check]) -> String {

@@ -145,7 +145,7 @@ fn give(global: &Global, args: &Give, out: &Output) -> anyhow::Result<()> {
     item.check().map_err(Failure::usage)?;
     let outcome = import::send(global, &[item], out)?;
     if let Some(why) = outcome.rejected_ids.values().next() {
-        return Err(Failure::new(Exit::Failed, "invalid", format!("{}: {why}", args.request_id)).into());
+        return Err(Failure::new("invalid", format!("{}: {why}", args.request_id)).into());
     }
     if outcome.unknown > 0 {
         return Err(not_stored(&args.request_id).into());
@@ -163,7 +163,7 @@ fn not_stored(id: &str) -> Failure {
 fn only_prediction(global: &Global, item: &fieldmark_api::feedback::Feedback) -> anyhow::Result<ServedId> {
     catch_up(&Client::connect(global)?)?;
     let (home, store) = stored(global)?;
-    let invalid = |why: &str| Failure::new(Exit::Failed, "invalid", format!("{}: {why}", item.id));
+    let invalid = |why: &str| Failure::new("invalid", format!("{}: {why}", item.id));
     let found = fieldmark_node::services::traffic::import::find(&home, &store, item)?;
     match found.map_err(|why| invalid(&why))?.as_slice() {
         [only] => Ok(*only),

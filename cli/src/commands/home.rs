@@ -15,7 +15,7 @@ use super::audit::events;
 use super::publishers::resolve;
 use crate::args::{Global, Init, RoleArg, Trust, TrustAction, TrustAdd};
 use crate::client::{Client, data_dir, encoded};
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::output::Output;
 use crate::text;
 
@@ -162,7 +162,6 @@ fn seat_called(name: &str, seats: &[ChallengeSeat], challenge: &str) -> Result<P
             )))
         }
         several => Err(Failure::new(
-            Exit::Failed,
             "ambiguous",
             format!(
                 "several aggregators of '{challenge}' are named '{name}'; specify one by identity: {}",

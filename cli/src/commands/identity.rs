@@ -138,7 +138,7 @@ fn backup(global: &Global, args: &BackupFile, out: &Output) -> anyhow::Result<()
 
 fn taken(path: &Path) -> Failure {
     let message = format!("{}: the file already exists; choose another name", path.display());
-    Failure::new(Exit::Failed, "conflict", message)
+    Failure::new("conflict", message)
 }
 
 /// Writes a file that only its owner may read, and overwrites none. A failed write leaves no file.

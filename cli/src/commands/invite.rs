@@ -69,7 +69,7 @@ pub(crate) fn join(global: &Global, args: &JoinNetwork, out: &Output) -> anyhow:
     invite.addresses.retain(|address| invites::is_dialable(address));
     if invite.addresses.is_empty() {
         let message = "this version supports none of the address types in the invite; update fieldmark";
-        return Err(Failure::new(Exit::Failed, "refused", message).into());
+        return Err(Failure::new("refused", message).into());
     }
     let (mut home, made) = folder(global, args, &invite)?;
     home.join_through(&invite.addresses)?;
@@ -193,7 +193,7 @@ fn folder(global: &Global, args: &JoinNetwork, invite: &Invite) -> anyhow::Resul
     } else {
         return Ok((home, false));
     };
-    Err(Failure::new(Exit::Failed, "refused", refused).into())
+    Err(Failure::new("refused", refused).into())
 }
 
 /// Whom `--trust` trusts.

@@ -234,7 +234,7 @@ fn wait(reader: &Reader, path: &str, seconds: Option<u64>, out: &Output) -> anyh
             let message = format!(
                 "no result after {seconds} s, the challenge is {phase}; wait longer, or see `fieldmark challenge show`"
             );
-            return Err(Failure::new(Exit::TimedOut, "timed-out", message).into());
+            return Err(Failure::new("timed-out", message).into());
         }
         std::thread::sleep(LOOK);
     }

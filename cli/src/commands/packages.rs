@@ -11,7 +11,7 @@ use crate::args::Global;
 use crate::args::models::{Check, Import, RunnerArgs};
 use crate::args::scopes::Fact;
 use crate::client::data_dir;
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::output::Output;
 use crate::text;
 
@@ -63,7 +63,7 @@ pub(crate) fn import(global: &Global, args: &Import, out: &Output) -> anyhow::Re
         && let Some(hint) = package::origin::hub_hint(name)
     {
         let message = format!("{name}: no such file or directory{hint}");
-        return Err(Failure::new(Exit::NotFound, "not-found", message).into());
+        return Err(Failure::not_found(message).into());
     }
     // A link keeps its name: the cache of a hub calls files by their hashes.
     for path in local.into_iter().chain(&args.columns_of).chain(&args.lora) {

@@ -65,12 +65,9 @@ fn ask(terminal: &impl AsFd, question: &str) -> anyhow::Result<String> {
     prompt("\n");
     let typed = line.get(..read.context(failed)?).unwrap_or_default();
     if typed.is_empty() || typed.contains(&CTRL_C) {
-        return Err(Failure::new(
-            Exit::Failed,
-            "interrupted",
-            "no passphrase was given; nothing was done",
-        )
-        .into());
+        let mut failure = Failure::new("interrupted", "no passphrase was given; nothing was done");
+        failure.exit = Exit::Failed;
+        return Err(failure.into());
     }
     let text = std::str::from_utf8(typed).context("the passphrase is not UTF-8 text")?;
     Ok(text.trim_end_matches(['\r', '\n']).to_owned())

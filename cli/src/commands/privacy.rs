@@ -12,7 +12,7 @@ use fieldmark_fl::privacy::{Delta, Epsilon as Promise};
 use serde_json::{Map, Value, json};
 
 use crate::args::privacy::{Calibrate, Check, Epsilon, Explain, Mechanisms, Privacy, PrivacyAction};
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::output::Output;
 use crate::text;
 
@@ -146,7 +146,7 @@ fn check(args: &Check, out: &Output) -> anyhow::Result<()> {
             "{name}: {outside} of {} rows are outside their reference range",
             rows.len()
         );
-        return Err(Failure::new(Exit::Failed, "outside", message).into());
+        return Err(Failure::new("outside", message).into());
     }
     out.note(&format!(
         "all {} rows are within their reference range",
@@ -288,7 +288,7 @@ fn finite(bound: Bound) -> anyhow::Result<Bound> {
         return Ok(bound);
     }
     let message = "no method gives a finite ε for these mechanisms at this δ; compose fewer mechanisms or add more noise";
-    Err(Failure::new(Exit::Failed, "unbounded", message).into())
+    Err(Failure::new("unbounded", message).into())
 }
 
 fn bound_json(bound: &Bound) -> Value {

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::args::Global;
 use crate::args::serving::Ps;
 use crate::client::Client;
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::output::Output;
 use crate::text;
 
@@ -26,7 +26,7 @@ pub(crate) fn ps(global: &Global, args: &Ps, out: &Output) -> anyhow::Result<()>
         let message = format!(
             "nothing is running: {server}; {node}; start a server with `fieldmark serve`, or specify one with --server"
         );
-        return Err(Failure::new(Exit::NoNode, "no-node", message).into());
+        return Err(Failure::new("no-node", message).into());
     }
     let (server, node) = (server.ok(), node.ok());
     let seen = json!({ "server": server, "node": node });

@@ -13,7 +13,7 @@ use super::models;
 use crate::args::scopes::Fact;
 use crate::args::{self, Global};
 use crate::client::Client;
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::output::Output;
 use crate::text;
 
@@ -63,7 +63,7 @@ fn prepare(
         let message = format!(
             "{name} is not a package directory; import it first with `fieldmark import --from {name} DIR`, then publish DIR"
         );
-        return Err(Failure::new(Exit::NotFound, "not-found", message).into());
+        return Err(Failure::not_found(message).into());
     }
     let client = Client::connect(global)?;
     let folder = super::absolute(&args.dir)?;
@@ -71,7 +71,7 @@ fn prepare(
     // The node reports why a directory is not a valid package.
     let package = Package::read(&folder).ok();
     if let Some(message) = package.as_ref().and_then(|package| refusal(package, args)) {
-        return Err(Failure::new(Exit::Failed, "refused", message).into());
+        return Err(Failure::new("refused", message).into());
     }
     let warnings = package.map(|package| [package.advice(), package.placeholders()].concat());
     let warnings = warnings.unwrap_or_default();

@@ -9,7 +9,7 @@ use fieldmark_protocol::PublicKey;
 use super::search;
 use crate::args::Global;
 use crate::client::{Client, encoded};
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::output::Output;
 use crate::text;
 
@@ -33,7 +33,7 @@ pub(super) fn resolve(global: &Global, reference: &str, out: &Output) -> anyhow:
         if found.publisher.name_is_shared {
             let message =
                 format!("several identities have a name like '{reference}'; use a fingerprint:\n  {matches}");
-            return Err(Failure::new(Exit::Failed, "ambiguous", message).into());
+            return Err(Failure::new("ambiguous", message).into());
         }
         out.warning(&format!(
             "anyone can choose a name, so confirm this fingerprint with its owner: {matches}"

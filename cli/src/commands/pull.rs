@@ -23,7 +23,7 @@ use crate::answer::Answer;
 use crate::args::Global;
 use crate::args::models::Pull;
 use crate::client::{Client, encoded};
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::output::Output;
 use crate::text;
 
@@ -235,7 +235,7 @@ fn stopped(release: &ReleaseRow, held: u64) -> anyhow::Error {
         "stopped after {} of {size}; run `fieldmark pull {name}@{version}` within a week to resume",
         text::bytes(held)
     );
-    Failure::new(Exit::Failed, "stopped", message).into()
+    Failure::new("stopped", message).into()
 }
 
 /// Moves a bar until it is finished, and says on it who has the release, or why nothing comes.

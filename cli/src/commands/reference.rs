@@ -21,7 +21,7 @@ use super::{datasets, inputs, packages};
 use crate::args::Global;
 use crate::args::scopes::Fact;
 use crate::args::serving::Reference as Args;
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::output::Output;
 use crate::text;
 
@@ -157,7 +157,7 @@ fn enough(found: &Reference, used: usize, epsilon: Option<Epsilon>, data: &Path)
         ),
         _ => return Ok(()),
     };
-    Err(Failure::new(Exit::Failed, "data", format!("{}: {why}", data.display())).into())
+    Err(Failure::new("data", format!("{}: {why}", data.display())).into())
 }
 
 /// What the reference tells of the records, for people.

@@ -69,7 +69,7 @@ impl File {
         if !relative.components().all(inside) {
             let path = text::plain(&self.0.path);
             let message = format!("the release has a file outside its directory: {path}");
-            return Err(Failure::new(Exit::Failed, "refused", message).into());
+            return Err(Failure::new("refused", message).into());
         }
         let place = folder.join(relative);
         if let Some(parent) = place.parent() {
@@ -196,7 +196,7 @@ pub(crate) fn check_free(folder: &Path) -> anyhow::Result<()> {
             "{}: the directory is not empty; choose a new or empty one with --out",
             folder.display()
         );
-        return Err(Failure::new(Exit::Failed, "refused", message).into());
+        return Err(Failure::new("refused", message).into());
     }
     Ok(())
 }
@@ -281,7 +281,7 @@ fn read(home: &Home, reference: &str) -> anyhow::Result<Found> {
     view.apply(&inventory::named(&store, &home.identity.public())?);
     let id = catalogue::resolve(&view, reference).map_err(|error| match error {
         ResolveError::NotFound { .. } => Failure::not_found(error.to_string()),
-        _ => Failure::new(Exit::Failed, "ambiguous", error.to_string()),
+        _ => Failure::new("ambiguous", error.to_string()),
     })?;
     let release = catalogue::release(&view, &id)?;
     let release = release.ok_or_else(|| Failure::not_found(format!("release {reference} not found")))?;

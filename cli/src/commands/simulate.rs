@@ -17,7 +17,7 @@ use serde_json::json;
 use crate::args::Global;
 use crate::args::scopes::Fact;
 use crate::args::simulate::{Simulate, SimulateAction};
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::output::Output;
 use crate::text;
 
@@ -103,7 +103,7 @@ fn example(name: &str, folder: &Path, out: &Output) -> anyhow::Result<()> {
             "{} already exists and will not be overwritten; choose another --out",
             folder.join(there).display()
         );
-        return Err(Failure::new(Exit::Failed, "exists", message).into());
+        return Err(Failure::new("exists", message).into());
     }
     for (file, content) in example.files {
         write(folder, file, content.as_bytes())?;
@@ -191,7 +191,7 @@ fn coverage(args: &Simulate, out: &Output) -> anyhow::Result<()> {
     }
     let message =
         "some results are outside the guaranteed range; estimates are less precise with few challenges";
-    Err(Failure::new(Exit::Failed, "violated", message).into())
+    Err(Failure::new("violated", message).into())
 }
 
 fn one(args: &Simulate, scenario: &Path, path: &Path, out: &Output) -> anyhow::Result<()> {
@@ -215,7 +215,7 @@ fn one(args: &Simulate, scenario: &Path, path: &Path, out: &Output) -> anyhow::R
         scenario.display(),
         args.seed
     );
-    Err(Failure::new(Exit::Failed, "violated", message).into())
+    Err(Failure::new("violated", message).into())
 }
 
 fn many(args: &Simulate, scenario: &Path, path: &Path, seeds: u64, out: &Output) -> anyhow::Result<()> {
@@ -237,7 +237,7 @@ fn many(args: &Simulate, scenario: &Path, path: &Path, seeds: u64, out: &Output)
     } else {
         format!("{} of {seeds} seeds violated an invariant", many.failed)
     };
-    Err(Failure::new(Exit::Failed, "violated", message).into())
+    Err(Failure::new("violated", message).into())
 }
 
 fn many_text(many: &Many) -> String {

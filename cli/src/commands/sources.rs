@@ -11,7 +11,7 @@ use indicatif::ProgressBar;
 
 use crate::args::Global;
 use crate::args::models::RunnerArgs;
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::output::Output;
 use crate::text;
 
@@ -84,7 +84,7 @@ impl Drop for Bars<'_> {
 }
 
 fn failure(error: &Error) -> Failure {
-    Failure::new(Exit::of_code(error.code()), error.code(), error.to_string())
+    Failure::new(error.code(), error.to_string())
 }
 
 /// Creates a package from a named model.

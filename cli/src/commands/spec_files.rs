@@ -92,5 +92,5 @@ fn refusal(path: &Path, what: &str, mistakes: &[String], exit: Exit) -> Failure 
     } else {
         "invalid"
     };
-    Failure::new(exit, code, message)
+    Failure::new(code, message)
 }

@@ -19,7 +19,7 @@ use crate::args::Global;
 use crate::args::scopes::Fact;
 use crate::args::subscriptions::{Subscribe, Unsubscribe, Verify, Webhook, WebhookAction};
 use crate::client::{Client, encoded};
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::output::Output;
 use crate::text;
 
@@ -231,7 +231,7 @@ fn verify(args: &Verify, out: &Output) -> anyhow::Result<()> {
     let allowed_ms = args.max_age.saturating_mul(1000);
     received
         .check(now_ms(), allowed_ms)
-        .map_err(|e| Failure::new(Exit::Failed, "signature", e.to_string()))?;
+        .map_err(|e| Failure::new("signature", e.to_string()))?;
     let item: Value = serde_json::from_slice(&body).unwrap_or_default();
     let id = text::string(&item, "id");
     out.result(&json!({ "valid": true, "key": key, "event": id }), || {

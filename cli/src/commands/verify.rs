@@ -12,7 +12,7 @@ use super::leaderboard::trend::{distinguished_trend, trend_text};
 use crate::args::Global;
 use crate::args::leaderboard::Verify;
 use crate::client::{Client, encoded};
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::output::Output;
 use crate::text;
 
@@ -30,7 +30,7 @@ pub(crate) fn verify(args: &Verify, out: &Output) -> anyhow::Result<()> {
     let mut found = board::verify(&bytes, &required).map_err(|error| match error {
         VerifyError::Trust(_) => Failure::usage(format!("--trust {error}")),
         VerifyError::NoWindow(_) => Failure::not_found(format!("{path}: {error}")),
-        _ => Failure::new(Exit::Failed, "invalid", format!("{path}: {error}")),
+        _ => Failure::new("invalid", format!("{path}: {error}")),
     })?;
     if let Some(last) = found.not_proved.last_mut().filter(|_| args.trust.is_empty()) {
         last.push_str(" Pass the fingerprints that you know to --trust.");
@@ -40,7 +40,7 @@ pub(crate) fn verify(args: &Verify, out: &Output) -> anyhow::Result<()> {
         return Ok(());
     }
     let message = format!("{path} is not verified: {}", found.unmet.join("; "));
-    Err(Failure::new(Exit::Failed, "refused", message).into())
+    Err(Failure::new("refused", message).into())
 }
 
 fn verification_text(found: &Verification) -> String {

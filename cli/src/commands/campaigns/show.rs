@@ -16,7 +16,7 @@ use crate::commands::budgets::account;
 use crate::commands::challenges::own_text;
 use crate::commands::preview::{eligible, names};
 use crate::commands::publishers::note_namesakes;
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::output::Output;
 use crate::text;
 
@@ -80,7 +80,7 @@ pub(super) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result
     if args.wait && campaign.stage == "stopped" {
         let reason = text::plain(campaign.stopped.as_deref().unwrap_or_default());
         let message = format!("the campaign was stopped by its author: {reason}");
-        return Err(Failure::new(Exit::Failed, "stopped", message).into());
+        return Err(Failure::new("stopped", message).into());
     }
     if let Some(next) = next_command(&found) {
         out.note(&text::plain(&next));

@@ -12,7 +12,7 @@ use crate::args::scopes::Fact;
 use crate::client::Client;
 use crate::commands::contract;
 use crate::commands::datasets::reading::fields;
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::output::Output;
 use crate::text;
 
@@ -142,7 +142,7 @@ pub(super) fn register(
             "the challenge costs ε = {needed}, more than the budget of ε = {budget} that {} would get; choose one with --budget",
             args.dataset
         );
-        return Err(Failure::new(Exit::Budget, "budget", message).into());
+        return Err(Failure::new("budget", message).into());
     }
     let add = |options: &ReadOptions| {
         let body = AddDataset {

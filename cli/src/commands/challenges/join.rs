@@ -25,7 +25,7 @@ use crate::client::{Client, encoded};
 use crate::commands::audit::events;
 use crate::commands::contract::{self, Check};
 use crate::commands::{host, isolation, releases, series};
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::output::Output;
 use crate::text;
 
@@ -126,7 +126,7 @@ impl<'a> Joining<'a> {
         if limit < cost && args.epsilon_max.is_none() {
             let message = format!("the challenge costs ε = {cost}, more than --budget {limit}");
             if !args.dry_run {
-                return Err(Failure::new(Exit::Budget, "budget", message).into());
+                return Err(Failure::new("budget", message).into());
             }
             out.warning(&message);
         }
@@ -318,12 +318,9 @@ impl<'a> Joining<'a> {
         };
         spinner.finish_and_clear();
         match own {
-            Some(own) if own.state == "failed" => Err(Failure::new(
-                Exit::Failed,
-                "refused",
-                advised(&own.detail, own.remedy.as_deref()),
-            )
-            .into()),
+            Some(own) if own.state == "failed" => {
+                Err(Failure::new("refused", advised(&own.detail, own.remedy.as_deref())).into())
+            }
             own => Ok(own),
         }
     }

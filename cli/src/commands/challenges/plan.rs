@@ -35,10 +35,9 @@ impl Assumptions {
             );
         }
         if self.prevalence.is_some_and(|share| share <= 0.0 || share >= 1.0) {
-            return Err(Failure::usage(
-                "invalid --prevalence: expected a fraction above 0 and below 1".to_owned(),
-            )
-            .into());
+            return Err(
+                Failure::usage("invalid --prevalence: expected a fraction above 0 and below 1").into(),
+            );
         }
         let wrong = |(_, value): &(_, Option<f64>)| value.is_some_and(|value| !(0.0..=1.0).contains(&value));
         if let Some((name, Some(value))) = self.all().into_iter().find(wrong) {

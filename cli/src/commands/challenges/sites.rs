@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use fieldmark_api::challenges::{ChallengeSpec, SiteSpec};
 use fieldmark_node_data::{Form, alike};
 
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 
 /// Most sites of a rehearsal.
 const SITES_MAX: usize = 10_000;
@@ -33,7 +33,7 @@ pub(crate) fn read(sites: &str, spec: &ChallengeSpec) -> anyhow::Result<Vec<Site
             "duplicate site '{}' in {sites}; remove one or give them different names",
             site.site
         );
-        return Err(Failure::new(Exit::Failed, "invalid", message).into());
+        return Err(Failure::new("invalid", message).into());
     }
     if found.len() > SITES_MAX {
         let message = format!("--sites lists {} sites; the maximum is {SITES_MAX}", found.len());
@@ -50,7 +50,7 @@ pub(crate) fn read(sites: &str, spec: &ChallengeSpec) -> anyhow::Result<Vec<Site
                 "{site} has no '{slice}', but a report needs every slice; give it a severity, or set missing_views = \
                  true in the challenge file"
             );
-            Err(Failure::new(Exit::Failed, "invalid", message).into())
+            Err(Failure::new("invalid", message).into())
         }
         _ => Ok(found),
     }
@@ -80,8 +80,7 @@ fn table(path: &Path, spec: &ChallengeSpec) -> anyhow::Result<Vec<SiteSpec>> {
     if !path.exists() {
         return Err(Failure::not_found(format!("file not found: {}", shown())).into());
     }
-    let form = Form::read(path, "records")
-        .map_err(|error| Failure::new(Exit::Failed, "invalid", error.to_string()))?;
+    let form = Form::read(path, "records").map_err(|error| Failure::new("invalid", error.to_string()))?;
     let slices = || spec.slice.iter().map(|slice| slice.name.as_str());
     let known = |name: &String| {
         COLUMNS
@@ -96,14 +95,14 @@ fn table(path: &Path, spec: &ChallengeSpec) -> anyhow::Result<Vec<SiteSpec>> {
             path.display(),
             columns.join(", ")
         );
-        return Err(Failure::new(Exit::Failed, "invalid", message).into());
+        return Err(Failure::new("invalid", message).into());
     }
     let twice = |(at, name): &(usize, &String)| {
         !name.is_empty() && form.names.iter().take(*at).any(|other| alike(other, name))
     };
     if let Some((_, name)) = form.names.iter().enumerate().find(twice) {
         let message = format!("{}: duplicate column '{name}'; remove one", path.display());
-        return Err(Failure::new(Exit::Failed, "invalid", message).into());
+        return Err(Failure::new("invalid", message).into());
     }
     let rows = form.rows.iter().enumerate();
     rows.map(|(at, (location, row))| {

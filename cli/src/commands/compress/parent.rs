@@ -7,7 +7,7 @@ use fieldmark_package::{COMPRESSED_FILE, Package};
 
 use crate::args::Global;
 use crate::commands::releases;
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::output::Output;
 use crate::text;
 
@@ -32,7 +32,7 @@ pub(in crate::commands) fn fill_in(
              publish without a parent",
             folder.display()
         );
-        return Err(Failure::new(Exit::Failed, "refused", message).into());
+        return Err(Failure::new("refused", message).into());
     };
     if is_dry_run {
         out.note(&format!("would set the parent to {title} in fieldmark.toml"));

@@ -12,7 +12,7 @@ use fieldmark_results::Evaluated;
 use fieldmark_tables::{Table, Values};
 
 use crate::args::language::Language;
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::output::Output;
 
 /// Refuses before anything is asked what could not be written in the end.
@@ -41,7 +41,7 @@ fn exists(path: &Path) -> Failure {
         "{}: the file already exists and will not be overwritten; remove it or choose another name",
         path.display()
     );
-    Failure::new(Exit::Failed, "exists", message)
+    Failure::new("exists", message)
 }
 
 /// Writes what the user wants to have of a result.

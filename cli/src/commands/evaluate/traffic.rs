@@ -61,10 +61,8 @@ impl Traffic {
     /// Evaluates the models, and removes the file. The result and errors name the dataset as the user did.
     pub(super) fn evaluate(self, host: &Context, request: &Request) -> anyhow::Result<Outcome> {
         let named = |text: &str| text.replace(request.dataset.as_deref().unwrap_or_default(), &self.name);
-        let mut outcome = fieldmark_pipeline::evaluate(host, request).map_err(|error| {
-            let (exit, code) = classify(&error);
-            Failure::new(exit, code, named(&causes(&error)))
-        })?;
+        let mut outcome = fieldmark_pipeline::evaluate(host, request)
+            .map_err(|error| Failure::new(classify(&error).1, named(&causes(&error))))?;
         self.labelled.describe(&mut outcome.found, &request.reading);
         outcome.found.notes = outcome.found.notes.iter().map(|note| named(note)).collect();
         outcome.found.dataset.clone_from(&self.name);

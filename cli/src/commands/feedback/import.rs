@@ -101,12 +101,7 @@ pub(super) fn import(global: &Global, args: &Import, out: &Output) -> anyhow::Re
         ),
         (None, None) => "no row has a label or a rating".to_owned(),
     };
-    Err(Failure::new(
-        Exit::Failed,
-        "no-match",
-        format!("{}: {why}", args.file.display()),
-    )
-    .into())
+    Err(Failure::new("no-match", format!("{}: {why}", args.file.display())).into())
 }
 
 /// Compares the items with the stored requests, and refuses what looks like the wrong column.
@@ -165,7 +160,7 @@ fn prepare(global: &Global, args: &Import, items: &mut [Feedback], out: &Output)
             ""
         }
     );
-    Err(Failure::new(Exit::Failed, "invalid", message).into())
+    Err(Failure::new("invalid", message).into())
 }
 
 /// The classes of the served models, as far as they are known.

@@ -13,7 +13,7 @@ use crate::args::feedback::{JoinWindows, RequestSeries};
 use crate::client::{Client, encoded};
 use crate::commands::challenges::{create, run_time};
 use crate::commands::{preview, pull, spec_files};
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::output::Output;
 use crate::text;
 
@@ -89,12 +89,7 @@ pub(super) fn join(global: &Global, args: &JoinWindows, out: &Output) -> anyhow:
     let path = format!("challenges/{}", encoded(&args.reference));
     let (challenge, task) = crate::commands::series::to_join(&client, &args.reference)?;
     if task.recurrence.is_some() && !challenge.protected {
-        return Err(Failure::new(
-            Exit::of_code("refused"),
-            "refused",
-            untrusted(&task.name, &challenge.committee),
-        )
-        .into());
+        return Err(Failure::new("refused", untrusted(&task.name, &challenge.committee)).into());
     }
     if !args.dry_run && task.recurrence.is_some() && !task.reports_ratings() {
         for release in &task.statistics.releases {
@@ -282,7 +277,7 @@ fn refuse(mistakes: &[Mistake]) -> Result<(), Failure> {
     );
     Err(match mistakes.iter().all(|mistake| mistake.is_unknown) {
         true => Failure::not_found(message),
-        false => Failure::new(Exit::Failed, "invalid", message),
+        false => Failure::new("invalid", message),
     })
 }
 

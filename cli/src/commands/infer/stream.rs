@@ -7,7 +7,7 @@ use indicatif::ProgressBar;
 use tokio::sync::mpsc;
 
 use crate::client::Client;
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::output::Output;
 use crate::text;
 
@@ -35,7 +35,7 @@ pub(super) fn on_node(client: &Client, ask: &Ask, out: &Output) -> anyhow::Resul
     let Some(answer) = whole else {
         let message =
             "the node stopped before the response was complete; start it with `fieldmark node run` and retry";
-        return Err(Failure::new(Exit::NoNode, "no-node", message).into());
+        return Err(Failure::new("no-node", message).into());
     };
     super::note_ids(&answer, out);
     Ok(())

@@ -13,7 +13,7 @@ use crate::args::Global;
 use crate::args::models::RunnerArgs;
 use crate::commands::datasets::reading;
 use crate::commands::host;
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::output::Output;
 
 /// How much records are corrupted for a slice that the data lacks, of 1 to 5.
@@ -139,7 +139,7 @@ fn add_slice(
             "{lacks}: give each row's slice in a 'slice' column, or register the data with `fieldmark data add {data} \
              --slice \"{slice}=CONDITION\"` and use that dataset"
         );
-        return Err(Failure::new(Exit::Failed, "invalid", message));
+        return Err(Failure::new("invalid", message));
     };
     let corruption = Corruption::parse(&rule.operator);
     let fits = match corruption {
@@ -160,7 +160,7 @@ fn add_slice(
                     .to_owned()
             }
         };
-        return Err(Failure::new(Exit::Failed, "invalid", format!("{lacks}: {fix}")));
+        return Err(Failure::new("invalid", format!("{lacks}: {fix}")));
     }
     if summary.file_slices.iter().any(|known| known == clean) {
         options.base.get_or_insert_with(|| clean.to_owned());

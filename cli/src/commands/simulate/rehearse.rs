@@ -185,7 +185,7 @@ fn read(file: &Path, args: &Rehearse, spec: &ChallengeSpec) -> anyhow::Result<Ke
             file.display(),
             kept.source
         );
-        return Err(Failure::new(Exit::Failed, "invalid", message).into());
+        return Err(Failure::new("invalid", message).into());
     }
     anyhow::ensure!(
         kept.answers.fits(&schema(spec, &kept.models)?)
@@ -213,9 +213,7 @@ fn asked(
     out: &Output,
 ) -> anyhow::Result<Kept> {
     if args.models.is_empty() {
-        return Err(
-            Failure::usage("--data requires --models, the models to evaluate on it".to_owned()).into(),
-        );
+        return Err(Failure::usage("--data requires --models, the models to evaluate on it").into());
     }
     let divide = args.divide.clone().unwrap_or_else(|| "evenly".to_owned());
     let (division, column) = division(&divide)?;
@@ -296,7 +294,7 @@ fn expected_sites(
             site.site,
             text::joined(&known)
         );
-        return Err(Failure::new(Exit::Failed, "invalid", message).into());
+        return Err(Failure::new("invalid", message).into());
     }
     if let Some(kept) = kept {
         let is_own = |site: &SiteSpec| {

@@ -11,7 +11,7 @@ use fieldmark_node_core::specs::spec_file::Spec as _;
 
 use super::Args;
 use crate::commands::invite::quoted;
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 
 /// The keys that are written, in paragraphs, each with its comment. Keys without a value are left out.
 const LAYOUT: [(&str, &[&str]); 9] = [
@@ -115,7 +115,7 @@ pub(super) fn package_directory(args: &Args, file: &Path, name: &str) -> Result<
             "{}: the path for the base package already exists; remove it, or choose another name with --name",
             directory.display()
         );
-        return Err(Failure::new(Exit::Failed, "conflict", message));
+        return Err(Failure::new("conflict", message));
     }
     Ok(directory)
 }
@@ -127,7 +127,7 @@ pub(super) fn check_writable(path: &Path) -> anyhow::Result<()> {
             "{}: the file already exists; choose another path with --out",
             path.display()
         );
-        return Err(Failure::new(Exit::Failed, "conflict", message).into());
+        return Err(Failure::new("conflict", message).into());
     }
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     let probe = tempfile::tempfile_in(parent.unwrap_or(Path::new(".")));
