@@ -49,8 +49,6 @@ pub struct Entry {
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 struct Filling {
     taken: u32,
-    /// Its size when its first request arrived, which stays; 0 before that.
-    places: u32,
     /// The complement of a draw that no member exceeds.
     bound: u64,
     /// Whether its members are final, because its report is being made.
@@ -179,16 +177,14 @@ impl<'a> Windows<'a> {
             Slot::Occupied(known) => known.into_mut(),
             Slot::Vacant(new) => new.insert(Filling::read(store, entry)?),
         };
-        if filling.is_final || !draw < filling.bound {
+        // The size is that of the current terms: if the first request fixed it, one request could admit many others.
+        if filling.is_final || filling.taken >= records_max && !draw < filling.bound {
             return Ok(false);
         }
         let draws = window_key(DRAWS, &entry.dataset, entry.closes_at_ms);
         let own = [&draws, &(!draw).to_be_bytes()[..], id.as_bytes()].concat();
-        if filling.places == 0 {
-            filling.places = records_max;
-        }
-        if filling.taken < filling.places {
-            filling.taken += 1;
+        if filling.taken < records_max {
+            (filling.taken, filling.bound) = (filling.taken + 1, 0);
         } else {
             let from = [&draws, &filling.bound.to_be_bytes()[..]].concat();
             let Some((largest, _)) = store.scan(Column::Served, &draws, &from, 1)?.pop() else {
@@ -287,7 +283,7 @@ pub(crate) fn finalise(
         }
     }
     found.sort_unstable();
-    // A clock that went back can have filled the window twice.
+    // The window may have been filled under other terms, or twice if the clock went back.
     found.truncate(usize::try_from(task.statistics.records_max).unwrap_or(usize::MAX));
     Ok(Some(found.into_iter().map(|(_, id)| id).collect()))
 }

@@ -303,3 +303,31 @@ fn a_series_with_a_revoked_key_gets_no_report_and_cannot_be_joined() {
         .unwrap_err();
     assert!(refusal.message.contains("was revoked"), "{refusal:?}");
 }
+
+#[test]
+fn one_request_replaces_at_most_one_other_when_records_max_changes() {
+    for (before, after) in [(1, 4), (4, 1)] {
+        let [none, one, two] = [0, 1, 2].map(|early| {
+            let mut node = current(|task, _| task.statistics.records_max = before);
+            let serve = |node: &mut Node, draws: std::ops::Range<u64>| {
+                for draw in draws {
+                    let samples = vec![sample(node, &format!("r{draw}"), draw)];
+                    record(node, samples, &[0.9, 0.1]);
+                }
+            };
+            node.now = 101_000;
+            serve(&mut node, 0..early);
+            let mut changed = window(&node, 0).task.with_window(160_000, 200_000);
+            (changed.window, changed.statistics.records_max) = (1, after);
+            calibrate(&mut changed);
+            let task = sign(&mut node, &changed);
+            node.command(enrol(task, SourceBudget::default())).unwrap();
+            serve(&mut node, 10..15);
+            pass(&mut node, 192_000);
+            let members = entered(&node, 1);
+            assert_eq!(members.len(), after as usize, "{early} early requests");
+            members
+        });
+        assert!(none.difference(&one).count() <= 1 && one.difference(&two).count() <= 1);
+    }
+}
