@@ -487,7 +487,8 @@ impl Contributor {
             State::Reserved => measure::evaluate(ctx, &view.task, &contribution),
             State::Charged { .. } if is_sharding(ctx, batch) => Ok(()),
             State::Charged { values } => {
-                if let Some(recipients) = self.recipients(ctx, &view)? {
+                // Dropping the report here would start the next task at a time that depends on the records.
+                if let Ok(recipients) = upload::recheck(ctx, &view, &contribution)? {
                     shard(ctx, &view.task, batch, recipients, values.clone());
                 }
                 Ok(())

@@ -38,10 +38,13 @@ pub(crate) struct Consents {
 }
 
 impl Consents {
-    /// Notes a record that may add a window, stop a series or revoke a key.
+    /// Notes a record that may add a window, stop a series, or revoke or replace a key.
     pub(crate) fn stored(&mut self, record: &Record) {
         let (kind, author) = (record.header().kind, record.header().author);
-        self.needs_review |= matches!(kind, Kind::Withdrawal | Kind::NodeRevocation);
+        self.needs_review |= matches!(
+            kind,
+            Kind::Withdrawal | Kind::NodeRevocation | Kind::NodeCertificate
+        );
         if matches!(
             kind,
             Kind::Task | Kind::Challenge | Kind::NodeCertificate | Kind::Withdrawal

@@ -62,8 +62,8 @@ impl Contributor {
     }
 
     /// The committee, if the report may still leave. Otherwise a report that never left is dropped and refunded, and one that may
-    /// have arrived stays charged. A missing certificate can still sync, so the report waits for it.
-    pub(super) fn recipients(
+    /// have arrived stays charged. It waits for a missing certificate to sync, and for an invalid policy file to be fixed.
+    fn recipients(
         &mut self,
         ctx: &mut Context<'_>,
         view: &TaskView,
@@ -78,7 +78,7 @@ impl Contributor {
         let may_sync = error.code == UNCERTIFIED
             && CertifiedCommittee::check(&ctx.view, &view.task)?
                 .is_err_and(|key| key.cause == Cause::NoCertificate);
-        if own.is_unsent() && !may_sync {
+        if own.is_unsent() && !may_sync && ctx.shared.policy.company.rules() != Err(error.clone()) {
             let detail = format!(
                 "the report was not sent, so nothing is charged for it: {}",
                 error.message

@@ -3,6 +3,7 @@
 use fieldmark_ledger::log;
 use fieldmark_ledger::payload::NodeRevocation;
 use fieldmark_ledger::payload::Withdrawal;
+use fieldmark_protocol::address::{NodeCertificate, Roles};
 use fieldmark_protocol::campaign::TaskPosition;
 use fieldmark_protocol::machine::Topic;
 use fieldmark_protocol::{Kind, Record, SecretKey, wire};
@@ -409,4 +410,38 @@ fn a_later_feedback_window_needs_no_further_budget() {
     company.step();
     company.step();
     assert_eq!(company.own().unwrap().state, State::Reserved);
+}
+
+/// Otherwise the start of the next task would reveal when the evaluation ended.
+#[test]
+fn a_replaced_key_stops_a_report_without_waiting_for_its_evaluation() {
+    let mut company = Company::joining("single").restarted();
+    company.step();
+    assert_eq!(company.own().unwrap().state, State::Reserved);
+    let [node, hpke] = [HELPER + 1, 78].map(|seed| SecretKey::from_seed(&[seed; 32]));
+    let certificate = NodeCertificate::new(
+        committee()[1].identity,
+        &node,
+        hpke.public(),
+        Roles(Roles::AGGREGATOR),
+    );
+    company.hear(HELPER, Kind::NodeCertificate, certificate.encode());
+    assert_eq!(
+        (company.own().unwrap().state, company.is_charged()),
+        (State::Failed, false)
+    );
+}
+
+#[test]
+fn a_charged_report_waits_for_an_invalid_policy_to_be_fixed() {
+    each_state(|kind, state, before| {
+        if before.is_charged() {
+            let mut company = before.restarted();
+            company.apply(Change::Policy("min_contributors ="));
+            assert!(!company.sends(), "{kind}, {state}");
+            company.apply(Change::Policy(""));
+            company.step();
+            assert!(company.sends() && company.is_charged(), "{kind}, {state}");
+        }
+    });
 }
