@@ -83,7 +83,7 @@ pub(super) struct Consent {
     terms: RecordId,
     window: u64,
     delta: f64,
-    /// The terms that were in force before a renewal. They still apply to earlier windows.
+    /// The terms of a feedback series before a renewal. They still apply to earlier windows.
     earlier_terms: Option<RecordId>,
     pub(super) choice: Choice,
     is_ended: bool,
@@ -140,7 +140,7 @@ impl Consent {
         consent.track(store)?;
         for earlier in of_series(store, &agreed.id)? {
             consent.replaces.push(earlier.series);
-            if earlier.follows() {
+            if earlier.enrolment().is_some() {
                 consent.earlier_terms = Some(earlier.terms_of(consent.window.saturating_sub(1)));
             }
             consent.inherit(earlier.windows);
@@ -350,24 +350,29 @@ impl Consent {
         let filters = budgets::closed(budgets::filters(store))?;
         let (mut total, mut joined) = (Rho::ZERO, BTreeSet::new());
         let counts_reports = self.choice.scope != Scope::Campaign;
-        for window in &self.windows {
-            let Some(own) = contributor::kept(store, window.batch())? else {
-                continue;
+        for own in contributor::contributions(store)? {
+            let id = contributor::charge_id(own.batch());
+            let mut charges = filters
+                .iter()
+                .flatten()
+                .filter_map(|(_, filter)| filter.charge(&id));
+            let rho = match self.tracked(&own.task) {
+                Some(window) => window.rho,
+                // The step was revoked before this row was created.
+                None if own.campaign == Some(self.series) => {
+                    charges.clone().map(|charge| charge.rho).fold(Rho::ZERO, plus)
+                }
+                None => continue,
             };
-            let id = contributor::charge_id(window.batch());
-            let is_charged = filters.as_ref().map_or(true, |filters| {
-                let mut charges = filters.iter().filter_map(|(_, filter)| filter.charge(&id));
-                charges.any(|charge| {
-                    charge.state != ChargeState::Refunded || counts_reports && !own.schedule.held_back
-                })
-            });
-            if is_charged || counts_reports && own.state != State::Failed {
+            let was_sent = counts_reports && !own.schedule.held_back;
+            let is_charged = charges.any(|charge| charge.state != ChargeState::Refunded || was_sent);
+            if is_charged || filters.is_err() || counts_reports && own.state != State::Failed {
                 total = match self.choice.scope {
                     // A request enters only one window.
-                    Scope::Feedback(_) => total.max(window.rho),
-                    _ => plus(total, window.rho),
+                    Scope::Feedback(_) => total.max(rho),
+                    _ => plus(total, rho),
                 };
-                joined.insert(window.task);
+                joined.insert(own.task);
             }
         }
         Ok((total, joined))

@@ -84,6 +84,10 @@ pub(crate) fn migrate(ctx: &mut Context<'_>) -> Result<(), StoreError> {
 
 /// Saves a consent with the decisions that were made under its old row.
 fn carry_over(ctx: &mut Context<'_>, writes: &mut Batch, mut consent: Consent) -> Result<(), StoreError> {
+    // The owner has joined or left while the old row waited for its records.
+    if !consent.replaces.is_empty() && ctx.view.get(Column::Meta, MIGRATED)?.is_some() {
+        return Ok(());
+    }
     for window in &mut consent.windows {
         if let Some(reason) = SKIPPED.get(&ctx.view, &window.batch().key())? {
             SKIPPED.delete(writes, &window.batch().key());

@@ -3,9 +3,10 @@
 use fieldmark_ledger::log;
 use fieldmark_ledger::payload::NodeRevocation;
 use fieldmark_ledger::payload::Withdrawal;
+use fieldmark_ledger::store::MemoryStore;
 use fieldmark_protocol::address::{NodeCertificate, Roles};
 use fieldmark_protocol::campaign::TaskPosition;
-use fieldmark_protocol::machine::Topic;
+use fieldmark_protocol::machine::{self as storage, Topic};
 use fieldmark_protocol::{Kind, Record, SecretKey, wire};
 use prost::Message as _;
 use serde_json::json;
@@ -339,6 +340,62 @@ fn a_report_that_left_stays_charged_and_is_not_repeated_after_a_withdrawal() {
     }
 }
 
+/// The disk of a node that stops in its first commit, before or after the write is durable.
+struct FailingDisk {
+    store: MemoryStore,
+    is_durable: bool,
+}
+
+impl Read for FailingDisk {
+    fn get(&self, column: Column, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
+        self.store.get(column, key)
+    }
+
+    fn scan(
+        &self,
+        column: Column,
+        prefix: &[u8],
+        from: &[u8],
+        limit: usize,
+    ) -> Result<Vec<storage::Entry>, StoreError> {
+        self.store.scan(column, prefix, from, limit)
+    }
+}
+
+impl storage::Store for FailingDisk {
+    fn commit(&mut self, batch: &Batch) -> Result<(), StoreError> {
+        if self.is_durable {
+            self.store.commit(batch)?;
+        }
+        let (step, detail) = ("commit", "injected failure".to_owned());
+        Err(StoreError::Engine { step, detail })
+    }
+}
+
+/// Interrupts the first start after `downgrade`. The disk has all old rows or all new ones, and the next start completes.
+fn assert_migration_is_atomic(before: &Company, downgrade: &Batch) {
+    let rows = |store: &MemoryStore| {
+        let keys = downgrade.writes().iter();
+        let values = Vec::from_iter(keys.map(|row| store.get(row.column, &row.key).unwrap()));
+        (values, store.scan_all(Column::Budgets, b"").unwrap())
+    };
+    let mut company = before.started_after(downgrade);
+    let new = rows(company.node.store());
+    for is_durable in [false, true] {
+        let mut store = before.node.store().clone();
+        store.commit(downgrade).unwrap();
+        let old = rows(&store);
+        assert_ne!(old, new);
+        let core = NodeCore::new(before.node.options.clone());
+        let mut driver = Driver::new(core, FailingDisk { store, is_durable });
+        driver.step([(before.node.now, Input::Start)]).unwrap_err();
+        let store = driver.into_store().store;
+        assert_eq!(&rows(&store), if is_durable { &new } else { &old });
+        company.node.start_from(store);
+        assert_eq!(rows(company.node.store()), new);
+    }
+}
+
 #[test]
 fn consents_of_earlier_releases_carry_on() {
     each_state(|kind, state, before| {
@@ -379,6 +436,7 @@ fn consents_of_earlier_releases_carry_on() {
         if let Some((column, key, value)) = old.clone() {
             writes.put(column, key, value.to_string().into_bytes());
         }
+        assert_migration_is_atomic(before, &writes);
         let mut after = before.started_after(&writes).restarted();
         assert_eq!(list(after.node.store()).unwrap(), list(store).unwrap());
         assert!(old.is_none_or(|(column, key, _)| after.node.store().get(column, &key).unwrap().is_none()));
@@ -444,4 +502,43 @@ fn a_charged_report_waits_for_an_invalid_policy_to_be_fixed() {
             assert!(company.sends() && company.is_charged(), "{kind}, {state}");
         }
     });
+}
+
+#[test]
+fn an_old_row_that_is_migrated_late_does_not_undo_a_leave() {
+    let mut company = Company::joining("campaign");
+    company.apply(Change::Leave);
+    let old = json!({ "campaign": company.series, "dataset": "july", "epsilon_max": 10.0 });
+    let key = [b"c".as_slice(), company.series.as_bytes()].concat();
+    let mut writes = Batch::new();
+    writes.put(Column::Contributions, key, old.to_string().into_bytes());
+    assert!(!company.started_after(&writes).sends());
+}
+
+#[test]
+fn a_charged_step_counts_even_if_the_consent_never_tracked_it() {
+    let mut company = Company::joining("campaign").restarted();
+    assert!(company.sends());
+    let store = company.node.store();
+    let mut consent = CONSENTS.all(store).unwrap().remove(0);
+    let step = std::mem::take(&mut consent.windows).remove(0);
+    assert_eq!(
+        consent.spent(store).unwrap(),
+        (step.rho, BTreeSet::from([step.task]))
+    );
+}
+
+#[test]
+fn a_feedback_series_does_not_inherit_the_terms_of_a_linked_challenge() {
+    let mut company = Company::joining("challenge");
+    let (mut terms, mut challenge) = feedback::tests::posed(&company.node);
+    terms.window = 1;
+    let operator = SecretKey::from_seed(&[OPERATOR; 32]);
+    let task = company.node.learn(&operator, Kind::Task, terms.encode());
+    (challenge.task, challenge.previous) = (task, Some(company.series));
+    company.hear(OPERATOR, Kind::Challenge, challenge.encode());
+    let joining = feedback::Joining::default();
+    company.command(Command::Series(SeriesCommand::Enrol { task, joining }));
+    let consent = of_task(company.node.store(), &task).unwrap().unwrap();
+    assert_eq!(consent.terms_of(0), task);
 }
