@@ -42,6 +42,10 @@ impl TransitionLog {
                 ("download", release, "retrying", detail.as_str())
             }
             Output::Event(Event::PullHelped { release, .. }) => ("download", release, "relayed", ""),
+            // The time of these two states would reveal how long the records took to evaluate.
+            Output::Event(Event::Contribution { state, .. }) if state == "charged" || state == "outbox" => {
+                return None;
+            }
             // The detail is left out, because an error message can quote a dataset.
             Output::Event(Event::Contribution { task, state, .. }) => ("report", task, state.as_str(), ""),
             _ => return None,
@@ -61,11 +65,11 @@ mod tests {
     #[test]
     fn a_state_of_a_report_is_logged_once_and_without_its_detail() {
         let (mut log, task) = (TransitionLog::default(), RecordId::new([1; 32]));
-        let lines = ["outbox", "outbox", "failed"].map(|state| {
+        let lines = ["reserved", "reserved", "charged", "outbox", "failed"].map(|state| {
             let (state, detail) = (state.to_owned(), "row 7: unknown label 'flu'".to_owned());
             log.transition(&Output::Event(Event::Contribution { task, state, detail }))
         });
         let line = |state| Some(Transition::new("report", task, state, ""));
-        assert_eq!(lines, [line("outbox"), None, line("failed")]);
+        assert_eq!(lines, [line("reserved"), None, None, None, line("failed")]);
     }
 }
