@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle, TermLike};
 use serde::Serialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::args::scopes::{Fact, Invocation};
 use crate::text::{inert, inert_json, plain};
@@ -170,6 +170,14 @@ impl Output {
         self.styled(bar, "{spinner} {msg} {elapsed}", what)
     }
 
+    /// Shows a spinner while `work` runs.
+    pub(crate) fn during<T>(&self, what: &str, work: impl FnOnce() -> T) -> T {
+        let spinner = self.spinner(what);
+        let result = work();
+        spinner.finish_and_clear();
+        result
+    }
+
     fn styled(&self, bar: ProgressBar, template: &str, what: &str) -> ProgressBar {
         // Templates are constants; one that did not parse would leave the default style.
         let style = ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar());
@@ -236,6 +244,13 @@ impl TermLike for ProgressLines {
 
     fn flush(&self) -> io::Result<()> {
         Ok(())
+    }
+}
+
+/// Adds a field to a result that is a JSON object.
+pub(crate) fn add_field(result: &mut Value, name: &str, value: impl Serialize) {
+    if let Some(fields) = result.as_object_mut() {
+        fields.insert(name.to_owned(), json!(value));
     }
 }
 

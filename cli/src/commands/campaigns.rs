@@ -41,10 +41,8 @@ pub(crate) fn campaign(global: &Global, args: &Campaign, out: &Output) -> anyhow
 fn verify(global: &Global, reference: &str, out: &Output) -> anyhow::Result<()> {
     let path = format!("campaigns/{}/verify", encoded(reference));
     let client = Client::connect(global)?;
-    let spinner = out.spinner("recomputing the result");
-    let verified = client.post::<VerifiedCampaign>(&path, &json!({}));
-    spinner.finish_and_clear();
-    let verified = verified?;
+    let recompute = || client.post::<VerifiedCampaign>(&path, &json!({}));
+    let verified = out.during("recomputing the result", recompute)?;
     releases::tell_withdrawn(global, &verified.release.to_string(), out);
     // The node has checked that a head's manifest differs in nothing else.
     let changed = match verified.file.as_str() {

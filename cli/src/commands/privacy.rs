@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 
 use crate::args::privacy::{Calibrate, Check, Epsilon, Explain, Mechanisms, Privacy, PrivacyAction};
 use crate::failure::Failure;
-use crate::output::Output;
+use crate::output::{Output, add_field};
 use crate::text;
 
 /// Largest file that is read.
@@ -44,12 +44,10 @@ fn epsilon(args: &Epsilon, out: &Output) -> anyhow::Result<()> {
         Vec::new()
     };
     let mut value = bound_json(&bound);
-    if let Some(fields) = value.as_object_mut() {
-        fields.insert("delta".into(), delta.value().into());
-        fields.insert("neighbouring".into(), composition.relation().to_string().into());
-        if args.all {
-            fields.insert("bounds".into(), all.iter().map(bound_json).collect());
-        }
+    add_field(&mut value, "delta", delta.value());
+    add_field(&mut value, "neighbouring", composition.relation().to_string());
+    if args.all {
+        add_field(&mut value, "bounds", Vec::from_iter(all.iter().map(bound_json)));
     }
     out.result(&value, || {
         let floor = bound.floor.map(|floor| format!("{floor:.6}")).unwrap_or_default();
@@ -72,10 +70,8 @@ fn calibrate(args: &Calibrate, out: &Output) -> anyhow::Result<()> {
     let (mechanism, params) = mechanism(&args.mechanism)?;
     let found = spec::calibrate(&mechanism, &params, epsilon, delta).map_err(usage)?;
     let mut value = bound_json(&found.bound);
-    if let Some(fields) = value.as_object_mut() {
-        fields.insert(found.parameter.into(), found.value.into());
-        fields.insert("delta".into(), delta.value().into());
-    }
+    add_field(&mut value, found.parameter, found.value);
+    add_field(&mut value, "delta", delta.value());
     out.result(&value, || {
         text::fields(&[
             (found.parameter, rounded_up(found.value)),

@@ -12,7 +12,7 @@ use super::fit::Fits;
 use super::reach;
 use crate::args::{Global, Search};
 use crate::client::{Client, encoded};
-use crate::output::Output;
+use crate::output::{Output, add_field};
 use crate::text;
 
 /// Leaderboards that are shown below results that are not grouped.
@@ -33,9 +33,7 @@ pub(crate) fn search(global: &Global, args: &Search, out: &Output) -> anyhow::Re
     let mut sent = json!(found);
     let rows = sent.get_mut("releases").and_then(Value::as_array_mut);
     for (row, release) in rows.into_iter().flatten().zip(&found.releases) {
-        if let Some(fields) = row.as_object_mut() {
-            fields.insert("fits".to_owned(), json!(Fits::of(&machine, release)));
-        }
+        add_field(row, "fits", Fits::of(&machine, release));
     }
     out.result(&sent, || match found.releases.is_empty() {
         false => results(&found, &machine),

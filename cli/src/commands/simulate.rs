@@ -195,16 +195,11 @@ fn coverage(args: &Simulate, out: &Output) -> anyhow::Result<()> {
 }
 
 fn one(args: &Simulate, scenario: &Path, path: &Path, out: &Output) -> anyhow::Result<()> {
-    let spinner = out.spinner(&format!(
-        "simulating {} with seed {}",
-        scenario.display(),
-        args.seed
-    ));
+    let what = format!("simulating {} with seed {}", scenario.display(), args.seed);
     let options = Options {
         log: args.log.clone(),
     };
-    let report = run_file_with(path, args.seed, &options)?;
-    spinner.finish_and_clear();
+    let report = out.during(&what, || run_file_with(path, args.seed, &options))?;
     out.result(&report, || report_text(&report))?;
     if report.passed {
         return Ok(());

@@ -18,7 +18,7 @@ use crate::client::{Client, data_dir};
 use crate::commands::contract::{self, Check};
 use crate::commands::{host, preview};
 use crate::failure::Failure;
-use crate::output::Output;
+use crate::output::{Output, add_field};
 use crate::text;
 
 /// A campaign that is about to be joined.
@@ -60,14 +60,10 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
     warnings.append(&mut more);
     let joined = joining.post(mode, false)?;
     let mut value = serde_json::to_value(&joined)?;
-    if let Some(fields) = value.as_object_mut() {
-        fields.insert("mode".to_owned(), json!(mode));
-        fields.insert("warnings".to_owned(), json!(warnings));
-        fields.extend(
-            features
-                .as_ref()
-                .map(|features| ("features".to_owned(), counts(features))),
-        );
+    add_field(&mut value, "mode", mode);
+    add_field(&mut value, "warnings", warnings);
+    if let Some(features) = &features {
+        add_field(&mut value, "features", counts(features));
     }
     out.result(&value, || {
         let how = match &features {

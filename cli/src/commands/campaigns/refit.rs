@@ -42,10 +42,8 @@ pub(super) fn refit(global: &Global, args: &Refit, out: &Output) -> anyhow::Resu
     let notes = join::warnings(&features);
     notes.iter().for_each(|note| out.warning(note));
     let (training, held_out) = refit::usable_records(&dataset.name, &features)?;
-    let spinner = out.spinner("refitting the head");
-    let scores = refit::refit(&campaign, (&base, &result), &features, &directory);
-    spinner.finish_and_clear();
-    let scores = scores?;
+    let fit = || refit::refit(&campaign, (&base, &result), &features, &directory);
+    let scores = out.during("refitting the head", fit)?;
 
     let value = json!({
         "campaign": summary.id, "name": summary.name, "dataset": dataset.name, "metric": scores.metric.key(),

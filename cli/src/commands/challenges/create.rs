@@ -9,7 +9,6 @@ use fieldmark_api::challenges::{
 use fieldmark_node_core::specs::challenges::Draft;
 use fieldmark_pipeline::SignedPrompt;
 use fieldmark_protocol::task::ExternalModel;
-use serde_json::json;
 
 use super::run_time;
 use crate::answer::Answer;
@@ -18,7 +17,7 @@ use crate::client::Client;
 use crate::commands::feedback::series;
 use crate::commands::releases;
 use crate::commands::spec_files::{Written, public_rows};
-use crate::output::{Output, causes};
+use crate::output::{Output, add_field, causes};
 use crate::text;
 
 /// Everything for which the node would not sign the challenge.
@@ -112,17 +111,15 @@ pub(in crate::commands) fn announce(
 ) -> anyhow::Result<()> {
     let mut value = serde_json::to_value(created)?;
     let mut series = String::new();
-    if let (Some(fields), Some(forecast)) = (value.as_object_mut(), &created.forecast) {
+    if let Some(forecast) = &created.forecast {
         let join = series::join_command(&spec.name, forecast, !run_time::is_replayed(spec));
         series = format!(
             "\n\n{}\n\nCompanies join with:\n  {join}",
             series::outlook(forecast, run_time)
         );
-        fields.extend([
-            ("name".to_owned(), json!(spec.name)),
-            ("run_time".to_owned(), json!(run_time)),
-            ("join".to_owned(), json!(join)),
-        ]);
+        add_field(&mut value, "name", &spec.name);
+        add_field(&mut value, "run_time", run_time);
+        add_field(&mut value, "join", join);
     }
     out.result(&value, || {
         format!(

@@ -12,7 +12,6 @@ use fieldmark_node::private_eval::conformance::Findings;
 use fieldmark_pipeline::{Prompting, Request};
 use fieldmark_protocol::task::Task;
 use fieldmark_supervisor::IsolationLevel;
-use serde_json::json;
 
 use super::dataset::{self, Named};
 use super::{entering, preview, tell};
@@ -26,7 +25,7 @@ use crate::commands::audit::events;
 use crate::commands::contract::{self, Check};
 use crate::commands::{host, isolation, releases, series};
 use crate::failure::Failure;
-use crate::output::Output;
+use crate::output::{Output, add_field};
 use crate::text;
 
 /// How often the node is asked whether the trial is over.
@@ -93,11 +92,11 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
     let joined = joining.client.post::<JoinedChallenge>(&path, &body)?;
     let own = joining.outcome(&joined)?;
     let mut value = serde_json::to_value(&joined)?;
-    if let (Some(fields), Some(own)) = (value.as_object_mut(), &own) {
-        fields.insert("contribution".to_owned(), json!(own));
+    if let Some(own) = &own {
+        add_field(&mut value, "contribution", own);
     }
-    if let (Some(fields), Some(warnings)) = (value.as_object_mut(), warnings) {
-        fields.insert("warnings".to_owned(), json!(warnings));
+    if let Some(warnings) = warnings {
+        add_field(&mut value, "warnings", warnings);
     }
     out.result(&value, || {
         let window = match &joined.told {

@@ -8,7 +8,6 @@ use fieldmark_fl::rehearsal::Assumed;
 use fieldmark_node_core::series::feedback::offers;
 use fieldmark_node_core::specs::challenges::ranking::half_width_text;
 use fieldmark_node_core::specs::challenges::{Draft, PlanOptions};
-use serde_json::json;
 
 use super::create::{read, refusals, tell_withdrawn};
 use super::{run_time, sites};
@@ -18,7 +17,7 @@ use crate::args::scopes::Fact;
 use crate::client::Client;
 use crate::commands::feedback::series;
 use crate::failure::{Exit, Failure};
-use crate::output::Output;
+use crate::output::{Output, add_field};
 use crate::text;
 
 impl Assumptions {
@@ -114,15 +113,11 @@ pub(super) fn plan(global: &Global, args: &ChallengePlan, out: &Output) -> anyho
         .filter(|_| is_timed && run_time::is_replayed(spec))
         .and_then(|client| run_time::of_spec(&client, spec, out));
     let mut value = serde_json::to_value(&plan).context("cannot serialise the plan")?;
-    if let Some(fields) = value.as_object_mut() {
-        fields.insert("stage".to_owned(), json!(Stage::Draft));
-        fields.insert("mistakes".to_owned(), json!(mistakes));
-        fields.insert("run_time".to_owned(), json!(run_time));
-        fields.extend(
-            forecast
-                .iter()
-                .map(|forecast| ("forecast".to_owned(), json!(forecast))),
-        );
+    add_field(&mut value, "stage", Stage::Draft);
+    add_field(&mut value, "mistakes", &mistakes);
+    add_field(&mut value, "run_time", run_time.as_ref());
+    if let Some(forecast) = &forecast {
+        add_field(&mut value, "forecast", forecast);
     }
     out.result(&value, || {
         let plan = match &forecast {

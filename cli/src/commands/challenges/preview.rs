@@ -16,7 +16,7 @@ use super::{run_time, tell};
 use crate::commands::contract::{self, Check};
 use crate::commands::preview::{describe, indented, verdict};
 use crate::failure::classify;
-use crate::output::causes;
+use crate::output::{add_field, causes};
 use crate::text;
 
 /// Records that are scored to estimate the run time of trusted mode.
@@ -51,15 +51,10 @@ pub(super) fn preview(joining: &Joining<'_>, named: &Named) -> anyhow::Result<()
     if let Some(refused) = &mut found.refused {
         refused.message = crate::advice::advised(&refused.message, refused.remedy.as_deref());
     }
-    if let Some(fields) = value.as_object_mut() {
-        fields.insert("isolation".to_owned(), json!(found.isolation));
-        fields.insert("mismatches".to_owned(), json!(mismatches));
-        fields.insert("refused".to_owned(), json!(found.refused));
-        fields.insert(
-            "run_time".to_owned(),
-            json!(estimate.as_ref().map(|(value, _)| value)),
-        );
-    }
+    add_field(&mut value, "isolation", found.isolation);
+    add_field(&mut value, "mismatches", &mismatches);
+    add_field(&mut value, "refused", &found.refused);
+    add_field(&mut value, "run_time", estimate.as_ref().map(|(value, _)| value));
     joining.out.result(&value, || {
         let refusal = found.refused.as_ref().map(|refusal| refusal.message.as_str());
         let verdict = match named {

@@ -63,12 +63,8 @@ fn estimate(
     out: &Output,
     ask: impl FnOnce() -> anyhow::Result<Answer<RunTime>>,
 ) -> Option<RunTime> {
-    let timed = fetch(client, releases, out).and_then(|()| {
-        let spinner = out.spinner("timing the models on generated records");
-        let timed = ask();
-        spinner.finish_and_clear();
-        timed
-    });
+    let timed =
+        fetch(client, releases, out).and_then(|()| out.during("timing the models on generated records", ask));
     let note = |error: &anyhow::Error| out.note(&format!("cannot estimate the run time: {}", causes(error)));
     timed.inspect_err(note).ok().map(Answer::into_read)
 }

@@ -105,9 +105,8 @@ pub(super) fn join(global: &Global, args: &JoinWindows, out: &Output) -> anyhow:
         dry_run: args.dry_run,
         force: args.force,
     };
-    let spinner = out.spinner("checking the series and timing its models");
-    let enrolled = client.post::<EnrolledRelease>(&format!("{path}/enrol"), &body)?;
-    spinner.finish_and_clear();
+    let enrol = || client.post::<EnrolledRelease>(&format!("{path}/enrol"), &body);
+    let enrolled = out.during("checking the series and timing its models", enrol)?;
     out.result(&enrolled, || {
         let contract = challenge.contract.as_deref().map(|contract| {
             format!(

@@ -32,12 +32,9 @@ pub(super) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result
         .into_iter()
         .filter_map(|(name, value)| Some(format!("{name}={}", encoded(&value?))));
     let query = Vec::from_iter(stated).join("&");
-    let (client, spinner) = (
-        Client::connect(global)?,
-        out.spinner("reading the stored requests"),
-    );
-    let report = client.get::<TrafficReport>(&format!("served/report?{query}"));
-    spinner.finish_and_clear();
+    let client = Client::connect(global)?;
+    let read = || client.get::<TrafficReport>(&format!("served/report?{query}"));
+    let report = out.during("reading the stored requests", read);
     let is_unknown = |error: &anyhow::Error| classify(error).0 == Exit::NotFound;
     // The options apply to served models only, so with any of them the name is not that of a series.
     if let Some(name) = args.model.as_ref().filter(|_| !query.contains('&'))
