@@ -113,6 +113,11 @@ pub(crate) fn cut(text: &str, most: usize) -> String {
     plain(text).chars().take(most).chain(more.chars()).collect()
 }
 
+/// A value as text; empty if there is none, so that [`fields`] leaves it out.
+pub(crate) fn optional(value: Option<impl std::fmt::Display>) -> String {
+    value.map(|value| value.to_string()).unwrap_or_default()
+}
+
 /// `yes` or `no`.
 pub(crate) const fn yes(holds: bool) -> &'static str {
     if holds { "yes" } else { "no" }

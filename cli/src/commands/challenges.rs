@@ -10,7 +10,6 @@ mod preview;
 pub(super) mod run_time;
 pub(crate) mod sites;
 
-use fieldmark_api::campaigns::Participant;
 use fieldmark_api::challenges::{
     AbortChallenge, AbortedChallenge, ChallengeDetail, ChallengeSeat, ModelFailures, NextWindow,
     OwnContribution, Recurring, RegisteredWindow, ShownReceipt, SubmissionRow, WindowProgress,
@@ -19,7 +18,8 @@ use fieldmark_node::home::now_ms;
 use fieldmark_protocol::PublicKey;
 
 use super::invite::{data_option, trust_line};
-use super::leaderboard::trend::{distinguished_trend, trend_text};
+use super::leaderboard::trend::trend_text;
+use super::preview::names;
 use super::series::{self, SeriesKind};
 use crate::args::Global;
 use crate::args::challenges::{Challenge, ChallengeAction, Next};
@@ -61,7 +61,7 @@ pub(super) fn show(global: &Global, kind: SeriesKind, reference: &str, out: &Out
     {
         found = client.get(&format!("challenges/{}", latest.challenge))?;
         if series::latest_result(&trend).is_some() {
-            results = format!("\n\n{}", trend_text(&distinguished_trend(&trend)));
+            results = format!("\n\n{}", trend_text(&trend));
         }
     }
     out.result(&found, || show_text(&found, &data_option(global)) + &results)?;
@@ -79,29 +79,14 @@ fn show_text(challenge: &ChallengeDetail, data: &str) -> String {
         .aborts
         .first()
         .map(|abort| text::fields(&[("aborted", format!("{}: {}", abort.reason, abort.detail))]));
-    let progress = challenge.progress.as_ref().map(progress_text).or(aborted);
-    let consent = challenge.consent.as_ref().map(entering::consent_text);
-    format!(
-        "{}{}{}{}{}\n\n{}\n\n{}{}",
-        summary(challenge),
-        progress
-            .map(|progress| format!("\n\n{progress}"))
-            .unwrap_or_default(),
-        consent
-            .map(|consent| format!("\n\n{consent}"))
-            .unwrap_or_default(),
-        challenge
-            .contribution
-            .as_ref()
-            .map(own_counts)
-            .unwrap_or_default(),
-        preview::terms(challenge)
-            .map(|part| format!("\n\n{part}"))
-            .collect::<String>(),
-        text::table(&["slice", "description"], &slices),
-        text::columns(challenge.committee.iter().map(seat)),
-        trusting(challenge, data)
-    )
+    let mut parts = vec![summary(challenge)];
+    parts.extend(challenge.progress.as_ref().map(progress_text).or(aborted));
+    parts.extend(challenge.consent.as_ref().map(entering::consent_text));
+    parts.extend(challenge.contribution.iter().flat_map(own_counts));
+    parts.extend(preview::terms(challenge));
+    parts.push(text::table(&["slice", "description"], &slices));
+    parts.push(text::columns(challenge.committee.iter().map(seat)));
+    parts.join("\n\n") + &trusting(challenge, data)
 }
 
 /// How to trust those aggregators that are not trusted yet; `data` names the data folder.
@@ -154,14 +139,9 @@ fn summary(challenge: &ChallengeDetail) -> String {
         ("label delay", series.and_then(label_delay).unwrap_or_default()),
         (
             "follows releases",
-            series
-                .map(|series| text::yes(series.follows_releases).to_owned())
-                .unwrap_or_default(),
+            text::optional(series.map(|series| text::yes(series.follows_releases))),
         ),
-        (
-            "previous window",
-            row.previous.map(|id| id.to_string()).unwrap_or_default(),
-        ),
+        ("previous window", text::optional(row.previous)),
         ("opens", text::when(row.opens_at_ms)),
         ("closes", text::when(row.closes_at_ms)),
         ("committee deadline", text::when(challenge.due_at_ms)),
@@ -196,8 +176,6 @@ fn reports(challenge: &ChallengeDetail, needed: &str) -> String {
 
 /// Who has reported to a window, and which of its aggregators are reachable.
 pub(super) fn progress_text(progress: &WindowProgress) -> String {
-    let name = |one: &Participant| text::named(one.name.as_deref(), &one.identity);
-    let names = |all: &[Participant]| Vec::from_iter(all.iter().map(name)).join(", ");
     let unknown = || "unknown: the leader is unreachable or runs an earlier version".to_owned();
     let received = progress.received.map_or_else(unknown, |count| count.to_string());
     text::fields(&[
@@ -234,7 +212,7 @@ pub(super) fn own_text(own: &OwnContribution) -> String {
 }
 
 /// What only the owner of the data sees: the exact failures of each model, and warnings.
-fn own_counts(own: &OwnContribution) -> String {
+fn own_counts(own: &OwnContribution) -> Vec<String> {
     let counts = own.counts.iter().map(|counts| {
         let row =
             |one: &ModelFailures| vec![one.model.clone(), format!("{} of {}", one.failed, counts.records)];
@@ -249,7 +227,7 @@ fn own_counts(own: &OwnContribution) -> String {
         }
     });
     let warnings = own.warnings.iter().map(|warning| text::plain(warning));
-    counts.chain(warnings).map(|part| format!("\n\n{part}")).collect()
+    counts.chain(warnings).collect()
 }
 
 fn eligible(challenge: &ChallengeDetail) -> String {

@@ -22,7 +22,6 @@ pub(super) mod table;
 pub(super) mod trend;
 
 use table::{board_text, distinguished};
-use trend::distinguished_trend;
 
 /// How often a board that is waited for is looked at.
 const LOOK: Duration = Duration::from_millis(250);
@@ -127,7 +126,7 @@ fn show(reader: &Reader, is_latest: bool, args: &Leaderboard, out: &Output) -> a
         .transpose()?;
     out.result(&found, || {
         let trend = trend.as_deref().filter(|trend| trend.windows.len() > 1);
-        let trend = trend.map(|trend| format!("\n\n{}", trend::trend_text(&distinguished_trend(trend))));
+        let trend = trend.map(|trend| format!("\n\n{}", trend::trend_text(trend)));
         board_text(&distinguished(&found), &disclosures) + &trend.unwrap_or_default()
     })?;
     let board = &found.board;
@@ -169,7 +168,7 @@ fn trend_of(reader: &Reader, args: &Leaderboard, out: &Output) -> anyhow::Result
                 return out.raw(&found);
             }
             let found = Answer::<Trend>::parse(&found)?;
-            return out.result(&found, || trend::trend_text(&distinguished_trend(&found)));
+            return out.result(&found, || trend::trend_text(&found));
         }
     };
     export(reader, &format!("trend{end}"), args, out)
@@ -177,15 +176,11 @@ fn trend_of(reader: &Reader, args: &Leaderboard, out: &Output) -> anyhow::Result
 
 /// The reader's wishes as a query.
 fn query_of(weights: Option<&str>, speed: bool) -> String {
-    let weights = weights.map(|weights| format!("w={}", encoded(weights)));
-    let parts: Vec<String> = weights
-        .into_iter()
-        .chain(speed.then(|| "speed=true".to_owned()))
-        .collect();
-    if parts.is_empty() {
-        String::new()
-    } else {
-        format!("?{}", parts.join("&"))
+    match (weights.map(encoded), speed) {
+        (Some(weights), true) => format!("?w={weights}&speed=true"),
+        (Some(weights), false) => format!("?w={weights}"),
+        (None, true) => "?speed=true".to_owned(),
+        (None, false) => String::new(),
     }
 }
 
@@ -201,7 +196,8 @@ fn export(reader: &Reader, path: &str, args: &Leaderboard, out: &Output) -> anyh
     }
 }
 
-fn write(file: &std::path::Path, bytes: &[u8], out: &Output) -> anyhow::Result<()> {
+/// Writes an export and reports its path.
+pub(super) fn write(file: &std::path::Path, bytes: &[u8], out: &Output) -> anyhow::Result<()> {
     std::fs::write(file, bytes).with_context(|| format!("{}: cannot write the file", file.display()))?;
     out.note(&format!("wrote {}", file.display()));
     Ok(())

@@ -4,6 +4,7 @@ mod own;
 mod rehearse;
 
 use std::num::NonZeroUsize;
+use std::ops::Range;
 use std::path::Path;
 use std::thread;
 
@@ -149,23 +150,18 @@ fn field(args: &Simulate, path: &Path, out: &Output) -> anyhow::Result<()> {
 }
 
 fn field_text(report: &FieldReport) -> String {
-    let pooled = report
-        .cells
-        .iter()
-        .filter(|cell| cell.window == 0 && cell.column == "field");
     let row = |cell: &FieldCell| {
         let (best, worst) = cell.rank.unwrap_or((0, 0));
-        let number = |value: Option<f64>| value.map_or("–".to_owned(), |value| format!("{value:.4}"));
         vec![
             format!("{best}–{worst}"),
             cell.model.clone(),
-            number(cell.score),
+            text::fraction(cell.score),
             cell.interval
                 .map_or("–".to_owned(), |(lo, hi)| format!("{lo:.4}–{hi:.4}")),
-            number(Some(cell.truth)),
+            text::fraction(Some(cell.truth)),
         ]
     };
-    let rows: Vec<Vec<String>> = pooled.map(row).collect();
+    let rows: Vec<Vec<String>> = report.pooled().map(row).collect();
     let header = ["rank", "model", "field score", "95% CI", "true score"];
     let facts = text::fields(&[
         ("clients", report.clients.to_string()),
@@ -213,13 +209,17 @@ fn one(args: &Simulate, scenario: &Path, path: &Path, out: &Output) -> anyhow::R
     Err(Failure::new("violated", message).into())
 }
 
+fn seed_range(first: u64, count: u64) -> anyhow::Result<Range<u64>> {
+    let end = first.checked_add(count);
+    Ok(first..end.context("the last seed does not fit in 64 bits")?)
+}
+
 fn many(args: &Simulate, scenario: &Path, path: &Path, seeds: u64, out: &Output) -> anyhow::Result<()> {
-    let end = args.seed.checked_add(seeds);
-    let end = end.ok_or_else(|| anyhow::anyhow!("the last seed does not fit in 64 bits"))?;
+    let range = seed_range(args.seed, seeds)?;
     let what = format!("simulating {} with {seeds} seeds", scenario.display());
     let spinner = out.spinner(&what);
     let threads = thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
-    let many = run_many(path, args.seed..end, threads, |done| {
+    let many = run_many(path, range, threads, |done| {
         spinner.set_message(format!("{what}: {done} done"));
     })?;
     spinner.finish_and_clear();
@@ -266,16 +266,10 @@ fn many_text(many: &Many) -> String {
 }
 
 fn report_text(report: &Report) -> String {
+    let result = if report.passed { "passed" } else { "violated" };
     let mut lines = text::fields(&[
         ("seed", report.seed.to_string()),
-        (
-            "result",
-            if report.passed {
-                "passed".to_owned()
-            } else {
-                "violated".to_owned()
-            },
-        ),
+        ("result", result.to_owned()),
         ("virtual time", format!("{} ms", report.virtual_ms)),
         ("events", report.events.to_string()),
         ("hash", report.hash.clone()),

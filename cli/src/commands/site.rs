@@ -129,7 +129,7 @@ pub(crate) fn export(
     let Some(file) = out_path else {
         return out.raw(&text);
     };
-    write_file(file, &text, out)
+    super::leaderboard::write(file, text.as_bytes(), out)
 }
 
 fn no_score() -> Failure {
@@ -150,14 +150,8 @@ fn write_records(board: &Board, model: Option<&ModelRow>, root: &Path, out: &Out
         let parent = file.parent().unwrap_or(root);
         std::fs::create_dir_all(parent)
             .with_context(|| format!("{}: cannot create the directory", parent.display()))?;
-        write_file(&file, &format!("{record:#}\n"), out)?;
+        super::leaderboard::write(&file, format!("{record:#}\n").as_bytes(), out)?;
     }
-    Ok(())
-}
-
-fn write_file(file: &Path, text: &str, out: &Output) -> anyhow::Result<()> {
-    std::fs::write(file, text).with_context(|| format!("{}: cannot write the file", file.display()))?;
-    out.note(&format!("wrote {}", file.display()));
     Ok(())
 }
 

@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use crate::answer::Answer;
 use crate::args::Global;
 use crate::client::Client;
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::output::Output;
 
 /// A file that can be understood.
@@ -25,8 +25,7 @@ impl<'p, S: Spec + Serialize> Written<'p, S> {
         let content =
             std::fs::read(path).with_context(|| format!("{}: cannot read the file", path.display()))?;
         let what = format!("not a valid {} file", S::WHAT);
-        let file =
-            SpecFile::read(&content).map_err(|mistakes| refusal(path, &what, &mistakes, Exit::Failed))?;
+        let file = SpecFile::read(&content).map_err(|mistakes| refusal(path, &what, &mistakes, "invalid"))?;
         Ok(Self { path, file })
     }
 
@@ -51,21 +50,21 @@ impl<'p, S: Spec + Serialize> Written<'p, S> {
                 Some(failure) if !failure.mistakes.is_empty() => failure.mistakes.clone(),
                 _ => self.spec().mistakes(),
             };
-            let refused = self.refused(&mistakes, Exit::NotFound);
+            let refused = self.refused(&mistakes, "not-found");
             refused.err().map_or(error, anyhow::Error::from)
         })
     }
 
-    /// The refusal of a file with these mistakes, if there are any. `unknown` is the exit where the node does not know a name,
+    /// The refusal of a file with these mistakes, if there are any. `unknown` is the code where the node does not know a name,
     /// and nothing else is wrong.
-    pub(super) fn refused(&self, mistakes: &[Mistake], unknown: Exit) -> Result<(), Failure> {
+    pub(super) fn refused(&self, mistakes: &[Mistake], unknown: &str) -> Result<(), Failure> {
         if mistakes.is_empty() {
             return Ok(());
         }
         let is_unknown = mistakes.iter().all(|mistake| mistake.is_unknown);
-        let exit = if is_unknown { unknown } else { Exit::Failed };
+        let code = if is_unknown { unknown } else { "invalid" };
         let what = format!("cannot create this {}", S::WHAT);
-        Err(refusal(self.path, &what, &self.file.located(mistakes), exit))
+        Err(refusal(self.path, &what, &self.file.located(mistakes), code))
     }
 }
 
@@ -82,15 +81,10 @@ pub(super) fn public_rows(path: &Path, out: &Output) -> anyhow::Result<String> {
 }
 
 /// Names a file's mistakes, one a line if there are several.
-fn refusal(path: &Path, what: &str, mistakes: &[String], exit: Exit) -> Failure {
+fn refusal(path: &Path, what: &str, mistakes: &[String], code: &str) -> Failure {
     let message = match mistakes {
         [one] => format!("{}: {one}", path.display()),
         several => format!("{}: {what}\n  {}", path.display(), several.join("\n  ")),
-    };
-    let code = if exit == Exit::NotFound {
-        "not-found"
-    } else {
-        "invalid"
     };
     Failure::new(code, message)
 }

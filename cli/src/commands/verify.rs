@@ -8,7 +8,7 @@ use fieldmark_node_core::views::board::{self, Requirements, VerifyError};
 use fieldmark_protocol::proof::BYTES_MAX;
 
 use super::leaderboard::table::{board_text, distinguished};
-use super::leaderboard::trend::{distinguished_trend, trend_text};
+use super::leaderboard::trend::trend_text;
 use crate::args::Global;
 use crate::args::leaderboard::Verify;
 use crate::client::{Client, encoded};
@@ -59,12 +59,7 @@ fn verification_text(found: &Verification) -> String {
             .trim_end()
             .to_owned(),
     ];
-    parts.extend(
-        found
-            .trend
-            .as_ref()
-            .map(|trend| trend_text(&distinguished_trend(trend))),
-    );
+    parts.extend(found.trend.as_ref().map(trend_text));
     parts.extend([
         list("Proved:", &found.proved),
         list("Not proved:", &found.not_proved),

@@ -15,13 +15,10 @@ impl Study {
         let report = self.report();
         let boards = simulated::boards(&self.rehearsal.challenge, &self.example);
         let together = format!("{} windows pooled", report.windows);
-        let one = ("one window", &report.planned, &report.window);
-        let all = (together.as_str(), &report.planned_together, &report.together);
-        let settings = if report.windows > 1 {
-            vec![one, all]
-        } else {
-            vec![one]
-        };
+        let mut settings = vec![("one window", &report.planned, &report.window)];
+        if report.windows > 1 {
+            settings.push((together.as_str(), &report.planned_together, &report.together));
+        }
         let half = |(setting, planned, came): &(&str, &ShownReport, &ShownReport)| {
             Some(HalfWidth {
                 setting: (*setting).to_owned(),
@@ -86,13 +83,7 @@ impl Study {
                 format!("ε = {} at δ = {:e}", report.epsilon, spec.delta),
             ),
             ("Scores", scores),
-            (
-                "Reports per window",
-                format!(
-                    "{:.1} counted, {:.1} late, {:.1} missing",
-                    report.reports, report.late, report.missing
-                ),
-            ),
+            ("Reports per window", report.attendance()),
             ("Windows with enough reports", percent(Some(report.released))),
         ]
     }
@@ -108,44 +99,32 @@ fn comparison(
     report: &StudyReport,
     (setting, planned, came): (&str, &ShownReport, &ShownReport),
 ) -> Vec<Comparison> {
-    let row = |what: String, planned: String, simulated: String| Comparison {
-        what: format!("{what}, {setting}"),
-        planned,
-        simulated,
+    let mut rows = Vec::new();
+    let mut add = |what: &str, planned: String, simulated: String| {
+        rows.push(Comparison {
+            what: format!("{what}, {setting}"),
+            planned,
+            simulated,
+        });
     };
     let half = |value: Option<f64>| value.map_or("hidden".to_owned(), |value| report.half_width(value));
-    let mut rows = vec![
-        row("Field score".to_owned(), half(planned.field), half(came.field)),
-        row("One slice".to_owned(), half(planned.slice), half(came.slice)),
-        row(
-            "Difference between two models".to_owned(),
-            half(planned.difference),
-            half(came.difference),
-        ),
-    ];
-    rows.extend(
-        planned
-            .neighbours
-            .iter()
-            .zip(&came.neighbours)
-            .map(|(planned, came)| {
-                let what = format!(
-                    "{} is significantly better than {}",
-                    planned.better, planned.worse
-                );
-                row(what, percent(Some(planned.apart)), percent(Some(came.apart)))
-            }),
+    add("Field score", half(planned.field), half(came.field));
+    add("One slice", half(planned.slice), half(came.slice));
+    add(
+        "Difference between two models",
+        half(planned.difference),
+        half(came.difference),
     );
-    rows.push(row(
-        "Confidence interval coverage".to_owned(),
-        "95%".to_owned(),
+    for (pair, came) in planned.neighbours.iter().zip(&came.neighbours) {
+        let what = format!("{} is significantly better than {}", pair.better, pair.worse);
+        add(&what, percent(Some(pair.apart)), percent(Some(came.apart)));
+    }
+    add(
+        "Confidence interval coverage",
+        "95%".into(),
         percent(came.covered),
-    ));
-    rows.push(row(
-        "Rank set coverage".to_owned(),
-        "at least 95%".to_owned(),
-        percent(came.ranks),
-    ));
+    );
+    add("Rank set coverage", "at least 95%".into(), percent(came.ranks));
     rows
 }
 

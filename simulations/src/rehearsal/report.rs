@@ -179,6 +179,13 @@ impl StudyReport {
         ranking::half_width_text(value, self.metric.is_some())
     }
 
+    /// The mean numbers of counted, late and missing reports of a window, as text.
+    #[must_use]
+    pub fn attendance(&self) -> String {
+        let (counted, late, missing) = (self.reports, self.late, self.missing);
+        format!("{counted:.1} counted, {late:.1} late, {missing:.1} missing")
+    }
+
     fn words(&self) -> String {
         let percent = |part: f64| format!("{:.0}%", (part * 100.0).floor());
         let least = |shown: &ShownReport| shown.neighbours.iter().map(|next| next.apart).reduce(f64::min);
@@ -265,19 +272,11 @@ impl StudyReport {
                 ("rank sets that hold the true ranks", shown.ranks),
                 ("all neighbours told apart at once", shown.ordered),
             ];
-            rows.extend(
-                figures
-                    .into_iter()
-                    .map(|(name, value)| (board, name.to_owned(), value)),
-            );
-            let apart = |next: &PairReport| {
-                (
-                    board,
-                    format!("{} ahead of {}", next.better, next.worse),
-                    Some(next.apart),
-                )
-            };
-            rows.extend(shown.neighbours.iter().map(apart));
+            rows.extend(figures.map(|(name, value)| (board, name.to_owned(), value)));
+            for next in &shown.neighbours {
+                let name = format!("{} ahead of {}", next.better, next.worse);
+                rows.push((board, name, Some(next.apart)));
+            }
         }
         rows.push(("window", "false alarms".to_owned(), self.false_alarms));
         Table::new(vec![

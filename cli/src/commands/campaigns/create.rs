@@ -17,7 +17,6 @@ use crate::args::campaigns::Create;
 use crate::args::{self, Global};
 use crate::commands::publish;
 use crate::commands::spec_files::{Written, public_rows};
-use crate::failure::Exit;
 use crate::output::{Output, causes};
 use crate::text;
 
@@ -31,7 +30,7 @@ pub(super) fn create(global: &Global, args: &Create, out: &Output) -> anyhow::Re
         // A release cannot be deleted, so everything is checked before it is published.
         if let Err(mistake) = check_package(&directory, file.spec()) {
             let mistakes = [file.spec().mistakes(), vec![mistake]].concat();
-            file.refused(&mistakes, Exit::NotFound)?;
+            file.refused(&mistakes, "not-found")?;
         }
         file.sign::<CampaignPreview>(global, "campaign-previews")?;
         let request = args::Publish {

@@ -13,7 +13,8 @@ use crate::args::Global;
 use crate::args::campaigns::Show;
 use crate::client::{Client, encoded};
 use crate::commands::budgets::account;
-use crate::commands::challenges::own_text;
+use crate::commands::challenges::{own_text, progress_text};
+use crate::commands::contract;
 use crate::commands::preview::{eligible, names};
 use crate::commands::publishers::note_namesakes;
 use crate::failure::Failure;
@@ -169,21 +170,11 @@ fn show_text(found: &CampaignDetail, is_verbose: bool) -> String {
         ));
     }
     rows.iter_mut().for_each(|row| row.truncate(header.len()));
-    parts.extend(
-        campaign
-            .contract
-            .as_deref()
-            .map(crate::commands::contract::describe),
-    );
+    parts.extend(campaign.contract.as_deref().map(contract::describe));
     if !rows.is_empty() {
         parts.push(text::table(&header, &rows));
     }
-    parts.extend(
-        found
-            .progress
-            .as_ref()
-            .map(crate::commands::challenges::progress_text),
-    );
+    parts.extend(found.progress.as_ref().map(progress_text));
     parts.extend(campaign.steps.iter().filter_map(withheld));
     parts.join("\n\n")
 }
@@ -334,22 +325,15 @@ fn terms(campaign: &CampaignSummary) -> Vec<(&'static str, String)> {
         let (before, after) = (text::decimal(before), text::decimal(after));
         format!("accuracy {before} before and {after} after, as forecast from the author's own data")
     });
-    let comparison = campaign.comparison.map(|id| id.to_string());
+    let metric = campaign.ranking.as_ref().map(|metric| &metric.label);
     vec![
         ("privacy cost", privacy),
         ("eligible", eligible(&campaign.eligibility, &campaign.eligible)),
         ("companies", companies),
         ("influence", influence),
         ("committee", names(&campaign.committee)),
-        (
-            "metric",
-            campaign
-                .ranking
-                .as_ref()
-                .map(|metric| metric.label.clone())
-                .unwrap_or_default(),
-        ),
-        ("comparison", comparison.unwrap_or_default()),
+        ("metric", text::optional(metric)),
+        ("comparison", text::optional(campaign.comparison)),
         ("rehearsal", rehearsed.unwrap_or_default()),
     ]
 }

@@ -71,13 +71,7 @@ pub(super) fn find(client: &Client, args: &Join, out: &Output) -> anyhow::Result
     let stem: String = stem.trim_matches('-').chars().take(48).collect();
     let stem = if stem.is_empty() { "data".to_owned() } else { stem };
     // Another file under a taken name would replace that dataset, and share its budget.
-    let names = (1..).map(|number| {
-        if number == 1 {
-            stem.clone()
-        } else {
-            format!("{stem}-{number}")
-        }
-    });
+    let names = std::iter::once(stem.clone()).chain((2..).map(|number| format!("{stem}-{number}")));
     let is_free = |name: &String| {
         known
             .iter()

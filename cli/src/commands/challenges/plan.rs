@@ -16,7 +16,7 @@ use crate::args::challenges::{Assumptions, ChallengePlan};
 use crate::args::scopes::Fact;
 use crate::client::Client;
 use crate::commands::feedback::series;
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::output::{Output, add_field};
 use crate::text;
 
@@ -97,18 +97,16 @@ pub(super) fn plan(global: &Global, args: &ChallengePlan, out: &Output) -> anyho
         _ => Draft(spec).mistakes(),
     };
     if mistakes.iter().any(|mistake| !mistake.is_unknown) {
-        file.refused(&mistakes, Exit::Failed)?;
+        file.refused(&mistakes, "invalid")?;
     }
     let plan = Draft(spec)
         .plan(&options)
         .with_context(|| format!("{}: cannot plan the challenge", path.display()))?;
     let is_timed = is_asked && mistakes.is_empty() && spec.task.is_none() && spec.scoring.is_none();
-    let forecast = spec
-        .feedback
-        .as_ref()
-        .map(|_| offers::planned(spec))
-        .transpose()?
-        .flatten();
+    let forecast = match spec.feedback {
+        Some(_) => offers::planned(spec)?,
+        None => None,
+    };
     let run_time = client
         .filter(|_| is_timed && run_time::is_replayed(spec))
         .and_then(|client| run_time::of_spec(&client, spec, out));
@@ -132,7 +130,7 @@ pub(super) fn plan(global: &Global, args: &ChallengePlan, out: &Output) -> anyho
             format!("{plan}\nNo node is running, so the models and identities in the file were not checked.")
         }
     })?;
-    Ok(file.refused(&mistakes, Exit::Failed)?)
+    Ok(file.refused(&mistakes, "invalid")?)
 }
 
 fn heading(spec: &ChallengeSpec, plan: &Plan) -> String {
@@ -169,40 +167,25 @@ fn plan_text(spec: &ChallengeSpec, plan: &Plan) -> String {
         ),
     };
     let cells = |row| expected_cells(row, compares, is_ranked);
-    let parts = [
-        Some(heading(spec, plan)),
-        Some(plan.verdict.words.clone()),
-        plan.sites.as_ref().map(|sites| sites_text(spec, sites)),
-        Some(epsilons_table(&plan.epsilons, compares, is_ranked)),
-        plan.sites
-            .as_ref()
-            .and_then(|_| series_text(spec, &plan.epsilons)),
-        plan.sites
-            .is_none()
-            .then(|| text::columns(plan.expected.iter().map(cells))),
-        early_close_text(spec, plan),
-        groups,
-        Some(cost_table(&plan.statistics)),
-        Some(format!(
-            "± values are half-widths of 95% confidence intervals{assumed}{}.{}",
-            match plan.sites {
-                Some(_) => String::new(),
-                None => format!(
-                    ", with {} records per report (use `--sites` to plan for your own sites)",
-                    spec.records_max
-                ),
-            },
-            if compares {
-                format!(
-                    " Models of adjacent rank are assumed to be {} apart.",
-                    gap_text(plan.gap, is_ranked)
-                )
-            } else {
-                String::new()
-            },
-        )),
-    ];
-    parts.into_iter().flatten().collect::<Vec<_>>().join("\n\n")
+    let mut parts = vec![heading(spec, plan), plan.verdict.words.clone()];
+    let epsilons = epsilons_table(&plan.epsilons, compares, is_ranked);
+    let mut note = format!("± values are half-widths of 95% confidence intervals{assumed}");
+    if let Some(sites) = &plan.sites {
+        parts.extend([sites_text(spec, sites), epsilons]);
+        parts.extend(series_text(spec, &plan.epsilons));
+    } else {
+        parts.extend([epsilons, text::columns(plan.expected.iter().map(cells))]);
+        let records = spec.records_max;
+        note += &format!(", with {records} records per report (use `--sites` to plan for your own sites)");
+    }
+    if compares {
+        let gap = gap_text(plan.gap, is_ranked);
+        note += &format!(". Models of adjacent rank are assumed to be {gap} apart");
+    }
+    parts.extend(early_close_text(spec, plan));
+    parts.extend(groups);
+    parts.extend([cost_table(&plan.statistics), note + "."]);
+    parts.join("\n\n")
 }
 
 /// Why rows with more reports than `reports_expected` are no more precise.
@@ -299,11 +282,7 @@ fn epsilons_table(rows: &[EpsilonRow], compares: bool, is_ranked: bool) -> Strin
             (_, None, Some(windows)) => format!("{windows} windows"),
             (_, None, None) => "not achievable".to_owned(),
         };
-        let power = if chances.is_empty() {
-            "–".to_owned()
-        } else {
-            format!("{}%", chances.join(", "))
-        };
+        let power = comparison(!chances.is_empty(), format!("{}%", chances.join(", ")));
         vec![
             ("ε", row.epsilon.to_string()),
             ("field score", width(row.field)),

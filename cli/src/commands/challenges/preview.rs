@@ -78,6 +78,14 @@ pub(super) fn preview(joining: &Joining<'_>, named: &Named) -> anyhow::Result<()
     Ok(())
 }
 
+fn refusal(code: &str, message: &str) -> Refusal {
+    Refusal {
+        code: code.to_owned(),
+        message: message.to_owned(),
+        remedy: None,
+    }
+}
+
 /// Compares the data with the contract and the models. What would fail becomes the preview's refusal.
 fn mismatches(joining: &Joining<'_>, named: &Named, found: &mut JoinPreview) -> Findings {
     let mut check = Check::new(&joining.task, joining.mode);
@@ -87,11 +95,7 @@ fn mismatches(joining: &Joining<'_>, named: &Named, found: &mut JoinPreview) -> 
     }
     let mismatches = joining.findings(&check, named);
     if let Some(error) = mismatches.errors.first() {
-        found.refused.get_or_insert_with(|| Refusal {
-            code: "refused".to_owned(),
-            message: error.clone(),
-            remedy: None,
-        });
+        found.refused.get_or_insert_with(|| refusal("refused", error));
     }
     mismatches
 }
@@ -115,11 +119,8 @@ fn estimate(
     if joining.mode == Mode::Isolated {
         let name = dataset.map(|dataset| dataset.name.as_str());
         let timed = run_time::of_challenge(client, &joining.challenge, (&releases, name), out)?;
-        found.refused = (!timed.fits).then(|| Refusal {
-            code: "refused".to_owned(),
-            message: "isolated mode does not fit the window on this machine; if you trust the models, use --trust-models".to_owned(),
-            remedy: None,
-        });
+        let message = "isolated mode does not fit the window on this machine; if you trust the models, use --trust-models";
+        found.refused = (!timed.fits).then(|| refusal("refused", message));
         return Some((json!(timed), run_time::text(&timed)));
     }
     // A preview sends no record to another machine.
@@ -131,12 +132,7 @@ fn estimate(
     }
     let began = Instant::now();
     let scored = joining.score(dataset, limit).inspect_err(|error| {
-        let (code, message) = (classify(error).1.to_owned(), causes(error));
-        found.refused = Some(Refusal {
-            code,
-            message,
-            remedy: None,
-        });
+        found.refused = Some(refusal(classify(error).1, &causes(error)));
     });
     let (scored, notes) = scored.ok()?;
     let timed = limit
@@ -155,15 +151,9 @@ fn estimate(
 
 /// The prompt and the data contract of a challenge, if it has them.
 pub(super) fn terms(challenge: &ChallengeDetail) -> impl Iterator<Item = String> {
-    prompt(challenge)
-        .into_iter()
-        .chain(challenge.contract.as_deref().map(contract::describe))
-}
-
-fn prompt(challenge: &ChallengeDetail) -> Option<String> {
-    let prompt = challenge.prompt.as_ref()?;
-    Some(format!(
-        "Prompt and scorer for language models\n{}",
-        indented(&text::lines(prompt))
-    ))
+    let prompt = challenge.prompt.iter().map(|prompt| {
+        let prompt = indented(&text::lines(prompt));
+        format!("Prompt and scorer for language models\n{prompt}")
+    });
+    prompt.chain(challenge.contract.as_deref().map(contract::describe))
 }

@@ -99,19 +99,6 @@ pub(super) fn span(seconds: f64) -> String {
 }
 
 pub(in crate::commands) fn text(found: &RunTime) -> String {
-    let allowances = found.models.iter();
-    let allowances: String = allowances
-        .map(|one| {
-            format!(
-                "\n  {}: up to {} per record",
-                text::plain(&one.model),
-                span(one.seconds)
-            )
-        })
-        .collect();
-    let images = found
-        .pixels_max
-        .map(|pixels| format!("\n  images with more than {pixels} pixels are scaled down"));
     let verdict = if found.fits {
         "which fits the window".to_owned()
     } else {
@@ -120,9 +107,14 @@ pub(in crate::commands) fn text(found: &RunTime) -> String {
             span(found.available_seconds)
         )
     };
-    format!(
-        "Run time on this machine in isolated mode: {} for any dataset, {verdict}{allowances}{}",
-        span(found.seconds),
-        images.unwrap_or_default()
-    )
+    let total = span(found.seconds);
+    let mut lines = format!("Run time on this machine in isolated mode: {total} for any dataset, {verdict}");
+    for one in &found.models {
+        let (model, time) = (text::plain(&one.model), span(one.seconds));
+        lines += &format!("\n  {model}: up to {time} per record");
+    }
+    if let Some(pixels) = found.pixels_max {
+        lines += &format!("\n  images with more than {pixels} pixels are scaled down");
+    }
+    lines
 }

@@ -66,30 +66,21 @@ fn sizes(text: &str) -> Option<Vec<SiteSpec>> {
             ..SiteSpec::default()
         })
     };
-    let found: Vec<SiteSpec> = parts.enumerate().map(site).collect::<Option<_>>()?;
-    (!found.is_empty()).then_some(found)
+    parts.enumerate().map(site).collect()
 }
 
 fn table(path: &Path, spec: &ChallengeSpec) -> anyhow::Result<Vec<SiteSpec>> {
-    let shown = || {
-        format!(
-            "{}: --sites takes a CSV file or sizes such as 80,200,2000",
-            path.display()
-        )
-    };
     if !path.exists() {
-        return Err(Failure::not_found(format!("file not found: {}", shown())).into());
+        let path = path.display();
+        let message =
+            format!("file not found: {path}: --sites takes a CSV file or sizes such as 80,200,2000");
+        return Err(Failure::not_found(message).into());
     }
     let form = Form::read(path, "records").map_err(|error| Failure::new("invalid", error.to_string()))?;
-    let slices = || spec.slice.iter().map(|slice| slice.name.as_str());
-    let known = |name: &String| {
-        COLUMNS
-            .into_iter()
-            .chain(slices())
-            .any(|column| alike(column, name))
-    };
+    let slices = spec.slice.iter().map(|slice| slice.name.as_str());
+    let columns: Vec<&str> = COLUMNS.into_iter().chain(slices).collect();
+    let known = |name: &String| columns.iter().any(|column| alike(column, name));
     if let Some(name) = form.names.iter().find(|name| !name.is_empty() && !known(name)) {
-        let columns: Vec<&str> = COLUMNS.into_iter().chain(slices()).collect();
         let message = format!(
             "{}: unknown column '{name}'; valid columns: {}",
             path.display(),

@@ -12,7 +12,7 @@ use crate::args::Global;
 use crate::args::feedback::{JoinWindows, RequestSeries};
 use crate::client::{Client, encoded};
 use crate::commands::challenges::{create, run_time};
-use crate::commands::{preview, pull, spec_files};
+use crate::commands::{contract, preview, pull, spec_files};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::text;
@@ -108,13 +108,11 @@ pub(super) fn join(global: &Global, args: &JoinWindows, out: &Output) -> anyhow:
     let enrol = || client.post::<EnrolledRelease>(&format!("{path}/enrol"), &body);
     let enrolled = out.during("checking the series and timing its models", enrol)?;
     out.result(&enrolled, || {
-        let contract = challenge.contract.as_deref().map(|contract| {
-            format!(
-                "\n\n{}\n\n{BY_NAME}",
-                crate::commands::contract::describe(contract)
-            )
-        });
-        joined_text(&task.name, args, &enrolled) + &contract.unwrap_or_default()
+        let mut joined = joined_text(&task.name, args, &enrolled);
+        if let Some(terms) = challenge.contract.as_deref() {
+            joined += &format!("\n\n{}\n\n{BY_NAME}", contract::describe(terms));
+        }
+        joined
     })?;
     for warning in &enrolled.warnings {
         out.note(&format!("warning: {}", text::plain(warning)));
@@ -170,19 +168,17 @@ fn joined_text(name: &str, args: &JoinWindows, enrolled: &EnrolledRelease) -> St
     let forecast = enrolled.forecast.as_ref();
     let scope = forecast.map_or_else(|| "all windows".to_owned(), cost_scope);
     let is_untimed = enrolled.mode == Mode::Isolated && enrolled.run_time.is_none() && args.dry_run;
-    let parts = [
-        Some(format!("{heading}\n{fields}")),
-        enrolled
-            .preview
-            .as_ref()
-            .map(|terms| preview::describe(terms, &scope)),
-        forecast.map(precision),
-        enrolled.run_time.as_ref().map(run_time::text),
-        is_untimed.then(|| {
-            "To estimate the run time too, download the series' models with `fieldmark pull`.".to_owned()
-        }),
-    ];
-    Vec::from_iter(parts.into_iter().flatten()).join("\n\n")
+    let mut parts = vec![format!("{heading}\n{fields}")];
+    if let Some(terms) = &enrolled.preview {
+        parts.push(preview::describe(terms, &scope));
+    }
+    parts.extend(forecast.map(precision));
+    parts.extend(enrolled.run_time.as_ref().map(run_time::text));
+    if is_untimed {
+        let advice = "To estimate the run time too, download the series' models with `fieldmark pull`.";
+        parts.push(advice.to_owned());
+    }
+    parts.join("\n\n")
 }
 
 /// `feedback windows`

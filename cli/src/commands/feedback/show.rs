@@ -102,11 +102,9 @@ fn model_text(model: &ModelTraffic) -> String {
         ("requests", overall.requests.to_string()),
         ("labelled", labelled(overall)),
     ];
-    fields.extend(
-        overall
-            .accuracy
-            .map(|_| ("accuracy", estimate_text(overall.accuracy))),
-    );
+    if overall.accuracy.is_some() {
+        fields.push(("accuracy", estimate_text(overall.accuracy)));
+    }
     // Their headings have the name of a class.
     let (headings, values): (Vec<String>, Vec<String>) = traffic_metrics(model)
         .into_iter()

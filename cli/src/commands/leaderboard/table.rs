@@ -42,24 +42,19 @@ fn metrics_text(board: &Board) -> Option<String> {
         return None;
     }
     let row = |model: &ModelRow| {
-        let value = |name: &String| {
+        let mut row = vec![("model", model.name.clone())];
+        for name in &names {
             let mut overall = model.metrics.iter().filter(is_overall);
-            metric(overall.find(|cell| named(cell) == *name))
-        };
-        std::iter::once(model.name.clone())
-            .chain(names.iter().map(value))
-            .collect()
+            row.push((name.as_str(), metric(overall.find(|cell| named(cell) == *name))));
+        }
+        row
     };
-    let rows: Vec<Vec<String>> = board.models.iter().map(row).collect();
-    let header: Vec<&str> = std::iter::once("model")
-        .chain(names.iter().map(String::as_str))
-        .collect();
     let more = if cells().any(|cell| cell.slice.is_some()) {
         "\n(by slice and class: --format csv or --json)"
     } else {
         ""
     };
-    Some(text::table(&header, &rows) + more)
+    Some(text::columns(board.models.iter().map(row)) + more)
 }
 
 fn metric(cell: Option<&MetricCell>) -> String {
@@ -157,37 +152,20 @@ fn models_text(found: &BoardWithSpeed) -> String {
 pub(in crate::commands) fn board_text(found: &BoardWithSpeed, disclosures: &Disclosures) -> String {
     let board = &found.board;
     let (name, scenario) = (text::plain(&board.name), text::plain(&board.scenario));
-    let mut lines = vec![
-        if scenario.is_empty() {
-            name
-        } else {
-            format!("{name}: {scenario}")
-        },
-        String::new(),
-    ];
-    lines.extend(
-        board
-            .warnings()
-            .iter()
-            .map(|warning| format!("Warning: {warning}\n")),
-    );
-    lines.extend(
-        board
-            .headline()
-            .map(|headline| format!("{}\n", text::plain(&headline))),
-    );
-    lines.push(models_text(found));
-    lines.push(String::new());
-    if let Some(metrics) = metrics_text(board) {
-        lines.push(metrics);
-        lines.push(String::new());
+    let colon = if scenario.is_empty() { "" } else { ": " };
+    let mut parts = vec![format!("{name}{colon}{scenario}")];
+    for warning in board.warnings() {
+        parts.push(format!("Warning: {warning}"));
     }
-    lines.extend(parents_text(board).map(|parents| format!("{parents}\n")));
-    lines.extend(groups_text(board).map(|groups| format!("{groups}\n")));
-    lines.push(facts_text(board, disclosures));
+    parts.extend(board.headline().map(|headline| text::plain(&headline)));
+    parts.push(models_text(found));
+    parts.extend(metrics_text(board));
+    parts.extend(parents_text(board));
+    parts.extend(groups_text(board));
+    parts.push(facts_text(board, disclosures));
+    let mut lines = vec![parts.join("\n\n"), String::new()];
     let notes = disclosures.notes();
     let notices = board.caveats.iter().chain(&board.notices).chain(&notes);
-    lines.push(String::new());
     lines.extend(notices.map(|notice| format!("* {}", text::plain(notice))));
     lines.join("\n")
 }
@@ -205,14 +183,7 @@ fn facts_text(board: &Board, disclosures: &Disclosures) -> String {
     let (epsilon, delta) = (text::decimal(board.epsilon), text::decimal(board.delta));
     let unlabelled = board.in_use.as_ref().map(|in_use| estimate(in_use.unlabelled));
     text::fields(&[
-        (
-            "operator",
-            publication
-                .operator
-                .as_ref()
-                .map(ToString::to_string)
-                .unwrap_or_default(),
-        ),
+        ("operator", text::optional(publication.operator.as_ref())),
         (
             "released",
             publication.released_at_ms.map(text::when).unwrap_or_default(),
@@ -234,17 +205,8 @@ fn facts_text(board: &Board, disclosures: &Disclosures) -> String {
         ),
         ("records (with privacy noise)", estimate(board.records)),
         ("unlabelled", unlabelled.unwrap_or_default()),
-        (
-            "unlabelled fraction",
-            board
-                .unlabelled_rate()
-                .map(|rate| rate.to_string())
-                .unwrap_or_default(),
-        ),
-        (
-            "previous window",
-            board.previous.map(|id| id.to_string()).unwrap_or_default(),
-        ),
+        ("unlabelled fraction", text::optional(board.unlabelled_rate())),
+        ("previous window", text::optional(board.previous)),
         (
             "privacy",
             format!("ε = {epsilon} at δ = {delta} per {}", board.unit),
@@ -255,7 +217,7 @@ fn facts_text(board: &Board, disclosures: &Disclosures) -> String {
         ),
         (
             "any significant difference",
-            if board.separable { "yes" } else { "no" }.to_owned(),
+            text::yes(board.separable).to_owned(),
         ),
         ("max. score shift by one contributor", number(board.influence)),
         ("checkpoint (records and policy)", board.checkpoint.to_string()),

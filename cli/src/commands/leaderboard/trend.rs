@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use fieldmark_api::boards::{Change, Direction, Disclosures, Fixed, ModelTrend, Trend};
+use fieldmark_api::boards::{Cell, Change, Direction, Disclosures, Fixed, ModelTrend, Trend};
 
 use crate::text;
 
@@ -11,16 +11,11 @@ use crate::text;
 const SHOWN_MAX: usize = 6;
 
 /// The trend with its release id after each name that occurs twice.
-pub(in crate::commands) fn distinguished_trend(found: &Trend) -> Trend {
+fn distinguished(found: &Trend) -> Trend {
     let mut shown = found.clone();
     for model in &mut shown.models {
-        if found
-            .models
-            .iter()
-            .filter(|other| other.name == model.name)
-            .count()
-            > 1
-        {
+        let namesakes = found.models.iter().filter(|other| other.name == model.name);
+        if namesakes.count() > 1 {
             model.name = format!("{} ({})", model.name, model.release.short());
         }
     }
@@ -42,6 +37,7 @@ pub(super) fn other_windows(disclosures: &Disclosures) -> Option<String> {
 
 /// The table, what is certain, and where contributors differ.
 pub(in crate::commands) fn trend_text(trend: &Trend) -> String {
+    let trend = &distinguished(trend);
     let windows = &trend.windows;
     let first = windows.len().saturating_sub(SHOWN_MAX);
     let is_pooled = trend.models.iter().any(|model| model.pooled.is_some());
@@ -55,12 +51,9 @@ pub(in crate::commands) fn trend_text(trend: &Trend) -> String {
         .flat_map(|model| rows(model, first..windows.len()))
         .collect();
     let mut lines = vec![text::table(&header, &rows), String::new()];
-    lines.extend(
-        trend
-            .ranking
-            .iter()
-            .map(|metric| format!("metric: {}", text::plain(&metric.label))),
-    );
+    if let Some(metric) = &trend.ranking {
+        lines.push(format!("metric: {}", text::plain(&metric.label)));
+    }
     let changes = || trend.models.iter().flat_map(|model| &model.changes);
     if windows.iter().filter(|window| window.phase == "released").count() < 2 {
         lines.push("a trend needs at least two windows with a result".to_owned());
@@ -107,13 +100,7 @@ fn rows(model: &ModelTrend, windows: Range<usize>) -> Vec<Vec<String>> {
         std::iter::once(name).chain(windows.clone().map(cell)).collect()
     };
     let mut field: Vec<String> = row(model.name.clone(), &|window| cell(model, window));
-    if let Some(pooled) = &model.pooled {
-        field.push(
-            pooled
-                .estimate()
-                .map_or_else(|| "hidden".to_owned(), |score| score.to_string()),
-        );
-    }
+    field.extend(model.pooled.iter().map(|pooled| score(pooled, "")));
     let mut rows = vec![field];
     let slices: BTreeSet<&String> = model
         .points
@@ -147,9 +134,11 @@ fn cell(model: &ModelTrend, window: usize) -> String {
         _ if change.is_some_and(|change| change.contributors.is_some()) => " ≠",
         _ => "",
     };
-    point
-        .field
-        .estimate()
+    score(&point.field, sign)
+}
+
+fn score(cell: &Cell, sign: &str) -> String {
+    cell.estimate()
         .map_or_else(|| "hidden".to_owned(), |score| format!("{score}{sign}"))
 }
 

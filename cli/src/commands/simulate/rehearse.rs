@@ -18,7 +18,7 @@ use crate::args::Global;
 use crate::args::scopes::Fact;
 use crate::args::simulate::{Merge, Rehearse, Simulate};
 use crate::commands::challenges::sites;
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::output::Output;
 use crate::text;
 
@@ -55,7 +55,7 @@ pub(super) fn rehearse(global: &Global, args: &Simulate, from: &Path, out: &Outp
     let file = crate::commands::challenges::create::read(from)?;
     let mistakes = Draft(file.spec()).mistakes();
     if mistakes.iter().any(|mistake| !mistake.is_unknown) {
-        file.refused(&mistakes, Exit::Failed)?;
+        file.refused(&mistakes, "invalid")?;
     }
     let mut spec = file.spec().clone();
     spec.epsilon = args.rehearsal.epsilon.unwrap_or(spec.epsilon);
@@ -65,29 +65,19 @@ pub(super) fn rehearse(global: &Global, args: &Simulate, from: &Path, out: &Outp
         (Fact::SeveralSlices, spec.slice.len() > 1),
     ]);
     // The study keeps the path as written, so that parts from other machines can be merged.
-    let public_rows = spec
-        .public_rows
-        .as_ref()
-        .map(|rows| from.with_file_name(rows).to_string_lossy().into_owned());
-    let kept = kept(
-        global,
-        &args.rehearsal,
-        &ChallengeSpec {
-            public_rows,
-            ..spec.clone()
-        },
-        out,
-    )?;
+    let mut local = spec.clone();
+    if let Some(rows) = &mut local.public_rows {
+        *rows = from.with_file_name(&*rows).to_string_lossy().into_owned();
+    }
+    let kept = kept(global, &args.rehearsal, &local, out)?;
     let mut source = ASSUMED.to_owned();
     if let Some(kept) = &kept {
         spec.models.clone_from(&kept.models);
         source.clone_from(&kept.source);
     }
     let assumed = &args.rehearsal.assumed;
-    if let (Some(_), Some((option, _))) = (
-        &kept,
-        assumed.all().into_iter().find(|(_, value)| value.is_some()),
-    ) {
+    let stated = assumed.all().into_iter().find(|(_, value)| value.is_some());
+    if let (Some(_), Some((option, _))) = (&kept, stated) {
         let message =
             format!("{option} applies only to assumed scores, but this run uses predictions of real models");
         return Err(Failure::usage(message).into());
@@ -108,14 +98,9 @@ pub(super) fn rehearse(global: &Global, args: &Simulate, from: &Path, out: &Outp
     };
     let rehearsal = Rehearsal::new(spec, &options, args.rehearsal.windows.unwrap_or(WINDOWS), source)?;
     let seeds = args.seeds.unwrap_or(SEEDS);
-    let end = args
-        .seed
-        .checked_add(seeds)
-        .context("the last seed does not fit in 64 bits")?;
+    let range = super::seed_range(args.seed, seeds)?;
     let bar = out.bar(seeds, "simulating");
-    let study = rehearsal.run(options.answers, args.seed..end, args.threads, |done| {
-        bar.inc(done)
-    })?;
+    let study = rehearsal.run(options.answers, range, args.threads, |done| bar.inc(done))?;
     bar.finish_and_clear();
     told(&study, args.out.as_deref(), out)
 }
@@ -133,12 +118,8 @@ pub(super) fn merge(args: &Merge, out: &Output) -> anyhow::Result<()> {
             std::fs::read(&file).with_context(|| format!("{}: cannot read the file", file.display()))?;
         serde_json::from_slice::<Study>(&bytes).with_context(shown)
     };
-    let parts = args
-        .parts
-        .iter()
-        .map(read)
-        .collect::<anyhow::Result<Vec<Study>>>()?;
-    told(&Study::merge(parts)?, args.out.as_deref(), out)
+    let parts: anyhow::Result<Vec<Study>> = args.parts.iter().map(read).collect();
+    told(&Study::merge(parts?)?, args.out.as_deref(), out)
 }
 
 /// Answers that are kept in a file, or asked for now; nothing where scores are assumed.
@@ -152,24 +133,23 @@ fn kept(
         std::fs::create_dir_all(folder)
             .with_context(|| format!("{}: cannot create the directory", folder.display()))?;
     }
-    let kept = match &args.answers {
-        Some(file) if file.exists() => Some(read(file, args, spec)?),
-        _ => args
-            .data
-            .as_ref()
-            .map(|data| asked(global, args, (data, spec), out))
-            .transpose()?,
-    };
-    if let (Some(file), Some(kept)) = (args.answers.as_ref().filter(|file| !file.exists()), &kept) {
-        std::fs::write(file, serde_json::to_vec(kept)?)
-            .with_context(|| format!("{}: cannot write the file", file.display()))?;
+    match (&args.answers, &args.data) {
+        (Some(file), _) if file.exists() => read(file, args, spec).map(Some),
+        (file, Some(data)) => {
+            let kept = asked(global, args, (data, spec), out)?;
+            if let Some(file) = file.as_ref().filter(|file| !file.exists()) {
+                std::fs::write(file, serde_json::to_vec(&kept)?)
+                    .with_context(|| format!("{}: cannot write the file", file.display()))?;
+            }
+            Ok(Some(kept))
+        }
+        (Some(_), None) => {
+            let message =
+                "the --predictions file does not exist yet; also specify --models and --data to create it";
+            Err(Failure::usage(message).into())
+        }
+        (None, None) => Ok(None),
     }
-    if kept.is_none() && args.answers.is_some() {
-        let message =
-            "the --predictions file does not exist yet; also specify --models and --data to create it";
-        return Err(Failure::usage(message.to_owned()).into());
-    }
-    Ok(kept)
 }
 
 fn read(file: &Path, args: &Rehearse, spec: &ChallengeSpec) -> anyhow::Result<Kept> {
@@ -341,17 +321,11 @@ fn report_text(report: &StudyReport) -> String {
         |value: Option<f64>| value.map_or("–".to_owned(), |value| format!("{:.1}%", value * 100.0));
     let half = |value: Option<f64>| value.map_or("–".to_owned(), |value| report.half_width(value));
     let together = format!("{} windows", report.windows);
-    let boards = [
-        ("planned", &report.planned),
-        ("one window", &report.window),
-        ("planned", &report.planned_together),
-        (together.as_str(), &report.together),
-    ];
-    let boards = if report.windows > 1 {
-        &boards[..]
-    } else {
-        boards.split_at(2).0
-    };
+    let mut boards = vec![("planned", &report.planned), ("one window", &report.window)];
+    if report.windows > 1 {
+        boards.push(("planned", &report.planned_together));
+        boards.push((together.as_str(), &report.together));
+    }
     let figure = |name: &str, of: &dyn Fn(&ShownReport) -> String| {
         std::iter::once(name.to_owned())
             .chain(boards.iter().map(|(_, shown)| of(shown)))
@@ -385,13 +359,7 @@ fn report_text(report: &StudyReport) -> String {
         ),
         ("scores", report.source.clone()),
         ("metric", report.metric.clone().unwrap_or_default()),
-        (
-            "reports per window",
-            format!(
-                "{:.1} counted, {:.1} late, {:.1} missing",
-                report.reports, report.late, report.missing
-            ),
-        ),
+        ("reports per window", report.attendance()),
         ("windows with enough reports", percent(Some(report.released))),
         ("false alarms", percent(report.false_alarms)),
     ]);

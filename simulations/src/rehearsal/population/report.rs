@@ -164,7 +164,7 @@ impl FieldReport {
         let cells = &self.cells;
         let number = |of: fn(&FieldCell) -> Option<f64>| Values::Number(cells.iter().map(of).collect());
         let whole = |of: fn(&FieldCell) -> Option<i64>| Values::Whole(cells.iter().map(of).collect());
-        let columns = vec![
+        let columns = [
             ("window", whole(|cell| Some(cell.window.into()))),
             ("group", whole(|cell| Some(cell.group.into()))),
             ("model", Values::text(cells.iter().map(|cell| cell.model.clone()))),
@@ -185,12 +185,7 @@ impl FieldReport {
             ("rank_best", whole(|cell| cell.rank.map(|rank| rank.0.into()))),
             ("rank_worst", whole(|cell| cell.rank.map(|rank| rank.1.into()))),
         ];
-        Table::new(
-            columns
-                .into_iter()
-                .map(|(name, values)| (name.to_owned(), values))
-                .collect(),
-        )
+        Table::new(columns.map(|(name, values)| (name.to_owned(), values)).into())
     }
 
     /// A page of its own: the true scores beside the simulated ones, and the board and trend that a challenge like this would have.
@@ -204,10 +199,6 @@ impl FieldReport {
             ("Aggregators", self.aggregators.to_string()),
             ("Replicate groups", self.groups.to_string()),
         ];
-        let pooled = self
-            .cells
-            .iter()
-            .filter(|cell| cell.window == 0 && cell.column == "field");
         let held = Comparison {
             what: "Confidence interval coverage".to_owned(),
             planned: "95%".to_owned(),
@@ -220,11 +211,17 @@ impl FieldReport {
                 false => "No significant difference between any two models.",
             },
             facts: facts.into(),
-            comparison: pooled.map(compared).chain([held]).collect(),
+            comparison: self.pooled().map(compared).chain([held]).collect(),
             half_widths: Vec::new(),
             seed: self.seed,
             run: run(&boards),
         })
+    }
+
+    /// The field score of each model over all windows.
+    pub fn pooled(&self) -> impl Iterator<Item = &FieldCell> {
+        let cells = self.cells.iter();
+        cells.filter(|cell| cell.window == 0 && cell.column == "field")
     }
 
     /// How many of the intervals hold the truth, in words.

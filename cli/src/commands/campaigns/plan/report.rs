@@ -53,17 +53,11 @@ pub(super) fn json(proposal: &Proposal, written: Written<'_>) -> Value {
 pub(super) fn text(proposal: &Proposal, written: Written<'_>) -> String {
     let (file, package) = written.unzip();
     let package = package.map(|package| format!("wrote the base package {}\n", package.display()));
-    let next = package.unwrap_or_default() + &file::next_step(file, &proposal.spec);
-    let is_poor = proposal
-        .chosen
-        .forecast
-        .is_some_and(|forecast| !forecast.is_worthwhile);
-    let next = match is_poor && file.is_some() {
-        true => {
-            format!("{next}\nThis campaign is forecast not to be worth its ε, so consider not creating it.")
-        }
-        false => next,
-    };
+    let mut next = package.unwrap_or_default() + &file::next_step(file, &proposal.spec);
+    let forecast = proposal.chosen.forecast;
+    if file.is_some() && forecast.is_some_and(|forecast| !forecast.is_worthwhile) {
+        next += "\nThis campaign is forecast not to be worth its ε, so consider not creating it.";
+    }
     let paragraphs = [
         heading(proposal),
         tables(proposal),
@@ -127,14 +121,8 @@ fn tables(proposal: &Proposal) -> String {
     let (mut own, mut all) = (Vec::new(), Vec::new());
     for (plan, forecast) in forecasts(proposal) {
         own.push(cells(plan, &forecast.own));
-        all.push(
-            [
-                cells(plan, &forecast.all),
-                vec![metric.text(forecast.hostile)],
-                size(plan),
-            ]
-            .concat(),
-        );
+        let hostile = vec![metric.text(forecast.hostile)];
+        all.push([cells(plan, &forecast.all), hostile, size(plan)].concat());
     }
     let stated = ["a company's own records", "the records of all companies"]
         .map(|whose| format!("Forecast {} on {whose}", metric.name()));
