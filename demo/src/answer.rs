@@ -59,12 +59,14 @@ impl CommandOutput {
         } else {
             &self.stderr
         };
-        let lines: Vec<&str> = text.trim_end().lines().collect();
-        lines
-            .get(lines.len().saturating_sub(ERROR_LINES_MAX)..)
-            .unwrap_or_default()
-            .join("\n")
+        last_lines(text.trim_end())
     }
+}
+
+/// The end of an output or a log, for an error message.
+pub(crate) fn last_lines(text: &str) -> String {
+    let skipped = text.lines().count().saturating_sub(ERROR_LINES_MAX);
+    Vec::from_iter(text.lines().skip(skipped)).join("\n")
 }
 
 /// Runs a command without input to its end, which must come within `limit`.
@@ -80,10 +82,7 @@ pub fn answer(programs: &Programs, mut command: Command, limit: Duration) -> Res
     let child = command
         .spawn()
         .with_context(|| format!("cannot start `{line}`"))?;
-    let group = i32::try_from(child.id())
-        .ok()
-        .and_then(Pid::from_raw)
-        .context("a process has an id")?;
+    let group = Pid::from_child(&child);
     let (done, ended) = mpsc::sync_channel(1);
     thread::spawn(move || done.send(child.wait_with_output()));
     let output: Output = match ended.recv_timeout(limit) {

@@ -9,17 +9,17 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+use serde::Deserialize;
 use serde_json::Value;
 
-use crate::participant::{Participant, text};
+use crate::answer::last_lines;
+use crate::participant::Participant;
 use crate::wait::{PAUSE, until};
 
 /// A node is ready in a fraction of a second; this is for a machine that is busy with other things.
 const READY_MAX: Duration = Duration::from_secs(30);
 /// How long an orderly end may take.
 const STOP_MAX: Duration = Duration::from_secs(15);
-/// Lines of a node's log that an error message repeats.
-const LOG_LINES_MAX: usize = 12;
 
 /// How a node is started.
 #[derive(Debug, Clone, Default)]
@@ -33,7 +33,7 @@ pub struct NodeOptions {
 }
 
 /// What a node says about itself once it serves.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Deserialize)]
 pub struct Ready {
     /// Address of the private API.
     pub api: String,
@@ -42,6 +42,7 @@ pub struct Ready {
     /// libp2p addresses.
     pub multiaddrs: Vec<String>,
     /// Time from its start.
+    #[serde(skip)]
     pub after: Duration,
 }
 
@@ -68,19 +69,12 @@ impl Node {
     pub fn start(participant: &Participant, logs: &Path, options: &NodeOptions) -> Result<Self> {
         let mut command = participant.command(&["node", "run"]);
         command.args(["--api", "127.0.0.1:0", "--blobs", "127.0.0.1:0"]);
-        let anywhere = ["/ip4/127.0.0.1/udp/0/quic-v1".to_owned()];
-        let listen = if options.listen.is_empty() {
-            &anywhere[..]
-        } else {
-            &options.listen
-        };
-        command.args(listen.iter().flat_map(|address| ["--listen", address]));
-        command.args(
-            options
-                .bootstrap
-                .iter()
-                .flat_map(|address| ["--bootstrap", address]),
-        );
+        if options.listen.is_empty() {
+            command.args(["--listen", "/ip4/127.0.0.1/udp/0/quic-v1"]);
+        }
+        for (flag, addresses) in [("--listen", &options.listen), ("--bootstrap", &options.bootstrap)] {
+            command.args(addresses.iter().flat_map(|address| [flag, address.as_str()]));
+        }
         if options.pages {
             command.args(["--pages", "127.0.0.1:0"]);
         }
@@ -133,22 +127,14 @@ impl Node {
                     self.last_words()
                 );
             }
-            Ok(self.events()?.into_iter().find(|event| is(event, "ready")))
+            Ok(self
+                .events()?
+                .into_iter()
+                .find(|event| is(event, "event", "ready")))
         })?;
-        let multiaddrs = event
-            .get("multiaddrs")
-            .and_then(Value::as_array)
-            .context("no 'multiaddrs'")?;
-        Ok(Ready {
-            api: text(&event, "api")?.to_owned(),
-            pages: event.get("pages").and_then(Value::as_str).map(str::to_owned),
-            multiaddrs: multiaddrs
-                .iter()
-                .filter_map(Value::as_str)
-                .map(str::to_owned)
-                .collect(),
-            after: self.started.elapsed(),
-        })
+        let mut ready: Ready = serde_json::from_value(event).context("invalid ready event")?;
+        ready.after = self.started.elapsed();
+        Ok(ready)
     }
 
     /// What it has told since this start, one event per line.
@@ -200,12 +186,7 @@ impl Node {
     /// The last lines of its log.
     #[must_use]
     pub fn last_words(&self) -> String {
-        let text = fs::read_to_string(&self.log).unwrap_or_default();
-        let lines: Vec<&str> = text.lines().collect();
-        lines
-            .get(lines.len().saturating_sub(LOG_LINES_MAX)..)
-            .unwrap_or_default()
-            .join("\n")
+        last_lines(&fs::read_to_string(&self.log).unwrap_or_default())
     }
 
     /// Asks it to end and waits for it.
@@ -226,18 +207,12 @@ impl Node {
 
     /// Sends the signal for an orderly end, and does not wait.
     pub fn ask_to_end(&self) {
-        if let Some(pid) = self.pid() {
-            let _ = kill_process(pid, Signal::TERM);
-        }
+        let _ = kill_process(Pid::from_child(&self.child), Signal::TERM);
     }
 
     /// Kills it as if the power had failed: nothing of its own runs any more.
     pub fn kill(self) {
         drop(self);
-    }
-
-    fn pid(&self) -> Option<Pid> {
-        i32::try_from(self.child.id()).ok().and_then(Pid::from_raw)
     }
 }
 
@@ -247,9 +222,7 @@ impl Drop for Node {
         if !matches!(self.child.try_wait(), Ok(None)) {
             return;
         }
-        if let Some(pid) = self.pid() {
-            let _ = kill_process_group(pid, Signal::KILL);
-        }
+        let _ = kill_process_group(Pid::from_child(&self.child), Signal::KILL);
         let _ = self.child.kill();
         while matches!(self.child.try_wait(), Ok(None)) {
             thread::sleep(PAUSE / 5);
@@ -257,6 +230,7 @@ impl Drop for Node {
     }
 }
 
-fn is(event: &Value, name: &str) -> bool {
-    event.get("event").and_then(Value::as_str) == Some(name)
+/// Whether a field of an event has this value.
+pub(crate) fn is(event: &Value, name: &str, value: &str) -> bool {
+    event.get(name).and_then(Value::as_str) == Some(value)
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
-use crate::node::{Node, NodeOptions, Ready};
+use crate::node::{Node, NodeOptions, Ready, is};
 use crate::participant::Participant;
 use crate::programs::Programs;
 use crate::wait::{together, until};
@@ -102,12 +102,7 @@ impl People {
                         return Ok(None);
                     }
                     let answer = answer.success()?;
-                    let phase = answer
-                        .json()?
-                        .get("phase")
-                        .and_then(Value::as_str)
-                        .map(str::to_owned);
-                    Ok((phase.as_deref() == Some("released")).then_some(answer.stdout))
+                    Ok(is(&answer.json()?, "phase", "released").then_some(answer.stdout))
                 },
             )
         })?;

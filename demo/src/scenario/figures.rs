@@ -25,10 +25,10 @@ pub(super) struct Figures {
     nodes: BTreeMap<String, Status>,
 }
 
-#[derive(Debug, Serialize)]
-struct Phase {
-    name: &'static str,
-    seconds: f64,
+#[derive(Debug, Clone, Serialize)]
+pub(super) struct Phase {
+    pub(super) name: &'static str,
+    pub(super) seconds: f64,
 }
 
 /// What all nodes moved.
@@ -91,14 +91,10 @@ impl Figures {
             artifacts_fetched: sum.artifacts_fetched + node.blob_bytes_fetched,
             messages_sent: sum.messages_sent + node.message_bytes_sent,
         });
-        let phase = |(name, took): &(&'static str, std::time::Duration)| Phase {
-            name,
-            seconds: took.as_secs_f64(),
-        };
         Ok(Self {
             seed,
             seconds: run.elapsed().as_secs_f64(),
-            phases: run.phases().iter().map(phase).collect(),
+            phases: run.phases.clone(),
             bytes,
             half_widths: HalfWidths { expected, obtained },
             budgets,
@@ -139,16 +135,8 @@ impl fmt::Display for Figures {
                 )?;
             }
         }
-        let Bytes {
-            artifacts_fetched,
-            messages_sent,
-        } = self.bytes;
-        writeln!(
-            f,
-            "bytes     {} of artifacts, {} of messages",
-            kilobytes(artifacts_fetched),
-            kilobytes(messages_sent)
-        )?;
+        let [fetched, sent] = [self.bytes.artifacts_fetched, self.bytes.messages_sent].map(kilobytes);
+        writeln!(f, "bytes     {fetched} of artifacts, {sent} of messages")?;
         let memory = self
             .nodes
             .values()

@@ -2,36 +2,12 @@
 
 use std::ops::Range;
 
-/// The role of a participant.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Role {
-    /// Publishes a model.
-    Researcher,
-    /// Opens the challenge and leads its committee.
-    Operator,
-    /// Sits on the committee.
-    Aggregator,
-    /// Contributes a report about private data.
-    Company,
-}
-
-impl Role {
-    /// Roles of the node in `fieldmark init`.
-    pub(super) fn roles(self) -> &'static [&'static str] {
-        match self {
-            Self::Researcher => &["provider"],
-            Self::Operator | Self::Aggregator => &["aggregator", "provider"],
-            Self::Company => &["contributor", "provider"],
-        }
-    }
-}
-
 /// A researcher and the model that is theirs.
 pub(super) const RESEARCHERS: [(&str, &str); 3] = [("ada", "logistic"), ("bruno", "mlp"), ("chiara", "cnn")];
-/// The operator.
+/// Opens the challenge and leads its committee.
 pub(super) const OPERATOR: &str = "northgate";
-/// The independent aggregators.
-pub(super) const AGGREGATORS: [&str; 2] = ["oakbridge", "pinecrest"];
+/// The leader and two independent aggregators.
+pub(super) const COMMITTEE: [&str; 3] = [OPERATOR, "oakbridge", "pinecrest"];
 
 /// A company, and how hard each condition is where it works (1 to 5).
 pub(super) struct Company {
@@ -71,16 +47,13 @@ pub(super) const FIELD: Range<usize> = 560..1760;
 /// Images of each company.
 pub(super) const IMAGES: usize = 240;
 
-/// Everyone, in the order in which they are set up.
-pub(super) fn everyone() -> Vec<(&'static str, Role)> {
-    let operator = [(OPERATOR, Role::Operator)];
-    let aggregators = AGGREGATORS.map(|name| (name, Role::Aggregator));
-    let researchers = RESEARCHERS.map(|(name, _)| (name, Role::Researcher));
-    let companies = COMPANIES.map(|company| (company.name, Role::Company));
-    operator
-        .into_iter()
-        .chain(aggregators)
-        .chain(researchers)
-        .chain(companies)
-        .collect()
+/// Everyone with their node's roles in `fieldmark init`, in the order in which they are set up.
+pub(super) fn everyone() -> Vec<(&'static str, &'static [&'static str])> {
+    let aggregator: &[&str] = &["aggregator", "provider"];
+    let researcher: &[&str] = &["provider"];
+    let contributor: &[&str] = &["contributor", "provider"];
+    let mut all = Vec::from(COMMITTEE.map(|name| (name, aggregator)));
+    all.extend(RESEARCHERS.map(|(name, _)| (name, researcher)));
+    all.extend(COMPANIES.map(|company| (company.name, contributor)));
+    all
 }

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use serde_json::Value;
 
+use super::figures::{Phase, label};
 use super::folder::Folder;
 use super::interrupt::Interrupt;
 use super::{say, seconds};
@@ -22,7 +23,8 @@ pub(super) struct Run<'d> {
     pub(super) folder: &'d Folder,
     interrupt: &'d Interrupt,
     started: Instant,
-    phases: Vec<(&'static str, Duration)>,
+    /// The phases so far.
+    pub(super) phases: Vec<Phase>,
 }
 
 impl<'d> Run<'d> {
@@ -45,11 +47,14 @@ impl<'d> Run<'d> {
         work: impl FnOnce(&Self) -> Result<T>,
     ) -> Result<T> {
         self.interrupt.check()?;
-        say(format_args!("{:<9} {what}", super::figures::label(name)));
+        say(format_args!("{:<9} {what}", label(name)));
         let started = Instant::now();
         let result = work(self);
         let took = started.elapsed();
-        self.phases.push((name, took));
+        self.phases.push(Phase {
+            name,
+            seconds: took.as_secs_f64(),
+        });
         if result.is_ok() {
             self.tell(&seconds(took));
         }
@@ -74,6 +79,16 @@ impl<'d> Run<'d> {
         one.ask_until_found(words, WAIT_MAX, || self.interrupt.check())
     }
 
+    /// Has a company write the views of its clean images, and returns the path of that file.
+    pub(super) fn views(&self, company: &Participant, kind: &str, severities: &str) -> Result<String> {
+        let file = |kind: &str| self.folder.private().join(format!("{}.{kind}.csv", company.name));
+        let [clean, views] = ["clean", kind].map(|kind| file(kind).display().to_string());
+        let options = ["--severity-of", severities, "--clean", "--max", "16"];
+        let words = ["dataset", "views", &clean, "--out", &views];
+        company.ask(&[words, options].concat())?;
+        Ok(views)
+    }
+
     /// The board that everyone prints, once it is released.
     pub(super) fn board(&self, people: &People, challenge: &str) -> Result<String> {
         people.board(challenge, WAIT_MAX, || self.interrupt.check())
@@ -82,10 +97,5 @@ impl<'d> Run<'d> {
     /// Time since the beginning.
     pub(super) fn elapsed(&self) -> Duration {
         self.started.elapsed()
-    }
-
-    /// The phases so far.
-    pub(super) fn phases(&self) -> &[(&'static str, Duration)] {
-        &self.phases
     }
 }

@@ -37,7 +37,7 @@ struct Row {
 }
 
 /// A score and its interval, in fractions.
-#[derive(Debug, Clone, Copy, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, Deserialize)]
 struct Score {
     score: Option<f64>,
     lo: Option<f64>,
@@ -221,14 +221,9 @@ impl fmt::Display for Scoreboard {
                 [best, worst] if best == worst => best.to_string(),
                 [best, worst] => format!("{best}–{worst}"),
             };
-            let missing = Score {
-                score: None,
-                lo: None,
-                hi: None,
-            };
-            let clean = row.slices.get(&self.clean_slice).copied().unwrap_or(missing);
+            let clean = row.slices.get(&self.clean_slice).copied().unwrap_or_default();
             let worst = row.worst_slice.as_deref().unwrap_or("none");
-            let of_worst = row.slices.get(worst).copied().unwrap_or(missing);
+            let of_worst = row.slices.get(worst).copied().unwrap_or_default();
             writeln!(
                 f,
                 "{rank:<6} {:<width$} {:<21} {clean:<21} {worst} {of_worst}",

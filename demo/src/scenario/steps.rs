@@ -11,10 +11,11 @@ use super::assets;
 use super::figures::Figures;
 use super::folder::Folder;
 use super::interrupt::Interrupt;
-use super::participants::{AGGREGATORS, COMPANIES, FIELD, IMAGES, OPERATOR, RESEARCHERS, TRAINING, everyone};
+use super::participants::{COMMITTEE, COMPANIES, FIELD, IMAGES, OPERATOR, RESEARCHERS, TRAINING, everyone};
 use super::run::Run;
 use super::scoreboard::{Scoreboard, Widths};
 use super::{say, training};
+use crate::node::is;
 use crate::{Digits, Nodes, PAUSE, People, SLICES, Spec, together, until};
 
 /// Name of the challenge.
@@ -93,7 +94,7 @@ pub(super) fn run(run: &mut Run<'_>, seed: u64, training: bool) -> Result<Networ
     let network = Network { people, nodes };
     network.report(run, seed, &board, expected)?;
     if training {
-        training::run(run, &network.people, &committee(), DATASET)?;
+        training::run(run, &network.people, DATASET)?;
     }
     Ok(network)
 }
@@ -109,19 +110,9 @@ fn deal(run: &Run<'_>, seed: u64) -> Result<()> {
 }
 
 fn init(run: &Run<'_>) -> Result<People> {
-    let participants: Vec<_> = everyone()
-        .into_iter()
-        .map(|(name, role)| (name, role.roles()))
-        .collect();
-    let people = People::init(run.programs, &run.folder.nodes(), &participants)?;
-    people.trust(&committee())?;
+    let people = People::init(run.programs, &run.folder.nodes(), &everyone())?;
+    people.trust(&COMMITTEE)?;
     Ok(people)
-}
-
-/// The committee, the leader first.
-fn committee() -> [&'static str; 3] {
-    let [second, third] = AGGREGATORS;
-    [OPERATOR, second, third]
 }
 
 fn start(run: &Run<'_>, people: &People) -> Result<Nodes> {
@@ -150,32 +141,9 @@ fn publish(run: &Run<'_>, people: &People) -> Result<()> {
 fn add_datasets(run: &Run<'_>, people: &People, budget: &str) -> Result<()> {
     together(&COMPANIES, |company| {
         let one = people.named(company.name)?;
-        let file = |kind: &str| run.folder.private().join(format!("{}.{kind}.csv", company.name));
-        let (clean, views) = (file("clean"), file("field"));
-        let (clean, views) = (clean.to_string_lossy(), views.to_string_lossy());
-        one.ask(&[
-            "dataset",
-            "views",
-            &clean,
-            "--out",
-            &views,
-            "--severity-of",
-            company.severities,
-            "--clean",
-            "--max",
-            "16",
-        ])?;
-        one.ask(&[
-            "dataset",
-            "add",
-            &views,
-            "--name",
-            DATASET,
-            "--epsilon",
-            budget,
-            "--delta",
-            "1e-6",
-        ])
+        let views = run.views(one, "field", company.severities)?;
+        let add = ["dataset", "add", &views, "--name", DATASET];
+        one.ask(&[&add[..], &["--epsilon", budget, "--delta", "1e-6"]].concat())
     })
     .map(|_| ())
 }
@@ -209,7 +177,7 @@ fn spec(people: &People) -> Result<Spec> {
             .iter()
             .map(|(_, model)| format!("digits-{model}@{VERSION}"))
             .collect(),
-        committee: people.identities(&committee())?,
+        committee: people.identities(&COMMITTEE)?,
         eligible: people.identities(&COMPANIES.map(|company| company.name))?,
         epsilon: EPSILON,
         records_max: 260,
@@ -287,10 +255,6 @@ fn failed_contribution(nodes: &Nodes) -> Result<Option<String>> {
         }
     }
     Ok(None)
-}
-
-fn is(event: &Value, name: &str, value: &str) -> bool {
-    event.get(name).and_then(Value::as_str) == Some(value)
 }
 
 /// Takes the board from every node, and the page from a company's, which has the models to time them.

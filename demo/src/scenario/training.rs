@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use super::assets;
 use super::folder::Folder;
-use super::participants::{COMPANIES, IMAGES, RESEARCHERS, TRAINING};
+use super::participants::{COMMITTEE, COMPANIES, IMAGES, RESEARCHERS, TRAINING};
 use super::run::Run;
 use super::say;
 use super::scoreboard::Scoreboard;
@@ -33,7 +33,7 @@ const EPSILON: &str = "4";
 const EPSILON_MAX: &str = "6";
 
 /// Runs the campaign on the running nodes, and checks its result.
-pub(super) fn run(run: &mut Run<'_>, people: &People, committee: &[&str], source: &str) -> Result<()> {
+pub(super) fn run(run: &mut Run<'_>, people: &People, source: &str) -> Result<()> {
     let [.., (author, model)] = &RESEARCHERS;
     let (author, file) = (people.named(author)?, run.folder.campaign().join("campaign.toml"));
     run.phase(
@@ -45,7 +45,7 @@ pub(super) fn run(run: &mut Run<'_>, people: &People, committee: &[&str], source
         "{} adds an untrained head to digits-{model}, using {PUBLIC_IMAGES} unlabelled images (fieldmark campaign plan)",
         author.name
     );
-    let rounds = run.phase("prepare", &what, |run| plan(run, people, committee, &file))?;
+    let rounds = run.phase("prepare", &what, |run| plan(run, people, &file))?;
     run.phase(
         "campaign",
         "the base model is published and the campaign is signed (fieldmark campaign create)",
@@ -80,22 +80,14 @@ pub(super) fn run(run: &mut Run<'_>, people: &People, committee: &[&str], source
 fn add_datasets(run: &Run<'_>, people: &People, source: &str) -> Result<()> {
     together(&COMPANIES, |company| {
         let one = people.named(company.name)?;
-        let file = |kind: &str| {
-            let name = format!("{}.{kind}.csv", company.name);
-            run.folder.private().join(name).to_string_lossy().into_owned()
-        };
-        let (clean, views) = (file("clean"), file("worse"));
-        let made = [
-            "dataset", "views", &clean, "--out", &views, "--clean", "--max", "16",
-        ];
-        one.ask(&[&made[..], &["--severity-of", SEVERITIES]].concat())?;
+        let views = run.views(one, "worse", SEVERITIES)?;
         one.ask(&["dataset", "add", &views, "--name", DATASET, "--source", source])
     })
     .map(drop)
 }
 
 /// Writes the campaign's file and its base package, and returns the number of rounds.
-fn plan(run: &Run<'_>, people: &People, committee: &[&str], file: &Path) -> Result<u64> {
+fn plan(run: &Run<'_>, people: &People, file: &Path) -> Result<u64> {
     let [.., (author, model)] = &RESEARCHERS;
     let (folder, assets) = (run.folder.campaign(), run.folder.assets());
     fs::create_dir(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
@@ -114,7 +106,7 @@ fn plan(run: &Run<'_>, people: &People, committee: &[&str], file: &Path) -> Resu
         ("--records", IMAGES.to_string()),
         ("--epsilon", EPSILON.to_owned()),
         ("--name", CAMPAIGN.to_owned()),
-        ("--committee", people.identities(committee)?.join(",")),
+        ("--committee", people.identities(&COMMITTEE)?.join(",")),
         ("--eligible", eligible.join(",")),
         ("--out", file.display().to_string()),
     ];
