@@ -38,15 +38,11 @@ pub fn campaigns(site: Site, all: &[CampaignSummary]) -> Markup {
     Document {
         title: "Campaigns",
         host: PageHost::Site(site, Section::Campaigns),
-        refreshes: all.iter().any(goes_on),
+        refreshes: all.iter().any(|campaign| !campaign.has_ended()),
         live: None,
         body,
     }
     .render()
-}
-
-fn goes_on(campaign: &CampaignSummary) -> bool {
-    !campaign.has_ended()
 }
 
 fn entry(campaign: &CampaignSummary) -> Markup {
@@ -168,7 +164,7 @@ pub fn campaign(
     Document {
         title: &campaign.name,
         host: setting.host,
-        refreshes: goes_on(campaign),
+        refreshes: !campaign.has_ended(),
         live: Some(&format!("/campaigns/{}/live", campaign.id)),
         body,
     }

@@ -1,8 +1,7 @@
 //! The frame of every page: head, header, footer, style sheet, and the policy that keeps every script out
 //! but the project's own.
 
-use std::fmt::Write as _;
-
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use maud::{DOCTYPE, Markup, PreEscaped, Render, html};
 use sha2::{Digest, Sha256};
 
@@ -305,25 +304,7 @@ fn content_security_policy_of_file(host: PageHost) -> String {
 
 /// RFC 4648 §4, with padding.
 pub(crate) fn base64(bytes: &[u8]) -> String {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut out = String::new();
-    for chunk in bytes.chunks(3) {
-        let group = (0..3).fold(0, |sum, at| {
-            sum << 8 | usize::from(chunk.get(at).copied().unwrap_or(0))
-        });
-        for place in 0..4 {
-            let digit = ALPHABET
-                .get(group >> (18 - 6 * place) & 63)
-                .copied()
-                .unwrap_or(b'=');
-            let _ = out.write_char(if place <= chunk.len() {
-                char::from(digit)
-            } else {
-                '='
-            });
-        }
-    }
-    out
+    BASE64_STANDARD.encode(bytes)
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use fieldmark_api::boards::{Disclosures, Party};
 use fieldmark_api::challenges::Speed;
 use fieldmark_api::challenges::SubmissionRow;
-use fieldmark_node_core::views::board::{Board, Cell, ModelRow, Trend};
+use fieldmark_node_core::views::board::{Board, Cell, Estimate, ModelRow, Trend};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::challenge::Slice;
 use fieldmark_protocol::task::ExternalModel;
@@ -247,30 +247,12 @@ fn figures(board: &Board) -> Markup {
     html! {
         dl.figures {
             div { dt { "Contributors" } dd { (text::count(board.contributors)) } }
-            div {
-                dt { "Source records (noisy count)" }
-                @match &board.records {
-                    Some(records) => dd {
-                        "≈ " (text::whole_value(records))
-                        span.interval { " [" (text::whole_interval(records)) "]" }
-                    },
-                    None => dd { "not estimable" },
-                }
-            }
+            (noisy_count("Source records (noisy count)", board.records.as_ref()))
             @if let Some(in_use) = &board.in_use {
-                div {
-                    dt { "Sampled but unlabelled" }
-                    @match &in_use.unlabelled {
-                        Some(unlabelled) => dd {
-                            "≈ " (text::whole_value(unlabelled))
-                            span.interval { " [" (text::whole_interval(unlabelled)) "]" }
-                        },
-                        None => dd { "not estimable" },
-                    }
-                }
+                (noisy_count("Sampled but unlabelled", in_use.unlabelled.as_ref()))
                 div {
                     dt { "Request sampling rate" }
-                    dd { (format!("{:.1}", 100.0 * text::float(in_use.rate))) " %" }
+                    dd { (format!("{:.1}", 100.0 * in_use.rate.to_f64())) " %" }
                 }
             }
             div { dt { "Metric" } dd { (board.metric_label()) } }
@@ -278,6 +260,17 @@ fn figures(board: &Board) -> Markup {
             div { dt { "Privacy budget per " (unit(board)) } dd { "ε = " (board.epsilon) } }
         }
     }
+}
+
+fn noisy_count(name: &str, count: Option<&Estimate>) -> Markup {
+    let value = match count {
+        Some(count) => html! {
+            "≈ " (text::whole(count.value))
+            span.interval { " [" (text::whole(count.lo)) " – " (text::whole(count.hi)) "]" }
+        },
+        None => html! { "not estimable" },
+    };
+    html! { div { dt { (name) } dd { (value) } } }
 }
 
 fn description<'a>(setting: &Setting<'a>, name: &str) -> &'a str {
@@ -302,5 +295,5 @@ fn clean<'a>(board: &Board, row: &'a ModelRow) -> Option<&'a Cell> {
 
 /// Field score less clean score, where both are estimated.
 fn change(board: &Board, row: &ModelRow) -> Option<f64> {
-    Some(text::float(row.field.score?) - text::float(clean(board, row)?.score?))
+    Some(row.field.score?.to_f64() - clean(board, row)?.score?.to_f64())
 }

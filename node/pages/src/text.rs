@@ -3,13 +3,8 @@
 use chrono::{DateTime, Datelike as _, Timelike as _, Utc};
 use std::fmt::Write as _;
 
-use fieldmark_node_core::views::board::{Cell, Estimate, Fixed};
+use fieldmark_node_core::views::board::{Cell, Fixed};
 use maud::{Markup, html};
-
-/// A fixed-point number as a float, for drawing and printing only.
-pub(crate) fn float(value: Fixed) -> f64 {
-    value.to_f64()
-}
 
 /// `[0.840, 0.900]`
 pub(crate) fn interval(lo: Fixed, hi: Fixed) -> String {
@@ -36,17 +31,8 @@ pub fn count(value: u64) -> String {
 }
 
 /// `4,312`: an estimate of a whole number.
-pub(crate) fn whole_value(estimate: &Estimate) -> String {
-    whole(estimate.value)
-}
-
-/// `4,255 – 4,369`: its interval.
-pub(crate) fn whole_interval(estimate: &Estimate) -> String {
-    format!("{} – {}", whole(estimate.lo), whole(estimate.hi))
-}
-
-fn whole(value: Fixed) -> String {
-    grouped(&format!("{:.0}", float(value)))
+pub(crate) fn whole(value: Fixed) -> String {
+    grouped(&format!("{:.0}", value.to_f64()))
 }
 
 fn grouped(digits: &str) -> String {

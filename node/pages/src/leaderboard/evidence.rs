@@ -57,7 +57,7 @@ fn download(board: &Board, file: &str, name: &str) -> Markup {
         .weights
         .iter()
         .flatten()
-        .map(|(slice, share)| format!("{}:{}", text::query_value(slice), text::float(*share)))
+        .map(|(slice, share)| format!("{}:{}", text::query_value(slice), share.to_f64()))
         .collect();
     let query = if weights.is_empty() {
         String::new()
@@ -124,7 +124,7 @@ fn expected(board: &Board, half_width: Fixed) -> String {
 }
 
 fn half_width(cell: &Cell) -> Option<f64> {
-    Some((text::float(cell.hi?) - text::float(cell.lo?)) / 2.0)
+    Some((cell.hi?.to_f64() - cell.lo?.to_f64()) / 2.0)
 }
 
 fn width_row(label: &str, expected: &str, obtained: &[f64]) -> Markup {

@@ -4,7 +4,6 @@ use fieldmark_node_core::views::board::{Board, MetricCell, ModelRow};
 use maud::{Markup, html};
 
 use super::Setting;
-use crate::text;
 
 /// Distances from a release's references.
 const DRIFT: [&str; 6] = ["psi", "ks", "js", "input-psi", "input-ks", "input-js"];
@@ -145,11 +144,11 @@ fn value(cell: Option<&MetricCell>) -> Markup {
     html! {
         td.cell {
             div.value {
-                strong { (number(text::float(value))) }
+                strong { (number(value.to_f64())) }
                 @if cell.conservative { abbr.mark title="conservative interval" { "c" } }
             }
             @if let (Some(lo), Some(hi)) = (cell.lo, cell.hi) {
-                div.interval { "[" (number(text::float(lo))) ", " (number(text::float(hi))) "]" }
+                div.interval { "[" (number(lo.to_f64())) ", " (number(hi.to_f64())) "]" }
             }
             @if let Some(error) = cell.binning_error { div.interval { "binning error ±" (error) } }
         }

@@ -124,7 +124,7 @@ fn statement(board: &Board, lab: &[&Placed<'_>], field: &[&Placed<'_>]) -> Marku
         .filter(|(from, model)| position(field, model) != *from)
         .count();
     let sign = if board.is_lower_better() { -1.0 } else { 1.0 };
-    let loss = |model: &&&Placed<'_>| sign * (text::float(model.field) - text::float(model.lab));
+    let loss = |model: &&&Placed<'_>| sign * (model.field.to_f64() - model.lab.to_f64());
     let loser = field.iter().min_by(|a, b| loss(a).total_cmp(&loss(b)));
     html! {
         @if let (Some(best_lab), Some(best_field)) = (lab.first(), field.first()) {

@@ -59,7 +59,7 @@ fn data(board: &Board, disclosures: &Disclosures) -> Markup {
             @if board.in_use.is_some() { "Production traffic" } @else { "Private data" }
             @if board.phase == "released" {
                 " of " (text::plural(board.contributors, "contributor"))
-                @if let Some(records) = &board.records { ", about " (text::whole_value(records)) " records" }
+                @if let Some(records) = &board.records { ", about " (text::whole(records.value)) " records" }
                 @if let Some(rate) = board.unlabelled_rate() {
                     ", unlabelled fraction " span.nobreak { (rate) }
                 }

@@ -1,7 +1,7 @@
 //! The table of slices: a score and a small interval per model and slice, tinted where scores are low.
 
 use fieldmark_fl::interval::CELL_RECORDS_MIN;
-use fieldmark_node_core::views::board::{Board, Cell, Estimate, ModelRow};
+use fieldmark_node_core::views::board::{Board, Cell, Estimate, Fixed, ModelRow};
 use maud::{Markup, html};
 
 use super::field::interval;
@@ -28,7 +28,7 @@ struct Table<'a> {
 pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
     let table = Table {
         board,
-        scale: scale_of(board),
+        scale: Scale::over(cells(board).flat_map(scale::values)),
         range: range_of(board),
     };
     let calibrated = board.models.iter().any(|row| row.calibration_gap.is_some());
@@ -65,12 +65,8 @@ fn cells(board: &Board) -> impl Iterator<Item = &Cell> {
     board.models.iter().flat_map(|row| row.slices.values())
 }
 
-fn scale_of(board: &Board) -> Scale {
-    Scale::over(cells(board).flat_map(scale::values))
-}
-
 fn range_of(board: &Board) -> (f64, f64) {
-    let scores = cells(board).filter_map(|cell| cell.score).map(text::float);
+    let scores = cells(board).filter_map(|cell| cell.score).map(Fixed::to_f64);
     scores.fold((f64::INFINITY, f64::NEG_INFINITY), |(lo, hi), score| {
         (score.min(lo), score.max(hi))
     })
@@ -111,7 +107,7 @@ impl Table<'_> {
             return html! { td.cell.unknown { span.none { "hidden" span.hidden { ": " } } span.interval { (why) } } };
         };
         html! {
-            td class={ "cell shade-" (self.shade(text::float(score))) } {
+            td class={ "cell shade-" (self.shade(score.to_f64())) } {
                 div.value {
                     strong { (score) }
                     @if worst { span.mark { span aria-hidden="true" { "▼" } span.hidden { " worst slice" } } }
@@ -143,7 +139,7 @@ impl Table<'_> {
         let Some(gap) = gap else {
             return html! { span.none { "no probabilities" } };
         };
-        let (lo, hi) = (text::float(gap.lo), text::float(gap.hi));
+        let (lo, hi) = (gap.lo.to_f64(), gap.hi.to_f64());
         let words = if lo > 0.0 {
             "over-confident"
         } else if hi < 0.0 {
@@ -152,7 +148,7 @@ impl Table<'_> {
             "no significant gap"
         };
         html! {
-            strong { (text::change(text::float(gap.value))) }
+            strong { (text::change(gap.value.to_f64())) }
             div.interval { "[" (text::change(lo)) ", " (text::change(hi)) "]" }
             div.interval { (words) }
         }

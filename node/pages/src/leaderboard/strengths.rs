@@ -45,7 +45,7 @@ fn table(board: &Board, all: &Strengths, setting: &Setting<'_>) -> Markup {
                         tr {
                             td { (text::ranks(strength.rank)) }
                             th scope="row" { (setting.model(row)) }
-                            td.number { strong { (signed(text::float(strength.value))) } }
+                            td.number { strong { (text::change(strength.value.to_f64())) } }
                             td.number { (interval(&strength)) }
                         }
                     }
@@ -58,13 +58,9 @@ fn table(board: &Board, all: &Strengths, setting: &Setting<'_>) -> Markup {
 
 fn interval(strength: &Strength) -> Markup {
     html! {
-        "[" (signed(text::float(strength.lo))) ", " (signed(text::float(strength.hi))) "]"
+        "[" (text::change(strength.lo.to_f64())) ", " (text::change(strength.hi.to_f64())) "]"
         @if strength.separated {
             " " abbr.badge title="The model has no clear wins or no clear losses, so one bound depends on the prior." { "prior" }
         }
     }
-}
-
-fn signed(value: f64) -> String {
-    text::change(value)
 }

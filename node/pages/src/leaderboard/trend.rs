@@ -216,9 +216,9 @@ fn said(trend: &Trend, model: &ModelTrend) -> Markup {
     html! {
         @if let Some(change) = certain {
             strong { @if change.observed() == Direction::Rose { "▲ rose " } @else { "▼ fell " } }
-            (text::change(text::float(change.difference)))
+            (text::change(change.difference.to_f64()))
             span.interval {
-                "[" (text::change(text::float(change.lo))) ", " (text::change(text::float(change.hi))) "] in " (name(change.to))
+                "[" (text::change(change.lo.to_f64())) ", " (text::change(change.hi.to_f64())) "] in " (name(change.to))
                 @if let Some(others) = change.contributors { (others.caveat()) }
             }
         } @else if newest.is_none() { span.none { "one window" } }
