@@ -98,15 +98,22 @@ pub async fn serve(listener: TcpListener, router: Router) {
     fieldmark_serving::serve(listener, face, &options, Stop::default(), Duration::ZERO).await;
 }
 
-/// Reads from the store where it holds up nobody. A value that cannot be read is set aside, so that the next request
-/// does without it.
-async fn read<T: Send + 'static>(
+/// [`read_with`] for a view that needs only the store.
+fn read<T: Send + 'static>(
     handle: &NodeHandle,
     view: impl FnOnce(&dyn Read) -> Result<T, Failure> + Send + 'static,
+) -> impl Future<Output = Result<T, Failure>> {
+    read_with(handle, move |_, store| view(store))
+}
+
+/// Reads from the store where it holds up nobody. A value that cannot be read is set aside, so that the next request
+/// does without it.
+async fn read_with<T: Send + 'static>(
+    handle: &NodeHandle,
+    view: impl FnOnce(&NodeHandle, &dyn Read) -> Result<T, Failure> + Send + 'static,
 ) -> Result<T, Failure> {
     let node = handle.clone();
-    let explained =
-        move || view(&node.store).map_err(|failure| marketplace::explain_choice(&node, &node.store, failure));
+    let explained = move || view(&node, &node.store).map_err(|e| marketplace::explain_choice(&node, e));
     let read = blocking(explained).await;
     if let Err(failure) = &read
         && let Some(damage) = failure.damage.as_deref()

@@ -21,14 +21,7 @@ pub enum PrivacyCommand {
         budget: SourceBudget,
     },
     /// Set the organisation's own budget over all data sources.
-    LimitBudget {
-        /// ε of its promise.
-        epsilon: f64,
-        /// δ of its promise.
-        delta: f64,
-        /// Whether it may be above the one before.
-        raise: bool,
-    },
+    LimitBudget(fieldmark_api::budgets::LimitBudget),
 }
 
 impl PrivacyCommand {
@@ -39,11 +32,9 @@ impl PrivacyCommand {
                 sketch,
                 budget,
             } => datasets::add(ctx, &dataset, &sketch, &budget),
-            Self::LimitBudget {
-                epsilon,
-                delta,
-                raise,
-            } => budgets::set_organisation_limit(ctx, epsilon, delta, raise),
+            Self::LimitBudget(limit) => {
+                budgets::set_organisation_limit(ctx, limit.epsilon, limit.delta, limit.raise)
+            }
         }
     }
 }

@@ -50,11 +50,7 @@ const COUNTS: u8 = b'c';
 const KEY: u8 = b'k';
 
 pub(crate) fn key(tag: u8, rest: &[&[u8]]) -> Vec<u8> {
-    std::iter::once(&[tag][..])
-        .chain(rest.iter().copied())
-        .flatten()
-        .copied()
-        .collect()
+    [vec![tag], rest.concat()].concat()
 }
 
 fn place(at_ms: u64, id: &ServedId) -> Vec<u8> {
@@ -166,9 +162,7 @@ fn draw_key(ctx: &mut Context<'_>) -> Result<[u8; 32], StoreError> {
         return Ok(held);
     }
     let secret = ctx.random::<32>();
-    let mut writes = Batch::new();
-    write(&mut writes, vec![KEY], &secret);
-    ctx.persist(writes);
+    ctx.write(|writes| write(writes, vec![KEY], &secret));
     Ok(secret)
 }
 

@@ -201,10 +201,7 @@ impl Subscriptions {
     }
 
     /// Forgets a subscription and what it was told.
-    pub(crate) fn unsubscribe(&mut self, ctx: &mut Context<'_>, id: ContentHash) -> CommandResult {
-        if !self.all.iter().any(|s| s.id == id) {
-            return refuse("not-found", format!("subscription {} not found", id.short()));
-        }
+    fn unsubscribe(&mut self, ctx: &mut Context<'_>, id: ContentHash) -> CommandResult {
         let mut batch = Batch::new();
         SUBSCRIPTIONS.delete(&mut batch, id.as_bytes());
         for (key, _) in ctx
@@ -218,20 +215,6 @@ impl Subscriptions {
         self.pending.remove(&id);
         self.deliveries.remove(&id);
         self.told.retain(|(subscription, _)| *subscription != id);
-        Ok(Ok(Reply::Recorded(Vec::new())))
-    }
-
-    /// A reader confirms that it has these items.
-    pub(crate) fn confirm(
-        &mut self,
-        ctx: &mut Context<'_>,
-        id: ContentHash,
-        items: &[ContentHash],
-    ) -> CommandResult {
-        if !self.all.iter().any(|s| s.id == id) {
-            return refuse("not-found", format!("subscription {} not found", id.short()));
-        }
-        self.deliver(ctx, id, items);
         Ok(Ok(Reply::Recorded(Vec::new())))
     }
 
@@ -274,9 +257,7 @@ impl Subscriptions {
             Cause::Refused => delivery.refused(ctx.now, item),
             Cause::Gone => {
                 subscription.gone_at_ms = Some(ctx.now);
-                let mut batch = Batch::new();
-                SUBSCRIPTIONS.put(&mut batch, subscription.id.as_bytes(), subscription);
-                ctx.persist(batch);
+                ctx.write(|batch| SUBSCRIPTIONS.put(batch, subscription.id.as_bytes(), subscription));
                 self.deliveries.remove(&id);
                 ctx.event(Event::WebhookGone { subscription: id });
                 return Ok(());
@@ -425,8 +406,16 @@ impl NewsCommand {
                 channel,
                 history,
             } => news.subscribe(ctx, release, channel, history),
+            Self::Unsubscribe { subscription: id } | Self::ConfirmNews { subscription: id, .. }
+                if !news.all.iter().any(|known| known.id == id) =>
+            {
+                refuse("not-found", format!("subscription {} not found", id.short()))
+            }
             Self::Unsubscribe { subscription } => news.unsubscribe(ctx, subscription),
-            Self::ConfirmNews { subscription, items } => news.confirm(ctx, subscription, &items),
+            Self::ConfirmNews { subscription, items } => {
+                news.deliver(ctx, subscription, &items);
+                Ok(Ok(Reply::Recorded(Vec::new())))
+            }
         }
     }
 }

@@ -45,7 +45,7 @@ use axum::{Router, middleware};
 use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouterExt as _};
 use utoipa_axum::routes;
 
-use super::{blocking, extract, health, pages, read};
+use super::{blocking, extract, health, pages, read, read_with};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 use guard::Guard;

@@ -41,20 +41,12 @@ pub fn table(board: &Board, speeds: &BTreeMap<RecordId, Speed>) -> Result<Table,
         worst.is_some_and(|slice| line.column == format!("slice:{slice}"))
     };
     let same = |text: String| Values::text(lines.iter().map(|_| text.clone()));
+    let text = |of: fn(&Line<'_>) -> String| Values::text(lines.iter().map(of));
     let mut columns = vec![
         ("challenge", same(board.challenge.to_string())),
-        (
-            "model",
-            Values::text(lines.iter().map(|line| line.row.name.clone())),
-        ),
-        (
-            "release",
-            Values::text(lines.iter().map(|line| line.row.release.to_string())),
-        ),
-        (
-            "column",
-            Values::text(lines.iter().map(|line| line.column.clone())),
-        ),
+        ("model", text(|line| line.row.name.clone())),
+        ("release", text(|line| line.row.release.to_string())),
+        ("column", text(|line| line.column.clone())),
     ];
     columns.extend(cell_columns(lines.iter().map(|line| &line.cell)));
     columns.extend([
@@ -140,20 +132,15 @@ fn rank_changes(lines: &[Line<'_>]) -> Values {
 fn lines<'a>(board: &'a Board, speeds: &BTreeMap<RecordId, Speed>) -> Vec<Line<'a>> {
     let mut lines = Vec::new();
     for row in &board.models {
-        lines.push(Line {
+        let line = |column, cell, rank| Line {
             row,
-            column: "field".to_owned(),
-            cell: row.field.clone(),
-            rank: row.field.score.map(|_| row.rank),
-        });
-        let mut add = |column: String, cell: Cell| {
-            lines.push(Line {
-                row,
-                column,
-                cell,
-                rank: None,
-            });
+            column,
+            cell,
+            rank,
         };
+        let rank = row.field.score.map(|_| row.rank);
+        lines.push(line("field".to_owned(), row.field.clone(), rank));
+        let mut add = |column: String, cell: Cell| lines.push(line(column, cell, None));
         for slice in &board.slices {
             if let Some(cell) = row.slices.get(slice) {
                 add(format!("slice:{slice}"), cell.clone());
@@ -210,29 +197,19 @@ fn of_metric(metric: &MetricCell) -> Cell {
 fn plain(score: Option<Fixed>) -> Cell {
     Cell {
         score,
-        lo: None,
-        hi: None,
-        noise_lo: None,
-        noise_hi: None,
-        conservative: false,
-        bound: false,
-        hidden: None,
+        ..Cell::default()
     }
 }
 
 /// What was timed, by column.
 fn of_speed(speed: &Speed) -> Vec<(&'static str, Fixed)> {
-    let fixed = Fixed::from_f64;
-    let mut found = vec![
-        ("latency-p50-ms", fixed(speed.p50_ms)),
-        ("latency-p95-ms", fixed(speed.p95_ms)),
-        ("latency-p99-ms", fixed(speed.p99_ms)),
+    let timed = [
+        ("latency-p50-ms", Some(speed.p50_ms)),
+        ("latency-p95-ms", Some(speed.p95_ms)),
+        ("latency-p99-ms", Some(speed.p99_ms)),
+        ("memory-bytes", speed.memory_bytes().map(|bytes| bytes as f64)),
+        ("energy-joules", speed.energy_joules),
     ];
-    found.extend(
-        speed
-            .memory_bytes()
-            .map(|bytes| ("memory-bytes", fixed(bytes as f64))),
-    );
-    found.extend(speed.energy_joules.map(|joules| ("energy-joules", fixed(joules))));
-    found
+    let fixed = |(column, value): (&'static str, Option<f64>)| Some((column, Fixed::from_f64(value?)));
+    timed.into_iter().filter_map(fixed).collect()
 }

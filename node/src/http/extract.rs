@@ -21,6 +21,9 @@ impl FromRequestParts<Self> for NodeHandle {
     }
 }
 
+/// The result of a handler that responds with JSON.
+pub(crate) type JsonResult<T> = Result<Json<T>, Failure>;
+
 /// JSON, as the body of a request or of an answer.
 #[derive(Debug)]
 pub(crate) struct Json<T>(pub(crate) T);

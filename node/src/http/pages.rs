@@ -27,7 +27,7 @@ use fieldmark_supervisor::IsolationLevel;
 use super::api::boards::{self, Format};
 use super::api::challenges::{self, Found};
 use super::api::{issues as issue_views, marketplace, search, trends};
-use super::extract::{Path, Query};
+use super::extract::{Json, Path, Query};
 use crate::services::cards::Audience;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
@@ -89,8 +89,13 @@ pub(super) async fn finished(handle: NodeHandle, mut response: Response) -> Resp
         };
         response = (response.status(), html(page)).into_response();
     }
+    secured(response, &pages::content_security_policy())
+}
+
+/// Adds a content security policy and the other security headers of a page.
+pub(super) fn secured(mut response: Response, policy: &str) -> Response {
     let headers = response.headers_mut();
-    if let Ok(policy) = HeaderValue::from_str(&pages::content_security_policy()) {
+    if let Ok(policy) = HeaderValue::from_str(policy) {
         headers.insert(CONTENT_SECURITY_POLICY, policy);
     }
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
@@ -146,14 +151,13 @@ pub(super) async fn model(handle: NodeHandle, Path(id): Path<String>) -> Page {
 
 pub(super) async fn model_page(handle: &NodeHandle, id: String) -> Result<ModelPage, Failure> {
     let overview = marketplace::model_overview(handle, id, Audience::Public).await?;
-    let node = handle.clone();
-    let page = super::read(handle, move |store| {
+    let page = super::read_with(handle, move |node, store| {
         let view = super::api::models::known(store, &overview.release.row.id)?;
         let mut issues = issue_views::section(store, &view)?;
         issues.reference.clone_from(&overview.fetch.reference);
         let authors = issues.issues.iter().map(|issue| issue.author);
         let authors = authors.chain(issues.hidden.iter().map(|hidden| hidden.author));
-        let identities = identities(&node, store, authors)?;
+        let identities = identities(node, store, authors)?;
         Ok(ModelPage {
             overview,
             issues,
@@ -165,33 +169,32 @@ pub(super) async fn model_page(handle: &NodeHandle, id: String) -> Result<ModelP
 
 /// `GET /tasks`
 pub(super) async fn tasks(handle: NodeHandle) -> Page {
-    let list = marketplace::task_list(&handle).await?;
+    let Json(list) = marketplace::tasks(handle.clone()).await?;
     Ok(html(pages::tasks(site(&handle), &list)))
 }
 
 /// `GET /tasks/{task}`
 pub(super) async fn task(handle: NodeHandle, Path(task): Path<String>) -> Page {
-    let overview = marketplace::task_overview(&handle, task).await?;
+    let Json(overview) = marketplace::task(handle.clone(), Path(task)).await?;
     Ok(html(pages::task(site(&handle), &overview)))
 }
 
 /// `GET /publishers/{id}`
 pub(super) async fn publisher(handle: NodeHandle, Path(id): Path<String>) -> Page {
-    let overview = marketplace::publisher_overview(&handle, id).await?;
+    let Json(overview) = marketplace::publisher(handle.clone(), Path(id)).await?;
     Ok(html(pages::publisher(site(&handle), &overview)))
 }
 
 /// `GET /issues/{id}`
 pub(super) async fn issue(handle: NodeHandle, Path(id): Path<String>) -> Page {
-    let node = handle.clone();
-    let (page, identities) = super::read(&handle, move |store| {
+    let (page, identities) = super::read_with(&handle, move |node, store| {
         let page = issue_views::detail(issue_views::thread(store, &id)?);
         let authors = [page.row.author]
             .into_iter()
             .chain(page.row.changed.iter().map(|change| change.by))
             .chain(page.comments.iter().map(|comment| comment.author))
             .chain(page.collapsed.iter().map(|hidden| hidden.author));
-        let identities = identities(&node, store, authors)?;
+        let identities = identities(node, store, authors)?;
         Ok((page, identities))
     })
     .await?;
@@ -200,9 +203,9 @@ pub(super) async fn issue(handle: NodeHandle, Path(id): Path<String>) -> Page {
 
 /// `GET /challenges`
 pub(super) async fn challenges(handle: NodeHandle) -> Page {
-    let (trust, node) = (handle.trust()?, handle.clone());
-    let page = super::read(&handle, move |store| {
-        challenges_page(&node, store, &challenges::all(store)?, &trust)
+    let trust = handle.trust()?;
+    let page = super::read_with(&handle, move |node, store| {
+        challenges_page(node, store, &challenges::all(store)?, &trust)
     });
     Ok(html(pages::challenges(site(&handle), &page.await?)))
 }
@@ -222,36 +225,24 @@ pub(super) fn challenges_page(
 
 /// `GET /campaigns`
 pub(super) async fn campaigns(handle: NodeHandle) -> Page {
-    let trust = handle.trust()?;
-    let all = super::read(&handle, move |store| {
-        let all = fieldmark_ledger::campaigns::campaigns(store)?;
-        let all = all.iter().map(|view| campaigns::summary(store, view, &trust));
-        Ok(all.collect::<Result<Vec<_>, _>>()?)
-    });
-    Ok(html(pages::campaigns(site(&handle), &all.await?)))
+    let Json(all) = super::api::campaigns::list(handle.clone()).await?;
+    Ok(html(pages::campaigns(site(&handle), &all.campaigns)))
 }
 
 /// `GET /campaigns/{id}`
 pub(super) async fn campaign(handle: NodeHandle, Path(id): Path<String>) -> Page {
     let trust = handle.trust()?;
-    let node = handle.clone();
-    let (summary, board, identities) = super::read(&handle, move |store| {
+    let page = super::read_with(&handle, move |node, store| {
         let summary = campaigns::summary(store, &super::api::campaigns::find(store, &id)?, &trust)?;
         let board = summary.comparison.map(|id| board::board(store, &id, &trust));
         let board = board.transpose()?;
         let members = summary.participants.iter().chain(&summary.committee);
         let members = members.chain(&summary.eligible);
         let keys = members.map(|member| member.identity).chain([summary.author]);
-        let identities = identities(&node, store, keys.chain(board.iter().flat_map(named_on)))?;
-        Ok((summary, board, identities))
-    })
-    .await?;
-    Ok(html(pages::campaign(
-        site(&handle),
-        &summary,
-        board.as_ref(),
-        &identities,
-    )))
+        let identities = identities(node, store, keys.chain(board.iter().flat_map(named_on)))?;
+        Ok(pages::campaign(site(node), &summary, board.as_ref(), &identities))
+    });
+    Ok(html(page.await?))
 }
 
 /// `GET /challenges/{id}`
@@ -270,8 +261,7 @@ pub(super) async fn challenge_page(
     weighting: Weighting,
 ) -> Result<String, Failure> {
     let trust = handle.trust()?;
-    let node = handle.clone();
-    super::read(handle, move |store| {
+    super::read_with(handle, move |node, store| {
         let found = challenges::find(store, &id)?;
         let id = found.challenge.id;
         let board = board::weighted(store, &id, &trust, &weighting.w)?;
@@ -282,12 +272,12 @@ pub(super) async fn challenge_page(
         let page = ChallengePage {
             board: &board,
             stage: challenges::row(&found).stage,
-            trend: Some(&trends::trend_of(&node, store, &id, &trust)?),
-            speeds: &boards::speeds(&node, store, &board, Audience::Public)?,
+            trend: Some(&trends::trend_of(node, store, &id, &trust)?),
+            speeds: &boards::speeds(node, store, &board, Audience::Public)?,
             slices: &found.challenge.challenge.slices,
             disclosures: &disclosures,
             submissions: &submissions::list(store, &id)?.submissions,
-            identities: &identities(&node, store, keys.chain([found.challenge.author]))?,
+            identities: &identities(node, store, keys.chain([found.challenge.author]))?,
             reports: found.batch.transcript().map(|t| t.count),
         };
         Ok(pages::challenge(site, &page).into_string())
@@ -309,10 +299,9 @@ pub(super) async fn board(
 /// `GET /challenges/{id}/trend.json`
 pub(super) async fn trend(handle: NodeHandle, Path(id): Path<String>) -> Page {
     let trust = handle.trust()?;
-    let node = handle.clone();
-    let found = super::read(&handle, move |store| {
+    let found = super::read_with(&handle, move |node, store| {
         let id = challenges::find(store, &id)?.challenge.id;
-        trends::trend_of(&node, store, &id, &trust)
+        trends::trend_of(node, store, &id, &trust)
     });
     Ok(axum::Json(found.await?).into_response())
 }
@@ -368,14 +357,8 @@ fn challenge_summary(
     trust: &TrustPolicy,
 ) -> Result<ChallengeSummary, Failure> {
     let row = challenges::row(found);
-    let board: Option<Board> = match row.phase.as_str() {
-        "released" => Some(pages::with_distinct_names(&board::board(
-            store,
-            &found.challenge.id,
-            trust,
-        )?)),
-        _ => None,
-    };
+    let board = (row.phase == "released").then(|| board::board(store, &found.challenge.id, trust));
+    let board = board.transpose()?.as_ref().map(pages::with_distinct_names);
     Ok(ChallengeSummary {
         row,
         leader: board.as_ref().and_then(|board| Some(board.first()?.name.clone())),

@@ -11,7 +11,7 @@ use fieldmark_protocol::machine::{StoreError, Topic};
 use fieldmark_protocol::{Kind, PublicKey, Record, RecordId, wire};
 use fieldmark_results::Remedy;
 
-use crate::kernel::context::{CommandResult, Context, invalid, or_refuse, refuse, refuse_with};
+use crate::kernel::context::{Checked, CommandResult, Context, invalid, or_refuse, refuse, refuse_with};
 use crate::kernel::output::{CommandError, Event, Reply};
 use crate::kernel::own_log;
 
@@ -29,7 +29,7 @@ pub(crate) fn append(
     signer: Signer,
     kind: Kind,
     payload: Vec<u8>,
-) -> Result<Result<RecordId, CommandError>, StoreError> {
+) -> Checked<RecordId> {
     if let Some(error) = own_log::silence(ctx)? {
         return Ok(Err(error));
     }
@@ -44,7 +44,7 @@ pub(crate) fn append(
             "refused to sign an unreadable record of kind '{}': {why}",
             kind.name()
         );
-        return Ok(Err(CommandError::new("invalid", message)));
+        return refuse("invalid", message);
     }
     let id = record.id();
     if let Ingest::Stored(batch) = log::ingest(&ctx.view, &record)? {

@@ -75,16 +75,12 @@ pub(crate) type Checked<T> = Result<Result<T, CommandError>, StoreError>;
 pub(crate) type CommandResult = Checked<Reply>;
 
 /// Refuses a command with a stable word and a message.
-pub(crate) fn refuse(code: &'static str, message: impl Into<String>) -> CommandResult {
+pub(crate) fn refuse<T>(code: &'static str, message: impl Into<String>) -> Checked<T> {
     Ok(Err(CommandError::new(code, message)))
 }
 
 /// A refusal with what the caller can do about it.
-pub(crate) fn refuse_with<T>(
-    code: &'static str,
-    message: impl Into<String>,
-    remedy: Remedy,
-) -> Result<Result<T, CommandError>, StoreError> {
+pub(crate) fn refuse_with<T>(code: &'static str, message: impl Into<String>, remedy: Remedy) -> Checked<T> {
     Ok(Err(CommandError::new(code, message).with(remedy)))
 }
 
@@ -105,7 +101,7 @@ pub(crate) fn invalid(error: impl std::fmt::Display) -> CommandError {
 }
 
 /// Refuses a command that names an unknown record.
-pub(crate) fn not_found<T>(kind: &str, id: String) -> Result<Result<T, CommandError>, StoreError> {
+pub(crate) fn not_found<T>(kind: &str, id: String) -> Checked<T> {
     let message = format!("{kind} {id} not found on this node");
     Ok(Err(CommandError::new("not-found", message)))
 }
@@ -375,10 +371,15 @@ impl<'a> Context<'a> {
         }
     }
 
-    pub(crate) fn put(&mut self, column: Column, key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>) {
+    /// Persists the writes of `fill` as one batch.
+    pub(crate) fn write(&mut self, fill: impl FnOnce(&mut Batch)) {
         let mut batch = Batch::new();
-        batch.put(column, key, value);
+        fill(&mut batch);
         self.persist(batch);
+    }
+
+    pub(crate) fn put(&mut self, column: Column, key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>) {
+        self.write(|batch| batch.put(column, key, value));
     }
 
     pub(crate) fn connected(&self, peer: &PublicKey) -> bool {

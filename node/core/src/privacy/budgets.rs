@@ -15,7 +15,7 @@ use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, Column, Damage, Read, StoreError};
 use fieldmark_results::Remedy;
 
-use crate::kernel::context::{CommandResult, Context, invalid, or_refuse, refuse_with};
+use crate::kernel::context::{Checked, CommandResult, Context, invalid, or_refuse, refuse, refuse_with};
 use crate::kernel::output::{CommandError, Reply};
 
 /// Key of the organisation's promise: names of sources start with a letter or digit.
@@ -30,13 +30,13 @@ pub const DELTA_DEFAULT: f64 = 1e-6;
 const RESTORE: &str = "restore the data directory from a backup";
 
 /// Makes a refusal of a budget or sketch that cannot be read: the node goes on, and nothing is spent.
-pub(crate) fn closed<T>(read: Result<T, StoreError>) -> Result<Result<T, CommandError>, StoreError> {
+pub(crate) fn closed<T>(read: Result<T, StoreError>) -> Checked<T> {
     match read {
         Err(StoreError::Damaged(damage)) if matches!(damage.column, Column::Budgets | Column::Datasets) => {
             let message = format!(
                 "{damage}; the amount already spent is unknown, so no more budget can be spent: {RESTORE}"
             );
-            Ok(Err(CommandError::new("budget", message)))
+            refuse("budget", message)
         }
         read => read.map(Ok),
     }
@@ -68,12 +68,8 @@ fn accounting(budget: &SourceBudget) -> Result<Accounting, CommandError> {
 /// The filter of a new source.
 fn fresh(budget: &SourceBudget) -> Result<Filter, CommandError> {
     let accounting = accounting(budget)?;
-    let (epsilon, delta) = (
-        budget.epsilon.unwrap_or(EPSILON_DEFAULT),
-        budget.delta.unwrap_or(DELTA_DEFAULT),
-    );
-    let epsilon = Epsilon::new(epsilon).map_err(invalid)?;
-    let delta = Delta::new(delta).map_err(invalid)?;
+    let epsilon = Epsilon::new(budget.epsilon.unwrap_or(EPSILON_DEFAULT)).map_err(invalid)?;
+    let delta = Delta::new(budget.delta.unwrap_or(DELTA_DEFAULT)).map_err(invalid)?;
     let relation = Relation::AddOrRemoveOneRecord;
     Filter::with_accounting(relation, accounting, epsilon, delta).map_err(|error| match accounting {
         Accounting::Renyi(order) => invalid(format!(
@@ -86,11 +82,7 @@ fn fresh(budget: &SourceBudget) -> Result<Filter, CommandError> {
 }
 
 /// The filter that a source has or gets, and whether it is there already.
-pub(crate) fn of_source(
-    store: &dyn Read,
-    source: &str,
-    budget: &SourceBudget,
-) -> Result<Result<(Filter, bool), CommandError>, StoreError> {
+pub(crate) fn of_source(store: &dyn Read, source: &str, budget: &SourceBudget) -> Checked<(Filter, bool)> {
     let accounting = or_refuse!(accounting(budget));
     let known = or_refuse!(closed(filter(store, source))?);
     if let Some(known) = known {
@@ -146,11 +138,10 @@ pub(crate) fn charged(
     id: ChargeId,
     relation: Relation,
     rho: Rho,
-) -> Result<Result<Filter, CommandError>, StoreError> {
-    let no = |message: String| Ok(Err(CommandError::new("budget", message)));
+) -> Checked<Filter> {
     let Some(mut charged) = or_refuse!(closed(filter(store, source))?) else {
         let message = format!("data source '{source}' has no budget");
-        return Ok(Err(CommandError::new("not-found", message)));
+        return refuse("not-found", message);
     };
     if let Err(error) = charged.reserve_under(id, relation, rho) {
         let (epsilon, delta) = (charged.epsilon().value(), charged.delta().value());
@@ -159,7 +150,8 @@ pub(crate) fn charged(
         return refuse_with("budget", message, Remedy::SeeBudgets);
     }
     let Some(charge) = charged.charge(&id) else {
-        return no(format!("the charge was not recorded for data source '{source}'"));
+        let message = format!("the charge was not recorded for data source '{source}'");
+        return refuse("budget", message);
     };
     let promise = or_refuse!(closed(organisation_promise(store))?);
     if let Some(promise) = promise {
@@ -186,9 +178,8 @@ pub(crate) fn set_organisation_limit(
     let parts = Epsilon::new(epsilon).and_then(|epsilon| Ok((epsilon, Delta::new(delta)?)));
     let (epsilon, delta) = or_refuse!(parts.map_err(invalid));
     let promise = or_refuse!(Filter::new(Relation::AddOrRemoveOneRecord, epsilon, delta).map_err(invalid));
-    let (before, sources) = or_refuse!(closed(
-        organisation_promise(&ctx.view).and_then(|p| Ok((p, filters(&ctx.view)?)))
-    )?);
+    let before = or_refuse!(closed(organisation_promise(&ctx.view))?);
+    let sources = or_refuse!(closed(filters(&ctx.view))?);
     if let Some(before) = before
         && promise.limit() > before.limit()
         && !raise
@@ -207,7 +198,7 @@ pub(crate) fn set_organisation_limit(
             epsilon.value(),
             delta.value()
         );
-        return Ok(Err(CommandError::new("budget", message)));
+        return refuse("budget", message);
     }
     ctx.put(Column::Budgets, ORGANISATION, promise.encode());
     Ok(Ok(Reply::Limited))
@@ -270,10 +261,8 @@ fn organisation_charge(source: &str, id: &ChargeId) -> ChargeId {
 }
 
 fn read(store: &dyn Read, key: &[u8]) -> Result<Option<Filter>, StoreError> {
-    match store.get(Column::Budgets, key)? {
-        Some(bytes) => decode(key, &bytes).map(Some),
-        None => Ok(None),
-    }
+    let bytes = store.get(Column::Budgets, key)?;
+    bytes.map(|bytes| decode(key, &bytes)).transpose()
 }
 
 fn decode(key: &[u8], bytes: &[u8]) -> Result<Filter, StoreError> {

@@ -21,7 +21,7 @@ use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_protocol::text;
 use fieldmark_results::Remedy;
 
-use crate::kernel::context::{CommandResult, Context, or_refuse, refuse_with};
+use crate::kernel::context::{Checked, CommandResult, Context, invalid, or_refuse, refuse, refuse_with};
 use crate::kernel::output::{CommandError, Reply};
 use crate::kernel::table::Table;
 use crate::privacy::budgets::{self, SourceBudget};
@@ -75,7 +75,7 @@ pub fn dataset(store: &dyn Read, name: &str) -> Result<Option<Dataset>, StoreErr
 ///
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
-pub fn pinned(store: &dyn Read, joined: &Pinned) -> Result<Result<Dataset, CommandError>, StoreError> {
+pub fn pinned(store: &dyn Read, joined: &Pinned) -> Checked<Dataset> {
     let name = &joined.name;
     Ok(match dataset(store, name)? {
         Some(found) if joined.is(&found) => Ok(found),
@@ -109,31 +109,21 @@ pub(crate) fn add(
     sketch: &DatasetSketch,
     budget: &SourceBudget,
 ) -> CommandResult {
-    for (what, name) in [
-        ("the dataset name", &dataset.name),
-        ("the data source name", &dataset.source),
-    ] {
-        if let Err(error) = text::name(what, name) {
-            return Ok(Err(CommandError::new("invalid", error.to_string())));
-        }
-    }
+    or_refuse!(text::name("the dataset name", &dataset.name).map_err(invalid));
+    or_refuse!(text::name("the data source name", &dataset.source).map_err(invalid));
     let known = datasets(&ctx.view)?;
     let SourceAssignment { source, left } = or_refuse!(assign(&ctx.view, &known, dataset)?);
     let owner = copies::owner(&ctx.view, &source, sketch, left.as_deref());
-    let (source, mut warnings) = match budgets::closed(owner)?.flatten() {
-        Ok(owner) => (owner.source, owner.warnings),
-        Err(error) => return Ok(Err(error)),
-    };
+    let copies::Owner { source, mut warnings } = or_refuse!(budgets::closed(owner)?.flatten());
     let (filter, known_source) = match budgets::of_source(&ctx.view, &source, budget)? {
-        Ok(found) => found,
         Err(error) if source != dataset.source => {
             let message = format!(
                 "the data shares records with source '{source}': {}",
                 error.message
             );
-            return Ok(Err(CommandError::new(error.code, message)));
+            return refuse(error.code, message);
         }
-        Err(error) => return Ok(Err(error)),
+        found => or_refuse!(found),
     };
     let mut batch = Batch::new();
     if let Some(left) = &left {
@@ -190,11 +180,7 @@ struct SourceAssignment {
     left: Option<String>,
 }
 
-fn assign(
-    store: &dyn Read,
-    known: &[Dataset],
-    dataset: &Dataset,
-) -> Result<Result<SourceAssignment, CommandError>, StoreError> {
+fn assign(store: &dyn Read, known: &[Dataset], dataset: &Dataset) -> Checked<SourceAssignment> {
     let before = known.iter().find(|known| known.name == dataset.name);
     let mut assigned = SourceAssignment {
         source: dataset.source.clone(),
@@ -207,15 +193,9 @@ fn assign(
         } else if is_unused(store, known, before)? {
             assigned.left = Some(before.source.clone());
         } else {
-            let (name, source) = (&before.name, &before.source);
+            let (name, source) = (&before.name, before.source.clone());
             let message = format!("dataset '{name}' belongs to source '{source}', whose budget is in use");
-            return refuse_with(
-                "conflict",
-                message,
-                Remedy::KeepSource {
-                    source: source.clone(),
-                },
-            );
+            return refuse_with("conflict", message, Remedy::KeepSource { source });
         }
     }
     // The same content under another source would be a second budget for the same records.

@@ -106,11 +106,11 @@ fn command(node: &Node, (text, more, n, number): (&str, &str, usize, f64)) -> Ve
             sketch: DatasetSketch::default(),
             budget: promise,
         }),
-        Command::Privacy(PrivacyCommand::LimitBudget {
+        Command::Privacy(PrivacyCommand::LimitBudget(fieldmark_api::budgets::LimitBudget {
             epsilon: number,
             delta: 1e-6,
             raise: true,
-        }),
+        })),
         Command::News(NewsCommand::Subscribe {
             release: node.release,
             channel: Channel::Webhook {

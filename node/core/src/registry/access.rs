@@ -29,7 +29,7 @@ use fieldmark_ledger::identity;
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::access::{Acceptance, Body, Content, Decision, Statement};
 pub use fieldmark_protocol::access::{Basis, Claim, Outcome, ReportProof, Request, Subject};
-use fieldmark_protocol::machine::{Batch, Read, StoreError};
+use fieldmark_protocol::machine::{Read, StoreError};
 
 use crate::kernel::context::{CommandResult, Context, invalid, or_refuse};
 use crate::kernel::output::Reply;
@@ -236,9 +236,7 @@ fn sign(ctx: &mut Context<'_>, mut case: Case, body: Body) -> CommandResult {
 }
 
 fn save(ctx: &mut Context<'_>, case: &Case) {
-    let mut batch = Batch::new();
-    case.put(&mut batch);
-    ctx.persist(batch);
+    ctx.write(|batch| case.put(batch));
     // Subscribers have news.
     ctx.shared.ledger_revision += 1;
     ctx.shared.access_changed.insert(case.subject.clone());

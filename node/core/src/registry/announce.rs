@@ -8,7 +8,7 @@ use fieldmark_protocol::{Kind, PublicKey, RecordId, wire};
 use prost::Message;
 
 use crate::kernel::author::{Signer, append, recorded, say};
-use crate::kernel::context::{CommandResult, Context, invalid, or_refuse};
+use crate::kernel::context::{Checked, CommandResult, Context, invalid, or_refuse};
 use crate::kernel::output::{CommandError, Event, Reply};
 use crate::kernel::own_log;
 use crate::registry::blobs;
@@ -79,11 +79,7 @@ fn provide(ctx: &mut Context<'_>) -> Result<(), StoreError> {
 ///
 /// # Errors
 /// [`StoreError`] if the store fails.
-pub fn published(
-    store: &dyn Read,
-    author: &PublicKey,
-    release: &Release,
-) -> Result<Result<Option<RecordId>, CommandError>, StoreError> {
+pub fn published(store: &dyn Read, author: &PublicKey, release: &Release) -> Checked<Option<RecordId>> {
     let mine = catalogue::by_author(store, author)?;
     let same =
         |r: &&catalogue::ReleaseView| r.release.name == release.name && r.release.version == release.version;
@@ -120,13 +116,9 @@ pub fn published(
 /// Publishes a release; its artifacts are in the blob store already.
 pub(crate) fn publish(ctx: &mut Context<'_>, release: &Release) -> CommandResult {
     or_refuse!(release.check().map_err(invalid));
-    match published(&ctx.view, &ctx.identity(), release)? {
-        Ok(None) => {}
-        Ok(Some(before)) => {
-            provide(ctx)?;
-            return Ok(Ok(Reply::Recorded(vec![before])));
-        }
-        Err(conflict) => return Ok(Err(conflict)),
+    if let Some(before) = or_refuse!(published(&ctx.view, &ctx.identity(), release)?) {
+        provide(ctx)?;
+        return Ok(Ok(Reply::Recorded(vec![before])));
     }
     let signed = append(ctx, Signer::Identity, release.kind(), release.encode())?;
     if let Ok(id) = signed {

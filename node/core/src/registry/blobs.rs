@@ -56,10 +56,10 @@ pub const ROUNDS_BEFORE_REPLY: u32 = 2;
 pub const PATIENCE_MS_MIN: u64 = 5_000;
 
 /// Behind it: nothing, or [`FOR_OTHERS`].
-const WANTED: u8 = b'w';
+pub(super) const WANTED: u8 = b'w';
 /// Marks what is fetched for other nodes alone.
 const FOR_OTHERS: &[u8] = b"o";
-const COMPLETE: u8 = b'c';
+pub(super) const COMPLETE: u8 = b'c';
 
 fn key(tag: u8, release: &RecordId) -> Vec<u8> {
     [&[tag][..], release.as_bytes()].concat()
@@ -212,10 +212,8 @@ impl Blobs {
         let Some(view) = catalogue::release(&ctx.view, &id)? else {
             return Ok(false);
         };
-        let mut batch = Batch::new();
         let whose = if for_others { FOR_OTHERS } else { &[] };
-        batch.put(Column::Downloads, key(WANTED, &id), whose);
-        ctx.persist(batch);
+        ctx.put(Column::Downloads, key(WANTED, &id), whose);
         let sources = provenance::sources(&ctx.identity(), &view.author, &view.release);
         // Parts of a download for others are not served. Otherwise a stranger could list the hash of restricted weights in a
         // release, and recognise their holders as the nodes that refuse those parts.
@@ -287,11 +285,9 @@ impl Blobs {
 
     /// Ends a download. What has arrived stays in the blob store, and a later one goes on from there.
     pub(crate) fn cancel(&mut self, ctx: &mut Context<'_>, id: RecordId) -> Reply {
-        let mut batch = Batch::new();
-        batch.delete(Column::Downloads, key(WANTED, &id));
         if let Some(download) = self.downloads.remove(&id) {
             ctx.log(Transition::new("download", id, "cancelled", ""));
-            ctx.persist(batch);
+            ctx.write(|batch| batch.delete(Column::Downloads, key(WANTED, &id)));
             ctx.cancel(|work| matches!(work, Work::Fetch { release, .. } if *release == id));
             for command in download.waiting.into_keys() {
                 let message = format!("the download of release {} was cancelled", id.short());

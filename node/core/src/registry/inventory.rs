@@ -24,6 +24,7 @@ use crate::kernel::author::{self, Signer};
 use crate::kernel::context::{CommandResult, Context, invalid, not_found, or_refuse, refuse, refuse_with};
 use crate::kernel::output::Reply;
 use crate::registry::blobs::provenance::{self, Claim, Source};
+use crate::registry::blobs::{COMPLETE, WANTED};
 use crate::registry::lifecycle::{Stage, stage};
 use crate::registry::{announce, blobs};
 
@@ -36,9 +37,6 @@ pub const STOPPED_MS_MAX: u64 = 7 * 24 * 3_600_000;
 
 const PULLING: &[u8] = b"pulling/";
 const LENT: &[u8] = b"lent/";
-/// Tags of `Column::Downloads`, as [`blobs`] writes them: complete releases, and those under way.
-const COMPLETE: u8 = b'c';
-const WANTED: u8 = b'w';
 
 fn key(prefix: &[u8], release: &RecordId) -> Vec<u8> {
     [prefix, release.as_bytes()].concat()
@@ -64,9 +62,7 @@ pub fn complete(store: &dyn Read) -> Result<Vec<RecordId>, StoreError> {
 /// # Errors
 /// [`StoreError`] when the store fails.
 pub fn unfinished(store: &dyn Read) -> Result<BTreeSet<RecordId>, StoreError> {
-    let mut found: BTreeSet<_> = releases(store, Column::Downloads, &[WANTED])?
-        .into_iter()
-        .collect();
+    let mut found = BTreeSet::from_iter(releases(store, Column::Downloads, &[WANTED])?);
     found.extend(releases(store, Column::Meta, PULLING)?);
     Ok(found)
 }
@@ -306,9 +302,7 @@ pub(crate) fn remove(
 
 /// Files of a release are missing although it was complete: it is fetched again when it is needed.
 pub(crate) fn lost(ctx: &mut Context<'_>, release: &RecordId) -> Reply {
-    let mut batch = Batch::new();
-    batch.delete(Column::Downloads, key(&[COMPLETE], release));
-    ctx.persist(batch);
+    ctx.write(|batch| batch.delete(Column::Downloads, key(&[COMPLETE], release)));
     Reply::Recorded(Vec::new())
 }
 
@@ -376,9 +370,7 @@ pub(crate) fn tidy(ctx: &mut Context<'_>, at_once: bool) -> CommandResult {
             continue;
         }
         if ctx.now.saturating_sub(time(&asked)) > STOPPED_MS_MAX {
-            let mut batch = Batch::new();
-            batch.delete(Column::Meta, at);
-            ctx.persist(batch);
+            ctx.write(|batch| batch.delete(Column::Meta, at));
         }
     }
     let (mut kept, mut public) = (BTreeSet::new(), BTreeSet::new());

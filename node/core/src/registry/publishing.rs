@@ -8,7 +8,7 @@ use fieldmark_protocol::release::{Access, Artifact, Release};
 use fieldmark_protocol::{PublicKey, RecordId};
 use fieldmark_results::Remedy;
 
-use crate::kernel::context::refuse_with;
+use crate::kernel::context::{Checked, refuse_with};
 use crate::kernel::output::CommandError;
 use crate::registry::blobs::provenance;
 
@@ -45,11 +45,7 @@ fn is_restricted(view: &&ReleaseView) -> bool {
 ///
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
-pub fn terms(
-    store: &dyn Read,
-    me: &PublicKey,
-    intent: &Intent,
-) -> Result<Result<Terms, CommandError>, StoreError> {
+pub fn terms(store: &dyn Read, me: &PublicKey, intent: &Intent) -> Checked<Terms> {
     let (owner, name) = (*me, intent.name.clone());
     let earlier = catalogue::of_model(store, &Model { owner, name })?;
     let parent = intent.parent.map(|id| catalogue::release(store, &id));
@@ -131,12 +127,7 @@ pub fn needs_early_review(store: &dyn Read, me: &PublicKey, intent: &Intent) -> 
 ///
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
-pub fn review(
-    store: &dyn Read,
-    me: &PublicKey,
-    intent: &Intent,
-    release: &Release,
-) -> Result<Result<Vec<String>, CommandError>, StoreError> {
+pub fn review(store: &dyn Read, me: &PublicKey, intent: &Intent, release: &Release) -> Checked<Vec<String>> {
     let mine = catalogue::by_author(store, me)?;
     let mut warnings = Vec::new();
     for (position, file) in weights(release).into_iter().enumerate() {

@@ -12,6 +12,7 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry as Slot;
 
+pub use fieldmark_api::feedback::EntersWindow as Entry;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_protocol::task::{FIELD_SLICE, Task};
@@ -30,20 +31,6 @@ const CLOSES: u8 = b't';
 const INPUT: u8 = b'x';
 const FILLING: u8 = b'n';
 const DRAWS: u8 = b'd';
-
-/// The feedback window that a prediction enters.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Entry {
-    /// The dataset that stands for the series here.
-    pub dataset: String,
-    /// Number of the window.
-    pub window: u64,
-    /// When it closes, in milliseconds since 1970: the input is kept until then.
-    pub closes_at_ms: u64,
-    /// Whether the input was too large to be kept, so that the prediction counts as unlabelled.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub too_large: bool,
-}
 
 /// How full a window is.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]

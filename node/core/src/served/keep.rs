@@ -68,9 +68,7 @@ pub(super) fn prune(ctx: &mut Context<'_>, mut counts: Counts, keeping: &Keeping
         }
         !waits
     })?;
-    let mut writes = Batch::new();
-    counts.write(&mut writes);
-    ctx.persist(writes);
+    ctx.write(|writes| counts.write(writes));
     Ok(())
 }
 

@@ -314,11 +314,8 @@ fn apply(
             .truth
             .as_ref()
             .is_none_or(|old| old.at_ms <= at_ms || old.local);
-        if let Some(Matched {
-            class: label,
-            by_position,
-        }) = label.filter(|_| is_newer)
-        {
+        if let Some(matched) = label.filter(|_| is_newer) {
+            let label = matched.class;
             let old = kept.truth.take();
             is_changed |= old.as_ref().is_none_or(|old| old.label != label);
             is_corrected |= is_changed && old.is_some();
@@ -330,7 +327,7 @@ fn apply(
                 label,
                 at_ms,
                 local: false,
-                by_position,
+                by_position: matched.by_position,
             });
         }
         if let Some(satisfaction) = item
@@ -353,10 +350,7 @@ fn apply(
 
 /// Stores the label that a person gives for one prediction. Unlike [`give`], it refuses what looks like a mistake.
 pub(crate) fn label(ctx: &mut Context<'_>, id: ServedId, matched: Matched, local: bool) -> CommandResult {
-    let Matched {
-        class: label,
-        by_position,
-    } = matched;
+    let label = matched.class;
     let Some(mut kept) = prediction(&ctx.view, &id)? else {
         let message = format!("served prediction {id} not found on this node; it may have been pruned");
         return refuse("not-found", message);
@@ -394,11 +388,9 @@ pub(crate) fn label(ctx: &mut Context<'_>, id: ServedId, matched: Matched, local
         label,
         at_ms: ctx.now,
         local,
-        by_position,
+        by_position: matched.by_position,
     });
-    let mut writes = Batch::new();
-    put(&mut writes, &kept);
-    ctx.persist(writes);
+    ctx.write(|writes| put(writes, &kept));
     Ok(Ok(Reply::of(kept)))
 }
 

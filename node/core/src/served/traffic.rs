@@ -52,9 +52,7 @@ impl Totals {
     }
 
     pub(super) fn persist(&self, ctx: &mut Context<'_>) {
-        let mut writes = Batch::new();
-        write(&mut writes, vec![COUNTS, TRAFFIC], self);
-        ctx.persist(writes);
+        ctx.write(|writes| write(writes, vec![COUNTS, TRAFFIC], self));
     }
 
     /// Counts bytes that were added to a prediction.

@@ -21,8 +21,8 @@ use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::submission::{Admission, Rule};
 use fieldmark_protocol::task::{
-    Aggregator, EXCHANGE_VERSION, Eligibility, Privacy, RESTRICTED_VERSION, SCORER_VERSION, ScoreKind,
-    Statistics, Task, TaskError,
+    Aggregator, EXCHANGE_VERSION, Eligibility, METRIC_VERSION, Privacy, RESTRICTED_VERSION, SCORER_VERSION,
+    ScoreKind, Statistics, Task, TaskError,
 };
 use fieldmark_protocol::{PublicKey, RecordId};
 
@@ -77,41 +77,9 @@ pub enum SpecError {
         /// As written.
         text: String,
     },
-    #[error("'{text}' is ambiguous: it matches {}; specify the identity key", found.join(", "))]
-    Several {
-        /// As written.
-        text: String,
-        found: Vec<String>,
-    },
-    /// The identity has no node that aggregates.
-    #[error(
-        "'{text}' has no aggregator node; its owner must add \"aggregator\" to `roles` in config.toml in the data directory \
-         and restart the node"
-    )]
-    NoAggregator {
-        /// As written.
-        text: String,
-    },
     /// The statistics make no schema.
     #[error(transparent)]
     Schema(#[from] SchemaError),
-    /// A metric or statistic is not known.
-    #[error("unknown value '{found}'; expected one of {known}")]
-    Unknown {
-        /// The key of the specification.
-        field: &'static str,
-        /// As written.
-        found: String,
-        /// What there is.
-        known: String,
-    },
-    /// The metric cannot be had from what else is asked for.
-    #[error("'{metric}' compares models pairwise and cannot be used with {with}; change one of the two")]
-    Disagree {
-        metric: &'static str,
-        /// What it disagrees with.
-        with: String,
-    },
     /// The value of a key cannot be used.
     #[error("{message}")]
     Invalid {
@@ -140,13 +108,19 @@ pub enum SpecError {
     Store(#[from] StoreError),
 }
 
+impl From<SpecError> for Mistake {
+    fn from(error: SpecError) -> Self {
+        Self::new(error.key(), error.to_string())
+    }
+}
+
 impl SpecError {
     /// The key of the file that it is about.
     #[must_use]
     pub fn key(&self) -> &'static str {
         match self {
             Self::Resolve(_) => "models",
-            Self::NoNode { .. } | Self::Several { .. } | Self::NoAggregator { .. } => "committee",
+            Self::NoNode { .. } => "committee",
             Self::Measures(TaskError::Contract(_)) => "class",
             Self::Measures(TaskError::Range { what, .. } | TaskError::Order { what })
                 if what.contains("contract") || what.ends_with("columns") =>
@@ -166,8 +140,7 @@ impl SpecError {
             }
             Self::Measures(TaskError::Needs { what, .. }) if ScoreKind::parse(what).is_some() => "metric",
             Self::Schema(_) | Self::Measures(_) | Self::Store(_) => "statistics",
-            Self::Unknown { field: key, .. } | Self::Invalid { key, .. } => key,
-            Self::Disagree { .. } => "metric",
+            Self::Invalid { key, .. } => key,
             Self::Positive(_) => "positive",
             Self::TargetRange => "target_range",
             Self::Privacy(_) => "epsilon",
@@ -305,20 +278,13 @@ impl Draft<'_> {
 
 /// The least protocol version of programs that measure these releases as they are meant.
 fn version(store: &dyn Read, statistics: &Statistics, reads_files: bool) -> Result<u32, StoreError> {
-    let mut version = 1;
+    let (mut version, is_run) = (1, statistics.extra.score != ScoreKind::Preference);
     for id in &statistics.releases {
-        version = version.max(match catalogue::release(store, id)? {
-            Some(view)
-                if reads_files
-                    && statistics.extra.score != ScoreKind::Preference
-                    && reads_string_columns(&view.release) =>
-            {
-                fieldmark_protocol::task::METRIC_VERSION
-            }
-            Some(view) => {
-                let is_run = statistics.extra.score != ScoreKind::Preference;
-                let own = is_run.then(|| release_version(&view.release, &statistics.extra.classes));
-                own.max(view.release.restriction.map(|_| RESTRICTED_VERSION))
+        version = version.max(match catalogue::release(store, id)?.map(|view| view.release) {
+            Some(release) if reads_files && is_run && reads_string_columns(&release) => METRIC_VERSION,
+            Some(release) => {
+                let own = is_run.then(|| release_version(&release, &statistics.extra.classes));
+                own.max(release.restriction.map(|_| RESTRICTED_VERSION))
                     .unwrap_or(1)
             }
             None => 1,
@@ -337,7 +303,7 @@ fn reads_string_columns(release: &Release) -> bool {
             .all(|input| input.name != fieldmark_protocol::manifest::TEXT_PAIR),
     };
     is_table && release.inputs.iter().any(|input| input.datatype == "BYTES")
-        || release.measured_from >= fieldmark_protocol::task::METRIC_VERSION
+        || release.measured_from >= METRIC_VERSION
 }
 
 /// Versions before [`SCORER_VERSION`] compare free text exactly, take open classes from the data, and break ties in the order of the
@@ -347,7 +313,7 @@ fn release_version(release: &Release, classes: &[String]) -> u32 {
     if [release.labels.len(), classes.len()] == [2, 2]
         && !classes.iter().any(|class| release.labels.contains(class))
     {
-        return fieldmark_protocol::task::METRIC_VERSION;
+        return METRIC_VERSION;
     }
     let is_in_order = match release.labels.as_slice() {
         [] => classes
@@ -386,15 +352,18 @@ pub fn eligibility(
 
 /// The identity that a key, fingerprint or published name means.
 pub(crate) fn identity_of(store: &dyn Read, text: &str) -> Result<PublicKey, SpecError> {
-    identity::resolve(store, text).map_err(|error| match error {
-        ResolveError::NoIdentity { text } => SpecError::NoNode { text },
-        ResolveError::SeveralIdentities { text, identities } => SpecError::Several {
-            text,
-            found: identities.iter().map(PublicKey::to_string).collect(),
-        },
-        ResolveError::Store(error) => error.into(),
-        error => error.into(),
+    identity::resolve(store, text).or_else(|error| match error {
+        ResolveError::NoIdentity { text } => Err(SpecError::NoNode { text }),
+        ResolveError::SeveralIdentities { text, identities } => ambiguous(&text, identities.iter()),
+        ResolveError::Store(error) => Err(error.into()),
+        error => Err(error.into()),
     })
+}
+
+fn ambiguous<'k, T>(text: &str, keys: impl Iterator<Item = &'k PublicKey>) -> Result<T, SpecError> {
+    let found = Vec::from_iter(keys.map(PublicKey::to_string)).join(", ");
+    let message = format!("'{text}' is ambiguous: it matches {found}; specify the identity key");
+    scoring::invalid("committee", message)
 }
 
 /// The seat that a node key, an identity or a published name means.
@@ -421,20 +390,15 @@ pub fn aggregator(store: &dyn Read, text: &str) -> Result<Aggregator, SpecError>
     let aggregates = |c: &&Certified| c.certificate.roles.has(Roles::AGGREGATOR);
     let fit: Vec<&Certified> = nodes.iter().filter(aggregates).collect();
     match fit.as_slice() {
-        [] => Err(SpecError::NoAggregator {
-            text: text.to_owned(),
-        }),
-        [one] => Ok(seat(one)),
-        several => {
-            let found = several
-                .iter()
-                .map(|c| c.certificate.node_key.to_string())
-                .collect();
-            Err(SpecError::Several {
-                text: text.to_owned(),
-                found,
-            })
+        [] => {
+            let message = format!(
+                "'{text}' has no aggregator node; its owner must add \"aggregator\" to `roles` in config.toml in the data \
+                 directory and restart the node"
+            );
+            scoring::invalid("committee", message)
         }
+        [one] => Ok(seat(one)),
+        several => ambiguous(text, several.iter().map(|c| &c.certificate.node_key)),
     }
 }
 

@@ -129,6 +129,7 @@ fn placed(line: Option<usize>, words: &str) -> String {
 }
 
 /// What a walk through the file finds.
+#[derive(Default)]
 struct Found<'t> {
     text: &'t str,
     /// What the file is of, and its keys.
@@ -149,10 +150,7 @@ impl<'t> Found<'t> {
             text,
             what: S::WHAT,
             keys: S::KEYS,
-            lines: Lines::new(),
-            mistakes: Vec::new(),
-            astray: BTreeSet::new(),
-            astray_from: None,
+            ..Self::default()
         }
     }
 

@@ -285,7 +285,7 @@ fn model_name(inputs: &ledger_board::BoardInputs, id: &RecordId) -> String {
     )
 }
 
-fn estimate(value: Micro, interval: interval::Interval) -> Estimate {
+pub(super) fn estimate(value: Micro, interval: interval::Interval) -> Estimate {
     Estimate {
         value: fixed(value),
         lo: fixed(interval.low),
@@ -294,20 +294,14 @@ fn estimate(value: Micro, interval: interval::Interval) -> Estimate {
 }
 
 fn cell(score: &Score) -> Cell {
-    let (conservative, bound) = match score {
-        Score::Estimated {
-            conservative, bound, ..
-        } => (*conservative, *bound),
-        _ => (false, false),
-    };
     Cell {
         score: score.value().map(fixed),
         lo: score.full().map(|i| fixed(i.low)),
         hi: score.full().map(|i| fixed(i.high)),
         noise_lo: score.noise().map(|i| fixed(i.low)),
         noise_hi: score.noise().map(|i| fixed(i.high)),
-        conservative,
-        bound,
+        conservative: matches!(score, Score::Estimated { conservative, .. } if *conservative),
+        bound: matches!(score, Score::Estimated { bound: true, .. }),
         hidden: score.value().is_none().then(|| TOO_FEW.to_owned()),
     }
 }
@@ -389,14 +383,10 @@ pub(crate) fn between(pairs: &[Comparison], one: u16, other: u16) -> Option<(Mic
 
 /// What a full window would give: every expected report with as many records as it may count.
 fn expectation(task: &Task, schema: &Schema) -> Expectation {
-    let listed = match &task.eligibility {
-        Eligibility::List(list) => u64::try_from(list.len()).unwrap_or(u64::MAX),
-        _ => u64::from(task.min_batch),
-    };
-    let reports = if task.reports_expected == 0 {
-        listed
-    } else {
-        u64::from(task.reports_expected)
+    let reports = match (task.reports_expected, &task.eligibility) {
+        (0, Eligibility::List(list)) => u64::try_from(list.len()).unwrap_or(u64::MAX),
+        (0, _) => u64::from(task.min_batch),
+        (expected, _) => u64::from(expected),
     };
     let records = reports.saturating_mul(u64::from(task.statistics.records_max));
     let typical = interval::Typical::default();

@@ -77,10 +77,7 @@ impl From<SpecError> for PaperError {
 /// [`PaperError`]
 pub fn boards(spec: &ChallengeSpec, windows: &[PaperWindow]) -> Result<(Board, Trend), PaperError> {
     let draft = Draft(spec);
-    let mistakes = draft.mistakes();
-    if !mistakes.is_empty() {
-        return Err(Refused::Mistakes(mistakes).into());
-    }
+    Refused::if_any(draft.mistakes())?;
     if windows.len() > WINDOWS_READ_MAX {
         return Err(PaperError::Windows(windows.len()));
     }

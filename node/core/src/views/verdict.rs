@@ -8,7 +8,7 @@
 //!
 //! The reader's trust policy never hides a verdict. It only sets [`Verdict::trusted`].
 
-use fieldmark_api::boards::{Estimate, Fixed};
+use fieldmark_api::boards::Estimate;
 use fieldmark_api::campaigns::{NamedRelease, Outcome, Verdict};
 use fieldmark_fl::interval::Release as Aggregate;
 use fieldmark_fl::rank;
@@ -160,11 +160,7 @@ fn difference(task: &Task, batch: &BatchView) -> Option<Estimate> {
     let aggregate = Aggregate::new(&schema, &sum, task.privacy.sigma_squared, noises(task)).ok();
     let aggregate = aggregate.filter(Aggregate::shows_any)?;
     let (value, interval) = board::between(&rank::rank(&aggregate).comparisons, 1, 0)?;
-    Some(Estimate {
-        value: Fixed(value.0),
-        lo: Fixed(interval.low.0),
-        hi: Fixed(interval.high.0),
-    })
+    Some(board::estimate(value, interval))
 }
 
 pub(crate) fn named(store: &dyn Read, release: RecordId) -> Result<NamedRelease, StoreError> {

@@ -16,7 +16,7 @@ use fieldmark_protocol::{PublicKey, RecordId};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::extract::{Json, Path, Query};
+use super::extract::{Json, JsonResult, Path, Query};
 use super::models::{known, unexpected};
 use super::read;
 use crate::home::now_ms;
@@ -35,7 +35,7 @@ pub(crate) fn routes() -> OpenApiRouter<NodeHandle> {
 
 /// Lists requests, grants and accepted licences: one row for each model and customer.
 #[utoipa::path(get, path = "/access", params(AccessFilter), responses((status = OK, body = AccessList), Failure))]
-async fn list(handle: NodeHandle, Query(filter): Query<AccessFilter>) -> Result<Json<AccessList>, Failure> {
+async fn list(handle: NodeHandle, Query(filter): Query<AccessFilter>) -> JsonResult<AccessList> {
     let me = handle.home.identity.public();
     read(&handle, move |store| {
         let release = filter
@@ -60,7 +60,7 @@ async fn list(handle: NodeHandle, Query(filter): Query<AccessFilter>) -> Result<
 ///
 /// A model name resolves to its newest release.
 #[utoipa::path(get, path = "/releases/{reference}/access", responses((status = OK, body = RequestTerms), Failure))]
-async fn terms(handle: NodeHandle, Path(reference): Path<String>) -> Result<Json<RequestTerms>, Failure> {
+async fn terms(handle: NodeHandle, Path(reference): Path<String>) -> JsonResult<RequestTerms> {
     let view = newest(&handle, reference).await?;
     let me = handle.home.identity.public();
     read(&handle, move |store| {
@@ -87,7 +87,7 @@ async fn terms(handle: NodeHandle, Path(reference): Path<String>) -> Result<Json
 ///
 /// The request is stored, and sent until the publisher has it. Repeating it changes nothing.
 #[utoipa::path(post, path = "/access/requests", responses((status = OK, body = AccessRow), Failure))]
-async fn request(handle: NodeHandle, Json(request): Json<RequestAccess>) -> Result<Json<AccessRow>, Failure> {
+async fn request(handle: NodeHandle, Json(request): Json<RequestAccess>) -> JsonResult<AccessRow> {
     let view = newest(&handle, request.model).await?;
     handle.home.policy_gate().check(&view)?;
     if !request.accept_license {
@@ -114,10 +114,7 @@ async fn request(handle: NodeHandle, Json(request): Json<RequestAccess>) -> Resu
 
 /// Grants a customer access to every version of one of this identity's models, in place of any earlier grant.
 #[utoipa::path(post, path = "/access/grants", responses((status = OK, body = AccessRow), Failure))]
-async fn grant(
-    handle: NodeHandle,
-    Json(mut decision): Json<DecideAccess>,
-) -> Result<Json<AccessRow>, Failure> {
+async fn grant(handle: NodeHandle, Json(mut decision): Json<DecideAccess>) -> JsonResult<AccessRow> {
     let days = decision.days.take().unwrap_or(GRANT_DAYS);
     let length = Duration::try_from_secs_f64(days * 86_400.0)
         .ok()
@@ -133,21 +130,17 @@ async fn grant(
 
 /// Denies a customer's pending request. A current grant continues.
 #[utoipa::path(post, path = "/access/denials", responses((status = OK, body = AccessRow), Failure))]
-async fn deny(handle: NodeHandle, Json(decision): Json<DecideAccess>) -> Result<Json<AccessRow>, Failure> {
+async fn deny(handle: NodeHandle, Json(decision): Json<DecideAccess>) -> JsonResult<AccessRow> {
     decide(&handle, decision, Choice::Deny).await
 }
 
 /// Ends a customer's access and stops automatic grants. The customer keeps the files that it has downloaded.
 #[utoipa::path(post, path = "/access/revocations", responses((status = OK, body = AccessRow), Failure))]
-async fn revoke(handle: NodeHandle, Json(decision): Json<DecideAccess>) -> Result<Json<AccessRow>, Failure> {
+async fn revoke(handle: NodeHandle, Json(decision): Json<DecideAccess>) -> JsonResult<AccessRow> {
     decide(&handle, decision, Choice::Revoke).await
 }
 
-async fn decide(
-    handle: &NodeHandle,
-    decision: DecideAccess,
-    choice: Choice,
-) -> Result<Json<AccessRow>, Failure> {
+async fn decide(handle: &NodeHandle, decision: DecideAccess, choice: Choice) -> JsonResult<AccessRow> {
     if decision.days.is_some() {
         return Err(Failure::invalid("'days' applies only to grants"));
     }
@@ -171,7 +164,7 @@ async fn decide(
     row(handle, access::subject(&view, customer)).await
 }
 
-async fn row(handle: &NodeHandle, subject: Subject) -> Result<Json<AccessRow>, Failure> {
+async fn row(handle: &NodeHandle, subject: Subject) -> JsonResult<AccessRow> {
     let me = handle.home.identity.public();
     read(handle, move |store| {
         let mut rows = view::rows(store, now_ms(), &me, &[Case::load(store, &subject)?])?;
@@ -205,6 +198,6 @@ fn own_or_any(store: &dyn Read, me: &PublicKey, reference: &str) -> Result<Relea
         .next()
     {
         Some(view) => Ok(view),
-        None => known(store, &catalogue::resolve(store, reference)?),
+        None => super::models::named(store, reference),
     }
 }

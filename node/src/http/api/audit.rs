@@ -9,7 +9,7 @@ use fieldmark_node_core::io::Command;
 use fieldmark_node_core::kernel::audit::{self, External};
 use percent_encoding::percent_decode;
 
-use super::extract::{Json, Query};
+use super::extract::{Json, JsonResult, Query};
 use crate::services::failure::Failure;
 use crate::services::handle::{NodeHandle, USER};
 
@@ -17,10 +17,7 @@ use crate::services::handle::{NodeHandle, USER};
 ///
 /// Any request may name its local user in the header `Fieldmark-User` (percent-encoded), which the log records.
 #[utoipa::path(get, path = "/audit", params(AuditQuery), responses((status = OK, body = AuditPage), Failure))]
-pub(crate) async fn page(
-    handle: NodeHandle,
-    Query(query): Query<AuditQuery>,
-) -> Result<Json<AuditPage>, Failure> {
+pub(crate) async fn page(handle: NodeHandle, Query(query): Query<AuditQuery>) -> JsonResult<AuditPage> {
     super::read(&handle, move |store| Ok(Json(audit::page(store, &query)?))).await
 }
 

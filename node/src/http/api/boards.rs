@@ -18,7 +18,7 @@ use fieldmark_tables::{Table, TableError};
 use percent_encoding::percent_decode_str;
 use serde::Serialize;
 
-use super::extract::{Json, Path, Query};
+use super::extract::{Json, JsonResult, Path, Query};
 use crate::http::export;
 use crate::inference::speed::Speed;
 use crate::services::cards::Audience;
@@ -141,10 +141,7 @@ board_file!(
 ///
 /// Returns the disclosures, which then list this identity as a witness.
 #[utoipa::path(post, path = "/challenges/{reference}/cosign", responses((status = OK, body = Disclosures), Failure))]
-pub(crate) async fn cosign(
-    handle: NodeHandle,
-    Path(reference): Path<String>,
-) -> Result<Json<Disclosures>, Failure> {
+pub(crate) async fn cosign(handle: NodeHandle, Path(reference): Path<String>) -> JsonResult<Disclosures> {
     let challenge = super::read(&handle, move |store| {
         let id = tasks::resolve_challenge(store, &reference)?;
         let first = series::windows(store, &id)?
@@ -187,13 +184,12 @@ pub(crate) async fn respond(
     weighting: Weighting,
     (format, audience): (Format, Audience),
 ) -> Result<Response, Failure> {
-    let node = handle.clone();
-    super::read(handle, move |store| {
+    super::read_with(handle, move |node, store| {
         let id = tasks::resolve_challenge(store, &reference)?;
         let leaderboard = || Ok::<_, Failure>(board::weighted(store, &id, &trust, &weighting.w)?);
         // The page shows what was measured; other formats are the same on every node unless asked.
         let timed = |board: &Board| match weighting.speed || format == Format::Html {
-            true => speeds(&node, store, board, audience),
+            true => speeds(node, store, board, audience),
             false => Ok(BTreeMap::new()),
         };
         let table = || leaderboard().and_then(|board| Ok(export::table(&board, &timed(&board)?)));

@@ -1,17 +1,17 @@
 //! Budgets of the data sources and of the whole organisation.
 
 use fieldmark_api::budgets::{Budgets, LimitBudget, RefundCharge};
-use fieldmark_node_core::io::{Command, PrivacyCommand, Reply, SeriesCommand};
+use fieldmark_node_core::io::{Command, PrivacyCommand, SeriesCommand};
 use fieldmark_node_core::privacy::spending;
 
 use super::challenges::find;
-use super::extract::Json;
+use super::extract::{Json, JsonResult};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 
 /// Lists the privacy budgets of the data sources, and the organisation's budget if one is set.
 #[utoipa::path(get, path = "/budgets", responses((status = OK, body = Budgets), Failure))]
-pub(crate) async fn list(handle: NodeHandle) -> Result<Json<Budgets>, Failure> {
+pub(crate) async fn list(handle: NodeHandle) -> JsonResult<Budgets> {
     super::read(&handle, |store| {
         Ok(Json(Budgets {
             budgets: spending::budgets(store)?,
@@ -23,32 +23,14 @@ pub(crate) async fn list(handle: NodeHandle) -> Result<Json<Budgets>, Failure> {
 
 /// Sets the organisation-wide privacy budget. Every charge to a data source must also fit within it.
 #[utoipa::path(post, path = "/budgets/limit", responses((status = OK, body = Budgets), Failure))]
-pub(crate) async fn limit(
-    handle: NodeHandle,
-    Json(limit): Json<LimitBudget>,
-) -> Result<Json<Budgets>, Failure> {
-    let LimitBudget {
-        epsilon,
-        delta,
-        raise,
-    } = limit;
-    let command = Command::Privacy(PrivacyCommand::LimitBudget {
-        epsilon,
-        delta,
-        raise,
-    });
-    let Reply::Limited = handle.command(command).await? else {
-        return Err(super::models::unexpected());
-    };
+pub(crate) async fn limit(handle: NodeHandle, Json(limit): Json<LimitBudget>) -> JsonResult<Budgets> {
+    handle.command(PrivacyCommand::LimitBudget(limit)).await?;
     list(handle).await
 }
 
 /// Refunds the charge for an aborted challenge when a trusted aggregator has not responded.
 #[utoipa::path(post, path = "/budgets/refund", responses((status = OK, body = Budgets), Failure))]
-pub(crate) async fn refund(
-    handle: NodeHandle,
-    Json(refund): Json<RefundCharge>,
-) -> Result<Json<Budgets>, Failure> {
+pub(crate) async fn refund(handle: NodeHandle, Json(refund): Json<RefundCharge>) -> JsonResult<Budgets> {
     let found = super::read(&handle, move |store| find(store, &refund.challenge)).await?;
     // The owner may have changed whom it trusts since the node started.
     handle.refresh_trust().await?;
@@ -56,8 +38,6 @@ pub(crate) async fn refund(
         task: found.task.id,
         one_that_aborted_is_honest: refund.one_that_aborted_is_honest,
     });
-    let Reply::Refunded = handle.command(command).await? else {
-        return Err(super::models::unexpected());
-    };
+    handle.command(command).await?;
     list(handle).await
 }

@@ -19,7 +19,7 @@ use fieldmark_protocol::manifest::HEAD_FILE;
 use fieldmark_protocol::release::Release;
 
 use super::challenges::now_ms;
-use super::extract::{Json, Path};
+use super::extract::{Json, JsonResult, Path};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 use crate::training::improve;
@@ -33,7 +33,7 @@ pub(crate) fn find(store: &dyn Read, reference: &str) -> Result<CampaignView, Fa
 
 /// Lists the campaigns known to this node.
 #[utoipa::path(get, path = "/campaigns", responses((status = OK, body = Campaigns), Failure))]
-pub(crate) async fn list(handle: NodeHandle) -> Result<Json<Campaigns>, Failure> {
+pub(crate) async fn list(handle: NodeHandle) -> JsonResult<Campaigns> {
     let trust = handle.trust()?;
     super::read(&handle, move |store| {
         let all = ledger::campaigns(store)?;
@@ -49,16 +49,13 @@ pub(crate) async fn list(handle: NodeHandle) -> Result<Json<Campaigns>, Failure>
 #[utoipa::path(
     get, path = "/campaigns/{reference}", responses((status = OK, body = CampaignDetail), Failure)
 )]
-pub(crate) async fn show(
-    handle: NodeHandle,
-    Path(reference): Path<String>,
-) -> Result<Json<CampaignDetail>, Failure> {
-    let (node, trust) = (handle.clone(), handle.trust()?);
-    let mut shown = super::read(&handle, move |store| {
+pub(crate) async fn show(handle: NodeHandle, Path(reference): Path<String>) -> JsonResult<CampaignDetail> {
+    let trust = handle.trust()?;
+    let mut shown = super::read_with(&handle, move |node, store| {
         let view = find(store, &reference)?;
         Ok(CampaignDetail {
             summary: campaigns::summary(store, &view, &trust)?,
-            own: own(&node, store, &view)?,
+            own: own(node, store, &view)?,
             progress: None,
             payload: hex::encode(view.campaign.encode()),
         })
@@ -136,7 +133,7 @@ fn trained(node: &NodeHandle, release: &Release, part: &str) -> Result<Trained, 
 pub(crate) async fn preview(
     handle: NodeHandle,
     Json(spec): Json<CampaignSpec>,
-) -> Result<Json<CampaignPreview>, Failure> {
+) -> JsonResult<CampaignPreview> {
     let author = handle.home.identity.public();
     super::read(&handle, move |store| {
         let campaign = campaigns::preview(&spec, store, &author, now_ms())?;
@@ -150,14 +147,11 @@ pub(crate) async fn preview(
 
 /// Creates and signs a campaign.
 #[utoipa::path(post, path = "/campaigns", responses((status = OK, body = CampaignDetail), Failure))]
-pub(crate) async fn create(
-    handle: NodeHandle,
-    Json(spec): Json<CampaignSpec>,
-) -> Result<Json<CampaignDetail>, Failure> {
-    let (node, author) = (handle.clone(), handle.home.identity.public());
+pub(crate) async fn create(handle: NodeHandle, Json(spec): Json<CampaignSpec>) -> JsonResult<CampaignDetail> {
+    let author = handle.home.identity.public();
     let public_rows = spec.public_rows.clone();
-    let mut campaign = super::read(&handle, move |store| {
-        let trained = |release: &Release, part: &str| trained(&node, release, part);
+    let mut campaign = super::read_with(&handle, move |node, store| {
+        let trained = |release: &Release, part: &str| trained(node, release, part);
         Ok(campaigns::draft(&spec, store, &author, now_ms(), trained)?)
     })
     .await?;
@@ -168,10 +162,8 @@ pub(crate) async fn create(
         public_rows,
     ))
     .await?;
-    let reply = handle
-        .command(Command::Campaign(Request::Create(Box::new(campaign))))
-        .await?;
-    let id = super::models::recorded(reply)?;
+    let command = Command::Campaign(Request::Create(Box::new(campaign)));
+    let id = super::models::sign(&handle, command).await?;
     show(handle, Path(id.to_string())).await
 }
 
@@ -183,7 +175,7 @@ pub(crate) async fn join(
     handle: NodeHandle,
     Path(reference): Path<String>,
     Json(join): Json<JoinCampaign>,
-) -> Result<Json<CampaignDetail>, Failure> {
+) -> JsonResult<CampaignDetail> {
     let view = super::read(&handle, move |store| find(store, &reference)).await?;
     crate::private_eval::check_outputs(&handle, &view.campaign.round)?;
     super::committee::await_certificates(&handle, &view.campaign.round).await?;
@@ -208,10 +200,7 @@ pub(crate) async fn join(
 #[utoipa::path(
     post, path = "/campaigns/{reference}/leave", responses((status = OK, body = LeftCampaign), Failure)
 )]
-pub(crate) async fn leave(
-    handle: NodeHandle,
-    Path(reference): Path<String>,
-) -> Result<Json<LeftCampaign>, Failure> {
+pub(crate) async fn leave(handle: NodeHandle, Path(reference): Path<String>) -> JsonResult<LeftCampaign> {
     let campaign = super::read(&handle, move |store| Ok(find(store, &reference)?.id)).await?;
     Ok(Json(LeftCampaign {
         campaign,
@@ -228,7 +217,7 @@ pub(crate) async fn stop(
     handle: NodeHandle,
     Path(reference): Path<String>,
     Json(stop): Json<StopCampaign>,
-) -> Result<Json<StoppedCampaign>, Failure> {
+) -> JsonResult<StoppedCampaign> {
     let campaign = super::read(&handle, move |store| Ok(find(store, &reference)?.id)).await?;
     let series = super::series::stop(&handle, campaign, stop.reason).await?;
     Ok(Json(StoppedCampaign {
@@ -245,7 +234,7 @@ pub(crate) async fn stop(
 pub(crate) async fn verify(
     handle: NodeHandle,
     Path(reference): Path<String>,
-) -> Result<Json<VerifiedCampaign>, Failure> {
+) -> JsonResult<VerifiedCampaign> {
     let (view, course) = super::read(&handle, move |store| {
         let view = find(store, &reference)?;
         let course = campaigns::progress(store, &view)?;

@@ -23,7 +23,7 @@ use fieldmark_protocol::task::{Eligibility, ExternalModel};
 use fieldmark_protocol::trust::TrustPolicy;
 
 use super::committee;
-use super::extract::{Json, Path, Query};
+use super::extract::{Json, JsonResult, Path, Query};
 pub(super) use crate::home::now_ms;
 use crate::private_eval;
 use crate::services::failure::Failure;
@@ -42,7 +42,7 @@ pub(crate) struct Found {
 
 /// Lists the challenges known to this node.
 #[utoipa::path(get, path = "/challenges", responses((status = OK, body = Challenges), Failure))]
-pub(crate) async fn list(handle: NodeHandle) -> Result<Json<Challenges>, Failure> {
+pub(crate) async fn list(handle: NodeHandle) -> JsonResult<Challenges> {
     super::read(&handle, |store| {
         let rows: Vec<ChallengeRow> = all(store)?.iter().map(row).collect();
         Ok(Json(Challenges {
@@ -82,18 +82,17 @@ pub(crate) async fn show(
     handle: NodeHandle,
     Path(reference): Path<String>,
     Query(ShowWindow { to_join }): Query<ShowWindow>,
-) -> Result<Json<ChallengeDetail>, Failure> {
+) -> JsonResult<ChallengeDetail> {
     let mut trust = handle.home.trust_now()?;
     let policy = crate::home::read_policy(handle.home.path());
     if policy.allows_mode(Mode::Trusted).is_err() {
         trust.models_by.clear();
     }
-    let node = handle.clone();
-    let mut shown = super::read(&handle, move |store| {
+    let mut shown = super::read_with(&handle, move |node, store| {
         let find = if to_join { find_to_join } else { find };
         let found = find(store, &reference)?;
         Ok(ChallengeDetail {
-            contribution: super::joining::own(&node, &found.task)?,
+            contribution: super::joining::own(node, &found.task)?,
             consent: fieldmark_node_core::series::consent::standing(store, &found.challenge.id)?,
             ..detail(store, &found, &trust)?
         })
@@ -110,11 +109,10 @@ pub(crate) async fn show(
 pub(crate) async fn check(
     handle: NodeHandle,
     Json(spec): Json<ChallengeSpec>,
-) -> Result<Json<ChallengeMistakes>, Failure> {
+) -> JsonResult<ChallengeMistakes> {
     let operator = handle.home.identity.public();
-    let node = handle.clone();
-    super::read(&handle, move |store| {
-        let (spec, unrunnable) = private_eval::runnable(&node, &spec)?;
+    super::read_with(&handle, move |node, store| {
+        let (spec, unrunnable) = private_eval::runnable(node, &spec)?;
         let mut mistakes = Draft(&spec).mistakes_here(store, &operator, now_ms())?;
         mistakes.extend(unrunnable);
         Ok(Json(ChallengeMistakes { mistakes }))
@@ -130,13 +128,12 @@ const DEFAULT_EDGES: &str = "warning: this window uses the default bin edges, so
 pub(crate) async fn create(
     handle: NodeHandle,
     Json(spec): Json<ChallengeSpec>,
-) -> Result<Json<CreatedChallenge>, Failure> {
+) -> JsonResult<CreatedChallenge> {
     let (now_ms, operator) = (now_ms(), handle.home.identity.public());
-    let node = handle.clone();
     let is_risk_accepted = spec.allow_open_early_close;
     let public_rows = spec.public_rows.clone();
-    let (mut task, challenge, plan) = super::read(&handle, move |store| {
-        let (spec, unrunnable) = private_eval::runnable(&node, &spec)?;
+    let (mut task, challenge, plan) = super::read_with(&handle, move |node, store| {
+        let (spec, unrunnable) = private_eval::runnable(node, &spec)?;
         let draft = Draft(&spec);
         let (task, challenge) = draft.signable(store, &operator, now_ms)?;
         if !unrunnable.is_empty() {
@@ -160,10 +157,8 @@ pub(crate) async fn create(
             .filter(|forecast| forecast.half_width.is_none())
             .map(super::windows::too_few),
     );
-    let reply = handle
-        .command(SeriesCommand::CreateChallenge { task, challenge })
-        .await?;
-    let challenge = super::models::recorded(reply)?;
+    let command = SeriesCommand::CreateChallenge { task, challenge };
+    let challenge = super::models::sign(&handle, command).await?;
     let view = super::read(&handle, move |store| Ok(tasks::challenge(store, &challenge)?)).await?;
     let view = view.ok_or_else(super::models::unexpected)?;
     Ok(Json(CreatedChallenge {
@@ -181,7 +176,7 @@ pub(super) async fn stop(
     handle: NodeHandle,
     Path(reference): Path<String>,
     Json(AbortChallenge { reason }): Json<AbortChallenge>,
-) -> Result<Json<StoppedSeries>, Failure> {
+) -> JsonResult<StoppedSeries> {
     let id = super::read(&handle, move |store| Ok(find(store, &reference)?.challenge.id)).await?;
     Ok(Json(super::series::stop(&handle, id, reason).await?))
 }
@@ -194,15 +189,13 @@ pub(crate) async fn abort(
     handle: NodeHandle,
     Path(reference): Path<String>,
     Json(abort): Json<AbortChallenge>,
-) -> Result<Json<AbortedChallenge>, Failure> {
+) -> JsonResult<AbortedChallenge> {
     let found = super::read(&handle, move |store| find(store, &reference)).await?;
-    let reply = handle
-        .command(SeriesCommand::Abort {
-            batch: found.task.batch(),
-            detail: abort.reason,
-        })
-        .await?;
-    let record = super::models::recorded(reply)?;
+    let command = SeriesCommand::Abort {
+        batch: found.task.batch(),
+        detail: abort.reason,
+    };
+    let record = super::models::sign(&handle, command).await?;
     Ok(Json(AbortedChallenge {
         challenge: found.challenge.id,
         task: found.task.id,
@@ -214,10 +207,7 @@ pub(crate) async fn abort(
 #[utoipa::path(
     get, path = "/challenges/{reference}/speed", responses((status = OK, body = ModelSpeeds), Failure)
 )]
-pub(crate) async fn speed(
-    handle: NodeHandle,
-    Path(reference): Path<String>,
-) -> Result<Json<ModelSpeeds>, Failure> {
+pub(crate) async fn speed(handle: NodeHandle, Path(reference): Path<String>) -> JsonResult<ModelSpeeds> {
     let found = super::read(&handle, move |store| find(store, &reference)).await?;
     let releases = &found.task.task.statistics.releases;
     let measured = handle.speeds.measure(&handle.runners, releases).await;
@@ -240,11 +230,10 @@ pub(crate) fn all(store: &dyn Read) -> Result<Vec<Found>, Failure> {
     let mut found = Vec::new();
     for challenge in tasks::challenges(store)? {
         if let Some(task) = tasks::task(store, &challenge.challenge.task)? {
-            let batch = batch::batch(store, task.batch())?;
             found.push(Found {
+                batch: batch::batch(store, task.batch())?,
                 challenge,
                 task,
-                batch,
             });
         }
     }

@@ -3,7 +3,6 @@
 //! A node behind a router tells private addresses alone until another one passes connections on to it. Where no node of the
 //! internet is known, all may be in one private network, and nobody is warned.
 
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use fieldmark_ledger::{addresses, identity};
@@ -142,8 +141,7 @@ fn is_open(addr: &Multiaddr) -> bool {
 }
 
 fn knows_the_internet(handle: &NodeHandle) -> bool {
-    let peers = handle.counters.peers.lock();
-    is_online(peers.unwrap_or_else(PoisonError::into_inner).values())
+    is_online(lock(&handle.counters.peers).values())
 }
 
 /// Whether a peer was met on the internet.

@@ -9,14 +9,14 @@ use fieldmark_node_data::{DatasetFile, ReadOptions};
 use fieldmark_results::Profile;
 use serde_json::{Map, Value};
 
-use super::extract::Json;
+use super::extract::{Json, JsonResult};
 use crate::datasets::checked::Checked;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 
 /// Lists the private datasets registered on this node.
 #[utoipa::path(get, path = "/datasets", responses((status = OK, body = Datasets), Failure))]
-pub(crate) async fn list(handle: NodeHandle) -> Result<Json<Datasets>, Failure> {
+pub(crate) async fn list(handle: NodeHandle) -> JsonResult<Datasets> {
     super::read(&handle, |store| {
         Ok(Json(Datasets {
             datasets: datasets::datasets(store)?,
@@ -115,18 +115,15 @@ async fn look_again(handle: &NodeHandle) -> Result<Vec<String>, Failure> {
         let (secret, seen) = (handle.home.dataset_secret, dataset.clone());
         let sketch = super::blocking(move || sketched_again(&seen, &secret)).await;
         let source = dataset.source.clone();
-        let added = match sketch {
-            Ok(sketch) => {
-                let command = Command::Privacy(PrivacyCommand::AddDataset {
-                    dataset,
-                    sketch,
-                    budget: SourceBudget::default(),
-                });
-                handle.command(command).await.map(drop).map_err(Failure::from)
-            }
-            Err(failure) => Err(failure),
+        let added = async {
+            let command = PrivacyCommand::AddDataset {
+                dataset,
+                sketch: sketch?,
+                budget: SourceBudget::default(),
+            };
+            handle.command(command).await.map_err(Failure::from)
         };
-        if let Err(failure) = added {
+        if let Err(failure) = Box::pin(added).await {
             warnings.push(format!(
                 "cannot check whether source '{source}' has the same records ({}): if it does, add the data again with \
                  `--source {source}` so that they share one budget",
@@ -153,10 +150,7 @@ fn sketched_again(dataset: &Dataset, secret: &[u8; 32]) -> Result<DatasetSketch,
 
 /// Reads and registers a private dataset. The data is not copied or moved.
 #[utoipa::path(post, path = "/datasets", responses((status = OK, body = AddedDataset), Failure))]
-pub(crate) async fn add(
-    handle: NodeHandle,
-    Json(add): Json<AddDataset>,
-) -> Result<Json<AddedDataset>, Failure> {
+pub(crate) async fn add(handle: NodeHandle, Json(add): Json<AddDataset>) -> JsonResult<AddedDataset> {
     if !add.path.is_absolute() {
         return Err(Failure::invalid("'path' must be an absolute path"));
     }

@@ -5,10 +5,10 @@ use std::sync::LazyLock;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use fieldmark_api::failure::FailureAnswer;
+use utoipa::OpenApi as _;
 use utoipa::openapi::path::{Operation, PathItem};
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityScheme};
 use utoipa::openapi::{Components, OpenApi, RefOr};
-use utoipa::{Modify, OpenApi as _};
 
 use crate::services::failure::Failure;
 
@@ -25,23 +25,15 @@ const TOKEN: &str = "token";
     servers((url = "/api/v1")),
     components(schemas(FailureAnswer)),
     security(("token" = [])),
-    modifiers(&Token),
 )]
 struct Head;
 
-struct Token;
-
-impl Modify for Token {
-    fn modify(&self, document: &mut OpenApi) {
-        let scheme = SecurityScheme::Http(Http::new(HttpAuthScheme::Bearer));
-        let components = document.components.get_or_insert_with(Components::new);
-        components.add_security_scheme(TOKEN, scheme);
-    }
-}
-
 /// What stands above the paths.
 pub(crate) fn head() -> OpenApi {
-    Head::openapi()
+    let mut document = Head::openapi();
+    let components = document.components.get_or_insert_with(Components::new);
+    components.add_security_scheme(TOKEN, SecurityScheme::Http(Http::new(HttpAuthScheme::Bearer)));
+    document
 }
 
 /// The whole document.

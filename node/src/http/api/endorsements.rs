@@ -7,16 +7,13 @@ use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::endorsement::Endorsement;
 use fieldmark_protocol::task::CONTRIBUTOR_ROLE;
 
-use super::extract::{Json, Path};
+use super::extract::{Json, JsonResult, Path};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 
 /// Signs or revokes an endorsement of another identity.
 #[utoipa::path(post, path = "/endorsements", responses((status = OK, body = Endorsed), Failure))]
-pub(crate) async fn endorse(
-    handle: NodeHandle,
-    Json(wanted): Json<Endorse>,
-) -> Result<Json<Endorsed>, Failure> {
+pub(crate) async fn endorse(handle: NodeHandle, Json(wanted): Json<Endorse>) -> JsonResult<Endorsed> {
     let endorsement = Endorsement {
         subject: wanted.identity,
         role: wanted.role.unwrap_or_else(|| CONTRIBUTOR_ROLE.to_owned()),
@@ -24,8 +21,7 @@ pub(crate) async fn endorse(
         revoked: wanted.revoked,
     };
     let role = endorsement.role.clone();
-    let reply = handle.command(Command::Endorse(endorsement)).await?;
-    let record = super::models::recorded(reply)?;
+    let record = super::models::sign(&handle, Command::Endorse(endorsement)).await?;
     Ok(Json(Endorsed {
         endorsement: record,
         identity: wanted.identity,
@@ -39,10 +35,7 @@ pub(crate) async fn endorse(
     get, path = "/endorsements/{identity}", params(("identity" = PublicKey, Path)),
     responses((status = OK, body = Endorsements), Failure)
 )]
-pub(crate) async fn list(
-    handle: NodeHandle,
-    Path(subject): Path<PublicKey>,
-) -> Result<Json<Endorsements>, Failure> {
+pub(crate) async fn list(handle: NodeHandle, Path(subject): Path<PublicKey>) -> JsonResult<Endorsements> {
     super::read(&handle, move |store| {
         let mut found = Vec::new();
         for view in endorsement::endorsements(store, &subject)? {

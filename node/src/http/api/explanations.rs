@@ -7,7 +7,7 @@ use fieldmark_protocol::{RecordId, ServedId};
 use serde_json::Value;
 use tokio::sync::{Semaphore, oneshot};
 
-use super::extract::{Json, Path};
+use super::extract::{Json, JsonResult, Path};
 use crate::inference::explain::Served;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
@@ -22,7 +22,7 @@ static TURN: Semaphore = Semaphore::const_new(1);
 /// The model runs on perturbed copies of the input. These are not served predictions and do not count towards feedback or drift.
 /// Closing the connection cancels the explanation.
 #[utoipa::path(get, path = "/served/{id}/explanation", params(("id" = ServedId, Path)), responses((status = OK, body = Explanation), Failure))]
-pub(crate) async fn show(handle: NodeHandle, Path(id): Path<ServedId>) -> Result<Json<Explanation>, Failure> {
+pub(crate) async fn show(handle: NodeHandle, Path(id): Path<ServedId>) -> JsonResult<Explanation> {
     let turn = TURN.acquire().await;
     let (release, input, others) = super::read(&handle, move |store| inputs(store, &id)).await?;
     let served = Served {

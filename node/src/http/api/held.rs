@@ -18,8 +18,8 @@ use fieldmark_protocol::release::Release;
 use fieldmark_protocol::{PublicKey, RecordId};
 use fieldmark_store::BlobHash;
 
-use super::extract::{Json, Path, Query};
-use super::models::{known, recorded, unexpected};
+use super::extract::{Json, JsonResult, Path, Query};
+use super::models::{named, sign, unexpected};
 use crate::home::now_ms;
 use crate::inference::runners::laid_out;
 use crate::services::failure::Failure;
@@ -31,14 +31,13 @@ const HOLDERS_MAX: Duration = Duration::from_millis(blobs::ANSWERS_MS + 2_000);
 
 /// Lists the releases stored on this node and their disk usage.
 #[utoipa::path(get, path = "/held", responses((status = OK, body = Held), Failure))]
-pub(crate) async fn list(handle: NodeHandle) -> Result<Json<Held>, Failure> {
-    let node = handle.clone();
-    super::read(&handle, move |store| {
+pub(crate) async fn list(handle: NodeHandle) -> JsonResult<Held> {
+    super::read_with(&handle, move |node, store| {
         let mut ids: BTreeSet<RecordId> = inventory::complete(store)?.into_iter().collect();
         ids.extend(inventory::unfinished(store)?);
         let mut releases = Vec::new();
         for id in ids {
-            releases.extend(row(store, &id, &node)?);
+            releases.extend(row(store, &id, node)?);
         }
         releases.sort_by(|a, b| (&a.name, &a.version, a.id).cmp(&(&b.name, &b.version, b.id)));
         let usage = node.blobs.usage();
@@ -100,7 +99,7 @@ pub(crate) async fn remove(
     handle: NodeHandle,
     Path(reference): Path<String>,
     Query(Removal { force }): Query<Removal>,
-) -> Result<Json<Removed>, Failure> {
+) -> JsonResult<Removed> {
     let (id, release) = super::read(&handle, move |store| {
         let id = here(store, &reference)?;
         let signed = inventory::signed(store, &id)?;
@@ -163,33 +162,24 @@ pub(crate) async fn withdraw(
     handle: NodeHandle,
     Path(reference): Path<String>,
     Json(WithdrawRelease { reason }): Json<WithdrawRelease>,
-) -> Result<Json<WithdrawnRelease>, Failure> {
+) -> JsonResult<WithdrawnRelease> {
     if reason.trim().is_empty() {
         return Err(Failure::invalid(
             "the reason is empty; describe what is wrong with the release",
         ));
     }
-    let view = super::read(&handle, move |store| {
-        known(store, &catalogue::resolve(store, &reference)?)
-    });
-    let view = view.await?;
+    let view = super::read(&handle, move |store| named(store, &reference)).await?;
     let release = view.id;
-    let reply = handle
-        .command(RegistryCommand::Withdraw { release, reason })
-        .await?;
     Ok(Json(WithdrawnRelease {
         release,
         name: view.label(),
-        withdrawal: recorded(reply)?,
+        withdrawal: sign(&handle, RegistryCommand::Withdraw { release, reason }).await?,
     }))
 }
 
 /// Cancels a pull. Downloaded data is kept for a week, and the next pull resumes from it.
 #[utoipa::path(delete, path = "/pulls/{reference}", responses((status = OK, body = CancelledPull), Failure))]
-pub(crate) async fn cancel(
-    handle: NodeHandle,
-    Path(reference): Path<String>,
-) -> Result<Json<CancelledPull>, Failure> {
+pub(crate) async fn cancel(handle: NodeHandle, Path(reference): Path<String>) -> JsonResult<CancelledPull> {
     let release = super::read(&handle, move |store| here(store, &reference)).await?;
     handle.command(RegistryCommand::CancelPull { release }).await?;
     Ok(Json(CancelledPull { release }))
@@ -199,18 +189,11 @@ pub(crate) async fn cancel(
 #[utoipa::path(
     get, path = "/releases/{reference}/holders", responses((status = OK, body = Holders), Failure)
 )]
-pub(crate) async fn holders(
-    handle: NodeHandle,
-    Path(reference): Path<String>,
-) -> Result<Json<Holders>, Failure> {
+pub(crate) async fn holders(handle: NodeHandle, Path(reference): Path<String>) -> JsonResult<Holders> {
     let release = super::models::resolve(&handle, reference).await?;
     let asked = tokio::time::timeout(HOLDERS_MAX, handle.command(RegistryCommand::Holders { release })).await;
-    let keys = match asked {
-        Err(_) => Vec::new(),
-        Ok(reply) => match reply? {
-            Reply::Holders(keys) => keys,
-            _ => return Err(unexpected()),
-        },
+    let Reply::Holders(keys) = asked.unwrap_or(Ok(Reply::Holders(Vec::new())))? else {
+        return Err(unexpected());
     };
     let holders = super::read(&handle, move |store| {
         keys.into_iter().map(|key| holder(store, key)).collect()
@@ -223,10 +206,7 @@ pub(crate) async fn holders(
 
 fn holder(store: &dyn Read, node_key: PublicKey) -> Result<Holder, Failure> {
     let identity = identity::certificate(store, &node_key)?.map(|certified| certified.identity);
-    let name = match &identity {
-        Some(identity) => identity::name(store, identity)?,
-        None => None,
-    };
+    let name = identity.map_or(Ok(None), |key| identity::name(store, &key))?;
     Ok(Holder {
         node_key,
         identity,

@@ -8,7 +8,7 @@ use fieldmark_node_core::privacy::spending;
 use fieldmark_protocol::address::{NodeAddress, Roles};
 use fieldmark_protocol::machine::{Read, StoreError};
 
-use super::extract::Json;
+use super::extract::{Json, JsonResult};
 use super::invites::is_dialable;
 use crate::home::Home;
 use crate::services::failure::Failure;
@@ -81,26 +81,21 @@ fn role_names(roles: Roles) -> Vec<String> {
 
 /// Returns this node's identity, based on the records that the node has.
 #[utoipa::path(get, path = "/identity", responses((status = OK, body = IdentityView), Failure))]
-pub(crate) async fn show(handle: NodeHandle) -> Result<Json<IdentityView>, Failure> {
+pub(crate) async fn show(handle: NodeHandle) -> JsonResult<IdentityView> {
     let home = handle.home.clone();
     super::read(&handle, move |store| Ok(Json(view(store, &home)?))).await
 }
 
 /// Revokes the certificate of one of the identity's nodes.
 #[utoipa::path(post, path = "/identity/revocations", responses((status = OK, body = RevokedNode), Failure))]
-pub(crate) async fn revoke(
-    handle: NodeHandle,
-    Json(revoke): Json<RevokeNode>,
-) -> Result<Json<RevokedNode>, Failure> {
+pub(crate) async fn revoke(handle: NodeHandle, Json(revoke): Json<RevokeNode>) -> JsonResult<RevokedNode> {
     let node_key = revoke.node_key;
-    let reply = handle
-        .command(Command::Revoke {
-            node_key,
-            records: revoke.records,
-            reason: revoke.reason,
-        })
-        .await?;
-    let record = super::models::recorded(reply)?;
+    let command = Command::Revoke {
+        node_key,
+        records: revoke.records,
+        reason: revoke.reason,
+    };
+    let record = super::models::sign(&handle, command).await?;
     Ok(Json(RevokedNode {
         revocation: record,
         node_key,

@@ -10,7 +10,8 @@ use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::invite::{ADDRESSES_MAX, ChallengeInvite, Invite, Named};
 use fieldmark_protocol::machine::{Read, StoreError};
 
-use super::extract::{Json, Query};
+use super::challenges::Found;
+use super::extract::{Json, JsonResult, Query};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 
@@ -19,10 +20,7 @@ const DIALS_MAX: usize = 64;
 
 /// Returns a signed invite that another machine can use to join this network, and its decoded contents.
 #[utoipa::path(get, path = "/invite", params(InviteTo), responses((status = OK, body = MadeInvite), Failure))]
-pub(crate) async fn invite(
-    handle: NodeHandle,
-    Query(wanted): Query<InviteTo>,
-) -> Result<Json<MadeInvite>, Failure> {
+pub(crate) async fn invite(handle: NodeHandle, Query(wanted): Query<InviteTo>) -> JsonResult<MadeInvite> {
     let Json(status) = super::node::status(handle.clone()).await?;
     let addresses = to_join_through(&status);
     if addresses.is_empty() {
@@ -118,21 +116,12 @@ pub fn contents(invite: &Invite) -> InviteContents {
 /// What somebody is invited to: a challenge, or else a campaign.
 fn to_challenge(store: &dyn Read, reference: &str) -> Result<ChallengeInvite, Failure> {
     let (id, is_campaign, name, task) = match super::challenges::find(store, reference) {
-        Ok(found) => (
-            found.challenge.id,
-            false,
-            found.challenge.challenge.name,
-            found.task.task,
-        ),
-        Err(unknown) => match super::campaigns::find(store, reference) {
-            Ok(found) => (
-                found.id,
-                true,
-                found.campaign.name().to_owned(),
-                found.campaign.round,
-            ),
-            Err(_) => return Err(unknown),
-        },
+        Ok(Found { challenge, task, .. }) => (challenge.id, false, challenge.challenge.name, task.task),
+        Err(unknown) => {
+            let view = super::campaigns::find(store, reference).map_err(|_| unknown)?;
+            let name = view.campaign.name().to_owned();
+            (view.id, true, name, view.campaign.round)
+        }
     };
     let named = |identity: PublicKey| {
         let name = identity::name(store, &identity)?.unwrap_or_default();
@@ -149,10 +138,7 @@ fn to_challenge(store: &dyn Read, reference: &str) -> Result<ChallengeInvite, Fa
 
 /// Starts connecting to the given nodes. The node's status shows whether the connections succeeded.
 #[utoipa::path(post, path = "/peers", responses((status = OK, body = Connecting), Failure))]
-pub(crate) async fn dial(
-    handle: NodeHandle,
-    Json(peers): Json<ConnectTo>,
-) -> Result<Json<Connecting>, Failure> {
+pub(crate) async fn dial(handle: NodeHandle, Json(peers): Json<ConnectTo>) -> JsonResult<Connecting> {
     let count = peers.addresses.len();
     if count > DIALS_MAX {
         return Err(Failure::invalid(format!(

@@ -4,7 +4,7 @@ use fieldmark_api::issues::{
     CollapsedRow, CommentRow, IssueChange, IssueDetail, IssueEnvironment, IssueRow, IssueRows, OpenIssue,
     OpenedIssue, WriteComment, WrittenComment,
 };
-use fieldmark_ledger::catalogue::{self, ReleaseView};
+use fieldmark_ledger::catalogue::ReleaseView;
 use fieldmark_ledger::issues::{self, Collapsed, IssueView, Thread};
 use fieldmark_node_core::io::RegistryCommand;
 use fieldmark_pages::IssueList;
@@ -12,25 +12,22 @@ use fieldmark_protocol::Runtime;
 use fieldmark_protocol::issue::{Environment, Issue};
 use fieldmark_protocol::machine::Read;
 
-use super::extract::{Json, Path};
-use super::models::recorded;
+use super::extract::{Json, JsonResult, Path};
+use super::models::{named, sign};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 
 /// Lists the issues of a model.
 #[utoipa::path(get, path = "/models/{reference}/issues", responses((status = OK, body = IssueRows), Failure))]
-pub(crate) async fn list(
-    handle: NodeHandle,
-    Path(reference): Path<String>,
-) -> Result<Json<IssueRows>, Failure> {
+pub(crate) async fn list(handle: NodeHandle, Path(reference): Path<String>) -> JsonResult<IssueRows> {
     super::read(&handle, move |store| {
-        let view = release(store, &reference)?;
-        let found = issues::issues(store, &view.model())?;
+        let view = named(store, &reference)?;
+        let found = section(store, &view)?;
         Ok(Json(IssueRows {
             model: view.release.name.clone(),
             owner: view.author,
-            issues: found.issues.into_iter().map(row).collect(),
-            collapsed: found.collapsed.into_iter().map(collapsed).collect(),
+            issues: found.issues,
+            collapsed: found.hidden,
         }))
     })
     .await
@@ -38,15 +35,12 @@ pub(crate) async fn list(
 
 /// Returns an issue and its comments.
 #[utoipa::path(get, path = "/issues/{id}", responses((status = OK, body = IssueDetail), Failure))]
-pub(crate) async fn show(handle: NodeHandle, Path(id): Path<String>) -> Result<Json<IssueDetail>, Failure> {
+pub(crate) async fn show(handle: NodeHandle, Path(id): Path<String>) -> JsonResult<IssueDetail> {
     super::read(&handle, move |store| Ok(Json(detail(thread(store, &id)?)))).await
 }
 
 /// `GET /models/{id}/issues.json` of the public pages.
-pub(crate) async fn public_list(
-    state: NodeHandle,
-    Path(reference): Path<String>,
-) -> Result<Json<IssueRows>, Failure> {
+pub(crate) async fn public_list(state: NodeHandle, Path(reference): Path<String>) -> JsonResult<IssueRows> {
     let id = super::read(&state, move |store| {
         super::models::resolve_public(store, &reference)
     })
@@ -62,8 +56,8 @@ pub(crate) async fn open(
     handle: NodeHandle,
     Path(reference): Path<String>,
     Json(open): Json<OpenIssue>,
-) -> Result<Json<OpenedIssue>, Failure> {
-    let view = super::read(&handle, move |store| release(store, &reference)).await?;
+) -> JsonResult<OpenedIssue> {
+    let view = super::read(&handle, move |store| named(store, &reference)).await?;
     let environment = (!open.without_environment).then(|| environment(&view.release.runtime));
     let issue = Issue {
         release: view.id,
@@ -84,9 +78,7 @@ pub(crate) async fn open(
         environment: issue.environment.as_ref().map(told),
     };
     if !open.dry_run {
-        answer.issue = Some(recorded(
-            handle.command(RegistryCommand::OpenIssue(issue)).await?,
-        )?);
+        answer.issue = Some(sign(&handle, RegistryCommand::OpenIssue(issue)).await?);
     }
     Ok(Json(answer))
 }
@@ -99,13 +91,9 @@ pub(crate) async fn comment(
     handle: NodeHandle,
     Path(id): Path<String>,
     Json(WriteComment { body, opens }): Json<WriteComment>,
-) -> Result<Json<WrittenComment>, Failure> {
+) -> JsonResult<WrittenComment> {
     let issue = super::read(&handle, move |store| Ok(issues::resolve(store, &id)?)).await?;
-    let comment = recorded(
-        handle
-            .command(RegistryCommand::Comment { issue, body, opens })
-            .await?,
-    )?;
+    let comment = sign(&handle, RegistryCommand::Comment { issue, body, opens }).await?;
     Ok(Json(WrittenComment {
         issue,
         comment,
@@ -134,10 +122,6 @@ fn told(environment: &Environment) -> IssueEnvironment {
         .filter(|(_, value)| !value.is_empty());
     told.map(|(name, value)| (name.replace(' ', "_"), value.to_owned()))
         .collect()
-}
-
-fn release(store: &dyn Read, reference: &str) -> Result<ReleaseView, Failure> {
-    super::models::known(store, &catalogue::resolve(store, reference)?)
 }
 
 /// The issue that a reference names, with its comments.

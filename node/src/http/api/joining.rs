@@ -16,7 +16,7 @@ use fieldmark_protocol::task::Task;
 
 use super::challenges::{find_to_join, now_ms};
 use super::committee;
-use super::extract::{Json, Path, Query};
+use super::extract::{Json, JsonResult, Path, Query};
 use crate::private_eval;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
@@ -34,7 +34,7 @@ pub(crate) async fn join(
         scored,
         epsilon_max,
     }): Json<JoinChallenge>,
-) -> Result<Json<JoinedChallenge>, Failure> {
+) -> JsonResult<JoinedChallenge> {
     let (found, named) = super::read(&handle, move |store| {
         let found = find_to_join(store, &reference)?;
         let is_exact = tasks::resolve_challenge(store, &reference)? == found.challenge.id;
@@ -117,10 +117,7 @@ fn command(
 #[utoipa::path(
     post, path = "/challenges/{reference}/leave", responses((status = OK, body = LeftChallenge), Failure)
 )]
-pub(crate) async fn leave(
-    handle: NodeHandle,
-    Path(reference): Path<String>,
-) -> Result<Json<LeftChallenge>, Failure> {
+pub(crate) async fn leave(handle: NodeHandle, Path(reference): Path<String>) -> JsonResult<LeftChallenge> {
     let view = super::read(&handle, move |store| Ok(find_to_join(store, &reference)?.task)).await?;
     let stopped_reports = super::series::leave(&handle, view.id).await?;
     let contribution = own(&handle, &view)?.unwrap_or_else(|| OwnContribution {
@@ -180,7 +177,7 @@ pub(crate) async fn run_time(
     handle: NodeHandle,
     Path(reference): Path<String>,
     Query(RunTimeWith { dataset }): Query<RunTimeWith>,
-) -> Result<Json<RunTime>, Failure> {
+) -> JsonResult<RunTime> {
     let task = super::read(&handle, move |store| find_to_join(store, &reference))
         .await?
         .task
@@ -194,7 +191,7 @@ pub(crate) async fn run_time(
 pub(crate) async fn planned_run_time(
     handle: NodeHandle,
     Json(spec): Json<ChallengeSpec>,
-) -> Result<Json<RunTime>, Failure> {
+) -> JsonResult<RunTime> {
     let (task, _) = super::read(&handle, move |store| {
         let mistakes = Draft(&spec).mistakes();
         if !mistakes.is_empty() {
@@ -206,11 +203,7 @@ pub(crate) async fn planned_run_time(
     timed(&handle, &task, None).await
 }
 
-pub(crate) async fn timed(
-    handle: &NodeHandle,
-    task: &Task,
-    data: Option<&Dataset>,
-) -> Result<Json<RunTime>, Failure> {
+pub(crate) async fn timed(handle: &NodeHandle, task: &Task, data: Option<&Dataset>) -> JsonResult<RunTime> {
     contributor::supports(task, Mode::Isolated)?;
     let all = contributor::contributions(&handle.store)?;
     // It would delay a report.

@@ -18,7 +18,7 @@ use fieldmark_node_core::views::search::fold;
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::{PublicKey, RecordId};
 
-use super::extract::{Json, Path, Query};
+use super::extract::{Json, JsonResult, Path, Query};
 use super::{challenges, models};
 use crate::services::cards;
 pub(crate) use crate::services::cards::Audience;
@@ -41,10 +41,7 @@ const LICENSE_PATIENCE: Duration = Duration::from_secs(10);
 #[utoipa::path(
     get, path = "/releases/{reference}/overview", responses((status = OK, body = ModelOverview), Failure)
 )]
-pub(crate) async fn overview(
-    handle: NodeHandle,
-    Path(reference): Path<String>,
-) -> Result<Json<ModelOverview>, Failure> {
+pub(crate) async fn overview(handle: NodeHandle, Path(reference): Path<String>) -> JsonResult<ModelOverview> {
     Ok(Json(model_overview(&handle, reference, Audience::Owner).await?))
 }
 
@@ -56,7 +53,7 @@ pub(crate) async fn license(
     handle: NodeHandle,
     Path(reference): Path<String>,
     Query(which): Query<WhichRelease>,
-) -> Result<Json<LicenseText>, Failure> {
+) -> JsonResult<LicenseText> {
     let view = super::read(&handle, move |store| models::find(store, &reference, &which)).await?;
     let file = view.release.license_file();
     let text = match file {
@@ -69,62 +66,8 @@ pub(crate) async fn license(
 
 /// Lists the tasks that releases are published for, such as `text-classification`.
 #[utoipa::path(get, path = "/tasks", responses((status = OK, body = TaskList), Failure))]
-pub(crate) async fn tasks(handle: NodeHandle) -> Result<Json<TaskList>, Failure> {
-    Ok(Json(task_list(&handle).await?))
-}
-
-/// Returns a task's trusted leaderboards and open challenges.
-#[utoipa::path(get, path = "/tasks/{task}", responses((status = OK, body = TaskOverview), Failure))]
-pub(crate) async fn task(
-    handle: NodeHandle,
-    Path(task): Path<String>,
-) -> Result<Json<TaskOverview>, Failure> {
-    Ok(Json(task_overview(&handle, task).await?))
-}
-
-/// Returns a publisher, by name, fingerprint or key, with its models and namesakes.
-#[utoipa::path(get, path = "/publishers/{reference}", responses((status = OK, body = PublisherOverview), Failure))]
-pub(crate) async fn publisher(
-    handle: NodeHandle,
-    Path(reference): Path<String>,
-) -> Result<Json<PublisherOverview>, Failure> {
-    Ok(Json(publisher_overview(&handle, reference).await?))
-}
-
-/// Describes identities by their keys: fingerprint, trust, endorsements, and when this node first saw them.
-#[utoipa::path(post, path = "/publisher-lookups", responses((status = OK, body = Publishers), Failure))]
-pub(crate) async fn lookup(
-    handle: NodeHandle,
-    Json(IdentityLookup { identities }): Json<IdentityLookup>,
-) -> Result<Json<Publishers>, Failure> {
-    if identities.len() > LOOKUP_MAX {
-        let count = identities.len();
-        return Err(Failure::invalid(format!(
-            "too many identities: found {count}, the limit is {LOOKUP_MAX}"
-        )));
-    }
-    let publishers = publishers(&handle, identities).await?;
-    Ok(Json(Publishers { publishers }))
-}
-
-/// Reads from the store as this node's reader.
-async fn read<T: Send + 'static>(
-    handle: &NodeHandle,
-    view: impl FnOnce(&NodeHandle, &dyn Read, &Reader) -> Result<T, Failure> + Send + 'static,
-) -> Result<T, Failure> {
-    let node = handle.clone();
-    super::read(handle, move |store| view(&node, store, &node.reader()?)).await
-}
-
-pub(crate) async fn publishers(handle: &NodeHandle, keys: Vec<PublicKey>) -> Result<Vec<Publisher>, Failure> {
-    read(handle, move |_, store, reader| {
-        Ok(Directory::new(store, reader).publishers(&keys)?)
-    })
-    .await
-}
-
-pub(crate) async fn task_list(handle: &NodeHandle) -> Result<TaskList, Failure> {
-    read(handle, |node, store, reader| {
+pub(crate) async fn tasks(handle: NodeHandle) -> JsonResult<TaskList> {
+    read(&handle, |node, store, reader| {
         let by_task = node
             .evidence(store, reader)?
             .by_task(store, reader.now_ms, fold)?;
@@ -142,13 +85,15 @@ pub(crate) async fn task_list(handle: &NodeHandle) -> Result<TaskList, Failure> 
         tasks.sort_by_key(|task| Reverse((task.leaderboards, task.releases)));
         let more = tasks.len() > LISTED_MAX;
         tasks.truncate(LISTED_MAX);
-        Ok(TaskList { tasks, more })
+        Ok(Json(TaskList { tasks, more }))
     })
     .await
 }
 
-pub(crate) async fn task_overview(handle: &NodeHandle, task: String) -> Result<TaskOverview, Failure> {
-    read(handle, move |node, store, reader| {
+/// Returns a task's trusted leaderboards and open challenges.
+#[utoipa::path(get, path = "/tasks/{task}", responses((status = OK, body = TaskOverview), Failure))]
+pub(crate) async fn task(handle: NodeHandle, Path(task): Path<String>) -> JsonResult<TaskOverview> {
+    read(&handle, move |node, store, reader| {
         let (task, evidence) = (fold(task.trim()), node.evidence(store, reader)?);
         let found = evidence.by_task(store, reader.now_ms, fold)?.remove(&task);
         let releases = node.task_counts(store)?.remove(&task);
@@ -162,23 +107,25 @@ pub(crate) async fn task_overview(handle: &NodeHandle, task: String) -> Result<T
         for id in found.leaderboards.iter().take(SHOWN_MAX) {
             leaderboards.extend(evidence.leaderboard(&mut directory, id)?);
         }
-        Ok(TaskOverview {
+        Ok(Json(TaskOverview {
             task,
             releases: releases.unwrap_or(0),
             leaderboards,
             untrusted: evidence.untrusted(&mut directory, &found.untrusted)?,
             open_challenges: open_challenges(store, reader, &found.open_challenges)?,
             more: found.leaderboards.len().max(found.open_challenges.len()) > SHOWN_MAX,
-        })
+        }))
     })
     .await
 }
 
-pub(crate) async fn publisher_overview(
-    handle: &NodeHandle,
-    reference: String,
-) -> Result<PublisherOverview, Failure> {
-    read(handle, move |node, store, reader| {
+/// Returns a publisher, by name, fingerprint or key, with its models and namesakes.
+#[utoipa::path(get, path = "/publishers/{reference}", responses((status = OK, body = PublisherOverview), Failure))]
+pub(crate) async fn publisher(
+    handle: NodeHandle,
+    Path(reference): Path<String>,
+) -> JsonResult<PublisherOverview> {
+    read(&handle, move |node, store, reader| {
         let mut directory = Directory::new(store, reader);
         let publisher = directory.publisher(&identity::resolve(store, &reference)?)?;
         if publisher.first_seen_ms.is_none() && publisher.name.is_none() {
@@ -193,14 +140,45 @@ pub(crate) async fn publisher_overview(
         releases.sort_by_key(|view| (view.withdrawn.is_some(), Reverse(view.created_at_ms)));
         releases.truncate(LISTED_MAX);
         let profile = identity::profile(store, &publisher.identity)?;
-        Ok(PublisherOverview {
+        Ok(Json(PublisherOverview {
             about: profile.map(|profile| profile.about).unwrap_or_default(),
             namesakes: directory.namesakes(&publisher)?,
             models: models::rows(node, store, &releases)?,
             model_count: names.len(),
             release_count,
             publisher,
-        })
+        }))
+    })
+    .await
+}
+
+/// Describes identities by their keys: fingerprint, trust, endorsements, and when this node first saw them.
+#[utoipa::path(post, path = "/publisher-lookups", responses((status = OK, body = Publishers), Failure))]
+pub(crate) async fn lookup(
+    handle: NodeHandle,
+    Json(IdentityLookup { identities }): Json<IdentityLookup>,
+) -> JsonResult<Publishers> {
+    if identities.len() > LOOKUP_MAX {
+        let count = identities.len();
+        return Err(Failure::invalid(format!(
+            "too many identities: found {count}, the limit is {LOOKUP_MAX}"
+        )));
+    }
+    let publishers = publishers(&handle, identities).await?;
+    Ok(Json(Publishers { publishers }))
+}
+
+/// Reads from the store as this node's reader.
+async fn read<T: Send + 'static>(
+    handle: &NodeHandle,
+    view: impl FnOnce(&NodeHandle, &dyn Read, &Reader) -> Result<T, Failure> + Send + 'static,
+) -> Result<T, Failure> {
+    super::read_with(handle, move |node, store| view(node, store, &node.reader()?)).await
+}
+
+pub(crate) async fn publishers(handle: &NodeHandle, keys: Vec<PublicKey>) -> Result<Vec<Publisher>, Failure> {
+    read(handle, move |_, store, reader| {
+        Ok(Directory::new(store, reader).publishers(&keys)?)
     })
     .await
 }
@@ -226,14 +204,11 @@ fn open_challenges(
 }
 
 /// Adds to an ambiguous reference what distinguishes the identities to choose from. Blocks.
-pub(crate) fn explain_choice(handle: &NodeHandle, store: &dyn Read, mut failure: Failure) -> Failure {
-    let Some(reader) = (!failure.identities.is_empty())
-        .then(|| handle.reader().ok())
-        .flatten()
-    else {
+pub(crate) fn explain_choice(handle: &NodeHandle, mut failure: Failure) -> Failure {
+    let Some(Ok(reader)) = (!failure.identities.is_empty()).then(|| handle.reader()) else {
         return failure;
     };
-    let mut choices = Directory::new(store, &reader)
+    let mut choices = Directory::new(&handle.store, &reader)
         .publishers(&failure.identities)
         .unwrap_or_default();
     choices.sort_by_key(Publisher::standing);

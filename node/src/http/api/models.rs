@@ -7,7 +7,7 @@ use fieldmark_api::releases::{ArtifactRow, ReleaseDetail, ReleaseRow, TensorRow,
 use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_ledger::names;
 use fieldmark_ledger::store::Overlay;
-use fieldmark_node_core::io::Reply;
+use fieldmark_node_core::io::{Command, Reply};
 use fieldmark_node_core::series::campaigns;
 use fieldmark_node_core::views::marketplace::texts;
 use fieldmark_protocol::RecordId;
@@ -16,7 +16,7 @@ use fieldmark_protocol::machine::{Batch, Read};
 use fieldmark_protocol::manifest::{MANIFEST_BYTES_MAX, MANIFEST_FILE};
 use fieldmark_protocol::release::Artifact;
 
-use super::extract::{Json, Path, Query};
+use super::extract::{Json, JsonResult, Path, Query};
 use crate::services::cards::{self, Audience};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
@@ -33,22 +33,20 @@ pub(crate) async fn show(
     handle: NodeHandle,
     Path(reference): Path<String>,
     Query(which): Query<WhichRelease>,
-) -> Result<Json<ReleaseDetail>, Failure> {
-    let node = handle.clone();
-    super::read(&handle, move |store| {
+) -> JsonResult<ReleaseDetail> {
+    super::read_with(&handle, move |node, store| {
         let view = find(store, &reference, &which)?;
-        Ok(Json(detail(&node, store, &view, Audience::Owner)?))
+        Ok(Json(detail(node, store, &view, Audience::Owner)?))
     })
     .await
 }
 
 /// The release that a reference means here, or the newest of its model.
 pub(crate) fn find(store: &dyn Read, reference: &str, which: &WhichRelease) -> Result<ReleaseView, Failure> {
-    let id = match which.newest {
-        true => catalogue::newest(store, reference)?,
-        false => catalogue::resolve(store, reference)?,
-    };
-    known(store, &id)
+    match which.newest {
+        true => known(store, &catalogue::newest(store, reference)?),
+        false => named(store, reference),
+    }
 }
 
 /// The release that a reference means to a visitor of the public pages. It must not depend on what this node holds.
@@ -68,13 +66,18 @@ pub(crate) fn known(store: &dyn Read, id: &RecordId) -> Result<ReleaseView, Fail
 }
 
 /// The release that a reference names.
+pub(crate) fn named(store: &dyn Read, reference: &str) -> Result<ReleaseView, Failure> {
+    known(store, &catalogue::resolve(store, reference)?)
+}
+
+/// The id of the release that a reference names.
 pub(crate) async fn resolve(handle: &NodeHandle, reference: String) -> Result<RecordId, Failure> {
     super::read(handle, move |store| Ok(catalogue::resolve(store, &reference)?)).await
 }
 
-/// The first record of a reply.
-pub(crate) fn recorded(reply: Reply) -> Result<RecordId, Failure> {
-    match reply {
+/// Runs a command that signs records, and returns the first.
+pub(crate) async fn sign(handle: &NodeHandle, command: impl Into<Command>) -> Result<RecordId, Failure> {
+    match Box::pin(handle.command(command)).await? {
         Reply::Recorded(ids) => ids.first().copied().ok_or_else(unexpected),
         _ => Err(unexpected()),
     }

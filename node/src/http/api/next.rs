@@ -3,10 +3,9 @@
 use fieldmark_api::challenges::{NextWindow, RegisteredWindow};
 use fieldmark_node_core::io::SeriesCommand;
 use fieldmark_node_core::series::scheduler;
-use fieldmark_node_core::specs::challenges::Next;
 
 use super::challenges::{self, now_ms};
-use super::extract::{Json, Path};
+use super::extract::{Json, JsonResult, Path};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 
@@ -18,25 +17,14 @@ pub(crate) async fn next(
     handle: NodeHandle,
     Path(reference): Path<String>,
     Json(ask): Json<NextWindow>,
-) -> Result<Json<RegisteredWindow>, Failure> {
+) -> JsonResult<RegisteredWindow> {
     let operator = handle.home.identity.public();
     let public_rows = ask.public_rows.clone();
-    let Next {
-        mut task,
-        challenge,
-        left,
-        submitted,
-        waiting,
-    } = super::read(&handle, move |store| {
-        Ok(scheduler::next_window(
-            store,
-            &reference,
-            &operator,
-            &ask,
-            now_ms(),
-        )?)
+    let next = super::read(&handle, move |store| {
+        scheduler::next_window(store, &reference, &operator, &ask, now_ms()).map_err(Failure::from)
     })
     .await?;
+    let (mut task, challenge) = (next.task, next.challenge);
     crate::private_eval::check_outputs(&handle, &task).map_err(|error| {
         Failure::invalid(format!(
             "{}; leave it out of the window, or refuse its submission",
@@ -44,26 +32,23 @@ pub(crate) async fn next(
         ))
     })?;
     Box::pin(crate::private_eval::place_edges(&handle, &mut task, public_rows)).await?;
-    let previous = challenge.previous;
-    let reply = handle
-        .command(SeriesCommand::CreateChallenge {
-            task: task.clone(),
-            challenge: challenge.clone(),
-        })
-        .await?;
-    let id = super::models::recorded(reply)?;
+    let command = SeriesCommand::CreateChallenge {
+        task: task.clone(),
+        challenge: challenge.clone(),
+    };
+    let id = super::models::sign(&handle, command).await?;
     let found = super::read(&handle, move |store| challenges::find(store, &id.to_string())).await?;
     Ok(Json(RegisteredWindow {
         challenge: id,
         task: found.task.id,
-        previous: previous.ok_or_else(super::models::unexpected)?,
+        previous: challenge.previous.ok_or_else(super::models::unexpected)?,
         name: challenge.name,
         window: task.window,
         opens_at_ms: task.opens_at_ms,
         closes_at_ms: task.closes_at_ms,
         models: task.statistics.models(),
-        left,
-        submitted,
-        waiting,
+        left: next.left,
+        submitted: next.submitted,
+        waiting: next.waiting,
     }))
 }

@@ -8,13 +8,13 @@ use fieldmark_api::node::{Event as Happened, Status, Stopping};
 use futures::stream::{self, Stream};
 use tokio::sync::broadcast::error::RecvError;
 
-use super::extract::Json;
+use super::extract::{Json, JsonResult};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 
 /// Returns the node's status.
 #[utoipa::path(get, path = "/status", responses((status = OK, body = Status), Failure))]
-pub(crate) async fn status(handle: NodeHandle) -> Result<Json<Status>, Failure> {
+pub(crate) async fn status(handle: NodeHandle) -> JsonResult<Status> {
     let status = super::blocking(move || Ok(handle.status())).await?;
     let starting = || {
         Failure::new(

@@ -20,7 +20,7 @@ use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{PublicKey, RecordId};
 
 use super::challenges::find_to_join;
-use super::extract::{Json, Path, Query};
+use super::extract::{Json, JsonResult, Path, Query};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 
@@ -32,7 +32,7 @@ pub(crate) async fn preview(
     handle: NodeHandle,
     Path(reference): Path<String>,
     Query(PreviewWith { dataset, mode }): Query<PreviewWith>,
-) -> Result<Json<JoinPreview>, Failure> {
+) -> JsonResult<JoinPreview> {
     let found = super::read(&handle, move |store| find_to_join(store, &reference)).await?;
     contributor::describes(&found.challenge, &found.task)?;
     let key_error = super::committee::await_certificates(&handle, &found.task.task).await?;
@@ -48,10 +48,9 @@ pub(crate) async fn preview(
     };
     // It voids the guarantee that the preview describes, so no other refusal may hide it.
     preview.refusal = key_error.map(CommandError::from).or(preview.refusal);
-    let node = handle.clone();
-    super::read(&handle, move |_| {
+    super::read_with(&handle, move |node, _| {
         let task = &found.task.task;
-        let data = super::joining::file_of(&node, task, &dataset)?;
+        let data = super::joining::file_of(node, task, &dataset)?;
         Ok(Json(JoinPreview {
             challenge: found.challenge.id,
             name: found.challenge.challenge.name.clone(),
@@ -61,12 +60,12 @@ pub(crate) async fn preview(
             organisation: preview.organisation,
             warnings: data.map_or_else(Vec::new, |data| {
                 [
-                    crate::private_eval::warnings(&node, task, &data),
-                    crate::private_eval::input_warnings(&node, task, &data),
+                    crate::private_eval::warnings(node, task, &data),
+                    crate::private_eval::input_warnings(node, task, &data),
                 ]
                 .concat()
             }),
-            ..terms(&node, found.task.id, task, mode)?
+            ..terms(node, found.task.id, task, mode)?
         }))
     })
     .await
@@ -80,13 +79,12 @@ pub(crate) async fn campaign(
     handle: NodeHandle,
     Path(reference): Path<String>,
     Query(PreviewWith { dataset, mode }): Query<PreviewWith>,
-) -> Result<Json<JoinPreview>, Failure> {
+) -> JsonResult<JoinPreview> {
     let view = super::read(&handle, move |store| super::campaigns::find(store, &reference)).await?;
     if let Some(error) = super::committee::await_certificates(&handle, &view.campaign.round).await? {
         return Err(CommandError::from(error).into());
     }
-    let node = handle.clone();
-    super::read(&handle, move |store| {
+    super::read_with(&handle, move |node, store| {
         let (campaign, round) = (&view.campaign, &view.campaign.round);
         let rho = campaigns::Cost::of(campaign).map_err(|e| invalid(&e))?.total();
         let (costs, organisation) = contributor::prices(store, (view.id, round), &dataset, rho)?.unzip();
@@ -95,7 +93,7 @@ pub(crate) async fn campaign(
             reveals: reveals(round, campaigns::epsilon(campaign, rho))?,
             costs,
             organisation: organisation.flatten(),
-            ..terms(&node, view.id, round, mode)?
+            ..terms(node, view.id, round, mode)?
         }))
     })
     .await

@@ -4,7 +4,7 @@ use fieldmark_api::challenges::ShownReceipt;
 use fieldmark_node_core::series::contributor;
 
 use super::challenges::find;
-use super::extract::{Json, Path};
+use super::extract::{Json, JsonResult, Path};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 
@@ -12,10 +12,7 @@ use crate::services::handle::NodeHandle;
 #[utoipa::path(
     get, path = "/challenges/{reference}/receipt", responses((status = OK, body = ShownReceipt), Failure)
 )]
-pub(crate) async fn receipt(
-    handle: NodeHandle,
-    Path(reference): Path<String>,
-) -> Result<Json<ShownReceipt>, Failure> {
+pub(crate) async fn receipt(handle: NodeHandle, Path(reference): Path<String>) -> JsonResult<ShownReceipt> {
     super::read(&handle, move |store| {
         let found = find(store, &reference)?;
         let own = contributor::contributions(store)?;

@@ -13,7 +13,7 @@ use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::Read;
 use fieldmark_results::{CommandError, MetricOptions};
 
-use super::extract::{Json, Query};
+use super::extract::{Json, JsonResult, Query};
 use crate::inference::drift;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
@@ -35,27 +35,18 @@ struct Counted {
 #[utoipa::path(get, path = "/served/report", params(AskTraffic), responses((status = OK, body = TrafficReport), Failure))]
 pub(crate) async fn traffic_report(
     handle: NodeHandle,
-    Query(AskTraffic {
-        model: wanted,
-        metric,
-        positive,
-        threshold,
-        curves,
-    }): Query<AskTraffic>,
-) -> Result<Json<TrafficReport>, Failure> {
+    Query(ask): Query<AskTraffic>,
+) -> JsonResult<TrafficReport> {
     let options = MetricOptions {
-        metric,
-        positive,
-        threshold,
+        metric: ask.metric,
+        positive: ask.positive,
+        threshold: ask.threshold,
     };
     fieldmark_eval::ranking_metric(&options)?;
     traffic::catch_up(&handle).await?;
-    let (runners, keeping) = (
-        std::sync::Arc::clone(&handle.runners),
-        handle.home.config.serving.keeping(),
-    );
-    super::read(&handle, move |store| {
-        let counted = count(store, wanted.as_deref())?;
+    super::read_with(&handle, move |node, store| {
+        let (runners, keeping) = (&node.runners, node.home.config.serving.keeping());
+        let counted = count(store, ask.model.as_deref())?;
         let mut plans = Vec::new();
         let (mut tallies, mut models) = (Vec::new(), Vec::new());
         for (release, of_model) in counted.into_iter().filter(|(_, model)| model.is_wanted) {
@@ -79,7 +70,7 @@ pub(crate) async fn traffic_report(
                 calibration,
             });
         }
-        add_metrics(store, &mut models, plans, curves == Some(true))?;
+        add_metrics(store, &mut models, plans, ask.curves == Some(true))?;
         models.sort_by(|one, other| one.name.cmp(&other.name));
         Ok(Json(TrafficReport {
             served: Served {

@@ -22,7 +22,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::datasets;
-use super::extract::{Json, Path};
+use super::extract::{Json, JsonResult, Path};
 use crate::private_eval;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
@@ -32,7 +32,7 @@ const EVENTS_MAX: usize = 256;
 
 /// Runs a release on one request.
 #[utoipa::path(post, path = "/infer", responses((status = OK, body = Inferred), Failure))]
-pub(crate) async fn infer(handle: NodeHandle, Json(infer): Json<Infer>) -> Result<Json<Inferred>, Failure> {
+pub(crate) async fn infer(handle: NodeHandle, Json(infer): Json<Infer>) -> JsonResult<Inferred> {
     let asked = Asked::read(&handle, infer).await?;
     Ok(Json(asked.answer(&handle, None).await?))
 }
@@ -154,10 +154,7 @@ impl Asked {
 
 /// Returns the progress of a running evaluation.
 #[utoipa::path(get, path = "/evaluations/{name}", responses((status = OK, body = Progress), Failure))]
-pub(crate) async fn progress(
-    handle: NodeHandle,
-    Path(name): Path<String>,
-) -> Result<Json<Progress>, Failure> {
+pub(crate) async fn progress(handle: NodeHandle, Path(name): Path<String>) -> JsonResult<Progress> {
     let found = handle.evaluations.progress(&name);
     found
         .map(Json)
@@ -166,20 +163,8 @@ pub(crate) async fn progress(
 
 /// Compares releases on a private dataset. No data leaves the machine, and no privacy budget is spent.
 #[utoipa::path(post, path = "/evaluate", responses((status = OK, body = Evaluated), Failure))]
-pub(crate) async fn evaluate(
-    handle: NodeHandle,
-    Json(evaluate): Json<Evaluate>,
-) -> Result<Json<Evaluated>, Failure> {
-    let Evaluate {
-        releases,
-        dataset,
-        path,
-        reading,
-        name,
-        metric,
-        positive,
-        threshold,
-    } = evaluate;
+pub(crate) async fn evaluate(handle: NodeHandle, Json(evaluate): Json<Evaluate>) -> JsonResult<Evaluated> {
+    let (releases, dataset) = (evaluate.releases, evaluate.dataset);
     if releases.is_empty() || releases.len() > RELEASES_MAX {
         let found = releases.len();
         return Err(Failure::invalid(format!(
@@ -191,7 +176,7 @@ pub(crate) async fn evaluate(
         Ok(releases.iter().map(id).collect::<Result<Vec<RecordId>, _>>()?)
     })
     .await?;
-    let file = file(&handle, &dataset, path, reading).await?;
+    let file = file(&handle, &dataset, evaluate.path, evaluate.reading).await?;
     let mut entrants = Vec::with_capacity(ids.len());
     for id in ids {
         entrants.push(Entrant {
@@ -202,13 +187,13 @@ pub(crate) async fn evaluate(
             digest: None,
         });
     }
-    let watched = handle.evaluations.begin(name, file.summary().records);
+    let watched = handle.evaluations.begin(evaluate.name, file.summary().records);
     let run = Run {
         secret: handle.home.dataset_secret,
         metrics: fieldmark_results::MetricOptions {
-            metric,
-            positive,
-            threshold,
+            metric: evaluate.metric,
+            positive: evaluate.positive,
+            threshold: evaluate.threshold,
         },
         ..Run::default()
     };

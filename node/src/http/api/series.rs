@@ -6,14 +6,14 @@ use fieldmark_node_core::io::{Reply, SeriesCommand};
 use fieldmark_node_core::series::consent;
 use fieldmark_protocol::RecordId;
 
-use super::extract::Json;
+use super::extract::{Json, JsonResult};
 use super::models::unexpected;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 
 /// Lists the challenges, feedback series and campaigns that this node has agreed to report to.
 #[utoipa::path(get, path = "/consents", responses((status = OK, body = Consents), Failure))]
-pub(super) async fn consents(handle: NodeHandle) -> Result<Json<Consents>, Failure> {
+pub(super) async fn consents(handle: NodeHandle) -> JsonResult<Consents> {
     let rows = super::read(&handle, |store| Ok(consent::list(store)?)).await?;
     Ok(Json(Consents { consents: rows }))
 }
@@ -42,6 +42,6 @@ pub(super) async fn stop(
 
 /// Applies `trust.toml` now, and returns the unsent reports that its latest change stopped.
 #[utoipa::path(post, path = "/trust/reload", responses((status = OK, body = Vec<StoppedReport>), Failure))]
-pub(crate) async fn reload_trust(handle: NodeHandle) -> Result<Json<Vec<StoppedReport>>, Failure> {
+pub(crate) async fn reload_trust(handle: NodeHandle) -> JsonResult<Vec<StoppedReport>> {
     Ok(Json(handle.refresh_trust().await?))
 }

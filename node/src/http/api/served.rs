@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use axum::http::HeaderValue;
-use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS};
+use axum::http::header::CACHE_CONTROL;
 use axum::response::{Html, IntoResponse, Response};
 use fieldmark_api::feedback::{
-    AskServed, EntersWindow, EraseRequests, ErasedRequests, FeedbackOutcome, ForgetServed, ForgottenServed,
-    GiveFeedback, GiveTruth, ReleaseTally, Served, ServedPrediction, Tally, Truth, WaitingPrediction,
+    AskServed, EraseRequests, ErasedRequests, FeedbackOutcome, ForgetServed, ForgottenServed, GiveFeedback,
+    GiveTruth, ReleaseTally, Served, ServedPrediction, Tally, Truth, WaitingPrediction,
 };
 use fieldmark_fl::drift::Calibration;
 use fieldmark_ledger::catalogue;
@@ -21,7 +20,7 @@ use fieldmark_spool::Keys;
 use fieldmark_tensors::{Datatype, Tensor, packed};
 use serde_json::{Value, json};
 
-use super::extract::{Json, Query};
+use super::extract::{Json, JsonResult, Query};
 use crate::home::now_ms;
 use crate::inference::drift;
 use crate::services::failure::Failure;
@@ -46,7 +45,7 @@ pub(crate) async fn keep(
         let request = |row| {
             let tensors = Recordable::row(inputs, row, rows);
             NewRequest {
-                input: input_of(&tensors, 0, 1),
+                input: input_of(&tensors),
                 exact: packed::encode(&tensors).unwrap_or_default(),
                 outlying: model.bin(&tensors),
             }
@@ -91,21 +90,16 @@ pub(crate) async fn keep(
 }
 
 /// The numbers or texts of one row, by input name.
-fn input_of(inputs: &[Tensor], row: usize, rows: usize) -> Value {
+fn input_of(inputs: &[Tensor]) -> Value {
     let of = |tensor: &Tensor| {
         let texts = tensor.text_elements();
-        if let Some(text) = texts.get(row).filter(|_| texts.len() == rows) {
+        if let Some(text) = texts.first().filter(|_| texts.len() == 1) {
             let text = String::from_utf8_lossy(text).into_owned();
             return Some((tensor.name.clone(), json!(text)));
         }
         let values = tensor.numbers();
-        let width = values.len().checked_div(rows).filter(|width| *width > 0)?;
-        let part = values.chunks_exact(width).nth(row)?;
-        let part: Vec<Value> = part
-            .iter()
-            .map(|value| shortest(tensor.datatype, *value))
-            .collect();
-        Some((tensor.name.clone(), json!(part)))
+        let values = Vec::from_iter(values.iter().map(|value| shortest(tensor.datatype, *value)));
+        (!values.is_empty()).then(|| (tensor.name.clone(), json!(values)))
     };
     Value::Object(inputs.iter().filter_map(of).collect())
 }
@@ -126,22 +120,16 @@ fn shortest(datatype: Datatype, value: f64) -> Value {
 pub(crate) async fn feedback(
     handle: NodeHandle,
     Json(feedback): Json<GiveTruth>,
-) -> Result<Json<ServedPrediction>, Failure> {
+) -> JsonResult<ServedPrediction> {
     let request_id = feedback.request_id;
-    let label = match (feedback.right, feedback.truth.is_empty()) {
-        (None, false) => {
-            super::read(&handle, move |store| spelled(store, &request_id, feedback.truth)).await?
-        }
-        (Some(right), true) => super::read(&handle, move |store| judged(store, &request_id, right))
-            .await?
-            .as_str()
-            .into(),
-        _ => {
-            return Err(Failure::invalid(
-                "provide either the label or whether the response was correct",
-            ));
-        }
+    let label = move |store: &dyn Read| match (feedback.right, feedback.truth.is_empty()) {
+        (None, false) => spelled(store, &request_id, feedback.truth),
+        (Some(right), true) => Ok(judged(store, &request_id, right)?.as_str().into()),
+        _ => Err(Failure::invalid(
+            "provide either the label or whether the response was correct",
+        )),
     };
+    let label = super::read(&handle, label).await?;
     let command = Command::Served(ServedCommand::Label(request_id, label, feedback.local));
     let labelled = handle.command(command).await?.value();
     Ok(Json(shown(labelled.ok_or_else(super::models::unexpected)?)))
@@ -162,7 +150,7 @@ fn spelled(store: &dyn Read, id: &ServedId, label: String) -> Result<served::lab
 pub(crate) async fn labels(
     handle: NodeHandle,
     Json(GiveFeedback { items }): Json<GiveFeedback>,
-) -> Result<Json<FeedbackOutcome>, Failure> {
+) -> JsonResult<FeedbackOutcome> {
     Ok(Json(traffic::give(&handle, items).await?))
 }
 
@@ -171,7 +159,7 @@ pub(crate) async fn labels(
 pub(crate) async fn erase(
     handle: NodeHandle,
     Json(EraseRequests { ids }): Json<EraseRequests>,
-) -> Result<Json<ErasedRequests>, Failure> {
+) -> JsonResult<ErasedRequests> {
     Ok(Json(traffic::erase(&handle, ids).await?))
 }
 
@@ -202,12 +190,7 @@ fn shown(kept: Prediction) -> ServedPrediction {
         outlying: kept.outlying,
         rate: kept.rate.ppm(),
         counted: kept.counted,
-        enters: kept.enters.map(|entry| EntersWindow {
-            dataset: entry.dataset,
-            window: entry.window,
-            closes_at_ms: entry.closes_at_ms,
-            too_large: entry.too_large,
-        }),
+        enters: kept.enters,
         truth: kept.truth.map(|truth| Truth {
             label: truth.label,
             at_ms: truth.at_ms,
@@ -225,7 +208,7 @@ fn shown(kept: Prediction) -> ServedPrediction {
 
 /// Lists unlabelled predictions, and the number of labelled predictions per release.
 #[utoipa::path(get, path = "/served", params(AskServed), responses((status = OK, body = Served), Failure))]
-pub(crate) async fn list(handle: NodeHandle, Query(ask): Query<AskServed>) -> Result<Json<Served>, Failure> {
+pub(crate) async fn list(handle: NodeHandle, Query(ask): Query<AskServed>) -> JsonResult<Served> {
     let limit = ask.limit.unwrap_or(LIMIT).min(LIMIT_MAX);
     let runners = std::sync::Arc::clone(&handle.runners);
     traffic::catch_up(&handle).await?;
@@ -291,7 +274,7 @@ pub(crate) fn shown_input(store: &dyn Read, kept: &Prediction) -> Result<Option<
         let bytes = tensors.iter().map(|tensor| tensor.elements.bytes());
         bytes.sum::<usize>() <= INPUT_BYTES_MAX
     });
-    let shown = small.map(|tensors| input_of(&tensors, 0, 1));
+    let shown = small.map(|tensors| input_of(&tensors));
     Ok(shown.filter(|shown| shown.to_string().len() <= INPUT_BYTES_MAX))
 }
 
@@ -309,20 +292,13 @@ fn about(store: &dyn Read, release: &RecordId) -> Result<(String, Vec<String>), 
 pub(crate) async fn forget(
     handle: NodeHandle,
     Json(ForgetServed { before_ms }): Json<ForgetServed>,
-) -> Result<Json<ForgottenServed>, Failure> {
+) -> JsonResult<ForgottenServed> {
     let forgotten = traffic::prune(&handle, before_ms).await?;
     Ok(Json(ForgottenServed { forgotten }))
 }
 
 /// `GET /label`: the page, without any data.
 pub(crate) async fn page() -> Response {
-    let mut response = Html(pages::label().into_string()).into_response();
-    let headers = response.headers_mut();
-    if let Ok(policy) = HeaderValue::from_str(&pages::label_content_security_policy()) {
-        headers.insert(CONTENT_SECURITY_POLICY, policy);
-    }
-    headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-    headers.insert(REFERRER_POLICY, HeaderValue::from_static("no-referrer"));
-    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    response
+    let page = ([(CACHE_CONTROL, "no-store")], Html(pages::label().into_string()));
+    super::pages::secured(page.into_response(), &pages::label_content_security_policy())
 }

@@ -8,11 +8,11 @@ use fieldmark_ledger::series::{self, Window};
 use fieldmark_ledger::{catalogue, tasks};
 use fieldmark_node_core::views::board;
 use fieldmark_node_core::views::marketplace::{Directory, Reader};
-use fieldmark_pages::{Author, FeedPage, Paths, Site};
+use fieldmark_pages::{Paths, Site};
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::{PublicKey, RecordId};
 
-use super::extract::{Json, Query};
+use super::extract::{Json, JsonResult, Path, Query};
 use super::{boards, challenges, marketplace, pages, subscriptions};
 use crate::http::export;
 use crate::services::failure::Failure;
@@ -28,9 +28,9 @@ const RESERVED: [&str; 3] = ["index.html", "models", "publishers"];
 pub(crate) async fn files(
     handle: NodeHandle,
     Query(selection): Query<SiteSelection>,
-) -> Result<Json<SiteLayout>, Failure> {
-    let (node, trust) = (handle.clone(), handle.trust()?);
-    super::read(&handle, move |store| {
+) -> JsonResult<SiteLayout> {
+    let trust = handle.trust()?;
+    super::read_with(&handle, move |node, store| {
         let records = node.status().map_or(0, |status| status.records);
         let reader = Reader {
             trust,
@@ -108,11 +108,17 @@ impl Layout {
         });
     }
 
-    fn add_window(&mut self, directory: &str, id: &RecordId) {
-        for name in ["board.json", "board.csv"] {
-            self.add(format!("{directory}/{name}"), format!("/challenges/{id}/{name}"));
+    /// Adds files that have the same name below `directory` and below `source`.
+    fn add_files(&mut self, directory: &str, source: &str, names: &[&str]) {
+        for name in names {
+            self.add(format!("{directory}/{name}"), format!("{source}/{name}"));
         }
-        self.add(format!("{directory}/index.html"), format!("/challenges/{id}"));
+    }
+
+    fn add_window(&mut self, directory: &str, id: &RecordId) {
+        let source = format!("/challenges/{id}");
+        self.add_files(directory, &source, &["board.json", "board.csv"]);
+        self.add(format!("{directory}/index.html"), source);
     }
 
     /// The latest result at the top of the series' directory, and the newest windows beneath it.
@@ -147,21 +153,15 @@ impl Layout {
                 source: proof(head),
                 aliases: newest().map(|(window, _)| proof(window.challenge.id)).collect(),
             });
-            self.add(
-                format!("{directory}/table.md"),
-                format!("/challenges/{head}/table.md"),
-            );
-            self.add(
-                format!("{directory}/badge.svg"),
-                format!("/challenges/{head}/badge.svg"),
-            );
+            let source = format!("/challenges/{head}");
+            self.add_files(&directory, &source, &["table.md", "badge.svg"]);
             for row in &board.models {
                 let path =
                     self.paths
                         .assign(&format!("{directory}/badges/"), &row.name, &row.release.short());
                 self.add(
                     format!("{path}.svg"),
-                    format!("/challenges/{head}/{}/badge.svg", row.release),
+                    format!("{source}/{}/badge.svg", row.release),
                 );
             }
         }
@@ -189,10 +189,7 @@ impl Layout {
             let name = format!("{}-{}", view.release.name, view.release.version);
             let prefix = format!("models/{}/", view.author.fingerprint());
             let directory = self.paths.assign(&prefix, &name, &id.short());
-            self.add(
-                format!("{directory}/feed.atom"),
-                format!("/models/{id}/feed.atom"),
-            );
+            self.add_files(&directory, &format!("/models/{id}"), &["feed.atom"]);
             self.add(format!("{directory}/index.html"), format!("/models/{id}"));
             self.identities.insert(view.author);
         }
@@ -236,9 +233,12 @@ pub(crate) async fn file(
             let page = Box::pin(pages::model_page(&handle, id.to_owned())).await?;
             fieldmark_pages::model(Site::STATIC, &page).into_string()
         }
-        ["", "models", id, "feed.atom"] => feed(&handle, id.to_owned()).await?,
+        ["", "models", id, "feed.atom"] => {
+            let (view, items) = subscriptions::of_model(&handle, id.to_owned()).await?;
+            subscriptions::atom(view, &items, None)
+        }
         ["", "publishers", id] => {
-            let overview = marketplace::publisher_overview(&handle, id.to_owned()).await?;
+            let Json(overview) = marketplace::publisher(handle.clone(), Path(id.to_owned())).await?;
             fieldmark_pages::publisher(Site::STATIC, &overview).into_string()
         }
         _ => return Err(unknown(&source)),
@@ -253,10 +253,10 @@ fn unknown(source: &str) -> Failure {
 }
 
 async fn index(handle: &NodeHandle, heads: String) -> Result<String, Failure> {
-    let (node, trust) = (handle.clone(), handle.trust()?);
-    super::read(handle, move |store| {
+    let trust = handle.trust()?;
+    super::read_with(handle, move |node, store| {
         let found = heads.split(',').map(|id| challenges::find(store, id));
-        let page = pages::challenges_page(&node, store, &found.collect::<Result<Vec<_>, _>>()?, &trust)?;
+        let page = pages::challenges_page(node, store, &found.collect::<Result<Vec<_>, _>>()?, &trust)?;
         Ok(fieldmark_pages::challenges(Site::STATIC, &page).into_string())
     })
     .await
@@ -293,19 +293,4 @@ async fn board_file(
         Ok(text.into_bytes())
     })
     .await
-}
-
-async fn feed(handle: &NodeHandle, id: String) -> Result<String, Failure> {
-    let (view, items) = subscriptions::of_model(handle, id).await?;
-    Ok(fieldmark_pages::feed(&FeedPage {
-        owner: Author {
-            identity: view.author,
-            name: view.author_name,
-        },
-        model: view.release.name,
-        release: view.id,
-        published_at_ms: view.created_at_ms,
-        base: None,
-        items: &items,
-    }))
 }

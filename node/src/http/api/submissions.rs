@@ -8,7 +8,7 @@ use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::Read;
 
 use super::challenges::find;
-use super::extract::{Json, Path};
+use super::extract::{Json, JsonResult, Path};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 
@@ -16,10 +16,7 @@ use crate::services::handle::NodeHandle;
 #[utoipa::path(
     get, path = "/challenges/{reference}/submissions", responses((status = OK, body = Submissions), Failure)
 )]
-pub(crate) async fn list(
-    handle: NodeHandle,
-    Path(reference): Path<String>,
-) -> Result<Json<Submissions>, Failure> {
+pub(crate) async fn list(handle: NodeHandle, Path(reference): Path<String>) -> JsonResult<Submissions> {
     super::read(&handle, move |store| {
         Ok(Json(submissions::list(
             store,
@@ -37,7 +34,7 @@ pub(crate) async fn submit(
     handle: NodeHandle,
     Path(reference): Path<String>,
     Json(SubmitModel { model }): Json<SubmitModel>,
-) -> Result<Json<SubmissionRow>, Failure> {
+) -> JsonResult<SubmissionRow> {
     let (challenge, release) = super::read(&handle, move |store| {
         Ok((
             find(store, &reference)?.challenge.id,
@@ -58,22 +55,18 @@ pub(crate) async fn submit(
 pub(crate) async fn decide(
     handle: NodeHandle,
     Path(reference): Path<String>,
-    Json(DecideSubmission {
-        model,
-        accepted,
-        reason,
-    }): Json<DecideSubmission>,
-) -> Result<Json<SubmissionRow>, Failure> {
+    Json(decision): Json<DecideSubmission>,
+) -> JsonResult<SubmissionRow> {
     let (challenge, release) = super::read(&handle, move |store| {
         let challenge = find(store, &reference)?.challenge.id;
-        Ok((challenge, submitted_as(store, &challenge, &model)?))
+        Ok((challenge, submitted_as(store, &challenge, &decision.model)?))
     })
     .await?;
     let request = Request::Decide {
         challenge,
         release,
-        accepted,
-        reason,
+        accepted: decision.accepted,
+        reason: decision.reason,
     };
     handle.command(Command::Submission(request)).await?;
     row(&handle, challenge, release).await
@@ -104,11 +97,7 @@ fn submitted_as(store: &dyn Read, challenge: &RecordId, text: &str) -> Result<Re
     }
 }
 
-async fn row(
-    handle: &NodeHandle,
-    challenge: RecordId,
-    release: RecordId,
-) -> Result<Json<SubmissionRow>, Failure> {
+async fn row(handle: &NodeHandle, challenge: RecordId, release: RecordId) -> JsonResult<SubmissionRow> {
     let all = super::read(handle, move |store| Ok(submissions::list(store, &challenge)?)).await?;
     let row = all.submissions.into_iter().find(|row| row.release == release);
     row.map(Json).ok_or_else(|| {

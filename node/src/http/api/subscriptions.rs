@@ -18,7 +18,7 @@ use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::Read;
 use tokio::time::{Instant, timeout_at};
 
-use super::extract::{Json, Path, Query};
+use super::extract::{Json, JsonResult, Path, Query};
 use super::models::{resolve, unexpected};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
@@ -31,7 +31,7 @@ const DIGITS_MIN: usize = 6;
 
 /// Lists this node's subscriptions.
 #[utoipa::path(get, path = "/subscriptions", responses((status = OK, body = Subscriptions), Failure))]
-pub(crate) async fn list(handle: NodeHandle) -> Result<Json<Subscriptions>, Failure> {
+pub(crate) async fn list(handle: NodeHandle) -> JsonResult<Subscriptions> {
     let trust = handle.trust()?;
     super::read(&handle, move |store| {
         let mut rows = Vec::new();
@@ -49,10 +49,7 @@ pub(crate) async fn list(handle: NodeHandle) -> Result<Json<Subscriptions>, Fail
 
 /// Subscribes to a model.
 #[utoipa::path(post, path = "/subscriptions", responses((status = OK, body = Subscribed), Failure))]
-pub(crate) async fn create(
-    handle: NodeHandle,
-    Json(wish): Json<Subscribe>,
-) -> Result<Json<Subscribed>, Failure> {
+pub(crate) async fn create(handle: NodeHandle, Json(wish): Json<Subscribe>) -> JsonResult<Subscribed> {
     let channel = match wish.webhook {
         None => Channel::Reader,
         Some(url) => {
@@ -85,10 +82,7 @@ pub(crate) async fn create(
 #[utoipa::path(
     delete, path = "/subscriptions/{id}", responses((status = OK, body = EndedSubscription), Failure)
 )]
-pub(crate) async fn end(
-    handle: NodeHandle,
-    Path(id): Path<String>,
-) -> Result<Json<EndedSubscription>, Failure> {
+pub(crate) async fn end(handle: NodeHandle, Path(id): Path<String>) -> JsonResult<EndedSubscription> {
     let found = super::read(&handle, move |store| find(store, &id)).await?;
     let subscription = found.id;
     handle.command(NewsCommand::Unsubscribe { subscription }).await?;
@@ -103,7 +97,7 @@ pub(crate) async fn news_of(
     handle: NodeHandle,
     Path(id): Path<String>,
     Query(wait): Query<WaitForNews>,
-) -> Result<Json<PendingNews>, Failure> {
+) -> JsonResult<PendingNews> {
     // Before the first look, so that nothing falls between the two.
     let mut events = handle.subscribe();
     let until = Instant::now() + Duration::from_secs(wait.wait).min(WAIT_MAX);
@@ -150,7 +144,7 @@ pub(crate) async fn confirm(
     handle: NodeHandle,
     Path(id): Path<String>,
     Json(ConfirmNews { items }): Json<ConfirmNews>,
-) -> Result<Json<ConfirmedNews>, Failure> {
+) -> JsonResult<ConfirmedNews> {
     let subscription = super::read(&handle, move |store| find(store, &id)).await?.id;
     let count = items.len();
     handle
@@ -161,10 +155,7 @@ pub(crate) async fn confirm(
 
 /// Lists all news of a model, whether or not this node subscribes to it.
 #[utoipa::path(get, path = "/models/{reference}/news", responses((status = OK, body = ModelNews), Failure))]
-pub(crate) async fn all(
-    handle: NodeHandle,
-    Path(reference): Path<String>,
-) -> Result<Json<ModelNews>, Failure> {
+pub(crate) async fn all(handle: NodeHandle, Path(reference): Path<String>) -> JsonResult<ModelNews> {
     let id = resolve(&handle, reference).await?;
     let (_, items) = of_model(&handle, id.to_string()).await?;
     Ok(Json(ModelNews { news: items }))
@@ -179,21 +170,24 @@ pub(crate) async fn feed(handle: NodeHandle, Path(reference): Path<String>, head
     };
     items.drain(..items.len().saturating_sub(FEED_ITEMS_MAX));
     let host = headers.get(HOST).and_then(|host| host.to_str().ok());
-    let page = FeedPage {
+    let host = host.filter(|host| is_authority(host));
+    let feed = atom(view, &items, host.map(|host| format!("http://{host}")));
+    ([(CONTENT_TYPE, "application/atom+xml; charset=utf-8")], feed).into_response()
+}
+
+/// A model's news as an Atom feed, whose links start with `base`.
+pub(super) fn atom(view: catalogue::ReleaseView, items: &[News], base: Option<String>) -> String {
+    fieldmark_pages::feed(&FeedPage {
         owner: Author {
             identity: view.author,
-            name: view.author_name.clone(),
+            name: view.author_name,
         },
-        model: view.release.name.clone(),
+        model: view.release.name,
         release: view.id,
         published_at_ms: view.created_at_ms,
-        base: host
-            .filter(|host| is_authority(host))
-            .map(|host| format!("http://{host}")),
-        items: &items,
-    };
-    let kind = "application/atom+xml; charset=utf-8";
-    ([(CONTENT_TYPE, kind)], fieldmark_pages::feed(&page)).into_response()
+        base,
+        items,
+    })
 }
 
 /// Whether a `Host` header can stand in a link.

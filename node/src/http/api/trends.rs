@@ -76,10 +76,9 @@ async fn respond(
     trust: TrustPolicy,
     render: fn(&Trend) -> Result<Response, Failure>,
 ) -> Result<Response, Failure> {
-    let node = handle.clone();
-    super::read(&handle, move |store| {
+    super::read_with(&handle, move |node, store| {
         let id = tasks::resolve_challenge(store, &reference)?;
-        render(&trend_of(&node, store, &id, &trust)?)
+        render(&trend_of(node, store, &id, &trust)?)
     })
     .await
 }

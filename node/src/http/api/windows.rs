@@ -11,7 +11,7 @@ use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::{SKEW_MS, Task};
 
 use super::challenges::{self, now_ms};
-use super::extract::{Json, Path};
+use super::extract::{Json, JsonResult, Path};
 use crate::private_eval;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
@@ -25,7 +25,7 @@ pub(crate) async fn enrol(
     handle: NodeHandle,
     Path(reference): Path<String>,
     Json(asked): Json<EnrolRelease>,
-) -> Result<Json<EnrolledRelease>, Failure> {
+) -> JsonResult<EnrolledRelease> {
     handle.refresh_trust().await?;
     let trust = handle.home.trust_now()?;
     let (view, standing) = super::read(&handle, move |store| {
@@ -95,10 +95,7 @@ pub(crate) async fn enrol(
 
 /// Leaves a feedback series. A report that has not been sent is withdrawn. Returns the remaining series and their windows.
 #[utoipa::path(delete, path = "/challenges/{reference}/enrol", responses((status = OK, body = Windows), Failure))]
-pub(crate) async fn leave(
-    handle: NodeHandle,
-    Path(reference): Path<String>,
-) -> Result<Json<Windows>, Failure> {
+pub(crate) async fn leave(handle: NodeHandle, Path(reference): Path<String>) -> JsonResult<Windows> {
     let found = super::read(&handle, move |store| challenges::find(store, &reference)).await?;
     let stopped_reports = super::series::leave(&handle, found.task.id).await?;
     let Json(mut remaining) = list(handle).await?;
@@ -197,7 +194,7 @@ fn outlook(
 
 /// Lists the series that this node reports to, and what it contributed to each window, or why it did not.
 #[utoipa::path(get, path = "/windows", responses((status = OK, body = Windows), Failure))]
-pub(crate) async fn list(handle: NodeHandle) -> Result<Json<Windows>, Failure> {
+pub(crate) async fn list(handle: NodeHandle) -> JsonResult<Windows> {
     super::read(&handle, |store| {
         let mut windows = Vec::new();
         for view in tasks::tasks(store)? {

@@ -91,8 +91,8 @@ impl Fixture {
             parent,
             ..Release::example().with_name("m", version)
         };
-        let reply = self.node.command(RegistryCommand::Publish(release)).await;
-        crate::http::api::models::recorded(reply.unwrap()).unwrap()
+        let signed = crate::http::api::models::sign(&self.node, RegistryCommand::Publish(release));
+        signed.await.unwrap()
     }
 
     async fn publish(&self, version: &str, files: &[(&str, &[u8])]) -> RecordId {

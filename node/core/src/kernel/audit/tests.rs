@@ -219,11 +219,11 @@ fn each_change_to_trust_policy_and_budgets_is_logged_once() {
         Command::Audit(External { event, settings })
     };
     let limit = |epsilon| {
-        Command::Privacy(PrivacyCommand::LimitBudget {
+        Command::Privacy(PrivacyCommand::LimitBudget(fieldmark_api::budgets::LimitBudget {
             epsilon,
             delta: 1e-6,
             raise: true,
-        })
+        }))
     };
     for command in [
         external(AuditEvent::Trust { trust: trust.clone() }, None),

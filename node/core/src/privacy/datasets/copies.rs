@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use fieldmark_fl::budget::{CellSketch, DecodeError, Likeness, RecordSketch};
 use fieldmark_protocol::machine::{Batch, Column, Damage, Read, StoreError};
 
+use crate::kernel::context::Checked;
 use crate::kernel::output::CommandError;
 use crate::privacy::datasets::DatasetSketch;
 
@@ -64,7 +65,7 @@ pub(super) fn owner(
     asked: &str,
     sketch: &DatasetSketch,
     left: Option<&str>,
-) -> Result<Result<Owner, CommandError>, StoreError> {
+) -> Checked<Owner> {
     let all = compared(store, sketch, left)?;
     let is_known = store.get(Column::Budgets, asked.as_bytes())?.is_some();
     let owner = |source: &str, warnings| {

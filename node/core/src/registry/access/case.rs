@@ -307,11 +307,7 @@ impl Case {
 
 /// Owner ‖ model name ‖ `/` ‖ customer. A name contains no slash.
 pub(super) fn subject_key(subject: &Subject) -> Vec<u8> {
-    let Subject {
-        owner,
-        model,
-        customer,
-    } = subject;
+    let (owner, model, customer) = (&subject.owner, &subject.model, &subject.customer);
     [owner.as_bytes(), model.as_bytes(), b"/", customer.as_bytes()].concat()
 }
 

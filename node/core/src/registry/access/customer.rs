@@ -9,12 +9,11 @@ use fieldmark_api::marketplace::fingerprinted;
 use fieldmark_ledger::catalogue::Model;
 use fieldmark_ledger::identity;
 use fieldmark_protocol::PublicKey;
-use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_protocol::machine::Read;
 use fieldmark_results::Remedy;
 
 use super::{Case, Choice};
-use crate::kernel::context::refuse_with;
-use crate::kernel::output::CommandError;
+use crate::kernel::context::{Checked, refuse, refuse_with};
 
 /// Most identities that an error lists.
 const CANDIDATES_MAX: usize = 10;
@@ -22,13 +21,8 @@ const CANDIDATES_MAX: usize = 10;
 /// The customer of a model that a name, fingerprint or key means for a decision. The inner error lists the candidates.
 ///
 /// # Errors
-/// [`StoreError`] when the store fails or is damaged.
-pub fn customer(
-    store: &dyn Read,
-    model: &Model,
-    text: &str,
-    choice: Choice,
-) -> Result<Result<PublicKey, CommandError>, StoreError> {
+/// When the store fails or is damaged.
+pub fn customer(store: &dyn Read, model: &Model, text: &str, choice: Choice) -> Checked<PublicKey> {
     let cases = Case::of_model(store, &model.owner, &model.name)?;
     let customers: BTreeSet<PublicKey> = cases.iter().map(|case| case.subject.customer).collect();
     let mut known = customers.clone();
@@ -74,5 +68,5 @@ pub fn customer(
         "{problem}; ask the customer for the fingerprint of its identity, and use that in place of the name:{}",
         candidates.concat()
     );
-    Ok(Err(CommandError::new(code, message)))
+    refuse(code, message)
 }

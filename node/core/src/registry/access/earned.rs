@@ -14,7 +14,7 @@ use fieldmark_protocol::release::Access;
 use fieldmark_protocol::report::Receipt;
 use fieldmark_protocol::task::Task;
 
-use super::{Basis, Case, Claim, ReportProof, Request, Verdict};
+use super::{Basis, Case, Claim, ReportProof, Verdict};
 use crate::kernel::audit;
 use crate::kernel::context::Context;
 use crate::registry::participation;
@@ -25,11 +25,12 @@ const FIRST_GRANT_MS: u64 = 30 * 86_400_000;
 const RENEWAL_PERIODS: u64 = 2;
 
 /// On the publisher's node: decides an unanswered request of a case that is not [blocked](Case::is_blocked).
-pub(crate) fn decide(ctx: &Context<'_>, case: &Case, request: &Request) -> Result<Verdict, StoreError> {
-    verdict(&ctx.view, ctx.now, case, request.claim.as_ref())
-}
-
-fn verdict(store: &dyn Read, now_ms: u64, case: &Case, claim: Option<&Claim>) -> Result<Verdict, StoreError> {
+pub(super) fn verdict(
+    store: &dyn Read,
+    now_ms: u64,
+    case: &Case,
+    claim: Option<&Claim>,
+) -> Result<Verdict, StoreError> {
     let releases = super::releases(store, &case.subject)?;
     match claim {
         None => first_grant(store, now_ms, case, &releases),

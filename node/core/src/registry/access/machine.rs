@@ -159,7 +159,7 @@ impl Grants {
         for (_, request) in case.unanswered() {
             let verdict = match &request.claim {
                 _ if own_log::silence(ctx)?.is_some() => Verdict::Later,
-                _ if !case.is_blocked() => earned::decide(ctx, case, request)?,
+                _ if !case.is_blocked() => earned::verdict(&ctx.view, ctx.now, case, request.claim.as_ref())?,
                 None => Verdict::Manual,
                 Some(_) => Verdict::Deny("the publisher denied or revoked your access".to_owned()),
             };

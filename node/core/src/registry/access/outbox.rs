@@ -381,20 +381,15 @@ impl Outbox {
             _ => (None, RETRY_MS_MAX),
         };
         let (mut batch, mut has_failed) = (Batch::new(), false);
-        for Sent {
-            subject,
-            hash,
-            positions,
-        } in sent
-        {
+        for case in sent {
             if deferred
                 .as_ref()
-                .is_none_or(|deferred| deferred.range(positions).next().is_some())
+                .is_none_or(|deferred| deferred.range(case.positions).next().is_some())
             {
                 has_failed = true;
-                link.due.insert(subject);
-            } else if !has_confirmed(&ctx.view, &subject, &peer, &hash)? {
-                batch.put(Column::Meta, key(&subject, &peer), hash.to_vec());
+                link.due.insert(case.subject);
+            } else if !has_confirmed(&ctx.view, &case.subject, &peer, &case.hash)? {
+                batch.put(Column::Meta, key(&case.subject, &peer), case.hash.to_vec());
             }
         }
         ctx.persist(batch);

@@ -102,12 +102,10 @@ impl Blobs {
     ) -> Result<(), StoreError> {
         let (mut held, mut missing) = (Vec::new(), Vec::new());
         for release in from_wire(&question.releases) {
-            let list = if restricted::is_offered(ctx, &release)? {
-                &mut held
-            } else {
-                &mut missing
-            };
-            list.push(release);
+            match restricted::is_offered(ctx, &release)? {
+                true => held.push(release),
+                false => missing.push(release),
+            }
         }
         let wanted = question.wanted && !missing.is_empty();
         for release in missing.iter().filter(|_| wanted) {
@@ -122,11 +120,9 @@ impl Blobs {
         for release in from_wire(&question.downloading).filter(in_common) {
             if !restricted::is_restricted(&ctx.view, &release)? {
                 common.push(release);
-            }
-        }
-        for release in &common {
-            if let Some(download) = self.downloads.get_mut(release) {
-                download.ways.downloads(peer);
+                if let Some(download) = self.downloads.get_mut(&release) {
+                    download.ways.downloads(peer);
+                }
             }
         }
         let others = self.downloaders.meet(peer, &common, ctx.now);
@@ -148,7 +144,7 @@ impl Blobs {
 
     /// Asks every peer once for each download; a look a second is enough.
     pub(super) fn ask_holders(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
-        self.answer_late(ctx);
+        self.answer(ctx, true);
         let looked = self.questions.looked_at;
         if self.downloads.is_empty() || looked.is_some_and(|at| ctx.now.abs_diff(at) < ASK_MS) {
             return Ok(());
@@ -197,7 +193,7 @@ impl Blobs {
             ask(ctx, *peer, &[release], false, Purpose::Holder(command));
         }
         self.questions.of_users.insert(command, question);
-        self.answer(ctx, command);
+        self.answer(ctx, false);
         Ok(())
     }
 
@@ -223,7 +219,7 @@ impl Blobs {
                 if !answer.releases.is_empty() {
                     question.holders.insert(peer);
                 }
-                self.answer(ctx, command);
+                self.answer(ctx, false);
             }
             return;
         }
@@ -247,32 +243,14 @@ impl Blobs {
         }
     }
 
-    /// Answers a user once all peers have.
-    fn answer(&mut self, ctx: &mut Context<'_>, command: CommandId) {
-        let all = |question: &Question| question.waits_for.is_empty();
-        if self.questions.of_users.get(&command).is_some_and(all)
-            && let Some(question) = self.questions.of_users.remove(&command)
-        {
-            ctx.reply(
-                command,
-                Ok(Reply::Holders(question.holders.into_iter().collect())),
-            );
-        }
-    }
-
-    /// Answers users whose peers take too long.
-    fn answer_late(&mut self, ctx: &mut Context<'_>) {
-        let late = |question: &Question| ctx.now.abs_diff(question.since) >= ANSWERS_MS;
-        let open = self.questions.of_users.iter_mut();
-        let late: Vec<CommandId> = open
-            .filter(|(_, question)| late(question))
-            .map(|(command, question)| {
-                question.waits_for.clear();
-                *command
-            })
-            .collect();
-        for command in late {
-            self.answer(ctx, command);
+    /// Replies to the users whose peers have all responded, or with `with_late` take too long.
+    fn answer(&mut self, ctx: &mut Context<'_>, with_late: bool) {
+        let now = ctx.now;
+        let finished = self.questions.of_users.extract_if(.., |_, question| {
+            question.waits_for.is_empty() || with_late && now.abs_diff(question.since) >= ANSWERS_MS
+        });
+        for (command, question) in finished {
+            ctx.reply(command, Ok(Reply::Holders(Vec::from_iter(question.holders))));
         }
     }
 }

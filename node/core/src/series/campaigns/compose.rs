@@ -120,17 +120,12 @@ pub fn compose(wishes: Wishes) -> Result<Campaign, ComposeError> {
 
 /// The same for a base release that needs this task version. The version decides how the noise is calibrated.
 pub(super) fn compose_for(wishes: Wishes, base_version: u32) -> Result<Campaign, ComposeError> {
-    let Terms {
-        version,
-        round,
-        training,
-        plans,
-    } = terms(&wishes, base_version)?;
+    let terms = terms(&wishes, base_version)?;
     let result = RecordId::new([0xff; 32]);
     let mut compared = wishes.statistics.clone();
     compared.releases.push(result);
     let schema = Schema::new(&statistics_params(&compared))?;
-    let l2_squared = match version {
+    let l2_squared = match terms.version {
         HEAD_VERSION.. => schema.l2_exchange_squared(),
         _ => schema.l2_sensitivity_squared(),
     };
@@ -145,11 +140,11 @@ pub(super) fn compose_for(wishes: Wishes, base_version: u32) -> Result<Campaign,
         learning_rate_micro: whole(wishes.learning_rate * 1e6),
         records: wishes.records,
         round: Task {
-            version,
+            version: terms.version,
             name: wishes.name,
             committee: wishes.committee,
             statistics: wishes.statistics,
-            privacy: training,
+            privacy: terms.training,
             eligibility: wishes.eligibility,
             min_batch: wishes.min_batch,
             reports_expected: wishes.contributors,
@@ -161,7 +156,7 @@ pub(super) fn compose_for(wishes: Wishes, base_version: u32) -> Result<Campaign,
             replicate_groups: 1,
             training: Some(Training {
                 campaign,
-                step: Step::Round(round),
+                step: Step::Round(terms.round),
             }),
         },
         comparison,
@@ -172,7 +167,7 @@ pub(super) fn compose_for(wishes: Wishes, base_version: u32) -> Result<Campaign,
             .map(|scores| scores.map(|score| u32::try_from(whole(score.clamp(0.0, 1.0) * 1e6)).unwrap_or(0))),
         counts_held_out: true,
         head: wishes.head.map(|head| HeadPlan {
-            rounds: plans,
+            rounds: terms.plans,
             scale_micro: whole(head.scale * 1e6),
             prior_micro: whole(head.prior * 1e6),
             round_ms: wishes.round_ms,

@@ -83,9 +83,8 @@ impl Spec for CampaignSpec {
             checks.range("min_batch", self.min_batch, (BATCH_MIN, REPORTS_MAX));
         }
         checks.patience(self.patience_seconds);
-        if let Err(error) = target_range(self.target_range) {
-            checks.say(error.key(), None, error.to_string());
-        }
+        let range_error = target_range(self.target_range).err();
+        checks.0.extend(range_error.map(Mistake::from));
         let is_restricted = self.eligible.is_some() || self.endorsed_by.is_some();
         checks.need(!(self.open && is_restricted), "open", || {
             "an open campaign has no `eligible` or `endorsed_by`; remove one of the keys".to_owned()
@@ -124,7 +123,6 @@ pub fn comparison_metric(
         multi_label: false,
         has_public_rows: spec.public_rows.is_some(),
     };
-    let mistake = |error: SpecError| Mistake::new(error.key(), error.to_string());
     extra.target_range = target_range(spec.target_range).unwrap_or_default();
     extra.score = extra
         .target_range
@@ -155,9 +153,9 @@ pub fn comparison_metric(
         let found = (0..=u16::MAX)
             .zip(&extra.classes)
             .find(|(_, class)| *class == name);
-        extra.positive = Some(found.ok_or_else(|| mistake(SpecError::Positive(name.clone())))?.0);
+        extra.positive = Some(found.ok_or_else(|| SpecError::Positive(name.clone()))?.0);
     }
-    keys.apply(&mut extra, 1).map_err(mistake)?;
+    keys.apply(&mut extra, 1)?;
     extra
         .check()
         .map_err(|error| Mistake::new("metric", error.to_string()))?;
@@ -193,14 +191,10 @@ fn check_head_keys(spec: &CampaignSpec, checks: &mut Checks) {
         return;
     }
     for (key, value, range) in numbers {
-        value
-            .into_iter()
-            .for_each(|found| checks.range(key, found, range));
+        checks.optional(key, value, range);
     }
     for (key, value, range) in counts {
-        value
-            .into_iter()
-            .for_each(|found| checks.range(key, found, range));
+        checks.optional(key, value, range);
     }
     checks.need(
         spec.rounds <= 1 || spec.sums_share != Some(1.0),
@@ -242,9 +236,7 @@ pub fn draft(
     if spec.train.is_empty() || trained.length > INLINE_LENGTH_MAX {
         check_participants(spec, &mut checks);
     }
-    if !checks.0.is_empty() {
-        return Err(Refused::Mistakes(checks.0));
-    }
+    Refused::if_any(checks.0)?;
     let release = &view.release;
     let mut wishes = wishes(spec, store, now_ms, (view.id, trained))?;
     if wishes.head.is_some() {
@@ -283,9 +275,7 @@ pub fn preview(
     if spec.train.is_empty() {
         check_participants(spec, &mut checks);
     }
-    if !checks.0.is_empty() {
-        return Err(Refused::Mistakes(checks.0));
-    }
+    Refused::if_any(checks.0)?;
     let placeholder = (RecordId::new([0; 32]), Trained::head(1, 1));
     compose(wishes(spec, store, now_ms, placeholder)?).map_err(|error| refused(&error, None))
 }

@@ -91,9 +91,9 @@ impl Spec for ChallengeSpec {
             .check_classes(&self.classes, &mut checks);
         draft.check_reports(&mut checks);
         draft.check_scoring(&mut checks);
-        for error in draft.unmeasurable() {
-            checks.say(error.key(), None, error.to_string());
-        }
+        checks
+            .0
+            .extend(draft.unmeasurable().into_iter().map(Mistake::from));
         if checks.0.is_empty()
             && let Err(mistake) = draft.rehearse()
         {
@@ -113,10 +113,8 @@ fn check_submissions(spec: &ChallengeSpec, checks: &mut Checks) {
             "a feedback series takes no submissions; remove this key".to_owned()
         });
     }
-    if let Some(most) = spec.models_per_author {
-        let limit = u32::try_from(RELEASES_MAX).unwrap_or(u32::MAX);
-        checks.range("models_per_author", most, (1, limit));
-    }
+    let limit = u32::try_from(RELEASES_MAX).unwrap_or(u32::MAX);
+    checks.optional("models_per_author", spec.models_per_author, (1, limit));
 }
 
 fn check_slices(slices: &[SliceSpec], checks: &mut Checks) {
@@ -224,8 +222,7 @@ impl Draft<'_> {
         let release = |at: usize| RecordId::new(*stand_in(5, at).as_bytes());
         let releases = (0..self.releases().count()).map(release).collect();
         let committee = (0..self.committee.len()).map(aggregator).collect();
-        let records = self.task_and_challenge(releases, committee, self.stand_ins(), 0);
-        let (task, challenge) = records.map_err(|error| Mistake::new(error.key(), error.to_string()))?;
+        let (task, challenge) = self.task_and_challenge(releases, committee, self.stand_ins(), 0)?;
         signing::check_challenge(&task, &challenge).map_err(|why| Mistake::new("statistics", why))
     }
 
@@ -301,10 +298,7 @@ impl Draft<'_> {
         operator: &PublicKey,
         now_ms: u64,
     ) -> Result<(Task, Challenge), Refused> {
-        let mistakes = self.mistakes_here(store, operator, now_ms)?;
-        if !mistakes.is_empty() {
-            return Err(Refused::Mistakes(mistakes));
-        }
+        Refused::if_any(self.mistakes_here(store, operator, now_ms)?)?;
         Ok(self.resolve(store, now_ms)?)
     }
 

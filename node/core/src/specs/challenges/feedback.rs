@@ -84,8 +84,5 @@ pub(super) fn check(spec: &ChallengeSpec) -> Result<(), SpecError> {
     } else {
         return Ok(());
     };
-    Err(SpecError::Invalid {
-        key,
-        message: message.to_owned(),
-    })
+    super::scoring::invalid(key, message)
 }

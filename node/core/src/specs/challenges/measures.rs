@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use fieldmark_fl::registry::Definition;
 use fieldmark_protocol::task::{Extra, ScoreKind, Statistic, TARGET_MICRO_MAX, TargetRange};
 
+use super::scoring::invalid;
 use super::{Draft, SpecError};
 use crate::specs::spec_file::ContractSections;
 
@@ -85,20 +86,18 @@ impl Draft<'_> {
     /// runs, are asked for nothing that only an answer tells.
     fn comparing(&self, extra: &Extra) -> Result<(), SpecError> {
         let metric = extra.score.name();
-        if matches!(extra.score, ScoreKind::WinRate | ScoreKind::Preference) && self.models.len() < 2 {
-            return Err(SpecError::Disagree {
-                metric,
-                with: "a single model".to_owned(),
-            });
-        }
         let of_answers = extra.collected.iter().find(|found| **found != Statistic::Wins);
-        match of_answers {
-            Some(statistic) if extra.score == ScoreKind::Preference => Err(SpecError::Disagree {
-                metric,
-                with: format!("statistic '{}'", statistic.name()),
-            }),
-            _ => Ok(()),
-        }
+        let with = match (extra.score, of_answers) {
+            (ScoreKind::WinRate | ScoreKind::Preference, _) if self.models.len() < 2 => {
+                "a single model".to_owned()
+            }
+            (ScoreKind::Preference, Some(statistic)) => format!("statistic '{}'", statistic.name()),
+            _ => return Ok(()),
+        };
+        let message = format!(
+            "'{metric}' compares models pairwise and cannot be used with {with}; change one of the two"
+        );
+        invalid("metric", message)
     }
 
     pub(super) fn score(&self) -> Result<ScoreKind, SpecError> {
@@ -119,28 +118,18 @@ impl Draft<'_> {
                 ScoreKind::Correct
             });
         };
-        ScoreKind::parse(Definition::named(name).map_or(name.as_str(), |metric| metric.name)).ok_or_else(
-            || SpecError::Unknown {
-                field: "metric",
-                found: name.clone(),
-                known: ScoreKind::ALL
-                    .map(ScoreKind::name)
-                    .join(", ")
-                    .replace("graded, ", "")
-                    + ", "
-                    + &super::ranking::names(),
-            },
-        )
+        let canonical = Definition::named(name).map_or(name.as_str(), |metric| metric.name);
+        ScoreKind::parse(canonical).ok_or_else(|| {
+            let scores = ScoreKind::ALL.map(ScoreKind::name).join(", ");
+            let known = format!("{}, {}", scores.replace("graded, ", ""), super::ranking::names());
+            unknown("metric", name, &known)
+        })
     }
 
     pub(super) fn collected(&self) -> Result<BTreeSet<Statistic>, SpecError> {
-        let statistic = |name: &String| {
-            Statistic::parse(name).ok_or_else(|| SpecError::Unknown {
-                field: "statistics",
-                found: name.clone(),
-                known: Statistic::ALL.map(Statistic::name).join(", "),
-            })
-        };
+        let known = || Statistic::ALL.map(Statistic::name).join(", ");
+        let statistic =
+            |name: &String| Statistic::parse(name).ok_or_else(|| unknown("statistics", name, &known()));
         self.statistics.iter().map(statistic).collect()
     }
 
@@ -158,6 +147,11 @@ impl Draft<'_> {
         let at = at.and_then(|at| u16::try_from(at).ok());
         at.map(Some).ok_or_else(|| SpecError::Positive(name.clone()))
     }
+}
+
+fn unknown(key: &'static str, found: &str, known: &str) -> SpecError {
+    let message = format!("unknown value '{found}'; expected one of {known}");
+    SpecError::Invalid { key, message }
 }
 
 /// The range of a target, from its ends in the target's unit.

@@ -130,14 +130,8 @@ impl Draft<'_> {
 
     /// Checks the external models, their pins and the limits.
     pub(super) fn check_scoring(&self, checks: &mut Checks) {
-        for (key, stated, range) in [
-            ("text_bytes_max", self.text_bytes_max, TEXT_BYTES_RANGE),
-            ("pixels_max", self.pixels_max, PIXELS_RANGE),
-        ] {
-            stated
-                .into_iter()
-                .for_each(|found| checks.range(key, found, range));
-        }
+        checks.optional("text_bytes_max", self.text_bytes_max, TEXT_BYTES_RANGE);
+        checks.optional("pixels_max", self.pixels_max, PIXELS_RANGE);
         for (at, pin) in self.pin.iter().enumerate() {
             let model = ExternalModel::parse(&pin.model).filter(|_| self.models.contains(&pin.model));
             let digits = pin.digest.trim_start_matches("sha256:").len();
@@ -176,10 +170,9 @@ impl Draft<'_> {
     /// [`StoreError`] when the store fails or is damaged.
     pub fn completed(&self, store: &dyn Read) -> Result<ChallengeSpec, StoreError> {
         let mut spec = self.0.clone();
-        for id in self
-            .releases()
-            .filter_map(|name| catalogue::resolve(store, name).ok())
-        {
+        let resolve = |name: &String| catalogue::resolve(store, name).ok();
+        let ids = Vec::from_iter(self.releases().filter_map(resolve));
+        for &id in &ids {
             if Draft(&spec).lacks_classes()
                 && let Some(view) = catalogue::release(store, &id)?
             {
@@ -192,10 +185,7 @@ impl Draft<'_> {
         if !is_run_isolated || self.task.is_some() || super::feedback::is_single(self) {
             return Ok(spec);
         }
-        for id in self
-            .releases()
-            .filter_map(|name| catalogue::resolve(store, name).ok())
-        {
+        for &id in &ids {
             let Some(view) = catalogue::release(store, &id)? else {
                 continue;
             };

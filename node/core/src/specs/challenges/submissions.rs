@@ -74,14 +74,9 @@ pub(super) fn rows(store: &dyn Read, windows: &[Window]) -> Result<Vec<Submissio
         return Ok(Vec::new());
     }
     let (mut entrants, mut rows) = (Entrants::new(store, windows, latest)?, Vec::new());
-    for SubmissionView {
-        id,
-        release,
-        created_at_ms,
-        decision,
-    } in submitted
-    {
-        let (state, reason, decided) = match (entrants.settled(&release), decision) {
+    for view in submitted {
+        let release = view.release;
+        let (state, reason, decided) = match (entrants.settled(&release), view.decision) {
             (Some((state, reason)), _) => (state, reason.to_owned(), false),
             (None, Some(decision)) if decision.accepted => (State::Accepted, decision.reason, true),
             (None, Some(decision)) => (State::Refused, decision.reason, true),
@@ -94,12 +89,12 @@ pub(super) fn rows(store: &dyn Read, windows: &[Window]) -> Result<Vec<Submissio
             *entrants.per_author.entry(release.author).or_default() += 1;
         }
         rows.push(SubmissionRow {
-            id,
+            id: view.id,
             release: release.id,
             model: release.label(),
             author: release.author,
             author_name: release.author_name,
-            submitted_at_ms: created_at_ms,
+            submitted_at_ms: view.created_at_ms,
             state,
             reason,
             decided,

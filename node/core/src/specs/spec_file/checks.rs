@@ -23,6 +23,13 @@ pub enum Refused {
     Store(#[from] StoreError),
 }
 
+impl Refused {
+    /// Refuses a file that has mistakes.
+    pub(crate) fn if_any(mistakes: Vec<Mistake>) -> Result<(), Self> {
+        mistakes.is_empty().then_some(()).ok_or(Self::Mistakes(mistakes))
+    }
+}
+
 impl From<SpecError> for Refused {
     fn from(error: SpecError) -> Self {
         let key = error.key();
@@ -38,11 +45,10 @@ pub(crate) fn told<T>(
     key: &str,
     at: Option<usize>,
 ) -> Result<Result<T, Mistake>, StoreError> {
-    let is_unknown = match &found {
-        Ok(_) => false,
-        Err(SpecError::Resolve(error)) => matches!(error, ResolveError::NotFound { .. }),
-        Err(error) => matches!(error, SpecError::NoNode { .. }),
-    };
+    let is_unknown = matches!(
+        found,
+        Err(SpecError::Resolve(ResolveError::NotFound { .. }) | SpecError::NoNode { .. })
+    );
     match found {
         Ok(found) => Ok(Ok(found)),
         Err(SpecError::Store(error) | SpecError::Resolve(ResolveError::Store(error))) => Err(error),
@@ -77,6 +83,13 @@ impl Checks {
         self.need((&least..=&most).contains(&&found), key, || {
             format!("must be between {least} and {most}, found {found}")
         });
+    }
+
+    /// The range of a key that may be absent.
+    pub(crate) fn optional<T: PartialOrd + fmt::Display>(&mut self, key: &str, of: Option<T>, range: (T, T)) {
+        if let Some(found) = of {
+            self.range(key, found, range);
+        }
     }
 
     /// A number whose bounds count parts of it, so many to one.

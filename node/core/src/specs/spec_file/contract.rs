@@ -57,19 +57,14 @@ impl ContractSections<'_> {
     pub(crate) fn check_classes(self, classes: &[String], checks: &mut Checks) {
         let mut seen = std::collections::BTreeSet::new();
         for (at, ClassSpec { name, .. }) in self.classes.iter().enumerate() {
-            if !seen.insert(name) {
-                checks.say(
-                    "class",
-                    Some(at),
-                    format!("duplicate name '{name}'; remove one of the sections"),
-                );
+            let message = if !seen.insert(name) {
+                format!("duplicate name '{name}'; remove one of the sections")
             } else if !classes.is_empty() && !classes.contains(name) {
-                checks.say(
-                    "class",
-                    Some(at),
-                    format!("'{name}' is not one of the classes {classes:?}"),
-                );
-            }
+                format!("'{name}' is not one of the classes {classes:?}")
+            } else {
+                continue;
+            };
+            checks.say("class", Some(at), message);
         }
     }
 }

@@ -158,7 +158,7 @@ fn witnesses(
     let signed = cosignatures::of(store, inputs.batch.batch, &named)?;
     let (records, asked) = (inputs.batch.records(), &inputs.challenge.challenge.witnesses);
     let signers: BTreeSet<&PublicKey> = signed.iter().map(|signed| &signed.author).chain(asked).collect();
-    let mut witnesses = Vec::new();
+    let (committee, mut witnesses) = (&inputs.task.task.committee, Vec::new());
     for identity in signers {
         let own = signed
             .iter()
@@ -172,15 +172,7 @@ fn witnesses(
         let head = |count: u64| operator_log.get(usize::try_from(count.checked_sub(1)?).ok()?);
         let role = match identity {
             _ if *identity == inputs.challenge.author => Role::Operator,
-            _ if inputs
-                .task
-                .task
-                .committee
-                .iter()
-                .any(|seat| seat.identity == *identity) =>
-            {
-                Role::Aggregator
-            }
+            _ if committee.iter().any(|seat| seat.identity == *identity) => Role::Aggregator,
             _ if asked.contains(identity) => Role::Named,
             _ => Role::Unnamed,
         };

@@ -70,8 +70,12 @@ pub fn provenance(
         variance: noise.variance,
         trust_policy: policy.hash(),
     };
-    let released = inputs.batch.phase == Phase::Released;
     let metrics = super::noisy_sum(task, &inputs.batch).map(|sum| super::metrics::of_models(&inputs, &sum));
+    let (mut groups, mut cells) = (Vec::new(), Vec::new());
+    if inputs.batch.phase == Phase::Released {
+        groups = groups_of(&inputs, schema.len());
+        cells = maker.cells(&metrics.unwrap_or_default());
+    }
     Ok(Provenance {
         challenge: inputs.challenge.id,
         task: inputs.task.id,
@@ -79,20 +83,12 @@ pub fn provenance(
         trust_policy: policy.hash(),
         inputs: inputs.ids(),
         noise,
-        groups: if released {
-            groups_of(&inputs, schema.len())
-        } else {
-            Vec::new()
-        },
+        groups,
         formulas: FORMULAS
             .map(|(name, formula)| (name.to_owned(), formula.to_owned()))
             .into(),
         entries: entries(&schema),
-        cells: if released {
-            maker.cells(&metrics.unwrap_or_default())
-        } else {
-            Vec::new()
-        },
+        cells,
     })
 }
 

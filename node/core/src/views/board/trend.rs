@@ -142,10 +142,9 @@ pub fn trend(
     }
     let mut batches = Vec::new();
     for window in &found {
-        batches.push(batch::batch(store, window.task.batch())?);
-    }
-    for (window, batch) in found.iter().zip(&batches) {
-        cache.drop_if_changed(window, batch);
+        let batch = batch::batch(store, window.task.batch())?;
+        cache.drop_if_changed(window, &batch);
+        batches.push(batch);
     }
     let mut scores: Vec<Option<WindowScores>> = Vec::new();
     for (window, batch) in found.iter().zip(&batches) {
@@ -237,16 +236,8 @@ fn points(windows: &[Window], places: &[Place<'_>]) -> Vec<Point> {
 }
 
 fn changes(places: &[Place<'_>]) -> Vec<Change> {
-    let shown: Vec<_> = places
-        .iter()
-        .copied()
-        .filter(|(_, scores, at)| {
-            scores
-                .fields
-                .get(*at)
-                .is_some_and(|field| field.value().is_some())
-        })
-        .collect();
+    let mut shown = places.to_vec();
+    shown.retain(|(_, scores, at)| scores.fields.get(*at).and_then(|field| field.value()).is_some());
     let pairs = shown.iter().zip(shown.iter().skip(1));
     pairs
         .filter_map(|(&(from, older, before), &(to, newer, after))| {

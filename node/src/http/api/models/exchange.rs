@@ -17,10 +17,10 @@ use fieldmark_protocol::release::Access;
 use fieldmark_store::BlobHash;
 
 use super::plan::Plan;
-use super::{artifact_row, known, recorded, unexpected};
+use super::{artifact_row, known, named, sign, unexpected};
 use crate::home::Role;
 use crate::http::api::held::room;
-use crate::http::extract::{Json, Path};
+use crate::http::extract::{Json, JsonResult, Path};
 use crate::http::{blocking, read};
 use crate::inference::runners::ask;
 use crate::services::failure::Failure;
@@ -28,10 +28,7 @@ use crate::services::handle::NodeHandle;
 
 /// Publishes a package directory as a release.
 #[utoipa::path(post, path = "/releases", responses((status = OK, body = Published), Failure))]
-pub(crate) async fn publish(
-    handle: NodeHandle,
-    Json(publish): Json<Publish>,
-) -> Result<Json<Published>, Failure> {
+pub(crate) async fn publish(handle: NodeHandle, Json(publish): Json<Publish>) -> JsonResult<Published> {
     let plan = Plan::new(&handle, publish).await?;
     let imported = match Box::pin(import(&handle, &plan)).await {
         Err(Failure { code: room::FULL, .. }) => {
@@ -62,7 +59,7 @@ pub(crate) async fn publish(
 pub(crate) async fn publish_restricted(
     handle: NodeHandle,
     Json(request): Json<Publish>,
-) -> Result<Json<Published>, Failure> {
+) -> JsonResult<Published> {
     if request.access.unwrap_or_default() == Access::Public {
         return Err(Failure::invalid("'access' must be \"request\" or \"feedback\""));
     }
@@ -71,10 +68,7 @@ pub(crate) async fn publish_restricted(
 
 /// Checks and runs a package as publishing does, but stores and signs nothing.
 #[utoipa::path(post, path = "/release-previews", responses((status = OK, body = ReleasePreview), Failure))]
-pub(crate) async fn preview(
-    handle: NodeHandle,
-    Json(publish): Json<Publish>,
-) -> Result<Json<ReleasePreview>, Failure> {
+pub(crate) async fn preview(handle: NodeHandle, Json(publish): Json<Publish>) -> JsonResult<ReleasePreview> {
     let plan = Plan::new(&handle, publish).await?;
     let packed = Box::pin(package::pack(plan.folder(), handle.runners.builder())).await?;
     let packed = plan.apply(&handle, packed).await?;
@@ -111,10 +105,8 @@ async fn import(handle: &NodeHandle, plan: &Plan) -> Result<(RecordId, Packed), 
     let artifacts = packed.release.artifacts.clone();
     let signed = async {
         let packed = plan.apply(handle, packed).await?;
-        let reply = handle
-            .command(RegistryCommand::Publish(packed.release.clone()))
-            .await?;
-        Ok((recorded(reply)?, packed))
+        let id = sign(handle, RegistryCommand::Publish(packed.release.clone())).await?;
+        Ok((id, packed))
     };
     let signed = signed.await;
     if signed.is_err() {
@@ -131,7 +123,7 @@ async fn import(handle: &NodeHandle, plan: &Plan) -> Result<(RecordId, Packed), 
 ///
 /// A model name resolves to its newest release, and refers to that release from then on.
 #[utoipa::path(post, path = "/pulls", responses((status = OK, body = Pulled), Failure))]
-pub(crate) async fn pull(handle: NodeHandle, Json(pull): Json<Pull>) -> Result<Json<Pulled>, Failure> {
+pub(crate) async fn pull(handle: NodeHandle, Json(pull): Json<Pull>) -> JsonResult<Pulled> {
     let view = read(&handle, move |store| {
         let view = known(store, &catalogue::newest(store, &pull.release)?)?;
         let worse = fieldmark_node_core::series::campaigns::worse_than_parent(store, &view)?;
@@ -175,14 +167,8 @@ pub(crate) async fn fetch(handle: &NodeHandle, command: Command) -> Result<Reply
 #[utoipa::path(
     post, path = "/releases/{reference}/sample", responses((status = OK, body = Inferred), Failure)
 )]
-pub(crate) async fn sample(
-    handle: NodeHandle,
-    Path(reference): Path<String>,
-) -> Result<Json<Inferred>, Failure> {
-    let view = read(&handle, move |store| {
-        known(store, &catalogue::resolve(store, &reference)?)
-    });
-    let view = view.await?;
+pub(crate) async fn sample(handle: NodeHandle, Path(reference): Path<String>) -> JsonResult<Inferred> {
+    let view = read(&handle, move |store| named(store, &reference)).await?;
     let model = handle.runners.model(view.id).await?;
     let (runners, release) = (Arc::clone(&handle.runners), view.release.clone());
     let unfit = |error: CommandError| {
