@@ -7,9 +7,10 @@
 //!
 //! **Across boards** nothing is known of how the records relate, and the two populations may differ. The
 //! releases' intervals on slices of equal name must be disjoint, each at half of the slice's error. That
-//! holds whatever the dependence. Other contributors must not explain the difference either ([`Turnover`]).
+//! holds whatever the dependence. A different number of contributors must not explain the difference either ([`Turnover`]).
 //!
-//! **With a ranking metric** the intervals must be disjoint on one board too, and across boards any turnover may explain a difference.
+//! **With a ranking metric** the intervals must be disjoint on one board too, and across boards a different number of contributors
+//! may explain any difference.
 //!
 //! In all cases the slices share [`FAMILY_ERROR`] (Bonferroni over the slices compared), so that all
 //! findings of one comparison hold together with 95%.
@@ -105,7 +106,9 @@ impl Standing<'_> {
 pub fn across_boards(newer: Standing<'_>, older: Standing<'_>, slices: &[(u16, u16)]) -> Vec<Difference> {
     // Two ends of two intervals on every slice.
     let z = upper_quantile(FAMILY_ERROR / (4.0 * slices.len().max(1) as f64));
-    let turnover = Turnover::between(&older.participation(), &newer.participation());
+    // The same companies rarely have the same volume twice, so volume alone hides no difference.
+    let turnover = Turnover::between(&older.participation(), &newer.participation())
+        .filter(|_| older.contributors != newer.contributors);
     let [ours, theirs] = [newer, older].map(|one| one.release.schema().params().statistics.extra.ranked);
     if ours.or(theirs).is_some() {
         let comparable = slices.iter().filter(|_| ours == theirs && turnover.is_none());

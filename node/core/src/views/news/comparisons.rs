@@ -112,11 +112,11 @@ fn across_boards(
     let (newer, older) = (ours.standing(newer), theirs.standing(older));
     let differences = regression::across_boards(newer, older, &slices);
     let who = contributor_change(&older.participation(), &newer.participation()).map_or_else(
-        || "whose contributors may differ".to_owned(),
-        |change| format!("a larger difference than the change in contributors explains: {change}"),
+        || ", whose contributors may differ".to_owned(),
+        |change| change.caveat(),
     );
     let how =
-        format!("non-overlapping confidence intervals on same-named slices of different leaderboards, {who}");
+        format!("non-overlapping confidence intervals on same-named slices of different leaderboards{who}");
     Some((differences.iter().map(|found| told(ours, found)).collect(), how))
 }
 

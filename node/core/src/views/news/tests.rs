@@ -200,6 +200,26 @@ fn a_release_measured_without_the_largest_hospital_is_not_called_worse() {
 }
 
 #[test]
+fn a_regression_is_reported_with_a_caveat_when_the_volume_grew() {
+    let mut field = Field::new();
+    let first = field.ada.release(&mut field.store, "1.0.0");
+    field.contributors = (12, 7_000);
+    let window = field.challenge("w0", &[first], &["clean"], &[&[90]]);
+    let second = field.ada.release(&mut field.store, "2.0.0");
+    field.contributors = (12, 10_000);
+    field.next("w1", window, &[second], &["clean"], &[&[70]]);
+    let news = told(&field);
+    let [item] = of_kind(&news, NewsKind::Regression)[..] else {
+        panic!("{news:#?}")
+    };
+    assert!(
+        item.detail.contains("about 3,000 more records"),
+        "{}",
+        item.detail
+    );
+}
+
+#[test]
 fn releases_on_different_boards_are_compared_on_slices_of_equal_name_and_it_is_said() {
     let mut field = Field::new();
     let first = field.ada.release(&mut field.store, "1.0.0");
