@@ -1,7 +1,7 @@
 //! Values that cannot be read: each is set aside and the node goes on without it.
 //!
 //! What becomes of the rest depends on where the value was. The ledger's columns are made whole again
-//! ([`fieldmark_ledger::mend`]). A batch that this node aggregates ends for it: were only the value gone, noise could be
+//! ([`fieldmark_ledger::recovery`]). A batch that this node aggregates ends for it: were only the value gone, noise could be
 //! drawn a second time. A contribution ends too, and its charge stays. Budgets, and the sketches that tell whose budget
 //! data belongs to, never come here: they stay where they are and count as spent ([`crate::privacy::budgets`]).
 //!
@@ -12,7 +12,7 @@
 //! and the value.
 
 pub use fieldmark_api::node::SetAside;
-use fieldmark_ledger::{log, mend};
+use fieldmark_ledger::{log, recovery};
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Batch, Column, Damage, Read, StoreError};
 use fieldmark_protocol::release::Release;
@@ -75,7 +75,7 @@ pub(crate) fn set_aside(ctx: &mut Context<'_>, damage: &Damage) -> Result<bool, 
     {
         return sign_again(ctx, signer, &record).map(|()| true);
     }
-    let (writes, meaning) = match mend::repair(&ctx.view, damage)? {
+    let (writes, meaning) = match recovery::repair(&ctx.view, damage)? {
         Some(writes) => (writes, ledger_meaning(damage.column)),
         None => own_state(ctx, damage)?,
     };
