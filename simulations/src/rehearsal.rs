@@ -13,7 +13,7 @@ use fieldmark_fl::noise::NoiseError;
 use fieldmark_fl::rehearsal::{Answers, Assumed, Expected, NoiseSampler, Rehearsed, Window};
 use fieldmark_fl::schema::MeasureError;
 use fieldmark_node_core::specs::challenges::{ChallengeSpec, Draft, PlanOptions, SiteSpec, SpecError};
-use fieldmark_node_core::views::simulated::PaperWindow;
+use fieldmark_node_core::views::simulated::SimulatedWindow;
 use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
 use serde::{Deserialize, Serialize};
@@ -93,7 +93,7 @@ pub struct Study {
     /// What was counted.
     pub counts: Counts,
     /// The released windows of the first seed.
-    pub example: Vec<PaperWindow>,
+    pub example: Vec<SimulatedWindow>,
 }
 
 /// A rehearsal that is ready to be played.
@@ -223,7 +223,7 @@ impl Stage {
     }
 
     /// Plays all windows of a seed; returns those that were released.
-    fn play(&self, seed: u64, counts: &mut Counts) -> Result<Vec<PaperWindow>, RehearsalError> {
+    fn play(&self, seed: u64, counts: &mut Counts) -> Result<Vec<SimulatedWindow>, RehearsalError> {
         let rehearsed = &self.rehearsed;
         let pools = rehearsed.deal(&mut generator(seed, 0));
         let (mut all, mut played) = (Sum::default(), Vec::new());
@@ -241,7 +241,7 @@ impl Stage {
                 noise_variance: rehearsed.noise.variance(),
                 contributors,
             };
-            played.push(PaperWindow {
+            played.push(SimulatedWindow {
                 aggregate: sum.window.noisy.clone(),
                 contributors,
             });

@@ -1,4 +1,4 @@
-//! A ledger on paper for tests: signers, and challenges with the result that a test wants.
+//! An in-memory ledger for tests: signers, and challenges with the result that a test wants.
 
 use fieldmark_fl::schema::{Details, RecordOutcome, Schema, ViewOutcome};
 use fieldmark_ledger::store::MemoryStore;
@@ -175,19 +175,19 @@ impl Field {
     pub(crate) fn open(&mut self, name: &str, previous: Option<RecordId>, releases: &[RecordId]) -> RecordId {
         self.previous = previous;
         let task = self.task(releases, &["clean"]);
-        let (challenge, _) = self.pose(name, &task);
+        let (challenge, _) = self.sign_challenge(name, &task);
         self.previous = None;
         challenge
     }
 
     fn released(&mut self, name: &str, task: Task, outcomes: &[RecordOutcome]) -> RecordId {
-        let (challenge, id) = self.pose(name, &task);
+        let (challenge, id) = self.sign_challenge(name, &task);
         self.conclude(&task, id, outcomes);
         challenge
     }
 
     /// The records of a challenge and of its task.
-    fn pose(&mut self, name: &str, task: &Task) -> (RecordId, RecordId) {
+    fn sign_challenge(&mut self, name: &str, task: &Task) -> (RecordId, RecordId) {
         let id = self.operator.say(&mut self.store, Kind::Task, task.encode());
         let slices = &task.statistics.slices;
         let slice = |name: &String| Slice {

@@ -2,7 +2,7 @@
 
 use fieldmark_node_core::specs::challenges::{Draft, ranking};
 use fieldmark_node_core::views::board::{Board, Trend};
-use fieldmark_node_core::views::simulated::{self, PaperError};
+use fieldmark_node_core::views::simulated::{self, SimulatedBoardError};
 use fieldmark_pages::{Comparison, HalfWidth, SimulationPage};
 
 use super::report::{ShownReport, StudyReport};
@@ -90,7 +90,7 @@ impl Study {
 }
 
 /// The board and trend of a page, or why there are none.
-pub(super) fn run(boards: &Result<(Board, Trend), PaperError>) -> Result<(&Board, &Trend), String> {
+pub(super) fn run(boards: &Result<(Board, Trend), SimulatedBoardError>) -> Result<(&Board, &Trend), String> {
     let found = boards.as_ref().map(|(board, trend)| (board, trend));
     found.map_err(ToString::to_string)
 }

@@ -17,7 +17,7 @@ use fieldmark_fl::privacy::PrivacyError;
 use fieldmark_fl::rehearsal::{Noise, Rehearsed, Site, Window, uniform};
 use fieldmark_fl::schema::{MeasureError, Schema, SchemaError, pairs_of};
 use fieldmark_node_core::specs::challenges::ChallengeSpec;
-use fieldmark_node_core::views::simulated::PaperWindow;
+use fieldmark_node_core::views::simulated::SimulatedWindow;
 use rand_chacha::ChaCha8Rng;
 use rand_core::Rng;
 use serde::Serialize;
@@ -143,7 +143,7 @@ pub struct FieldReport {
     pub hash: String,
     /// The challenge as its operator would write it, and what came of its windows.
     #[serde(skip)]
-    posed: (ChallengeSpec, Vec<PaperWindow>),
+    posed: (ChallengeSpec, Vec<SimulatedWindow>),
 }
 
 /// The totals of some clients in one window.

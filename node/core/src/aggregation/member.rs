@@ -112,11 +112,11 @@ pub(crate) fn get_key(store: &dyn Read, batch: BatchId, tag: u8) -> Result<Optio
     Ok(Some(array.map_err(damaged)?))
 }
 
-/// A seat's promise of its share of the verification key.
-pub(crate) fn key_commitment(batch: BatchId, seat: usize, share: &[u8; 32]) -> [u8; 32] {
+/// A member's commitment to its share of the verification key.
+pub(crate) fn key_commitment(batch: BatchId, index: usize, share: &[u8; 32]) -> [u8; 32] {
     let mut hasher = blake3::Hasher::new_derive_key("fieldmark v1 verification key commitment");
     hasher.update(&batch.key());
-    hasher.update(&[u8::try_from(seat).unwrap_or(u8::MAX)]);
+    hasher.update(&[u8::try_from(index).unwrap_or(u8::MAX)]);
     hasher.update(share);
     *hasher.finalize().as_bytes()
 }
@@ -131,7 +131,7 @@ pub(crate) fn joint_key<'s>(batch: BatchId, shares: impl IntoIterator<Item = &'s
     *hasher.finalize().as_bytes()
 }
 
-/// This seat's share of the verification key, from what is stored of it: where the task has groups that is
+/// This member's share of the verification key, from what is stored of it: where the task has groups that is
 /// the nonce which the share hides.
 pub(crate) fn key_share(task: &Task, stored: &[u8; 32]) -> [u8; 32] {
     if task.has_groups() {
@@ -146,23 +146,23 @@ pub(crate) fn key_share(task: &Task, stored: &[u8; 32]) -> [u8; 32] {
 pub(crate) fn key_commitments<'s>(batch: BatchId, shares: impl IntoIterator<Item = &'s [u8; 32]>) -> Vec<u8> {
     let numbered = (0..).zip(shares);
     numbered
-        .flat_map(|(seat, share)| key_commitment(batch, seat, share))
+        .flat_map(|(index, share)| key_commitment(batch, index, share))
         .collect()
 }
 
-/// The first seat whose group nonce does not open what it committed to before anything was verified.
+/// The first member whose group nonce does not open what it committed to before anything was verified.
 pub(crate) fn false_nonce(
     store: &dyn Read,
     batch: BatchId,
     nonces: &[[u8; 32]],
 ) -> Result<Option<usize>, StoreError> {
-    let held = get(store, batch, COMMITMENTS, &[])?.unwrap_or_default();
+    let committed = get(store, batch, COMMITMENTS, &[])?.unwrap_or_default();
     let shares: Vec<[u8; 32]> = nonces.iter().map(groups::key_share).collect();
     let opened = key_commitments(batch, &shares);
-    let mut seats = opened
+    let mut members = opened
         .chunks(32)
-        .zip(held.chunks(32).chain(std::iter::repeat(&[][..])));
-    Ok(seats.position(|(opened, held)| opened != held))
+        .zip(committed.chunks(32).chain(std::iter::repeat(&[][..])));
+    Ok(members.position(|(opened, committed)| opened != committed))
 }
 
 /// What the groups of a batch are drawn from, once it is known here.

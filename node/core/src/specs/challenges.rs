@@ -1,4 +1,4 @@
-//! What an operator writes to pose a challenge, resolved into the task and challenge that are signed.
+//! What an operator writes to create a challenge, resolved into the task and challenge that are signed.
 //! The file is read in `spec_file.rs`, what it measures is in `challenges/measures.rs`, what keeps it from being signed in
 //! `challenges/check.rs`, and what to expect of it in `challenges/plan.rs`. The windows after the first are composed in
 //! `challenges/next.rs`; which of them a name means to whoever joins is in `challenges/window.rs`.

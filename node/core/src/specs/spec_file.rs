@@ -1,4 +1,4 @@
-//! Files that people write to pose a challenge or hold a campaign: TOML as editors save it, and all mistakes in it at once, each
+//! Files that people write to create a challenge or a campaign: TOML as editors save it, and all mistakes in it at once, each
 //! with its line.
 //!
 //! Which keys there are is said by the types in `fieldmark_api`. What each type's values may be is said by its [`Spec`].

@@ -1,4 +1,4 @@
-//! Boards of a challenge that exists on paper: its records are signed with keys from fixed seeds into a ledger in memory, and read as
+//! Boards of a simulated challenge: its records are signed with keys from fixed seeds into a ledger in memory, and read as
 //! every board is. What the numbers of a rehearsal would look like is thus what they look like on a real board.
 //!
 //! How the operator names models and committee is not looked up: stand-ins sign for all of them.
@@ -30,7 +30,7 @@ pub use signer::{Signer, publish};
 
 /// What came of a window.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PaperWindow {
+pub struct SimulatedWindow {
     /// The sum over all reports in weighted units, in the schema's order, with the noise of every aggregator in every replicate
     /// group. It may also be the sums of the groups, one after the other.
     pub aggregate: Vec<i128>,
@@ -38,10 +38,10 @@ pub struct PaperWindow {
     pub contributors: u64,
 }
 
-/// Why there is no board on paper.
+/// Why a leaderboard cannot be simulated.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum PaperError {
+pub enum SimulatedBoardError {
     /// The challenge could not be signed.
     #[error("the challenge could not be signed: {0}")]
     Refused(#[from] Refused),
@@ -62,7 +62,7 @@ pub enum PaperError {
     Board(#[from] BoardError),
 }
 
-impl From<SpecError> for PaperError {
+impl From<SpecError> for SimulatedBoardError {
     fn from(error: SpecError) -> Self {
         Self::Refused(error.into())
     }
@@ -74,32 +74,35 @@ impl From<SpecError> for PaperError {
 /// Where the sums of replicate groups are not known one by one, the board has no scores without one of them, and all their noise.
 ///
 /// # Errors
-/// [`PaperError`]
-pub fn boards(spec: &ChallengeSpec, windows: &[PaperWindow]) -> Result<(Board, Trend), PaperError> {
+/// [`SimulatedBoardError`]
+pub fn boards(
+    spec: &ChallengeSpec,
+    windows: &[SimulatedWindow],
+) -> Result<(Board, Trend), SimulatedBoardError> {
     let draft = Draft(spec);
     Refused::if_any(draft.mistakes())?;
     if windows.len() > WINDOWS_READ_MAX {
-        return Err(PaperError::Windows(windows.len()));
+        return Err(SimulatedBoardError::Windows(windows.len()));
     }
-    let mut paper = Paper::new(&draft)?;
+    let mut series = SimulatedSeries::new(&draft)?;
     if windows
         .first()
-        .is_some_and(|window| window.aggregate.len() == paper.entries)
+        .is_some_and(|window| window.aggregate.len() == series.entries)
     {
-        paper.task = as_one_batch(paper.task);
+        series.task = as_one_batch(series.task);
     }
     for window in windows {
-        paper.add(window)?;
+        series.add(window)?;
     }
-    let newest = paper.challenge.previous.ok_or(PaperError::Windows(0))?;
+    let newest = series.challenge.previous.ok_or(SimulatedBoardError::Windows(0))?;
     let policy = TrustPolicy {
-        aggregators: paper.committee.iter().map(|node| node.author).collect(),
+        aggregators: series.committee.iter().map(|node| node.author).collect(),
         ..TrustPolicy::default()
     };
-    let mut board = board::board(&paper.store, &newest, &policy)?;
-    let mut trend = board::trend(&paper.store, &newest, &policy, &mut TrendCache::default())?;
+    let mut board = board::board(&series.store, &newest, &policy)?;
+    let mut trend = board::trend(&series.store, &newest, &policy, &mut TrendCache::default())?;
     board.name.clone_from(&spec.name);
-    for (release, label) in paper.task.statistics.models().iter().zip(labels(&spec.models)) {
+    for (release, label) in series.task.statistics.models().iter().zip(labels(&spec.models)) {
         for row in board.models.iter_mut().filter(|row| row.release == *release) {
             row.name.clone_from(&label);
             // A stand-in signed it.
@@ -112,7 +115,7 @@ pub fn boards(spec: &ChallengeSpec, windows: &[PaperWindow]) -> Result<(Board, T
 }
 
 /// A ledger with the windows so far, and the next one.
-struct Paper {
+struct SimulatedSeries {
     store: MemoryStore,
     operator: Signer,
     committee: Vec<Signer>,
@@ -122,9 +125,9 @@ struct Paper {
     entries: usize,
 }
 
-impl Paper {
+impl SimulatedSeries {
     /// A ledger in which everybody is known, and the first window.
-    fn new(draft: &Draft<'_>) -> Result<Self, PaperError> {
+    fn new(draft: &Draft<'_>) -> Result<Self, SimulatedBoardError> {
         let (mut store, mut operator) = (MemoryStore::new(), Signer::identity(1));
         let seats = (2..).zip(&draft.committee);
         let committee: Vec<Signer> = seats
@@ -144,13 +147,13 @@ impl Paper {
         })
     }
 
-    /// Poses the next window, and publishes what came of it.
-    fn add(&mut self, window: &PaperWindow) -> Result<(), PaperError> {
+    /// Creates the next window, and publishes what came of it.
+    fn add(&mut self, window: &SimulatedWindow) -> Result<(), SimulatedBoardError> {
         let number = self.task.window + 1;
         let groups = usize::try_from(self.task.replicate_groups).unwrap_or(usize::MAX);
         let expected = self.entries.saturating_mul(groups);
         if window.aggregate.len() != expected {
-            return Err(PaperError::Length {
+            return Err(SimulatedBoardError::Length {
                 window: usize::try_from(number).unwrap_or(usize::MAX),
                 expected,
                 found: window.aggregate.len(),

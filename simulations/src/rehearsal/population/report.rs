@@ -4,7 +4,7 @@ use fieldmark_fl::board::{Series, SeriesWindow, WindowScores, field_change};
 use fieldmark_fl::bradley_terry::Fit;
 use fieldmark_fl::interval::{Interval, Micro};
 use fieldmark_fl::rehearsal::mean;
-use fieldmark_node_core::views::simulated::{self, PaperWindow};
+use fieldmark_node_core::views::simulated::{self, SimulatedWindow};
 use fieldmark_pages::{Comparison, SimulationPage, thousands};
 use fieldmark_tables::{Table, TableError, Values};
 
@@ -21,7 +21,7 @@ pub(super) struct Reading {
     truths: Vec<(Vec<Vec<f64>>, u64)>,
     before: Option<WindowScores>,
     cells: Vec<FieldCell>,
-    posed: Vec<PaperWindow>,
+    posed: Vec<SimulatedWindow>,
 }
 
 impl Reading {
@@ -62,7 +62,7 @@ impl Reading {
         for (at, group) in (0u32..).zip(groups) {
             self.pooled.insert(u32::from(window) * 1_000 + at, group)?;
         }
-        self.posed.push(PaperWindow {
+        self.posed.push(SimulatedWindow {
             aggregate: groups
                 .iter()
                 .flat_map(|group| group.aggregate.iter().copied())

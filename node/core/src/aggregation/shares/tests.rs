@@ -1,4 +1,4 @@
-//! One node that fetches the shares of a round from a committee on paper.
+//! One node that fetches the shares of a round from a simulated committee.
 
 use fieldmark_fl::vdaf::AggregateShare as Elements;
 use fieldmark_fl::{gradient, seal};

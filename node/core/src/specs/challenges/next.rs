@@ -24,12 +24,12 @@ pub enum NextError {
     /// The challenge is here without its task.
     #[error("the task of challenge {} has not reached this node yet", .0.short())]
     NoTask(RecordId),
-    /// Somebody else posed the challenge.
+    /// Somebody else created the challenge.
     #[error("'{challenge}' was created by {}; only its operator can open the next window", .operator.short())]
     Foreign {
         /// As it was named.
         challenge: String,
-        /// Who posed it.
+        /// Who created it.
         operator: PublicKey,
     },
     /// The next windows open by themselves.

@@ -1,4 +1,4 @@
-//! Records on paper: keys from fixed seeds that sign into a ledger in memory, and the result of a batch as its committee publishes it.
+//! Simulated records: keys from fixed seeds that sign into a ledger in memory, and the result of a batch as its committee publishes it.
 
 use fieldmark_fl::vdaf::AggregateShare as Elements;
 use fieldmark_ledger::log::{self, Ingest};
@@ -73,7 +73,7 @@ impl Signer {
         }
     }
 
-    /// Nothing is sealed on paper: any key will do.
+    /// Nothing is encrypted here, so any key will do.
     fn hpke(&self) -> PublicKey {
         PublicKey::new(*self.key.public().as_bytes())
     }

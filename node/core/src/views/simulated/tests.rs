@@ -30,8 +30,8 @@ fn spec(more: &str) -> ChallengeSpec {
 
 /// Six reports of 1,000 records in all, without noise: `percent[model][slice]` of those that have a view are right, and 50% of records have
 /// one at night where views may be missing.
-fn window(spec: &ChallengeSpec, percent: [[usize; 2]; 2]) -> PaperWindow {
-    let schema = Schema::new(&schema_params(&Paper::new(&Draft(spec)).unwrap().task)).unwrap();
+fn window(spec: &ChallengeSpec, percent: [[usize; 2]; 2]) -> SimulatedWindow {
+    let schema = Schema::new(&schema_params(&SimulatedSeries::new(&Draft(spec)).unwrap().task)).unwrap();
     let view = |record: usize, model: usize, slice: usize| {
         let is_there = slice == 0 || record.is_multiple_of(2) || !spec.missing_views;
         is_there.then(|| ViewOutcome {
@@ -60,7 +60,7 @@ fn window(spec: &ChallengeSpec, percent: [[usize; 2]; 2]) -> PaperWindow {
     };
     let outcomes: Vec<RecordOutcome> = (0..1_000).map(outcome).collect();
     let report = schema.release(&schema.measure(&outcomes).unwrap());
-    PaperWindow {
+    SimulatedWindow {
         aggregate: report.iter().map(|value| 6 * value).collect(),
         contributors: 6,
     }
@@ -117,7 +117,7 @@ fn sums_of_replicate_groups_give_scores_without_each_of_them() {
         window(&spec, [[90, 90], [80, 80]]),
         window(&spec, [[70, 70], [80, 80]]),
     ];
-    let both = PaperWindow {
+    let both = SimulatedWindow {
         aggregate: [one.aggregate, other.aggregate].concat(),
         contributors: 12,
     };
@@ -145,7 +145,7 @@ fn records_without_a_view_count_in_the_slices_that_they_have() {
 #[test]
 fn too_few_sites_release_nothing_and_the_board_says_why() {
     let spec = spec("replicate_groups = 2");
-    let alone = PaperWindow {
+    let alone = SimulatedWindow {
         contributors: 3,
         ..window(&spec, [[90, 90], [80, 80]])
     };
@@ -157,10 +157,11 @@ fn too_few_sites_release_nothing_and_the_board_says_why() {
 
 #[test]
 fn what_makes_no_board_is_told() {
-    let told = |spec: &ChallengeSpec, windows: &[PaperWindow]| boards(spec, windows).unwrap_err().to_string();
+    let told =
+        |spec: &ChallengeSpec, windows: &[SimulatedWindow]| boards(spec, windows).unwrap_err().to_string();
     let sound = spec("");
     let window = window(&sound, [[90, 90], [80, 80]]);
-    let short = PaperWindow {
+    let short = SimulatedWindow {
         aggregate: vec![0; 3],
         contributors: 6,
     };

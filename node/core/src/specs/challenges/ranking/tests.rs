@@ -15,7 +15,7 @@ use super::*;
 use crate::series::campaigns::{CampaignSpec, comparison_metric};
 use crate::specs::challenges::{ChallengeSpec, PlanOptions, next};
 use crate::specs::spec_file::Spec as _;
-use crate::views::simulated::{PaperWindow, Signer, boards, publish};
+use crate::views::simulated::{Signer, SimulatedWindow, boards, publish};
 
 const CLASSES: &str = "classes = ['legit', 'fraud']\npositive = 'fraud'";
 const MAE: &str = "metric = 'mae'\ntarget_range = [0, 1000]";
@@ -31,7 +31,7 @@ fn window(
     spec: &ChallengeSpec,
     contributors: u64,
     view: impl Fn(u16, u16, u16) -> ViewOutcome,
-) -> PaperWindow {
+) -> SimulatedWindow {
     let outcome = |record: u16| {
         RecordOutcome::detailed(Details {
             class: Some(record.is_multiple_of(20).into()),
@@ -44,14 +44,14 @@ fn window(
     };
     let schema = Draft(spec).schema().unwrap();
     let report = schema.release(&schema.measure(&Vec::from_iter((0..1_000).map(outcome))).unwrap());
-    PaperWindow {
+    SimulatedWindow {
         aggregate: report.iter().map(|value| 40 * value).collect(),
         contributors,
     }
 }
 
 /// Model b has half the error of a, and both have twice their error at night.
-fn errors(spec: &ChallengeSpec, contributors: u64, least: u16) -> PaperWindow {
+fn errors(spec: &ChallengeSpec, contributors: u64, least: u16) -> SimulatedWindow {
     window(spec, contributors, |_, model, slice| ViewOutcome {
         observation: Observation::Value {
             target: 0.0,
@@ -62,7 +62,7 @@ fn errors(spec: &ChallengeSpec, contributors: u64, least: u16) -> PaperWindow {
 }
 
 /// Small probabilities with an AUROC of 0.87.
-fn scores(spec: &ChallengeSpec, edges: &[i32]) -> PaperWindow {
+fn scores(spec: &ChallengeSpec, edges: &[i32]) -> SimulatedWindow {
     window(spec, 2, |record, _, _| {
         let truth = u16::from(record.is_multiple_of(20));
         let logits = [0.0, f32::from(record + 500 * truth) / 1_000.0 - 7.0];
