@@ -12,7 +12,7 @@ use crate::payload::Body;
 mod lookup;
 
 pub(crate) use lookup::skeleton;
-pub use lookup::{namesakes, resolve};
+pub use lookup::{matches, namesakes, resolve};
 
 /// An identity as it presents itself.
 #[derive(Debug, Clone, PartialEq, Eq)]

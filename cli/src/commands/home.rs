@@ -6,6 +6,7 @@ use anyhow::Context as _;
 use fieldmark_api::challenges::{ChallengeDetail, ChallengeSeat};
 use fieldmark_api::consents::StoppedReport;
 use fieldmark_fl::seal;
+use fieldmark_ledger::identity;
 use fieldmark_node::home::{Endpoint, Home, InitOptions, Role};
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::trust::TrustPolicy;
@@ -150,7 +151,9 @@ fn named(global: &Global, args: &TrustAdd, text: &str, out: &Output) -> anyhow::
 
 /// The one aggregator of a committee with this name.
 fn seat_called(name: &str, seats: &[ChallengeSeat], challenge: &str) -> Result<PublicKey, Failure> {
-    let called = seats.iter().filter(|seat| seat.name.as_deref() == Some(name));
+    let called = seats
+        .iter()
+        .filter(|seat| identity::matches(name, &seat.identity, seat.name.as_deref()));
     let identities: Vec<PublicKey> = called.map(|seat| seat.identity).collect();
     match identities.as_slice() {
         [one] => Ok(*one),
@@ -165,11 +168,7 @@ fn seat_called(name: &str, seats: &[ChallengeSeat], challenge: &str) -> Result<P
             "ambiguous",
             format!(
                 "several aggregators of '{challenge}' are named '{name}'; specify one by identity: {}",
-                several
-                    .iter()
-                    .map(PublicKey::to_string)
-                    .collect::<Vec<_>>()
-                    .join(", ")
+                Vec::from_iter(several.iter().map(PublicKey::to_string)).join(", ")
             ),
         )),
     }
@@ -205,6 +204,8 @@ mod tests {
         let seats = [seat("field-lab", 0x11), seat("north", 0x22), seat("north", 0x33)];
         let called = |name: &str| seat_called(name, &seats, "digits");
         assert_eq!(called("field-lab").unwrap().to_string(), "1".repeat(64));
+        assert_eq!(called("Field-Lab"), called("field-lab"));
+        assert!(called("11111111").is_err());
         assert!(called("field").unwrap_err().message.contains("field-lab, north"));
         let shared = called("north").unwrap_err();
         assert!(

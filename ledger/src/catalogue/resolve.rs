@@ -373,7 +373,7 @@ pub fn is_by(view: &ReleaseView, author: &str) -> bool {
 pub fn names_author(text: &str, key: &PublicKey, name: Option<&str>) -> bool {
     let digits = text.to_ascii_lowercase();
     let by_key = is_prefix(&digits) && key.to_string().starts_with(&digits);
-    by_key || (!PublicKey::is_fingerprint(text) && name.is_some_and(|name| name.eq_ignore_ascii_case(text)))
+    by_key || crate::identity::matches(text, key, name)
 }
 
 /// `author/name@version`, with the author's fingerprint.

@@ -58,6 +58,16 @@ pub fn namesakes(store: &dyn Read, name: &str, limit: usize) -> Result<Vec<Publi
     hits.iter().map(|hit| hit.part(skeleton.len() + 2)).collect()
 }
 
+/// Whether `text` is an identity's fingerprint or, ignoring case, its name. A fingerprint never matches a name.
+#[must_use]
+pub fn matches(text: &str, key: &PublicKey, name: Option<&str>) -> bool {
+    let lowercase = text.to_lowercase();
+    match PublicKey::is_fingerprint(text) {
+        true => key.to_string().starts_with(&lowercase),
+        false => name.is_some_and(|name| name.to_lowercase() == lowercase),
+    }
+}
+
 /// The identity that `text` means: its published name, its fingerprint, or the start of its key. A whole key needs no record.
 ///
 /// # Errors

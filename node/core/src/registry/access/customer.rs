@@ -28,12 +28,8 @@ pub fn customer(store: &dyn Read, model: &Model, text: &str, choice: Choice) -> 
     let mut known = customers.clone();
     known.extend(identity::identities(store)?);
     let (text, mut found) = (text.trim(), Vec::new());
-    let (lowercase, is_key) = (text.to_lowercase(), PublicKey::is_fingerprint(text));
     for key in known {
-        let fits = match is_key {
-            true => key.to_string().starts_with(&lowercase),
-            false => identity::name(store, &key)?.is_some_and(|name| name.to_lowercase() == lowercase),
-        };
+        let fits = identity::matches(text, &key, identity::name(store, &key)?.as_deref());
         found.extend(fits.then_some(key));
     }
     found.sort_by_key(|key| !customers.contains(key));
@@ -44,7 +40,7 @@ pub fn customer(store: &dyn Read, model: &Model, text: &str, choice: Choice) -> 
     }
     let name = &model.name;
     let (code, problem) = match found.as_slice() {
-        [one] if is_key || has_customer => return Ok(Ok(*one)),
+        [one] if PublicKey::is_fingerprint(text) || has_customer => return Ok(Ok(*one)),
         [] => {
             let message = format!("no identity {text:?} is known to this node");
             return refuse_with("not-found", message, Remedy::SeeCustomers { model: name.clone() });
