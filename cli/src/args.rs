@@ -292,9 +292,12 @@ pub(crate) struct TrustAdd {
     pub(crate) identities: Vec<String>,
     /// Resolve names against this challenge's committee
     ///
-    /// By default, a name is accepted only if no other known identity has a similar one.
+    /// By default, a name is accepted only if no other known identity has a similar one, and you confirm its fingerprint.
     #[arg(long, value_name = "CHALLENGE")]
     pub(crate) challenge: Option<String>,
+    /// Accept names without confirming their fingerprints; an impostor can choose any name
+    #[arg(long)]
+    pub(crate) yes: bool,
     /// Trust the identities as authors of Python models
     ///
     /// Challenges may then run their models on this node's private records. Fieldmark cannot verify that a Python model's

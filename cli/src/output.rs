@@ -129,6 +129,17 @@ impl Output {
         self.terminal && !self.json && !self.quiet
     }
 
+    /// Asks a yes-or-no question, with no as the default. `None` if no user is at a terminal.
+    pub(crate) fn confirm(&self, question: &str) -> io::Result<Option<bool>> {
+        if !self.is_watched() || !io::stdin().is_terminal() {
+            return Ok(None);
+        }
+        self.note(&format!("{question} [y/N]"));
+        let mut answer = String::new();
+        io::stdin().read_line(&mut answer)?;
+        Ok(Some(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")))
+    }
+
     /// Why it failed, with the causes behind it.
     pub(crate) fn error(&self, code: &str, error: &anyhow::Error) {
         if self.json {

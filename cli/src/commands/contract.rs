@@ -1,6 +1,5 @@
 //! Data contracts in the terminal, and the comparison of data with a task for `data check --for`, dry runs and joins.
 
-use std::io::IsTerminal as _;
 use std::path::Path;
 
 use anyhow::Context as _;
@@ -213,14 +212,8 @@ pub(super) fn confirm(found: &Findings, is_confirmed: bool, out: &Output) -> any
     found.notes.iter().for_each(|note| out.note(&text::plain(note)));
     found.warnings.iter().for_each(|warning| out.warning(warning));
     refuse_errors(found)?;
-    if is_confirmed || found.warnings.is_empty() || !out.is_watched() || !std::io::stdin().is_terminal() {
+    if is_confirmed || found.warnings.is_empty() || out.confirm("Join anyway?")? != Some(false) {
         return Ok(());
     }
-    out.note("Join anyway? [y/N]");
-    let mut answer = String::new();
-    std::io::stdin().read_line(&mut answer)?;
-    match answer.trim().to_lowercase().as_str() {
-        "y" | "yes" => Ok(()),
-        _ => Err(Failure::new("refused", "not joined; nothing was charged or sent").into()),
-    }
+    Err(Failure::new("refused", "not joined; nothing was charged or sent").into())
 }

@@ -10,7 +10,7 @@ use crate::output::Output;
 /// `endorse`
 pub(crate) fn endorse(global: &Global, args: &Endorse, out: &Output) -> anyhow::Result<()> {
     let expires_at_ms = args.days.map_or(0, |days| now_ms() + days * 86_400_000);
-    let identity = super::publishers::resolve(global, &args.identity, out)?;
+    let identity = super::publishers::resolve(global, &args.identity, "invalid", out)?;
     let body = Ask {
         identity,
         role: Some(args.role.clone()),

@@ -13,6 +13,7 @@ use fieldmark_protocol::trust::TrustPolicy;
 use serde_json::json;
 
 use super::audit::events;
+use super::invite::{data_option, trust_line};
 use super::publishers::resolve;
 use crate::args::{Global, Init, RoleArg, Trust, TrustAction, TrustAdd};
 use crate::client::{Client, data_dir, encoded};
@@ -74,13 +75,11 @@ pub(crate) fn trust(global: &Global, args: &Trust, out: &Output) -> anyhow::Resu
     let mut policy = home.trust.clone();
     match &args.action {
         TrustAction::Add(args) => {
-            for text in &args.identities {
-                chosen(&mut policy, args.author, args.models_by).insert(named(global, args, text, out)?);
-            }
+            chosen(&mut policy, args.author, args.models_by).extend(to_add(global, args, out)?);
         }
         TrustAction::Remove(args) => {
             for text in &args.identities {
-                let key = resolve(global, text, out)?;
+                let key = resolve(global, text, "usage", out)?;
                 if !chosen(&mut policy, args.author, args.models_by).remove(&key) {
                     return Err(Failure::not_found(format!(
                         "{key} is not trusted; see `fieldmark trust list`"
@@ -137,16 +136,33 @@ fn list(policy: &TrustPolicy, out: &Output) -> anyhow::Result<()> {
     })
 }
 
-/// An identity that `trust add` means. With `--challenge`, an aggregator's name is looked up in that committee.
-fn named(global: &Global, args: &TrustAdd, text: &str, out: &Output) -> anyhow::Result<PublicKey> {
-    match &args.challenge {
-        Some(challenge) if !(args.author || args.models_by || PublicKey::is_fingerprint(text)) => {
+/// The identities that `trust add` means. Without `--challenge`, names need confirmation: the node may know only an impostor.
+fn to_add(global: &Global, args: &TrustAdd, out: &Output) -> anyhow::Result<Vec<PublicKey>> {
+    let role = match (args.author, args.models_by) {
+        (true, _) => " --author",
+        (_, true) => " --models-by",
+        _ => "",
+    };
+    let (mut keys, mut named) = (Vec::new(), Vec::new());
+    for text in &args.identities {
+        let is_name = !PublicKey::is_fingerprint(text);
+        if let Some(challenge) = args.challenge.as_ref().filter(|_| is_name && role.is_empty()) {
             let path = format!("challenges/{}", encoded(challenge));
             let found = Client::connect(global)?.get::<ChallengeDetail>(&path)?;
-            Ok(seat_called(text, &found.committee, challenge)?)
+            keys.push(seat_called(text, &found.committee, challenge)?);
+        } else {
+            let key = resolve(global, text, "usage", out)?;
+            named.extend(is_name.then(|| format!("{text} ({})", key.fingerprint())));
+            keys.push(key);
         }
-        _ => resolve(global, text, out),
     }
+    let named = named.join(", ");
+    if args.yes || named.is_empty() || out.confirm(&format!("Trust {named}?"))? == Some(true) {
+        return Ok(keys);
+    }
+    let command = trust_line(keys.iter().map(PublicKey::to_string)) + role + &data_option(global);
+    let message = format!("anyone can choose a name; check the fingerprint of {named} with its owner");
+    Err(Failure::usage(format!("{message}, then run:\n  {command}")).into())
 }
 
 /// The one aggregator of a committee with this name.

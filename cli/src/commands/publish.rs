@@ -55,6 +55,8 @@ fn prepare(
     args: &args::Publish,
     out: &Output,
 ) -> anyhow::Result<(Client, Publish, Vec<String>)> {
+    let resolve = |mirror: &String| super::publishers::resolve(global, mirror, "usage", out);
+    let mirrors: Vec<PublicKey> = args.mirrors.iter().map(resolve).collect::<Result<_, _>>()?;
     let source = args
         .dir
         .to_str()
@@ -76,8 +78,6 @@ fn prepare(
     let warnings = package.map(|package| [package.advice(), package.placeholders()].concat());
     let warnings = warnings.unwrap_or_default();
     warnings.iter().for_each(|line| out.warning(line));
-    let resolve = |mirror: &String| super::publishers::resolve(global, mirror, out);
-    let mirrors: Vec<PublicKey> = args.mirrors.iter().map(resolve).collect::<Result<_, _>>()?;
     let request = Publish {
         package: folder,
         confirm_redistribution: args.confirm_redistribution,

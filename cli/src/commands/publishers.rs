@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::Context as _;
 use fieldmark_api::marketplace::{IdentityLookup, Publisher, PublisherOverview, Publishers};
 use fieldmark_protocol::PublicKey;
 
@@ -10,7 +9,7 @@ use super::search;
 use crate::args::Global;
 use crate::client::{Client, encoded};
 use crate::failure::Failure;
-use crate::output::Output;
+use crate::output::{Output, causes};
 use crate::text;
 
 /// Most identities that are looked up for one command's notes.
@@ -18,27 +17,30 @@ const NOTED_MAX: usize = 1024;
 
 /// The identity that a key, fingerprint or name means. Only a whole key works without a running node.
 ///
-/// Anyone can choose any name, so a name is refused if another known identity has a similar one, and the match is always printed.
-pub(super) fn resolve(global: &Global, reference: &str, out: &Output) -> anyhow::Result<PublicKey> {
-    if let Ok(key) = reference.parse() {
+/// Anyone can choose any name, so a name is refused if another known identity has a similar one, and the match is printed.
+/// A name that cannot be resolved fails with `code`, the command's error code for an invalid identity.
+pub(super) fn resolve(global: &Global, text: &str, code: &str, out: &Output) -> anyhow::Result<PublicKey> {
+    if let Ok(key) = text.parse() {
         return Ok(key);
     }
-    let client = Client::connect(global).with_context(|| {
-        format!("'{reference}' is not a whole identity (64 hex digits), so the node must look it up")
-    })?;
-    let found = client.get::<PublisherOverview>(&format!("publishers/{}", encoded(reference)))?;
-    if !PublicKey::is_fingerprint(reference) {
-        let matches = std::iter::once(&found.publisher).chain(&found.namesakes);
-        let matches = Vec::from_iter(matches.map(|one| text::plain(&one.describe(text::when)))).join("\n  ");
-        if found.publisher.name_is_shared {
-            let message =
-                format!("several identities have a name like '{reference}'; use a fingerprint:\n  {matches}");
-            return Err(Failure::new("ambiguous", message).into());
-        }
-        out.warning(&format!(
-            "anyone can choose a name, so confirm this fingerprint with its owner: {matches}"
-        ));
+    let path = format!("publishers/{}", encoded(text));
+    let found = Client::connect(global).and_then(|client| client.get::<PublisherOverview>(&path));
+    if PublicKey::is_fingerprint(text) {
+        return Ok(found?.publisher.identity);
     }
+    let invalid = |why: String| {
+        let message = format!("'{text}' is not a key (64 hex digits), and the name lookup failed: {why}");
+        Failure::new(code, message)
+    };
+    let found = found.map_err(|error| invalid(causes(&error)))?;
+    let matches = std::iter::once(&found.publisher).chain(&found.namesakes);
+    let matches = Vec::from_iter(matches.map(|one| text::plain(&one.describe(text::when)))).join("\n  ");
+    if found.publisher.name_is_shared {
+        return Err(invalid(format!("similar names exist; use a fingerprint:\n  {matches}")).into());
+    }
+    out.warning(&format!(
+        "anyone can choose a name, so confirm this fingerprint with its owner: {matches}"
+    ));
     Ok(found.publisher.identity)
 }
 

@@ -233,13 +233,33 @@ fn looking_before_joining(acme: &Participant, id: &str) -> Result<()> {
     Ok(())
 }
 
-/// A name works if it is unique on the node, or in a challenge's committee.
+/// A name works if it is unique on the node and confirmed, or unique in a challenge's committee.
 fn naming_whom_to_trust(oak: &Participant, north: &Participant) -> Result<()> {
     let shown = said(oak, &["challenge", "show", CHALLENGE])?;
     let line = format!("fieldmark trust add {} {}", north.identity, oak.identity);
     ensure!(shown.contains(&line), "no `{line}` in\n{shown}");
-    for (verb, is_trusted) in [("add", true), ("remove", false)] {
-        let policy = oak.ask(&["trust", verb, "north"])?.to_string();
+    let command = format!("fieldmark trust add {}", north.identity);
+    for (line, code, expected) in [
+        ("trust add north", USAGE, command.clone()),
+        ("trust add north --author", USAGE, format!("{command} --author")),
+        (
+            "trust add north --models-by",
+            USAGE,
+            format!("north ({:.20})", north.identity),
+        ),
+        ("trust add south --yes", USAGE, "64 hex digits".to_owned()),
+        ("trust remove south", USAGE, "64 hex digits".to_owned()),
+        ("publish model --mirror south", USAGE, "64 hex digits".to_owned()),
+        ("endorse south", FAILED, "64 hex digits".to_owned()),
+    ] {
+        refused(oak, &Vec::from_iter(line.split(' ')), code, &expected)?;
+    }
+    for (line, is_trusted) in [
+        ("trust list", false),
+        ("trust add north --yes", true),
+        ("trust remove north", false),
+    ] {
+        let policy = oak.ask(&Vec::from_iter(line.split(' ')))?.to_string();
         ensure!(policy.contains(&north.identity) == is_trusted, "{policy}");
     }
     let named = |name| ["trust", "add", name, "--challenge", CHALLENGE];

@@ -195,9 +195,9 @@ fn namesakes_are_distinguished(network: &Consortium, buyer: &Participant, lab: &
         &refused,
         &["several identities are called 'lab'", &trusted, &stranger],
     )?;
-    for line in ["trust add lab", "endorse lab"] {
+    for (line, code) in [("trust add lab --yes", 2), ("endorse lab", 1)] {
         let refused = printed(acme, line)?;
-        assert_eq!(refused.code, Some(1));
+        assert_eq!(refused.code, Some(code));
         mentions(&refused, &[&trusted, &stranger])?;
     }
     mentions(&printed(acme, "issue list keywords")?, &[&stranger])?;
