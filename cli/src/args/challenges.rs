@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{ArgGroup, Args, Subcommand};
 
 use super::models::RunnerArgs;
-use super::series::{Reference, Stop};
+use super::series::{Reference, Stop, Terms};
 
 #[derive(Debug, Args)]
 pub(crate) struct Challenge {
@@ -260,25 +260,13 @@ pub(crate) struct Servers {
 #[derive(Debug, Args)]
 pub(crate) struct Next {
     #[command(flatten)]
-    pub(crate) challenge: Reference,
+    pub(crate) terms: Terms,
     /// Model to add from this window on (repeatable)
     #[arg(long, value_name = "MODEL")]
     pub(crate) add: Vec<String>,
     /// Model to leave out from this window on (repeatable)
     #[arg(long, value_name = "MODEL")]
     pub(crate) withdraw: Vec<String>,
-    /// Aggregators from this window on, leader first
-    #[arg(long, value_name = "A,B", value_delimiter = ',')]
-    pub(crate) committee: Vec<String>,
-    /// Companies that may contribute from this window on
-    #[arg(long, value_name = "A,B", value_delimiter = ',')]
-    pub(crate) eligible: Vec<String>,
-    /// Admit the companies that these identities endorsed, from this window on
-    #[arg(long, value_name = "A,B", value_delimiter = ',', conflicts_with = "eligible")]
-    pub(crate) endorsed_by: Vec<String>,
-    /// Maximum number of records in a report from this window on
-    #[arg(long, value_name = "N", value_parser = crate::text::record_count)]
-    pub(crate) records_max: Option<u32>,
     /// Window length [default: same as the previous window]
     #[arg(long, value_name = "SECONDS")]
     pub(crate) window_seconds: Option<u64>,

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use fieldmark_api::challenges::Span;
 
-use super::series::{Reference, Stop};
+use super::series::{Reference, Stop, Terms};
 use crate::text;
 
 #[derive(Debug, Args)]
@@ -83,7 +83,7 @@ pub(crate) enum FeedbackAction {
     Create(Box<RequestSeries>),
     /// Change the terms of a series from its next window on
     #[command(after_help = "Example:\n  fieldmark feedback next triage-in-use --records-max 2000")]
-    Next(Box<super::challenges::Next>),
+    Next(Box<Terms>),
     /// Erase requests with their inputs, responses, labels and ratings
     #[command(after_help = "Example:\n  fieldmark feedback forget --id ticket-4711")]
     Forget(Forget),

@@ -23,6 +23,7 @@ use super::preview::names;
 use super::series::{self, SeriesKind};
 use crate::args::Global;
 use crate::args::challenges::{Challenge, ChallengeAction, Next};
+use crate::args::series::Terms;
 use crate::client::{Client, encoded};
 use crate::output::Output;
 use crate::text;
@@ -39,7 +40,7 @@ pub(crate) fn challenge(global: &Global, args: &Challenge, out: &Output) -> anyh
         ChallengeAction::Leave(args) => series::leave(global, SeriesKind::Challenge, &args.reference, out),
         ChallengeAction::Stop(args) => series::stop(global, SeriesKind::Challenge, args, out),
         ChallengeAction::Receipt(args) => receipt(global, &args.reference, out),
-        ChallengeAction::Next(args) => next(global, args, out),
+        ChallengeAction::Next(args) => next(global, &args.terms, Some(args), out),
         ChallengeAction::Submit(args) => entering::submit(global, args, out),
         ChallengeAction::Submissions(args) => entering::list(global, &args.reference, out),
         ChallengeAction::Accept(args) => entering::decide(global, args, None, out),
@@ -299,20 +300,19 @@ fn receipt_text(found: &ShownReceipt) -> String {
     text::fields(&fields)
 }
 
-/// `challenge next` and `feedback next`
-pub(super) fn next(global: &Global, args: &Next, out: &Output) -> anyhow::Result<()> {
-    let path = format!("challenges/{}/next", encoded(&args.challenge.reference));
+/// `challenge next`, and `feedback next`, which has only `terms`.
+pub(super) fn next(global: &Global, terms: &Terms, args: Option<&Next>, out: &Output) -> anyhow::Result<()> {
+    let path = format!("challenges/{}/next", encoded(&terms.series.reference));
     let ask = NextWindow {
-        add: args.add.clone(),
-        withdraw: args.withdraw.clone(),
-        committee: args.committee.clone(),
-        eligible: args.eligible.clone(),
-        endorsed_by: args.endorsed_by.clone(),
-        records_max: args.records_max,
-        window_seconds: args.window_seconds,
+        add: args.map(|args| args.add.clone()).unwrap_or_default(),
+        withdraw: args.map(|args| args.withdraw.clone()).unwrap_or_default(),
+        committee: terms.committee.clone(),
+        eligible: terms.eligible.clone(),
+        endorsed_by: terms.endorsed_by.clone(),
+        records_max: terms.records_max,
+        window_seconds: args.and_then(|args| args.window_seconds),
         public_rows: args
-            .public_rows
-            .as_deref()
+            .and_then(|args| args.public_rows.as_deref())
             .map(|path| super::spec_files::public_rows(path, out))
             .transpose()?,
     };
