@@ -1,10 +1,12 @@
-//! No report leaves without a valid consent. The checker knows only the owner's commands, and reads none of the node's state.
+//! No report leaves without a valid consent. The checker reads the owner's commands and signed records, never the node's consents.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use fieldmark_ledger::series::Series;
 use fieldmark_ledger::tasks::TaskView;
 use fieldmark_node_core::io::{Command, CommandId, SeriesCommand};
-use fieldmark_node_core::series::campaigns::Request;
+use fieldmark_node_core::series::{campaigns, consent};
+use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::{PublicKey, RecordId};
 
 /// What the owner of one node has agreed to.
@@ -12,8 +14,10 @@ use fieldmark_protocol::{PublicKey, RecordId};
 pub(crate) struct Consents {
     /// Commands without a reply. A join among them counts, because a crash can lose the reply.
     pending: BTreeMap<CommandId, Command>,
-    /// Tasks and campaigns.
-    joined: BTreeSet<RecordId>,
+    /// Accepted commands, oldest first.
+    accepted: Vec<Command>,
+    /// Withdrawals that the node has reported so far. Its disk can be ahead, because one commit covers several inputs.
+    pub(crate) withdrawals: BTreeSet<RecordId>,
     pub(crate) trusted: BTreeSet<PublicKey>,
 }
 
@@ -25,33 +29,35 @@ impl Consents {
     pub(crate) fn replied(&mut self, id: CommandId, is_accepted: bool) {
         match self.pending.remove(&id).filter(|_| is_accepted) {
             Some(Command::Trust(policy)) => self.trusted = policy.aggregators,
-            Some(Command::Series(SeriesCommand::Leave { task })) => {
-                self.joined.retain(|joined| *joined != task)
-            }
-            other => self.joined.extend(other.as_ref().and_then(joins)),
+            other => self.accepted.extend(other),
         }
     }
 
     /// What a report to this task lacks, if anything.
-    pub(crate) fn missing(&self, view: &TaskView) -> Option<&'static str> {
+    pub(crate) fn missing(&self, store: &dyn Read, view: &TaskView) -> Option<&'static str> {
+        let series = |id: &RecordId| Series::of(store, id).ok().flatten();
+        let stop = series(&view.id).and_then(|series| series.stopped);
+        if stop.is_some_and(|stop| self.withdrawals.contains(&stop.id)) {
+            return Some("a running series");
+        }
         let task = &view.task;
-        let subject = task.training.as_ref().map_or(view.id, |step| step.campaign);
-        let is_pending = self
-            .pending
-            .values()
-            .any(|command| joins(command) == Some(subject));
-        if !self.joined.contains(&subject) && !is_pending {
+        let first = |id: &RecordId| series(id).map_or(*id, |series| series.id);
+        let own = first(task.training.as_ref().map_or(&view.id, |step| &step.campaign));
+        // Whether a command gives or withdraws the consent to this task; `None` if it does neither.
+        let gives = |command: &Command| match command {
+            Command::Series(SeriesCommand::Join { task, .. }) if *task == view.id => Some(true),
+            Command::Series(SeriesCommand::Leave { task }) if first(task) == own => Some(false),
+            Command::Consent(consent::Request::Give { challenge, .. }) if first(challenge) == own => {
+                Some(true)
+            }
+            Command::Campaign(campaigns::Request::Join(join)) if join.campaign == own => Some(true),
+            _ => None,
+        };
+        let is_pending = self.pending.values().any(|command| gives(command) == Some(true));
+        if !is_pending && self.accepted.iter().rev().find_map(gives) != Some(true) {
             return Some("its owner's consent");
         }
         let mut committee = task.committee.iter();
         (!committee.any(|member| self.trusted.contains(&member.identity))).then_some("a trusted aggregator")
-    }
-}
-
-fn joins(command: &Command) -> Option<RecordId> {
-    match command {
-        Command::Series(SeriesCommand::Join { task, .. }) => Some(*task),
-        Command::Campaign(Request::Join(enrolment)) => Some(enrolment.campaign),
-        _ => None,
     }
 }

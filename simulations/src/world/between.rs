@@ -100,7 +100,7 @@ impl World {
         {
             let participants = Vec::from_iter(self.hosts.iter().map(|host| &host.participant));
             let mut found = secrecy::misencrypted(&view.task, &report, &participants);
-            let missing = host.consents.missing(&view);
+            let missing = host.consents.missing(host.disk(), &view);
             found.extend(missing.map(|what| format!("a report leaves without {what}")));
             for violation in found {
                 self.violations.push(format!("{} n{at}: {violation}", self.now));

@@ -74,6 +74,9 @@ impl World {
             Event::Record { id, kind } => {
                 self.last_record_ms = self.now;
                 self.log(at, format_args!("record {kind} {}", id.short()));
+                if *kind == Kind::Withdrawal.name() {
+                    self.host_mut(at).consents.withdrawals.insert(*id);
+                }
                 if let Some(host) = self
                     .hosts
                     .get(at)

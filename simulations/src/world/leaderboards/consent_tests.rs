@@ -1,6 +1,8 @@
 //! A company withdraws its consent or its trust while its report is being made.
 
 use fieldmark_node_core::io::SeriesCommand;
+use fieldmark_node_core::series::consent::Request;
+use fieldmark_node_core::specs::challenges::next;
 use fieldmark_protocol::trust::TrustPolicy;
 
 use super::*;
@@ -62,4 +64,71 @@ fn the_checker_sees_a_node_that_ignores_a_withdrawal() {
         );
         assert!(found.len() == 1 && mentions(found, &expected), "{found:?}");
     }
+}
+
+/// What the checker would say of a company's report to a task now.
+fn verdict(world: &World, company: HostId, task: &RecordId) -> Option<&'static str> {
+    let host = world.host(company);
+    let view = tasks::task(host.disk(), task).unwrap().unwrap();
+    host.consents.missing(host.disk(), &view)
+}
+
+#[test]
+fn a_stop_ends_every_consent() {
+    let (mut world, series) = joined(0);
+    assert_eq!(verdict(&world, READER, &series), None);
+    let reason = "enough".to_owned();
+    world.command(OPERATOR, Command::Series(SeriesCommand::Stop { series, reason }));
+    world.advance(WINDOW_SECONDS * 1_000);
+    for company in COMPANIES {
+        assert_eq!(verdict(&world, company, &series), Some("a running series"));
+    }
+}
+
+#[test]
+fn only_a_company_that_still_follows_consents_to_the_next_window() {
+    let mut world = World::scripted(2);
+    let spec = world.duel();
+    let first = world.create(&spec);
+    let task_of = |world: &World, id: RecordId| {
+        let view = tasks::challenge(world.host(OPERATOR).disk(), &id).unwrap();
+        view.unwrap().challenge.task
+    };
+    let (task, dataset) = (task_of(&world, first), "field".to_owned());
+    let [follower, leaver, single] = COMPANIES;
+    for company in [follower, leaver] {
+        let request = Request::Give {
+            challenge: first,
+            dataset: dataset.clone(),
+            epsilon_max: 15.0,
+        };
+        world.command(company, Command::Consent(request));
+    }
+    world.command(single, Command::Series(SeriesCommand::Join { task, dataset }));
+    world.advance(WINDOW_SECONDS * 1_000 + 4 * SPREAD_MS);
+    assert_eq!(world.uploads.len(), 3);
+    world.command(leaver, Command::Series(SeriesCommand::Leave { task }));
+
+    let operator = world.host(OPERATOR);
+    let (identity, now) = (operator.participant.identity(), operator.clock(world.now));
+    let window = next(
+        operator.disk(),
+        &first.to_string(),
+        &identity,
+        &Default::default(),
+        now,
+    )
+    .unwrap();
+    let (task, challenge) = (window.task, window.challenge);
+    let second = world.command(
+        OPERATOR,
+        Command::Series(SeriesCommand::CreateChallenge { task, challenge }),
+    )[0];
+    world.advance(WINDOW_SECONDS * 1_000 + SPREAD_MS);
+    assert_eq!(world.uploads.len(), 4);
+    let (task, missing) = (task_of(&world, second), Some("its owner's consent"));
+    assert_eq!(
+        COMPANIES.map(|company| verdict(&world, company, &task)),
+        [None, missing, missing]
+    );
 }
