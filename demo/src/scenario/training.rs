@@ -130,7 +130,7 @@ fn join(run: &Run<'_>, people: &People) -> Result<()> {
         let one = people.named(company.name)?;
         run.ask_until_found(one, &["campaign", "show", CAMPAIGN])?;
         let join = ["campaign", "join", CAMPAIGN, "--dataset", DATASET];
-        one.ask(&[&join[..], &["--epsilon-max", EPSILON_MAX, "--trust-models"]].concat())
+        one.ask(&[&join[..], &["--budget", EPSILON_MAX, "--trust-models"]].concat())
     })
     .map(drop)
 }

@@ -2,7 +2,7 @@
 //! record and cached as private data.
 //!
 //! The functions here are for commands, and run the backbone in trusted mode. In isolated mode, the node computes the features itself
-//! (`evaluate/heads.rs`).
+//! (`private_eval/heads.rs`).
 
 mod base;
 mod batched;
