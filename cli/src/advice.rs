@@ -39,7 +39,7 @@ pub(crate) fn advised(message: &str, remedy: Option<&Remedy>) -> String {
         Remedy::KeepSource { source } => &format!(
             "to replace the data, omit --source or set it to '{source}'; to keep both, give the new data a different --name"
         ),
-        Remedy::OmitBudget => "omit --epsilon and --delta",
+        Remedy::OmitBudget => "omit --epsilon (--budget when joining) and --delta",
         Remedy::OmitOrder => "omit --order",
         Remedy::RaiseBudget { epsilon: None } => "pass a larger --budget",
         Remedy::RaiseBudget { epsilon: Some(cost) } => {
