@@ -20,7 +20,7 @@ const CLOSES_AT_MS: u64 = 160_000;
 const PLANNED_MS: u64 = 3_000;
 
 /// A challenge of one model over one slice.
-fn posed(node: &Node) -> (Task, Challenge) {
+fn example_terms(node: &Node) -> (Task, Challenge) {
     let slice = "field".to_owned();
     let mut task = Task::example()
         .with_name("cats")
@@ -51,7 +51,7 @@ fn posed(node: &Node) -> (Task, Challenge) {
 /// A node that has joined.
 fn joined() -> Node {
     let mut node = Node::keeping(0, 1_000_000);
-    let (task, challenge) = posed(&node);
+    let (task, challenge) = example_terms(&node);
     node.command(Command::Series(SeriesCommand::CreateChallenge {
         task,
         challenge,
@@ -340,7 +340,7 @@ fn notes_of_old_are_read() {
 fn a_second_task_starts_at_the_planned_end_of_the_first() {
     let second_leaves = |first_takes_ms| {
         let mut taking = Taking::part(first_takes_ms, &Ok(vec![40, 40]));
-        let (task, challenge) = posed(&taking.node);
+        let (task, challenge) = example_terms(&taking.node);
         let (task, name) = (task.with_name("dogs"), "dogs".to_owned());
         let challenge = Challenge { name, ..challenge };
         let Ok(Reply::Recorded(ids)) = taking

@@ -19,7 +19,7 @@ mod series;
 mod traffic;
 
 /// A feedback window of 40 s every minute, its first from second 100 on, that draws half of what is served.
-pub(crate) fn posed(node: &Node) -> (Task, Challenge) {
+pub(crate) fn example_terms(node: &Node) -> (Task, Challenge) {
     let mut task = Task::example()
         .with_name("cats-in-use")
         .with_committee(committee())
@@ -66,7 +66,7 @@ fn enrolled() -> Node {
 /// The same for a task that was changed.
 fn enrolled_in(change: impl Fn(&mut Task)) -> Node {
     let mut node = Node::keeping(1_000, 1_000_000);
-    let (mut task, mut challenge) = posed(&node);
+    let (mut task, mut challenge) = example_terms(&node);
     change(&mut task);
     calibrate(&mut task);
     let slice = |name: &String| Slice {
@@ -203,7 +203,7 @@ fn a_window_that_passed_while_the_node_was_down_is_skipped() {
 #[test]
 fn only_feedback_windows_are_enrolled_in() {
     let mut node = Node::keeping(10, 1_000_000);
-    let (mut task, challenge) = posed(&node);
+    let (mut task, challenge) = example_terms(&node);
     task.recurrence = None;
     node.command(Command::Series(SeriesCommand::CreateChallenge {
         task,
@@ -222,7 +222,7 @@ fn only_feedback_windows_are_enrolled_in() {
 #[test]
 fn windows_without_a_place_for_unlabelled_predictions_are_neither_opened_nor_joined() {
     let mut node = Node::keeping(10, 1_000_000);
-    let (mut task, challenge) = posed(&node);
+    let (mut task, challenge) = example_terms(&node);
     task.statistics.extra.missing_views = false;
     calibrate(&mut task);
     let command = Command::Series(SeriesCommand::CreateChallenge {
@@ -378,7 +378,7 @@ fn a_window_for_which_nothing_was_served_is_reported_too() {
 #[test]
 fn a_window_costs_what_an_exchange_can_tell_whoever_signed_it() {
     let node = Node::keeping(10, 1_000_000);
-    let (mut old, _) = posed(&node);
+    let (mut old, _) = example_terms(&node);
     let mut new = Task {
         version: EXCHANGE_VERSION,
         ..old.clone()

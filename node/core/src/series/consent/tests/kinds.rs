@@ -263,7 +263,7 @@ fn announce(node: &mut Node, kind: &str) -> (RecordId, RecordId) {
         });
         return (campaign, node.learn(&operator, Kind::Task, round.encode()));
     }
-    let (mut terms, challenge) = feedback::tests::posed(node);
+    let (mut terms, challenge) = feedback::tests::example_terms(node);
     terms.eligibility = Eligibility::Open;
     terms.recurrence = terms.recurrence.filter(|_| kind == "feedback");
     let task = node.learn(&operator, Kind::Task, terms.encode());
@@ -531,7 +531,7 @@ fn a_charged_step_counts_even_if_the_consent_never_tracked_it() {
 #[test]
 fn a_feedback_series_does_not_inherit_the_terms_of_a_linked_challenge() {
     let mut company = Company::joining("challenge");
-    let (mut terms, mut challenge) = feedback::tests::posed(&company.node);
+    let (mut terms, mut challenge) = feedback::tests::example_terms(&company.node);
     terms.window = 1;
     let operator = SecretKey::from_seed(&[OPERATOR; 32]);
     let task = company.node.learn(&operator, Kind::Task, terms.encode());

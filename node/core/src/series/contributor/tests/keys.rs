@@ -16,7 +16,7 @@ fn secret(seed: u8) -> SecretKey {
 
 /// A task of an operator that checks nothing.
 fn unchecked(node: &mut Node, change: impl FnOnce(&mut Task)) -> RecordId {
-    let (mut task, _) = posed(node);
+    let (mut task, _) = example_terms(node);
     change(&mut task);
     node.learn(&secret(77), Kind::Task, task.encode())
 }

@@ -41,7 +41,7 @@ fn released(stream: &[Option<Said>], records_max: u32) -> (Schema, Vec<Vec<i128>
         node.now = step * STEP_S * 1_000;
         node.driver.step([(node.now, Input::Timer)]).unwrap();
     }
-    let (mut task, _) = posed(&node);
+    let (mut task, _) = example_terms(&node);
     task.statistics.records_max = records_max;
     let schema = Schema::new(&params::schema_params(&task)).unwrap();
     let window = |number| {

@@ -184,7 +184,7 @@ fn the_forecast_is_the_leaderboards_own_threshold() {
 #[test]
 fn a_budget_that_pays_for_no_window_is_refused_when_joining() {
     let mut node = current(|_, _| ());
-    let (mut task, challenge) = posed(&node);
+    let (mut task, challenge) = example_terms(&node);
     task.name = "dear".to_owned();
     let challenge = Challenge {
         name: task.name.clone(),
