@@ -1,6 +1,6 @@
 """Writes cases.jsonl: random records with ties, rare and absent classes, and scikit-learn's metrics on them.
 
-    python make.py [CASES [SEED]] > cases.jsonl
+python make.py [CASES [SEED]] > cases.jsonl
 """
 
 import json
