@@ -49,13 +49,26 @@ pub(super) fn as_dependency(global: &Global, args: &args::Publish, out: &Output)
     Ok(spread.published.release)
 }
 
+/// The identity of a mirror. It receives restricted weights, so a name must be confirmed.
+fn mirror(global: &Global, text: &str, out: &Output) -> anyhow::Result<PublicKey> {
+    let key = super::publishers::resolve(global, text, "usage", out)?;
+    let is_exact = text.parse::<PublicKey>().is_ok() || PublicKey::is_fingerprint(text);
+    if is_exact || out.confirm(&format!("Give {text} the weights?"))? == Some(true) {
+        return Ok(key);
+    }
+    Err(Failure::usage(format!(
+        "check the fingerprint of '{text}' with its owner, then pass --mirror {key}"
+    ))
+    .into())
+}
+
 /// Checks the package and prints its warnings. Returns them with the request for the node.
 fn prepare(
     global: &Global,
     args: &args::Publish,
     out: &Output,
 ) -> anyhow::Result<(Client, Publish, Vec<String>)> {
-    let resolve = |mirror: &String| super::publishers::resolve(global, mirror, "usage", out);
+    let resolve = |mirror: &String| self::mirror(global, mirror, out);
     let mirrors: Vec<PublicKey> = args.mirrors.iter().map(resolve).collect::<Result<_, _>>()?;
     let source = args
         .dir

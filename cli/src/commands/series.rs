@@ -50,7 +50,7 @@ pub(crate) fn consents(global: &Global, out: &Output) -> anyhow::Result<()> {
         let mut lines = vec![text::columns(found.consents.iter().map(row))];
         for window in found.consents.iter().filter_map(|consent| consent.skipped.last()) {
             lines.push(text::plain(&format!(
-                "skipped {}: {}",
+                "no report to {}: {}",
                 window.name, window.reason
             )));
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use fieldmark_api::audit::AuditEvent;
 use fieldmark_fl::budget::{Charge, ChargeId, ChargeState, Filter};
+use fieldmark_fl::privacy::{Delta, epsilon_of};
 use fieldmark_ledger::payload::Body;
 use fieldmark_ledger::{campaigns, catalogue, tasks};
 use fieldmark_protocol::aggregation::BatchId;
@@ -12,6 +13,7 @@ use fieldmark_protocol::task::Task;
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{PublicKey, Record, RecordId, wire};
 
+use crate::aggregation::params;
 use crate::kernel::audit::{Action, Appender, Cause, Entry, External, Item, Trail, consent_of, settings};
 use crate::kernel::context::Context;
 use crate::kernel::output::Event;
@@ -118,7 +120,13 @@ fn summary(store: &dyn Read, body: &Body) -> Result<Option<String>, StoreError> 
 /// An entry with the dataset, mode and privacy parameters of a contribution.
 fn about(mut entry: Entry, contribution: &Contribution, task: Option<&Task>) -> Entry {
     if let Some(task) = task {
-        entry = entry.privacy(task.privacy.epsilon(), task.privacy.delta());
+        // The task of a round states the ε of all rounds together.
+        let round = task.round().and_then(|_| params::check(task).ok());
+        let round = round.zip(Delta::new(task.privacy.delta()).ok());
+        let epsilon = round.map_or(task.privacy.epsilon(), |(rho, delta)| {
+            (epsilon_of(rho, delta) * 100.0).ceil() / 100.0
+        });
+        entry = entry.privacy(epsilon, task.privacy.delta());
     }
     entry.fields.source = Some(contribution.source.clone());
     entry.fields.isolation = contribution.isolation;

@@ -250,6 +250,11 @@ fn naming_whom_to_trust(oak: &Participant, north: &Participant) -> Result<()> {
         ("trust add south --yes", USAGE, "64 hex digits".to_owned()),
         ("trust remove south", USAGE, "64 hex digits".to_owned()),
         ("publish model --mirror south", USAGE, "64 hex digits".to_owned()),
+        (
+            "publish model --mirror north",
+            USAGE,
+            format!("--mirror {}", north.identity),
+        ),
         ("endorse south", FAILED, "64 hex digits".to_owned()),
     ] {
         refused(oak, &Vec::from_iter(line.split(' ')), code, &expected)?;

@@ -66,6 +66,8 @@ fn contribute(network: &Consortium) -> Result<()> {
         let refused = network.run(ACME, &format!("challenge join tills --dataset own {options}"))?;
         ensure!(refused.code == Some(5), "{options}: {:?}", refused.code);
     }
+    let preview = network.ask(ACME, "challenge join tills --dataset own --budget 0.5 --dry-run")?;
+    ensure!(at(&preview, "/refused/code") == "budget", "{preview}");
 
     until("the series", LIMIT, || {
         Ok(network.ask(ACME, "feedback show live").ok())
@@ -73,6 +75,14 @@ fn contribute(network: &Consortium) -> Result<()> {
     network.ask(ACME, "feedback join live --budget 8 --trust-models")?;
     let agreed = network.ask(ACME, "consents")?;
     ensure!(at(&agreed, "/consents/0/name") == "live", "{agreed}");
+    network.ask(OPERATOR, "feedback next live --records-max 77")?;
+    until("the notice of the new terms", LIMIT, || {
+        Ok(network
+            .ask(ACME, "consents")?
+            .to_string()
+            .contains("different records_max")
+            .then_some(()))
+    })?;
     network.ask(ACME, "feedback leave live")?;
     let agreed = network.ask(ACME, "consents")?;
     ensure!(at(&agreed, "/consents") == &json!([]), "{agreed}");

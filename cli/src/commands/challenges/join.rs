@@ -117,17 +117,19 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
     Ok(())
 }
 
+/// Why `--budget` does not pay for the task, if it does not.
+pub(super) fn over_budget(task: &Task, args: &Join) -> Option<String> {
+    let (cost, limit) = (task.privacy.epsilon(), args.budget?);
+    (limit < cost && args.epsilon_max.is_none())
+        .then(|| format!("the challenge costs ε = {cost}, more than --budget {limit}"))
+}
+
 impl<'a> Joining<'a> {
     fn new(global: &'a Global, args: &'a Join, out: &'a Output) -> anyhow::Result<Self> {
         let client = Client::connect(global)?;
         let (challenge, task) = series::to_join(&client, &args.challenge.reference)?;
-        let (cost, limit) = (task.privacy.epsilon(), args.budget.unwrap_or(f64::INFINITY));
-        if limit < cost && args.epsilon_max.is_none() {
-            let message = format!("the challenge costs ε = {cost}, more than --budget {limit}");
-            if !args.dry_run {
-                return Err(Failure::new("budget", message).into());
-            }
-            out.warning(&message);
+        if let Some(message) = over_budget(&task, args).filter(|_| !args.dry_run) {
+            return Err(Failure::new("budget", message).into());
         }
         let is_chosen = args.trust_models || !args.scores.is_empty();
         let mode = match (args.follow, is_chosen) {

@@ -39,6 +39,9 @@ pub(super) fn preview(joining: &Joining<'_>, named: &Named) -> anyhow::Result<()
             .err()
             .map(Refusal::from);
     }
+    if let Some(message) = super::join::over_budget(&joining.task, joining.args) {
+        found.refused.get_or_insert_with(|| refusal("budget", &message));
+    }
     if joining.mode == Mode::Trusted {
         found.isolation = joining.own_isolation()?;
     }

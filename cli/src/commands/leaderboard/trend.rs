@@ -54,6 +54,9 @@ pub(in crate::commands) fn trend_text(trend: &Trend) -> String {
     if let Some(metric) = &trend.ranking {
         lines.push(format!("metric: {}", text::plain(&metric.label)));
     }
+    if is_pooled {
+        lines.push("the pooled interval assumes that each window has different records".to_owned());
+    }
     let changes = || trend.models.iter().flat_map(|model| &model.changes);
     if windows.iter().filter(|window| window.phase == "released").count() < 2 {
         lines.push("a trend needs at least two windows with a result".to_owned());

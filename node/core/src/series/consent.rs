@@ -416,6 +416,14 @@ impl Consent {
         })
     }
 
+    /// Whether its series is stopped, or is a finished campaign.
+    fn is_over(&self, store: &dyn Read) -> Result<bool, StoreError> {
+        match tasks_of(store, &self.series)?.last() {
+            Some(last) if campaigns::is_over(store, &last.task)? => Ok(true),
+            _ => Ok(Series::of(store, &self.series)?.is_some_and(|series| series.stopped.is_some())),
+        }
+    }
+
     fn skipped(&self) -> Vec<SkippedWindow> {
         let skipped = |window: &Tracked| {
             let (name, reason) = (window.name.clone(), window.skipped.clone()?);
@@ -521,16 +529,30 @@ pub fn list(store: &dyn Read) -> Result<Vec<ConsentRow>, StoreError> {
             Scope::Feedback(_) => "feedback",
             Scope::Campaign => "campaign",
         };
+        let (follows, mut skipped) = (consent.follows() && !consent.is_over(store)?, consent.skipped());
+        // The owner can still accept the new terms of a window that is not due yet.
+        for window in consent
+            .windows
+            .iter()
+            .filter(|one| follows && one.due_at_ms.is_some())
+        {
+            if let Some(view) = tasks::task(store, &window.task)?
+                && let Some(reason) = consent.objection(store, &view)?
+            {
+                let name = window.name.clone();
+                skipped.push(SkippedWindow { name, reason });
+            }
+        }
         rows.push(ConsentRow {
             series: consent.series,
             kind: kind.to_owned(),
             operator: consent.operator,
             mode: consent.choice.mode,
-            follows: consent.follows(),
+            follows,
             budget: consent.choice.epsilon_max,
             epsilon_spent: consent.epsilon(spent),
             windows_joined: joined.len() as u64,
-            skipped: consent.skipped(),
+            skipped,
             name: consent.name,
             dataset: consent.choice.dataset,
         });

@@ -60,9 +60,14 @@ fn series_rows(store: &dyn Read) -> Result<Vec<SeriesRow>, Failure> {
         if let Some(latest) = opened.or(windows.first())
             && let Some(series) = Series::of(store, &latest.challenge.id)?
         {
+            // Of a campaign, only the comparison is a challenge.
+            let (id, name) = match series.kind {
+                SeriesKind::Campaign => (latest.challenge.id, latest.challenge.challenge.name.clone()),
+                _ => (series.id, series.name),
+            };
             rows.push(SeriesRow {
-                id: series.id,
-                name: series.name,
+                id,
+                name,
                 is_feedback: series.kind == SeriesKind::Feedback,
                 windows: windows.len(),
                 stopped: series.stopped.map(|stopped| stopped.reason),

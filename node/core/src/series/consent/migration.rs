@@ -71,8 +71,14 @@ pub(crate) fn migrate(ctx: &mut Context<'_>) -> Result<(), StoreError> {
     if ctx.view.get(Column::Meta, MIGRATED)?.is_none() {
         for own in contributor::contributions(&ctx.view)? {
             let is_single = own.epsilon_max.is_none() && !matches!(own.cause, Some(Cause::Consent(_)));
-            if let Some(view) = tasks::task(&ctx.view, &own.task)?.filter(|_| is_single && !own.state.ended())
-            {
+            // The finished windows of a challenge count towards what it has cost.
+            let counts = |tasks::TaskView { task, .. }: &tasks::TaskView| {
+                !own.state.ended()
+                    || own.state != contributor::State::Failed
+                        && task.recurrence.is_none()
+                        && task.training.is_none()
+            };
+            if let Some(view) = tasks::task(&ctx.view, &own.task)?.filter(|view| is_single && counts(view)) {
                 Consent::single(&ctx.view, &view, &own.dataset, own.mode)?.save(ctx);
             }
         }

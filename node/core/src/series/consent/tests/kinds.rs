@@ -331,6 +331,8 @@ fn a_report_that_left_stays_charged_and_is_not_repeated_after_a_withdrawal() {
                 (is_repeated, true),
                 "{kind}, {change:?}"
             );
+            let follows = list(company.node.store()).unwrap().iter().any(|row| row.follows);
+            assert!(change != Change::Stop || !follows, "{kind}");
             // In particular, a restart after the end of a campaign does not make the node forget its part.
             assert_eq!(
                 list(company.node.store()).unwrap().is_empty(),
