@@ -8,7 +8,6 @@ use fieldmark_protocol::trust::TrustPolicy;
 
 use super::chain::{HEAD, entry_key};
 use super::*;
-use crate::audit::external;
 use crate::io::{Command, PrivacyCommand, RegistryCommand};
 use crate::lone_node::Node;
 

@@ -208,7 +208,7 @@ impl Sync {
         let differing = if theirs.is_empty() {
             Vec::new()
         } else {
-            inventory::differing(&ctx.index()?.buckets(), &theirs).unwrap_or_default()
+            held::differing(&ctx.index()?.buckets(), &theirs).unwrap_or_default()
         };
         if differing.is_empty() {
             self.rounds.equal();

@@ -16,7 +16,6 @@ use crate::aggregation::committee::CertifiedCommittee;
 use crate::aggregation::{course, reveal, shares};
 use crate::kernel::author::{self, Signer};
 use crate::kernel::context::{CommandResult, Context, Work, invalid, or_refuse, refuse};
-use crate::kernel::output::Event;
 use crate::registry::access::earned::challenges::untrainable;
 use crate::series::jobs::ModelJob;
 use crate::series::scheduler::Step;

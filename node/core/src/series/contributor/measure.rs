@@ -1,7 +1,7 @@
 //! From models to a measurement. Whatever can fail without a record's doing fails before the budget is reserved, and
 //! costs nothing; from then on there is a report, whatever the records do to the models.
 
-use fieldmark_api::challenges::{LocalCounts, Mode, ScoredSums};
+use fieldmark_api::challenges::{LocalCounts, ScoredSums};
 use fieldmark_fl::schema::{Measurement, Schema};
 use fieldmark_ledger::batch::{self as ledger_batch, Phase};
 use fieldmark_ledger::tasks::{self, TaskView};
