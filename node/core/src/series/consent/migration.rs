@@ -7,7 +7,7 @@ use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use serde::{Deserialize, Serialize};
 
-use super::{Choice, Consent, Scope, Tracked};
+use super::{Choice, Consent, Scope, Tracked, of_series};
 use crate::kernel::audit::Cause;
 use crate::kernel::context::Context;
 use crate::kernel::table::Table;
@@ -79,7 +79,14 @@ pub(crate) fn migrate(ctx: &mut Context<'_>) -> Result<(), StoreError> {
                         && task.training.is_none()
             };
             if let Some(view) = tasks::task(&ctx.view, &own.task)?.filter(|view| is_single && counts(view)) {
-                Consent::single(&ctx.view, &view, &own.dataset, own.mode)?.save(ctx);
+                match of_series(&ctx.view, &view.id)?.pop() {
+                    // A finished window does not undo a leave.
+                    Some(mut left) if left.is_ended && own.state.ended() => {
+                        left.add(&view);
+                        left.save(ctx);
+                    }
+                    _ => Consent::single(&ctx.view, &view, &own.dataset, own.mode)?.save(ctx),
+                }
             }
         }
         writes.put(Column::Meta, MIGRATED, b"1".to_vec());

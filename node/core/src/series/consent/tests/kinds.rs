@@ -518,6 +518,22 @@ fn an_old_row_that_is_migrated_late_does_not_undo_a_leave() {
 }
 
 #[test]
+fn a_finished_join_is_migrated_without_undoing_a_leave() {
+    let mut company = Company::joining("single");
+    let mut own = company.own().unwrap();
+    own.state = State::Counted;
+    company.apply(Change::Leave);
+    let key = [b"s".as_slice(), &company.batch.key()].concat();
+    let mut writes = Batch::new();
+    writes.put(Column::Contributions, key, serde_json::to_vec(&own).unwrap());
+    writes.delete(Column::Meta, migration::MIGRATED);
+    let listed = |writes: &Batch| list(company.started_after(writes).node.store()).unwrap().len();
+    assert_eq!(listed(&writes), 0);
+    CONSENTS.delete(&mut writes, company.series.as_bytes());
+    assert_eq!(listed(&writes), 1);
+}
+
+#[test]
 fn a_charged_step_counts_even_if_the_consent_never_tracked_it() {
     let mut company = Company::joining("campaign").restarted();
     assert!(company.sends());
