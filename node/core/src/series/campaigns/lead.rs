@@ -65,6 +65,10 @@ pub(crate) fn next_step(ctx: &mut Context<'_>, id: &RecordId) -> Result<Step, St
     let members = course::members(&ctx.view, &view, ctx.now)?;
     let joined = u32::try_from(members.len()).unwrap_or(u32::MAX);
     let steps = ledger::steps(&ctx.view, &view)?;
+    // An author who was offline may have repeated a comparison before learning of its release.
+    if course::is_compared(&ctx.view, &steps)? {
+        return Ok(Step::Done);
+    }
     let position = TaskPosition {
         campaign: *id,
         window: steps.last().map_or(0, |last| last.task.window.saturating_add(1)),
