@@ -2,6 +2,7 @@
 
 use fieldmark_api::consents::StoppedReport;
 use fieldmark_ledger::identity;
+use fieldmark_ledger::series::Series;
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Batch, Read, StoreError};
@@ -83,7 +84,9 @@ impl Contributor {
                 "the report was not sent, so nothing is charged for it: {}",
                 error.message
             );
-            self.withhold(ctx, &own, detail, true)?;
+            let may_join_again =
+                Series::of(&ctx.view, &view.id)?.is_none_or(|series| series.stopped.is_none());
+            self.withhold(ctx, &own, detail, may_join_again)?;
         } else {
             self.hindered(
                 ctx,
