@@ -14,6 +14,8 @@
 //! by an explicit call; a crash refunds nothing. A reserved charge counts as spent. A refunded charge whose
 //! batch was released all the same is charged again, also beyond the limit: nothing new is reserved
 //! then until the total fits again.
+//!
+//! The filter of a population only lists its charges. Its limit applies to each person ([`persons`]), not to their sum.
 
 use crate::privacy::{Delta, Epsilon, Relation, Rho};
 use std::collections::BTreeMap;
@@ -24,6 +26,7 @@ mod cells;
 mod codec;
 mod convert;
 mod odometer;
+pub mod persons;
 mod sketch;
 
 pub use accounting::{Accounting, Order, OrderError};
@@ -230,7 +233,7 @@ impl Filter {
         let spent = self
             .spent
             .checked_add(rho)
-            .filter(|&spent| spent <= self.limit)
+            .filter(|&spent| self.limit >= if self.is_per_person() { rho } else { spent })
             .ok_or(exhausted)?;
         let charge = Charge {
             rho,
@@ -334,9 +337,17 @@ impl Filter {
         self.spent
     }
 
-    /// ρ that can still be reserved.
+    /// The largest ρ that can still be reserved.
     pub fn remaining(&self) -> Rho {
-        self.limit.saturating_sub(self.spent)
+        match self.is_per_person() {
+            true => self.limit,
+            false => self.limit.saturating_sub(self.spent),
+        }
+    }
+
+    /// Whether it is the filter of a population, whose limit applies to each person.
+    pub fn is_per_person(&self) -> bool {
+        self.relation == Relation::AddOrRemoveOnePerson
     }
 
     /// How it adds losses up.

@@ -147,6 +147,12 @@ impl PublicKey {
 }
 
 id!(
+    /// A keyed hash of a person's identifier. It never leaves the data directory whose key made it.
+    PersonId,
+    16
+);
+
+id!(
     /// BLAKE3 of a record's signed header bytes.
     RecordId,
     32

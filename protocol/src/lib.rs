@@ -34,7 +34,7 @@ pub mod trust;
 pub mod webhook;
 
 pub use fieldmark_proto::v1 as wire;
-pub use id::{RecordId, ReportId, ServedId};
+pub use id::{PersonId, RecordId, ReportId, ServedId};
 pub use key::{PublicKey, SecretKey};
 pub use record::{Kind, Record};
 pub use runtime::Runtime;

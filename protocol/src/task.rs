@@ -37,7 +37,9 @@ pub const PROTOCOL_VERSION: u32 = 1;
 /// Newest version of tasks. Those of version 2 are of models that programs of version 1 would measure differently; see
 /// [`crate::release::Release::task_version`]. For feedback windows of version 3 see [`EXCHANGE_VERSION`], for campaigns
 /// [`TRAINING_VERSION`] and [`HEAD_VERSION`], for models of pairs and of several labels [`crate::manifest::DESCRIPTION_VERSION`].
-pub const TASK_VERSION_MAX: u32 = 9;
+pub const TASK_VERSION_MAX: u32 = 10;
+/// Version of tasks that require one contribution per person.
+pub const PERSON_VERSION: u32 = 10;
 /// Version of tasks with a ranking metric, a threshold or a data contract, and of those whose inputs, labels or outputs earlier
 /// nodes would read differently.
 pub const METRIC_VERSION: u32 = 9;

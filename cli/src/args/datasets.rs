@@ -71,6 +71,11 @@ pub(crate) struct Reading {
     /// Source record ID column [default: record_id or id]
     #[arg(long, value_name = "COLUMN", hide_short_help = true)]
     pub(crate) id: Option<String>,
+    /// Column that identifies the person whom a record is about, such as patient_id
+    ///
+    /// Privacy budgets and confidence intervals then treat all rows of a person as one unit.
+    #[arg(long, value_name = "COLUMN")]
+    pub(crate) person: Option<String>,
     /// Label column [default: label, target, class or y]
     ///
     /// For multi-label data, separate several columns with commas.

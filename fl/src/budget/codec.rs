@@ -135,7 +135,7 @@ impl Filter {
             filter.total(ChargeState::Reserved),
             filter.total(ChargeState::Committed),
         );
-        if within > limit {
+        if within > limit && !filter.is_per_person() {
             return Err(DecodeError::Overspent);
         }
         filter.spent = sum(within, filter.total(ChargeState::ChargedAgain));
@@ -179,6 +179,7 @@ fn relation_code(relation: Relation) -> u8 {
         Relation::AddOrRemoveOneRecord => 1,
         Relation::ReplaceOneRecord => 2,
         Relation::ReplaceReportByZero => 3,
+        Relation::AddOrRemoveOnePerson => 4,
     }
 }
 
@@ -187,6 +188,7 @@ fn relation_from(code: u8) -> Result<Relation, DecodeError> {
         1 => Ok(Relation::AddOrRemoveOneRecord),
         2 => Ok(Relation::ReplaceOneRecord),
         3 => Ok(Relation::ReplaceReportByZero),
+        4 => Ok(Relation::AddOrRemoveOnePerson),
         found => Err(DecodeError::Impossible {
             field: "relation",
             found: u64::from(found),

@@ -21,9 +21,11 @@ impl Filter {
     /// # Errors
     /// [`BudgetError::Relation`] when nothing follows.
     pub fn cost_under(&self, task: Relation, rho: Rho) -> Result<Rho, BudgetError> {
-        use Relation::{AddOrRemoveOneRecord, ReplaceOneRecord, ReplaceReportByZero};
+        use Relation::{AddOrRemoveOnePerson, AddOrRemoveOneRecord, ReplaceOneRecord, ReplaceReportByZero};
         let steps = match (self.relation(), task) {
             (filter, task) if filter == task => 1,
+            // In a population, a person's rows are one record of every task.
+            (AddOrRemoveOnePerson, AddOrRemoveOneRecord) | (AddOrRemoveOneRecord, AddOrRemoveOnePerson) => 1,
             (ReplaceOneRecord, AddOrRemoveOneRecord)
             | (AddOrRemoveOneRecord | ReplaceOneRecord, ReplaceReportByZero) => TWO_STEPS,
             (filter, task) => return Err(BudgetError::Relation { filter, task }),

@@ -14,6 +14,8 @@ pub enum Relation {
     ReplaceOneRecord,
     /// One organisation's report is exchanged for the zero report; who took part is public.
     ReplaceReportByZero,
+    /// One person, with all their records, is there or not.
+    AddOrRemoveOnePerson,
 }
 
 impl fmt::Display for Relation {
@@ -22,6 +24,7 @@ impl fmt::Display for Relation {
             Self::AddOrRemoveOneRecord => "one record added or removed",
             Self::ReplaceOneRecord => "one record replaced by another",
             Self::ReplaceReportByZero => "one report replaced by the zero report",
+            Self::AddOrRemoveOnePerson => "one person added or removed, with all their records",
         })
     }
 }

@@ -31,6 +31,8 @@ pub(crate) struct Columns {
     pub(crate) roles: Roles,
     /// With the names by which conditions know them.
     pub(crate) attributes: Vec<(usize, String, Kind)>,
+    /// The index of the person column among the attributes.
+    pub(crate) person: Option<usize>,
     pub(crate) features: Vec<(usize, String)>,
     /// What was decided without being asked.
     pub(crate) notes: Vec<String>,
@@ -115,6 +117,19 @@ impl Divided {
             }
         }
         Ok(divided)
+    }
+
+    /// Makes the person column an attribute that is read as it is written, and returns its index among them.
+    fn take_person(&mut self, path: &Path, names: &[String], stated: &str) -> Result<usize, DataError> {
+        let Some((at, name)) = position(names, stated).and_then(|at| Some((at, names.get(at)?))) else {
+            let detail = format!("column '{}' given in --person was not found", shortened(stated));
+            return Err(DataError::options(path, detail));
+        };
+        self.features.retain(|(column, _)| *column != at);
+        self.attributes.retain(|(column, ..)| *column != at);
+        let name = name.strip_prefix("attr.").unwrap_or(name);
+        self.attributes.push((at, name.to_owned(), Kind::Words));
+        Ok(self.attributes.len() - 1)
     }
 
     /// [`Columns::unchecked`] and [`Columns::spelled`].
@@ -237,7 +252,9 @@ impl Columns {
             );
             return Err(DataError::options(path, detail));
         }
-        let divided = Divided::new(path, &names, &roles, options, &layout)?;
+        let mut divided = Divided::new(path, &names, &roles, options, &layout)?;
+        let person = options.person.as_ref();
+        let person = person.map(|name| divided.take_person(path, &names, name));
         let needs_input = matches!(options.target, TargetKind::Class | TargetKind::Value);
         let is_empty = divided.features.is_empty() && options.features.is_empty();
         if roles.text.is_none() && roles.file.is_none() && needs_input && is_empty {
@@ -275,6 +292,7 @@ impl Columns {
             names,
             roles,
             attributes: divided.attributes,
+            person: person.transpose()?,
             features: divided.features,
             notes,
             warnings,

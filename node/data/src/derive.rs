@@ -16,6 +16,7 @@ use crate::columns::Columns;
 use crate::error::DataError;
 use crate::images::planes;
 use crate::options::{RULES_MAX, Range, ReadOptions};
+use crate::persons::PersonKey;
 use crate::predicate::Predicate;
 use crate::row::{CLEAN, Row};
 use crate::source::{SliceName, Source, Target, TargetKind, View};
@@ -173,6 +174,8 @@ pub(crate) struct Derive {
     has_target: bool,
     fill: f64,
     secret: [u8; 32],
+    /// The index of the person among a row's attributes, and the key of its hash.
+    person: Option<(usize, PersonKey)>,
 }
 
 impl Derive {
@@ -207,6 +210,7 @@ impl Derive {
             has_target: options.target != TargetKind::None,
             fill: options.fill.unwrap_or(0.0),
             secret: secret.copied().unwrap_or_default(),
+            person: (columns.person).map(|at| (at, PersonKey::new(secret.unwrap_or(&[0; 32])))),
         })
     }
 
@@ -237,6 +241,15 @@ impl Derive {
         others: Vec<Row>,
         mut views: LiteMap<SliceName, View>,
     ) -> Result<Source, DataError> {
+        let person_of = |row: &Row| self.person.as_ref().and_then(|(at, key)| key.of_row(row, *at));
+        let person = person_of(&first);
+        if let Some(other) = others.iter().find(|row| person_of(row) != person) {
+            let detail = format!(
+                "{} and {} have the same record id but different persons; give every record its own id",
+                first.location, other.location
+            );
+            return Err(DataError::options(&self.path, detail));
+        }
         let chosen = self.chosen(std::iter::once(&first).chain(&others));
         let mut attributes = BTreeMap::new();
         views.insert(first.slice, first.view);
@@ -276,6 +289,7 @@ impl Derive {
         }
         Ok(Source {
             record_id: first.record_id,
+            person,
             target: if self.has_target {
                 first.target
             } else {

@@ -218,8 +218,8 @@ pub enum DataError {
     },
     /// Two rows are the same view of the same record.
     #[error("{}: {location}: record '{record}' is a duplicate: the same id appears in slice '{slice}' at {first}; \
-     remove one of the rows, or distinguish a \
-     record's views with a 'slice' column", path.display())]
+     remove one of the rows, distinguish a \
+     record's views with a 'slice' column or, if the id is that of a person, pass its column as --person", path.display())]
     Duplicate {
         path: PathBuf,
         /// The second row.

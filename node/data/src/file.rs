@@ -17,6 +17,7 @@ use crate::error::{DataError, io_error};
 use crate::format;
 use crate::images::Decoding;
 use crate::options::ReadOptions;
+use crate::persons::{RecordSet, Roster};
 use crate::roles::{has_part, is_id};
 use crate::row::{Buffers, Row};
 use crate::rows::Rows;
@@ -107,6 +108,7 @@ pub struct DatasetFile {
     scanned: Scanned,
     stamp: Option<Stamp>,
     image_limits: Option<ImageLimits>,
+    only: Option<RecordSet>,
 }
 
 /// By what a file that was changed is known without reading it: its length and when it was written.
@@ -144,6 +146,36 @@ impl DatasetFile {
         self
     }
 
+    /// Makes [`Self::records`] and [`Self::records_with`] return only these records, which come from [`Self::roster`]. The others
+    /// are read, but neither decoded nor corrupted.
+    #[must_use]
+    pub fn restricted_to(mut self, records: RecordSet) -> Self {
+        self.scanned.summary.records = records.len() as u64;
+        self.only = Some(records);
+        self
+    }
+
+    /// The records that it is restricted to, if it is.
+    #[must_use]
+    pub fn restriction(&self) -> Option<&RecordSet> {
+        self.only.as_ref()
+    }
+
+    /// Its persons with their records. Without a person column, every record is a person. No image is decoded.
+    ///
+    /// # Errors
+    /// The dataset has changed, or a temporary file cannot be written.
+    pub fn roster(&self, secret: &[u8; 32]) -> Result<Roster, DataError> {
+        let mut rows = format::open_decoding(&self.path, &self.options, Decoding::Skipped)?;
+        let roster = Roster::read(&self.path, &mut *rows, secret, self.options.sort_bytes())?;
+        match rows.version()? == self.summary().version {
+            true => Ok(roster),
+            false => Err(DataError::Changed {
+                path: self.path.clone(),
+            }),
+        }
+    }
+
     /// Makes records keep the original text of these columns, for [`crate::as_written`].
     #[must_use]
     pub fn with_spellings(mut self, columns: &[String]) -> Self {
@@ -177,6 +209,7 @@ impl DatasetFile {
             scanned,
             stamp,
             image_limits: None,
+            only: None,
         })
     }
 
@@ -191,6 +224,7 @@ impl DatasetFile {
             scanned,
             stamp: self.stamp,
             image_limits: self.image_limits.clone(),
+            only: self.only.clone(),
         })
     }
 
@@ -279,6 +313,7 @@ impl DatasetFile {
             .as_ref()
             .map_or(Decoding::InProcess, Decoding::Limited);
         let mut rows = format::open_decoding(&self.path, &self.options, decoding)?;
+        self.only.iter().for_each(|only| rows.restrict(only));
         if let Some(copy) = self.scanned.copy.take() {
             rows = Box::new(Replay::new(&self.path, rows, copy));
         }
@@ -296,6 +331,7 @@ impl DatasetFile {
             ahead: None,
             ended: false,
             views: None,
+            only: self.only,
         })
     }
 }
@@ -311,6 +347,7 @@ pub struct Records {
     ended: bool,
     /// Memory for the views of the next record.
     views: Option<LiteMap<SliceName, View>>,
+    only: Option<RecordSet>,
 }
 
 impl std::fmt::Debug for Records {
@@ -348,6 +385,15 @@ impl Records {
     }
 
     fn row(&mut self) -> Result<Option<Row>, DataError> {
+        loop {
+            match (self.any_row()?, &self.only) {
+                (Some(row), Some(only)) if !only.contains(&row.record_id) => {}
+                (row, _) => return Ok(row),
+            }
+        }
+    }
+
+    fn any_row(&mut self) -> Result<Option<Row>, DataError> {
         match &mut self.feed {
             Feed::Spooled(spooled) => spooled.row(),
             Feed::Stream(rows) => match rows.next_row().transpose()? {

@@ -19,6 +19,7 @@ use crate::folder::{Folder, is_litter};
 use crate::layout::Layout;
 use crate::options::{ImageShape, Range, ReadOptions};
 use crate::roles::is_header;
+use crate::persons::RecordSet;
 use crate::row::{Buffers, Row};
 use crate::rows::{Rows, TableRows};
 use crate::source::View;
@@ -52,6 +53,8 @@ pub(crate) struct ImageRows {
     found: Vec<String>,
     image: ImageShape,
     decoding: Decoding<Decoder>,
+    /// The records whose images are decoded, if not all.
+    only: Option<RecordSet>,
     hasher: blake3::Hasher,
     /// Width, height and channels of the pictures so far; `None` once they differ.
     shape: Option<Option<[usize; 3]>>,
@@ -172,6 +175,7 @@ impl ImageRows {
             found,
             image: options.image,
             decoding: Decoding::InProcess,
+            only: None,
             hasher: blake3::Hasher::new(),
             shape: None,
             turned: Count::default(),
@@ -221,7 +225,7 @@ impl ImageRows {
         }
     }
 
-    fn view(&mut self, file: &str) -> Result<View, DataError> {
+    fn view(&mut self, file: &str, record: &str) -> Result<View, DataError> {
         let saved = match &self.list {
             List::Table(rows) => rows.table.picture(),
             List::Labels { .. } => None,
@@ -237,6 +241,9 @@ impl ImageRows {
             (path, Cow::Owned(bytes))
         };
         let found = match &mut self.decoding {
+            _ if self.only.as_ref().is_some_and(|only| !only.contains(record)) => {
+                return Ok(View::Picture(Picture::EMPTY));
+            }
             Decoding::InProcess => decoded(&path, &bytes)?,
             Decoding::Limited(decoder) => {
                 return decoder.decode(&bytes, shaping(self.image)).map(View::Picture);
@@ -452,6 +459,10 @@ pub struct Planes {
 }
 
 impl Rows for ImageRows {
+    fn restrict(&mut self, records: &RecordSet) {
+        self.only = Some(records.clone());
+    }
+
     fn survey(&mut self) -> Option<survey::Survey> {
         match &mut self.list {
             List::Table(rows) => rows.survey(),
@@ -469,7 +480,7 @@ impl Rows for ImageRows {
     fn next_row(&mut self) -> Option<Result<Row, DataError>> {
         let listed = self.listed()?;
         Some(listed.and_then(|(mut row, file)| {
-            row.view = self.view(&file)?;
+            row.view = self.view(&file, &row.record_id)?;
             Ok(row)
         }))
     }

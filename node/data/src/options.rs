@@ -65,6 +65,9 @@ pub struct ReadOptions {
     pub target: TargetKind,
     /// The column that names the source record; `None`: one of [`crate::ID_NAMES`].
     pub id: Option<String>,
+    /// The column that identifies the person whom a record is about. It is an attribute, never a feature.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub person: Option<String>,
     /// The column with the truth; `None`: `label`, `target`, `class` or `y`.
     pub label: Option<String>,
     /// The column with the texts that models read; `None`: `text`, or found in the file.
@@ -73,8 +76,8 @@ pub struct ReadOptions {
     /// The column with the texts that models compare those with; `None`: found in the file.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub text_pair: Option<String>,
-    /// Whether each row is a record of its own where no column names records. Not for data with a privacy budget, which has
-    /// to know whose rows are the same people's.
+    /// Whether each row is a record of its own where no column names records. Data with a privacy budget then needs
+    /// [`Self::person`], to know whose rows are the same people's.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub by_row: bool,
     /// Columns that a model takes by name: `y` or `group` among them is a feature, and has no part of its own.

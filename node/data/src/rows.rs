@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::columns::Columns;
 use crate::error::{DataError, Location, shortened};
+use crate::persons::RecordSet;
 use crate::row::{Buffers, Row};
 use crate::survey::Survey;
 use crate::table::Table;
@@ -17,6 +18,8 @@ pub(crate) trait Rows {
     fn next_row(&mut self) -> Option<Result<Row, DataError>>;
     /// Offers memory for the next row.
     fn recycle(&mut self, _buffers: Buffers) {}
+    /// The views of all other records need not be decoded.
+    fn restrict(&mut self, _records: &RecordSet) {}
     /// See [`Table::read_ahead`].
     fn read_ahead(&mut self) {}
     /// A note on the rows that were left out because they have no label, after the last row.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use fieldmark_images::Picture;
+use fieldmark_protocol::PersonId;
 use litemap::LiteMap;
 use serde::{Deserialize, Serialize};
 
@@ -170,6 +171,8 @@ impl View {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Source {
     pub record_id: String,
+    /// Its person, if the dataset has a person column and the record a value in it.
+    pub person: Option<PersonId>,
     /// The truth about it.
     pub target: Target,
     /// Its group for fairness statistics; `None` when it has none.

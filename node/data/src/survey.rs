@@ -558,7 +558,7 @@ fn classes(named: &[String], options: &ReadOptions) -> Vec<String> {
 
 /// The columns that are named as attributes, now or for an earlier version.
 fn attributes(names: &[String], options: &ReadOptions, known: &Layout) -> Vec<String> {
-    let stated = options.attributes.iter();
+    let stated = options.attributes.iter().chain(&options.person);
     let stated = stated.filter_map(|name| names.get(position(names, name)?));
     let mut attributes: Vec<String> = known.attributes.iter().chain(stated).cloned().collect();
     attributes.sort_unstable();

@@ -177,6 +177,7 @@ mod tests {
                 f64::from(shade) / 255.0 + change * f64::from(at % 2)
             };
             Source {
+person: None,
                 record_id: format!("cat/{record:04}.{}", if change > 0.0 { "jpg" } else { "png" }),
                 target: Target::Class("cat".into()),
                 group: None,

@@ -54,6 +54,7 @@ mod tests {
     fn record(views: &[(&str, f64)]) -> Source {
         let view = |(slice, value): &(&str, f64)| ((*slice).to_owned().into(), View::Numbers(vec![*value]));
         Source {
+person: None,
             record_id: "r".to_owned(),
             target: Target::Class("yes".to_owned()),
             group: None,

@@ -130,6 +130,7 @@ pub fn text_vectors(host: &Context, model: &str, texts: &[String]) -> anyhow::Re
         return Ok(None);
     }
     let source = |text: &String| Source {
+person: None,
         record_id: text.clone(),
         target: Target::Class(String::new()),
         group: None,

@@ -39,6 +39,16 @@ impl Task {
         self.recurrence.is_none() || self.statistics.extra.missing_views
     }
 
+    /// Most windows of its series that one person may enter; `None`: as many as their budget allows.
+    #[must_use]
+    pub const fn windows_per_person(&self) -> Option<u32> {
+        match (self.statistics.extra.windows_per_person, self.recurrence) {
+            (0, None) => None,
+            (0, Some(_)) => Some(1),
+            (windows, _) => Some(windows),
+        }
+    }
+
     /// Whether it is a feedback window that reports the users' ratings of served responses. Those are its supplied scores.
     #[must_use]
     pub const fn reports_ratings(&self) -> bool {

@@ -9,7 +9,10 @@ use super::contract::Contract;
 use super::kinds::{ScoreKind, Statistic};
 use super::ranking::Ranking;
 use super::scoring::{ExternalModel, PromptTask, SuppliedScore};
-use super::{METRIC_VERSION, RECORDS_MAX, RELEASES_MAX, SCORER_VERSION, SLICES_MAX, TaskError, range};
+use super::{
+    METRIC_VERSION, PERSON_VERSION, RECORDS_MAX, RELEASES_MAX, SCORER_VERSION, SLICES_MAX, TaskError, WINDOWS_MAX,
+    range,
+};
 use crate::text;
 use crate::{RecordId, wire};
 
@@ -87,6 +90,10 @@ pub struct Extra {
     pub text_bytes_max: u32,
     /// Images for isolated models are scaled down to this many pixels; 0: [`PIXELS_DEFAULT`].
     pub pixels_max: u32,
+    /// Whether each contribution must be that of one person.
+    pub per_person: bool,
+    /// See [`super::Task::windows_per_person`]; 0: not stated. It needs `per_person`.
+    pub windows_per_person: u32,
 }
 
 /// What is measured.
@@ -138,6 +145,9 @@ impl Statistics {
         for slice in &self.slices {
             text::name("a slice's name", slice)?;
         }
+        let windows_max = if self.extra.per_person { WINDOWS_MAX } else { 0 };
+        let windows = self.extra.windows_per_person;
+        range("the number of windows per person", 0, windows_max.into(), windows.into())?;
         distinct("the models", &models)?;
         let titles: Vec<String> = self.extra.external.iter().map(ExternalModel::title).collect();
         distinct("the models", &titles)?;
@@ -202,6 +212,8 @@ impl Statistics {
             }),
             text_bytes_max: extra.text_bytes_max,
             pixels_max: extra.pixels_max,
+            per_person: extra.per_person,
+            windows_per_person: extra.windows_per_person,
         }
     }
 }
@@ -218,6 +230,9 @@ impl Extra {
     /// The lowest task version that can express these choices.
     #[must_use]
     pub fn least_version(&self) -> u32 {
+        if self.per_person {
+            return PERSON_VERSION;
+        }
         if self.ranking.is_some()
             || self.contract.is_some()
             || self.threshold_micro != 0
@@ -460,6 +475,8 @@ impl Extra {
             }),
             text_bytes_max: wire.text_bytes_max,
             pixels_max: wire.pixels_max,
+            per_person: wire.per_person,
+            windows_per_person: wire.windows_per_person,
         })
     }
 }

@@ -29,6 +29,7 @@ pub(in crate::commands) fn options(args: &Reading) -> Result<ReadOptions, Failur
     Ok(ReadOptions {
         target,
         id: args.id.clone(),
+        person: args.person.clone(),
         label: args.label.clone(),
         text: args.text.clone(),
         text_pair: args.text_pair.clone(),

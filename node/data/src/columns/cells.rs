@@ -64,6 +64,9 @@ impl Columns {
             view,
             spellings: Vec::new(),
         };
+        if let Some((at, ..)) = self.person.and_then(|person| self.attributes.get(person)) {
+            self.check_digits(location, *at, cells.cell(*at))?;
+        }
         if !self.spelled.is_empty() {
             row.spellings = self.spellings(&row, cells);
         }
@@ -143,20 +146,7 @@ impl Columns {
             return Ok(text);
         }
         let name = self.names.get(self.roles.id).map_or("", String::as_str);
-        let lost = match cell {
-            Cell::Number(number) => number.abs() >= WHOLE_MAX,
-            Cell::Text(_) => has_lost_digits(&text),
-            _ => false,
-        };
-        if lost {
-            let detail = format!(
-                "{location}, column '{}': the id '{}' is stored as a floating-point number and has lost digits, so several records may share it; save ids as strings \
-                 or integers",
-                shortened(name),
-                shortened(&text)
-            );
-            return Err(DataError::options(&self.path, detail));
-        }
+        self.check_digits(location, self.roles.id, cell)?;
         if is_total(&text) {
             let fix = "remove the row if it is a totals row, or give the record another id";
             return Err(self.value(location, name, &text, "a record id", fix));
@@ -168,6 +158,25 @@ impl Columns {
             text.truncate(whole);
         }
         Ok(text)
+    }
+
+    /// Refuses an identifier that was rounded when it was saved.
+    fn check_digits(&self, location: Location, column: usize, cell: Cell<'_>) -> Result<(), DataError> {
+        let is_rounded = match cell {
+            Cell::Number(number) => number.abs() >= WHOLE_MAX,
+            Cell::Text(text) => has_lost_digits(trimmed(text)),
+            _ => false,
+        };
+        if !is_rounded {
+            return Ok(());
+        }
+        let detail = format!(
+            "{location}, column '{}': the id '{}' is stored as a floating-point number and has lost digits, so several records may share it; save ids as strings \
+             or integers",
+            shortened(self.names.get(column).map_or("", String::as_str)),
+            shortened(&self.word(cell))
+        );
+        Err(DataError::options(&self.path, detail))
     }
 
     fn text(&self, location: Location, cell: Cell<'_>) -> Result<String, DataError> {

@@ -46,6 +46,7 @@ pub(in crate::private_eval) struct HeadCampaign {
 /// The first of `from`, `from + 1/64`, … that is held out, or that trains, as the only number of a record.
 pub(in crate::private_eval) fn number(from: f64, held_out: bool) -> f64 {
     let record = |number: f64| Source {
+person: None,
         record_id: String::new(),
         target: Target::Value(0.0),
         group: None,

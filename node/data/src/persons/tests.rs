@@ -1,0 +1,90 @@
+//! Tests of identifiers, and of the choice among a person's records.
+
+use std::collections::BTreeMap;
+
+use super::*;
+use crate::{DatasetFile, ReadOptions, open_with};
+
+const SECRET: [u8; 32] = [3; 32];
+
+fn opened(directory: &Path, table: &str) -> Result<DatasetFile, DataError> {
+    let path = directory.join("visits.csv");
+    std::fs::write(&path, table).unwrap();
+    let options = ReadOptions {
+        person: Some("Patient ID".into()),
+        by_row: true,
+        ..ReadOptions::default()
+    };
+    open_with(path, &options)
+}
+
+/// The feature of each person's first record.
+fn chosen(table: &str) -> BTreeMap<PersonId, f64> {
+    let directory = tempfile::tempdir().unwrap();
+    let (file, mut records) = (opened(directory.path(), table).unwrap(), Vec::new());
+    let first = |person: Person| {
+        records.push(person.records[0]);
+        Ok::<_, DataError>(())
+    };
+    file.roster(&SECRET).unwrap().each(first).unwrap();
+    let file = file.restricted_to(records.into_iter().collect());
+    let sources = file.records_with(&SECRET).unwrap().map(Result::unwrap);
+    sources
+        .map(|source| (source.person.unwrap(), source.views["clean"].numbers().unwrap()[0]))
+        .collect()
+}
+
+#[test]
+fn spellings_of_one_identifier_are_one_person() {
+    let key = PersonKey::new(&SECRET);
+    for spellings in [["17", " 0017 ", "17.0"], ["P-Ö", "p-ö", "P-O\u{308}"], ["0", "000", "0.0"]] {
+        let persons = spellings.map(|text| key.person(text).unwrap());
+        assert_eq!(persons, [persons[0]; 3], "{spellings:?}");
+    }
+    assert_ne!(key.person("17"), key.person("170"));
+    assert_ne!(key.person("17"), PersonKey::new(&[4; 32]).person("17"));
+    assert_eq!(["", " ", "NA", "null", "None"].map(|text| key.person(text)), [None; 5]);
+}
+
+#[test]
+fn a_persons_record_is_chosen_from_their_own_rows_with_or_without_ids() {
+    for id in ["id", "attr.note"] {
+        let row = |at: u32| format!("v{at},{},yes,{at}\n", at % 20);
+        let header = format!("{id},patient_id,label,x\n");
+        let all = chosen(&(header.clone() + &String::from_iter((0..200).map(row))));
+        let others = String::from_iter((0..200).rev().filter(|at| at % 20 != 7).map(row));
+        let mut expected = all.clone();
+        expected.remove(&PersonKey::new(&SECRET).person("7").unwrap());
+        assert_eq!((all.len(), chosen(&(header + &others))), (20, expected));
+        assert!(all.values().any(|x| *x >= 20.0) && all.values().any(|x| *x < 180.0));
+    }
+}
+
+#[test]
+fn rows_without_a_person_are_counted_and_views_are_one_record() {
+    let directory = tempfile::tempdir().unwrap();
+    let table = "id,slice,patient_id,label,x\n1,clean,7,a,1\n1,dark,7.0,a,2\n2,clean,,a,3\n3,clean,NA,a,4\n4,clean,007,a,5\n";
+    let file = opened(directory.path(), table).unwrap();
+    assert_eq!(file.summary().columns, ["x"]);
+    let (roster, mut counts) = (file.roster(&SECRET).unwrap(), Vec::new());
+    let count = |person: Person| {
+        counts.push(person.count);
+        Ok::<_, DataError>(())
+    };
+    roster.each(count).unwrap();
+    assert_eq!((counts, roster.rows_without_person), (vec![2], 2));
+}
+
+#[test]
+fn rounded_identifiers_and_a_record_of_two_persons_are_refused() {
+    let directory = tempfile::tempdir().unwrap();
+    for (table, expected) in [
+        ("id,patient_id,label,x\n1,1.23E+17,a,1\n", "lost digits"),
+        ("id,slice,patient_id,label,x\n1,clean,7,a,1\n1,dark,8,a,2\n", "different persons"),
+        ("id,label,x\n1,a,1\n", "given in --person was not found"),
+    ] {
+        let read = opened(directory.path(), table).and_then(|file| file.records()?.collect::<Result<Vec<_>, _>>());
+        let error = read.unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+}
