@@ -195,4 +195,6 @@ impl Study {
 }
 
 #[cfg(test)]
+mod persons;
+#[cfg(test)]
 mod tests;

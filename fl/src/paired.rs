@@ -7,13 +7,19 @@
 //!   equal scores reach z² / n to either side, as they do in Tango's interval.
 //! - Rows of one source record are not independent. Counts are divided by the design effect: how much more the sums of
 //!   source records vary than rows drawn one by one would.
+//! - Neither are the rows of one person, which need not be adjacent. Their intervals also allow for few or uneven persons.
 //! - Ranks hold together, at a level that is divided by the number of pairs, as in [`crate::rank`].
 //!
-//! Only sums are kept, so memory does not grow with the number of rows.
+//! Only sums are kept, so memory does not grow with the number of rows, only with that of persons.
 
+mod persons;
 mod sums;
 
-use self::sums::{Centred, Explained, Sums};
+use fieldmark_protocol::PersonId;
+
+use self::persons::{Person, Persons};
+pub(crate) use self::persons::{effective_persons, student, unseen_variance};
+use self::sums::{Centred, Explained, Sums, Terms};
 use crate::cast::to_usize;
 use crate::normal::{Z95, upper_quantile};
 
@@ -58,7 +64,7 @@ pub struct Answers {
     pairs: Vec<Sums>,
     /// Of the constant 1, which counts rows.
     ones: Sums,
-    /// Records with rows, without the current one.
+    /// Records with rows and without a person, except the current one.
     closed: usize,
     /// By class: its rows, and each model's sum of scores.
     classes: Vec<(u64, Vec<f64>)>,
@@ -70,6 +76,11 @@ pub struct Answers {
     is_bounded: bool,
     /// The values of the last row, kept for its allocation.
     row: Vec<f64>,
+    persons: Persons,
+    /// The person of the current record, and whether that record is counted in `personal`.
+    person: Option<(PersonId, bool)>,
+    /// Records with rows that have a person.
+    personal: usize,
 }
 
 impl Answers {
@@ -86,6 +97,9 @@ impl Answers {
             is_fractional: false,
             is_bounded: true,
             row: Vec::new(),
+            persons: Persons::new(),
+            person: None,
+            personal: 0,
         }
     }
 
@@ -100,6 +114,12 @@ impl Answers {
 
     /// Begins the next source record.
     pub fn begin_record(&mut self) {
+        self.begin_record_of(None);
+    }
+
+    /// Begins the next source record, which is not independent of the person's other records.
+    pub fn begin_record_of(&mut self, person: Option<PersonId>) {
+        self.person = person.map(|person| (person, false));
         let rows = self.ones.open();
         if rows > 0.0 {
             self.closed += 1;
@@ -121,6 +141,7 @@ impl Answers {
             return;
         }
         self.add(scores);
+        self.detach();
         let truth = usize::from(truth);
         if self.classes.len() <= truth {
             self.classes.resize(truth + 1, (0, vec![0.0; self.models.len()]));
@@ -142,6 +163,25 @@ impl Answers {
         }
         if let Some(explained) = &mut self.explained {
             explained.add(truth, &self.row);
+            self.detach();
+        }
+    }
+
+    /// Moves the last row from the sums of its record to those of its person, if it has one.
+    fn detach(&mut self) {
+        let Some((person, is_counted)) = &mut self.person else {
+            return;
+        };
+        self.personal += usize::from(!std::mem::replace(is_counted, true));
+        let person = self.persons.entry(*person).or_default();
+        person.add(&self.row);
+        self.ones.detach();
+        self.models
+            .iter_mut()
+            .chain(&mut self.pairs)
+            .for_each(Sums::detach);
+        if let Some(explained) = &mut self.explained {
+            explained.detach(&mut person.terms);
         }
     }
 
@@ -169,16 +209,63 @@ impl Answers {
     /// Source records with rows.
     #[must_use]
     pub fn records(&self) -> usize {
+        self.personal + self.records_without_person()
+    }
+
+    /// Source records with rows and without a person.
+    #[must_use]
+    pub fn records_without_person(&self) -> usize {
         self.closed + usize::from(self.ones.open() > 0.0)
+    }
+
+    /// Persons with rows.
+    #[must_use]
+    pub fn persons(&self) -> usize {
+        self.persons.len()
+    }
+
+    /// The number of records, or the effective number of persons.
+    fn independent(&self) -> f64 {
+        if self.persons.is_empty() {
+            return self.records() as f64;
+        }
+        effective_persons(self.ones.sum(), self.persons.values().map(|person| person.rows))
+    }
+
+    /// The quantile that replaces the normal quantile `z`.
+    fn quantile(&self, z: f64) -> f64 {
+        if self.persons.is_empty() {
+            z
+        } else {
+            student(z, self.independent())
+        }
+    }
+
+    /// `of` gives a person's part of `sums`.
+    fn centred(&self, sums: Sums, of: impl Fn(&Person) -> f64) -> Centred {
+        let mut centred = sums.centred(&self.ones);
+        if !self.persons.is_empty() {
+            centred.records += unseen_variance(centred.rows, self.independent()) * self.ones.sum();
+        }
+        for person in self.persons.values() {
+            centred.records += person.residual(of(person), centred.mean, self.ones.sum()).powi(2);
+        }
+        centred
+    }
+
+    fn terms(&self, model: usize) -> impl Iterator<Item = Terms> + Clone {
+        self.persons
+            .values()
+            .filter_map(move |person| person.terms.get(model).copied())
     }
 
     /// How much more sums of source records vary than single rows would, given what rows alone come to.
     fn design_effect(&self, Centred { rows, records, .. }: Centred) -> f64 {
-        // Without any variation, the rows of a record are taken for one.
-        let together = if rows > 0.0 {
+        // Without any variation, the rows of a record are taken for one. So are those of the only person.
+        let together = if rows > 0.0 && (self.persons.is_empty() || self.independent() > 1.0) {
             records / rows
         } else {
-            self.rows() as f64 / self.records() as f64
+            self.rows() as f64 / self.independent()
         };
         together.max(1.0)
     }
@@ -199,22 +286,52 @@ impl Answers {
     /// The mean score, or R². `None` without rows, or if the target is constant.
     #[must_use]
     pub fn score(&self, model: usize) -> Option<Estimate> {
+        let z = self.quantile(Z95);
         let (sums, rows) = (self.models.get(model)?, self.rows() as f64);
         if rows == 0.0 {
             return None;
         }
         if let Some(explained) = &self.explained {
-            let (value, standard_error) = explained.r_squared(model)?;
-            return Some(around(value, Z95 * standard_error));
+            let (value, standard_error) = explained.r_squared(model, self.terms(model))?;
+            return Some(around(value, z * standard_error));
         }
-        let centred = sums.centred(&self.ones);
+        let centred = self.centred(*sums, |person| person.value(model));
         let most = centred.mean * (1.0 - centred.mean);
         let effect = if self.is_fractional && most > 0.0 {
-            (centred.records + most) / (rows * most)
+            // One more record or person is imagined, with the largest possible variance.
+            let size = if self.persons.is_empty() {
+                1.0
+            } else {
+                rows / self.independent()
+            };
+            (centred.records + most * size * size) / (rows * most)
         } else {
             self.design_effect(centred)
         };
-        Some(wilson(centred.mean, rows / effect))
+        Some(wilson(centred.mean, rows / effect, z))
+    }
+
+    /// The mean over persons of each person's mean score, or R² with the same weight for every person. Rows without a person are
+    /// left out. `None` without persons, or if the target is constant.
+    #[must_use]
+    pub fn score_over_persons(&self, model: usize) -> Option<Estimate> {
+        self.models.get(model).filter(|_| !self.persons.is_empty())?;
+        let count = self.persons.len() as f64;
+        let z = student(Z95, count);
+        if self.explained.is_some() {
+            let (value, standard_error) = Explained::r_squared_over(self.terms(model))?;
+            return Some(around(value, z * standard_error));
+        }
+        let means = self
+            .persons
+            .values()
+            .map(|person| person.value(model) / person.rows);
+        let mean = means.clone().sum::<f64>() / count;
+        // Half a person is imagined at 0 and half at 1, because a small sample may lack such persons.
+        // The variance is at most that of scores that are all 0 or 1.
+        let most = mean * (1.0 - mean);
+        let squares = means.map(|own| (own - mean).powi(2)).sum::<f64>() + 0.5 - most;
+        Some(wilson(mean, count * (count * most / squares).max(1.0), z))
     }
 
     /// Balanced accuracy: the mean over classes of the mean score. `None` for numbers.
@@ -248,14 +365,17 @@ impl Answers {
         } else {
             -1.0
         };
-        let centred = sums.centred(&self.ones);
+        let (centred, z) = (
+            self.centred(sums, |person| person.value(low) - person.value(high)),
+            self.quantile(z),
+        );
         // Adding 0 turns −0 into 0.
         let (value, effect) = (sign * centred.mean + 0.0, self.design_effect(centred));
         let deviation = (centred.rows * effect).sqrt() / rows;
         let estimate = if self.explained.is_some() {
             around(value, z * deviation)
         } else if self.is_fractional {
-            let found = around(value, z * libm::hypot(deviation, z / self.records() as f64));
+            let found = around(value, z * libm::hypot(deviation, z / self.independent()));
             let end = if self.is_bounded { 1.0 } else { f64::INFINITY };
             Estimate {
                 low: found.low.max(-end),
@@ -326,10 +446,10 @@ fn around(value: f64, reach: f64) -> Estimate {
 }
 
 /// Wilson's interval of a rate among `n`.
-fn wilson(rate: f64, n: f64) -> Estimate {
-    let square = Z95 * Z95;
+fn wilson(rate: f64, n: f64, z: f64) -> Estimate {
+    let square = z * z;
     let middle = (rate + square / (2.0 * n)) / (1.0 + square / n);
-    let reach = Z95 * (rate * (1.0 - rate) / n + square / (4.0 * n * n)).sqrt() / (1.0 + square / n);
+    let reach = z * (rate * (1.0 - rate) / n + square / (4.0 * n * n)).sqrt() / (1.0 + square / n);
     Estimate {
         value: rate,
         low: (middle - reach).max(0.0),

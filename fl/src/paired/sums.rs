@@ -39,6 +39,11 @@ impl Sums {
         self.open = 0.0;
     }
 
+    /// Takes the current rows out of the sums of records, because they are summed by person.
+    pub(super) fn detach(&mut self) {
+        self.open = 0.0;
+    }
+
     pub(super) fn sum(&self) -> f64 {
         self.sum
     }
@@ -73,7 +78,7 @@ impl Sums {
 }
 
 /// A row's squared error, squared target, target, and 1; or the sums of these.
-type Terms = [f64; 4];
+pub(super) type Terms = [f64; 4];
 
 /// Sums for R² and its standard error.
 #[derive(Debug, Clone, PartialEq)]
@@ -129,11 +134,49 @@ impl Explained {
         self.models.iter_mut().for_each(Products::close);
     }
 
-    /// R² and its linearised standard error; `None` if the target is constant.
-    pub(super) fn r_squared(&self, model: usize) -> Option<(f64, f64)> {
-        let mut sums = *self.models.get(model)?;
-        sums.close();
-        let [errors, squares, targets, rows] = sums.total;
+    /// Moves the current rows to a person's sums, by model.
+    pub(super) fn detach(&mut self, person: &mut Vec<Terms>) {
+        person.reserve_exact(self.models.len() - person.len());
+        person.resize(self.models.len(), Terms::default());
+        for (model, own) in self.models.iter_mut().zip(person) {
+            for ((total, own), term) in model
+                .total
+                .iter_mut()
+                .zip(own)
+                .zip(std::mem::take(&mut model.open))
+            {
+                *total += term;
+                *own += term;
+            }
+        }
+    }
+
+    /// R² and its standard error, given the sums of each person; `None` if the target is constant.
+    pub(super) fn r_squared(&self, model: usize, persons: impl Iterator<Item = Terms>) -> Option<(f64, f64)> {
+        self.models.get(model)?.r_squared(persons)
+    }
+
+    /// The same if every person has the same weight.
+    pub(super) fn r_squared_over(persons: impl Iterator<Item = Terms> + Clone) -> Option<(f64, f64)> {
+        let (means, mut sums) = (
+            persons.map(|terms| terms.map(|term| term / terms[3])),
+            Products::default(),
+        );
+        for terms in means.clone() {
+            sums.total
+                .iter_mut()
+                .zip(terms)
+                .for_each(|(total, term)| *total += term);
+        }
+        sums.r_squared(means)
+    }
+}
+
+impl Products {
+    /// The standard error is linearised for records. Persons are left out one at a time.
+    fn r_squared(mut self, persons: impl Iterator<Item = Terms>) -> Option<(f64, f64)> {
+        self.close();
+        let [errors, squares, targets, rows] = self.total;
         let mean = targets / rows;
         let spread = squares - mean * targets;
         let left = errors / spread;
@@ -146,7 +189,16 @@ impl Explained {
                 .map(|(term, weight)| term * weight)
                 .sum::<f64>()
         };
-        let influence = dot(sums.products.map(dot)).max(0.0);
+        let without = |terms: Terms| {
+            let [own_errors, own_squares, own_targets, own_rows] = terms;
+            let rest = squares - own_squares - (targets - own_targets).powi(2) / (rows - own_rows).max(1.0);
+            match rest > ROUNDING * squares {
+                true => (left - (errors - own_errors) / rest) * spread,
+                false => dot(terms),
+            }
+        };
+        let records = dot(self.products.map(dot)).max(0.0);
+        let influence = persons.fold(records, |sum, terms| sum + without(terms).powi(2));
         (spread > 0.0).then(|| (1.0 - left, influence.sqrt() / spread))
     }
 }

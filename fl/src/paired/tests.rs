@@ -163,3 +163,90 @@ fn scores_between_right_and_wrong_have_intervals_that_hold() {
     assert!(score.low < 0.45 && apart.low < -0.1, "{score:?} {apart:?}");
     close(apart.high, Z95 * Z95 / 9.0);
 }
+
+fn person(number: u8) -> Option<PersonId> {
+    Some(PersonId::new([number; 16]))
+}
+
+#[test]
+fn persons_have_the_jackknife_variance_and_their_own_mean() {
+    let mut answers = Answers::of_classes(2);
+    let rows = [
+        (1, true),
+        (2, false),
+        (1, true),
+        (3, true),
+        (2, false),
+        (1, true),
+        (3, false),
+        (1, true),
+    ];
+    for (number, correct) in rows {
+        answers.begin_record_of(person(number));
+        answers.class(0, [correct, false]);
+    }
+    // Without each person, 5/8 becomes 1/4, 5/6 and 4/6.
+    let variance: f64 = [0.25, 5.0 / 6.0, 4.0 / 6.0]
+        .map(|rest: f64| (0.625 - rest).powi(2))
+        .iter()
+        .sum();
+    let unseen = unseen_variance(0.625 * 0.375, 64.0 / 24.0);
+    close(
+        answers.difference(0, 1).unwrap().standard_error,
+        (variance + unseen).sqrt(),
+    );
+    answers.begin_record();
+    answers.class(0, [true, true]);
+    assert_eq!(
+        (
+            answers.persons(),
+            answers.records(),
+            answers.records_without_person()
+        ),
+        (3, 9, 1)
+    );
+    close(answers.score(0).unwrap().value, 6.0 / 9.0);
+    close(answers.score_over_persons(0).unwrap().value, 0.5);
+}
+
+#[test]
+fn copies_of_a_persons_row_do_not_narrow_the_interval_of_r_squared() {
+    let estimates = |copies: fn(u8) -> u8| {
+        let mut answers = Answers::of_numbers(1);
+        for (turn, number) in (0..9).flat_map(|turn| (0..50).map(move |number| (turn, number))) {
+            if turn < copies(number) {
+                answers.begin_record_of(person(number));
+                answers.number(number.into(), [f64::from(number % 7)]);
+            }
+        }
+        [answers.score(0).unwrap(), answers.score_over_persons(0).unwrap()]
+    };
+    let ([once, _], [nine, _], [_, uneven]) = (
+        estimates(|_| 1),
+        estimates(|_| 9),
+        estimates(|number| 1 + number % 9),
+    );
+    for found in [nine, uneven] {
+        close(found.value, once.value);
+        close(found.low, once.low);
+    }
+}
+
+#[test]
+fn one_person_says_almost_nothing() {
+    let mut answers = Answers::of_classes(1);
+    for row in 0..1_000 {
+        answers.begin_record_of(person(1));
+        answers.class(0, [row % 5 > 0]);
+    }
+    let found = answers.score(0).unwrap();
+    assert!(found.low < 0.05 && found.high > 0.95, "{found:?}");
+}
+
+#[test]
+fn quantiles_are_students() {
+    // scipy.stats.t.ppf(0.975, [1, 29])
+    close(student(Z95, 1.0), 12.706_204_736);
+    close(student(Z95, 30.0), 2.045_229_642);
+    assert!((student(Z95, 1e9) - Z95).abs() < 1e-3);
+}

@@ -56,12 +56,13 @@ impl Scores {
             })
     }
 
-    /// The area of sorted rows, and the influence of each record. The squares of these add up to its variance.
+    /// The area of sorted rows, and the influence of each record. The squares of these add up to its variance. If records
+    /// are persons, an influence is that of leaving the person out, which is larger for one who has much of a class.
     #[expect(
         clippy::cast_possible_truncation,
         reason = "unpacks bits; single precision suffices for a variance"
     )]
-    pub(super) fn area(&self, area: &Area, all: Pair, records: u32) -> (f64, Vec<f32>) {
+    pub(super) fn area(&self, area: &Area, all: Pair, records: u32, are_persons: bool) -> (f64, Vec<f32>) {
         // A row acts through the totals and through every step below its own.
         let (mut value, mut indirect) = (0.0, [0.0; 2]);
         for (_, step) in self.steps(all) {
@@ -70,18 +71,29 @@ impl Scores {
             indirect = plus(indirect, plus(slopes.above, slopes.all));
         }
         let unbiased = all.map(|count| libm::sqrt(count / (count - 1.0).max(1.0)));
+        let mut sizes = vec![[0_u32; 2]; if are_persons { records as usize } else { 0 }];
+        for row in self.0.iter().take_while(|_| are_persons) {
+            if let Some([negatives, positives]) = sizes.get_mut((*row as u32 >> 1) as usize) {
+                *(if row & 1 == 1 { positives } else { negatives }) += 1;
+            }
+        }
+        let without = |all: f64, own: u32| all / (all - f64::from(own)).max(1.0);
         let mut influences = vec![0.0; records as usize];
         for (tied, step) in self.steps(all) {
             let (_, slopes) = (area.tied)(&step);
             indirect = plus(indirect, slopes.above.map(|slope| -slope));
             let [negative, positive] = plus(indirect, slopes.own);
             for row in tied {
+                let record = (*row as u32 >> 1) as usize;
+                let scale = sizes
+                    .get(record)
+                    .map_or(unbiased, |own| [without(all[0], own[0]), without(all[1], own[1])]);
                 let own = if row & 1 == 1 {
-                    positive * unbiased[1]
+                    positive * scale[1]
                 } else {
-                    negative * unbiased[0]
+                    negative * scale[0]
                 };
-                if let Some(influence) = influences.get_mut((*row as u32 >> 1) as usize) {
+                if let Some(influence) = influences.get_mut(record) {
                     *influence += own as f32;
                 }
             }

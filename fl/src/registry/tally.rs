@@ -3,13 +3,21 @@
 //! Sums are kept for a fixed number of groups of records. Leaving out one group at a time (the jackknife) gives the variance of
 //! any metric and its correlation between models, in constant memory and also if a record has several rows. The interval of a
 //! difference combines the two models' intervals with that correlation (Newcombe 1998).
+//!
+//! All records of a person count as one record. Memory then grows with the number of persons, and quantiles are Student's.
+
+use std::collections::BTreeMap;
+
+use fieldmark_protocol::PersonId;
 
 use super::exact::Scores;
 use super::layout::{Layout, Shape};
 use super::uncertainty::{Reading, score_interval};
 use super::{Curves, Definition, Formula, Kind, Needs, Observation, Setting, Term};
 use crate::normal::Z95;
-use crate::paired::{Difference, Estimate, rank_sets, records_needed};
+use crate::paired::{
+    Difference, Estimate, effective_persons, rank_sets, records_needed, student, unseen_variance,
+};
 use libm::sqrt;
 
 /// Fewest and most groups. With 1,024, a standard error is accurate to 2%.
@@ -28,9 +36,16 @@ pub struct Tally {
     models: usize,
     groups: usize,
     group: usize,
+    /// Persons, and records without one; and the number of the current one.
     records: u32,
+    record: u32,
+    /// Records, whoever they belong to.
+    sources: u64,
     rows: u64,
     starts_record: bool,
+    /// The number and the rows of each person.
+    persons: BTreeMap<PersonId, (u32, u32)>,
+    person: Option<PersonId>,
     /// The first target, which is subtracted from all so that their variance is accurate.
     origin: Option<f64>,
 }
@@ -83,32 +98,48 @@ impl Tally {
             groups,
             group: 0,
             records: 0,
+            record: 0,
+            sources: 0,
             rows: 0,
             starts_record: true,
+            persons: BTreeMap::new(),
+            person: None,
             origin: None,
         }
     }
 
     /// Begins the next record. Rows of one record are not treated as independent.
     pub fn begin_record(&mut self) {
-        self.starts_record = true;
+        self.begin_record_of(None);
+    }
+
+    /// Begins the next record, which is not independent of the person's other records.
+    pub fn begin_record_of(&mut self, person: Option<PersonId>) {
+        (self.starts_record, self.person) = (true, person);
     }
 
     /// Adds a row to the current record, with one observation for each model.
     pub fn add(&mut self, row: &[Observation]) {
+        let known = self.person.map(|person| {
+            let (record, rows) = self.persons.entry(person).or_insert((self.records, 0));
+            *rows = rows.saturating_add(1);
+            *record
+        });
         if std::mem::take(&mut self.starts_record) {
+            self.record = known.unwrap_or(self.records);
             // Each pass over the groups starts elsewhere, so that periodic data is spread evenly.
-            let pass = (u64::from(self.records) / self.groups as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+            let pass = (u64::from(self.record) / self.groups as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15);
             let start = (pass ^ pass >> 29).wrapping_mul(0xBF58_476D_1CE4_E5B9) >> 48;
-            self.group = (self.records as usize + usize::try_from(start).unwrap_or(0)) % self.groups;
-            self.records = self.records.saturating_add(1);
+            self.group = (self.record as usize + usize::try_from(start).unwrap_or(0)) % self.groups;
+            self.records = self.records.max(self.record.saturating_add(1));
+            self.sources += 1;
         }
         self.rows += 1;
         for (model, seen) in row.iter().enumerate() {
             if let (Some(scores), Some(class)) = (self.scores.get_mut(model), seen.class()) {
                 scores.push(
                     class.score,
-                    self.records - 1,
+                    self.record,
                     Some(class.truth) == self.setting.positive,
                 );
             }
@@ -147,10 +178,14 @@ impl Tally {
         let models = (0..self.models)
             .map(|model| applies.then(|| self.estimated(&layout, model))?)
             .collect();
+        let sizes = self.persons.values().map(|(_, rows)| f64::from(*rows));
+        let persons = (!self.persons.is_empty()).then(|| effective_persons(self.rows as f64, sizes));
         Comparison {
             layout,
             models,
-            records: self.records.into(),
+            records: persons.unwrap_or(self.records.into()),
+            has_persons: persons.is_some(),
+            sources: self.sources as f64,
             rows: self.rows as f64,
         }
     }
@@ -159,7 +194,7 @@ impl Tally {
         if let Formula::Curve(area) = layout.metric.formula {
             let scores = self.scores.get_mut(model)?;
             let all = scores.sort()?;
-            let (value, errors) = scores.area(area, all, self.records);
+            let (value, errors) = scores.area(area, all, self.records, !self.persons.is_empty());
             return Some(Estimated::new(value, errors, all.to_vec()));
         }
         let (_, sums) = self.sums.iter().find(|(other, _)| other.shape == layout.shape)?;
@@ -214,6 +249,17 @@ impl Estimated {
             totals,
         }
     }
+
+    /// The number of persons with normal errors whose variance would be as uncertain as this one (Satterthwaite). It is small if
+    /// few persons decide the metric, as those of a rare class do.
+    fn influential(&self) -> f64 {
+        let fourth: f64 = self.errors.iter().map(|error| f64::from(*error).powi(4)).sum();
+        if self.deviation > 1e-9 {
+            3.0 * self.deviation.powi(4) / fourth
+        } else {
+            f64::INFINITY
+        }
+    }
 }
 
 fn dot(one: &[f32], other: &[f32]) -> f64 {
@@ -228,7 +274,10 @@ fn dot(one: &[f32], other: &[f32]) -> f64 {
 pub struct Comparison {
     layout: Layout,
     models: Vec<Option<Estimated>>,
+    /// The number of records, or the effective number of persons.
     records: f64,
+    has_persons: bool,
+    sources: f64,
     rows: f64,
 }
 
@@ -244,6 +293,11 @@ impl Comparison {
     /// From the value to the ends of its interval.
     fn distances(&self, model: &Estimated, z: f64) -> [f64; 2] {
         let (range, varies) = (self.layout.metric.range, model.deviation > 1e-9);
+        let z = if self.has_persons {
+            student(z, self.records.min(model.influential()))
+        } else {
+            z
+        };
         let is_table =
             matches!(self.layout.shape, Shape::Binary(_)) && (self.rows == self.records || !varies);
         if is_table || self.is_conservative() {
@@ -257,12 +311,14 @@ impl Comparison {
             }
         }
         let independent = match self.layout.metric.formula {
-            Formula::Curve(area) if area.is_symmetric && varies => return [z * model.deviation; 2],
+            Formula::Curve(area) if area.is_symmetric && varies && !self.has_persons => {
+                return [z * model.deviation; 2];
+            }
             Formula::Curve(_) => model.totals.iter().copied().fold(self.records, f64::min),
             _ => self.records,
         };
         // If the records show no variation, the largest that the range allows is assumed.
-        let at = if varies || !(range.1 - range.0).is_finite() {
+        let mut at = if varies || !(range.1 - range.0).is_finite() {
             (model.value, model.deviation)
         } else {
             (
@@ -270,6 +326,11 @@ impl Comparison {
                 (range.1 - range.0) / (2.0 * sqrt(independent)),
             )
         };
+        // The range bounds the variance of one row.
+        let room = (model.value - range.0) * (range.1 - model.value);
+        if self.has_persons && room.is_finite() && room > 0.0 {
+            at.1 = sqrt(at.1 * at.1 + unseen_variance(room, self.records));
+        }
         score_interval(model.value, at, range, z)
     }
 
@@ -278,9 +339,14 @@ impl Comparison {
     fn unseen_disagreement(&self, model: &Estimated, z: f64) -> f64 {
         let is_count = self.layout.metric.needs == Needs::Prediction
             && matches!(self.layout.setting.kind, Kind::Class | Kind::Labels);
+        let size = if self.has_persons {
+            self.rows / self.records
+        } else {
+            1.0
+        };
         let with_records_in = |cell: usize| {
             let mut sums = model.totals.clone();
-            *sums.get_mut(cell)? += z * z;
+            *sums.get_mut(cell)? += z * z * size;
             value(&self.layout, &sums)
         };
         match self.layout.shape {
@@ -331,7 +397,7 @@ impl Comparison {
                 low: value - combined(one_down, other_up).max(least),
                 high: value + combined(one_up, other_down).max(least),
             },
-            records_needed: records_needed(self.records, value, standard_error),
+            records_needed: records_needed(self.sources, value, standard_error),
             standard_error,
         })
     }

@@ -48,6 +48,9 @@ pub struct ModelTraffic {
     /// All its requests.
     #[serde(flatten)]
     pub overall: TrafficScores,
+    /// Present if requests name their person. Confidence intervals then treat a person's requests as dependent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub persons: Option<TrafficPersons>,
     /// The metrics of a classifier with labelled requests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scoring: Option<MetricSummary>,
@@ -103,6 +106,21 @@ pub struct TrafficScores {
     pub metrics: BTreeMap<String, MetricValue>,
     /// Mean rating, from 0 (worst) to 1 (best).
     pub satisfaction: Option<TrafficEstimate>,
+}
+
+/// Scores in which every person has the same weight, as on a leaderboard.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct TrafficPersons {
+    /// Number of persons with stored requests.
+    pub count: u64,
+    /// Number of requests without a person, which these scores leave out.
+    pub requests_without_person: u64,
+    /// The mean over persons of their accuracy.
+    pub accuracy: Option<TrafficEstimate>,
+    /// The mean over persons of their mean rating.
+    pub satisfaction: Option<TrafficEstimate>,
+    /// The requested metric, unless it is accuracy, on one random labelled request of each person.
+    pub metric: Option<MetricValue>,
 }
 
 /// A mean with its 95% confidence interval.

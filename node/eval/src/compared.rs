@@ -34,8 +34,9 @@ pub fn compared(dataset: &str, samples: &Samples) -> Evaluated {
     let (mut previous, mut scores, mut slices) = (None, Vec::new(), Vec::new());
     for record in &samples.records {
         // Rows of one record follow one another, and are not independent.
-        if previous.replace(&record.id) != Some(&record.id) {
-            verdict.begin_record();
+        let key = (&record.id, record.person);
+        if previous.replace(key) != Some(key) {
+            verdict.begin_record_of(record.person);
         }
         scores.clear();
         scores.extend((0..samples.models.len()).map(|model| f64::from(record.score(model))));
@@ -70,6 +71,8 @@ pub fn compared(dataset: &str, samples: &Samples) -> Evaluated {
             .for_each(|overall| overall.records = found.records);
         model.answering = answering(&samples.records, at);
     }
+    // Packaged models that ran first may have left the same note.
+    found.notes.retain(|note| !samples.notes.contains(note));
     found.notes.splice(0..0, samples.notes.iter().cloned());
     found
 }

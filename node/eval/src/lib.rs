@@ -7,6 +7,7 @@
 mod compared;
 mod errors;
 mod metrics;
+mod persons;
 mod plan;
 mod samples;
 mod verdict;

@@ -2,11 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use fieldmark_fl::paired::Estimate;
 use fieldmark_fl::registry::{AUROC, Comparison, Needs, Observation, Tally};
+use fieldmark_protocol::PersonId;
 use fieldmark_results::{Curves, Evaluated, MetricSummary, MetricValue, Overall};
 use fieldmark_scorers::ACCURACY;
 
 use crate::MetricPlan;
+use crate::persons::OneRowEach;
 use crate::verdict::{CHECK_INPUT, comparisons};
 
 /// The sums of all metrics over all rows, and of the requested metric by slice.
@@ -16,6 +19,9 @@ pub struct Metrics {
     overall: Tally,
     /// `None` for a slice of all rows. Empty unless a metric is requested.
     slices: Vec<Option<Tally>>,
+    /// The person of the current record, if the requested metric needs a row of theirs.
+    person: Option<PersonId>,
+    chosen: OneRowEach,
 }
 
 /// The result of [`Metrics`].
@@ -35,6 +41,8 @@ pub struct ModelMetrics {
     pub values: BTreeMap<String, MetricValue>,
     /// The requested metric by slice.
     pub slices: Vec<Option<MetricValue>>,
+    /// The requested metric, unless it is accuracy, on one random row of each person.
+    pub per_person: Option<MetricValue>,
     pub curves: Option<Curves>,
 }
 
@@ -53,19 +61,32 @@ impl Metrics {
             plan,
             overall,
             slices,
+            person: None,
+            chosen: OneRowEach::default(),
         }
     }
 
-    /// Begins the next record. Rows of one record are not treated as independent.
-    pub fn begin_record(&mut self) {
-        self.overall.begin_record();
-        self.slices.iter_mut().flatten().for_each(Tally::begin_record);
+    /// Begins the next record. Rows of one record are not treated as independent, and neither are those of one person.
+    pub fn begin_record_of(&mut self, person: Option<PersonId>) {
+        self.overall.begin_record_of(person);
+        self.slices
+            .iter_mut()
+            .flatten()
+            .for_each(|tally| tally.begin_record_of(person));
+        self.person = person.filter(|_| {
+            self.plan
+                .ranking
+                .is_some_and(|metric| metric.name != ACCURACY.name)
+        });
     }
 
     /// Adds a row with one observation for each model. A generated row counts for its slices only.
     pub fn add(&mut self, row: &[Observation], slices: impl IntoIterator<Item = usize>, is_generated: bool) {
         if !is_generated {
             self.overall.add(row);
+            self.person
+                .into_iter()
+                .for_each(|person| self.chosen.offer(person, row));
         }
         for slice in slices {
             if let Some(Some(tally)) = self.slices.get_mut(slice) {
@@ -77,13 +98,9 @@ impl Metrics {
     /// Computes one metric at a time, because the comparison by an area takes memory for each record.
     #[must_use]
     pub fn finish(self) -> MetricResults {
-        let Self {
-            plan,
-            mut overall,
-            mut slices,
-        } = self;
+        let (plan, mut overall, mut slices) = (self.plan, self.overall, self.slices);
         let (mut summary, mut notes, mut ranks) = (plan.summary.clone(), plan.notes(), Vec::new());
-        let mut models = vec![ModelMetrics::default(); plan.models.len()];
+        let mut models = self.chosen.measure(&plan);
         let provides = |model: usize, needs: Needs| {
             plan.models
                 .get(model)
@@ -157,7 +174,10 @@ fn curves(tally: &mut Tally, model: usize, has_probabilities: bool) -> Option<Cu
 }
 
 fn value(comparison: &Comparison, model: usize) -> Option<MetricValue> {
-    let estimate = comparison.estimate(model)?;
+    finite(comparison.estimate(model)?)
+}
+
+pub(crate) fn finite(estimate: Estimate) -> Option<MetricValue> {
     let (value, lo, hi) = (estimate.value, estimate.low, estimate.high);
     (value + lo + hi)
         .is_finite()
@@ -187,6 +207,7 @@ impl MetricResults {
                         hi,
                     });
                 model.score = model.overall.as_ref().map(|overall| overall.value);
+                model.per_person = own.per_person;
                 model.ranks = ranks.next().unwrap_or_default().map(|rank| rank as u64);
                 let values = own.slices.into_iter().map(|slice| Some(slice?.value));
                 model.slices = slices.iter().cloned().zip(values).collect();

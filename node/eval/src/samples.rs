@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use fieldmark_protocol::PersonId;
+
 /// What several models answered about the same records.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Samples {
@@ -20,6 +22,8 @@ pub struct Samples {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Scored {
     pub id: String,
+    /// The person whom it is about, if that is known.
+    pub person: Option<PersonId>,
     /// What the models read, where it is known.
     pub text: Option<Box<str>>,
     /// The right answer, where there is one.

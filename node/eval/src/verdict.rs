@@ -1,13 +1,15 @@
-//! Builds the verdict on several models from their scores, row by row and in constant memory.
+//! Builds the verdict on several models from their scores, row by row. Memory grows only with the number of persons.
 
 use std::collections::BTreeMap;
 
 use fieldmark_fl::cast::to_u64;
 use fieldmark_fl::paired::{Answers, Difference};
+use fieldmark_protocol::PersonId;
 use fieldmark_results::{Baseline, Compared, Evaluated, LocalScores, Overall};
 use fieldmark_scorers::{ABSOLUTE_ERROR, ACCURACY, Target};
 
 use crate::errors::Errors;
+use crate::metrics::finite;
 
 /// Most distinct targets that are treated as classes unless they are declared to be.
 const INFERRED_CLASSES_MAX: usize = 256;
@@ -17,6 +19,8 @@ const WORST_MIN: u64 = 5;
 const DISPUTED: f64 = 0.5;
 /// The fraction of rows with one predicted class, and the number of rows, from which a model is reported as nearly constant.
 const CONSTANT: (f64, f64) = (0.95, 20.0);
+/// Fewest persons with which confidence intervals get no warning.
+const PERSONS_MIN: usize = 10;
 
 /// The advice for such a model.
 pub(crate) const CHECK_INPUT: &str = "check that it gets the input it expects";
@@ -94,6 +98,11 @@ impl Verdict {
     /// Begins the next record. Rows of one record are not treated as independent.
     pub fn begin_record(&mut self) {
         self.answers.begin_record();
+    }
+
+    /// Begins the next record, which is not independent of the person's other records.
+    pub fn begin_record_of(&mut self, person: Option<PersonId>) {
+        self.answers.begin_record_of(person);
     }
 
     /// Adds a row to the current record.
@@ -190,17 +199,32 @@ impl Verdict {
         Evaluated {
             dataset: dataset.to_owned(),
             records: self.answers.records() as u64,
+            persons: Some(self.answers.persons() as u64).filter(|persons| *persons > 0),
             comparisons: comparisons(models.len(), |first, second| self.difference(first, second)),
             worst_class: worst(&counts, &models),
             baseline,
             disagreements: (models.len() > 1 && !self.is_regression).then_some(self.disagreements),
             notes: named
                 .filter_map(|(name, model)| nearly_constant(name, model, &counts))
+                .chain(self.notes_on_persons())
                 .collect(),
             classes: counts,
             models,
             ..Evaluated::default()
         }
+    }
+
+    fn notes_on_persons(&self) -> impl Iterator<Item = String> {
+        let (persons, without) = (self.answers.persons(), self.answers.records_without_person());
+        let few = (1..PERSONS_MIN).contains(&persons).then(|| {
+            format!("warning: there are fewer than {PERSONS_MIN} persons, so the confidence intervals are unreliable")
+        });
+        few.into_iter().chain((persons > 0 && without > 0).then(|| {
+            format!(
+                "{without} of {} records have no person; they count as independent, and are left out of the score per person",
+                self.answers.records()
+            )
+        }))
     }
 
     fn model(&self, at: usize, ranks: [usize; 2], classes: &BTreeMap<String, u16>) -> Option<LocalScores> {
@@ -228,6 +252,7 @@ impl Verdict {
                 lo: score.low,
                 hi: score.high,
             }),
+            per_person: self.answers.score_over_persons(at).and_then(finite),
             balanced: self.answers.balanced(at).filter(|_| !classes.is_empty()),
             ranks: ranks.map(|rank| rank as u64),
             score: score.map(|score| score.value),

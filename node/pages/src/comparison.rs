@@ -4,7 +4,7 @@
 //! finds records (`comparison.js`) writes them as text too.
 
 use fieldmark_eval::Samples;
-use fieldmark_results::Evaluated;
+use fieldmark_results::{Evaluated, LocalScores, MetricInfo};
 use maud::{Markup, html};
 
 use crate::layout::{Document, PageHost};
@@ -33,6 +33,7 @@ pub fn comparison(found: &Evaluated, samples: &Samples) -> String {
         (facts(found))
         (notes(&found.notes))
         @if !metrics::is_unranked(found) || found.scoring.is_none() { (leaderboard::ranked(&models, &metric)) }
+        (persons(found, &models, &metric))
         @if let Some(scoring) = found.scoring.as_ref().filter(|scoring| !scoring.metrics.is_empty()) {
             section aria-labelledby="metrics" { h2 #metrics { "Metrics" } (metrics::section(scoring, &columns)) }
         }
@@ -63,6 +64,7 @@ fn facts(found: &Evaluated) -> Markup {
     html! {
         dl.facts {
             div { dt { "Records" } dd { (text::count(found.records)) } }
+            @if let Some(persons) = found.persons { div { dt { "Persons" } dd { (text::count(persons)) } } }
             @if let Some(task) = &found.task { div { dt { "Task" } dd { bdi { (task) } } } }
             @if let Some(label) = &found.label { div { dt { "Label" } dd { bdi { (label) } } } }
             @if let Some(baseline) = &found.baseline {
@@ -73,6 +75,22 @@ fn facts(found: &Evaluated) -> Markup {
             }
             @if !found.asked.is_empty() {
                 div { dt { "Servers" } dd { @for server in &found.asked { div { (server) } } } }
+            }
+        }
+    }
+}
+
+fn persons(found: &Evaluated, models: &[&LocalScores], metric: &MetricInfo) -> Markup {
+    html! {
+        @if let Some(note) = metrics::persons_note(found) {
+            section aria-labelledby="persons" {
+                h2 #persons { bdi { (metric.label) } ", " (metrics::per_person_title(found.scoring.as_ref())) }
+                p.note { (note) }
+                dl.facts {
+                    @for model in models {
+                        div { dt { bdi { (model.name) } } dd { (metrics::estimate(metric, model.per_person.as_ref())) } }
+                    }
+                }
             }
         }
     }

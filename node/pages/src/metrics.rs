@@ -94,6 +94,26 @@ pub fn estimate(metric: &MetricInfo, found: Option<&MetricValue>) -> String {
     format!("{} [{lo}, {hi}]", number(metric, found.value))
 }
 
+/// What `per_person` is, given the requested metric.
+#[must_use]
+pub fn per_person_title(scoring: Option<&MetricSummary>) -> &'static str {
+    match scoring.and_then(MetricSummary::ranking) {
+        Some(metric) if metric.name != "accuracy" => "one row per person",
+        _ => "mean over persons",
+    }
+}
+
+/// How the two scores of records with persons differ; `None` without persons.
+#[must_use]
+pub fn persons_note(found: &Evaluated) -> Option<String> {
+    Some(format!(
+        "Scores and comparisons use all rows; their confidence intervals treat the rows of each person as dependent (persons: {}). \
+         A leaderboard estimates the score under \"{}\", in which every person has the same weight.",
+        text::count(found.persons?),
+        per_person_title(found.scoring.as_ref())
+    ))
+}
+
 /// The positive class with the reason for it, and the threshold, each with its heading.
 #[must_use]
 pub fn settings(scoring: &MetricSummary) -> Vec<(&'static str, String)> {

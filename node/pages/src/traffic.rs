@@ -96,6 +96,41 @@ pub fn traffic_metrics(model: &ModelTraffic) -> Vec<(&str, String)> {
     fields
 }
 
+/// The number of persons, and the scores in which each has the same weight.
+fn person_findings(model: &ModelTraffic) -> Vec<(&'static str, String)> {
+    let Some(persons) = &model.persons else {
+        return Vec::new();
+    };
+    let mut count = format!(
+        "{}; confidence intervals treat a person's requests as dependent, drift tests do not",
+        text::count(persons.count)
+    );
+    if persons.requests_without_person > 0 {
+        count += &format!(
+            "; requests without a person: {}",
+            text::count(persons.requests_without_person)
+        );
+    }
+    let means = [
+        ("accuracy", persons.accuracy),
+        ("satisfaction", persons.satisfaction),
+    ];
+    let means = means.into_iter().filter(|(_, mean)| mean.is_some());
+    let means = means.map(|(name, mean)| ("mean over persons", format!("{name} {}", estimate_text(mean))));
+    let requested = model
+        .scoring
+        .as_ref()
+        .and_then(MetricSummary::ranking)
+        .zip(persons.metric);
+    let requested = requested.map(|(metric, value)| {
+        (
+            "one request per person",
+            format!("{} {}", metric.name, metrics::estimate(metric, Some(&value))),
+        )
+    });
+    Vec::from_iter([("persons", count)].into_iter().chain(means).chain(requested))
+}
+
 /// What there is to say about a model beside its scores, each with its heading.
 #[must_use]
 pub fn traffic_findings(model: &ModelTraffic) -> Vec<(&'static str, String)> {
@@ -129,7 +164,7 @@ pub fn traffic_findings(model: &ModelTraffic) -> Vec<(&'static str, String)> {
         ))
     };
     let counted = |count: u64, what: &str| (count > 0).then(|| format!("{} {what}", text::count(count)));
-    let predictions = model.prediction_drift.as_ref();
+    let (predictions, inputs) = (model.prediction_drift.as_ref(), model.input_drift.as_ref());
     let findings = [
         ("warning", dropped("accuracy", model.accuracy_drop)),
         ("warning", dropped("satisfaction", model.satisfaction_drop)),
@@ -156,15 +191,15 @@ pub fn traffic_findings(model: &ModelTraffic) -> Vec<(&'static str, String)> {
         ),
         (
             "input drift",
-            model
-                .input_drift
-                .as_ref()
-                .map(|found| drift(found, "outlier-score bin")),
+            inputs.map(|found| drift(found, "outlier-score bin")),
         ),
     ];
-    findings
+    let findings = findings
         .into_iter()
-        .filter_map(|(name, finding)| Some((name, finding?)))
+        .filter_map(|(name, finding)| Some((name, finding?)));
+    person_findings(model)
+        .into_iter()
+        .chain(findings)
         .chain(model.notes.iter().map(|note| ("note", note.clone())))
         .collect()
 }

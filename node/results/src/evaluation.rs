@@ -25,6 +25,9 @@ pub struct Evaluated {
     pub sent_to: Vec<String>,
     /// Number of records evaluated.
     pub records: u64,
+    /// Number of persons, if records name theirs. Confidence intervals then treat a person's records as dependent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub persons: Option<u64>,
     /// The label column; absent for an image directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub label: Option<String>,
@@ -145,6 +148,10 @@ pub struct LocalScores {
     /// Result over all unmodified records; absent if there are none, or if the regression target is constant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub overall: Option<Overall>,
+    /// The metric of `overall` with the same weight for every person, as a leaderboard estimates it: the mean over persons or, for
+    /// a requested metric other than accuracy, its value on one random row of each person.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub per_person: Option<MetricValue>,
     /// Balanced accuracy: the mean of the per-class accuracies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub balanced: Option<f64>,

@@ -69,6 +69,47 @@ fn a_file_is_scored_without_ids_a_node_or_a_column_called_label() -> Result<()> 
 }
 
 #[test]
+fn a_person_with_many_rows_widens_the_interval_and_counts_once() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let (model, data) = (
+        fixture("pipeline").join("model.onnx"),
+        folder.path().join("staff.csv"),
+    );
+    // The model predicts every label of the fixture. Person 0 has every third row, each with the wrong label; 20 others have 4 rows.
+    let mut lines = Vec::new();
+    for (at, row) in rows("pipeline")?.into_iter().enumerate() {
+        lines.push(match at {
+            0 => format!("employee,{row}"),
+            _ if at % 3 != 0 => format!("{},{row}", 1 + at % 20),
+            _ if row.contains("leaves") => format!("0,{}", row.replace("leaves", "stays")),
+            _ => format!("0,{}", row.replace("stays", "leaves")),
+        });
+    }
+    fs::write(&data, lines.join("\n"))?;
+    let (model, data) = (model.to_string_lossy(), data.to_string_lossy());
+    let found = evaluate(
+        folder.path(),
+        &[&model, "--dataset", &data, "--person", "employee"],
+    )?;
+    assert_eq!(
+        (&found["records"], &found["persons"]),
+        (&120.into(), &21.into()),
+        "{found}"
+    );
+    // There are 120² / (40² + 20 · 4²) = 7.5 effective persons, and Student's quantile for 6.5 degrees of freedom is 2.402.
+    // The variance is (1/3)² + 20 (1/87)² + 3 (2/9) / 7.5² = 0.1256, so Wilson's interval is that of (2/9) / 0.1256 = 1.769 rows.
+    for (score, field, expected) in [
+        ("overall", "value", 2.0 / 3.0),
+        ("overall", "lo", 0.1074),
+        ("per_person", "value", 20.0 / 21.0),
+    ] {
+        let value = found["models"][0][score][field].as_f64().context("a number")?;
+        assert!((value - expected).abs() < 1e-3, "{score}.{field}: {found}");
+    }
+    Ok(())
+}
+
+#[test]
 fn a_model_of_texts_reads_the_texts_whatever_stands_beside_them() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let data = folder.path().join("reviews.csv");

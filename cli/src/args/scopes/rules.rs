@@ -36,7 +36,7 @@ const ARRAYS: [&str; 3] = ["parquet", "pq", "npz"];
 #[rustfmt::skip]
 pub(super) const RULES: &[Rule] = &[
     // Runs that skip a whole group of options.
-    rule("evaluate", &[DATA, FORMAT, COLUMNS, "--dataset --limit --slice --task"],
+    rule("evaluate", &[DATA, FORMAT, COLUMNS, "--dataset --limit --slice --task --person"],
         "when models or --scores are evaluated, or a task is saved", |run| run.has("MODEL --scores --save-task")),
     rule("evaluate", &["--html --predictions --disagreements --metric --positive --threshold"],
         "when models or --scores are evaluated", |run| run.has("MODEL --scores")),
@@ -71,6 +71,8 @@ pub(super) const RULES: &[Rule] = &[
         "to models whose inputs and outputs have a batch dimension", |run| run.may(Fact::Batches)),
     rule("import", &["--columns-of"], "to tabular models", |run| run.may(Fact::Table)),
     // The kind of data.
+    rule("explain, compress, reference, campaign plan, data views", &["--person"],
+        "to evaluations and registered datasets; this command treats records as independent", |_| false),
     rule("reference", &[DATA, FORMAT, COLUMNS, "--slice"],
         "to tables and images, not to lines of text", |run| !run.is(Fact::Lines)),
     rule(ANY, &["--sheet"],

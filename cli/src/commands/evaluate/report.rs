@@ -34,6 +34,7 @@ pub(super) fn text(found: &Evaluated) -> String {
     let lines = metrics::verdicts(found).unwrap_or_else(|| verdicts(found));
     parts.extend(lines.iter().map(|line| text::plain(line)));
     parts.extend(asked::worst(found));
+    parts.extend(metrics::persons_note(found));
     if let Some(correlation) = found.view_correlation {
         parts.push(format!(
             "correlation of correctness between views of a record: {correlation:.2} (use with `challenge plan \
@@ -90,6 +91,11 @@ fn table(found: &Evaluated, metric: &MetricInfo) -> String {
     let title = text::plain(&format!("{} [95% CI]", metrics::title(metric)));
     let mut header = Vec::from_iter(is_ranked.then_some("rank"));
     header.extend(["model", title.as_str()]);
+    header.extend(
+        found
+            .persons
+            .map(|_| metrics::per_person_title(found.scoring.as_ref())),
+    );
     header.extend(has_balanced.then_some(BALANCED));
     header.extend(answering.names());
     header.extend(slices.iter().map(|slice| slice.as_str()));
@@ -101,6 +107,11 @@ fn table(found: &Evaluated, metric: &MetricInfo) -> String {
         });
         let mut cells = Vec::from_iter(is_ranked.then(|| ranks(model.ranks)));
         cells.extend([model.name.clone(), metrics::estimate(metric, overall.as_ref())]);
+        cells.extend(
+            found
+                .persons
+                .map(|_| metrics::estimate(metric, model.per_person.as_ref())),
+        );
         cells.extend(has_balanced.then(|| model.balanced.map_or_else(none, percent)));
         cells.extend(answering.cells(model));
         let by_slice = slices

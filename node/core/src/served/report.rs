@@ -1,18 +1,18 @@
 //! The local report on a model's traffic: accuracy and satisfaction over time and by slice, label coverage and drift.
 //!
-//! It is computed in one pass over predictions in any order, in memory that does not grow with their number.
+//! It is computed in one pass over predictions in any order, in memory that grows only with the number of persons.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_api::feedback::CalibrationDrift;
 use fieldmark_api::traffic::{
-    ModelTraffic, TrafficDrift, TrafficDrop, TrafficEstimate, TrafficPeriod, TrafficScores, TrafficSlice,
-    TrafficStorage,
+    ModelTraffic, TrafficDrift, TrafficDrop, TrafficEstimate, TrafficPeriod, TrafficPersons, TrafficScores,
+    TrafficSlice, TrafficStorage,
 };
 use fieldmark_fl::drift::comparison::{RECORDS_MIN, compare};
 use fieldmark_fl::drift::{Distribution, LEVEL};
 use fieldmark_fl::paired::Answers;
-use fieldmark_protocol::RecordId;
+use fieldmark_protocol::{PersonId, RecordId};
 use fieldmark_results::traffic::ServedModel;
 
 use super::traffic::Totals;
@@ -43,9 +43,9 @@ fn merge<K: Ord>(counts: &mut BTreeMap<K, u64>, more: BTreeMap<K, u64>) {
     }
 }
 
-/// How often each score occurred.
+/// How often each score occurred, by person.
 #[derive(Debug, Clone, Default)]
-struct Histogram(BTreeMap<u16, u64>);
+struct Histogram(BTreeMap<(Option<PersonId>, u16), u64>);
 
 impl Histogram {
     #[expect(
@@ -53,11 +53,11 @@ impl Histogram {
         clippy::cast_sign_loss,
         reason = "clamped to 0 to STEPS"
     )]
-    fn add(&mut self, score: Option<f64>) {
+    fn add(&mut self, person: Option<PersonId>, score: Option<f64>) {
         if let Some(score) = score {
             *self
                 .0
-                .entry((score.clamp(0.0, 1.0) * f64::from(STEPS)).round() as u16)
+                .entry((person, (score.clamp(0.0, 1.0) * f64::from(STEPS)).round() as u16))
                 .or_default() += 1;
         }
     }
@@ -72,17 +72,33 @@ impl Histogram {
         self.0.values().sum()
     }
 
-    /// The mean, with the interval that `evaluate` gives it.
-    fn estimate(&self) -> Option<TrafficEstimate> {
+    fn answers(&self) -> Answers {
         let mut answers = Answers::of_classes(1);
-        for (step, count) in &self.0 {
+        for ((person, step), count) in &self.0 {
             for _ in 0..*count {
-                answers.begin_record();
+                answers.begin_record_of(*person);
                 answers.scored(0, [f64::from(*step) / f64::from(STEPS)]);
             }
         }
-        let steps: u64 = self.0.iter().map(|(step, count)| u64::from(*step) * count).sum();
-        answers.score(0).map(|score| TrafficEstimate {
+        answers
+    }
+
+    fn over_persons(&self) -> Option<TrafficEstimate> {
+        self.answers().score_over_persons(0).map(|score| TrafficEstimate {
+            value: score.value,
+            lo: score.low,
+            hi: score.high,
+        })
+    }
+
+    /// The mean, with the interval that `evaluate` gives it.
+    fn estimate(&self) -> Option<TrafficEstimate> {
+        let steps: u64 = self
+            .0
+            .iter()
+            .map(|((_, step), count)| u64::from(*step) * count)
+            .sum();
+        self.answers().score(0).map(|score| TrafficEstimate {
             // One division, so that 9 of 10 is exactly 0.9.
             value: steps as f64 / (self.count() * u64::from(STEPS)) as f64,
             lo: score.low,
@@ -103,8 +119,9 @@ impl Counts {
     fn add(&mut self, kept: &Prediction, is_correct: Option<bool>) {
         self.requests += 1;
         self.failed += u64::from(kept.is_unanswered);
-        self.correct.add(is_correct.map(f64::from));
-        self.ratings.add(kept.rating.map(|rating| rating.satisfaction));
+        self.correct.add(kept.person, is_correct.map(f64::from));
+        self.ratings
+            .add(kept.person, kept.rating.map(|rating| rating.satisfaction));
     }
 
     fn merge(&mut self, other: Self) {
@@ -147,6 +164,8 @@ pub struct Report {
     periods: BTreeMap<u64, Period>,
     slices: BTreeMap<String, Counts>,
     other_slices: Counts,
+    persons: BTreeSet<PersonId>,
+    requests_without_person: u64,
 }
 
 impl Default for Report {
@@ -159,6 +178,8 @@ impl Default for Report {
             periods: BTreeMap::new(),
             slices: BTreeMap::new(),
             other_slices: Counts::default(),
+            persons: BTreeSet::new(),
+            requests_without_person: 0,
         }
     }
 }
@@ -181,6 +202,8 @@ impl Report {
             |truth: &Truth| !truth.local && !self.classes.is_empty() && !self.classes.contains(&truth.label);
         self.unknown_labels += u64::from(kept.truth.as_ref().is_some_and(is_unknown));
         self.is_free_text |= kept.is_free_text;
+        self.persons.extend(kept.person);
+        self.requests_without_person += u64::from(kept.person.is_none());
         let period = self
             .periods
             .entry(kept.at_ms - kept.at_ms % self.period_ms)
@@ -341,6 +364,13 @@ impl Report {
             release,
             name,
             overall: overall.scores(),
+            persons: (!self.persons.is_empty()).then(|| TrafficPersons {
+                count: self.persons.len() as u64,
+                requests_without_person: self.requests_without_person,
+                accuracy: overall.correct.over_persons(),
+                satisfaction: overall.ratings.over_persons(),
+                metric: None,
+            }),
             scoring: None,
             curves: None,
             notes: Vec::new(),

@@ -200,6 +200,7 @@ impl Sample<'_> {
             view: None,
             stated: score.filter(|_| !failed),
             own_id: None,
+            person: None,
             print: Some(print(&*self.input.raw.0)),
             text: kept(&self.input.raw.0),
             truth: kept(&truth.join(" or ")),

@@ -243,6 +243,7 @@ impl Joined {
         };
         record.text = record.text.take().or(found.text);
         record.truth = record.truth.take().or(found.truth);
+        record.person = record.person.or(found.person);
         if record.answers.len() <= model {
             record
                 .answers

@@ -54,7 +54,7 @@ pub struct Options {
     pub metric: Option<String>,
     /// The worst and the best possible score; by default inferred where that is unambiguous.
     pub scale: Option<Scale>,
-    /// How tables are read: `label`, `id`, `encoding` and `sheet`. `id` may name several columns, separated by commas.
+    /// How tables are read: `label`, `id`, `person`, `encoding` and `sheet`. `id` may name several columns, separated by commas.
     pub reading: ReadOptions,
     /// For [`read_raw`]: how the task scores predictions, unless `metric` states it.
     pub comparison: Option<Comparison>,
@@ -75,6 +75,10 @@ pub fn read(files: &[PathBuf], options: &Options) -> Result<Samples, ScoresError
         ),
     };
     let mut samples = whole(read, options.scale)?;
+    if options.reading.person.is_some() && samples.records.iter().all(|record| record.person.is_none()) {
+        let note = "warning: --person has no effect: these files name no persons, so all records count as independent";
+        samples.notes.push(note.to_owned());
+    }
     if format != Format::Predictions {
         samples.metric = metric::common(&samples.metric).to_owned();
     }

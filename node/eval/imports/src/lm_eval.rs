@@ -121,6 +121,7 @@ impl Reading<'_> {
             view: None,
             stated: score,
             own_id,
+            person: None,
             print: (!line.hash.is_empty()).then(|| print(&*line.hash)),
             text: self.texts.then(|| kept(&line.asked.text())).flatten(),
             truth: self.texts.then(|| kept(&read.truth)).flatten(),

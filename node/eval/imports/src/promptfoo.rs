@@ -335,6 +335,7 @@ fn runs(
             let own_id = wanted.is_raw.then(|| tested.own_id(wanted.id)).flatten();
             run.answers.push(Found {
                 own_id,
+                person: None,
                 ..tested.found(*record, score)
             });
         }
@@ -430,6 +431,7 @@ impl Tested<'_> {
             view: None,
             stated: (!self.has_failed()).then_some(score),
             own_id: None,
+            person: None,
             print: Some(record.print),
             text: kept(&self.text()),
             truth: self.truth().and_then(kept),

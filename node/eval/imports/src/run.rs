@@ -4,6 +4,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::PathBuf;
 
 use fieldmark_eval::Answer;
+use fieldmark_protocol::PersonId;
 
 /// Texts longer than this many bytes lose their middle: they are there to be looked at.
 const TEXT_BYTES_MAX: usize = 4000;
@@ -40,6 +41,8 @@ pub(crate) struct Found {
     pub(crate) stated: Option<f64>,
     /// The id in the record's own fields, where `id` is only its position. Read only for raw scores.
     pub(crate) own_id: Option<Box<str>>,
+    /// From the column of a table that `--person` names.
+    pub(crate) person: Option<PersonId>,
 }
 
 /// One of several rows of a record.

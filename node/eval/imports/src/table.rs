@@ -181,6 +181,8 @@ struct Table {
     ids: Vec<usize>,
     /// The column that `--label` names.
     label: Option<usize>,
+    /// The column that `--person` names.
+    person: Option<usize>,
     /// The metric whose rows were kept, if a column names the metric of each row.
     metric: Option<String>,
     notes: Vec<String>,
@@ -196,7 +198,8 @@ impl Table {
         let metric = options.metric.as_deref();
         let mut table = Self::named(path, names, rows, metric);
         table
-            .assign_roles(&options.reading)
+            .assign_person(&options.reading)
+            .and_then(|()| table.assign_roles(&options.reading))
             .map_err(|problem| table.error(problem))?;
         table.drop_summary_rows();
         table.keep_one_metric(metric)?;
@@ -215,6 +218,7 @@ impl Table {
             rows,
             ids: Vec::new(),
             label: None,
+            person: None,
             metric: None,
             notes: Vec::new(),
         }
@@ -226,6 +230,18 @@ impl Table {
                 column.cells.add(column.cell(row));
             }
         }
+    }
+
+    fn assign_person(&mut self, reading: &ReadOptions) -> Result<(), TableProblem> {
+        self.person = reading
+            .person
+            .as_deref()
+            .map(|name| self.position("--person", name))
+            .transpose()?;
+        if let Some(column) = self.person.and_then(|at| self.columns.get_mut(at)) {
+            (column.role, column.metric) = (Role::Person, None);
+        }
+        Ok(())
     }
 
     fn assign_roles(&mut self, reading: &ReadOptions) -> Result<(), TableProblem> {

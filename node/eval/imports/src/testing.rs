@@ -22,6 +22,7 @@ pub(crate) fn read(files: &[(&str, &str)], flags: &str) -> Result<Samples, Strin
         ..Options::default()
     };
     (options.reading.label, options.reading.id) = (flag("--label"), flag("--id"));
+    options.reading.person = flag("--person");
     let prefix = format!("{}/", folder.path().display());
     let mut samples =
         crate::read(&paths, &options).map_err(|error| error.to_string().replace(&prefix, ""))?;

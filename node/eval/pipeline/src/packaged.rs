@@ -81,10 +81,8 @@ pub async fn compare(
         .map(|observer| Observing::new(observer, &candidates, &summary));
     let is_numbered = is_numbered(&file);
     // For a file that is not registered, the caller has all notes of the reader.
-    let unlabelled = file
-        .unlabelled()
-        .filter(|_| !file.reading().by_row)
-        .map(str::to_owned);
+    let unlabelled = file.unlabelled().filter(|_| !file.reading().by_row);
+    let (unlabelled, person) = (unlabelled.map(str::to_owned), file.reading().person.clone());
     let mut numbers = (0..)
         .filter(|at| run.selection.contains(*at))
         .map(|at| is_numbered.then_some(at + 1));
@@ -117,10 +115,21 @@ pub async fn compare(
         ..scoring.finish(name, metrics.map(|observing| observing.metrics))
     };
     found.notes.splice(0..0, unlabelled.into_iter().chain(notes));
+    found.notes.extend(
+        person
+            .filter(|_| found.persons.is_none())
+            .as_deref()
+            .map(no_persons),
+    );
     for (model, entrant) in found.models.iter_mut().zip(entrants) {
         model.release = entrant.release;
     }
     Ok(found)
+}
+
+/// The warning for a person column without any identifier.
+pub(crate) fn no_persons(column: &str) -> String {
+    format!("warning: no record has a person in '{column}', so all records count as independent")
 }
 
 /// Records without ids are numbered as they are for language models, so that separate runs can be joined.
@@ -172,7 +181,7 @@ impl<'s> Observing<'s> {
     fn add(&mut self, predicted: &Predicted) {
         let (generated, mut row) = (generated(self.summary), Vec::new());
         for (source, outputs) in predicted.records() {
-            self.metrics.begin_record();
+            self.metrics.begin_record_of(source.person);
             for (slice, is_generated) in generated.iter().enumerate() {
                 row.clear();
                 for (model, candidate) in self.candidates.iter().enumerate() {
@@ -257,7 +266,7 @@ impl<'s> Scoring<'s> {
     ) -> Result<(), CommandError> {
         let slices = self.summary.slices.len().max(1);
         let label = source.target.class().map(Target::Text);
-        self.verdict.begin_record();
+        self.verdict.begin_record_of(source.person);
         let (candidates, summary) = (self.candidates, self.summary);
         for (slice, name) in summary.slices.iter().enumerate() {
             let is_generated = self.generated.get(slice) == Some(&true);
@@ -299,6 +308,7 @@ impl<'s> Scoring<'s> {
             if let Some(sink) = sink {
                 sink(Scored {
                     id: number.map_or_else(|| source.record_id.clone(), |number| number.to_string()),
+                    person: source.person,
                     text: source
                         .views
                         .get(name.as_str())

@@ -35,8 +35,9 @@ pub(crate) fn compared(
     let mut metrics = Metrics::new(observer.plan.clone(), (0..samples.slices.len()).map(is_whole));
     let (mut previous, mut row) = (None, Vec::new());
     for record in &samples.records {
-        if previous.replace(&record.id) != Some(&record.id) {
-            metrics.begin_record();
+        let key = (&record.id, record.person);
+        if previous.replace(key) != Some(key) {
+            metrics.begin_record_of(record.person);
         }
         for repetition in 0..record.answers.iter().map(Vec::len).max().unwrap_or(0) {
             row.clear();

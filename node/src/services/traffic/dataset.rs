@@ -31,6 +31,7 @@ pub const PREFIX: &str = "feedback:";
 const FILE_PREFIX: &str = ".feedback-";
 const ID: &str = "record_id";
 const SLICE: &str = "request_slice";
+const PERSON: &str = "request_person";
 /// The slice in which the reader of tables puts every row.
 const CLEAN: &str = "clean";
 /// The start of that reader's note on columns of strings.
@@ -105,6 +106,7 @@ struct Selection {
     models: BTreeMap<RecordId, Option<ServedModel>>,
     /// The largest slices, in lower case.
     slices: Vec<String>,
+    has_persons: bool,
 }
 
 impl Selection {
@@ -121,6 +123,7 @@ impl Selection {
                 stored += 1;
                 if kept.truth.is_some_and(|truth| !truth.local) {
                     found.requests.push((kept.at_ms, kept.request_id, kept.release));
+                    found.has_persons |= kept.person.is_some();
                     kept.slice
                         .iter()
                         .for_each(|slice| *slices.entry(slice.to_ascii_lowercase()).or_default() += 1);
@@ -294,6 +297,13 @@ impl Converter<'_> {
             (ID.to_owned(), Cell::Text(Some(record_id(kept)))),
             (self.label.to_owned(), Cell::Text(label)),
         ];
+        if self.selection.has_persons {
+            // The letter keeps a hash of digits from being read as a number.
+            row.push((
+                PERSON.to_owned(),
+                Cell::Text(kept.person.map(|person| format!("p{person}"))),
+            ));
+        }
         if !self.selection.slices.is_empty() {
             let is_own = |slice: &String| {
                 kept.slice
@@ -445,6 +455,7 @@ impl Labelled {
         Ok(ReadOptions {
             id: Some(ID.to_owned()),
             label: Some(self.label.to_owned()),
+            person: stated.person.clone().or_else(|| column(PERSON)),
             // A table with a text column has no numeric features.
             text: stated
                 .text

@@ -147,7 +147,7 @@ impl TrafficMetrics {
                 .iter()
                 .position(|slice| slice.name.eq_ignore_ascii_case(name))
         });
-        self.metrics.begin_record();
+        self.metrics.begin_record_of(kept.person);
         self.metrics.add(
             &[observation],
             [period, periods.len() + slice.unwrap_or(slices.len())],
@@ -182,6 +182,10 @@ impl TrafficMetrics {
                 .filter(|(applies, _)| *applies)
                 .map(|(_, text)| text.to_owned()),
         );
+        report
+            .persons
+            .iter_mut()
+            .for_each(|persons| persons.metric = own.per_person);
         report.overall.metrics = own.values;
         report.curves = own.curves.filter(|_| wants_curves);
         report.scoring = Some(results.summary);

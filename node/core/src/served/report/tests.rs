@@ -205,3 +205,23 @@ fn every_loss_has_its_advice() {
     assert_eq!((found.days, found.warnings.len()), (30, 2));
     assert!(found.warnings[1].contains(": 7; raise serving.bytes_max"));
 }
+
+#[test]
+fn a_person_with_many_requests_counts_once_in_the_mean_over_persons() {
+    let of = |person: Option<u8>, label: &str| Prediction {
+        person: person.map(|person| PersonId::new([person; 16])),
+        ..served(0, "bug", Some(label))
+    };
+    let mut requests = vec![of(Some(0), "refund"); 80];
+    requests.extend(
+        (1..20)
+            .map(|person| of(Some(person), "bug"))
+            .chain([of(None, "bug")]),
+    );
+    let found = report(requests);
+    let (accuracy, persons) = (found.overall.accuracy.unwrap(), found.persons.unwrap());
+    assert!(accuracy.value == 0.2 && accuracy.hi > 0.95, "{accuracy:?}");
+    assert_eq!((persons.count, persons.requests_without_person), (20, 1));
+    assert_eq!(persons.accuracy.unwrap().value, 0.95);
+    assert_eq!(report([of(None, "bug")]).persons, None);
+}

@@ -124,6 +124,7 @@ impl Summary<'_> {
                 view: None,
                 stated: None,
                 own_id: None,
+                person: None,
                 print: Some(print(&*self.input.0)),
                 text: kept(&self.input.0),
                 truth: kept(&self.target.text()),

@@ -220,6 +220,7 @@ impl<'p> Runs<'p> {
                 answer,
                 stated: number(score),
                 own_id: None,
+                person: None,
             });
         }
         Ok(())

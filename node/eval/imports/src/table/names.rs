@@ -10,6 +10,8 @@ pub(super) enum Role {
     Row,
     /// Some other identifier, such as `ticket_id`.
     OtherId,
+    /// The column that `--person` names.
+    Person,
     Text,
     Target,
     /// Names the model of the row.

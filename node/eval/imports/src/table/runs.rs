@@ -1,6 +1,7 @@
 //! The rows of a table become one run for each model.
 
 use fieldmark_eval::Answer;
+use fieldmark_node_data::PersonKey;
 
 use super::cell::Cell;
 use super::columns::{Column, names_of};
@@ -118,7 +119,12 @@ pub(super) fn of(
             fix: "pass a table with one row for each record",
         });
     }
-    let text = table.with(Role::Text);
+    let (text, person) = (
+        table.with(Role::Text),
+        table.person.and_then(|at| table.columns.get(at)),
+    );
+    // The hashes only group records and are never stored, so they need no secret.
+    let key = PersonKey::new(&[0; 32]);
     let truth = match content {
         Content::Predictions(predicted) => Some(predicted.target.column),
         Content::Scores(_) => table.targets().first().copied(),
@@ -142,6 +148,7 @@ pub(super) fn of(
                     |column: Option<&Column>| Some(column?.cell(row)).filter(|c| is_first && !c.is_empty());
                 answers.push(Found {
                     id: id.as_str().into(),
+                    person: cell(person).and_then(|cell| key.person(cell)),
                     print: cell(text).map(print),
                     text: cell(text).and_then(kept),
                     truth: cell(truth).and_then(|cell| content.truth(cell)),

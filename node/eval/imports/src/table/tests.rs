@@ -32,6 +32,16 @@ fn assert_refused(rows: &str, flags: &str, parts: &[&str]) {
 }
 
 #[test]
+fn the_person_column_groups_records_and_is_not_a_model() {
+    let rows = "id,patient,a,b w,1,1,0 x,0,1,1 y,01,0,0 z,,1,0";
+    let read = table(rows, "--person patient");
+    assert_eq!(summary(&read), "a 75, b 25 of 4");
+    let [w, x, y, z] = [0, 1, 2, 3].map(|at| read.records[at].person);
+    assert!(w.is_some() && w == y && w != x && z.is_none());
+    assert_refused(rows, "--person customer", &["--person", "customer"]);
+}
+
+#[test]
 fn columns_of_scores_are_models() {
     let read = table(
         "id;text;label;gpt2;llama;length a;Hi;ham;1;yes;2 b;Win!;spam;;no;4",

@@ -5,14 +5,16 @@ use std::path::{Path, PathBuf};
 
 use fieldmark_eval::{Samples, Scored};
 use fieldmark_node_data::predicate::Predicate;
-use fieldmark_node_data::{RawTable, ReadOptions, SliceRule, TargetKind, is_gap, raw_table};
+use fieldmark_node_data::{PersonKey, RawTable, ReadOptions, SliceRule, TargetKind, is_gap, raw_table};
 use fieldmark_prompts::{Question, Record, Stated, Task};
+use fieldmark_protocol::PersonId;
 use fieldmark_results::CommandError;
 use serde_json::Value;
 
 use crate::Fact;
 use crate::evaluate::Request;
 use crate::host::{Host, absolute, invalid};
+use crate::packaged::no_persons;
 use crate::reading::Selection;
 
 /// Why records are left out, and which.
@@ -32,6 +34,8 @@ pub(crate) struct Data {
     pub(crate) rows: Vec<usize>,
     pub(crate) table_rows: usize,
     slices: Vec<(String, Predicate)>,
+    /// By record; empty without a person column.
+    persons: Vec<Option<PersonId>>,
     pub(crate) notes: Vec<String>,
 }
 
@@ -41,7 +45,7 @@ impl Data {
         let mut notes = Vec::new();
         let (mut prompts, own) = read_tasks(files, request.dataset.is_none(), &mut notes)?;
         refuse_others(options)?;
-        let (name, columns, mut records) = match (&request.dataset, own) {
+        let (name, mut columns, mut records) = match (&request.dataset, own) {
             (Some(name), _) => {
                 let (columns, records, told) = records(host, name, options, files.is_empty())?;
                 notes.extend(told);
@@ -61,11 +65,9 @@ impl Data {
                 .into());
             }
         };
-        notes.extend(
-            prompts
-                .iter_mut()
-                .filter_map(|(_, task)| task.resolve_targets(&records)),
-        );
+        let person = person_column(host, request, &mut columns, &records)?;
+        let tasks = prompts.iter_mut();
+        notes.extend(tasks.filter_map(|(_, task)| task.resolve_targets(&records)));
         let task = match prompts.first() {
             Some((_, task)) => task.clone(),
             None => {
@@ -84,14 +86,12 @@ impl Data {
         let (rows, records): (Vec<usize>, Vec<Record>) =
             usable(&prompts, rows.collect(), &mut notes).into_iter().unzip();
         if records.is_empty() {
-            return Err(invalid(format!(
-                "{name}: no records left to evaluate; {}",
-                notes.join("; ")
-            ))
-            .into());
+            let notes = notes.join("; ");
+            return Err(invalid(format!("{name}: no records left to evaluate; {notes}")).into());
         }
         check_comparable(&prompts, &records)?;
         Ok(Self {
+            persons: person.map_or_else(Vec::new, |column| persons(&column, &records, &mut notes)),
             name,
             task,
             prompts,
@@ -150,8 +150,9 @@ impl Data {
 
     /// The records, without results.
     pub(crate) fn samples(&self) -> Samples {
-        let row = |record: &Record| Scored {
+        let row = |(at, record): (usize, &Record)| Scored {
             id: record.id.clone(),
+            person: self.persons.get(at).copied().flatten(),
             text: Some(self.task.text(record).into()),
             truth: self.task.truth(record).map(Into::into),
             slices: self.slices_of(record),
@@ -161,7 +162,7 @@ impl Data {
             models: Vec::new(),
             metric: self.task.metric().to_owned(),
             slices: self.slice_names(),
-            records: self.records.iter().map(row).collect(),
+            records: self.records.iter().enumerate().map(row).collect(),
             notes: self.notes.clone(),
         }
     }
@@ -240,6 +241,51 @@ fn read_tasks(
         }
     }
     Ok((prompts, records))
+}
+
+/// The stated or registered person column. It is removed from `columns`, so that an inferred task does not read it.
+fn person_column(
+    host: &dyn Host,
+    request: &Request,
+    columns: &mut Vec<String>,
+    records: &[Record],
+) -> anyhow::Result<Option<String>> {
+    let registered = request
+        .dataset
+        .as_deref()
+        .map(|name| host.dataset(name))
+        .transpose()?
+        .flatten();
+    let registered = registered.and_then(|dataset| dataset.options.person);
+    let Some(stated) = request.reading.person.clone().or(registered) else {
+        return Ok(None);
+    };
+    let names = || {
+        columns
+            .iter()
+            .chain(records.iter().flat_map(|record| record.fields.keys()))
+    };
+    let alike = || names().find(|name| fieldmark_node_data::alike(name, &stated));
+    let found = columns
+        .iter()
+        .find(|name| **name == stated)
+        .or_else(alike)
+        .cloned();
+    let found = found
+        .ok_or_else(|| CommandError::usage(format!("column '{stated}' given in --person was not found")))?;
+    columns.retain(|column| *column != found);
+    Ok(Some(found))
+}
+
+/// The person of each record. These hashes only group records and are never stored, so they need no secret.
+fn persons(column: &str, records: &[Record], notes: &mut Vec<String>) -> Vec<Option<PersonId>> {
+    let key = PersonKey::new(&[0; 32]);
+    let persons = Vec::from_iter(records.iter().map(|record| match record.fields.get(column)? {
+        Value::String(text) => key.person(text),
+        other => key.person(&other.to_string()),
+    }));
+    notes.extend(persons.iter().all(Option::is_none).then(|| no_persons(column)));
+    persons
 }
 
 /// Leaves out what any of the tasks cannot score, and puts the rows of a record together.
