@@ -386,7 +386,7 @@ def verify(data: bytes) -> dict[str, Any]:
     operator_records = proof.check_chain(challenge.log)
     task_id = challenge.body().data(3)
     task = proof.get(task_id, TASK).body()
-    require(1 <= task.integer(2) <= 9, "unknown task version")
+    require(1 <= task.integer(2) <= 10, "unknown task version")
     seats, statistics, groups = [Message(seat) for seat in task.repeated(3)], Message(task.data(4)), max(1, task.integer(22))
     require(2 <= len(seats) == len({seat.data(1) for seat in seats}) <= 5, "a committee has 2 to 5 different aggregators")
 
@@ -416,6 +416,7 @@ def verify(data: bytes) -> dict[str, Any]:
         "operator_records": operator_records,
         "aggregators": [seat.data(1).hex() for seat in seats],
         "signatures": len(proof.records),
+        **({"per_person": True} if statistics.integer(31) else {}),
         "contributors": transcript.integer(3, 64),
         "models": rows,
     }

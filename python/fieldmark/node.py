@@ -121,6 +121,7 @@ class Node:
         range: tuple[float, float] | None = None,
         id: Any = None,
         slice: Any = None,
+        person: Any = None,
         isolation: Isolation | None = None,
     ) -> Table:
         """Returns a prediction for each row: a `label` and its `probability`, a `value`, a `text`, or the raw outputs.
@@ -128,15 +129,16 @@ class Node:
         `data` is a DataFrame, an array, a list of texts or a file. `model` is a release, "hf:OWNER/NAME", or the path of
         a model file or package directory; only a release needs a node. If `data` is an image, its pixels are scaled to `range`.
 
-        With `id` or `slice`, the node records the predictions of a release, as `fieldmark serve --feedback` does, and the
-        result has the columns by which `feedback` takes their labels. Each is a column of `data`, a sequence with one value
-        for each row, or one value for all rows. For a DataFrame a string names a column, so write one value as `["north"]`.
-        With one `id`, the rows are a batch and are told apart by `row`. `isolation` is as in `evaluate`.
+        With `id`, `slice` or `person`, the node records the predictions of a release, as `fieldmark serve --feedback` does,
+        and the result has the columns by which `feedback` takes their labels. Each is a column of `data`, a sequence with one
+        value for each row, or one value for all rows. For a DataFrame a string names a column, so write one value as
+        `["north"]`. With one `id`, the rows are a batch and are told apart by `row`. Only a keyed hash of a person is stored.
+        `isolation` is as in `evaluate`.
 
         >>> fieldmark.predict([[0.0] * 64], "digits-mlp").columns
         ['label', 'probability']
         """
-        data, caller = recording.identify(data, id, slice)
+        data, caller = recording.identify(data, id, slice, person)
         with sandboxed(isolation), exporting.scratch() as folder:
             words = [f"--input={exporting.request(data, folder)}", *_option("range", _range(range))]
             if Path(model).is_file():
@@ -201,6 +203,7 @@ class Node:
         *,
         label: str | None = None,
         id: str | None = None,
+        person: str | None = None,
         text: str | None = None,
         attributes: str | Iterable[str] = (),
         target: str = "class",
@@ -263,7 +266,8 @@ class Node:
         The remaining arguments control how the data is read, like the options of `fieldmark data check`: `label` is the label
         column, `attributes` are columns to exclude from the features, `fill` replaces missing values (`"nan"` passes them to
         the model), `slices` maps slice names to conditions, `severity_of` defines slices of corrupted records, and `sheet`
-        names the sheet of an Excel workbook.
+        names the sheet of an Excel workbook. `person` is the column that identifies the person whom a row is about; confidence
+        intervals then treat all rows of a person as one unit.
 
         In the result, `overall` is the score over all unmodified records, `lo` and `hi` are the bounds of its 95% confidence
         interval, and `score` is the mean over the slices (for `feedback:MODEL`, the same as `overall`). For language models,
@@ -283,6 +287,7 @@ class Node:
         reading = [
             *_option("label", label),
             *_option("id", id),
+            *_option("person", person),
             *_option("text", text),
             *(word for name in several(attributes) for word in _option("attributes", name)),
             *_option("target", None if target == "class" else target),
@@ -455,6 +460,8 @@ class Node:
         *,
         epsilon: float | None = None,
         delta: float | None = None,
+        person: str | None = None,
+        population: str | None = None,
         trust_models: bool = False,
         scores: StrPath | None = None,
         metric: str | None = None,
@@ -466,7 +473,8 @@ class Node:
 
         `data` is a file or the name of a registered dataset. A file is registered as a dataset under its own name, with a
         lifetime privacy budget of `epsilon` (default 4) and `delta` (default 1e-6). Records that the node already knows keep
-        their existing budget; omit both arguments in that case.
+        their existing budget; omit both arguments in that case. `person` is the file's column that identifies the person whom
+        a row is about, and `population` names the persons, such as "patients"; the budget is then that of each person.
 
         With `trust_models`, the records are scored as by `evaluate`, with a GPU, batches and your own servers; `scores` is a
         file of per-record scores from another tool. Both assume that a model scores each record from that record alone.
@@ -486,13 +494,16 @@ class Node:
         mode = (["--trust-models"] if trust_models else []) + ([] if scores is None else ["--scores", os.fspath(scores)])
         mode += _option("metric", metric) + _option("label", label)
         mappings = _mappings(label_map, columns)
-        if mode and delta is None:
+        persons = _option("person", person) + _option("population", population)
+        if persons and not Path(dataset).exists():
+            raise FieldmarkError("person and population apply to a file; a registered dataset keeps its own", "usage")
+        if mode and delta is None and not persons:
             # The command knows which columns the challenge's prompt needs.
             mode += _option("budget", epsilon)
         elif Path(dataset).exists():
             dataset, path = Path(dataset).stem, dataset
             budget = _option("epsilon", epsilon) + _option("delta", delta)
-            self._ask("data", "add", path, "--name", dataset, *budget, *mappings)
+            self._ask("data", "add", path, "--name", dataset, *budget, *persons, *mappings)
             mappings = []
         self._ask("challenge", "join", what, "--dataset", dataset, *mode, *mappings)
 

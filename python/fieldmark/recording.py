@@ -1,10 +1,11 @@
-"""The ids and slices under which `predict` has its rows recorded."""
+"""The ids, slices and persons under which `predict` has its rows recorded."""
 
 import json
 import os
 import re
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from itertools import zip_longest
 from numbers import Integral, Real
 from pathlib import Path
 from typing import Any, NoReturn
@@ -16,17 +17,19 @@ from fieldmark.table import Row
 
 @dataclass(frozen=True)
 class Caller:
-    """One id and slice for a batch, or a pair for each row."""
+    """One id and slice for a batch, or a pair for each row. `persons` has the person of each pair, if any were named."""
 
     pairs: list[tuple[str, str | None]]
     is_batch: bool
+    persons: tuple[str | None, ...] = ()
 
     def options(self, folder: Path) -> list[str]:
         """Returns the options of `fieldmark infer`, and writes the file that they name to `folder`."""
+        rows = [(*pair, person) for pair, person in zip_longest(self.pairs, self.persons)]
         if self.is_batch:
-            id, slice = self.pairs[0]
-            return [f"--id={id}", *([] if slice is None else [f"--slice={slice}"])]
-        (folder / "ids.json").write_text(json.dumps(self.pairs), "utf-8")
+            named = zip(("id", "slice", "person"), rows[0], strict=True)
+            return [f"--{name}={value}" for name, value in named if value is not None]
+        (folder / "ids.json").write_text(json.dumps(rows), "utf-8")
         return [f"--row-ids={folder / 'ids.json'}"]
 
     def added_to(self, rows: list[Row]) -> list[Row]:
@@ -36,12 +39,25 @@ class Caller:
         return [{"id": self.pairs[0][0], **({"row": at} if len(rows) > 1 else {}), **row} for at, row in enumerate(rows)]
 
 
-def identify(data: Any, id: Any, slice: Any) -> tuple[Any, Caller | None]:
-    """Returns the data without its id column, and its ids and slices. Ids are generated if only slices are given."""
-    if id is None and slice is None:
+def identify(data: Any, id: Any, slice: Any, person: Any = None) -> tuple[Any, Caller | None]:
+    """Returns the data without its id and person columns, and its ids, slices and persons. Missing ids are generated."""
+    if id is None and slice is None and person is None:
         return data, None
     if hasattr(data, "to_pandas"):
         data = data.to_pandas()
+    if hasattr(data, "columns") and isinstance(person, str):
+        column = _column(data, person) or _not_a_column(data, "person", person)
+        person, data = data[column], data.drop(columns=column)
+    persons = tuple(_text(one) for one in person) if _is_sequence(person) else (_text(person),)
+    data, caller = _ids_and_slices(data, [uuid4().hex for _ in persons] if id is None and len(persons) > 1 else id, slice)
+    if len(set(persons)) == 1 and (caller.is_batch or len(persons) == 1):
+        persons = persons[:1] * len(caller.pairs)
+    if len(persons) != len(caller.pairs):
+        raise FieldmarkError(f"there are {len(caller.pairs)} ids but {len(persons)} persons; pass one of each per row", "usage")
+    return data, replace(caller, persons=persons)
+
+
+def _ids_and_slices(data: Any, id: Any, slice: Any) -> tuple[Any, Caller]:
     id, slice = (list(value) if _is_sequence(value) else value for value in (id, slice))
     is_frame = hasattr(data, "columns")
     if is_frame and isinstance(slice, str):

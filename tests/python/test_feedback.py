@@ -29,6 +29,17 @@ class Identifying(unittest.TestCase):
             with self.subTest(id=id), self.assertRaisesRegex(fieldmark.FieldmarkError, "available: ticket, site"):
                 identify(frame, id, slice)
 
+    def test_persons_are_passed_on_and_are_not_features(self) -> None:
+        frame = pandas.DataFrame({"customer": [7.0, None], "x": [1, 2]})
+        data, caller = identify(frame, None, None, "Customer")
+        assert caller is not None
+        self.assertEqual((list(data.columns), caller.persons), (["x"], ("7", None)))
+        _, caller = identify(["one", "two"], "batch", None, "ada")
+        assert caller is not None
+        self.assertEqual(caller.options(Path()), ["--id=batch", "--person=ada"])
+        with self.assertRaisesRegex(fieldmark.FieldmarkError, "1 ids but 2 persons"):
+            identify(["one", "two"], "batch", None, ["ada", "bob"])
+
     def test_ids_that_would_lose_rows_are_refused(self) -> None:
         for id, slice in ((["a", "a"], None), (["a", None], None), (["a", "b"], ["north"]), ("a", ["north", "south"])):
             with self.subTest(id=id), self.assertRaises(fieldmark.FieldmarkError):

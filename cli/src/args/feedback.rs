@@ -165,9 +165,15 @@ pub(crate) struct RequestSeries {
     /// Number of windows
     #[arg(long, value_name = "N", default_value_t = 52)]
     pub(crate) windows: u32,
-    /// ε (epsilon) that the whole series costs a request
+    /// ε (epsilon) that the whole series costs a request; with --per-person, that one window costs a person
     #[arg(long, default_value_t = 2.0, value_parser = text::finite)]
     pub(crate) epsilon: f64,
+    /// Require that requests name their person, and count one request of each
+    #[arg(long)]
+    pub(crate) per_person: bool,
+    /// Most windows that one person may enter [default: 1]
+    #[arg(long, value_name = "N", requires = "per_person")]
+    pub(crate) windows_per_person: Option<u32>,
     /// Maximum number of requests in a company's report
     #[arg(long, value_name = "N", default_value_t = 1000, value_parser = text::record_count)]
     pub(crate) records_max: u32,

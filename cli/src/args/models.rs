@@ -211,8 +211,11 @@ pub(crate) struct Infer {
     /// The slice of the request, such as a site or a language
     #[arg(long)]
     pub(crate) slice: Option<String>,
-    /// JSON file with an [id, slice] pair for each row, which is then a request of its own
-    #[arg(long, value_name = "FILE", hide = true, requires = "input", conflicts_with_all = ["id", "slice"])]
+    /// The person whom the request is about; only a keyed hash is stored
+    #[arg(long, value_name = "ID")]
+    pub(crate) person: Option<String>,
+    /// JSON file with [id, slice, person] for each row, which is then a request of its own
+    #[arg(long, value_name = "FILE", hide = true, requires = "input", conflicts_with_all = ["id", "slice", "person"])]
     pub(crate) row_ids: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) question: Question,

@@ -14,6 +14,7 @@ use fieldmark_api::challenges::{
     AbortChallenge, AbortedChallenge, ChallengeDetail, ChallengeSeat, ModelFailures, NextWindow,
     OwnContribution, Recurring, RegisteredWindow, ShownReceipt, SubmissionRow, WindowProgress,
 };
+use fieldmark_api::per_person;
 use fieldmark_node::home::now_ms;
 use fieldmark_protocol::PublicKey;
 
@@ -126,7 +127,7 @@ fn summary(challenge: &ChallengeDetail) -> String {
     let series = challenge.recurrence.as_ref();
     let own = challenge.contribution.as_ref().map(own_text).unwrap_or_default();
     let operator = row.operator_name.as_deref().unwrap_or_default();
-    let (epsilon, delta) = (text::decimal(row.epsilon), text::decimal(row.delta));
+    let persons = per_person::later_windows(row.per_person.as_ref(), series.is_some());
     text::fields(&[
         ("challenge", row.name.clone()),
         ("id", row.id.to_string()),
@@ -157,15 +158,20 @@ fn summary(challenge: &ChallengeDetail) -> String {
         ),
         ("scoring", challenge.scoring.clone().unwrap_or_default()),
         ("clean slice", challenge.clean_slice.clone()),
-        (
-            "privacy",
-            format!("ε = {epsilon} at δ = {delta} per source record"),
-        ),
+        ("privacy", privacy(row)),
+        ("persons", persons.unwrap_or_default()),
         ("records", format!("at most {} per report", challenge.records_max)),
         ("reports", reports(challenge, &needed)),
         ("eligible", eligible(challenge)),
         ("your report", own),
     ])
+}
+
+fn privacy(row: &ChallengeRow) -> String {
+    let (epsilon, delta) = (text::decimal(row.epsilon), text::decimal(row.delta));
+    let per_person = row.per_person.is_some();
+    let (unit, intervals) = (per_person::unit(per_person), per_person::intervals(per_person));
+    format!("ε = {epsilon} at δ = {delta} per {unit}; {intervals}")
 }
 
 fn reports(challenge: &ChallengeDetail, needed: &str) -> String {

@@ -85,11 +85,17 @@ pub(crate) fn open_series(global: &Global, model_name: &str) -> Vec<String> {
     let found = stored(global)
         .and_then(|(_, store)| Ok(offers::open_series(&store, model_name, now_ms(), SERIES_MAX)?));
     let line = |series: offers::OpenSeries| {
+        let scope = match series.forecast.per_person {
+            Some(_) => "per person and window".to_owned(),
+            None => format!(
+                "in total over {}",
+                text::plural(series.forecast.windows as usize, "window")
+            ),
+        };
         text::plain(&format!(
-            "The series '{}' measures {model_name} on production traffic, for ε = {} in total over {}: {}",
+            "The series '{}' measures {model_name} on production traffic, for ε = {} {scope}: {}",
             series.name,
             series::epsilon(&series.forecast),
-            text::plural(series.forecast.windows as usize, "window"),
             series::join_command(&series.name, &series.forecast, series.has_ratings)
         ))
     };

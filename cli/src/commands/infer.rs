@@ -160,7 +160,7 @@ fn on_node(
     let requests = asked
         .requests(&signature, &|text| out.note(text))?
         .unwrap_or_default();
-    for (request, (caller_id, slice)) in identified::requests(requests, &signature, args)? {
+    for (request, [caller_id, slice, person]) in identified::requests(requests, &signature, args)? {
         let inputs = request.inputs.iter().map(values::to_input);
         let inputs: Vec<Value> = inputs.collect::<Result<_, _>>()?;
         let records = (request.records < request.rows).then_some(request.records);
@@ -170,6 +170,7 @@ fn on_node(
             records,
             id: caller_id,
             slice,
+            person,
         };
         if asked.streams(&signature, out) {
             return stream::on_node(&client, &body, out).map(|()| None);

@@ -71,12 +71,13 @@ fn card_rows(card: &Card) -> [(&'static str, String); 6] {
 /// The campaign that a release came of.
 fn origin(campaign: &Origin) -> String {
     format!(
-        "campaign '{}': {} with {} companies, ε = {:.2} at δ = {} per source record",
+        "campaign '{}': {} with {} companies, ε = {:.2} at δ = {} per {}",
         campaign.name,
         text::plural(campaign.rounds as usize, "round"),
         campaign.contributors,
         campaign.epsilon,
-        text::decimal(campaign.delta)
+        text::decimal(campaign.delta),
+        fieldmark_api::per_person::unit(campaign.per_person)
     )
 }
 

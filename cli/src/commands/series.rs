@@ -92,7 +92,10 @@ fn row(series: &SeriesRow) -> Vec<(&'static str, String)> {
         ("operator", operator),
         ("models", window.models.to_string()),
         ("slices", window.slices.to_string()),
-        ("ε", text::decimal(window.epsilon)),
+        (
+            "ε",
+            text::decimal(window.epsilon) + window.per_person.map_or("", |_| " per person"),
+        ),
         ("closes", closes),
         ("id", series.id.short()),
     ]

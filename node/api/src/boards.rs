@@ -89,12 +89,15 @@ pub struct Board {
     pub abort: Option<String>,
     /// BLAKE3 hash of the input record IDs and the trust policy.
     pub checkpoint: ContentHash,
-    /// ε per contributor's source record.
+    /// ε of this window, per `unit`.
     pub epsilon: f64,
     /// δ of the (ε, δ) guarantee.
     pub delta: f64,
     /// Privacy unit: what the guarantee protects.
     pub unit: String,
+    /// Present if the task requires one contribution per person.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub per_person: Option<crate::per_person::PerPerson>,
     /// Who may contribute.
     pub eligibility: String,
     /// Number of accepted reports, one per identity.

@@ -123,6 +123,9 @@ pub struct CampaignSummary {
     /// Total ε of all rounds and the comparison: the privacy cost per record if no round is repeated.
     #[serde(deserialize_with = "fieldmark_results::number::or_infinity")]
     pub epsilon_total: f64,
+    /// Whether ε is per person, and not per source record.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub per_person: bool,
     /// Current participants.
     pub participants: Vec<Participant>,
     /// Number of participants that the first round waits for.
@@ -251,6 +254,9 @@ pub struct Origin {
     pub epsilon: f64,
     /// δ of the (ε, δ) guarantee.
     pub delta: f64,
+    /// Whether ε is per person, and not per source record.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub per_person: bool,
 }
 
 /// A release with its name.

@@ -74,10 +74,13 @@ pub struct ChallengeRow {
     pub replicate_groups: u32,
     /// Number of reports at which the window closes early; 0 means it closes only at its deadline.
     pub reports_expected: u32,
-    /// ε per source record.
+    /// ε of this window, per source record or per person.
     pub epsilon: f64,
     /// δ of the (ε, δ) guarantee.
     pub delta: f64,
+    /// Present if the task requires one contribution per person.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub per_person: Option<crate::per_person::PerPerson>,
     /// Opening time of the window, in Unix milliseconds.
     pub opens_at_ms: u64,
     /// Closing time of the window, in Unix milliseconds.

@@ -19,12 +19,15 @@ pub struct Infer {
     pub inputs: Value,
     /// Number of leading records that are real inputs; the rest pad a model's fixed batch size. Default: all.
     pub records: Option<usize>,
-    /// The caller's id of the request. With an id or a slice, it is recorded as `serve --feedback` records requests.
+    /// The caller's id of the request. With an id, a slice or a person, it is recorded as `serve --feedback` records requests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
     /// The slice of the request, such as a site or a language.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slice: Option<String>,
+    /// The identifier of the person whom the request is about. Only a keyed hash of it is stored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub person: Option<String>,
 }
 
 /// An inference response.

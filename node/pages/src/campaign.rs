@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use fieldmark_api::budgets::format_epsilon;
 use fieldmark_api::campaigns::{Outcome, StepKind, Verdict};
+use fieldmark_api::per_person;
 use fieldmark_node_core::series::campaigns::{CampaignStep, CampaignSummary, NamedRelease, Participant};
 use fieldmark_node_core::views::board::Board;
 use maud::{Markup, html};
@@ -57,7 +58,7 @@ fn entry(campaign: &CampaignSummary) -> Markup {
                 "improves " (release(campaign.base.as_ref()))
                 " · " (campaign.released) " of " (text::plural(campaign.rounds.into(), "round"))
                 " · " (companies(campaign))
-                " · " span.nobreak { "ε = " (format_epsilon(campaign.epsilon_total)) }
+                " · " span.nobreak { "ε = " (format_epsilon(campaign.epsilon_total)) @if campaign.per_person { " per person" } }
             }
         }
     }
@@ -341,11 +342,12 @@ fn privacy(campaign: &CampaignSummary) -> Markup {
         ul {
             li {
                 "The privacy loss over all rounds is at most ε = " (campaign.epsilon) " at δ = " (text::power(campaign.delta))
-                " per source record, and the rounds released so far have spent " (format_epsilon(campaign.epsilon_released))
+                " per " (per_person::unit(campaign.per_person)) ", and the rounds released so far have spent " (format_epsilon(campaign.epsilon_released))
                 ". The comparison adds ε = " (campaign.epsilon_comparison) ", for a total of "
                 (format_epsilon(campaign.epsilon_total)) ". This also holds against the model's author, provided that one \
-                aggregator is honest. It protects records, not companies: patterns shared by many of a company's records \
-                can be revealed."
+                aggregator is honest. It protects " (if campaign.per_person { "persons" } else { "records" })
+                ", not companies: patterns shared by many of a company's records can be revealed. The comparison's "
+                (per_person::intervals(campaign.per_person)) "."
             }
             li {
                 "One dishonest company can shift the mean of a round by " (format!("{:.3}", campaign.influence))

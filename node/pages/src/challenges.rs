@@ -59,7 +59,7 @@ fn entry(summary: &ChallengeSummary, identities: &Identities) -> Markup {
                 (text::plural(challenge.models as u64, "model")) " · " (text::plural(challenge.slices as u64, "slice"))
                 " · " (text::plural(challenge.reports, "report"))
                 @if phase::under_way(&challenge.phase) { " of at least " (challenge.min_batch) }
-                " · " span.nobreak { "ε = " (challenge.epsilon) }
+                " · " span.nobreak { "ε = " (challenge.epsilon) @if challenge.per_person.is_some() { " per person" } }
                 @if challenge.stage == Stage::Registered { " · opens " (text::time(challenge.opens_at_ms)) }
                 @else if challenge.phase == "open" { " · closes " (text::time(challenge.closes_at_ms)) }
                 @else { " · opened " (text::day(challenge.opens_at_ms)) }

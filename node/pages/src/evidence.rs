@@ -133,7 +133,7 @@ pub(crate) fn open_challenges(challenges: &[OpenChallenge]) -> Markup {
                     @if !trusted { " " span.badge.warn { "committee not trusted" } }
                     @if !challenge.scenario.is_empty() { p.summary { (challenge.scenario) } }
                     p.meta {
-                        (text::plural(challenge.models as u64, "model")) " · " span.nobreak { "ε = " (challenge.epsilon) }
+                        (text::plural(challenge.models as u64, "model")) " · " span.nobreak { "ε = " (challenge.epsilon) @if challenge.per_person.is_some() { " per person" } }
                         " · " (text::time(challenge.opens_at_ms)) " to " (text::time(challenge.closes_at_ms))
                     }
                     p.meta { "Created by " (identity::byline(operator)) }

@@ -247,7 +247,8 @@ fn figures(board: &Board) -> Markup {
     html! {
         dl.figures {
             div { dt { "Contributors" } dd { (text::count(board.contributors)) } }
-            (noisy_count("Source records (noisy count)", board.records.as_ref()))
+            @let counted = if board.per_person.is_some() { "Persons (noisy count)" } else { "Source records (noisy count)" };
+            (noisy_count(counted, board.records.as_ref()))
             @if let Some(in_use) = &board.in_use {
                 (noisy_count("Sampled but unlabelled", in_use.unlabelled.as_ref()))
                 div {

@@ -176,7 +176,7 @@ fn versions(overview: &ModelOverview) -> Markup {
             p {
                 "Trained in the campaign " a href={ "/campaigns/" (origin.campaign) } { (origin.name) } ": "
                 (text::plural(origin.rounds.into(), "round")) " with " (origin.contributors) " companies, ε = "
-                (format!("{:.2}", origin.epsilon)) " per source record."
+                (format!("{:.2}", origin.epsilon)) " per " (fieldmark_api::per_person::unit(origin.per_person)) "."
             }
         }
         (campaign::verdict(release.verdict.as_ref()))

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use fieldmark_api::boards::{Board, Cell, Fixed, ModelRow};
+use fieldmark_api::per_person;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::text::is_obeyed;
 use serde_json::{Value, json};
@@ -108,9 +109,11 @@ pub fn markdown_table(board: &Board) -> String {
     }
     notes.extend(weights(board).map(|weights| format!("Slice weights: {weights}.")));
     notes.push(format!(
-        "Measured with Fieldmark on the private data of {} (ε = {}). Operator: {}. Released {}. Challenge {}.",
+        "Measured with Fieldmark on the private data of {} (ε = {} per {}; {}). Operator: {}. Released {}. Challenge {}.",
         text::plural(board.contributors, "contributor"),
         board.epsilon,
+        per_person::unit(board.per_person.is_some()),
+        per_person::intervals(board.per_person.is_some()),
         operator(board),
         text::utc(board.publication.released_at_ms.unwrap_or_default()).0,
         board.challenge.short(),
@@ -170,6 +173,10 @@ pub fn every_eval_ever(board: &Board, row: &ModelRow) -> Option<(String, Value)>
     let warnings = Some(doubts(board).join(" ")).filter(|warnings| !warnings.is_empty());
     let optional = [
         ("warnings", warnings),
+        (
+            "privacy_unit",
+            board.per_person.map(|_| per_person::unit(true).to_owned()),
+        ),
         ("slice_weights", weights(board)),
         ("origin", row.origin.clone()),
     ];

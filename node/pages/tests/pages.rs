@@ -344,6 +344,26 @@ fn the_privacy_statement_names_its_limits() {
 }
 
 #[test]
+fn a_board_says_whether_it_protects_persons_and_whom_later_windows_measure() {
+    let mut board = sample::board();
+    assert!(shown(&board).contains("assume independent records"));
+    board.unit = "person (add or remove one, with all their records)".to_owned();
+    board.per_person = Some(fieldmark_api::per_person::PerPerson {
+        windows: Some(4),
+        epsilon_total: Some(8.5),
+    });
+    let page = shown(&board);
+    for words in [
+        "Privacy budget per person",
+        "up to 4 windows, which together cost ε = 8.50",
+        "mostly new persons",
+    ] {
+        assert!(page.contains(words), "{words}");
+    }
+    assert!(!page.contains("assume independent records"));
+}
+
+#[test]
 fn a_withdrawn_model_keeps_its_row() {
     let page = shown(&sample::board());
     assert!(page.contains("digits-linear") && page.contains("withdrawn"));

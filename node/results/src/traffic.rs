@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use fieldmark_protocol::{RecordId, ServedId};
+use fieldmark_protocol::{PersonId, RecordId, ServedId};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
@@ -63,6 +63,8 @@ pub struct Sample {
     /// When the request arrived, in Unix milliseconds.
     pub at_ms: u64,
     pub slice: Option<String>,
+    /// A keyed hash of the identifier of the person that the row belongs to, if the request named one.
+    pub person: Option<PersonId>,
     /// A keyed hash of the id and the input. The row is sampled at every rate above `draw` / 2⁶⁴.
     pub draw: u64,
     /// The server's sampling rate, in millionths.

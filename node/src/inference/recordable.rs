@@ -126,6 +126,7 @@ impl Recordable {
                 rows: u16::try_from(rows).unwrap_or(u16::MAX),
                 at_ms: request.at_ms,
                 slice: request.slice.map(str::to_owned),
+                person: None,
                 draw,
                 rate_ppm: request.rate_ppm,
                 outlying: self.bin(&tensors),

@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 use crate::modes::at;
 
 mod companies;
+mod identifiers;
 mod joining;
 mod kills;
 mod local;

@@ -7,6 +7,7 @@ use fieldmark_api::campaigns::{
     CampaignDetail, CampaignStep, CampaignSummary, Campaigns, NamedRelease, OwnPart, ScheduledRound,
     StepKind, Verdict, WORSE_LABEL, worse_warning,
 };
+use fieldmark_api::per_person;
 
 use crate::answer::Answer;
 use crate::args::Global;
@@ -53,7 +54,10 @@ fn list_text(campaigns: &[CampaignSummary]) -> String {
             ("base model", base.unwrap_or_default()),
             ("rounds", format!("{} of {}", campaign.released, campaign.rounds)),
             ("companies", format!("{}{open}", campaign.participants.len())),
-            ("ε", format_epsilon(campaign.epsilon_total)),
+            (
+                "ε",
+                format_epsilon(campaign.epsilon_total) + if campaign.per_person { " per person" } else { "" },
+            ),
             ("id", campaign.id.short()),
         ]
     };
@@ -306,9 +310,11 @@ fn training(campaign: &CampaignSummary) -> String {
 /// The privacy cost, and who takes part.
 fn terms(campaign: &CampaignSummary) -> Vec<(&'static str, String)> {
     let privacy = format!(
-        "ε = {} in total, at δ = {} per source record",
+        "ε = {} in total, at δ = {} per {}; {}",
         format_epsilon(campaign.epsilon_total),
-        text::decimal(campaign.delta)
+        text::decimal(campaign.delta),
+        per_person::unit(campaign.per_person),
+        per_person::intervals(campaign.per_person)
     );
     let companies = format!(
         "{} of {} expected, {} needed: {}",

@@ -22,6 +22,7 @@ use crate::output::Output;
 const SETTINGS: &str = "
 epsilon = 4.0                    # privacy cost per record
 delta = 1e-6
+# per_person = true              # require persons, so that epsilon is per person
 records_max = 5000               # most records in one report
 window_seconds = 604800          # one week
 min_batch = 2                    # fewest reports for a result

@@ -4,6 +4,7 @@ use anyhow::Context as _;
 use fieldmark_api::challenges::{
     ChallengeSpec, EpsilonRow, GroupsCost, Plan, PlanRow, PlannedSites, Stage, StatisticRow,
 };
+use fieldmark_api::per_person;
 use fieldmark_fl::rehearsal::Assumed;
 use fieldmark_node_core::series::feedback::offers;
 use fieldmark_node_core::specs::challenges::ranking::half_width_text;
@@ -113,6 +114,9 @@ pub(super) fn plan(global: &Global, args: &ChallengePlan, out: &Output) -> anyho
     let mut value = serde_json::to_value(&plan).context("cannot serialise the plan")?;
     add_field(&mut value, "stage", Stage::Draft);
     add_field(&mut value, "mistakes", &mistakes);
+    if let Some(terms) = Draft(spec).person_terms() {
+        add_field(&mut value, "per_person", terms);
+    }
     add_field(&mut value, "run_time", run_time.as_ref());
     if let Some(forecast) = &forecast {
         add_field(&mut value, "forecast", forecast);
@@ -135,13 +139,14 @@ pub(super) fn plan(global: &Global, args: &ChallengePlan, out: &Output) -> anyho
 
 fn heading(spec: &ChallengeSpec, plan: &Plan) -> String {
     format!(
-        "{}: {}, not signed; {}, {}, ε = {} at δ = {:e}, {} aggregators; each report contains {} numbers",
+        "{}: {}, not signed; {}, {}, ε = {} at δ = {:e} per {}, {} aggregators; each report contains {} numbers",
         spec.name,
         Stage::Draft.name(),
         text::plural(spec.models.len(), "model"),
         text::plural(spec.slice.len(), "slice"),
         spec.epsilon,
         spec.delta,
+        per_person::unit(spec.per_person),
         spec.committee.len(),
         plan.entries,
     )
@@ -182,6 +187,11 @@ fn plan_text(spec: &ChallengeSpec, plan: &Plan) -> String {
         let gap = gap_text(plan.gap, is_ranked);
         note += &format!(". Models of adjacent rank are assumed to be {gap} apart");
     }
+    note += &format!(". The {}", per_person::intervals(spec.per_person));
+    parts.extend(per_person::later_windows(
+        Draft(spec).person_terms().as_ref(),
+        false,
+    ));
     parts.extend(early_close_text(spec, plan));
     parts.extend(groups);
     parts.extend([cost_table(&plan.statistics), note + "."]);

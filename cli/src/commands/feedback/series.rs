@@ -2,6 +2,7 @@
 
 use fieldmark_api::challenges::{ChallengeSeat, ChallengeSpec, CreatedChallenge, Mistake, Mode, RunTime};
 use fieldmark_api::feedback::{EnrolRelease, EnrolledRelease, FilledWindow, Forecast, Windows};
+use fieldmark_api::per_person;
 use fieldmark_node_core::privacy::budgets::{DELTA_DEFAULT, EPSILON_DEFAULT};
 use fieldmark_node_core::series::feedback::offers;
 use fieldmark_node_core::specs::challenges::Draft;
@@ -43,12 +44,19 @@ pub(in crate::commands) fn outlook(forecast: &Forecast, run_time: Option<&RunTim
         epsilon(forecast),
         cost_scope(forecast)
     );
-    let mut lines = vec![precision(forecast), cost];
+    let is_per_person = forecast.per_person.is_some();
+    let unit = if is_per_person { "person" } else { "request" };
+    let unit = format!("ε is per {unit}, and {}.", per_person::intervals(is_per_person));
+    let mut lines = vec![precision(forecast), cost, unit];
+    lines.extend(per_person::later_windows(forecast.per_person.as_ref(), true));
     lines.extend(run_time.map(run_time::text));
     lines.join("\n")
 }
 
 fn cost_scope(forecast: &Forecast) -> String {
+    if forecast.per_person.is_some() {
+        return "each window that a person enters".to_owned();
+    }
     text::plural(forecast.windows as usize, "window") + ", charged once, because a request enters only one"
 }
 
@@ -261,7 +269,7 @@ fn refuse(mistakes: &[Mistake]) -> Result<(), Failure> {
         "slice" | "clean_slice" => format!("--slices: {}", mistake.message),
         "window_seconds" => format!("--every: {}", mistake.message),
         key @ ("name" | "committee" | "eligible" | "epsilon" | "records_max" | "metric" | "positive"
-        | "threshold" | "public_rows") => {
+        | "threshold" | "public_rows" | "windows_per_person") => {
             format!("--{}: {}", key.replace('_', "-"), mistake.message)
         }
         _ => mistake.message.clone(),
@@ -295,6 +303,7 @@ mod tests {
                 assumptions: None,
                 records_needed: 72,
                 epsilon,
+                per_person: None,
                 windows: 1,
                 delta,
                 has_ratings: true,

@@ -39,6 +39,8 @@ pub(super) fn file(args: &RequestSeries, public_rows: Option<&str>) -> String {
         ("clean_slice", json!(slices.first())),
         ("epsilon", json!(args.epsilon)),
         ("delta", json!(1e-6)),
+        ("per_person", json!(args.per_person.then_some(true))),
+        ("windows_per_person", json!(args.windows_per_person)),
         ("records_max", json!(args.records_max)),
         ("min_batch", json!(REPORTS_MIN)),
         ("window_seconds", json!(args.every.min(WINDOW_SECONDS_MAX))),
@@ -110,6 +112,23 @@ mod tests {
             forecast.windows == 52 && forecast.half_width.is_some(),
             "{forecast:?}"
         );
+    }
+
+    #[test]
+    fn a_series_can_require_persons() {
+        let windows = |options| {
+            planned(&spec(options))
+                .unwrap()
+                .unwrap()
+                .per_person
+                .map(|terms| terms.windows)
+        };
+        let options = [
+            "triage",
+            "triage --per-person",
+            "triage --per-person --windows-per-person 4",
+        ];
+        assert_eq!(options.map(windows), [None, Some(Some(1)), Some(Some(4))]);
     }
 
     #[test]

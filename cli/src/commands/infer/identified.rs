@@ -1,4 +1,4 @@
-//! `infer --id` and `--slice`: requests that the node records under the caller's ids.
+//! `infer --id`, `--slice` and `--person`: requests that the node records under the caller's ids.
 
 use anyhow::Context as _;
 use fieldmark_node::services::traffic::Recordable;
@@ -9,15 +9,18 @@ use fieldmark_tensors::{Tensor, concatenate};
 use crate::args::Infer;
 use crate::failure::Failure;
 
-/// The id and the slice of a request.
-type Caller = (Option<String>, Option<String>);
+/// The id, the slice and the person of a request.
+type Caller = [Option<String>; 3];
 
-/// Refuses ids and slices where nothing is recorded.
+/// Refuses ids, slices and persons where nothing is recorded.
 pub(super) fn refuse(args: &Infer, why: &str) -> Result<(), Failure> {
     if args.id.is_some() || args.slice.is_some() || args.row_ids.is_some() {
         return Err(Failure::usage(format!("cannot record an id or a slice: {why}")));
     }
-    Ok(())
+    match args.person {
+        Some(_) => Err(Failure::usage(format!("cannot record a person: {why}"))),
+        None => Ok(()),
+    }
 }
 
 /// The requests to send. An id names one request, so rows are joined under `--id` and separated under `--row-ids`.
@@ -35,12 +38,12 @@ pub(super) fn requests(
         }
     }
     let records: usize = requests.iter().map(|request| request.records).sum();
-    let caller = (args.id.clone(), args.slice.clone());
+    let caller = [args.id.clone(), args.slice.clone(), args.person.clone()];
     if let Some(path) = &args.row_ids {
         let json =
             std::fs::read(path).with_context(|| format!("{}: cannot read the file", path.display()))?;
         let callers: Vec<Caller> =
-            serde_json::from_slice(&json).context("expected an [id, slice] pair for each row")?;
+            serde_json::from_slice(&json).context("expected [id, slice, person] for each row")?;
         if callers.len() != records {
             return Err(Failure::usage(format!("there are {} ids for {records} rows", callers.len())).into());
         }

@@ -181,6 +181,7 @@ fn facts_text(board: &Board, disclosures: &Disclosures) -> String {
         "not all trusted"
     };
     let (epsilon, delta) = (text::decimal(board.epsilon), text::decimal(board.delta));
+    let intervals = fieldmark_api::per_person::intervals(board.per_person.is_some());
     let unlabelled = board.in_use.as_ref().map(|in_use| estimate(in_use.unlabelled));
     text::fields(&[
         ("operator", text::optional(publication.operator.as_ref())),
@@ -209,7 +210,11 @@ fn facts_text(board: &Board, disclosures: &Disclosures) -> String {
         ("previous window", text::optional(board.previous)),
         (
             "privacy",
-            format!("ε = {epsilon} at δ = {delta} per {}", board.unit),
+            format!("ε = {epsilon} at δ = {delta} per {}; {intervals}", board.unit),
+        ),
+        (
+            "persons",
+            text::optional(board.per_person.map(|terms| terms.limit())),
         ),
         (
             "committee",

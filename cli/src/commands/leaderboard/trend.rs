@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use fieldmark_api::boards::{Cell, Change, Direction, Disclosures, Fixed, ModelTrend, Trend};
+use fieldmark_api::per_person::later_windows;
 
 use crate::text;
 
@@ -57,6 +58,7 @@ pub(in crate::commands) fn trend_text(trend: &Trend) -> String {
     if is_pooled {
         lines.push("the pooled interval assumes that each window has different records".to_owned());
     }
+    lines.extend(later_windows(trend.per_person.as_ref(), false));
     let changes = || trend.models.iter().flat_map(|model| &model.changes);
     if windows.iter().filter(|window| window.phase == "released").count() < 2 {
         lines.push("a trend needs at least two windows with a result".to_owned());

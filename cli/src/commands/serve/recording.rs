@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use fieldmark_api::feedback::GiveFeedback;
 use fieldmark_node::home::{Endpoint, Home, HomeError};
 use fieldmark_node::services::traffic::{Recordable, Request};
-use fieldmark_node_data::Mapping;
+use fieldmark_node_data::{Mapping, PersonKey};
 use fieldmark_prompts::Labels;
 use fieldmark_protocol::ServedId;
 use fieldmark_results::traffic::{Feedback, FeedbackOutcome, ROWS_MAX, ServedModel};
@@ -37,6 +37,7 @@ const DAY_MS: u64 = 86_400_000;
 pub(crate) struct Recording {
     data: PathBuf,
     keys: Keys,
+    person_key: PersonKey,
     ids: Ids,
     spool: Spool,
     writer: Writer,
@@ -121,6 +122,7 @@ impl Recording {
             writer: writer
                 .with_context(|| format!("{}: cannot use this directory", spool.path().display()))?,
             keys: Keys::new(&home.dataset_secret),
+            person_key: PersonKey::new(&home.dataset_secret),
             ids: Ids::new().context("cannot get random bytes from the operating system")?,
             rate_ppm: keeping.rate.ppm(),
             days: keeping.age_ms_max / DAY_MS,
@@ -279,13 +281,15 @@ impl Summary {
                 self.spool
             ),
         };
-        let mut rows = vec![
+        let mut rows =
+            vec![
             ("recording", format!("{sampled} to {}", models.join(", "))),
             (
                 "stored",
                 "input, prediction, request id, slice and time, with the labels and ratings that you send"
                     .to_owned(),
             ),
+            ("persons", "as keyed hashes only; name one with the header X-Fieldmark-Person".to_owned()),
             ("where", format!("{}, on this machine", self.directory)),
             (
                 "kept",
@@ -322,6 +326,7 @@ impl Recorder for ModelRecorder {
     fn record(self: Arc<Self>, tag: &Tag, inputs: &[Tensor]) -> Option<Respond> {
         let Recording {
             keys,
+            person_key,
             writer,
             rate_ppm,
             ..
@@ -346,9 +351,13 @@ impl Recorder for ModelRecorder {
             at_ms: u64::try_from(now.as_millis()).unwrap_or(u64::MAX),
             rate_ppm: *rate_ppm,
         };
-        let samples = self.recordable.samples(keys, request, inputs);
+        let mut samples = self.recordable.samples(keys, request, inputs);
         if samples.is_empty() {
             return None;
+        }
+        for sample in &mut samples {
+            let identifier = tag.persons.of(sample.row.into());
+            sample.person = identifier.and_then(|identifier| person_key.person(identifier));
         }
         writer.samples(&self.model, &samples);
         let sampled: Vec<_> = samples.iter().map(|sample| (sample.row, sample.id)).collect();

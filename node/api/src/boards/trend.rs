@@ -19,6 +19,9 @@ pub struct Trend {
     /// The ranking metric, if it is not a mean score or has a threshold.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ranking: Option<RankingMetric>,
+    /// Present if the windows require one contribution per person.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub per_person: Option<crate::per_person::PerPerson>,
     /// Models from all windows, starting with those of the latest window.
     pub models: Vec<ModelTrend>,
 }

@@ -32,6 +32,10 @@ section! {
         /// ε per source record for the comparison. Default: 2.
         #[serde(default = "comparison_epsilon")]
         pub comparison_epsilon: f64,
+        /// Whether each contribution to a round or to the comparison must be that of one person, so that ε is per person.
+        /// Default: false.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub per_person: bool,
         /// The metric of the comparison, such as `auroc` or `rmse`. Default: accuracy, or closeness for regression.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub metric: Option<String>,

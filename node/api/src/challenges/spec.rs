@@ -28,6 +28,13 @@ section! {
         pub epsilon: f64 => "2.0",
         /// δ, from 1e-12 to 1e-3.
         pub delta: f64 => "1e-6",
+        /// Whether each contribution must be that of one person, so that `epsilon` is per person and window. Default: false.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub per_person: bool,
+        /// With `per_person`: most windows of the series that one person may enter. Default: 1 in a feedback series, or else no
+        /// limit.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub windows_per_person: Option<u32>,
         /// Maximum number of source records per report.
         pub records_max: u32 => "260",
         /// Length of the window in seconds, from its opening.

@@ -16,7 +16,7 @@ use fieldmark_protocol::{PublicKey, RecordId};
 use crate::aggregation::params::{noises, schema_params};
 use crate::aggregation::reveal;
 use crate::registry::lifecycle::phase_name;
-use crate::specs::challenges::ranking;
+use crate::specs::challenges::{per_person, ranking};
 
 mod calibration;
 mod disclosures;
@@ -140,6 +140,13 @@ pub fn is_open_early_close(task: &Task) -> bool {
     task.eligibility == Eligibility::Open && task.reports_expected != 0
 }
 
+const fn unit(task: &Task) -> &'static str {
+    match task.statistics.extra.per_person {
+        true => "person (add or remove one, with all their records)",
+        false => "source record (add or remove one, with all its views and models)",
+    }
+}
+
 fn abort_reason(batch: &BatchView) -> Option<String> {
     let first = batch.aborts.first();
     first.map(|abort| format!("{}: {}", abort.value.reason.name(), abort.value.detail))
@@ -192,7 +199,8 @@ pub fn weighted(
         checkpoint: ledger_board::checkpoint(&inputs, policy),
         epsilon: task.privacy.epsilon(),
         delta: task.privacy.delta(),
-        unit: "source record (add or remove one, with all its views and models)".to_owned(),
+        unit: unit(task).to_owned(),
+        per_person: per_person(task),
         eligibility: task.eligibility.name().to_owned(),
         contributors: inputs.batch.transcript().map_or(0, |t| t.count),
         min_batch: task.min_batch,

@@ -223,6 +223,7 @@ pub(crate) fn trend() -> Trend {
         challenge: id("challenge"),
         windows: (0..4).map(window).collect(),
         ranking: None,
+        per_person: None,
         models: vec![
             model("digits-augmented@2.0.0", 0, &[0.888, 0.891, 0.884, 0.79]),
             model("digits-vit-tiny@0.3.0", 2, &[0.80, 0.87]),

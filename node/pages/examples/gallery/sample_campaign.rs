@@ -81,6 +81,7 @@ pub(crate) fn campaign(released: u32) -> CampaignSummary {
         epsilon_released: 4.0 * (f64::from(released) / f64::from(ROUNDS)).sqrt(),
         epsilon_comparison: 2.0,
         epsilon_total: 4.56,
+        per_person: false,
         participants: ["atlas", "boreal", "cobalt", "dockside", "ember"].map(one).into(),
         participants_expected: 5,
         min_batch: 4,

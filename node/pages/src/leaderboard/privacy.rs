@@ -1,5 +1,6 @@
 //! What protects the contributors, and what does not: said on every board.
 
+use fieldmark_api::per_person;
 use fieldmark_node_core::views::board::Board;
 use maud::{Markup, html};
 
@@ -13,6 +14,7 @@ pub(super) fn section(board: &Board) -> Markup {
             div {
                 h3 { span.sign aria-hidden="true" { "✓ " } "Protected" }
                 p { (promise(board)) }
+                @if let Some(persons) = per_person::later_windows(board.per_person.as_ref(), board.in_use.is_some()) { p { (persons) } }
                 p {
                     "Each report is split into " (board.committee.len()) " encrypted shares. No reader and no single \
                     aggregator can decrypt a contributor's report."
@@ -25,7 +27,9 @@ pub(super) fn section(board: &Board) -> Markup {
                     li { "The number of reports." }
                     li {
                         "A contributor's dataset as a whole. The guarantee covers one " (super::unit(board))
-                        " and weakens for groups of records. The other contributors together can subtract their reports \
+                        @if board.per_person.is_some() { " and weakens for groups of persons." }
+                        @else { " and weakens for groups of records, such as those of one person." }
+                        " The other contributors together can subtract their reports \
                         from a result and learn one company's totals, up to the noise."
                     }
                     li { "Latency, energy and memory, which are measured on public inputs." }
@@ -40,6 +44,7 @@ pub(super) fn section(board: &Board) -> Markup {
                         " A single dishonest aggregator can change a score without being detected."
                     }
                     li { (eligibility(board)) }
+                    li { "The " (per_person::intervals(board.per_person.is_some())) "." }
                 }
             }
         }
@@ -48,8 +53,14 @@ pub(super) fn section(board: &Board) -> Markup {
 
 fn promise(board: &Board) -> Markup {
     html! {
-        "Differential privacy protects each " (super::unit(board)) " and everything derived from it: all its views, across all \
-        models and slices. Adding or removing it changes the probability of any published result by at most a factor of e"
+        @if board.per_person.is_some() {
+            "Differential privacy holds per person, with all their records, across all models and slices. Adding or removing a \
+            person changes the probability of any result of this window"
+        } @else {
+            "Differential privacy protects each " (super::unit(board)) " and everything derived from it: all its views, across all \
+            models and slices. Adding or removing it changes the probability of any published result"
+        }
+        " by at most a factor of e"
         sup { "ε" } ", plus δ: "
         strong.nobreak { "ε = " (board.epsilon) } ", " strong.nobreak { "δ = " (text::power(board.delta)) } "."
     }

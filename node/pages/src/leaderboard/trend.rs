@@ -1,5 +1,6 @@
 //! Scores over the windows of a challenge: one small drawing per model on a common scale, and below it one per slice.
 
+use fieldmark_api::per_person::later_windows;
 use fieldmark_node_core::views::board::{Board, Cell, Change, Direction, ModelTrend, Trend};
 use maud::{Markup, html};
 
@@ -55,6 +56,7 @@ pub(super) fn section(board: &Board, trend: &Trend, setting: &Setting<'_>) -> Ma
             contributors differ from the previous window's, which may explain a change."
             @if let Some(metric) = &trend.ranking { " The score is " (metric.label) "." }
         }
+        @if let Some(persons) = later_windows(trend.per_person.as_ref(), board.in_use.is_some()) { p.note { (persons) } }
         @if points().next().is_none() { p.empty { "No window has been released yet." } }
         @else {
             div.trend { @for model in &trend.models { (chart.row(model, &by_slice, setting)) } }

@@ -1,5 +1,5 @@
-//! Recording of production traffic: the id and slice of a request, and the traits through which samples and labels leave the
-//! server.
+//! Recording of production traffic: the id, slice and persons of a request, and the traits through which samples and labels leave
+//! the server.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,21 +10,24 @@ use fieldmark_tensors::{Parameter, Tensor};
 
 use crate::options::Shared;
 use crate::rest::off_thread;
-use crate::{Failure, Request};
+use crate::{Failure, Persons, Request, Servable, persons};
 
 /// The header, or gRPC metadata, with the id of a request.
 pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 const SLICE: HeaderName = HeaderName::from_static("x-fieldmark-slice");
+const PERSON: HeaderName = HeaderName::from_static("x-fieldmark-person");
 /// Recording a row takes about as long as recording this many bytes.
 const ROW_BYTES: usize = 1024;
 
-/// How a request is identified. Both texts have 1 to 256 bytes and no control characters.
+/// How a request is identified. All texts have 1 to 256 bytes and no control characters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Tag {
     /// The caller's id, or a generated one.
     pub id: String,
     /// The slice that the caller named.
     pub slice: Option<String>,
+    /// The persons that the caller named. Only keyed hashes of them may be stored.
+    pub persons: Persons,
 }
 
 /// Records the outputs for a sampled request. It is dropped without a call if the request fails.
@@ -63,48 +66,64 @@ pub struct RecordingCounts {
 }
 
 impl Shared {
-    /// The tag of a request, if this server records. An `id` or `slice` in the body takes precedence over the headers, and an
-    /// empty one counts as absent.
-    pub(crate) fn tag(&self, id: &str, slice: &str, headers: &HeaderMap) -> Result<Option<Tag>, Failure> {
+    /// The tag of a request, if this server records. An `id`, `slice` or `person` in the body takes precedence over the headers, and
+    /// an empty one counts as absent.
+    pub(crate) fn tag(
+        &self,
+        id: &str,
+        [slice, person]: [Option<Parameter>; 2],
+        headers: &HeaderMap,
+    ) -> Result<Option<Tag>, Failure> {
         let Some(store) = &self.options.feedback else {
             return Ok(None);
         };
+        let header = |name| headers.get(name).map(HeaderValue::as_bytes);
+        let named =
+            |what: &str, parameter, name| given(what, &parameter_text(what, parameter)?, header(name));
         Ok(Some(Tag {
-            slice: given("slice", slice, headers.get(SLICE))?,
-            id: given("request id", id, headers.get(REQUEST_ID))?.unwrap_or_else(|| store.new_id()),
+            slice: named("slice", slice, SLICE)?,
+            persons: Persons::All(named(persons::PARAMETER, person, PERSON)?),
+            id: given("request id", id, header(REQUEST_ID))?.unwrap_or_else(|| store.new_id()),
         }))
     }
 
-    /// The same for a request of the Open Inference Protocol, whose id becomes that of the tag.
+    /// The same for a request of the Open Inference Protocol, whose id becomes that of the tag. Its persons are removed also if this
+    /// server does not record, and a column of them takes precedence.
     pub(crate) fn tag_request(
         &self,
+        servable: &Servable,
         request: &mut Request,
         headers: &HeaderMap,
     ) -> Result<Option<Tag>, Failure> {
-        if self.options.feedback.is_none() {
+        let column = persons::take_column(servable, &mut request.inputs)?;
+        let named = ["slice", persons::PARAMETER].map(|name| request.parameters.remove(name));
+        let Some(mut tag) = self.tag(&request.id, named, headers)? else {
             return Ok(None);
-        }
-        let slice = match request.parameters.remove("slice") {
-            None => String::new(),
-            Some(Parameter::Text(text)) => text,
-            Some(Parameter::Int(number)) => number.to_string(),
-            Some(_) => return Err(invalid_slice()),
         };
-        let tag = self.tag(&request.id, &slice, headers)?;
-        if let Some(tag) = tag.as_ref().filter(|_| request.id.is_empty()) {
-            request.id.clone_from(&tag.id);
+        if let Some(column) = column {
+            tag.persons = column;
         }
-        Ok(tag)
+        request.id.clone_from(&tag.id);
+        Ok(Some(tag))
     }
 }
 
-pub(crate) fn invalid_slice() -> Failure {
-    Failure::invalid("the slice parameter must be a string or a whole number")
+fn parameter_text(what: &str, parameter: Option<Parameter>) -> Result<String, Failure> {
+    match parameter {
+        None => Ok(String::new()),
+        Some(Parameter::Text(text)) => Ok(text),
+        Some(Parameter::Int(number)) => Ok(number.to_string()),
+        Some(Parameter::Uint(number)) => Ok(number.to_string()),
+        Some(_) => Err(Failure::invalid(format_args!(
+            "the {what} parameter must be a string or a whole number"
+        ))),
+    }
 }
 
-fn given(what: &str, in_body: &str, header: Option<&HeaderValue>) -> Result<Option<String>, Failure> {
-    let text = match header.filter(|_| in_body.is_empty()) {
-        Some(header) => str::from_utf8(header.as_bytes()).ok(),
+/// The checked text from the body, or else from the `fallback`. An error does not quote it.
+pub(crate) fn given(what: &str, in_body: &str, fallback: Option<&[u8]>) -> Result<Option<String>, Failure> {
+    let text = match fallback.filter(|_| in_body.is_empty()) {
+        Some(bytes) => str::from_utf8(bytes).ok(),
         None => Some(in_body),
     };
     match text.filter(|text| text.len() <= ID_BYTES_MAX && !text.contains(char::is_control)) {

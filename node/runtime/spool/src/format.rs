@@ -1,7 +1,7 @@
 //! The bytes of a spool file: [`MAGIC`], then frames. A frame is the length and the CRC-32 of its payload, and the payload is a run
 //! of records, each with a tag. Numbers are little endian; strings and byte arrays follow their length.
 
-use fieldmark_protocol::{RecordId, ServedId};
+use fieldmark_protocol::{PersonId, RecordId, ServedId};
 use fieldmark_results::traffic::{Feedback, Recorded, Response, Sample, ServedModel, TEXT_BYTES_MAX};
 
 /// The start of every file, with the version of the format.
@@ -12,6 +12,8 @@ const SAMPLE: u8 = 2;
 const RESPONSE: u8 = 3;
 const DROPPED: u8 = 4;
 const FEEDBACK: u8 = 5;
+/// The person of the sample before it, in the same frame.
+const PERSON: u8 = 6;
 
 /// An upper bound on the bytes of a record besides its strings and arrays.
 const FIXED_BYTES: usize = 96;
@@ -57,7 +59,12 @@ pub(crate) fn put_dropped(out: &mut Vec<u8>, count: u64) {
 
 /// An upper bound on the size of a sample's record.
 pub(crate) fn sample_bytes(sample: &Sample) -> usize {
-    FIXED_BYTES + sample.request.len() + sample.slice.as_ref().map_or(0, String::len) + sample.input.len()
+    let person = sample.person.map_or(0, |person| 1 + person.as_bytes().len());
+    FIXED_BYTES
+        + sample.request.len()
+        + sample.slice.as_ref().map_or(0, String::len)
+        + sample.input.len()
+        + person
 }
 
 pub(crate) fn put_sample(out: &mut Vec<u8>, sample: &Sample) {
@@ -79,6 +86,10 @@ pub(crate) fn put_sample(out: &mut Vec<u8>, sample: &Sample) {
         out.extend_from_slice(&bin.to_le_bytes());
     }
     put_bytes(out, &sample.input);
+    if let Some(person) = sample.person {
+        out.push(PERSON);
+        out.extend_from_slice(person.as_bytes());
+    }
 }
 
 /// An upper bound on the size of a response's record.
@@ -162,6 +173,7 @@ impl<'a> Cursor<'a> {
         match self.array()? {
             [MODEL] => recorded.models.push(serde_json::from_slice(self.bytes()?).ok()?),
             [SAMPLE] => recorded.samples.push(self.sample()?),
+            [PERSON] => recorded.samples.last_mut()?.person = Some(PersonId::new(self.array()?)),
             [RESPONSE] => recorded.responses.push(self.response()?),
             [DROPPED] => {
                 recorded.dropped = recorded.dropped.saturating_add(u64::from_le_bytes(self.array()?))
@@ -181,6 +193,7 @@ impl<'a> Cursor<'a> {
             rows: u16::from_le_bytes(self.array()?),
             at_ms: u64::from_le_bytes(self.array()?),
             slice: self.optional(Self::string)?,
+            person: None,
             draw: u64::from_le_bytes(self.array()?),
             rate_ppm: u32::from_le_bytes(self.array()?),
             outlying: self.optional(Self::array)?.map(u16::from_le_bytes),

@@ -30,6 +30,7 @@ fn sample(request: &str, bytes: usize) -> Sample {
         row: 2,
         rows: 3,
         at_ms: 1_700_000_000_000,
+        person: None,
         slice: bytes.is_multiple_of(2).then(|| "zürich".into()),
         draw: u64::MAX - 1,
         rate_ppm: 250_000,
@@ -345,4 +346,30 @@ fn a_concurrent_reader_gets_everything_from_several_writers_in_causal_order() {
         (samples.len(), responses.len(), labels.len()),
         (all, all, all / 25)
     );
+}
+
+#[test]
+fn a_person_stays_with_their_sample_and_changes_no_other_byte() {
+    let named = Sample {
+        person: Some(fieldmark_protocol::PersonId::new([5; 16])),
+        ..sample("a", 4)
+    };
+    let bytes = |sample: &Sample| {
+        let mut bytes = Vec::new();
+        format::put_sample(&mut bytes, sample);
+        assert!(bytes.len() <= format::sample_bytes(sample));
+        bytes
+    };
+    assert_eq!(
+        bytes(&named),
+        [&bytes(&sample("a", 4))[..], &[6], &[5; 16]].concat()
+    );
+    let (_home, writer, spool) = started(Limits::default());
+    let samples = [sample("b", 5), named, sample("c", 4)];
+    writer.samples(&model(), &samples);
+    writer.flush().unwrap();
+    let read = drain(&spool)
+        .into_iter()
+        .flat_map(|content| content.recorded.samples);
+    assert_eq!(Vec::from_iter(read), samples);
 }

@@ -294,6 +294,7 @@ pub(crate) fn row(found: &Found) -> ChallengeRow {
         reports_expected: task.reports_expected,
         epsilon: task.privacy.epsilon(),
         delta: task.privacy.delta(),
+        per_person: fieldmark_node_core::specs::challenges::per_person(task),
         opens_at_ms: task.opens_at_ms,
         closes_at_ms: task.closes_at_ms,
     }

@@ -74,8 +74,8 @@ struct Asked {
     inputs: Vec<Tensor>,
     /// How many of the records count.
     records: usize,
-    /// The caller's id and slice, if it gave one of them.
-    caller: Option<(Option<String>, Option<String>)>,
+    /// The caller's id, slice and person, if it gave one of them.
+    caller: Option<[Option<String>; 3]>,
 }
 
 impl Asked {
@@ -88,7 +88,8 @@ impl Asked {
                 name: view.label(),
                 inputs: values::read(&infer.inputs, &view.release.inputs)?,
                 records: infer.records.unwrap_or(usize::MAX),
-                caller: (infer.id.is_some() || infer.slice.is_some()).then_some((infer.id, infer.slice)),
+                caller: Some([infer.id, infer.slice, infer.person])
+                    .filter(|named| named.iter().any(Option::is_some)),
             })
         })
         .await

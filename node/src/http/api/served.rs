@@ -12,6 +12,7 @@ use fieldmark_fl::drift::Calibration;
 use fieldmark_ledger::catalogue;
 use fieldmark_node_core::io::{Command, Reply, ServedCommand};
 use fieldmark_node_core::served::{self, INPUT_BYTES_MAX, NewRequest, Prediction, view};
+use fieldmark_node_data::PersonKey;
 use fieldmark_pages as pages;
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::{RecordId, ServedId};
@@ -32,16 +33,16 @@ const LIMIT: usize = 50;
 /// Most predictions of one answer.
 const LIMIT_MAX: usize = 1_000;
 
-/// Stores the first `records` rows of a request before the model is asked, and returns their rows and ids. With the caller's id or
-/// slice they are stored as a server's are.
+/// Stores the first `records` rows of a request before the model is asked, and returns their rows and ids. With the caller's id,
+/// slice or person they are stored as a server's are.
 pub(crate) async fn keep(
     handle: &NodeHandle,
     model: &Recordable,
     (inputs, records): (&[Tensor], usize),
-    caller: Option<(Option<String>, Option<String>)>,
+    caller: Option<[Option<String>; 3]>,
 ) -> Result<Vec<(u16, ServedId)>, Failure> {
     let (rows, keeping) = (model.rows(inputs), handle.home.config.serving.keeping());
-    let Some((id, slice)) = caller.filter(|_| keeping.inputs_max > 0) else {
+    let Some([id, slice, person]) = caller.filter(|_| keeping.inputs_max > 0) else {
         let request = |row| {
             let tensors = Recordable::row(inputs, row, rows);
             NewRequest {
@@ -56,13 +57,13 @@ pub(crate) async fn keep(
             _ => Err(super::models::unexpected()),
         };
     };
-    if [&id, &slice]
+    if [&id, &slice, &person]
         .into_iter()
         .flatten()
         .any(|text| text.is_empty() || text.len() > ID_BYTES_MAX)
     {
         return Err(Failure::invalid(format!(
-            "an id or slice must have 1 to {ID_BYTES_MAX} bytes"
+            "an id, slice or person must have 1 to {ID_BYTES_MAX} bytes"
         )));
     }
     let id = id
@@ -78,7 +79,10 @@ pub(crate) async fn keep(
     // The other rows pad a fixed batch size.
     let real = u16::try_from(rows.min(records)).unwrap_or(u16::MAX);
     samples.retain(|sample| sample.row < real);
-    samples.iter_mut().for_each(|sample| sample.rows = real);
+    let person = person.and_then(|person| PersonKey::new(&handle.home.dataset_secret).person(&person));
+    for sample in &mut samples {
+        (sample.rows, sample.person) = (real, person);
+    }
     let stored = samples.iter().map(|sample| (sample.row, sample.id)).collect();
     let recorded = Recorded {
         models: vec![model.model().clone()],

@@ -403,6 +403,7 @@ fn wishes(
             extra: Extra {
                 score,
                 target_range,
+                per_person: spec.per_person,
                 ..Extra::default()
             },
         },

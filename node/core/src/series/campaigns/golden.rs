@@ -1,9 +1,9 @@
 //! Every kind of mistake in a campaign's file, with the words in which its author is told: `golden/mistakes.txt`.
 
-use fieldmark_protocol::campaign::Campaign;
+use fieldmark_protocol::campaign::{Campaign, TaskPosition};
 use fieldmark_protocol::release::Release;
-use fieldmark_protocol::task::{Eligibility, HEAD_VERSION, SCORER_VERSION, TRAINING_VERSION};
-use fieldmark_protocol::{Kind, Runtime};
+use fieldmark_protocol::task::{Eligibility, HEAD_VERSION, PERSON_VERSION, SCORER_VERSION, TRAINING_VERSION};
+use fieldmark_protocol::{Kind, RecordId, Runtime};
 
 use super::tests::with_head;
 use super::{CampaignSpec, Cost, Trained, draft, preview};
@@ -144,6 +144,27 @@ fn a_preview_checks_everything_but_the_model() {
     assert!(closed.starts_with("eligible: "), "{closed}");
     let unknown = previewed(&HEAD.replace("aggregator-two", "nobody")).unwrap_err();
     assert!(unknown.starts_with("committee: "), "{unknown}");
+}
+
+#[test]
+fn every_step_of_a_campaign_can_require_persons() {
+    let node = Node::new();
+    let mut spec = SpecFile::<CampaignSpec>::read(SOUND.as_bytes()).unwrap().spec;
+    spec.per_person = true;
+    let trained = Trained {
+        parameters: vec!["head.weight".into()],
+        length: 650,
+    };
+    let campaign = draft(&spec, &node.store, &node.operator, NOW_MS, |_, _| Ok(trained)).unwrap();
+    let campaign = Campaign::decode(&campaign.encode()).unwrap();
+    let position = TaskPosition::default();
+    for task in [
+        campaign.task(&position),
+        campaign.compared(&position, RecordId::new([9; 32])),
+    ] {
+        assert!(task.statistics.extra.per_person && task.version == PERSON_VERSION);
+        crate::aggregation::params::check(&task).unwrap();
+    }
 }
 
 #[test]

@@ -39,6 +39,7 @@ pub fn origin(store: &dyn Read, release: &ReleaseView) -> Result<Option<Origin>,
         contributors: last.contributors,
         epsilon: paid(store, &campaign.campaign, &course)?,
         delta: campaign.campaign.round.privacy.delta(),
+        per_person: campaign.campaign.round.statistics.extra.per_person,
     }))
 }
 
@@ -111,6 +112,7 @@ pub fn summary(
         epsilon_released: paid(store, campaign, &course)?,
         epsilon_comparison: campaign.comparison.epsilon(),
         epsilon_total: total.map_or(f64::INFINITY, |rho| cost::epsilon(campaign, rho)),
+        per_person: round.statistics.extra.per_person,
         participants: participants(store, course::members(store, view, as_of_ms)?)?,
         participants_expected: round.reports_expected,
         min_batch: round.min_batch,

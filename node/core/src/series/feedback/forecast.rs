@@ -7,7 +7,7 @@ use fieldmark_fl::privacy::{self, Delta};
 use fieldmark_fl::rehearsal::{Assumed, Expected, least};
 use fieldmark_protocol::task::{Eligibility, FIELD_SLICE, Task};
 
-use crate::specs::challenges::ranking;
+use crate::specs::challenges::{per_person, ranking};
 
 /// The upper end of the search for the number of requests that shows a score.
 const REQUESTS_MAX: u64 = 1 << 32;
@@ -55,6 +55,7 @@ pub fn forecast(task: &Task, records: u32, now_ms: u64) -> Option<Forecast> {
             .is_some()
             .then(|| ranking::assumptions(extra, &Assumed::default())),
         delta: task.privacy.delta(),
+        per_person: per_person(task),
         has_ratings: task.reports_ratings(),
         epsilon: match task.covers_exchange() {
             true => task.privacy.epsilon(),

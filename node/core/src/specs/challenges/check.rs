@@ -12,6 +12,7 @@ use fieldmark_protocol::submission::Admission;
 use fieldmark_protocol::task::{
     Aggregator, BATCH_MIN, CLASSES_MAX, ELIGIBLE_MAX, Eligibility, ExternalModel, FIELD_SLICE, RECORDS_MAX,
     RELEASES_MAX, REPLICATE_GROUPS_MAX, REPORTS_MAX, SKEW_MS, SLICES_MAX, Task, TaskError, WINDOW_MS_MAX,
+    WINDOWS_MAX,
 };
 use fieldmark_protocol::text;
 use fieldmark_protocol::{PublicKey, RecordId, SecretKey};
@@ -65,6 +66,12 @@ impl Spec for ChallengeSpec {
         check_submissions(self, &mut checks);
         checks.epsilon("epsilon", self.epsilon);
         checks.delta(self.delta);
+        if let Some(windows) = self.windows_per_person {
+            checks.need(self.per_person, "windows_per_person", || {
+                "applies to persons only; add `per_person = true`, or remove it".to_owned()
+            });
+            checks.range("windows_per_person", windows, (1, WINDOWS_MAX));
+        }
         checks.range("records_max", self.records_max, (1, RECORDS_MAX));
         let (skew, longest) = (SKEW_MS / 1_000, WINDOW_MS_MAX / 1_000);
         let (least, found) = (skew + 1, self.window_seconds);

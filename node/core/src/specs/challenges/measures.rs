@@ -70,6 +70,7 @@ impl Draft<'_> {
             supplied: self.supplied()?,
             text_bytes_max: self.text_bytes_max.unwrap_or(0),
             pixels_max: self.pixels_max.unwrap_or(0),
+            ..Extra::default()
         };
         extra = extra.with_contract(self.contract_sections().contract(&self.class_names()));
         self.keys().apply(&mut extra, self.models.len())?;
@@ -77,6 +78,9 @@ impl Draft<'_> {
         if extra.least_version() > 1 && extra.score != ScoreKind::Preference {
             extra.collected.insert(Statistic::Failures);
         }
+        // Only now, so that requiring persons adds no statistic and no noise.
+        extra.per_person = self.per_person;
+        extra.windows_per_person = self.windows_per_person.unwrap_or(0);
         extra.check().map_err(SpecError::Measures)?;
         self.comparing(&extra)?;
         Ok(extra)

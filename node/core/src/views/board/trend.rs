@@ -180,6 +180,7 @@ pub fn trend(
     Ok(Trend {
         challenge: *challenge,
         ranking: newest.and_then(|task| crate::specs::challenges::ranking::describe(&task.statistics.extra)),
+        per_person: newest.and_then(crate::specs::challenges::per_person),
         windows: windows.collect::<Result<_, _>>()?,
         models,
     })

@@ -71,7 +71,9 @@ impl Service {
         let mut held = self.shared.memory.reserve();
         held.set(message.encoded_len())?;
         let mut request = convert::request(message)?;
-        *tag = self.shared.tag_request(&mut request, metadata)?;
+        *tag = self
+            .shared
+            .tag_request(lease.model().servable(), &mut request, metadata)?;
         convert::response(
             lease
                 .model()
@@ -202,7 +204,7 @@ impl GrpcInferenceService for Service {
     ) -> Result<Response<Answers>, Status> {
         let service = self.clone();
         let (metadata, _, messages) = request.into_parts();
-        // The slice of a stream holds for all its messages, but each needs an id of its own.
+        // The slice and the person of a stream hold for all its messages, but each needs an id of its own.
         let mut metadata = metadata.into_headers();
         metadata.remove(REQUEST_ID);
         let metadata = Arc::new(metadata);

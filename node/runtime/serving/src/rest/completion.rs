@@ -185,9 +185,14 @@ mod tests {
     fn completion(rows: usize, choices: usize) -> (Completion, Receiver<Vec<Bytes>>) {
         let (sender, recorded) = channel();
         let respond = move |outputs: &[Tensor]| sender.send(outputs[0].text_elements().to_vec()).unwrap();
-        let (id, slice) = ("a\"b".to_owned(), None);
+        let (id, slice, persons) = ("a\"b".to_owned(), None, crate::Persons::All(None));
         (
-            Completion::new(&Tag { id, slice }, Some(Box::new(respond)), rows, choices),
+            Completion::new(
+                &Tag { id, slice, persons },
+                Some(Box::new(respond)),
+                rows,
+                choices,
+            ),
             recorded,
         )
     }

@@ -22,7 +22,7 @@ use super::answer::Pieces;
 use super::body::{Reader, check_type};
 use crate::memory::Reservation;
 use crate::options::Shared;
-use crate::{Failure, InferResponse, Request, Tag, Wanted};
+use crate::{Failure, InferResponse, Request, Tag, Wanted, persons};
 
 /// Where the JSON ends and binary data begins.
 const HEAD_LENGTH: HeaderName = HeaderName::from_static("inference-header-content-length");
@@ -85,12 +85,13 @@ async fn answer(
         Some(bytes) => reader.take(bytes).await?,
     };
     let held = reader.lend();
-    let (parsed, held) = off_thread(json.len(), move || (parse_request(&json), held)).await?;
+    let parse = |json: &[u8]| parse_request(json).map_err(|error| persons::unreadable(json, &error));
+    let (parsed, held) = off_thread(json.len(), move || (parse(&json), held)).await?;
     reader.give_back(held);
-    let parsed = parsed.map_err(Failure::invalid)?;
+    let parsed = parsed?;
     let (forms, has_null) = (forms(&parsed)?, parsed.has_null);
     let mut request = with_data(parsed, &mut reader, head_bytes.is_some(), lease.model().arena()).await?;
-    *tag = shared.tag_request(&mut request, &parts.headers)?;
+    *tag = shared.tag_request(lease.model().servable(), &mut request, &parts.headers)?;
     tracing::Span::current().record("request_id", request.id.as_str());
     // A slow client's upload is not the model's time.
     let arrived = Instant::now();

@@ -1,7 +1,7 @@
 //! `/v1`: language models in the words of the OpenAI protocol.
 //!
-//! A request goes through the queue, limits and statistics of its model, and then to `llama-server` as it came, so that it has
-//! whatever the installed version has. Only `model` and `stream` are read here, and the prompt for an observer or a
+//! A request goes through the queue, limits and statistics of its model, and then to `llama-server` as it came but for its `person`,
+//! so that it has whatever the installed version has. Only `model` and `stream` are read here, and the prompt for an observer or a
 //! recorder. A request for a model that is not loaded here goes to the upstream server, if there is one.
 
 use std::convert::Infallible;
@@ -27,7 +27,9 @@ use super::completion::Completion;
 use super::{Target, off_thread, upstream};
 use crate::memory::Reservation;
 use crate::options::Shared;
-use crate::{Failure, Kind, Lease, Recorder, Repository, Tag, Tensor, Upstream, recording};
+use crate::{
+    Failure, Kind, Lease, Parameter, Recorder, Repository, Tag, Tensor, Upstream, persons, recording,
+};
 
 /// Events that wait for a client that reads slowly; then the model waits.
 const EVENTS_MAX: usize = 256;
@@ -35,12 +37,13 @@ const EVENTS_MAX: usize = 256;
 const NAME_SHOWN_MAX: usize = 80;
 
 /// What is read of a request.
-#[derive(Debug, Deserialize)]
+#[derive(Deserialize)]
 struct Asked {
     model: Option<String>,
     stream: Option<bool>,
     n: Option<Value>,
     slice: Option<Value>,
+    person: Option<Value>,
 }
 
 /// The same for an observer or a recorder.
@@ -122,6 +125,10 @@ async fn answer(
     let json = body.clone();
     let asked = off_thread(json.len(), move || serde_json::from_slice::<Asked>(&json)).await?;
     let asked = asked.map_err(|error| Failure::invalid(format_args!("invalid request: {error}")))?;
+    let body = match asked.person {
+        Some(_) => off_thread(body.len(), move || persons::without_field(&body)).await??,
+        None => body,
+    };
     let destination = destination(shared, asked.model.as_deref())?;
     let generates = endpoint != Endpoint::Embeddings;
     if generates {
@@ -152,12 +159,10 @@ async fn answer(
 
 impl Asked {
     fn tag(&self, shared: &Shared, headers: &HeaderMap) -> Result<Option<Tag>, Failure> {
-        match self.slice.as_ref().filter(|_| shared.options.feedback.is_some()) {
-            None => shared.tag("", "", headers),
-            Some(Value::String(slice)) => shared.tag("", slice, headers),
-            Some(slice) if slice.is_i64() => shared.tag("", &slice.to_string(), headers),
-            Some(_) => Err(recording::invalid_slice()),
-        }
+        // An array or an object is no more a name than `true` is.
+        let parameter = |value: &Value| Parameter::deserialize(value).unwrap_or(Parameter::Bool(true));
+        let named = [&self.slice, &self.person].map(|value| value.as_ref().map(parameter));
+        shared.tag("", named, headers)
     }
 }
 

@@ -56,6 +56,13 @@ impl Recorder for Log {
             tag.slice.as_deref().unwrap_or("-"),
             texts(inputs)
         ));
+        let persons = [0, 1].map(|row| tag.persons.of(row));
+        if persons != [None; 2] {
+            self.add(format!(
+                "persons {}",
+                persons.map(|person| person.unwrap_or("-")).join("|")
+            ));
+        }
         Some(Box::new(move |outputs| {
             self.add(format!("response {}", texts(outputs)))
         }))
@@ -247,6 +254,74 @@ async fn a_request_is_sampled_before_the_model_runs_and_returns_its_id() {
     assert_eq!(log.take(), ["sample new-1 - fail", "run"]);
     let large = send(&router, INFER, &[], infer("", &json!({}), &["a"; 1_000])).await;
     assert!(large.status() == 200 && log.take().len() == 3);
+}
+
+/// A request of two rows with a column of persons.
+fn with_persons(datatype: &str, persons: &Value) -> Value {
+    let mut body = infer("id", &json!({ "person": "ada" }), &["a", "b"]);
+    let shape = [persons.as_array().unwrap().len()];
+    let column = json!({ "name": "fieldmark_person", "datatype": datatype, "shape": shape, "data": persons });
+    body["inputs"].as_array_mut().unwrap().insert(0, column);
+    body
+}
+
+#[tokio::test]
+async fn a_column_a_parameter_or_a_header_names_persons_whom_no_model_sees() {
+    let (log, repository, options) = recording().await;
+    let router = rest::face(&repository, &options).router;
+    let plain = rest::face(&repository, &ServerOptions::default()).router;
+    let header = [("x-fieldmark-person", "bob")];
+    for (body, persons) in [
+        (infer("id", &json!({}), &["a", "b"]), "bob|bob"),
+        (infer("id", &json!({ "person": 17 }), &["a", "b"]), "17|17"),
+        (with_persons("BYTES", &json!([null, "eve"])), "-|eve"),
+        (with_persons("INT16", &json!([-2, 300])), "-2|300"),
+        (
+            with_persons("UINT64", &json!([u64::MAX, 1])),
+            "18446744073709551615|1",
+        ),
+    ] {
+        assert_eq!(send(&router, INFER, &header, body.clone()).await.status(), 200);
+        assert_eq!(
+            log.take(),
+            [
+                "sample id - a|b",
+                &format!("persons {persons}"),
+                "run",
+                "response a|b"
+            ]
+        );
+        assert_eq!(send(&plain, INFER, &header, body).await.status(), 200);
+        assert_eq!(log.take(), ["run"]);
+    }
+}
+
+#[tokio::test]
+async fn a_wrong_column_of_persons_is_refused_without_quoting_it() {
+    let (log, repository, options) = recording().await;
+    let router = rest::face(&repository, &options).router;
+    for (body, fix) in [
+        (with_persons("BYTES", &json!(["4711"])), "send shape [2]"),
+        (
+            with_persons("BYTES", &json!(["4711\n", "b"])),
+            "control characters",
+        ),
+        (
+            with_persons("FP32", &json!([4711, 2])),
+            "BYTES or an integer type",
+        ),
+        (
+            with_persons("INT64", &json!(["c-4711", "b"])),
+            "BYTES for strings",
+        ),
+        (with_persons("BYTES", &json!([4711, 2])), "check the datatypes"),
+    ] {
+        let response = send(&router, INFER, &[], body).await;
+        assert_eq!(response.status(), 400);
+        let message = text(response).await;
+        assert!(message.contains(fix) && !message.contains("4711"), "{message}");
+    }
+    assert!(log.take().is_empty());
 }
 
 #[tokio::test]

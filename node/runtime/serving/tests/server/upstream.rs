@@ -94,6 +94,9 @@ impl Setup {
                 .get("authorization")
                 .map_or("-", |value| value.to_str().unwrap());
             log.add(format!("{uri} {bearer}"));
+            if format!("{headers:?} {body}").contains("customer-") {
+                log.add("an identifier".to_owned());
+            }
             let sender = sender.clone();
             async move { mock(uri, &body, sender).await }
         });
@@ -159,6 +162,39 @@ async fn completions_are_recorded_and_connections_reused() {
     let unchanged = send(&setup.router(), "/v1/completions", &[], chat("stream")).await;
     assert_eq!(text(unchanged).await, completion(true).concat());
     assert!(setup.policy.log.take().is_empty());
+}
+
+#[tokio::test]
+async fn a_person_is_recorded_and_never_forwarded() {
+    let mut setup = Setup::plain().await;
+    let (headers, mut named) = (
+        [("x-request-id", "mine"), ("x-fieldmark-person", "customer-1")],
+        chat("qwen"),
+    );
+    named["person"] = "customer-2".into();
+    for (body, persons) in [
+        (chat("qwen"), "persons customer-1|customer-1"),
+        (named.clone(), "persons customer-2|customer-2"),
+    ] {
+        assert_eq!(send(&setup.router(), CHAT, &headers, body).await.status(), 200);
+        assert_eq!(
+            setup.policy.log.take(),
+            ["sample mine - Hi", persons, "response Hello"]
+        );
+    }
+    setup.options.feedback = None;
+    for path in [CHAT, "/v1/embeddings"] {
+        assert_eq!(
+            send(&setup.router(), path, &headers, named.clone())
+                .await
+                .status(),
+            200
+        );
+    }
+    assert_eq!(
+        setup.received.take(),
+        [CHAT, CHAT, CHAT, "/v1/embeddings"].map(|path| format!("{path} -"))
+    );
 }
 
 #[tokio::test]

@@ -29,6 +29,7 @@ pub(super) fn sample(node: &Node, request: &str, draw: u64) -> Sample {
         rows: 1,
         at_ms: node.now + 1,
         slice: None,
+        person: None,
         draw,
         rate_ppm: 1_000_000,
         outlying: None,
