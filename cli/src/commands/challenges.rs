@@ -167,7 +167,7 @@ fn summary(challenge: &ChallengeDetail) -> String {
     ])
 }
 
-fn privacy(row: &ChallengeRow) -> String {
+fn privacy(row: &fieldmark_api::challenges::ChallengeRow) -> String {
     let (epsilon, delta) = (text::decimal(row.epsilon), text::decimal(row.delta));
     let per_person = row.per_person.is_some();
     let (unit, intervals) = (per_person::unit(per_person), per_person::intervals(per_person));
