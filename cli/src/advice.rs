@@ -40,6 +40,10 @@ pub(crate) fn advised(message: &str, remedy: Option<&Remedy>) -> String {
             "to replace the data, omit --source or set it to '{source}'; to keep both, give the new data a different --name"
         ),
         Remedy::OmitBudget => "omit --epsilon (--budget when joining) and --delta",
+        Remedy::AddPersons => {
+            "add the dataset with `fieldmark data add FILE --name NAME --person COLUMN`, or join a feedback series with --population"
+        }
+        Remedy::ReconcileBudgets => "run `fieldmark budget reconcile`",
         Remedy::OmitOrder => "omit --order",
         Remedy::RaiseBudget { epsilon: None } => "pass a larger --budget",
         Remedy::RaiseBudget { epsilon: Some(cost) } => {
@@ -78,7 +82,7 @@ pub(crate) fn advised(message: &str, remedy: Option<&Remedy>) -> String {
              --challenge {challenge} --accept-license`"
         ),
         Remedy::RestoreIdentity => {
-            "to use the identity on this machine, create a new data directory with `fieldmark identity restore`"
+            "to use the identity on this machine, create a new data directory with `fieldmark restore`"
         }
         Remedy::RevokeGrant { model, customer } => {
             &format!("end a grant with `fieldmark access revoke {model} {customer}`")

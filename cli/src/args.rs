@@ -128,7 +128,17 @@ pub(crate) enum Command {
     Policy(policy::Policy),
     /// Show, export or verify the log of what left this node
     Audit(audit::Audit),
-    /// Back up or restore your identity, or revoke a lost node's key
+    /// Write the identity, privacy budgets, consents, grants and audit log to an encrypted file
+    #[command(
+        after_help = "Examples:\n  fieldmark backup acme.backup\n  fieldmark backup acme.backup --passphrase-file secret.txt\n\n\
+                      The node can keep running. Data files, models and recorded traffic are not included."
+    )]
+    Backup(network::BackupFile),
+    /// Create a data directory from a backup, with a new node key
+    #[command(after_help = "Example:\n  fieldmark restore acme.backup\n\n\
+                      The node sends no report until `fieldmark budget reconcile` has accounted for later spending.")]
+    Restore(network::Restore),
+    /// Show your identity, resynchronise a copy of it, or revoke a lost node's key
     Identity(network::Identity),
     /// Run and monitor a node
     Node(Node),
@@ -154,10 +164,11 @@ pub(crate) enum Command {
     )]
     Explain(Box<explain::Explain>),
     /// Show and limit privacy budgets
-    #[command(after_help = "Example:\n  fieldmark budget ward-7\n\n\
-                      Privacy budgets are tracked per data directory. The same data on a second node, or in a directory \
-                      restored from a copy, has a separate budget that can be spent again. Submit all reports on a \
-                      dataset from one data directory.")]
+    #[command(
+        after_help = "Examples:\n  fieldmark budget ward-7\n  fieldmark budget patients\n\n\
+                      Privacy budgets are tracked per data directory. The same data on a second node has a separate \
+                      budget, so submit all reports on the same records or persons from one data directory."
+    )]
     Budget(Budget),
     /// Label production requests, and measure models on them
     Feedback(Feedback),
@@ -360,7 +371,7 @@ impl Evaluate {
 pub(crate) struct Budget {
     #[command(subcommand)]
     pub(crate) action: Option<BudgetAction>,
-    /// Dataset or data source [default: all]
+    /// Dataset, data source or population [default: all]
     pub(crate) dataset: Option<String>,
     /// Also show the other bounds on ε, and the charges by state
     #[arg(long)]
@@ -381,6 +392,29 @@ pub(crate) enum BudgetAction {
                       `fieldmark challenge receipt` lists those that have not."
     )]
     Refund(BudgetRefund),
+    /// Account for what a restored node spent after its backup, so that it reports again
+    ///
+    /// Every window that a consent covered is charged as if it had been reported. Say which other series the lost node joined.
+    #[command(
+        after_help = "Examples:\n  fieldmark budget reconcile\n  fieldmark budget reconcile --joined triage=visits --yes"
+    )]
+    Reconcile(BudgetReconcile),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct BudgetReconcile {
+    /// A series that was joined after the backup, and the dataset that it used (repeatable)
+    #[arg(long, value_name = "SERIES=DATASET")]
+    pub(crate) joined: Vec<String>,
+    /// A series to which no report was sent after the backup, although a consent covered it (repeatable)
+    #[arg(long, value_name = "SERIES")]
+    pub(crate) not_joined: Vec<String>,
+    /// Confirm that no other series was joined, and make the charges [default: only list them, or ask at a terminal]
+    #[arg(long)]
+    pub(crate) yes: bool,
+    /// Continue although the series of some consents cannot be synced from peers
+    #[arg(long)]
+    pub(crate) force: bool,
 }
 
 #[derive(Debug, Args)]

@@ -2,6 +2,7 @@
 
 pub(crate) mod access;
 pub(crate) mod audit;
+pub(crate) mod backup;
 pub(crate) mod bench;
 pub(crate) mod budgets;
 pub(crate) mod campaigns;
@@ -41,6 +42,7 @@ pub(crate) mod pull;
 mod reach;
 pub(crate) mod reference;
 mod releases;
+mod sample;
 pub(crate) mod search;
 pub(crate) mod series;
 mod servables;

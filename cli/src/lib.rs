@@ -86,6 +86,8 @@ fn dispatch(cli: &Cli, out: &Output) -> anyhow::Result<()> {
         Command::Trust(args) => commands::home::trust(global, args, out),
         Command::Policy(args) => commands::policy::policy(global, args, out),
         Command::Audit(args) => commands::audit::audit(global, args, out),
+        Command::Backup(args) => commands::backup::backup(global, args, out),
+        Command::Restore(args) => commands::backup::restore(global, args, out),
         Command::Identity(args) => commands::identity::identity(global, args, out),
         Command::Node(node) => match &node.action {
             NodeAction::Run(args) => commands::node::run(global, args, out),

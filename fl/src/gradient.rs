@@ -95,6 +95,32 @@ impl Shape {
     }
 }
 
+/// The gradients of one person's records. Their mean is that person's one contribution.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Mean {
+    sum: Vec<f32>,
+    count: u16,
+}
+
+impl Mean {
+    /// Adds the gradient of a record.
+    pub fn add(&mut self, gradient: &[f32]) {
+        self.sum.resize(self.sum.len().max(gradient.len()), 0.0);
+        self.sum
+            .iter_mut()
+            .zip(gradient)
+            .for_each(|(sum, value)| *sum += value);
+        self.count = self.count.saturating_add(1);
+    }
+
+    /// The mean, for [`GradientSum::add`].
+    #[must_use]
+    pub fn finish(mut self) -> Vec<f32> {
+        self.sum.iter_mut().for_each(|sum| *sum /= f32::from(self.count));
+        self.sum
+    }
+}
+
 /// A sum of clipped gradients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GradientSum {

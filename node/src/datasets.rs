@@ -1,6 +1,8 @@
 //! Reads registered datasets. Independent of a running node.
 
 pub(crate) mod checked;
+pub(crate) mod identifiers;
+pub mod sample;
 pub(crate) mod sketch;
 pub(crate) mod split;
 

@@ -5,6 +5,7 @@ pub(crate) mod downloads;
 pub mod failure;
 pub mod handle;
 pub(crate) mod marketplace;
+pub mod persons;
 pub(crate) mod progress;
 pub(crate) mod releases;
 pub mod search;

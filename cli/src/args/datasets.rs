@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use fieldmark_api::persons::Period;
 
 use crate::text;
 
@@ -16,7 +17,7 @@ pub(crate) struct Dataset {
 pub(crate) enum DatasetAction {
     /// Register a dataset with the node; the data is not copied or uploaded
     #[command(
-        after_help = "Examples:\n  fieldmark data add ward-7.csv --name ward-7 --epsilon 4\n  fieldmark data add lab.csv --name lab --epsilon 4 --order 8\n  fieldmark data add till.parquet --name till --attributes hour \\\n    --slice \"night=hour >= 20 or hour < 6\"\n  fieldmark data add photos/ --name photos --size 8x8 --channels 1 --severity-of low-light=3,blur=2"
+        after_help = "Examples:\n  fieldmark data add ward-7.csv --name ward-7 --budget 4\n  fieldmark data add visits.parquet --name visits --person patient_id --population patients\n  fieldmark data add lab.csv --name lab --budget 4 --order 8\n  fieldmark data add till.parquet --name till --attributes hour \\\n    --slice \"night=hour >= 20 or hour < 6\"\n  fieldmark data add photos/ --name photos --size 8x8 --channels 1 --severity-of low-light=3,blur=2"
     )]
     Add(DatasetAdd),
     /// Validate and summarise a dataset (no node needed)
@@ -27,6 +28,12 @@ pub(crate) enum DatasetAction {
     /// List registered datasets
     #[command(after_help = "Example:\n  fieldmark data list")]
     List,
+    /// Unregister a dataset; its file and its privacy spending remain
+    #[command(after_help = "Example:\n  fieldmark data remove ward-7")]
+    Remove {
+        /// Dataset name
+        name: String,
+    },
     /// Write corrupted views of every record to a file
     ///
     /// The datasets guide lists the available corruptions.
@@ -43,6 +50,21 @@ fn filler(text: &str) -> Result<f64, String> {
     }
     text::finite(text)
         .map_err(|_| "expected a number such as 0, or nan to pass missing values to the model".to_owned())
+}
+
+fn period(text: &str) -> Result<Period, &'static str> {
+    serde_json::from_value(text.into()).map_err(|_| "expected year, quarter or month")
+}
+
+/// The population whose persons are charged.
+#[derive(Debug, Args)]
+pub(crate) struct PopulationArgs {
+    /// Population, such as patients, in which each person has one privacy budget for all datasets and traffic
+    #[arg(long, value_name = "NAME")]
+    pub(crate) population: Option<String>,
+    /// Start a new population's budget again every calendar year, quarter or month (UTC) [default: never]
+    #[arg(long, value_name = "PERIOD", value_parser = period)]
+    pub(crate) period: Option<Period>,
 }
 
 /// How the owner's column names and label values are translated.
@@ -147,8 +169,8 @@ pub(crate) struct DatasetAdd {
     /// Data source whose privacy budget the dataset uses [default: the dataset name]
     #[arg(long)]
     pub(crate) source: Option<String>,
-    /// ε (epsilon) of a new source's privacy budget [default: 4]
-    #[arg(long, value_parser = text::finite)]
+    /// ε (epsilon) of the privacy budget of a new source, or of each person in a new population [default: 4]
+    #[arg(long = "budget", alias = "epsilon", value_parser = text::finite)]
     pub(crate) epsilon: Option<f64>,
     /// δ (delta) of a new source's privacy budget [default: 0.000001]
     #[arg(long, value_parser = text::finite)]
@@ -156,6 +178,14 @@ pub(crate) struct DatasetAdd {
     /// Rényi order at which a new source's budget is tracked; cannot be changed later [default: zCDP, which covers all orders]
     #[arg(long, value_name = "ALPHA", value_parser = text::finite)]
     pub(crate) order: Option<f64>,
+    #[command(flatten)]
+    pub(crate) population: PopulationArgs,
+    /// Public upper bound on the persons, which decides whether a task samples them [default: their number]
+    #[arg(long, value_name = "N", hide_short_help = true)]
+    pub(crate) persons_max: Option<u64>,
+    /// Public upper bound on the rows, from which send times are planned [default: their number, rounded up coarsely]
+    #[arg(long, value_name = "N", hide_short_help = true)]
+    pub(crate) rows_max: Option<u64>,
     #[command(flatten)]
     pub(crate) reading: Reading,
 }

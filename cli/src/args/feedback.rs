@@ -237,12 +237,14 @@ pub(crate) struct JoinWindows {
     /// Name of the series, or ID prefix of one of its windows
     #[arg(value_name = "SERIES")]
     pub(crate) reference: String,
-    /// Limit on the ε (epsilon) per request, over all series on the model's traffic [default: 4]
+    /// Limit on the ε (epsilon) per request over all series on the model's traffic, or per person in a new population [default: 4]
     #[arg(long = "budget", alias = "epsilon", value_parser = text::finite)]
     pub(crate) epsilon: Option<f64>,
     /// δ (delta) of that budget [default: 0.000001]
     #[arg(long, value_parser = text::finite)]
     pub(crate) delta: Option<f64>,
+    #[command(flatten)]
+    pub(crate) population: super::datasets::PopulationArgs,
     /// Use trusted mode: ordinary runners and a GPU; required for ratings
     ///
     /// The privacy guarantee then assumes that the model scores each record from that record alone, and does not signal through

@@ -35,23 +35,18 @@ pub(crate) enum IdentityAction {
     /// Show this identity and its nodes
     #[command(after_help = "Example:\n  fieldmark identity show")]
     Show,
-    /// Back up the identity to a passphrase-encrypted file
-    #[command(after_help = "Examples:\n  fieldmark identity backup acme.backup\n  \
-                      fieldmark identity backup acme.backup --passphrase-file secret.txt\n\n\
-                      The backup includes the audit log, access grants and policy.toml. It does not include privacy \
-                      budgets, which are tracked per data directory.")]
+    /// Same as `fieldmark backup`
+    #[command(hide = true)]
     Backup(BackupFile),
-    /// Create a data directory from a backup, with a new node key
-    #[command(after_help = "Example:\n  fieldmark identity restore acme.backup\n\n\
-                      The new data directory has no record of spent privacy budget. To avoid spending it twice, register \
-                      previously used data with only its remaining budget: `fieldmark data add --epsilon`.")]
+    /// Same as `fieldmark restore`
+    #[command(hide = true)]
     Restore(Restore),
     /// Resynchronise a data directory that was restored from a copy
     ///
     /// Before the node signs anything new, it fetches the records that it signed after the copy was made.
     #[command(after_help = "Example:\n  fieldmark identity catch-up\n\n\
-                      Privacy budget spent after the copy was made is not recovered, so the restored directory can \
-                      spend it a second time.")]
+                      The node sends no report until `fieldmark budget reconcile` has accounted for what was spent after \
+                      the copy was made.")]
     CatchUp(CatchUp),
     /// Revoke a lost node's certificate, or list valid certificates if no key is given
     #[command(
@@ -75,7 +70,7 @@ pub(crate) struct BackupFile {
 pub(crate) struct Restore {
     #[command(flatten)]
     pub(crate) backup: BackupFile,
-    /// Leave out the audit log, access grants and policy.toml
+    /// Leave out the privacy budgets, consents, audit log, access grants and policy.toml
     #[arg(long)]
     pub(crate) identity_only: bool,
 }

@@ -43,7 +43,8 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
     (
         "Node and network",
         &[
-            "init", "node", "join", "invite", "trust", "policy", "audit", "endorse", "identity",
+            "init", "node", "join", "invite", "trust", "policy", "audit", "endorse", "identity", "backup",
+            "restore",
         ],
     ),
     ("Other", &["demo", "doctor", "privacy", "completions"]),

@@ -1,6 +1,9 @@
 //! `budget`
 
+mod reconcile;
+
 use fieldmark_api::budgets::{BudgetView, Budgets, LimitBudget, RefundCharge, format_epsilon};
+use fieldmark_api::persons::Period;
 use fieldmark_fl::privacy::{Delta, Epsilon, rho_limit};
 use serde_json::json;
 
@@ -18,6 +21,7 @@ pub(crate) fn budget(global: &Global, args: &Budget, out: &Output) -> anyhow::Re
     match &args.action {
         Some(BudgetAction::Limit(limit)) => set_limit(global, limit, out),
         Some(BudgetAction::Refund(refund)) => give_back(global, refund, out),
+        Some(BudgetAction::Reconcile(answers)) => reconcile::reconcile(global, answers, out),
         None => show(global, args, out),
     }
 }
@@ -32,7 +36,8 @@ fn show(global: &Global, args: &Budget, out: &Output) -> anyhow::Result<()> {
         .budgets
         .retain(|budget| budget.source == name || budget.datasets.iter().any(|dataset| dataset == name));
     if found.budgets.is_empty() {
-        let message = format!("dataset or source '{name}' not found; list them with `fieldmark data list`");
+        let message =
+            format!("dataset, source or population '{name}' not found; list them with `fieldmark data list`");
         return Err(Failure::not_found(message).into());
     }
     out.result(&json!(found), || table(&found, args.verbose))
@@ -98,6 +103,8 @@ const VERBOSE_LEGEND: &str = "ε spent: all charges together, if they did not de
 /// Why a budget can be above its limit.
 const ABOVE: &str = "The limit was exceeded: a batch was released after its charge had been refunded, so it was charged again.";
 
+const RESTORED: &str = "\nThis node was restored, and may have spent more since the backup. It sends no report until you run `fieldmark budget reconcile`.";
+
 /// Budgets by source and the organisation's.
 fn table(found: &Budgets, is_verbose: bool) -> String {
     let (header, legend) = match is_verbose {
@@ -108,10 +115,68 @@ fn table(found: &Budgets, is_verbose: bool) -> String {
     let mut rows: Vec<Vec<String>> = budgets().map(row).collect();
     rows.iter_mut().for_each(|row| row.truncate(header.len()));
     let table = text::table(&header, &rows);
-    match budgets().any(|budget| budget.epsilon_spent > budget.epsilon_limit) {
-        true => format!("{table}\n{legend}\n{ABOVE}"),
-        false => format!("{table}\n{legend}"),
+    let mut lines = vec![table, legend.to_owned()];
+    lines.extend(
+        budgets()
+            .any(|budget| budget.epsilon_spent > budget.epsilon_limit)
+            .then(|| ABOVE.to_owned()),
+    );
+    lines.extend(budgets().filter_map(persons));
+    lines.extend(found.needs_reconciling.then(|| RESTORED.to_owned()));
+    lines.join("\n")
+}
+
+/// What the persons of a population have spent, or which population a source has joined.
+fn persons(budget: &BudgetView) -> Option<String> {
+    let source = text::plain(&budget.source);
+    if let Some(population) = &budget.joined {
+        return Some(format!(
+            "\nSource '{source}' has joined population '{}' with its spending.",
+            text::plain(population)
+        ));
     }
+    let spending = budget.population.as_ref()?;
+    let if_any = |epsilon: f64, text: String| if epsilon > 0.0 { text } else { String::new() };
+    let (latest, everyone) = (spending.epsilon_latest, spending.epsilon_everyone);
+    let fields = text::fields(&[
+        ("persons charged", spending.persons.to_string()),
+        (
+            "largest spending",
+            format!("ε = {}", format_epsilon(spending.epsilon_largest)),
+        ),
+        (
+            "median spending",
+            format!("ε = {}", format_epsilon(spending.epsilon_median)),
+        ),
+        (
+            "exhausted",
+            if_any(
+                latest,
+                format!(
+                    "{} cannot afford another task of ε = {}",
+                    spending.exhausted,
+                    format_epsilon(latest)
+                ),
+            ),
+        ),
+        (
+            "charged to everyone",
+            if_any(
+                everyone,
+                format!(
+                    "ε = {}, for reports whose persons are unknown",
+                    format_epsilon(everyone)
+                ),
+            ),
+        ),
+    ]);
+    Some(format!(
+        "\nPopulation '{source}': no person loses more than ε = {} at δ = {:e}{}. Its row shows the person who has spent most.\n{}",
+        budget.epsilon_limit,
+        budget.delta,
+        Period::suffix(spending.period),
+        super::preview::indented(&fields)
+    ))
 }
 
 fn row(budget: &BudgetView) -> Vec<String> {
@@ -173,11 +238,14 @@ mod tests {
             part_used: 0.75,
             charges: 3,
             accounting: "filter in zCDP".to_owned(),
+            population: None,
+            joined: None,
         };
         let brief = table(
             &Budgets {
                 budgets: vec![budget("ward")],
                 organisation: None,
+                needs_reconciling: false,
             },
             false,
         );
@@ -188,6 +256,7 @@ mod tests {
                 &Budgets {
                     budgets,
                     organisation,
+                    needs_reconciling: false,
                 },
                 true,
             )

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use fieldmark_api::challenges::Mode;
 use fieldmark_api::datasets::{AddDataset, AddedDataset, Dataset as Row, Datasets};
+use fieldmark_api::persons::Period;
 use fieldmark_node::home::Home;
 use fieldmark_node_data::{DataKind, Range, views};
 use serde_json::json;
@@ -18,7 +19,7 @@ use super::contract::{self, Check};
 use crate::args::Global;
 use crate::args::datasets::{Dataset, DatasetAction, DatasetAdd, DatasetCheck, Views};
 use crate::args::scopes::Fact;
-use crate::client::{Client, data_dir};
+use crate::client::{Client, data_dir, encoded};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::text;
@@ -29,6 +30,7 @@ pub(crate) fn dataset(global: &Global, args: &Dataset, out: &Output) -> anyhow::
         DatasetAction::Add(args) => add(global, args, out),
         DatasetAction::Check(args) => check(global, args, out),
         DatasetAction::List => list(global, out),
+        DatasetAction::Remove { name } => remove(global, name, out),
         DatasetAction::Views(args) => make_views(global, args, out),
     }
 }
@@ -49,6 +51,10 @@ fn add(global: &Global, args: &DatasetAdd, out: &Output) -> anyhow::Result<()> {
         epsilon: args.epsilon,
         delta: args.delta,
         order: args.order,
+        population: args.population.population.clone(),
+        period: args.population.period,
+        persons_max: args.persons_max,
+        rows_max: args.rows_max,
         reading,
     };
     let added = client.post::<AddedDataset>("datasets", &body)?;
@@ -63,18 +69,37 @@ fn add(global: &Global, args: &DatasetAdd, out: &Output) -> anyhow::Result<()> {
             piped.keep()?.display()
         ));
     }
-    let needed = piped_copies(&client, &kept)?;
+    remove_unused(&client, &kept, &copies, out)?;
+    out.result(&added, || added_text(args, &added))
+}
+
+fn remove(global: &Global, name: &str, out: &Output) -> anyhow::Result<()> {
+    let (client, kept) = (Client::connect(global)?, data_dir(global)?.join(piped::KEPT));
+    let copies = piped_copies(&client, &kept)?;
+    let removed = client.delete::<Row>(&format!("datasets/{}", encoded(name)))?;
+    remove_unused(&client, &kept, &copies, out)?;
+    out.result(&removed, || {
+        text::plain(&format!(
+            "removed dataset '{name}'; what it spent stays in the budget of '{}'",
+            removed.source
+        ))
+    })
+}
+
+/// Deletes those of the earlier `copies` of standard input that no dataset uses any more.
+fn remove_unused(client: &Client, kept: &Path, copies: &[PathBuf], out: &Output) -> anyhow::Result<()> {
+    let needed = piped_copies(client, kept)?;
     for replaced in copies.iter().filter(|copy| !needed.contains(copy)) {
         let removed =
             std::fs::remove_file(replaced).and_then(|()| std::fs::remove_dir(replaced.with_file_name("")));
         if let Err(error) = removed {
             out.warning(&format!(
-                "{}: cannot remove the previous version: {error}",
+                "{}: cannot remove the unused copy: {error}",
                 replaced.display()
             ));
         }
     }
-    out.result(&added, || added_text(args, &added))
+    Ok(())
 }
 
 /// The copies of standard input in `kept` that registered datasets use.
@@ -93,7 +118,20 @@ fn added_text(args: &DatasetAdd, added: &AddedDataset) -> String {
     let dataset = &added.dataset;
     let source = text::plain(&dataset.source);
     let promise = format!("ε = {} at δ = {:e}", added.epsilon, added.delta);
-    let budget = if added.known_source {
+    let budget = if let Some(persons) = dataset.persons {
+        let (age, period) = (
+            if added.known_source { "existing" } else { "new" },
+            Period::suffix(added.period),
+        );
+        let without = match persons.rows_without_person {
+            0 => String::new(),
+            rows => format!("; rows without a person, which are in no report: {rows}"),
+        };
+        format!(
+            "{} persons in the {age} population '{source}', each with a privacy budget of {promise}{period}{without}",
+            persons.count
+        )
+    } else if added.known_source {
         let shared = if args.source.as_ref().unwrap_or(&args.name) == &dataset.source {
             ""
         } else {
@@ -140,6 +178,7 @@ fn check(global: &Global, args: &DatasetCheck, out: &Output) -> anyhow::Result<(
     if let Some(task) = &task {
         options = contract::reading(task, path, options)?;
     }
+    options.by_row |= options.person.is_some() && options.corruptions.is_empty();
     let report = fieldmark_node_data::check(path, &options)?;
     spinner.finish_and_clear();
     out.observe(&Fact::of_data(report.summary.kind));
@@ -194,6 +233,10 @@ fn list(global: &Global, out: &Output) -> anyhow::Result<()> {
                 dataset.name.clone(),
                 dataset.source.clone(),
                 dataset.records.to_string(),
+                dataset
+                    .persons
+                    .map(|persons| persons.count.to_string())
+                    .unwrap_or_default(),
                 text::joined(&dataset.slices),
                 text::short(&dataset.version),
                 dataset.path.clone(),
@@ -201,7 +244,9 @@ fn list(global: &Global, out: &Output) -> anyhow::Result<()> {
         };
         let rows: Vec<Vec<String>> = found.datasets.iter().map(row).collect();
         text::table(
-            &["dataset", "source", "records", "slices", "version", "file"],
+            &[
+                "dataset", "source", "records", "persons", "slices", "version", "file",
+            ],
             &rows,
         )
     })

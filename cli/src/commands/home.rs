@@ -62,7 +62,7 @@ pub(crate) fn init(global: &Global, args: &Init, out: &Output) -> anyhow::Result
         ])
     })?;
     out.note(
-        "Back up your identity with `fieldmark identity backup FILE`. Anyone who has its key can sign as you. Start the \
+        "Back up your identity with `fieldmark backup FILE`. Anyone who has its key can sign as you. Start the \
          node with `fieldmark node run`.",
     );
     Ok(())

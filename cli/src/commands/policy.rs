@@ -88,6 +88,7 @@ pub(crate) fn policy(global: &Global, args: &Policy, out: &Output) -> anyhow::Re
                 "closed_eligibility",
                 rules.closed_eligibility.unwrap_or(false).to_string(),
             ),
+            ("per_person", rules.per_person.unwrap_or(false).to_string()),
             (
                 "isolation",
                 rules

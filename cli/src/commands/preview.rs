@@ -4,6 +4,7 @@
 use fieldmark_api::budgets::{Price, format_epsilon};
 use fieldmark_api::campaigns::Participant;
 use fieldmark_api::challenges::{JoinPreview, Mode, PreviewedModel, PreviewedSeat, ReportPart};
+use fieldmark_api::persons::Period;
 use fieldmark_supervisor::{FileAccess, IsolationLevel};
 
 use crate::answer::Answer;
@@ -145,14 +146,15 @@ fn committee(found: &JoinPreview) -> String {
 }
 
 fn reveals(found: &JoinPreview) -> String {
+    let unit = if found.per_person { "person" } else { "record" };
     if !is_protected(found) {
-        return "Privacy guarantee per record: none; the sums could be read without noise".to_owned();
+        return format!("Privacy guarantee per {unit}: none; the sums could be read without noise");
     }
     let reveals = &found.reveals;
     format!(
-        "Privacy guarantee per record: ε = {} at δ = {:e} ({})\n  An attacker who sees everything can guess \
-         whether a record is in the data with at most {:.1}% accuracy (chance level: 50%).\n  The odds \
-         about a record change by a factor of at most {:.2}, apart from rare events (δ = {:e}).",
+        "Privacy guarantee per {unit}: ε = {} at δ = {:e} ({})\n  An attacker who sees everything can guess \
+         whether a {unit} is in the data with at most {:.1}% accuracy (chance level: 50%).\n  The odds \
+         about a {unit} change by a factor of at most {:.2}, apart from rare events (δ = {:e}).",
         format_epsilon(reveals.epsilon),
         reveals.delta,
         text::plain(&reveals.neighbouring),
@@ -193,15 +195,51 @@ fn costs(found: &JoinPreview, scope: &str) -> String {
     let epsilon = format_epsilon(found.reveals.epsilon);
     let mut lines = vec![format!("Privacy cost: ε = {epsilon} for {scope}")];
     lines.extend(found.costs.iter().chain(&found.organisation).map(price));
+    lines.extend(sample(found));
     if found.costs.is_none() && !found.dataset.is_empty() {
         lines.push("There is no budget to charge until the dataset is registered.".to_owned());
     }
     lines.join("\n  ")
 }
 
+/// Who is in the report, and what sampling costs.
+pub(super) fn sample(found: &JoinPreview) -> Vec<String> {
+    let sampled = found.sampled.then(|| {
+        format!(
+            "The dataset is larger than the task's records_max, so it is sampled. One {} can then displace another, which raises the cost to ε = {}.",
+            if found.per_person { "person" } else { "record" },
+            format_epsilon(found.reveals.epsilon)
+        )
+    });
+    let counts = found
+        .sample
+        .map(|counts| format!("Known only to you: {}.", counts.describe(found.per_person)));
+    let windows = found.windows_per_person.map(|most| {
+        format!(
+            "A person enters at most {}.",
+            text::plural(most as usize, "window")
+        )
+    });
+    [sampled, counts, windows].into_iter().flatten().collect()
+}
+
 /// What a charge takes of one budget, in parts of the whole: ε does not add up.
 fn price(price: &Price) -> String {
     let part = |rho: f64| format!("{:.1}%", 100.0 * rho / price.rho_limit);
+    if price.per_person {
+        let enough = if price.rho_after.is_some() {
+            "whoever cannot afford it is left out"
+        } else {
+            "nobody can afford it"
+        };
+        return format!(
+            "{} of each person's budget in population '{}' (ε = {}{}); {enough}",
+            part(price.rho_cost),
+            text::plain(&price.source),
+            price.epsilon_limit,
+            Period::suffix(price.period)
+        );
+    }
     let whose = match text::plain(&price.source) {
         source if source.is_empty() => "the organisation's budget".to_owned(),
         source => format!("the budget of data source '{source}'"),

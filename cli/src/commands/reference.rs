@@ -127,7 +127,7 @@ impl Records {
         let text =
             fs::read_to_string(data).with_context(|| format!("{}: cannot read the file", data.display()))?;
         let source = |(at, line): (usize, &str)| Source {
-person: None,
+            person: None,
             record_id: at.to_string(),
             target: Target::Class(String::new()),
             group: None,

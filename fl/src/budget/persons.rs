@@ -47,7 +47,9 @@ impl History {
     /// Whether the person has entered an admission.
     #[must_use]
     pub fn contains(&self, admission: u32) -> bool {
-        self.0.iter().any(|(first, last)| (*first..=*last).contains(&admission))
+        self.0
+            .iter()
+            .any(|(first, last)| (*first..=*last).contains(&admission))
     }
 
     fn insert(&mut self, admission: u32) {

@@ -13,7 +13,7 @@ use super::kernel::{add_scaled, dot, norm, scale};
 use super::model::{BIAS_INPUT, Model, Row, Target};
 use super::{Example, Linear, Objective, finite};
 use crate::cast::to_u64;
-use crate::gradient::{GradientSum, Shape};
+use crate::gradient::{GradientSum, Mean, Shape};
 use crate::privacy::{Delta, Epsilon, PrivacyError, Rho, calibrate_rho, rho_limit};
 use crate::training::{Recipe, Training};
 
@@ -147,9 +147,28 @@ impl HeadTraining {
     /// The report of the next round. Views hold features. A failed view takes the same arithmetic as any other.
     #[must_use]
     pub fn report<'a>(&self, shape: Shape, examples: impl IntoIterator<Item = &'a Example>) -> Vec<i64> {
+        self.report_of_persons(shape, examples.into_iter().map(std::slice::from_ref))
+    }
+
+    /// The same with one contribution for each person: the clipped mean over their records.
+    #[must_use]
+    pub fn report_of_persons<'a>(
+        &self,
+        shape: Shape,
+        persons: impl IntoIterator<Item = &'a [Example]>,
+    ) -> Vec<i64> {
         let mut sum = GradientSum::new(shape);
-        for example in examples {
-            sum.add(&self.contribution(example), self.clip());
+        for examples in persons {
+            let contribution = if let [only] = examples {
+                self.contribution(only)
+            } else {
+                let mut mean = Mean::default();
+                examples
+                    .iter()
+                    .for_each(|example| mean.add(&self.contribution(example)));
+                mean.finish()
+            };
+            sum.add(&contribution, self.clip());
         }
         sum.report()
     }

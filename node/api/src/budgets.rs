@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::persons::{Period, PopulationSpending};
+
 /// A cost or an amount spent, as every command and page shows it: rounded up to two decimals, ignoring floating-point error.
 #[must_use]
 pub fn format_epsilon(epsilon: f64) -> String {
@@ -16,6 +18,9 @@ pub struct Budgets {
     pub budgets: Vec<BudgetView>,
     /// Organisation-wide budget, which covers all data sources.
     pub organisation: Option<BudgetView>,
+    /// Whether the node sends no reports, because it was restored and its later spending is not reconciled.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub needs_reconciling: bool,
 }
 
 /// Usage and limit of a privacy budget. Totals are in ρ, which is additive, unlike ε.
@@ -51,6 +56,12 @@ pub struct BudgetView {
     pub rho_remaining: f64,
     /// Fraction of the budget used, including reserved charges: (limit − remaining)/limit in ρ.
     pub part_used: f64,
+    /// Present for a population. The ε spent, ρ remaining and fraction used are then those of the person who has spent most.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub population: Option<PopulationSpending>,
+    /// The population that this source has joined. Nothing more is charged to the source.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub joined: Option<String>,
 }
 
 /// The cost of a charge to a privacy budget. Totals are in ρ, which is additive, unlike ε.
@@ -70,6 +81,12 @@ pub struct Price {
     pub rho_before: f64,
     /// ρ remaining after the charge; absent if the charge exceeds the budget.
     pub rho_after: Option<f64>,
+    /// Whether the source is a population. What remains is then that of a new person.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub per_person: bool,
+    /// The period of a population's budget.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub period: Option<Period>,
 }
 
 /// Request to set the organisation's privacy budget.
@@ -94,4 +111,48 @@ pub struct RefundCharge {
     /// The owner's confirmation that at least one trusted aggregator that aborted is honest. Required for a refund.
     #[serde(default)]
     pub one_that_aborted_is_honest: bool,
+}
+
+/// Request to account for what a restored node spent after its backup.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct Reconcile {
+    /// The series that the lost node joined, by name or ID, each with the dataset that it used.
+    pub joined: std::collections::BTreeMap<String, String>,
+    /// The series to which it sent no report, although a consent covered them.
+    pub not_joined: Vec<String>,
+    /// Whether to charge and resume. Otherwise nothing is changed.
+    pub confirm: bool,
+    /// Whether to resume although the terms of some consents have not been synced.
+    pub force: bool,
+}
+
+/// The series that were open between a backup and its restore.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Reconciliation {
+    /// When the backup was made, in Unix milliseconds.
+    pub from_ms: u64,
+    /// When it was restored.
+    pub until_ms: u64,
+    /// The series, by name.
+    pub series: Vec<MissedSeries>,
+    /// Names of consents whose terms have not been synced from peers yet.
+    pub unsynced: Vec<String>,
+    /// Whether the charges are made, and the node reports again.
+    pub is_reconciled: bool,
+}
+
+/// Tasks of one series to which the lost node may have reported.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct MissedSeries {
+    /// ID of its first record.
+    pub id: fieldmark_protocol::RecordId,
+    /// Its name.
+    pub name: String,
+    /// Number of its windows or steps.
+    pub tasks: u64,
+    /// The dataset whose budget is charged; absent if none is.
+    pub dataset: Option<String>,
+    /// Whether a consent in the backup covered them.
+    pub is_covered: bool,
 }

@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use utoipa::ToSchema;
 
+use crate::persons::{DatasetPersons, Period};
+
 /// Registered datasets.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Datasets {
@@ -60,10 +62,31 @@ pub struct Dataset {
     /// The data reader's options, as JSON. The state machines do not interpret them.
     #[serde(default)]
     pub reading: String,
+    /// Its persons, if its source is a population.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub persons: Option<DatasetPersons>,
+}
+
+impl Dataset {
+    /// Whether a task with this `records_max` takes a sample of its persons or records. That follows from its declared size.
+    #[must_use]
+    pub fn exceeds(&self, records_max: u32) -> bool {
+        self.persons.map_or(self.records, |persons| persons.persons_max) > u64::from(records_max)
+    }
+
+    /// The declared upper bound on its rows. Unless one is stated, the rows are rounded up coarsely, so that few datasets are
+    /// near a boundary.
+    #[must_use]
+    pub fn rows_max(&self) -> u64 {
+        let least: u64 = if self.kind == "pictures" { 1 << 10 } else { 1 << 14 };
+        let mut steps = std::iter::successors(Some(least), |rows| rows.checked_mul(4));
+        let rounded = || steps.find(|rows| *rows >= self.rows).unwrap_or(u64::MAX);
+        self.persons.map_or_else(rounded, |persons| persons.rows_max)
+    }
 }
 
 /// Request to register a dataset.
-#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AddDataset {
     /// Absolute path of the data.
@@ -79,6 +102,18 @@ pub struct AddDataset {
     pub delta: Option<f64>,
     /// The Rényi order of a new source's budget; zCDP by default.
     pub order: Option<f64>,
+    /// With a person column: the population that is its source. Default: that of its last version, the only one, or `persons`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub population: Option<String>,
+    /// The period of a new population's budget. Default: all time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub period: Option<Period>,
+    /// Declared upper bound on its persons. Default: their number.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub persons_max: Option<u64>,
+    /// Declared upper bound on its rows. Default: their number, rounded up coarsely.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rows_max: Option<u64>,
     /// The data reader's options by name, in the same form as in a registered dataset.
     #[serde(default)]
     pub reading: Map<String, Value>,
@@ -95,6 +130,9 @@ pub struct AddedDataset {
     pub epsilon: f64,
     /// δ of the source's budget.
     pub delta: f64,
+    /// The period of a population's budget.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub period: Option<Period>,
     /// The model input in each row.
     pub views: DatasetViews,
     /// Warnings about the data source.

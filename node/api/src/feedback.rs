@@ -242,6 +242,13 @@ pub struct EnrolRelease {
     /// Join even if no window can be expected to show a score.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
+    /// The population whose persons are charged. Default: the one that the series was joined with before; if the series or the
+    /// policy requires persons, the only one or `persons`; otherwise none, and every request counts separately.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub population: Option<String>,
+    /// The period of a new population's budget. Default: all time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub period: Option<crate::persons::Period>,
 }
 
 /// What to expect of a series, from its public parameters.
@@ -261,8 +268,11 @@ pub struct Forecast {
     pub assumptions: Option<String>,
     /// The fewest labelled requests, in all reports of a window together, with which every slice shows a score.
     pub records_needed: u64,
-    /// ε that the whole series costs a request. It is charged once, because a request enters only one window.
+    /// ε that the whole series costs a request, which enters only one window; with `per_person`, ε of one window for a person.
     pub epsilon: f64,
+    /// Present if the series requires one contribution per person.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub per_person: Option<crate::per_person::PerPerson>,
     /// Number of windows that are still to come, all of which that charge pays for.
     pub windows: u32,
     /// δ of that charge.
@@ -277,10 +287,11 @@ impl Forecast {
     /// What the requests that count are called.
     #[must_use]
     pub fn requests(&self) -> &'static str {
-        if self.has_ratings {
-            "rated requests"
-        } else {
-            "labelled requests"
+        match (self.has_ratings, self.per_person.is_some()) {
+            (true, false) => "rated requests",
+            (false, false) => "labelled requests",
+            (true, true) => "persons with a rated request",
+            (false, true) => "persons with a labelled request",
         }
     }
 }

@@ -23,6 +23,8 @@ pub mod keys;
 pub mod marketplace;
 pub mod network;
 pub mod node;
+pub mod per_person;
+pub mod persons;
 pub mod releases;
 pub mod runs;
 pub mod series;

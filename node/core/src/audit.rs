@@ -275,7 +275,7 @@ fn event(store: &dyn Read, event: &AuditEvent) -> Result<Option<Entry>, StoreErr
         AuditEvent::Settings | AuditEvent::Trust { .. } => None,
         AuditEvent::Backup => Some(Entry::new(
             Action::Backup,
-            "started a backup of the identity key".to_owned(),
+            "started a backup of the identity key and the privacy budgets".to_owned(),
         )),
         AuditEvent::DataTransfer {
             command,

@@ -2,9 +2,16 @@
 
 pub mod budgets;
 pub mod datasets;
+pub mod persons;
+pub mod populations;
 pub mod spending;
 
+use std::collections::BTreeMap;
+
+use fieldmark_protocol::PersonId;
+
 use crate::kernel::context::{CommandResult, Context};
+use crate::kernel::output::Reply;
 use budgets::SourceBudget;
 use datasets::{Dataset, DatasetSketch};
 
@@ -20,6 +27,30 @@ pub enum PrivacyCommand {
         /// The privacy filter of a new source; a known source keeps its own.
         budget: SourceBudget,
     },
+    /// Prepare for adding a dataset with persons: create its population, and close the sources that join it. Replies with whether
+    /// the population existed, and the sources whose spending must be carried over first.
+    OpenPopulation {
+        dataset: Dataset,
+        sketch: DatasetSketch,
+        budget: SourceBudget,
+        period: Option<persons::Period>,
+    },
+    /// Charge some persons, each with their number of records, for what a source spent before it joined.
+    CarryPersons {
+        population: String,
+        source: String,
+        persons: BTreeMap<PersonId, u64>,
+    },
+    /// Finish that for a source. If its persons are not known, everyone is charged.
+    Carried { source: String, are_persons_known: bool },
+    /// Admit those of some persons who can afford an admission.
+    AdmitPersons {
+        population: String,
+        admission: u32,
+        persons: Vec<PersonId>,
+    },
+    /// Remove a dataset's registration. Its source keeps its budget, and still recognises its records.
+    RemoveDataset(String),
     /// Set the organisation's own budget over all data sources.
     LimitBudget(fieldmark_api::budgets::LimitBudget),
 }
@@ -32,6 +63,38 @@ impl PrivacyCommand {
                 sketch,
                 budget,
             } => datasets::add(ctx, &dataset, &sketch, &budget),
+            Self::OpenPopulation {
+                dataset,
+                sketch,
+                budget,
+                period,
+            } => {
+                let entering = populations::Entering {
+                    dataset: &dataset,
+                    sketch: &sketch,
+                    budget: &budget,
+                    period,
+                };
+                Ok(entering.open(ctx)?.map(Reply::of))
+            }
+            Self::CarryPersons {
+                population,
+                source,
+                persons,
+            } => persons::carry(ctx, &population, &source, &persons),
+            Self::Carried {
+                source,
+                are_persons_known,
+            } => {
+                Ok(populations::carried(ctx, &source, are_persons_known)?
+                    .map(|()| Reply::Recorded(Vec::new())))
+            }
+            Self::AdmitPersons {
+                population,
+                admission,
+                persons,
+            } => persons::admit(ctx, &population, admission, persons),
+            Self::RemoveDataset(name) => datasets::remove(ctx, &name),
             Self::LimitBudget(limit) => {
                 budgets::set_organisation_limit(ctx, limit.epsilon, limit.delta, limit.raise)
             }

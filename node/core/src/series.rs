@@ -6,6 +6,7 @@ pub mod contributor;
 pub mod feedback;
 pub mod jobs;
 pub mod monitor;
+pub mod restore;
 pub mod scheduler;
 pub(crate) mod witness;
 
@@ -66,10 +67,15 @@ pub enum SeriesCommand {
         dataset: String,
         mode: Mode,
     },
+    /// Trusted mode: hold the cost of a Task or Campaign record for the persons of a dataset. Replies with the number of the
+    /// admission.
+    Hold { task: RecordId, dataset: String },
+    /// Account for what was spent between a backup and its restore. Replies with a `Reconciliation`.
+    Reconcile(fieldmark_api::budgets::Reconcile),
     /// Everything that was spooled while this node was stopped has been stored.
     CaughtUp,
-    /// Report served requests to a feedback series, from its next window on. Replies with the [`feedback::Enrolment`] and
-    /// the time at which that window opens.
+    /// Report served requests to a feedback series, from its next window on. Replies with the [`feedback::Enrolment`], the
+    /// time at which that window opens, and its [`contributor::Price`].
     Enrol {
         /// The Task record of any window of the series.
         task: RecordId,
@@ -101,6 +107,10 @@ impl SeriesCommand {
                 contributor.join(ctx, blobs, (scored.task, &dataset), Some(scored))
             }
             Self::Preview { task, dataset, mode } => contributor::preview(ctx, task, &dataset, mode),
+            Self::Hold { task, dataset } => contributor::persons::hold(ctx, task, &dataset),
+            Self::Reconcile(request) => {
+                Ok(restore::reconcile(ctx, &request)?.inspect(|_| consents.changed()))
+            }
             Self::CaughtUp => Ok(Ok(consents.caught_up())),
             Self::Enrol { task, joining } => {
                 Ok(feedback::enrol(ctx, task, joining)?.inspect(|_| consents.changed()))

@@ -95,6 +95,7 @@ impl Fields {
                 });
             }
         }
+        records.retain(|(id, _)| file.restriction().is_none_or(|only| only.contains(id)));
         if rows.version()? != summary.version || records.len() as u64 != summary.records {
             return Err(changed());
         }

@@ -54,7 +54,13 @@ impl PersonKey {
             return Some(self.hash(text.trim_start_matches('0').as_bytes()));
         }
         let lower = text.to_lowercase();
-        Some(self.hash(ComposingNormalizerBorrowed::new_nfc().normalize(&lower).as_bytes()))
+        Some(
+            self.hash(
+                ComposingNormalizerBorrowed::new_nfc()
+                    .normalize(&lower)
+                    .as_bytes(),
+            ),
+        )
     }
 
     /// The person in a row's attribute at this index.
@@ -98,8 +104,21 @@ impl RecordSet {
         self.0.contains(&RecordKey::of(record_id))
     }
 
-    pub(crate) fn len(&self) -> usize {
+    /// The number of records.
+    #[must_use]
+    #[expect(
+        clippy::len_without_is_empty,
+        reason = "an empty set is treated like any other"
+    )]
+    pub fn len(&self) -> usize {
         self.0.len()
+    }
+
+    /// A text that differs between sets, for the names of checkpoints.
+    #[must_use]
+    pub fn digest(&self) -> String {
+        let keys = self.0.iter().map(|key| u128::from_le_bytes(key.0));
+        format!(" {:x}", keys.fold(0, u128::wrapping_add))
     }
 }
 
@@ -133,7 +152,8 @@ impl Roster {
             PersonKey::new(secret),
             blake3::derive_key("fieldmark person v1 record rank", secret),
         );
-        let (column, lacks_ids) = (rows.columns().person, rows.columns().roles.are_by_row());
+        let (column, roles) = (rows.columns().person, &rows.columns().roles);
+        let is_ranked_by_content = column.is_some() && roles.slice.is_none() && roles.file.is_none();
         let failed = |error| io_error(path, "sort the persons of", error);
         let (mut entries, mut rows_without_person, mut content) = (Sorter::new(sort_bytes), 0, Vec::new());
         while let Some(mut row) = rows.next_row().transpose()? {
@@ -143,8 +163,8 @@ impl Roster {
                 continue;
             };
             let record = RecordKey::of(&row.record_id);
-            let rank: [u8; 8] = if lacks_ids {
-                // A row's number depends on the rows before it.
+            let rank: [u8; 8] = if is_ranked_by_content {
+                // An id may be the row's number, which depends on other persons' rows.
                 (row.location, row.record_id) = (Location::Row(0), String::new());
                 content.clear();
                 spool::encode(&row, &mut content);
@@ -170,26 +190,38 @@ impl Roster {
     /// Those of `visit`, or the temporary file cannot be read.
     pub fn each<E: From<DataError>>(&self, mut visit: impl FnMut(Person) -> Result<(), E>) -> Result<(), E> {
         let failed = |error| io_error(&self.path, "sort the persons of", error);
-        let (mut current, mut previous) = (None::<Person>, None);
-        for entry in self.entries.iter().map_err(failed)? {
-            let entry = entry.map_err(failed)?;
+        let (mut ranked, mut count, mut copies) = (Vec::<(u64, RecordKey)>::new(), 0, 0_u64);
+        let mut entries = self.entries.iter().map_err(failed)?;
+        let mut next = entries.next().transpose().map_err(failed)?;
+        while let Some(entry) = next {
+            next = entries.next().transpose().map_err(failed)?;
+            let shares = |bytes: usize| next.is_some_and(|next| next.get(..bytes) == entry.get(..bytes));
             // The views of one record have equal entries.
-            if previous.replace(entry) == Some(entry) {
+            if shares(ENTRY) {
                 continue;
             }
-            let id = PersonId::new(entry.first_chunk().copied().unwrap_or_default());
-            current.take_if(|person| person.id != id).map(&mut visit).transpose()?;
-            let person = current.get_or_insert_with(|| Person {
-                id,
-                records: Vec::new(),
-                count: 0,
-            });
-            person.count += 1;
-            if person.records.len() < PERSON_RECORDS_MAX {
-                person.records.push(RecordKey(entry.last_chunk().copied().unwrap_or_default()));
+            // Equal rows get different ranks, so that every row is equally likely to be chosen.
+            let rank = entry.get(16..24).unwrap_or_default();
+            let rank = match copies {
+                0 => rank.try_into().unwrap_or_default(),
+                _ => leading(&blake3::hash(&[rank, &copies.to_be_bytes()].concat())),
+            };
+            ranked.push((
+                u64::from_be_bytes(rank),
+                RecordKey(entry.last_chunk().copied().unwrap_or_default()),
+            ));
+            ranked.sort_unstable();
+            ranked.truncate(PERSON_RECORDS_MAX);
+            (count, copies) = (count + 1, if shares(24) { copies + 1 } else { 0 });
+            if !shares(16) {
+                visit(Person {
+                    id: PersonId::new(entry.first_chunk().copied().unwrap_or_default()),
+                    records: ranked.drain(..).map(|(_, record)| record).collect(),
+                    count: std::mem::take(&mut count),
+                })?;
             }
         }
-        current.map_or(Ok(()), visit)
+        Ok(())
     }
 }
 

@@ -53,15 +53,22 @@ pub enum Remedy {
     // Look something up.
     SeeAccessRequests,
     SeeBudgets,
-    SeeCustomers { model: String },
+    SeeCustomers {
+        model: String,
+    },
     SeeIsolation,
     SeeNodes,
-    SeeReceipt { challenge: String },
+    SeeReceipt {
+        challenge: String,
+    },
     SeeReleases,
-    SeeSubmissions { challenge: String },
+    SeeSubmissions {
+        challenge: String,
+    },
 
     // Repeat the request with another setting.
     AddModel,
+    AddPersons,
     AvoidQueue,
     ChooseAccess,
     ConfirmAbort,
@@ -70,10 +77,14 @@ pub enum Remedy {
     Force,
     GiveReason,
     IsolatedMode,
-    KeepSource { source: String },
+    KeepSource {
+        source: String,
+    },
     OmitBudget,
     OmitOrder,
-    RaiseBudget { epsilon: Option<String> },
+    RaiseBudget {
+        epsilon: Option<String>,
+    },
     RestrictAccess,
     RestrictForMirrors,
     SupplyScores,
@@ -82,20 +93,43 @@ pub enum Remedy {
 
     // Make another request. `series` is `challenge`, `feedback` or `campaign`.
     AddDataset,
-    Endorse { operator: String, role: String },
-    Join { series: String },
-    Leave { series: String },
+    Endorse {
+        operator: String,
+        role: String,
+    },
+    Join {
+        series: String,
+    },
+    Leave {
+        series: String,
+    },
     MapColumns,
     NamePairColumns,
-    Pull { model: String },
+    Pull {
+        model: String,
+    },
     RecoverLog,
+    /// Account for what was spent after a backup.
+    ReconcileBudgets,
     RemoveOrReport,
-    RequestAccess { model: String },
-    RequestChallengeAccess { model: String, challenge: String },
+    RequestAccess {
+        model: String,
+    },
+    RequestChallengeAccess {
+        model: String,
+        challenge: String,
+    },
     RestoreIdentity,
-    RevokeGrant { model: String, customer: String },
-    SetTarget { target: String },
+    RevokeGrant {
+        model: String,
+        customer: String,
+    },
+    SetTarget {
+        target: String,
+    },
     Unsubscribe,
     TrustAggregator,
-    TrustAuthor { author: String },
+    TrustAuthor {
+        author: String,
+    },
 }

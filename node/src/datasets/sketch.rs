@@ -25,11 +25,21 @@ const START_CHARS: usize = 40;
 /// # Errors
 /// The file can no longer be read as it was.
 pub(crate) fn of(file: DatasetFile, secret: &[u8; 32]) -> Result<DatasetSketch, DataError> {
+    visiting(file, secret, |_| {})
+}
+
+/// The same, and passes each record to `visit`.
+pub(crate) fn visiting(
+    file: DatasetFile,
+    secret: &[u8; 32],
+    mut visit: impl FnMut(&Source),
+) -> Result<DatasetSketch, DataError> {
     let mut records = RecordSketch::default();
     let mut cells = CellSketcher::new(secret);
     let range = file.reading().range.unwrap_or(Range { low: 0.0, high: 1.0 });
     for source in file.records_with(secret)? {
         let source = source?;
+        visit(&source);
         for view in source.views.values() {
             match view {
                 View::Numbers(numbers) => insert(&mut records, numbers.iter().copied()),
@@ -177,7 +187,7 @@ mod tests {
                 f64::from(shade) / 255.0 + change * f64::from(at % 2)
             };
             Source {
-person: None,
+                person: None,
                 record_id: format!("cat/{record:04}.{}", if change > 0.0 { "jpg" } else { "png" }),
                 target: Target::Class("cat".into()),
                 group: None,

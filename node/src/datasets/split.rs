@@ -1,6 +1,7 @@
-//! Which records a campaign holds out from training for its comparison. It follows from a record's own content.
+//! Which records a campaign holds out from training for its comparison. It follows from a record's person, or else from its own content.
 
 use fieldmark_node_data::{Source, View};
+use fieldmark_protocol::PersonId;
 
 /// One of so many records never trains.
 const PARTS: u64 = 5;
@@ -17,6 +18,9 @@ pub(crate) fn never_trains(source: &Source) -> bool {
 /// Whether a head campaign holds a record out. In a table, the string columns among the model's input `columns` count too: otherwise
 /// all rows of a table without numeric columns would be on the same side.
 pub(crate) fn is_held_out(source: &Source, columns: &[String]) -> bool {
+    if let Some(person) = &source.person {
+        return is_person_held_out(person);
+    }
     let mut hasher = blake3::Hasher::new_derive_key(CHOICE);
     match source.views.get(CLEAN).or_else(|| source.views.values().next()) {
         Some(View::Numbers(numbers)) => {
@@ -38,6 +42,15 @@ pub(crate) fn is_held_out(source: &Source, columns: &[String]) -> bool {
         }
         None => {}
     }
+    is_chosen(&hasher)
+}
+
+/// Whether a campaign holds out all records of a person.
+pub(super) fn is_person_held_out(person: &PersonId) -> bool {
+    is_chosen(blake3::Hasher::new_derive_key(CHOICE).update(person.as_bytes()))
+}
+
+fn is_chosen(hasher: &blake3::Hasher) -> bool {
     let mut first = [0; 8];
     hasher.finalize_xof().fill(&mut first);
     u64::from_le_bytes(first) % PARTS == 0
@@ -54,7 +67,7 @@ mod tests {
     fn record(views: &[(&str, f64)]) -> Source {
         let view = |(slice, value): &(&str, f64)| ((*slice).to_owned().into(), View::Numbers(vec![*value]));
         Source {
-person: None,
+            person: None,
             record_id: "r".to_owned(),
             target: Target::Class("yes".to_owned()),
             group: None,

@@ -9,12 +9,12 @@
 //! salt = "…"                         # 32 digits, taken as text
 //! nonce = "…"
 //! sealed = "…"                       # XChaCha20-Poly1305 over a TOML document (`Inside`), bound to all of the above
-//! #state …                           # the audit log, access statements and policy file (`state.rs`)
+//! #state …                           # budgets, consents, the audit log, access statements and policy (`state.rs`)
 //! ```
 //!
 //! In it is what cannot be made again or is a nuisance to look up: the identity's key, name, network, roles, trust policy
-//! and addresses to join through. A node key is made anew and certified by the identity. Privacy budgets are not in it:
-//! they are true only on the machine that spends them, so the file names what had been spent, for people to read.
+//! and addresses to join through. A node key is made anew and certified by the identity. A restored node sends no report until
+//! what was spent after the backup is accounted for ([`restore`]).
 
 mod state;
 
@@ -29,6 +29,7 @@ use fieldmark_ledger_rocks::{OpenError, RocksStore};
 use fieldmark_node_core::kernel::audit::{self, Action, Cause, Entry};
 use fieldmark_node_core::kernel::company_policy::POLICY_FILE;
 use fieldmark_node_core::kernel::own_log;
+use fieldmark_node_core::series::restore;
 use fieldmark_protocol::machine::{Batch, Store as _, StoreError};
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{PublicKey, SecretKey};
@@ -78,7 +79,7 @@ pub enum BackupError {
     Entropy(String),
     /// The part after the identity is incomplete or was changed.
     #[error(
-        "the audit log and grants in the backup are truncated or damaged; use another copy, or add --identity-only to \
+        "the budgets, audit log and grants in the backup are truncated or damaged; use another copy, or add --identity-only to \
          restore without them"
     )]
     State,
@@ -352,17 +353,21 @@ impl Home {
         check_trust(&backup.trust, &dir.join(TRUST))?;
         make_folder(dir)?;
         let ledger = dir.join("ledger");
-        let policy = restore_ledger(&ledger, backup, state, user).inspect_err(|_| {
+        let carried = restore_ledger(&ledger, backup, state, user).inspect_err(|_| {
             // An empty directory lets the user try again. If this fails, the next attempt reports it.
             let _ = std::fs::remove_dir_all(&ledger);
         })?;
-        if let Some(policy) = policy {
+        if let Some(policy) = carried.policy {
             files::replace(&dir.join(POLICY_FILE), &policy)?;
         }
         let seed = Zeroizing::new(format!("{}\n", hex::encode(*backup.identity.seed())));
         files::replace(&dir.join(IDENTITY), seed.as_bytes())?;
         for secret in [NODE, HPKE, SECRET, TOKEN] {
             files::create_secret(&dir.join(secret))?;
+        }
+        if let Some(secret) = carried.secret {
+            let digits = Zeroizing::new(format!("{}\n", hex::encode(*secret)));
+            files::replace(&dir.join(SECRET), digits.as_bytes())?;
         }
         files::replace(&dir.join(TRUST), trust_text(&backup.trust).as_bytes())?;
         files::replace(&dir.join(CONFIG), config.to_toml().as_bytes())?;
@@ -410,33 +415,39 @@ impl Home {
         }
         let records = own_log::length(&store, &self.identity.public())?;
         mark(&mut store, records)?;
+        // Every charge has an audit entry, so the copy knows all that was spent before its last one.
+        let made_at_ms = audit::last_at_ms(&store)?;
+        store.commit(&restore::mark(&store, made_at_ms, now_ms())?)?;
         let what =
             "restored a copy of the data directory; entries written after the copy was made are missing";
         Ok(log_restore(&mut store, &self.identity.public(), what, user)?)
     }
 }
 
-/// Creates the ledger of a restored directory, and returns the backup's policy file.
+/// Creates the ledger of a restored directory, and returns the rest of the backup's state.
 fn restore_ledger(
     dir: &Path,
     backup: &Backup,
     state: &mut dyn BufRead,
     user: &str,
-) -> Result<Option<Vec<u8>>, RestoreError> {
+) -> Result<state::Files, RestoreError> {
     let mut store = RocksStore::open(dir)?;
     mark(&mut store, backup.records)?;
-    let (policy, what) = match &backup.state {
+    let (carried, what) = match &backup.state {
         Some(key) => (
             key.read(state, &mut store)?,
             "restored a backup, with a new node key; entries written after the backup was made are missing",
         ),
         None => (
-            None,
+            state::Files::default(),
             "restored only the identity from a backup, with a new node key",
         ),
     };
     log_restore(&mut store, &backup.identity.public(), what, user)?;
-    Ok(policy)
+    if let Some(made_at_ms) = carried.made_at_ms {
+        store.commit(&restore::mark(&store, made_at_ms, now_ms())?)?;
+    }
+    Ok(carried)
 }
 
 fn log_restore(

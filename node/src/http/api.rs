@@ -24,6 +24,7 @@ pub(super) mod marketplace;
 pub mod models;
 pub(super) mod next;
 pub(super) mod node;
+mod populations;
 pub(super) mod preview;
 mod progress;
 pub(super) mod receipts;
@@ -121,7 +122,10 @@ fn about_marketplace() -> OpenApiRouter<NodeHandle> {
 fn about_data() -> OpenApiRouter<NodeHandle> {
     OpenApiRouter::default()
         .routes(routes!(datasets::list, datasets::add))
+        .routes(routes!(datasets::remove))
+        .routes(routes!(populations::admit))
         .routes(routes!(budgets::list))
+        .routes(routes!(budgets::reconcile))
         .routes(routes!(budgets::limit))
         .routes(routes!(budgets::refund))
         .routes(routes!(served::list))

@@ -152,6 +152,7 @@ mod tests {
     fn served(number: u8, right: bool, local: bool) -> Prediction {
         let label = if right { "cat" } else { "dog" };
         Prediction {
+            person: None,
             request_id: ServedId::new([number; 16]),
             release: RecordId::new([1; 32]),
             at_ms: 0,

@@ -213,7 +213,7 @@ impl Curious {
                 *number = f64::from(*given);
             }
             Source {
-person: None,
+                person: None,
                 record_id: format!("r{at}"),
                 target: Target::Class(if first[0] > 0.0 { "yes" } else { "no" }.to_owned()),
                 group: None,

@@ -19,7 +19,7 @@ use fieldmark_ledger::campaigns as ledger;
 use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_core::privacy::datasets::Pinned;
 use fieldmark_node_core::series::campaigns::Lesson;
-use fieldmark_node_core::series::contributor;
+use fieldmark_node_core::series::contributor::{self, Sample};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::manifest::HEAD_FILE;
@@ -28,7 +28,9 @@ use fieldmark_protocol::task::Task;
 use super::declared::Declared;
 use super::trial::{Prepared, Tried, prepare_backbone};
 use super::{blocking, invalid, joined, pace, storage, task_of};
+use crate::datasets::sample;
 use crate::services::handle::NodeHandle;
+use crate::services::persons;
 use crate::training::features::{self, Base, Cache, Record, Stamp};
 
 /// One round, or the comparison, on this node's dataset.
@@ -82,18 +84,23 @@ impl Step {
 
     /// The `Trial` port. Returns the milliseconds that a report takes at most.
     pub(super) async fn trial(&self, node: &NodeHandle) -> Result<u64, CommandError> {
+        let each = u64::from(self.base.records_each(&self.data));
         let from_cache = match self.task.round() {
-            Some(round) => pace::head_round(&self.base, round.number),
+            Some(round) => pace::head_round(&self.base, round.number).saturating_mul(each),
             None => {
                 comparison::check_result(node, &self.task).await?;
-                pace::head_comparison(&self.base, self.task.statistics.records_max)
+                pace::head_comparison(&self.base, self.task.statistics.records_max).saturating_mul(each)
             }
         };
         if self.has_cache(node).await? {
             return Ok(from_cache);
         }
         let prepared = self.prepare(node).await?;
-        let work_ms = prepared.work_ms.saturating_add(pace::features(&self.base));
+        let work_ms = prepared
+            .work_ms
+            .saturating_add(pace::features(&self.base))
+            .saturating_mul(each);
+        let work_ms = work_ms.saturating_add(pace::drawing(&self.data, self.base.statistics.records_max));
         node.state::<Tried>().keep(self.batch, prepared);
         Ok(work_ms.saturating_add(from_cache))
     }
@@ -111,11 +118,20 @@ impl Step {
         let records = self.records(node).await?;
         let (base, lesson) = (Arc::clone(&self.base), lesson.clone());
         blocking(move || {
-            // More records than the campaign counts were not declared.
+            let mut training = Vec::from_iter(records.into_iter().filter(|record| !record.held_out));
+            training.sort_by_key(|record| record.person);
+            let persons = training.chunk_by(|one, other| one.person.is_some() && one.person == other.person);
+            let sizes = Vec::from_iter(persons.map(<[_]>::len));
+            let examples: Vec<Example> = training.into_iter().map(Record::into_example).collect();
+            let mut rest = examples.as_slice();
+            // More than the campaign counts were not declared.
             let most = usize::try_from(base.statistics.records_max).unwrap_or(usize::MAX);
-            let training = records.into_iter().filter(|record| !record.held_out);
-            let examples: Vec<Example> = training.take(most).map(Record::into_example).collect();
-            let report = features::replay(&lesson, start, &base.head.linear).report(shape, &examples);
+            let persons = sizes
+                .into_iter()
+                .filter_map(|size| rest.split_off(..size))
+                .take(most);
+            let report =
+                features::replay(&lesson, start, &base.head.linear).report_of_persons(shape, persons);
             Ok(report.into_iter().map(i64::cast_unsigned).collect())
         })
         .await
@@ -135,13 +151,23 @@ impl Step {
         blocking(move || comparison::sums(&task, &base, &models, &records)?.finish()).await
     }
 
-    fn cache(&self, node: &NodeHandle) -> Cache {
-        Cache::new(node.home.path(), &self.base, &self.data, self.mode)
+    /// The cache of all records, or of those that the campaign draws. Before its charge, a step has the admission that is held.
+    fn cache(&self, node: &NodeHandle) -> Result<Cache, CommandError> {
+        let whole = Cache::new(node.home.path(), &self.base, &self.data, self.mode);
+        if !sample::is_needed(&self.data, self.base.statistics.records_max) {
+            return Ok(whole);
+        }
+        let sample = Sample::of(&node.store, self.batch.task, &self.task).map_err(storage)?;
+        let own = contributor::kept(&node.store, self.batch).map_err(storage)?;
+        let admission = own
+            .and_then(|own| own.admission)
+            .or(sample::held(&node.store, &self.data, sample)?);
+        Ok(whole.of_sample(sample, admission))
     }
 
     /// Whether the step can be planned without computing features. An outdated or damaged cache is removed.
     async fn has_cache(&self, node: &NodeHandle) -> Result<bool, CommandError> {
-        let (cache, data, node) = (self.cache(node), self.data.clone(), node.clone());
+        let (cache, data, node) = (self.cache(node)?, self.data.clone(), node.clone());
         blocking(move || {
             // The trial is not padded, so checking or removing such a cache here would show that it exists.
             if !was_reported(&node, cache.claimed_step())? {
@@ -169,15 +195,6 @@ impl Step {
             );
             return Err(CommandError::new("not-found", message));
         }
-        // A comparison admits more records than a round, but the planned time covers only the campaign's number.
-        let (records, most) = (self.data.records, self.base.statistics.records_max);
-        if records > u64::from(most) {
-            let message = format!(
-                "the dataset has {records} source records, but campaign '{}' computes the features of at most {most}",
-                self.name
-            );
-            return Err(CommandError::new("refused", message));
-        }
         let task = Task {
             statistics: self.base.statistics.clone(),
             ..self.task.clone()
@@ -187,7 +204,7 @@ impl Step {
 
     /// All records of the dataset, from the cache or else computed into it.
     async fn records(&self, node: &NodeHandle) -> Result<Vec<Record>, CommandError> {
-        let cache = self.cache(node);
+        let cache = self.cache(node)?;
         if let Some((stamp, records)) = blocking(move || Ok(cache.read())).await?
             && (stamp.step == Some(self.batch) || was_reported(node, stamp.step)?)
         {
@@ -203,12 +220,19 @@ impl Step {
 
     /// Computes and caches the features in isolated mode.
     async fn compute(&self, node: &NodeHandle, prepared: &Prepared) -> Result<Vec<Record>, CommandError> {
-        let (data, batch, cache) = (self.data.clone(), self.batch, self.cache(node));
+        let (data, batch, cache) = (self.data.clone(), self.batch, self.cache(node)?);
         let stamp = blocking(move || Ok(Stamp::new(&data, Some(batch)))).await?;
+        let (file, each) = (
+            prepared.open(node, &self.data).await?,
+            self.base.records_each(&self.data) as usize,
+        );
+        let file = persons::restrict(node, (batch, &self.task), (&self.data, file), each).await?;
         let watched = node
             .evaluations
-            .begin(Some(self.batch.task.to_string()), self.data.records);
-        let computing = isolated::records(node, (&self.base, prepared), &self.data, || watched.advance(1));
+            .begin(Some(self.batch.task.to_string()), file.summary().records);
+        let computing = isolated::records(node, (&self.base, prepared), (&self.data, file), || {
+            watched.advance(1)
+        });
         let records = Box::pin(computing).await?;
         blocking(move || {
             // This step has been charged, so its report is sent anyway. The next trial then plans for computing the features again.

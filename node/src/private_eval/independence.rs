@@ -125,13 +125,20 @@ impl Lone {
     async fn report(&self, task: &Task, mode: &Mode, data: &Dataset) -> Vec<u64> {
         let mut sums = empty_sums(&self.node, task).unwrap();
         match mode {
-            Mode::Isolated(prepared) => add_dataset(&self.node, (task, prepared), data, &mut sums, || {})
-                .await
-                .unwrap(),
+            Mode::Isolated(prepared) => add_dataset(
+                &self.node,
+                (task, prepared),
+                (data, prepared.open(&self.node, data).await.unwrap()),
+                &mut sums,
+                || {},
+            )
+            .await
+            .unwrap(),
             Mode::Trusted(entrants) => {
                 let titles: Vec<String> = entrants.iter().map(|one| one.signature.title.clone()).collect();
                 let (id, request) = (RecordId::new([0; 32]), Request::default());
                 let job = Trusted {
+                    only: None,
                     id,
                     task,
                     titles: &titles,

@@ -3,11 +3,12 @@
 
 use std::time::Duration;
 
-use fieldmark_node_core::io::CommandError;
+use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_data::{DataKind, ImageLimits, Picture, ReadOptions, find_decoder, image_times};
 use fieldmark_protocol::task::{PIXELS_DEFAULT, Statistics, Task};
 
 use super::{interrupted, storage};
+use crate::datasets::sample;
 use crate::home::now_ms;
 use crate::training::features::Base;
 
@@ -23,7 +24,7 @@ const SMALLER_DEFAULTS: [u32; 2] = [512 * 512, 128 * 128];
 /// Opening a dataset, and whatever else does not grow with it.
 const START: Duration = Duration::from_millis(250);
 
-/// Nanoseconds planned for the arithmetic of a head campaign. They allow for several nodes on one core, and for unoptimised builds.
+/// Nanoseconds planned for sampling, and for the arithmetic of a head campaign. They allow for several nodes on one core, and for unoptimised builds.
 mod nanos {
     /// For each parameter and view: its part of a gradient, which is clipped and added up.
     pub(super) const GRADIENT: u64 = 60;
@@ -37,6 +38,11 @@ mod nanos {
     pub(super) const CLASS: u64 = 15_000;
     /// For each parameter: its shares and its part of the proof.
     pub(super) const SHARE: u64 = 40_000;
+    /// For each row of a dataset that is sampled, and for each of its features: checking it, reading it twice, and its person.
+    pub(super) const ROW: u64 = 100_000;
+    pub(super) const CELL: u64 = 2_000;
+    /// The same for an image, which is read and hashed but not decoded.
+    pub(super) const IMAGE_ROW: u64 = 20_000_000;
 }
 
 /// The part of a task's window that reports may wait for, so that models have more time for a record than their samples make
@@ -150,6 +156,19 @@ pub(super) fn report(
     let start = if read.is_some() { START } else { Duration::ZERO };
     let whole = start + record.saturating_mul(statistics.records_max);
     u64::try_from(whole.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Milliseconds for finding and admitting the persons of a dataset, and for passing over the rows that are not drawn. They follow
+/// from its declared size, not from its rows.
+pub(super) fn drawing(data: &Dataset, records_max: u32) -> u64 {
+    if !sample::is_needed(data, records_max) || data.path.is_empty() {
+        return 0;
+    }
+    let row = match DataKind::named(&data.kind) {
+        Some(DataKind::Pictures) => nanos::IMAGE_ROW,
+        _ => nanos::ROW.saturating_add(data.features.saturating_mul(nanos::CELL)),
+    };
+    planned_ms(row.saturating_mul(data.rows_max()))
 }
 
 /// Milliseconds that a round of a head campaign takes at most from cached features, after so many `released` rounds.

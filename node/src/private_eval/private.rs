@@ -11,7 +11,7 @@ use fieldmark_fl::schema::ViewOutcome;
 use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_core::privacy::datasets::Pinned;
 use fieldmark_node_core::served::text::TEXT_BYTES_MAX;
-use fieldmark_node_data::{Source, Target, View};
+use fieldmark_node_data::{DatasetFile, Source, Target, View};
 use fieldmark_pipeline::{Fit, Output, Reading};
 use fieldmark_prediction::{DatasetSchema, Decoder, Prediction, Record, Request};
 use fieldmark_protocol::aggregation::BatchId;
@@ -23,6 +23,7 @@ use super::sums::Sums;
 use super::trial::{Prepared, Tried, prepare_batch};
 use super::{file_within, fit, joined, never_trains, served, task_of};
 use crate::services::handle::NodeHandle;
+use crate::services::persons;
 
 /// A release that is asked about private records.
 #[derive(Debug)]
@@ -134,9 +135,33 @@ pub(super) async fn measure(
         };
     };
     let mut sums = empty_sums(node, &task)?;
-    let watched = node.evaluations.begin(Some(batch.task.to_string()), data.records);
-    add_dataset(node, (&task, &prepared), &data, &mut sums, || watched.advance(1)).await?;
+    let file = persons::restrict(
+        node,
+        (batch, &task),
+        (&data, prepared.open(node, &data).await?),
+        1,
+    )
+    .await?;
+    let watched = node
+        .evaluations
+        .begin(Some(batch.task.to_string()), file.summary().records);
+    add_dataset(node, (&task, &prepared), (&data, file), &mut sums, || {
+        watched.advance(1)
+    })
+    .await?;
     sums.finish()
+}
+
+impl Prepared {
+    /// Opens a dataset, whose images are decoded within the planned limits.
+    pub(super) async fn open(&self, node: &NodeHandle, data: &Dataset) -> Result<DatasetFile, CommandError> {
+        file_within(
+            node,
+            data,
+            self.images.as_ref().map(|images| images.limits.clone()),
+        )
+        .await
+    }
 }
 
 /// The report of no records.
@@ -155,16 +180,10 @@ pub(super) fn empty_sums(node: &NodeHandle, task: &Task) -> Result<Sums, Command
 pub(super) async fn add_dataset(
     node: &NodeHandle,
     (task, prepared): (&Task, &Prepared),
-    data: &Dataset,
+    (data, file): (&Dataset, DatasetFile),
     sums: &mut Sums,
     advance: impl Fn(),
 ) -> Result<(), CommandError> {
-    let file = file_within(
-        node,
-        data,
-        prepared.images.as_ref().map(|images| images.limits.clone()),
-    )
-    .await?;
     let given = super::without_sizes(DatasetSchema::of(&file), data);
     let (statistics, options) = (&task.statistics, file.reading().clone());
     let question = Question::new(&statistics.slices, &statistics.extra, task.version).reading(&options);

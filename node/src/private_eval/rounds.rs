@@ -8,26 +8,29 @@ use std::fs::File;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use fieldmark_fl::gradient::GradientSum;
+use fieldmark_fl::gradient::{GradientSum, Mean};
 use fieldmark_fl::training::Training;
 use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_core::privacy::datasets::Pinned;
 use fieldmark_node_core::series::campaigns::Lesson;
-use fieldmark_node_data::DataKind;
+use fieldmark_node_core::series::contributor::{self, Sample};
+use fieldmark_node_data::{DataKind, PERSON_RECORDS_MAX};
 use fieldmark_package::Weights;
 use fieldmark_pipeline::Reading;
 use fieldmark_prediction::{DatasetSchema, LabelRules};
-use fieldmark_protocol::RecordId;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::task::Statistics;
+use fieldmark_protocol::{PersonId, RecordId};
 use fieldmark_tensors::Tensor;
 use tokio::sync::Mutex as AsyncMutex;
 
 use super::declared::Declared;
 use super::pace::{self, Images};
-use super::{file, file_within, joined, never_trains};
+use super::{file, file_within, joined, never_trains, storage, task_of};
+use crate::datasets::sample;
 use crate::inference::largest::{Largest, with_views};
 use crate::services::handle::NodeHandle;
+use crate::services::persons;
 use crate::support::{invalid, lock};
 use crate::training::learner::{Exercise, Learner, Trained, weights};
 
@@ -57,8 +60,50 @@ struct Kept {
     /// Whether its records are kept once they were read. That follows from what is public: how long a round takes is planned
     /// by it.
     keeps: bool,
-    exercises: AsyncMutex<Option<Arc<Vec<Exercise>>>>,
+    exercises: AsyncMutex<Option<Exercises>>,
     used: Mutex<Instant>,
+}
+
+/// The records that train, each with its person.
+#[derive(Debug)]
+struct Exercises {
+    /// The admission whose persons they were drawn from.
+    admission: Option<u32>,
+    all: Vec<(Option<PersonId>, Exercise)>,
+}
+
+/// The sum of a round: a clipped gradient for each record, or the clipped mean for each person.
+struct Gradients<'a> {
+    learner: &'a Learner,
+    weights: Tensor,
+    clip: f64,
+    sum: GradientSum,
+    means: BTreeMap<PersonId, Mean>,
+}
+
+impl Gradients<'_> {
+    /// Adds the gradient of a record, if it has one.
+    async fn add(&mut self, (person, exercise): &(Option<PersonId>, Exercise)) -> Result<(), CommandError> {
+        match (self.learner.gradient(&self.weights, exercise).await?, person) {
+            (Some(gradient), Some(person)) => self.means.entry(*person).or_default().add(&gradient),
+            (Some(gradient), None) => self.sum.add(&gradient, self.clip),
+            (None, _) => {}
+        }
+        Ok(())
+    }
+
+    fn report(mut self) -> Vec<u64> {
+        self.means
+            .into_values()
+            .for_each(|mean| self.sum.add(&mean.finish(), self.clip));
+        self.sum.report().into_iter().map(i64::cast_unsigned).collect()
+    }
+}
+
+/// Most records of one person that train.
+fn records_each(data: &Dataset) -> u32 {
+    data.persons
+        .map_or(1, |_| u32::try_from(PERSON_RECORDS_MAX).unwrap_or(1))
 }
 
 impl Learners {
@@ -106,7 +151,14 @@ pub(super) async fn prepare(
 ) -> Result<u64, CommandError> {
     let data = joined(node, dataset)?;
     let kept = kept(node, &data, statistics, lesson).await?;
-    let is_read = kept.exercises.lock().await.is_some();
+    let (scope, size) = (lesson.campaign, statistics.records_max);
+    let admission = sample::held(&node.store, &data, Sample { scope, size })?;
+    let is_read = kept
+        .exercises
+        .lock()
+        .await
+        .as_ref()
+        .is_some_and(|read| read.admission == admission);
     let kind = DataKind::named(&data.kind).unwrap_or(DataKind::Table);
     let read = (!is_read).then_some((kind, kept.images.as_ref()));
     let views = u32::try_from(statistics.slices.len()).unwrap_or(u32::MAX);
@@ -115,11 +167,11 @@ pub(super) async fn prepare(
         .as_ref()
         .filter(|_| !is_read)
         .map(|_| pace::ARRAY_IMAGE * views);
-    Ok(pace::report(
-        read,
-        statistics,
-        &[kept.record, resizing.unwrap_or_default()],
-    ))
+    let work_ms = pace::report(read, statistics, &[kept.record, resizing.unwrap_or_default()]);
+    let drawing = if is_read { 0 } else { pace::drawing(&data, size) };
+    Ok(work_ms
+        .saturating_mul(records_each(&data).into())
+        .saturating_add(drawing))
 }
 
 /// The `Learn` port: the sum of the clipped gradients of all records that train.
@@ -157,72 +209,75 @@ async fn gradients(
     for released in &lesson.released {
         training.step(released);
     }
-    let (weights, mut sum) = (weights(&training.weights()), GradientSum::new(shape));
-    let most = usize::try_from(statistics.records_max).unwrap_or(usize::MAX);
-    let clip = lesson.recipe.clip;
+    let mut gradients = Gradients {
+        learner: &kept.learner,
+        weights: weights(&training.weights()),
+        clip: lesson.recipe.clip,
+        sum: GradientSum::new(shape),
+        means: BTreeMap::new(),
+    };
+    let admission = contributor::kept(&node.store, batch)
+        .map_err(storage)?
+        .and_then(|own| own.admission);
     let mut before = kept.exercises.lock().await;
-    let total = before
-        .as_ref()
-        .map_or(data.records, |exercises| exercises.len() as u64);
-    let watched = node.evaluations.begin(Some(batch.task.to_string()), total);
-    if let Some(exercises) = before.as_ref() {
-        for exercise in exercises.iter() {
-            add(&kept.learner, (&weights, exercise), clip, &mut sum).await?;
+    if let Some(Exercises { all, .. }) = before.as_ref().filter(|read| read.admission == admission) {
+        let watched = node
+            .evaluations
+            .begin(Some(batch.task.to_string()), all.len() as u64);
+        for exercise in all {
+            gradients.add(exercise).await?;
             watched.advance(1);
         }
     } else {
-        let file = file_within(
-            node,
-            &data,
-            kept.images.as_ref().map(|images| images.limits.clone()),
-        )
-        .await?;
-        let options = file.reading().clone();
-        // Released nodes ignore the class order that a file declares.
-        let rules = LabelRules {
-            order: &[],
-            ..LabelRules::of(&options).under(&statistics.extra)
-        };
-        let (mut reading, mut read) = (Reading::in_turn(file, &node.home.dataset_secret), Vec::new());
-        let mut records = 0;
-        while let Some(chunk) = reading.next().await {
-            for source in &chunk {
-                watched.advance(1);
-                // More than the task counts were not declared.
-                if never_trains(source) || records >= most {
-                    continue;
-                }
-                records += 1;
-                if source
+        let all = read(node, (batch, &data), statistics, (&kept, &mut gradients)).await?;
+        *before = kept.keeps.then_some(Exercises { admission, all });
+    }
+    Ok(gradients.report())
+}
+
+/// Reads the records that train and adds their gradients. Returns them if they are kept.
+async fn read(
+    node: &NodeHandle,
+    (batch, data): (BatchId, &Dataset),
+    statistics: &Statistics,
+    (kept, gradients): (&Kept, &mut Gradients<'_>),
+) -> Result<Vec<(Option<PersonId>, Exercise)>, CommandError> {
+    let file = file_within(
+        node,
+        data,
+        kept.images.as_ref().map(|images| images.limits.clone()),
+    )
+    .await?;
+    let each = records_each(data) as usize;
+    let file = persons::restrict(node, (batch, &task_of(node, batch)?), (data, file), each).await?;
+    let watched = node
+        .evaluations
+        .begin(Some(batch.task.to_string()), file.summary().records);
+    let options = file.reading().clone();
+    // Released nodes ignore the class order that a file declares.
+    let rules = LabelRules {
+        order: &[],
+        ..LabelRules::of(&options).under(&statistics.extra)
+    };
+    let (mut reading, mut read) = (Reading::in_turn(file, &node.home.dataset_secret), Vec::new());
+    while let Some(chunk) = reading.next().await {
+        for source in &chunk {
+            watched.advance(1);
+            if !never_trains(source)
+                && source
                     .target
                     .value()
                     .is_none_or(|value| statistics.extra.admits_value(value))
-                    && let Some(exercise) = kept.learner.exercise(source, &statistics.slices, rules)
-                {
-                    add(&kept.learner, (&weights, &exercise), clip, &mut sum).await?;
-                    if kept.keeps {
-                        read.push(exercise);
-                    }
-                }
+                && let Some(exercise) = kept.learner.exercise(source, &statistics.slices, rules)
+            {
+                let exercise = (source.person, exercise);
+                gradients.add(&exercise).await?;
+                read.extend(kept.keeps.then_some(exercise));
             }
         }
-        reading.finish().await?;
-        *before = kept.keeps.then(|| Arc::new(read));
     }
-    Ok(sum.report().into_iter().map(i64::cast_unsigned).collect())
-}
-
-/// Adds the gradient of a record, if it has one.
-async fn add(
-    learner: &Learner,
-    (weights, exercise): (&Tensor, &Exercise),
-    clip: f64,
-    sum: &mut GradientSum,
-) -> Result<(), CommandError> {
-    if let Some(gradient) = learner.gradient(weights, exercise).await? {
-        sum.add(&gradient, clip);
-    }
-    Ok(())
+    reading.finish().await?;
+    Ok(read)
 }
 
 /// The campaign's process, started and tried on the public sample if it is not there.
@@ -270,7 +325,12 @@ async fn kept(
     )
     .await?;
     let record = learner.runner().status().record_time.unwrap_or_default();
-    let most = usize::try_from(calls.saturating_mul(statistics.records_max)).unwrap_or(usize::MAX);
+    let most = usize::try_from(
+        calls
+            .saturating_mul(statistics.records_max)
+            .saturating_mul(records_each(data)),
+    )
+    .unwrap_or(usize::MAX);
     let kept = Kept {
         learner,
         base,
@@ -295,7 +355,7 @@ fn base(node: &NodeHandle, lesson: &Lesson) -> Result<Vec<f32>, CommandError> {
         )
     };
     let read = || {
-        let mut file = File::open(path.ok_or_else(missing)?).map_err(super::storage)?;
+        let mut file = File::open(path.ok_or_else(missing)?).map_err(storage)?;
         let places = Weights::find(&mut file, &lesson.parameters);
         let values = places.and_then(|places| places.read(&mut file));
         values.map_err(invalid)

@@ -63,7 +63,7 @@ fn labelled(
     }
     let input = served::entry::input(store, &kept.request_id).map_err(storage)?;
     let source = Source {
-person: None,
+        person: None,
         record_id: kept.request_id.to_string(),
         target,
         group: None,

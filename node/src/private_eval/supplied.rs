@@ -73,7 +73,8 @@ pub(super) fn sums(
         sums.add(&question, &source, &views);
     }
     let mut notes = raw.notes.clone();
-    if let Some(id) = unmatched.iter().min() {
+    // The scores of records that were not drawn are unmatched too.
+    if let Some(id) = unmatched.iter().min().filter(|_| job.only.is_none()) {
         let (count, dataset) = (unmatched.len(), &job.dataset.name);
         notes.push(format!("warning: ignored the scores of ids that are not in dataset '{dataset}', such as '{id}' ({count} in all)"));
     }

@@ -85,7 +85,10 @@ impl Tried {
 pub(super) async fn trial(node: &NodeHandle, batch: BatchId, dataset: &Pinned) -> Result<u64, CommandError> {
     let (task, data) = (task_of(node, batch)?, joined(node, dataset)?);
     let prepared = Box::pin(prepare_batch(node, (batch, &task), Some(&data))).await?;
-    let work_ms = prepared.work_ms;
+    let size = contributor::Sample::of(&node.store, batch.task, &task)
+        .map_err(storage)?
+        .size;
+    let work_ms = prepared.work_ms.saturating_add(pace::drawing(&data, size));
     node.state::<Tried>().keep(batch, prepared);
     Ok(work_ms)
 }
@@ -123,7 +126,9 @@ pub(crate) async fn run_time(
         task.closes_at_ms = task.opens_at_ms + span_ms;
     }
     let task = &task;
-    let prepared = prepare(node, task, data.map(Declared::of).as_ref()).await?;
+    let mut prepared = prepare(node, task, data.map(Declared::of).as_ref()).await?;
+    let drawing = data.map_or(0, |data| pace::drawing(data, task.statistics.records_max));
+    prepared.work_ms = prepared.work_ms.saturating_add(drawing);
     let available = available_ms(task, now_ms());
     let allowance = |(id, timed): (&RecordId, &Timed)| {
         Ok(Allowance {

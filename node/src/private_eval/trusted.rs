@@ -6,7 +6,7 @@ use fieldmark_api::challenges::{Mode, ScoredSums};
 use fieldmark_fl::schema::ViewOutcome;
 use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_core::series::contributor;
-use fieldmark_node_data::{DatasetFile, Source, alike, open_with};
+use fieldmark_node_data::{DatasetFile, RecordSet, Source, alike, open_with};
 use fieldmark_pipeline::models::Models;
 use fieldmark_pipeline::{
     Candidate, Context, Entrant, Grade, Graded, Output, Predicted, Reading, Request, SCORE_AGAIN, Selection,
@@ -19,6 +19,7 @@ use fieldmark_protocol::task::Task;
 use super::judge::Question;
 use super::sums::Sums;
 use super::{answers, declared, invalid, registered, supplied};
+use crate::datasets::sample::Drawn;
 
 /// A task that is scored in trusted mode.
 #[derive(Debug, Clone, Copy)]
@@ -33,6 +34,8 @@ pub struct Trusted<'a> {
     pub dataset: &'a Dataset,
     /// Servers, files of scores, and a limit on the records for an estimate.
     pub request: &'a Request,
+    /// The records that were drawn, if not all are scored.
+    pub only: Option<&'a RecordSet>,
 }
 
 /// The grades of the prompted models, and which columns they belong to.
@@ -57,12 +60,17 @@ impl Trusted<'_> {
             None => self.run(host, &file)?,
         };
         let (values, counts) = sums.finish()?;
-        if counts.records > 0 && counts.models.iter().all(|model| model.failed == counts.records) {
+        // With persons, this would be a refusal that depends on who is admitted.
+        if self.dataset.persons.is_none()
+            && counts.records > 0
+            && counts.models.iter().all(|model| model.failed == counts.records)
+        {
             let message = format!("no model has a score for any of the {} records", counts.records);
             return Err(invalid([&[message], notes.as_slice()].concat().join("; ")).into());
         }
         let scored = ScoredSums {
             isolation: None,
+            admission: None,
             task: self.id,
             version: self.dataset.version.clone(),
             values,
@@ -71,9 +79,22 @@ impl Trusted<'_> {
         Ok((scored, notes))
     }
 
+    /// Draws the records for [`Trusted::only`].
+    ///
+    /// # Errors
+    /// Those of [`Drawn::records`].
+    pub fn draw(&self, drawn: Drawn<'_>, secret: &[u8; 32]) -> Result<RecordSet, CommandError> {
+        Ok(drawn.records(&self.open()?, self.dataset, secret, 1)?.0)
+    }
+
     fn open(&self) -> Result<DatasetFile, CommandError> {
         let dataset = registered(self.dataset)?;
-        dataset.open(|options| open_with(&dataset.path, options))
+        let file = dataset.open(|options| open_with(&dataset.path, options))?;
+        Ok(self
+            .only
+            .cloned()
+            .into_iter()
+            .fold(file, DatasetFile::restricted_to))
     }
 
     /// The file once more, without checking it again if that is possible.
@@ -87,8 +108,12 @@ impl Trusted<'_> {
     }
 
     fn selection(&self) -> Selection {
-        let records = usize::try_from(self.dataset.records).unwrap_or(usize::MAX);
-        Selection::limited(self.request.limit, records)
+        Selection::limited(self.request.limit, self.records())
+    }
+
+    fn records(&self) -> usize {
+        let all = usize::try_from(self.dataset.records).unwrap_or(usize::MAX);
+        self.only.map_or(all, RecordSet::len)
     }
 
     /// Runs the models.
@@ -146,7 +171,7 @@ impl Trusted<'_> {
         };
         let (cache, secret) = (host.cache().ok(), host.secret());
         let bar = host.records_bar(&format!("scoring {}", self.dataset.name));
-        let views = self.selection().count(usize::try_from(self.dataset.records)?) * statistics.slices.len();
+        let views = self.selection().count(self.records()) * statistics.slices.len();
         bar.set_length((views * names.len()) as u64);
         let advance =
             |done: Option<usize>| done.map_or_else(|| bar.set_position(0), |done| bar.inc(done as u64));
@@ -189,7 +214,13 @@ impl Trusted<'_> {
         let (question, selection) = (self.question().reading(file.reading()), self.selection());
         let given = super::without_sizes(DatasetSchema::of(file), self.dataset);
         // An estimate on fewer records must not remove the checkpoints of a run on all.
-        let run = format!("{} {} {}", self.id, self.dataset.version, selection.count(0));
+        let drawn = self.only.map(RecordSet::digest).unwrap_or_default();
+        let run = format!(
+            "{} {} {}{drawn}",
+            self.id,
+            self.dataset.version,
+            selection.count(0)
+        );
         let candidate = |entrant: &Entrant| {
             let fit = answers::fit(entrant, (&self.dataset.name, &given), &question)?;
             Ok(Candidate::guarded(

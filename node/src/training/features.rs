@@ -25,6 +25,7 @@ use fieldmark_protocol::campaign::Campaign;
 use fieldmark_protocol::manifest::HEAD_FILE;
 
 use crate::datasets::registered;
+use crate::datasets::sample::Drawn;
 
 pub(crate) use base::{Base, read_head, replay};
 pub(crate) use batched::Batched;
@@ -130,7 +131,7 @@ pub fn text_vectors(host: &Context, model: &str, texts: &[String]) -> anyhow::Re
         return Ok(None);
     }
     let source = |text: &String| Source {
-person: None,
+        person: None,
         record_id: text.clone(),
         target: Target::Class(String::new()),
         group: None,
@@ -162,9 +163,9 @@ pub fn for_join(
     host: &Context,
     home: &Path,
     campaign: &Campaign,
-    dataset: &Dataset,
+    (dataset, drawn): (&Dataset, Option<Drawn<'_>>),
 ) -> anyhow::Result<Features> {
-    cached_or_computed(host, home, campaign, dataset, &[Mode::Trusted])
+    cached_or_computed(host, home, campaign, (dataset, drawn), &[Mode::Trusted])
 }
 
 /// The features for refitting a campaign's head, which stay on this machine: those cached in either mode, or else as [`for_join`].
@@ -177,7 +178,13 @@ pub fn for_refit(
     campaign: &Campaign,
     dataset: &Dataset,
 ) -> anyhow::Result<Features> {
-    cached_or_computed(host, home, campaign, dataset, &[Mode::Trusted, Mode::Isolated])
+    cached_or_computed(
+        host,
+        home,
+        campaign,
+        (dataset, None),
+        &[Mode::Trusted, Mode::Isolated],
+    )
 }
 
 /// Reads the first cache of these modes that exists, or fills that of trusted mode.
@@ -185,7 +192,7 @@ fn cached_or_computed(
     host: &Context,
     home: &Path,
     campaign: &Campaign,
-    dataset: &Dataset,
+    (dataset, drawn): (&Dataset, Option<Drawn<'_>>),
     modes: &[Mode],
 ) -> anyhow::Result<Features> {
     let (Some(id), Some(round), Some(_)) = (campaign.base(), campaign.round.round(), &campaign.head) else {
@@ -206,14 +213,28 @@ fn cached_or_computed(
     let (stamp, registered) = (Stamp::new(dataset, None), registered(dataset)?);
     let file = registered.open(|options| open_with(&registered.path, options));
     spinner.finish_and_clear();
-    let file = file?;
-    let cache = |mode: Mode| Cache::new(home, &base, dataset, mode);
+    let mut file = file?;
+    let cache = |mode: Mode| {
+        let whole = Cache::new(home, &base, dataset, mode);
+        drawn.iter().fold(whole, |whole, drawn| {
+            whole.of_sample(drawn.sample, drawn.admission)
+        })
+    };
     if let Some((before, records)) = modes.iter().find_map(|mode| cache(*mode).read()) {
         // The file's content was just checked, so only its modification time can differ.
         if before.step.is_none() && before != stamp {
             cache(Mode::Trusted).write(stamp, &records)?;
         }
         return Ok(Features::new(records, Vec::new()));
+    }
+    if let Some(drawn) = drawn {
+        let (records, _) = drawn.records(
+            &file,
+            dataset,
+            &host.secret(),
+            base.records_each(dataset) as usize,
+        )?;
+        file = file.restricted_to(records);
     }
     let batched = Batched::registered(dataset, &file, statistics, host.secret());
     let checkpoints = cache(Mode::Trusted).checkpoints();

@@ -10,8 +10,8 @@ use super::kinds::{ScoreKind, Statistic};
 use super::ranking::Ranking;
 use super::scoring::{ExternalModel, PromptTask, SuppliedScore};
 use super::{
-    METRIC_VERSION, PERSON_VERSION, RECORDS_MAX, RELEASES_MAX, SCORER_VERSION, SLICES_MAX, TaskError, WINDOWS_MAX,
-    range,
+    METRIC_VERSION, PERSON_VERSION, RECORDS_MAX, RELEASES_MAX, SCORER_VERSION, SLICES_MAX, TaskError,
+    WINDOWS_MAX, range,
 };
 use crate::text;
 use crate::{RecordId, wire};
@@ -147,7 +147,12 @@ impl Statistics {
         }
         let windows_max = if self.extra.per_person { WINDOWS_MAX } else { 0 };
         let windows = self.extra.windows_per_person;
-        range("the number of windows per person", 0, windows_max.into(), windows.into())?;
+        range(
+            "the number of windows per person",
+            0,
+            windows_max.into(),
+            windows.into(),
+        )?;
         distinct("the models", &models)?;
         let titles: Vec<String> = self.extra.external.iter().map(ExternalModel::title).collect();
         distinct("the models", &titles)?;

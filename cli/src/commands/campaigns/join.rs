@@ -16,6 +16,7 @@ use crate::args::Global;
 use crate::args::campaigns::Join;
 use crate::client::{Client, data_dir};
 use crate::commands::contract::{self, Check};
+use crate::commands::sample::{self, Draw};
 use crate::commands::{host, preview};
 use crate::failure::Failure;
 use crate::output::{Output, add_field};
@@ -50,6 +51,7 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
         return joining.dry_run(mode);
     }
     let mut warnings = joining.check_data(mode)?;
+    joining.confirm_sample(mode)?;
     let features = (mode == Mode::Trusted).then(|| joining.features()).transpose()?;
     let mut more = match &features {
         Some(features) => self::warnings(features),
@@ -192,15 +194,35 @@ impl<'a> Joining<'a> {
         Ok(Vec::new())
     }
 
+    /// Says who is in the reports and what that costs. Joining reports a dataset or a campaign that cannot be used.
+    fn confirm_sample(&self, mode: Mode) -> anyhow::Result<()> {
+        let path = format!("campaigns/{}", self.campaign.summary.id);
+        let found = preview::fetch(&self.client, &path, &self.args.dataset, mode);
+        found.map_or(Ok(()), |found| sample::confirm(&found, self.args.yes, self.out))
+    }
+
     /// Computes and caches the features, once the node has confirmed that it would join.
     fn features(&self) -> anyhow::Result<Features> {
         let campaign = signed(&self.campaign)?;
         self.post(Mode::Trusted, true)?;
         let dataset = registered(&self.client, &self.args.dataset)?;
         let host = host::new(self.global, &self.args.runner, self.out);
-        let computed = features::for_join(&host, &data_dir(self.global)?, &campaign, &dataset);
+        let draw = Draw::new(
+            self.global,
+            Some(&self.client),
+            (self.campaign.summary.id, &campaign.round),
+            &dataset,
+        )?;
+        let computed = features::for_join(
+            &host,
+            &data_dir(self.global)?,
+            &campaign,
+            (&dataset, draw.as_ref().map(Draw::drawn)),
+        );
         let features = computed.context("nothing was charged or sent")?;
         if self.campaign.summary.contract.is_none()
+            // With persons, this would be a refusal that depends on who is admitted.
+            && dataset.persons.is_none()
             && features.unknown_labels > 0
             && features.training.iter().all(|example| example.label.is_none())
         {

@@ -129,6 +129,13 @@ pub(super) fn register(
     (task, args): (&Task, &Join),
     out: &Output,
 ) -> anyhow::Result<Dataset> {
+    if task.statistics.extra.per_person {
+        let message = format!(
+            "the challenge requires one contribution per person; register {} with `fieldmark data add FILE --name NAME --person COLUMN`",
+            args.dataset
+        );
+        return Err(Failure::new("refused", message).into());
+    }
     let (needed, budget) = (task.privacy.epsilon(), args.budget.unwrap_or(EPSILON_DEFAULT));
     // A budget is fixed once its source exists.
     if budget < needed {
@@ -142,11 +149,9 @@ pub(super) fn register(
         let body = AddDataset {
             path: path.clone(),
             name: name.clone(),
-            source: None,
             epsilon: args.budget,
-            delta: None,
-            order: None,
             reading: fields(options)?,
+            ..AddDataset::default()
         };
         client.post::<AddedDataset>("datasets", &body)
     };

@@ -7,6 +7,7 @@ use fieldmark_api::challenges::{
     ChallengeDetail, JoinChallenge, JoinPreview, JoinedChallenge, Mode, OwnContribution, ScoredSums,
 };
 use fieldmark_api::datasets::Dataset;
+use fieldmark_node::datasets::sample::is_needed;
 use fieldmark_node::private_eval::Trusted;
 use fieldmark_node::private_eval::conformance::Findings;
 use fieldmark_pipeline::{Prompting, Request};
@@ -23,6 +24,7 @@ use crate::args::scopes::Fact;
 use crate::client::{Client, encoded};
 use crate::commands::audit::events;
 use crate::commands::contract::{self, Check};
+use crate::commands::sample::{self, Draw};
 use crate::commands::{host, isolation, releases, series};
 use crate::failure::Failure;
 use crate::output::{Output, add_field};
@@ -75,6 +77,12 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
     };
     let name = dataset.as_ref().map_or(&args.dataset, |dataset| &dataset.name);
     let is_new = (joining.challenge.contribution.as_ref()).is_none_or(|own| own.state == "failed");
+    if let Some(dataset) = dataset
+        .as_ref()
+        .filter(|dataset| is_new && is_needed(dataset, joining.task.statistics.records_max))
+    {
+        joining.confirm_sample(dataset)?;
+    }
     let scored = match &dataset {
         Some(dataset) if is_new && joining.mode == Mode::Trusted => {
             Some(joining.admitted_and_scored(dataset, &shown)?)
@@ -117,9 +125,9 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
     Ok(())
 }
 
-/// Why `--budget` does not pay for the task, if it does not.
-pub(super) fn over_budget(task: &Task, args: &Join) -> Option<String> {
-    let (cost, limit) = (task.privacy.epsilon(), args.budget?);
+/// Why `--budget` does not pay for a task of this ε, if it does not.
+pub(super) fn over_budget(cost: f64, args: &Join) -> Option<String> {
+    let limit = args.budget?;
     (limit < cost && args.epsilon_max.is_none())
         .then(|| format!("the challenge costs ε = {cost}, more than --budget {limit}"))
 }
@@ -128,7 +136,7 @@ impl<'a> Joining<'a> {
     fn new(global: &'a Global, args: &'a Join, out: &'a Output) -> anyhow::Result<Self> {
         let client = Client::connect(global)?;
         let (challenge, task) = series::to_join(&client, &args.challenge.reference)?;
-        if let Some(message) = over_budget(&task, args).filter(|_| !args.dry_run) {
+        if let Some(message) = over_budget(task.privacy.epsilon(), args).filter(|_| !args.dry_run) {
             return Err(Failure::new("budget", message).into());
         }
         let is_chosen = args.trust_models || !args.scores.is_empty();
@@ -203,6 +211,24 @@ impl<'a> Joining<'a> {
         crate::commands::preview::fetch(&self.client, &path, dataset, self.mode)
     }
 
+    /// The task's ε, or the higher cost of sampling, rounded up.
+    pub(super) fn epsilon(&self, found: &JoinPreview) -> f64 {
+        match found.sampled {
+            true => (found.reveals.epsilon * 100.0).ceil() / 100.0,
+            false => self.task.privacy.epsilon(),
+        }
+    }
+
+    /// Says who is in the report and what that costs, unless the node refuses anyway.
+    fn confirm_sample(&self, dataset: &Dataset) -> anyhow::Result<()> {
+        let found = self
+            .out
+            .during("drawing the sample", || self.preview(&dataset.name))?;
+        sample::confirm(&found, self.args.yes || found.refused.is_some(), self.out)?;
+        over_budget(self.epsilon(&found), self.args)
+            .map_or(Ok(()), |message| Err(Failure::new("budget", message).into()))
+    }
+
     /// Scores the records in trusted mode, once the node has said that it would take them. Also returns the warnings it printed.
     fn admitted_and_scored(
         &self,
@@ -215,7 +241,15 @@ impl<'a> Joining<'a> {
         if !self.args.trust_models && self.args.scores.is_empty() {
             self.out.note("using trusted mode, because you trust the authors of these models (see `fieldmark trust list`)");
         }
-        let (scored, mut notes) = self.score(dataset, None).context("nothing was charged or sent")?;
+        let draw = Draw::new(
+            self.global,
+            Some(&self.client),
+            (self.challenge.row.task, &self.task),
+            dataset,
+        )?;
+        let (scored, mut notes) = self
+            .score(dataset, draw.as_ref(), None)
+            .context("nothing was charged or sent")?;
         notes.extend(scored.counts.warnings());
         notes.retain(|note| !shown.contains(note));
         tell(&notes, self.out);
@@ -226,6 +260,7 @@ impl<'a> Joining<'a> {
     pub(super) fn score(
         &self,
         dataset: &Dataset,
+        draw: Option<&Draw>,
         limit: Option<u32>,
     ) -> anyhow::Result<(ScoredSums, Vec<String>)> {
         let (args, servers) = (self.args, &self.args.servers);
@@ -255,6 +290,7 @@ impl<'a> Joining<'a> {
             titles: &titles,
             dataset,
             request: &request,
+            only: None,
         };
         events::data_transfer(
             self.global,
@@ -263,8 +299,24 @@ impl<'a> Joining<'a> {
             Some(&dataset.name),
         )?;
         let isolation = self.own_isolation()?;
-        let (scored, notes) = trusted.score(&host::new(self.global, &args.runner, self.out))?;
-        Ok((ScoredSums { isolation, ..scored }, notes))
+        let host = host::new(self.global, &args.runner, self.out);
+        let only = draw
+            .map(|draw| trusted.draw(draw.drawn(), &host.secret()))
+            .transpose()?;
+        let (scored, notes) = Trusted {
+            only: only.as_ref(),
+            ..trusted
+        }
+        .score(&host)?;
+        let admission = draw.and_then(|draw| draw.admission);
+        Ok((
+            ScoredSums {
+                isolation,
+                admission,
+                ..scored
+            },
+            notes,
+        ))
     }
 
     /// The level at which this command runs releases in trusted mode; `None` if it runs none.

@@ -231,7 +231,7 @@ fn sites_text(spec: &ChallengeSpec, sites: &PlannedSites) -> String {
     );
     if sites.cut > 0 {
         words.push_str(&format!(
-            "; {} more than records_max = {} records, and the excess is not counted",
+            "; {} more than records_max = {} records, and a sample of that size is reported, at a higher privacy cost",
             if sites.cut == 1 {
                 "one has".to_owned()
             } else {

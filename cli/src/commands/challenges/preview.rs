@@ -15,6 +15,7 @@ use super::join::Joining;
 use super::{run_time, tell};
 use crate::commands::contract::{self, Check};
 use crate::commands::preview::{describe, indented, verdict};
+use crate::commands::sample::Draw;
 use crate::failure::classify;
 use crate::output::{add_field, causes};
 use crate::text;
@@ -39,7 +40,7 @@ pub(super) fn preview(joining: &Joining<'_>, named: &Named) -> anyhow::Result<()
             .err()
             .map(Refusal::from);
     }
-    if let Some(message) = super::join::over_budget(&joining.task, joining.args) {
+    if let Some(message) = super::join::over_budget(joining.epsilon(&found), joining.args) {
         found.refused.get_or_insert_with(|| refusal("budget", &message));
     }
     if joining.mode == Mode::Trusted {
@@ -133,21 +134,26 @@ fn estimate(
         out.note(&format!("cannot estimate the run time: {}", causes(&error)));
         return None;
     }
+    let draw = Draw::new(
+        joining.global,
+        None,
+        (joining.challenge.row.task, &joining.task),
+        dataset,
+    );
     let began = Instant::now();
-    let scored = joining.score(dataset, limit).inspect_err(|error| {
-        found.refused = Some(refusal(classify(error).1, &causes(error)));
-    });
+    let scored = draw
+        .and_then(|draw| joining.score(dataset, draw.as_ref(), limit))
+        .inspect_err(|error| {
+            found.refused = Some(refusal(classify(error).1, &causes(error)));
+        });
     let (scored, notes) = scored.ok()?;
-    let timed = limit
-        .map_or(dataset.records, u64::from)
-        .min(dataset.records)
-        .max(1);
-    let seconds = began.elapsed().as_secs_f64() * dataset.records as f64 / timed as f64;
+    let records = found.sample.map_or(dataset.records, |counts| counts.drawn);
+    let timed = limit.map_or(records, u64::from).min(records).max(1);
+    let seconds = began.elapsed().as_secs_f64() * records as f64 / timed as f64;
     found.warnings = notes.into_iter().chain(scored.counts.warnings()).collect();
     let text = format!(
-        "Run time on this machine in trusted mode: about {} or less, from loading the models and scoring {timed} of {} records here",
+        "Run time on this machine in trusted mode: about {} or less, from loading the models and scoring {timed} of {records} records here",
         run_time::span(seconds),
-        dataset.records
     );
     Some((json!({ "seconds": seconds }), text))
 }

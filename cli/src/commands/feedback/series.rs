@@ -53,9 +53,11 @@ pub(in crate::commands) fn outlook(forecast: &Forecast, run_time: Option<&RunTim
     lines.join("\n")
 }
 
+const PERSON_SCOPE: &str = "each window that a person enters";
+
 fn cost_scope(forecast: &Forecast) -> String {
     if forecast.per_person.is_some() {
-        return "each window that a person enters".to_owned();
+        return PERSON_SCOPE.to_owned();
     }
     text::plural(forecast.windows as usize, "window") + ", charged once, because a request enters only one"
 }
@@ -112,6 +114,8 @@ pub(super) fn join(global: &Global, args: &JoinWindows, out: &Output) -> anyhow:
         traffic: args.model.clone(),
         dry_run: args.dry_run,
         force: args.force,
+        population: args.population.population.clone(),
+        period: args.population.period,
     };
     let enrol = || client.post::<EnrolledRelease>(&format!("{path}/enrol"), &body);
     let enrolled = out.during("checking the series and timing its models", enrol)?;
@@ -174,7 +178,10 @@ fn joined_text(name: &str, args: &JoinWindows, enrolled: &EnrolledRelease) -> St
         ),
     ]);
     let forecast = enrolled.forecast.as_ref();
-    let scope = forecast.map_or_else(|| "all windows".to_owned(), cost_scope);
+    let scope = match enrolled.preview.as_ref().is_some_and(|terms| terms.per_person) {
+        true => PERSON_SCOPE.to_owned(),
+        false => forecast.map_or_else(|| "all windows".to_owned(), cost_scope),
+    };
     let is_untimed = enrolled.mode == Mode::Isolated && enrolled.run_time.is_none() && args.dry_run;
     let mut parts = vec![format!("{heading}\n{fields}")];
     if let Some(terms) = &enrolled.preview {

@@ -76,6 +76,9 @@ pub struct ScoredSums {
     pub task: RecordId,
     /// The version of the dataset that was scored.
     pub version: String,
+    /// For a population: the admission whose persons were scored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub admission: Option<u32>,
     /// The task's statistics, summed over the records.
     pub values: Vec<u64>,
     /// The isolation level at which releases ran; absent if none did.

@@ -65,6 +65,18 @@ pub struct JoinPreview {
     pub costs: Option<Price>,
     /// Cost to the organisation's privacy budget, if one is set.
     pub organisation: Option<Price>,
+    /// Whether the guarantee is for a person rather than a record.
+    #[serde(default)]
+    pub per_person: bool,
+    /// Whether the dataset is larger than `records_max`. The cost then exceeds the ε that the task states.
+    #[serde(default)]
+    pub sampled: bool,
+    /// Who would be in the report, if not every record.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sample: Option<crate::persons::SampleCounts>,
+    /// Most windows of the series that one person enters.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub windows_per_person: Option<u32>,
 }
 
 /// Size and contents of a report.

@@ -255,6 +255,20 @@ pub fn check(task: &Task) -> Result<Rho, ParamsError> {
     Ok(Rho::of_gaussian(changed, task.privacy.sigma_squared)?)
 }
 
+/// What taking part costs a contributor that reports a sample of its data, so that one record can displace another.
+///
+/// # Errors
+/// As [`check`].
+pub fn sampled_cost(task: &Task) -> Result<Rho, ParamsError> {
+    check(task)?;
+    let replaced = match task.round() {
+        // Two clipped gradients differ by at most twice the clip norm.
+        Some(_) => task.privacy.l2_squared.saturating_mul(4),
+        None => Schema::new(&schema_params(task))?.l2_exchange_squared(),
+    };
+    Ok(Rho::of_gaussian(replaced, task.privacy.sigma_squared)?)
+}
+
 /// Most tasks whose parameters are remembered as checked.
 const SOUND_MAX: usize = 1_024;
 

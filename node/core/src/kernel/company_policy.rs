@@ -46,6 +46,8 @@ pub struct Rules {
     pub min_contributors: Option<u32>,
     /// Whether a task must restrict its contributors to a list or to endorsed identities.
     pub closed_eligibility: Option<bool>,
+    /// Whether every report must come from a population, with one contribution and one budget for each person.
+    pub per_person: Option<bool>,
 }
 
 /// The rules in force, or why they cannot be read.
@@ -254,6 +256,18 @@ impl CompanyPolicy {
             self.path
         );
         Err(CommandError::new(REFUSED, message).with(Remedy::SeeIsolation))
+    }
+
+    /// Whether a report may come from data without persons.
+    pub(crate) fn allows_records(&self) -> Result<(), CommandError> {
+        if self.rules()?.per_person != Some(true) {
+            return Ok(());
+        }
+        let message = format!(
+            "data without persons is forbidden by the rule `per_person = true` in {}",
+            self.path
+        );
+        Err(CommandError::new(REFUSED, message).with(Remedy::AddPersons))
     }
 
     /// Whether a report is summed with enough others, from known contributors.

@@ -66,11 +66,10 @@ fn accounting(budget: &SourceBudget) -> Result<Accounting, CommandError> {
 }
 
 /// The filter of a new source.
-fn fresh(budget: &SourceBudget) -> Result<Filter, CommandError> {
+pub(super) fn fresh(budget: &SourceBudget, relation: Relation) -> Result<Filter, CommandError> {
     let accounting = accounting(budget)?;
     let epsilon = Epsilon::new(budget.epsilon.unwrap_or(EPSILON_DEFAULT)).map_err(invalid)?;
     let delta = Delta::new(budget.delta.unwrap_or(DELTA_DEFAULT)).map_err(invalid)?;
-    let relation = Relation::AddOrRemoveOneRecord;
     Filter::with_accounting(relation, accounting, epsilon, delta).map_err(|error| match accounting {
         Accounting::Renyi(order) => invalid(format!(
             "Rényi order {order} leaves no usable budget for epsilon {} at delta {:e}: choose a higher order, or omit it",
@@ -109,7 +108,7 @@ pub(crate) fn of_source(store: &dyn Read, source: &str, budget: &SourceBudget) -
             Rényi order";
         return refuse_with("conflict", message, Remedy::OmitOrder);
     }
-    Ok(fresh(budget).map(|filter| (filter, false)))
+    Ok(fresh(budget, Relation::AddOrRemoveOneRecord).map(|filter| (filter, false)))
 }
 
 /// The filter of a data source.
@@ -145,8 +144,12 @@ pub(crate) fn charged(
     };
     if let Err(error) = charged.reserve_under(id, relation, rho) {
         let (epsilon, delta) = (charged.epsilon().value(), charged.delta().value());
-        let message =
-            format!("data source '{source}' (budget: epsilon {epsilon} at delta {delta:e}): {error}");
+        let kind = if charged.is_per_person() {
+            "population"
+        } else {
+            "data source"
+        };
+        let message = format!("{kind} '{source}' (budget: epsilon {epsilon} at delta {delta:e}): {error}");
         return refuse_with("budget", message, Remedy::SeeBudgets);
     }
     let Some(charge) = charged.charge(&id) else {

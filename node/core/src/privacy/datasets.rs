@@ -21,13 +21,16 @@ use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_protocol::text;
 use fieldmark_results::Remedy;
 
+use crate::kernel::audit::{Action, Entry};
 use crate::kernel::context::{Checked, CommandResult, Context, invalid, or_refuse, refuse, refuse_with};
 use crate::kernel::output::{CommandError, Reply};
 use crate::kernel::table::Table;
 use crate::privacy::budgets::{self, SourceBudget};
+use crate::privacy::populations;
 
 mod copies;
 
+pub(super) use copies::overlapping_sources;
 pub use copies::{SHARED_MIN, overlapping_source, source_with_any_row};
 pub(crate) use copies::{is_sketch, unreadable};
 
@@ -112,9 +115,8 @@ pub(crate) fn add(
     or_refuse!(text::name("the dataset name", &dataset.name).map_err(invalid));
     or_refuse!(text::name("the data source name", &dataset.source).map_err(invalid));
     let known = datasets(&ctx.view)?;
-    let SourceAssignment { source, left } = or_refuse!(assign(&ctx.view, &known, dataset)?);
-    let owner = copies::owner(&ctx.view, &source, sketch, left.as_deref());
-    let copies::Owner { source, mut warnings } = or_refuse!(budgets::closed(owner)?.flatten());
+    let (copies::Owner { source, mut warnings }, left) =
+        or_refuse!(owner(&ctx.view, &known, dataset, sketch)?);
     let (filter, known_source) = match budgets::of_source(&ctx.view, &source, budget)? {
         Err(error) if source != dataset.source => {
             let message = format!(
@@ -154,6 +156,47 @@ pub(crate) fn add(
         known_source,
         warnings,
     }))
+}
+
+/// The source of a dataset, and the one that it leaves, which nothing else needs.
+fn owner(
+    store: &dyn Read,
+    known: &[Dataset],
+    dataset: &Dataset,
+    sketch: &DatasetSketch,
+) -> Checked<(copies::Owner, Option<String>)> {
+    if dataset.persons.is_some() {
+        let source = dataset.source.clone();
+        if !populations::is_population(store, &source)? || !populations::pending(store, &source)?.is_empty() {
+            return refuse(
+                "conflict",
+                format!("population '{source}' is not ready; add the data again"),
+            );
+        }
+        let warnings = or_refuse!(budgets::closed(copies::few_shared(store, &source, sketch))?);
+        return Ok(Ok((copies::Owner { source, warnings }, None)));
+    }
+    let SourceAssignment { source, left } = or_refuse!(assign(store, known, dataset)?);
+    let owner = copies::owner(store, &source, sketch, left.as_deref());
+    let owner = or_refuse!(budgets::closed(owner)?.flatten());
+    for source in left.iter().chain([&owner.source]) {
+        or_refuse!(populations::takes_records(store, source)?);
+    }
+    Ok(Ok((owner, left)))
+}
+
+/// Removes a dataset's registration, and nothing of its source.
+pub(crate) fn remove(ctx: &mut Context<'_>, name: &str) -> CommandResult {
+    let Some(removed) = dataset(&ctx.view, name)? else {
+        return refuse("not-found", format!("dataset '{name}' not found"));
+    };
+    ctx.write(|writes| DATASETS.delete(writes, name.as_bytes()));
+    let what = format!(
+        "removed dataset '{name}'; the spending of '{}' remains",
+        removed.source
+    );
+    ctx.audit(Entry::new(Action::Budget, what).dataset(name, &removed.version));
+    Ok(Ok(Reply::of(removed)))
 }
 
 /// What to know where two datasets have the same columns in another order.

@@ -1,22 +1,96 @@
 //! What privacy budgets have spent and may spend, as they are shown.
 
+use std::collections::BTreeMap;
+
 use fieldmark_api::budgets::BudgetView;
+use fieldmark_api::persons::PopulationSpending;
 use fieldmark_fl::budget::{ChargeState, Filter};
+use fieldmark_fl::privacy::Rho;
 use fieldmark_protocol::machine::{Read, StoreError};
 
 use crate::privacy::budgets::{closed, organisation_promise, over_sources, readable_filters};
 use crate::privacy::datasets::datasets;
+use crate::privacy::persons::Population;
+use crate::privacy::populations;
+
+fn epsilon(filter: &Filter, spent: Rho) -> f64 {
+    match spent.units() {
+        0 => 0.0,
+        _ => filter.accounting().epsilon(spent, filter.delta()),
+    }
+}
+
+/// Shows a population's budget as that of the person who has spent most. If that is unknown, it is the limit.
+fn show_largest(view: &mut BudgetView, filter: &Filter, largest: Rho) {
+    let composed = epsilon(filter, largest);
+    view.epsilon_composed = Some(composed);
+    // No odometer is kept for a person, so the bound that holds at any time is the limit.
+    view.epsilon_spent = if largest > Rho::ZERO {
+        composed.max(view.epsilon_limit)
+    } else {
+        0.0
+    };
+    view.rho_remaining = filter.limit().saturating_sub(largest).value();
+    view.part_used = largest.value() / view.rho_limit;
+}
+
+/// Reads every person of a population into its view.
+fn show_persons(
+    store: &dyn Read,
+    view: &mut BudgetView,
+    population: &Population,
+    now: u64,
+) -> Result<(), StoreError> {
+    let (costs, filter, mut counts) = (
+        population.costs(now),
+        &population.filter,
+        BTreeMap::<Rho, u64>::new(),
+    );
+    let unreadable = population.each(store, |history| {
+        *counts.entry(costs.spent(history)).or_default() += 1
+    })?;
+    let (persons, latest) = (counts.values().sum::<u64>(), population.latest_cost());
+    let largest = counts
+        .last_key_value()
+        .map_or(costs.everyone, |(spent, _)| *spent);
+    let largest = if unreadable > 0 {
+        largest.max(filter.limit())
+    } else {
+        largest
+    };
+    let mut below = 0;
+    let median = counts.iter().find(|(_, count)| {
+        below += **count;
+        2 * below > persons
+    });
+    let is_exhausted = |spent: Rho| {
+        spent
+            .checked_add(latest)
+            .is_none_or(|total| total > filter.limit())
+    };
+    show_largest(view, filter, largest);
+    view.population = Some(PopulationSpending {
+        period: population.period(),
+        persons,
+        epsilon_largest: epsilon(filter, largest),
+        epsilon_median: epsilon(filter, median.map_or(costs.everyone, |(spent, _)| *spent)),
+        epsilon_everyone: epsilon(filter, costs.everyone),
+        exhausted: counts
+            .iter()
+            .filter(|(spent, _)| is_exhausted(**spent))
+            .map(|(_, count)| count)
+            .sum(),
+        epsilon_latest: epsilon(filter, latest),
+    });
+    Ok(())
+}
 
 fn view(source: String, datasets: Vec<String>, filter: &Filter) -> BudgetView {
     let total = |state| filter.total(state).value();
-    let composed = match filter.spent().units() {
-        0 => 0.0,
-        _ => filter.accounting().epsilon(filter.spent(), filter.delta()),
-    };
-    BudgetView {
+    let mut view = BudgetView {
         source,
         datasets,
-        epsilon_composed: Some(composed),
+        epsilon_composed: Some(epsilon(filter, filter.spent())),
         epsilon_spent: filter.odometer(),
         epsilon_stated: filter.stated(),
         epsilon_limit: filter.epsilon().value(),
@@ -32,10 +106,32 @@ fn view(source: String, datasets: Vec<String>, filter: &Filter) -> BudgetView {
         rho_refunded: total(ChargeState::Refunded),
         rho_remaining: filter.remaining().value(),
         part_used: filter.spent().value() / filter.limit().value(),
+        population: None,
+        joined: None,
+    };
+    if filter.is_per_person() {
+        show_largest(&mut view, filter, filter.spent().min(filter.limit()));
     }
+    view
 }
 
-/// The budgets that can be read, by source; [`crate::recovery::unreadable`] names the others.
+/// As [`budgets`], with what the persons of each population have spent at a time. It reads them all.
+///
+/// # Errors
+/// The same.
+pub fn with_persons(store: &dyn Read, now: u64) -> Result<Vec<BudgetView>, StoreError> {
+    let mut all = budgets(store)?;
+    for view in &mut all {
+        view.joined = populations::joined(store, &view.source)?;
+        if let Ok(Some(population)) = Population::read(store, &view.source, now)? {
+            show_persons(store, view, &population, now)?;
+        }
+    }
+    Ok(all)
+}
+
+/// The budgets that can be read, by source; [`crate::recovery::unreadable`] names the others. That of a population shows an
+/// upper bound: all its charges together, up to the limit.
 ///
 /// # Errors
 /// [`StoreError`] when the store fails or was written by a newer program.

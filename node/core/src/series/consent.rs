@@ -34,7 +34,9 @@ mod migration;
 pub(crate) use machine::Consents;
 pub(crate) use migration::migrate;
 
-pub(super) const CONSENTS: Table<Consent> = Table::new(Column::Meta, b"consents/");
+/// The start of the table's keys in `Column::Meta`.
+pub const PREFIX: &[u8] = b"consents/";
+pub(super) const CONSENTS: Table<Consent> = Table::new(Column::Meta, PREFIX);
 
 /// What the local user asks for.
 #[derive(Debug, Clone)]
@@ -172,7 +174,10 @@ impl Consent {
         for mut window in windows {
             window.due_at_ms = None;
             match self.tracked_mut(&window.task) {
-                Some(known) => (known.is_joined, known.skipped) = (window.is_joined, window.skipped),
+                Some(known) => {
+                    (known.is_joined, known.skipped, known.rho) =
+                        (window.is_joined, window.skipped, window.rho)
+                }
                 None => self.windows.push(window),
             }
         }
@@ -218,6 +223,7 @@ impl Consent {
         }
         self.save(ctx);
         if self.choice.scope == Scope::Campaign {
+            contributor::persons::hold_campaign(ctx, self.series, 0)?;
             // A node that cannot sign has left all the same; rounds then wait for it until their deadlines.
             let _signed = campaigns::announce(ctx, self.series, true)?;
         }
@@ -281,8 +287,35 @@ impl Consent {
         }
     }
 
+    /// Marks a window as joined, at what it costs this node.
+    pub(super) fn join_at(&mut self, view: &TaskView, cost: Rho) {
+        self.join(view);
+        if let Some(window) = self.tracked_mut(&view.id) {
+            window.rho = cost;
+        }
+    }
+
+    /// Whether the node would have joined a window by itself, or had been told to.
+    pub(super) fn covers(&self, store: &dyn Read, view: &TaskView) -> Result<bool, StoreError> {
+        let Some(window) = self
+            .tracked(&view.id)
+            .filter(|window| window.is_joined || window.due_at_ms.is_some())
+        else {
+            return Ok(false);
+        };
+        Ok(window.is_joined
+            || self.changed_terms(store, view)?.is_none()
+                && self.affords(store, (&view.id, window.rho), Rho::ZERO)?.is_ok())
+    }
+
+    /// Its name, if it is in force and this node lacks the record of its terms.
+    pub(super) fn unsynced(&self, store: &dyn Read) -> Result<Option<&str>, StoreError> {
+        let is_here = store.get(Column::Records, self.terms.as_bytes())?.is_some();
+        Ok((self.follows() && !is_here).then_some(self.name.as_str()))
+    }
+
     /// Adds the new windows of its series, if it follows them.
-    fn track(&mut self, store: &dyn Read) -> Result<(), StoreError> {
+    pub(super) fn track(&mut self, store: &dyn Read) -> Result<(), StoreError> {
         if self.follows() {
             for view in tasks_of(store, &self.terms)? {
                 // A task that only claims to be a step must not make this node leave the campaign.
@@ -349,6 +382,14 @@ impl Consent {
     fn spent(&self, store: &dyn Read) -> Result<(Rho, BTreeSet<RecordId>), StoreError> {
         let filters = budgets::closed(budgets::filters(store))?;
         let (mut total, mut joined) = (Rho::ZERO, BTreeSet::new());
+        let agreed = self
+            .enrolment()
+            .map(|_| tasks::task(store, &self.terms))
+            .transpose()?
+            .flatten();
+        let windows_max = agreed
+            .and_then(|agreed| agreed.task.windows_per_person())
+            .unwrap_or(1) as usize;
         let counts_reports = self.choice.scope != Scope::Campaign;
         for own in contributor::contributions(store)? {
             let id = contributor::charge_id(own.batch());
@@ -368,8 +409,8 @@ impl Consent {
             let is_charged = charges.any(|charge| charge.state != ChargeState::Refunded || was_sent);
             if is_charged || filters.is_err() || counts_reports && own.state != State::Failed {
                 total = match self.choice.scope {
-                    // A request enters only one window.
-                    Scope::Feedback(_) => total.max(rho),
+                    // A request enters only one window, and a person only so many.
+                    Scope::Feedback(_) if !own.is_per_person || joined.len() >= windows_max => total.max(rho),
                     _ => plus(total, rho),
                 };
                 joined.insert(own.task);
@@ -378,14 +419,19 @@ impl Consent {
         Ok((total, joined))
     }
 
-    /// Whether the owner's limit allows a window, and leaves `reserve` for later ones.
-    pub(super) fn affords(&self, store: &dyn Read, task: &RecordId, reserve: Rho) -> Checked<()> {
+    /// Whether the owner's limit allows a window at this cost, and leaves `reserve` for later ones.
+    pub(super) fn affords(
+        &self,
+        store: &dyn Read,
+        (task, cost): (&RecordId, Rho),
+        reserve: Rho,
+    ) -> Checked<()> {
         let Some(limit) = self.choice.epsilon_max else {
             return Ok(Ok(()));
         };
         let (spent, joined) = self.spent(store)?;
         let new = self.tracked(task).filter(|_| !joined.contains(task));
-        let total = plus(plus(spent, reserve), new.map_or(Rho::ZERO, |new| new.rho));
+        let total = plus(plus(spent, reserve), new.map_or(Rho::ZERO, |_| cost));
         // The two conversions round differently, and each is a valid bound.
         if Some(total) <= self.limit() || self.epsilon(total) <= limit {
             return Ok(Ok(()));
@@ -402,6 +448,10 @@ impl Consent {
         if Series::of(store, &self.series)?.is_some_and(|series| series.stopped.is_some()) {
             return Ok(Some(format!("'{}' was stopped by its operator", self.name)));
         }
+        self.changed_terms(store, view)
+    }
+
+    fn changed_terms(&self, store: &dyn Read, view: &TaskView) -> Result<Option<String>, StoreError> {
         Ok(match self.choice.scope {
             _ if self.is_joined(&view.id) => None,
             _ if !self.follows() => Some(format!("this node has left '{}'", self.name)),

@@ -10,6 +10,7 @@ mod admission;
 mod charge;
 mod inclusion;
 mod measure;
+pub mod persons;
 mod preview;
 mod refund;
 mod schedule;
@@ -45,9 +46,12 @@ use crate::series::consent::Consent;
 
 pub use admission::{counts, describes, fitting, has_column, measurable, supports, target};
 pub(super) use admission::{may_report, permitted, suited};
-pub(super) use charge::cost;
+pub use charge::cost;
+pub(super) use charge::{Payer, due, is_paid};
 pub use inclusion::{Included, Proof, proof};
+pub use persons::Sample;
 pub(crate) use preview::preview;
+pub(super) use preview::price_of;
 pub use preview::{Preview, Price, prices};
 pub use schedule::{Schedule, available_ms, free_at};
 
@@ -56,8 +60,9 @@ use inclusion::Asking;
 /// Wait before an upload is tried again, in milliseconds.
 pub const RETRY_MS: u64 = 1_000;
 
-const STATE: u8 = b's';
-const CONTRIBUTIONS: Table<Contribution> = Table::new(Column::Contributions, &[STATE]);
+/// The start of the keys of contributions in `Column::Contributions`.
+pub const STATE: u8 = b's';
+pub(super) const CONTRIBUTIONS: Table<Contribution> = Table::new(Column::Contributions, &[STATE]);
 const OUTBOX: u8 = b'o';
 
 /// How far a contribution has come.
@@ -151,9 +156,44 @@ pub struct Contribution {
     /// The user or standing consent that started it, for the audit log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<Cause>,
+    /// Whether its source is a population.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_per_person: bool,
+    /// Whether it is charged for a sample of its dataset.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_sampled: bool,
+    /// In a population, once it is charged: the admission whose persons pay, and who alone may be in the report.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub admission: Option<u32>,
 }
 
 impl Contribution {
+    /// One of which nothing is known but that it has ended.
+    pub(super) fn lost(batch: BatchId, detail: &str) -> Self {
+        Self {
+            task: batch.task,
+            window: batch.window,
+            dataset: String::new(),
+            source: String::new(),
+            version: String::new(),
+            epsilon_max: None,
+            campaign: None,
+            state: State::Lost,
+            schedule: Schedule::default(),
+            detail: detail.to_owned(),
+            obstacle: String::new(),
+            remedy: None,
+            trusted: BTreeSet::new(),
+            mode: Mode::default(),
+            isolation: None,
+            counts: None,
+            cause: None,
+            is_per_person: false,
+            is_sampled: false,
+            admission: None,
+        }
+    }
+
     /// The batch it is for.
     #[must_use]
     pub fn batch(&self) -> BatchId {
@@ -163,7 +203,7 @@ impl Contribution {
         }
     }
 
-    fn put(&self, writes: &mut Batch) {
+    pub(super) fn put(&self, writes: &mut Batch) {
         CONTRIBUTIONS.put(writes, &self.batch().key(), self);
     }
 
@@ -270,32 +310,12 @@ pub(crate) fn give_up(writes: &mut Batch, batch: BatchId, damaged: &[u8]) {
     if ![STATE, OUTBOX].contains(damaged.first().unwrap_or(&STATE)) {
         return;
     }
-    let lost = Contribution {
-        task: batch.task,
-        window: batch.window,
-        dataset: String::new(),
-        source: String::new(),
-        version: String::new(),
-        epsilon_max: None,
-        campaign: None,
-        state: State::Lost,
-        schedule: Schedule::default(),
-        detail:
-            "the stored state of this node's report for this batch was unreadable, so the node will not report again"
-                .to_owned(),
-        obstacle: String::new(),
-        remedy: None,
-        trusted: BTreeSet::new(),
-        mode: Mode::default(),
-        isolation: None,
-counts: None,
-        cause: None,
-    };
-    lost.put(writes);
+    let detail = "the stored state of this node's report for this batch was unreadable, so the node will not report again";
+    Contribution::lost(batch, detail).put(writes);
 }
 
 /// The report that was made for a batch, if one was.
-fn outbox(store: &dyn Read, batch: BatchId) -> Result<Option<wire::Report>, StoreError> {
+pub(super) fn outbox(store: &dyn Read, batch: BatchId) -> Result<Option<wire::Report>, StoreError> {
     let key = key(batch, OUTBOX);
     let bytes = store.get(Column::Contributions, &key)?;
     let report = bytes.as_deref().map(wire::Report::decode).transpose();
@@ -396,6 +416,8 @@ impl Contributor {
             return Ok(Ok(Reply::of(before)));
         }
         let data = or_refuse!(admission::admissible(ctx, consent, (view, dataset), mode)?);
+        let payer = Payer::of(&ctx.view, view, &data)?;
+        let cost = or_refuse!(cost(view, payer.is_sampled));
         let trusted = ctx.shared.policy.trust.trusted(&view.task);
         let contribution = Contribution {
             task,
@@ -415,6 +437,9 @@ impl Contributor {
             isolation: None,
             counts: None,
             cause: ctx.trail.user.clone().or_else(|| audit::consent_of(&view.task)),
+            is_per_person: payer.is_per_person,
+            is_sampled: payer.is_sampled,
+            admission: None,
         };
         match scored {
             None => self.save(ctx, contribution, Batch::new()),
@@ -422,7 +447,7 @@ impl Contributor {
                 or_refuse!(self.charge_scored(ctx, view, contribution, scored)?);
             }
         }
-        consent.join(view);
+        consent.join_at(view, cost);
         consent.save(ctx);
         // The way to it may take a while to find, and a report can leave at the last moment.
         if let Some(leader) = view.task.leader() {

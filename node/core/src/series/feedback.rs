@@ -10,6 +10,8 @@
 
 use fieldmark_api::challenges::Mode;
 pub use fieldmark_api::feedback::Enrolment;
+use fieldmark_api::persons::{DatasetPersons, Period};
+use fieldmark_fl::budget::Filter;
 use fieldmark_ledger::catalogue;
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::aggregation::BatchId;
@@ -24,6 +26,8 @@ use crate::kernel::context::{Checked, CommandResult, Context, not_found, or_refu
 use crate::kernel::output::{CommandError, Reply};
 use crate::privacy::budgets::SourceBudget;
 use crate::privacy::datasets::{Dataset, DatasetSketch};
+use crate::privacy::persons::Population;
+use crate::privacy::populations::{self, Entering};
 pub use crate::series::consent::skipped;
 use crate::series::consent::{self, CONSENTS, Choice, Consent, Scope};
 use crate::series::contributor;
@@ -38,8 +42,8 @@ mod series;
 
 pub(crate) use following::{agreed, with_new_releases};
 pub use forecast::forecast;
-pub(crate) use series::Series;
-pub use series::{SERIES_BYTES_MAX, covers_until_ms, is_in, reports_at_ms};
+pub use series::{SERIES_BYTES_MAX, covers_until_ms, is_in, left_out, reports_at_ms};
+pub(crate) use series::{Series, person_window, person_windows};
 
 const MEMBERS: u8 = b'b';
 
@@ -75,6 +79,10 @@ pub struct Joining {
     pub traffic: Vec<String>,
     /// Only check, and store nothing.
     pub is_dry_run: bool,
+    /// The population whose persons are charged; see [`population`] for the default.
+    pub population: Option<String>,
+    /// The period of a new population's budget.
+    pub period: Option<Period>,
 }
 
 /// The predictions that entered a window, in the order in which they were served; nothing for a batch that is no
@@ -102,7 +110,7 @@ pub(crate) fn enrol(ctx: &mut Context<'_>, task: RecordId, joining: Joining) -> 
         mode: joining.mode,
         task: Some(task),
     };
-    let Some(series) = Series::of(&view.task, &enrolment) else {
+    let Some(series) = Series::of(&view.task, &enrolment, None) else {
         return refuse_with(
             "invalid",
             format!("'{name}' is not a feedback series"),
@@ -118,18 +126,67 @@ pub(crate) fn enrol(ctx: &mut Context<'_>, task: RecordId, joining: Joining) -> 
         );
     };
     let consent = consent_to(&ctx.view, &view, enrolment.clone())?;
-    or_refuse!(joinable(ctx, &view, &consent, &joining.budget)?);
+    let population = or_refuse!(population(
+        ctx,
+        &view.task,
+        &enrolment.dataset,
+        joining.population
+    )?);
+    let (stand_in, sketch) = (
+        stand_in(&view, &enrolment.dataset, population),
+        DatasetSketch::default(),
+    );
+    let entering = Entering {
+        dataset: &stand_in,
+        sketch: &sketch,
+        budget: &joining.budget,
+        period: joining.period,
+    };
+    let (filter, _) = match stand_in.persons {
+        Some(_) => or_refuse!(entering.filter(&ctx.view)?),
+        None if joining.period.is_some() => {
+            return refuse("invalid", "only a population's budget has a period");
+        }
+        None => or_refuse!(budgets::of_source(&ctx.view, &stand_in.source, &joining.budget)?),
+    };
+    or_refuse!(joinable(ctx, &view, &consent, &filter)?);
     if !joining.is_dry_run {
-        let stand_in = stand_in(&view, &enrolment.dataset);
-        or_refuse!(datasets::add(
-            ctx,
-            &stand_in,
-            &DatasetSketch::default(),
-            &joining.budget
-        )?);
+        if stand_in.persons.is_some() {
+            let (_, joining) = or_refuse!(entering.open(ctx)?);
+            // Windows that counted requests did not know their persons.
+            if joining.contains(&stand_in.name) {
+                or_refuse!(populations::carried(ctx, &stand_in.name, false)?);
+            }
+        }
+        or_refuse!(datasets::add(ctx, &stand_in, &sketch, &joining.budget)?);
         consent.give(ctx, &view.task);
     }
-    Ok(Ok(Reply::of((enrolment, opens_at_ms))))
+    let period = Population::read(&ctx.view, &stand_in.source, ctx.now)?
+        .ok()
+        .flatten();
+    let period = period.map_or(joining.period, |population| population.period());
+    let price = contributor::price_of(
+        &stand_in.source,
+        (&filter, period),
+        or_refuse!(contributor::cost(&view, false)),
+    );
+    Ok(Ok(Reply::of((enrolment, opens_at_ms, price))))
+}
+
+/// The population that pays for a series: the stated one or, if it had one before or the series or the policy requires persons,
+/// the default.
+fn population(
+    ctx: &Context<'_>,
+    task: &Task,
+    dataset: &str,
+    stated: Option<String>,
+) -> Checked<Option<String>> {
+    let had_one = datasets::dataset(&ctx.view, dataset)?.is_some_and(|before| before.persons.is_some());
+    let is_required = task.statistics.extra.per_person || ctx.shared.policy.company.allows_records().is_err();
+    match stated.is_some() || had_one || is_required {
+        true => Ok(populations::choose(&ctx.view, dataset, stated)?.map(Some)),
+        false => Ok(Ok(None)),
+    }
 }
 
 /// The unsaved consent of an enrolment.
@@ -170,7 +227,7 @@ fn traffic(store: &dyn Read, task: &Task, chosen: Vec<String>) -> Result<Vec<Str
 }
 
 /// Checks the owner's policy and budget against a series.
-fn joinable(ctx: &Context<'_>, view: &TaskView, consent: &Consent, budget: &SourceBudget) -> Checked<()> {
+fn joinable(ctx: &Context<'_>, view: &TaskView, consent: &Consent, filter: &Filter) -> Checked<()> {
     let Choice { dataset, mode, .. } = &consent.choice;
     or_refuse!(contributor::may_report(ctx, consent, view, *mode, None)?);
     let own = enrolment(&ctx.view, view)?;
@@ -182,8 +239,10 @@ fn joinable(ctx: &Context<'_>, view: &TaskView, consent: &Consent, budget: &Sour
         let series = "feedback".into();
         return refuse_with("conflict", message, Remedy::Leave { series });
     }
-    let (filter, _) = or_refuse!(budgets::of_source(&ctx.view, dataset, budget)?);
-    let cost = filter.cost_under(params::relation(&view.task), or_refuse!(contributor::cost(view)));
+    let cost = filter.cost_under(
+        params::relation(&view.task),
+        or_refuse!(contributor::cost(view, false)),
+    );
     if cost.is_ok_and(|cost| cost <= filter.limit()) {
         return Ok(Ok(()));
     }
@@ -198,10 +257,11 @@ fn joinable(ctx: &Context<'_>, view: &TaskView, consent: &Consent, budget: &Sour
 }
 
 /// What the machines of datasets and budgets know of a release's served predictions.
-fn stand_in(view: &TaskView, name: &str) -> Dataset {
+fn stand_in(view: &TaskView, name: &str, population: Option<String>) -> Dataset {
     Dataset {
         name: name.to_owned(),
-        source: name.to_owned(),
+        persons: population.is_some().then(DatasetPersons::default),
+        source: population.unwrap_or_else(|| name.to_owned()),
         version: ContentHash::of(&[view.author.as_bytes().as_slice(), name.as_bytes()].concat()).to_string(),
         slices: view.task.statistics.slices.clone(),
         ..Dataset::default()
@@ -218,7 +278,13 @@ pub(super) fn finalise(ctx: &mut Context<'_>, window: &TaskView, dataset: &str) 
     }
     let (batch, mut writes) = (window.batch(), Batch::new());
     if members(&ctx.view, batch)?.is_none() {
-        let Some(chosen) = entry::finalise(&ctx.view, &mut writes, dataset, &window.task)? else {
+        let chosen = match person_window(&ctx.view, window, dataset)? {
+            Some(persons) => {
+                entry::finalise_persons(&ctx.view, &mut writes, &persons, window.task.closes_at_ms)?
+            }
+            None => entry::finalise(&ctx.view, &mut writes, dataset, &window.task)?,
+        };
+        let Some(chosen) = chosen else {
             return refused("the same window was created twice");
         };
         for id in &chosen {

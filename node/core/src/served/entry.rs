@@ -4,10 +4,14 @@
 //! A full window keeps the requests with the smallest draws. That is a uniform sample of its period, whatever the order of
 //! arrival, and removing one request makes room for exactly one other, which is what the noise is calibrated for.
 //!
+//! In a population, a place belongs to a person, who is admitted to the window first and has a draw of their own. It holds their
+//! request with the smallest draw.
+//!
 //! Whether an input is stored depends on its own size alone: each place in a window has an equal share of the series' disk space.
 //!
 //! Layout in `Column::Served`: `x` ‖ id → input. Under `t` ‖ the window's closing time in ms (8 bytes, big endian): id → nothing;
-//! `n` ‖ series (8 bytes) → [`Filling`]; `d` ‖ series ‖ the complement of the draw ‖ id → nothing.
+//! `n` ‖ series (8 bytes) → [`Filling`]; `d` ‖ series ‖ the complement of the draw ‖ id → nothing, or
+//! with a person in place of the id → the draw and the id of their request.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry as Slot;
@@ -20,9 +24,14 @@ use fieldmark_protocol::{RecordId, ServedId};
 use fieldmark_results::traffic::{ServedModel, is_sampled};
 use serde::{Deserialize, Serialize};
 
+use self::persons::Gates;
 use super::draw::Rate;
 use super::{Prediction, key, key_of, labels, prediction, put, read, view, write};
 use crate::kernel::context::Context;
+
+mod persons;
+
+pub(crate) use persons::{PersonWindows, finalise_persons};
 
 /// Inputs dropped in one step, so that no step takes long.
 const DROPPED_AT_ONCE: usize = 1_024;
@@ -63,6 +72,11 @@ fn window_key(tag: u8, dataset: &str, closes_at_ms: u64) -> Vec<u8> {
     key(CLOSES, &[&closes_at_ms.to_be_bytes(), &[tag], series])
 }
 
+fn place_key(entry: &Entry, draw: u64, holder: &[u8; 16]) -> Vec<u8> {
+    let draws = window_key(DRAWS, &entry.dataset, entry.closes_at_ms);
+    [&draws, &(!draw).to_be_bytes()[..], holder].concat()
+}
+
 /// The windows that requests can enter now.
 #[derive(Debug)]
 pub(crate) struct Windows<'a> {
@@ -72,6 +86,16 @@ pub(crate) struct Windows<'a> {
     drop_at_ms: &'a mut u64,
     /// What this command has read of them.
     filling: BTreeMap<Vec<u8>, Filling>,
+    gates: Gates,
+}
+
+/// A claim to a place in a window.
+struct Claim {
+    draw: u64,
+    /// The request, or its person.
+    holder: [u8; 16],
+    /// For a person: the draw and the id of the request.
+    request: Vec<u8>,
 }
 
 impl<'a> Windows<'a> {
@@ -81,6 +105,7 @@ impl<'a> Windows<'a> {
             now,
             drop_at_ms,
             filling: BTreeMap::new(),
+            gates: Gates::default(),
         }
     }
 
@@ -111,13 +136,35 @@ impl<'a> Windows<'a> {
                 rate
             };
         }
-        kept.counted = is_sampled(draw, kept.rate.ppm());
+        let of_person = chosen
+            .as_ref()
+            .and_then(|(series, entry)| series.draw_of(kept.person?, entry));
+        kept.counted = match of_person.zip(chosen.as_ref()) {
+            Some((draw, (series, _))) => is_sampled(draw, series.rate_ppm),
+            None => is_sampled(draw, kept.rate.ppm()),
+        };
         let Some((series, entry)) = chosen.filter(|(_, entry)| kept.counted && self.now < entry.closes_at_ms)
         else {
             return Ok(());
         };
         let id = kept.request_id;
-        if !self.has_room(store, writes, (&entry, series.records_max), (draw, &id))? {
+        let has_place = match of_person.zip(kept.person) {
+            Some(person) => self.has_place(store, writes, (series, &entry), person, (draw, &id))?,
+            None => {
+                let (holder, request) = (*id.as_bytes(), Vec::new());
+                self.has_room(
+                    store,
+                    writes,
+                    (&entry, series.records_max),
+                    Claim {
+                        draw,
+                        holder,
+                        request,
+                    },
+                )?
+            }
+        };
+        if !has_place {
             return Ok(());
         }
         *self.drop_at_ms = entry.closes_at_ms.min(*self.drop_at_ms);
@@ -157,7 +204,11 @@ impl<'a> Windows<'a> {
         store: &dyn Read,
         writes: &mut Batch,
         (entry, records_max): (&Entry, u32),
-        (draw, id): (u64, &ServedId),
+        Claim {
+            draw,
+            holder,
+            request,
+        }: Claim,
     ) -> Result<bool, StoreError> {
         let at = window_key(FILLING, &entry.dataset, entry.closes_at_ms);
         let filling = match self.filling.entry(at.clone()) {
@@ -169,12 +220,12 @@ impl<'a> Windows<'a> {
             return Ok(false);
         }
         let draws = window_key(DRAWS, &entry.dataset, entry.closes_at_ms);
-        let own = [&draws, &(!draw).to_be_bytes()[..], id.as_bytes()].concat();
+        let own = place_key(entry, draw, &holder);
         if filling.taken < records_max {
             (filling.taken, filling.bound) = (filling.taken + 1, 0);
         } else {
             let from = [&draws, &filling.bound.to_be_bytes()[..]].concat();
-            let Some((largest, _)) = store.scan(Column::Served, &draws, &from, 1)?.pop() else {
+            let Some((largest, held)) = store.scan(Column::Served, &draws, &from, 1)?.pop() else {
                 return Ok(false);
             };
             let (bound, member) = largest
@@ -186,12 +237,16 @@ impl<'a> Windows<'a> {
                 return Ok(false);
             }
             // An erased member keeps its draw until now, so that erasing it admits no other.
-            if let Some(member) = member.and_then(|member| ServedId::from_slice(member).ok()) {
+            if let Some(member) = held
+                .get(8..)
+                .or(member)
+                .and_then(|member| ServedId::from_slice(member).ok())
+            {
                 release(store, writes, (&member, entry.closes_at_ms), true)?;
             }
             writes.delete(Column::Served, largest);
         }
-        writes.put(Column::Served, own, []);
+        writes.put(Column::Served, own, request);
         write(writes, at, filling);
         Ok(true)
     }
@@ -337,6 +392,8 @@ pub(crate) struct Series {
     pub(crate) period_ms: u64,
     pub(crate) length_ms: u64,
     pub(crate) label_delay_ms: u64,
+    /// Present if it was joined with a population. It then takes only requests with a person.
+    pub(crate) persons: Option<PersonWindows>,
 }
 
 impl Series {
@@ -351,7 +408,8 @@ impl Series {
             .iter()
             .any(|slice| is_in(slice, request.slice.as_deref()));
         let (window, opens_at_ms) = self.next(request.at_ms)?;
-        (is_of_model && has_slice && request.at_ms >= self.since_ms).then(|| Entry {
+        let has_unit = self.persons.is_none() || request.person.is_some();
+        (is_of_model && has_slice && has_unit && request.at_ms >= self.since_ms).then(|| Entry {
             dataset: self.dataset.clone(),
             window,
             closes_at_ms: opens_at_ms.saturating_add(self.length_ms),

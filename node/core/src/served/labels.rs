@@ -51,7 +51,10 @@ pub struct Given {
 }
 
 /// The predictions of a request: those that a server recorded, or else the one of `infer` with this id.
-fn of_request(store: &dyn Read, prefix: &[u8], id: &str) -> Result<Vec<Prediction>, StoreError> {
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn of_request(store: &dyn Read, prefix: &[u8], id: &str) -> Result<Vec<Prediction>, StoreError> {
     let recorded = store.scan_all(Column::Served, &key(TRAFFIC, &[prefix]))?;
     match id.parse::<ServedId>() {
         Ok(id) if recorded.is_empty() => Ok(prediction(store, &id)?.into_iter().collect()),

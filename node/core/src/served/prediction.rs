@@ -1,6 +1,6 @@
 //! What is kept of real use: an answer as it was given, whether it counts, and the truth about it.
 
-use fieldmark_protocol::{RecordId, ServedId};
+use fieldmark_protocol::{PersonId, RecordId, ServedId};
 use fieldmark_results::traffic::{Response, ServedModel};
 use serde::{Deserialize, Serialize};
 
@@ -95,6 +95,9 @@ pub struct Prediction {
     pub slice: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rating: Option<Rating>,
+    /// The person whom the caller named.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub person: Option<PersonId>,
 }
 
 impl Prediction {
@@ -118,6 +121,7 @@ impl Prediction {
             origin: None,
             slice: None,
             rating: None,
+            person: None,
         }
     }
 

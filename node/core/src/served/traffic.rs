@@ -165,6 +165,7 @@ fn add(
         outlying: sample.outlying,
         rate: Rate::from_ppm(sample.rate_ppm).unwrap_or(Rate::ALL),
         slice: sample.slice,
+        person: sample.person,
         origin: Some(Origin {
             id: sample.request,
             row: sample.row,

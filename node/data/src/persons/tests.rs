@@ -30,20 +30,32 @@ fn chosen(table: &str) -> BTreeMap<PersonId, f64> {
     let file = file.restricted_to(records.into_iter().collect());
     let sources = file.records_with(&SECRET).unwrap().map(Result::unwrap);
     sources
-        .map(|source| (source.person.unwrap(), source.views["clean"].numbers().unwrap()[0]))
+        .map(|source| {
+            (
+                source.person.unwrap(),
+                source.views[&std::borrow::Cow::from("clean")].numbers().unwrap()[0],
+            )
+        })
         .collect()
 }
 
 #[test]
 fn spellings_of_one_identifier_are_one_person() {
     let key = PersonKey::new(&SECRET);
-    for spellings in [["17", " 0017 ", "17.0"], ["P-Ö", "p-ö", "P-O\u{308}"], ["0", "000", "0.0"]] {
+    for spellings in [
+        ["17", " 0017 ", "17.0"],
+        ["P-Ö", "p-ö", "P-O\u{308}"],
+        ["0", "000", "0.0"],
+    ] {
         let persons = spellings.map(|text| key.person(text).unwrap());
         assert_eq!(persons, [persons[0]; 3], "{spellings:?}");
     }
     assert_ne!(key.person("17"), key.person("170"));
     assert_ne!(key.person("17"), PersonKey::new(&[4; 32]).person("17"));
-    assert_eq!(["", " ", "NA", "null", "None"].map(|text| key.person(text)), [None; 5]);
+    assert_eq!(
+        ["", " ", "NA", "null", "None"].map(|text| key.person(text)),
+        [None; 5]
+    );
 }
 
 #[test]
@@ -58,6 +70,14 @@ fn a_persons_record_is_chosen_from_their_own_rows_with_or_without_ids() {
         assert_eq!((all.len(), chosen(&(header + &others))), (20, expected));
         assert!(all.values().any(|x| *x >= 20.0) && all.values().any(|x| *x < 180.0));
     }
+}
+
+#[test]
+fn equal_rows_are_chosen_as_often_as_they_occur() {
+    let rows = (0..10_000).map(|at| format!("{},yes,{}\n", at / 10, u8::from(at % 10 == 0)));
+    let chosen = chosen(&("patient_id,label,x\n".to_owned() + &String::from_iter(rows)));
+    let rare = chosen.values().filter(|x| **x == 1.0).count();
+    assert!((70..130).contains(&rare), "{rare} of 1,000");
 }
 
 #[test]
@@ -80,10 +100,14 @@ fn rounded_identifiers_and_a_record_of_two_persons_are_refused() {
     let directory = tempfile::tempdir().unwrap();
     for (table, expected) in [
         ("id,patient_id,label,x\n1,1.23E+17,a,1\n", "lost digits"),
-        ("id,slice,patient_id,label,x\n1,clean,7,a,1\n1,dark,8,a,2\n", "different persons"),
+        (
+            "id,slice,patient_id,label,x\n1,clean,7,a,1\n1,dark,8,a,2\n",
+            "different persons",
+        ),
         ("id,label,x\n1,a,1\n", "given in --person was not found"),
     ] {
-        let read = opened(directory.path(), table).and_then(|file| file.records()?.collect::<Result<Vec<_>, _>>());
+        let read =
+            opened(directory.path(), table).and_then(|file| file.records()?.collect::<Result<Vec<_>, _>>());
         let error = read.unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     }

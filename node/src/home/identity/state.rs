@@ -1,4 +1,4 @@
-//! The second part of a backup: the audit log, the access statements and the policy file, encrypted as a stream, so that
+//! The second part of a backup: budgets with their key, consents, the audit log, access statements and the policy file, encrypted as a stream, so that
 //! memory does not grow with them.
 //!
 //! Each line is `#state ` and the Base64 of one chunk. Earlier versions read these lines as comments. A chunk is a sequence
@@ -12,21 +12,53 @@ use base64::prelude::BASE64_STANDARD;
 use chacha20poly1305::aead::{Aead as _, KeyInit as _};
 use chacha20poly1305::{XChaCha20Poly1305, XNonce};
 use fieldmark_node_core::kernel::audit;
+use fieldmark_node_core::privacy::persons;
+use fieldmark_node_core::series::{consent, contributor, restore};
 use fieldmark_protocol::machine::{Batch, Column, Read, Store};
 use zeroize::Zeroizing;
 
-use super::{BackupError, RestoreError};
+use super::{BackupError, Home, RestoreError};
 
 /// Start of each line.
 pub(super) const MARKER: &str = "#state ";
-/// The keys of `Column::Meta` that are carried. Other keys under `access/` are caches of one node.
-const PREFIXES: [&[u8]; 2] = [audit::PREFIX, b"access/case/"];
-/// The key of the policy file.
+/// The keys that are carried. Other keys under `access/` are caches of one node. In the stream, a key outside `Column::Meta` follows
+/// the name of its column and a colon; earlier versions skip what they do not know.
+const CARRIED: [(Column, &[u8]); 8] = [
+    (Column::Meta, audit::PREFIX),
+    (Column::Meta, b"access/case/"),
+    (Column::Meta, consent::PREFIX),
+    (Column::Meta, persons::PREFIX),
+    (Column::Meta, restore::KEY),
+    (Column::Budgets, b""),
+    (Column::Datasets, b""),
+    (Column::Contributions, &[contributor::STATE]),
+];
+/// The keys of [`Files`] in the stream.
 const POLICY: &[u8] = b"policy.toml";
+const SECRET: &[u8] = b"secret.key";
+const MADE_AT: &[u8] = b"made-at";
+/// Values read from the store at once.
+const PAGE: usize = 256;
 /// A chunk ends with the first value that reaches this size.
 const CHUNK_BYTES: usize = 256 * 1024;
 /// Most bytes of a line; far more than a chunk and the largest value.
 const LINE_BYTES_MAX: u64 = 32 * 1024 * 1024;
+
+/// What a stream has besides the store's values.
+#[derive(Default)]
+pub(super) struct Files {
+    pub(super) policy: Option<Vec<u8>>,
+    /// The key of persons and sketches, and a time before the store was read. Backups without budgets have neither.
+    pub(super) secret: Option<Zeroizing<[u8; 32]>>,
+    pub(super) made_at_ms: Option<u64>,
+}
+
+fn stream_prefix(column: Column) -> Vec<u8> {
+    match column {
+        Column::Meta => Vec::new(),
+        other => format!("{}:", other.name()).into_bytes(),
+    }
+}
 
 /// The key of one backup's stream.
 #[derive(Clone)]
@@ -49,26 +81,34 @@ impl StateKey {
         Ok(Self(key))
     }
 
-    /// Writes the stream. `store` must not change meanwhile.
+    /// Writes the stream of a data directory. `store` was opened after `made_at_ms`, and must not change meanwhile.
     ///
     /// # Errors
     /// [`BackupError::Io`] and [`BackupError::Store`].
     pub fn write(
         self,
-        store: &dyn Read,
-        policy: Option<&[u8]>,
+        home: &Home,
+        (store, made_at_ms): (&dyn Read, u64),
         out: &mut dyn Write,
     ) -> Result<(), BackupError> {
         let (mut chunks, mut chunk) = (self.chunks(), Vec::new());
-        if let Some(policy) = policy {
-            push(&mut chunk, [POLICY, policy]);
+        if let Some(policy) = home.settings().policy {
+            push(&mut chunk, [POLICY, &policy]);
         }
-        for prefix in PREFIXES {
-            for stored in audit::paged(store, prefix, prefix.to_vec()) {
-                let (key, value) = stored?;
-                push(&mut chunk, [&key, &value]);
-                if chunk.len() >= CHUNK_BYTES {
-                    chunks.write(&std::mem::take(&mut chunk), out)?;
+        push(&mut chunk, [SECRET, &home.dataset_secret]);
+        push(&mut chunk, [MADE_AT, &made_at_ms.to_be_bytes()]);
+        for (column, prefix) in CARRIED {
+            let mut from = Some(prefix.to_vec());
+            while let Some(start) = from.take() {
+                for (key, value) in store.scan(column, prefix, &start, PAGE)? {
+                    push(
+                        &mut chunk,
+                        [&[stream_prefix(column), key.clone()].concat(), &value],
+                    );
+                    if chunk.len() >= CHUNK_BYTES {
+                        chunks.write(&std::mem::take(&mut chunk), out)?;
+                    }
+                    from = Some([key, vec![0]].concat());
                 }
             }
         }
@@ -78,25 +118,28 @@ impl StateKey {
         chunks.write(&[], out)
     }
 
-    /// Copies a stream into a store, and returns the policy file.
-    pub(super) fn read(
-        &self,
-        input: &mut dyn BufRead,
-        store: &mut dyn Store,
-    ) -> Result<Option<Vec<u8>>, RestoreError> {
-        let (mut chunks, mut policy) = (self.chunks(), None);
+    /// Copies a stream into a store, and returns the rest of it.
+    pub(super) fn read(&self, input: &mut dyn BufRead, store: &mut dyn Store) -> Result<Files, RestoreError> {
+        let (mut chunks, mut files) = (self.chunks(), Files::default());
         loop {
             let chunk = chunks.read(input)?;
             if chunk.is_empty() {
-                return Ok(policy);
+                return Ok(files);
             }
             let (mut rest, mut writes) = (chunk.as_slice(), Batch::new());
             while !rest.is_empty() {
                 let (key, value) = pop(&mut rest).zip(pop(&mut rest)).ok_or(BackupError::State)?;
-                if key == POLICY {
-                    policy = Some(value.to_vec());
-                } else if PREFIXES.iter().any(|prefix| key.starts_with(prefix)) {
-                    writes.put(Column::Meta, key, value);
+                match key {
+                    POLICY => files.policy = Some(value.to_vec()),
+                    SECRET => files.secret = value.try_into().ok().map(Zeroizing::new),
+                    MADE_AT => files.made_at_ms = value.try_into().ok().map(u64::from_be_bytes),
+                    _ => {}
+                }
+                for (column, prefix) in CARRIED {
+                    let own = key.strip_prefix(stream_prefix(column).as_slice());
+                    if let Some(own) = own.filter(|own| own.starts_with(prefix)) {
+                        writes.put(column, own, value);
+                    }
                 }
             }
             store.commit(&writes)?;

@@ -144,8 +144,10 @@ fn with_state() -> String {
     }
     store.commit(&writes).unwrap();
     let mut file = backup.seal(PASSPHRASE).unwrap().into_bytes();
-    key.write(&store, Some(b"trusted_mode = false".as_slice()), &mut file)
-        .unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let home = Home::create(dir.path(), InitOptions::default()).unwrap();
+    fs::write(dir.path().join(POLICY_FILE), "trusted_mode = false").unwrap();
+    key.write(&home, (&store, 1), &mut file).unwrap();
     String::from_utf8(file).unwrap()
 }
 

@@ -1,8 +1,9 @@
 //! Budgets of the data sources and of the whole organisation.
 
-use fieldmark_api::budgets::{Budgets, LimitBudget, RefundCharge};
+use fieldmark_api::budgets::{Budgets, LimitBudget, Reconcile, Reconciliation, RefundCharge};
 use fieldmark_node_core::io::{Command, PrivacyCommand, SeriesCommand};
 use fieldmark_node_core::privacy::spending;
+use fieldmark_node_core::series::restore;
 
 use super::challenges::find;
 use super::extract::{Json, JsonResult};
@@ -14,7 +15,8 @@ use crate::services::handle::NodeHandle;
 pub(crate) async fn list(handle: NodeHandle) -> JsonResult<Budgets> {
     super::read(&handle, |store| {
         Ok(Json(Budgets {
-            budgets: spending::budgets(store)?,
+            budgets: spending::with_persons(store, crate::home::now_ms())?,
+            needs_reconciling: restore::reconciled(store)?.is_err(),
             organisation: spending::organisation_budget(store)?,
         }))
     })
@@ -40,4 +42,14 @@ pub(crate) async fn refund(handle: NodeHandle, Json(refund): Json<RefundCharge>)
     });
     handle.command(command).await?;
     list(handle).await
+}
+
+/// Lists the series that were open between a backup and its restore. With `confirm`, charges them and lets the node report again.
+#[utoipa::path(post, path = "/budgets/reconcile", responses((status = OK, body = Reconciliation), Failure))]
+pub(crate) async fn reconcile(
+    handle: NodeHandle,
+    Json(request): Json<Reconcile>,
+) -> JsonResult<Reconciliation> {
+    let reply = handle.command(SeriesCommand::Reconcile(request)).await?;
+    reply.value().map(Json).ok_or_else(super::models::unexpected)
 }

@@ -1,16 +1,18 @@
 //! Private datasets this node was told of. The data stays where it is.
 
-use std::sync::Arc;
-
 use fieldmark_api::datasets::{AddDataset, AddedDataset, DatasetViews, Datasets};
-use fieldmark_node_core::io::{Command, Dataset, DatasetSketch, PrivacyCommand, Reply, SourceBudget};
+use fieldmark_node_core::io::{
+    Command, CommandError, Dataset, DatasetSketch, PrivacyCommand, Reply, SourceBudget,
+};
+use fieldmark_node_core::privacy::persons::Population;
+use fieldmark_node_core::series::{consent, contributor};
 use fieldmark_node_core::{privacy::budgets, privacy::datasets};
-use fieldmark_node_data::{DatasetFile, ReadOptions};
+use fieldmark_node_data::{DatasetFile, ReadOptions, Roster};
 use fieldmark_results::Profile;
 use serde_json::{Map, Value};
 
-use super::extract::{Json, JsonResult};
-use crate::datasets::checked::Checked;
+use super::extract::{Json, JsonResult, Path};
+use crate::datasets::identifiers::Identifiers;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 
@@ -40,7 +42,9 @@ async fn reading(handle: &NodeHandle, add: &AddDataset) -> Result<ReadOptions, F
         add.name.clone(),
         add.source.clone().unwrap_or_else(|| add.name.clone()),
     );
-    let (stated, path) = (options(add.reading.clone())?.fresh(), add.path.clone());
+    let (mut stated, path) = (options(add.reading.clone())?.fresh(), add.path.clone());
+    // With persons, records need no ids, unless their corruptions are keyed by them.
+    stated.by_row |= stated.person.is_some() && stated.corruptions.is_empty();
     super::read(handle, move |store| {
         let known = datasets::datasets(store)?;
         let same = known.iter().find(|dataset| dataset.name == name);
@@ -49,6 +53,9 @@ async fn reading(handle: &NodeHandle, add: &AddDataset) -> Result<ReadOptions, F
         let Some(known) = same.and_then(|dataset| ReadOptions::of_note(&dataset.reading).ok()) else {
             return Ok(stated);
         };
+        // A version without its person column must fail, and not become a dataset of single records.
+        stated.person = stated.person.or_else(|| known.person.clone());
+        stated.by_row |= stated.person.is_some() && stated.corruptions.is_empty();
         let known = known.without_absent_columns(&path, &stated);
         Ok(stated.following(&known))
     })
@@ -80,31 +87,54 @@ pub(crate) fn note(file: &DatasetFile, name: String, source: String) -> Result<D
         groups: summary.groups,
         attributes: Some(file.attributes()?),
         reading,
+        persons: None,
     })
 }
 
-/// Reads a dataset to its end: the note on it, the sketch of its records, and what is told of it.
-fn noted(
-    add: AddDataset,
-    reading: &ReadOptions,
-    (checked, secret): (&Checked, &[u8; 32]),
-) -> Result<(Dataset, DatasetSketch, (Profile, DatasetViews)), Failure> {
-    let file = fieldmark_node_data::open_with(&add.path, reading)?;
-    checked.keep(&file);
-    let source = add.source.unwrap_or_else(|| add.name.clone());
-    let dataset = note(&file, add.name, source)?;
+/// A dataset that was read to its end.
+struct Noted {
+    dataset: Dataset,
+    sketch: DatasetSketch,
+    /// Its persons, if it has a person column.
+    roster: Option<Roster>,
+    profile: Profile,
+    views: DatasetViews,
+    warnings: Vec<String>,
+}
+
+fn noted(node: &NodeHandle, add: &AddDataset, reading: &ReadOptions) -> Result<Noted, Failure> {
+    let (file, secret) = (
+        fieldmark_node_data::open_with(&add.path, reading)?,
+        &node.home.dataset_secret,
+    );
+    node.checked.keep(&file);
+    let mut dataset = note(
+        &file,
+        add.name.clone(),
+        add.source.clone().unwrap_or_else(|| add.name.clone()),
+    )?;
     let (summary, profile) = (file.summary().clone(), file.profile().clone());
-    let views = DatasetViews {
-        kind: summary.kind.name().to_owned(),
-        features: summary.features,
-        columns: summary.columns,
-        image: summary.image,
-    };
-    Ok((
+    let roster = reading.person.as_ref().map(|_| file.roster(secret)).transpose()?;
+    super::populations::declare(node, add, &mut dataset, roster.as_ref())?;
+    let mut identifiers = Identifiers::of(&file, dataset.attributes.as_deref().unwrap_or_default());
+    let mut served = super::populations::ServedIds::new(node, &dataset);
+    let sketch = crate::datasets::sketch::visiting(file, secret, |source| {
+        identifiers.add(source);
+        served.add(&source.record_id);
+    })?;
+    Ok(Noted {
+        sketch,
+        roster,
+        profile,
+        views: DatasetViews {
+            kind: summary.kind.name().to_owned(),
+            features: summary.features,
+            columns: summary.columns,
+            image: summary.image,
+        },
+        warnings: [identifiers.warnings(), served.warnings()].concat(),
         dataset,
-        crate::datasets::sketch::of(file, secret)?,
-        (profile, views),
-    ))
+    })
 }
 
 /// Looks again at the files of sources that only earlier programs saw, so that copies of them are found, and says which
@@ -159,34 +189,52 @@ pub(crate) async fn add(handle: NodeHandle, Json(add): Json<AddDataset>) -> Json
         delta: add.delta,
         order: add.order,
     };
-    let (checked, secret) = (Arc::clone(&handle.checked), handle.home.dataset_secret);
     let unknown = look_again(&handle).await?;
-    let reading = reading(&handle, &add).await?;
-    let (dataset, sketch, (profile, views)) =
-        super::blocking(move || noted(add, &reading, (&checked, &secret))).await?;
+    let (reading, node, period) = (reading(&handle, &add).await?, handle.clone(), add.period);
+    let Noted {
+        dataset,
+        sketch,
+        roster,
+        profile,
+        views,
+        mut warnings,
+    } = super::blocking(move || noted(&node, &add, &reading)).await?;
+    let mut was_known = None;
+    if let Some(roster) = roster {
+        let (is_known, notes) =
+            super::populations::join(&handle, (&dataset, &sketch), (budget, period), roster).await?;
+        was_known = Some(is_known);
+        warnings.extend(notes);
+    }
     let command = Command::Privacy(PrivacyCommand::AddDataset {
         dataset: dataset.clone(),
         sketch,
         budget,
     });
-    let reply = handle.command(command).await?;
     let Reply::DatasetAdded {
         known_source,
-        mut warnings,
-    } = reply
+        warnings: of_source,
+    } = handle.command(command).await?
     else {
         return Err(super::models::unexpected());
     };
+    let known_source = was_known.unwrap_or(known_source);
+    warnings.splice(0..0, of_source);
     if !known_source {
         warnings.extend(unknown);
     }
     crate::training::features::prune(handle.clone()).await;
     // The node may have found that the content belongs to another source it knows.
     let name = dataset.name.clone();
-    let (dataset, filter) = super::read(&handle, move |store| {
+    let (dataset, filter, period) = super::read(&handle, move |store| {
         let dataset = datasets::dataset(store, &name)?.unwrap_or(dataset);
         let filter = budgets::filter(store, &dataset.source)?;
-        Ok((dataset, filter))
+        let population = Population::read(store, &dataset.source, 0)?.ok().flatten();
+        Ok((
+            dataset,
+            filter,
+            population.and_then(|population| population.period()),
+        ))
     })
     .await?;
     let filter =
@@ -196,8 +244,31 @@ pub(crate) async fn add(handle: NodeHandle, Json(add): Json<AddDataset>) -> Json
         known_source,
         epsilon: filter.epsilon().value(),
         delta: filter.delta().value(),
+        period,
         views,
         warnings,
         profile,
     }))
+}
+
+/// Removes a dataset's registration and its cached features. Its file and its source's spending remain.
+#[utoipa::path(delete, path = "/datasets/{name}", responses((status = OK, body = Dataset), Failure))]
+pub(crate) async fn remove(handle: NodeHandle, Path(name): Path<String>) -> JsonResult<Dataset> {
+    let dataset = name.clone();
+    super::read(&handle, move |store| {
+        let follows = consent::list(store)?.into_iter().find(|row| row.follows && row.dataset == dataset);
+        let reports = contributor::contributions(store)?.iter().any(|own| own.waits() && own.dataset == dataset);
+        let Some(user) = follows.map(|row| format!("'{}'", row.name)).or(reports.then(|| "a report that is under way".to_owned())) else {
+            return Ok(());
+        };
+        let message = format!("dataset '{dataset}' is in use by {user}; leave that first (`fieldmark consents` lists what is joined)");
+        Err(CommandError::new("conflict", message).into())
+    })
+    .await?;
+    let removed = handle
+        .command(PrivacyCommand::RemoveDataset(name))
+        .await?
+        .value::<Dataset>();
+    crate::training::features::prune(handle).await;
+    removed.map(Json).ok_or_else(super::models::unexpected)
 }

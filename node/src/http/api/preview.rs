@@ -5,12 +5,12 @@ use fieldmark_api::challenges::{
     JoinPreview, Mode, PreviewWith, PreviewedModel, PreviewedSeat, ReportPart, ReportSize, Revealed,
 };
 use fieldmark_api::failure::Refusal;
-use fieldmark_fl::privacy::Delta;
 use fieldmark_fl::privacy::meaning::Meaning;
+use fieldmark_fl::privacy::{Delta, Relation, epsilon_of};
 use fieldmark_ledger::series::Series;
 use fieldmark_ledger::{catalogue, identity};
 use fieldmark_node_core::aggregation::params;
-use fieldmark_node_core::io::{Command, CommandError, SeriesCommand};
+use fieldmark_node_core::io::{Command, CommandError, Dataset, SeriesCommand};
 use fieldmark_node_core::series::contributor::Preview;
 use fieldmark_node_core::series::{campaigns, contributor};
 use fieldmark_node_core::specs::challenges::statistics;
@@ -23,6 +23,7 @@ use super::challenges::find_to_join;
 use super::extract::{Json, JsonResult, Path, Query};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
+use crate::services::persons;
 
 /// Previews joining a challenge, without joining it or charging the privacy budget.
 #[utoipa::path(
@@ -51,6 +52,16 @@ pub(crate) async fn preview(
     super::read_with(&handle, move |node, _| {
         let task = &found.task.task;
         let data = super::joining::file_of(node, task, &dataset)?;
+        let mut terms = terms(node, found.task.id, task, mode)?;
+        if let Some(data) = &data {
+            let cost = contributor::cost(&found.task, true)
+                .ok()
+                .zip(Delta::new(task.privacy.delta()).ok());
+            if let Some((rho, delta)) = cost.filter(|_| data.exceeds(task.statistics.records_max)) {
+                terms.reveals = reveals(task, epsilon_of(rho, delta))?;
+            }
+            draw(node, &mut terms, task, data);
+        }
         Ok(Json(JoinPreview {
             challenge: found.challenge.id,
             name: found.challenge.challenge.name.clone(),
@@ -65,7 +76,7 @@ pub(crate) async fn preview(
                 ]
                 .concat()
             }),
-            ..terms(node, found.task.id, task, mode)?
+            ..terms
         }))
     })
     .await
@@ -86,17 +97,40 @@ pub(crate) async fn campaign(
     }
     super::read_with(&handle, move |node, store| {
         let (campaign, round) = (&view.campaign, &view.campaign.round);
-        let rho = campaigns::Cost::of(campaign).map_err(|e| invalid(&e))?.total();
+        let data = super::joining::file_of(node, round, &dataset)?;
+        let is_sampled = data
+            .as_ref()
+            .is_some_and(|data| data.exceeds(round.statistics.records_max));
+        let rho = campaigns::Cost::for_contributor(campaign, is_sampled)
+            .map_err(|e| invalid(&e))?
+            .total();
         let (costs, organisation) = contributor::prices(store, (view.id, round), &dataset, rho)?.unzip();
-        Ok(Json(JoinPreview {
+        let mut preview = JoinPreview {
             dataset,
             reveals: reveals(round, campaigns::epsilon(campaign, rho))?,
             costs,
             organisation: organisation.flatten(),
             ..terms(node, view.id, round, mode)?
-        }))
+        };
+        data.iter().for_each(|data| draw(node, &mut preview, round, data));
+        Ok(Json(preview))
     })
     .await
+}
+
+/// Adds the unit of privacy, and who would be in the report. If the file cannot be read, joining reports that.
+fn draw(node: &NodeHandle, preview: &mut JoinPreview, task: &Task, data: &Dataset) {
+    preview.sampled = data.exceeds(task.statistics.records_max);
+    preview.sample = persons::preview(node, (preview.task, task), data).ok().flatten();
+    if data.persons.is_some() {
+        for_persons(preview, task);
+    }
+}
+
+/// Makes a preview state the guarantee for a person.
+pub(super) fn for_persons(preview: &mut JoinPreview, task: &Task) {
+    (preview.per_person, preview.windows_per_person) = (true, task.windows_per_person());
+    preview.reveals.neighbouring = Relation::AddOrRemoveOnePerson.to_string();
 }
 
 /// The part of a preview that depends on no dataset. `id` is the record that holds the task.
@@ -135,6 +169,10 @@ pub(super) fn terms(
         models: models.collect::<Result<_, _>>()?,
         costs: None,
         organisation: None,
+        per_person: false,
+        sampled: false,
+        sample: None,
+        windows_per_person: None,
     })
 }
 

@@ -1,5 +1,9 @@
 //! Feedback series: joining one, and what became of each window.
 
+use std::collections::BTreeSet;
+
+use fieldmark_api::budgets::Price;
+use fieldmark_api::challenges::JoinPreview;
 use fieldmark_api::challenges::{Mode, RunTime};
 use fieldmark_api::feedback::{EnrolRelease, EnrolledRelease, Enrolment, FilledWindow, Forecast, Windows};
 use fieldmark_ledger::tasks::{self, TaskView};
@@ -49,10 +53,14 @@ pub(crate) async fn enrol(
         mode: asked.mode.unwrap_or(standing),
         traffic: asked.traffic,
         is_dry_run: true,
+        population: asked.population,
+        period: asked.period,
     };
     let task = view.id;
     let enrol = |joining| handle.command(SeriesCommand::Enrol { task, joining });
-    let Some((enrolment, opens_at_ms)) = enrol(joining.clone()).await?.value::<(Enrolment, u64)>() else {
+    let Some((enrolment, opens_at_ms, price)) =
+        enrol(joining.clone()).await?.value::<(Enrolment, u64, Price)>()
+    else {
         return Err(super::models::unexpected());
     };
     let (node, task, traffic) = (handle.clone(), view.task.clone(), enrolment.traffic.clone());
@@ -75,7 +83,9 @@ pub(crate) async fn enrol(
         let message = format!("{why}. Nothing was charged; to join anyway, pass --force");
         return Err(CommandError::new("refused", message).into());
     }
-    let preview = super::preview::terms(&handle, view.id, &view.task, enrolment.mode)?;
+    let previewed = (view.clone(), enrolment.clone());
+    let preview = super::read_with(&handle, move |node, _| preview(node, previewed, price)).await?;
+    warnings.extend(preview.warnings.iter().cloned());
     if !asked.dry_run {
         joining.is_dry_run = false;
         enrol(joining).await?;
@@ -91,6 +101,44 @@ pub(crate) async fn enrol(
         first_window_at_ms: Some(opens_at_ms),
         warnings,
     }))
+}
+
+/// The preview of a series, with the persons of the stored requests.
+fn preview(
+    node: &NodeHandle,
+    (view, enrolment): (TaskView, Enrolment),
+    price: Price,
+) -> Result<JoinPreview, Failure> {
+    let mut preview = super::preview::terms(node, view.id, &view.task, enrolment.mode)?;
+    let mut models = served::traffic::models(&node.store)?;
+    models.retain(|model| enrolment.traffic.contains(&model.name));
+    let (mut persons, mut without) = (BTreeSet::new(), 0);
+    view::each(&node.store, |kept| {
+        if models.iter().any(|model| model.id == kept.release) {
+            without += u64::from(kept.person.is_none());
+            persons.extend(kept.person);
+        }
+        Ok(())
+    })?;
+    if !price.per_person {
+        let warning = "your requests name persons, but each is charged as a separate record; join with --population to protect persons";
+        preview
+            .warnings
+            .extend((!persons.is_empty()).then(|| warning.to_owned()));
+        return Ok(preview);
+    }
+    super::preview::for_persons(&mut preview, &view.task);
+    let persons = Vec::from_iter(persons);
+    let left_out = feedback::left_out(&node.store, &view, &price.source, &persons, now_ms())?;
+    if left_out > 0 {
+        let found = persons.len();
+        preview.warnings.push(format!("{left_out} of the {found} persons in your stored requests have used up their budget or their windows, and are left out"));
+    }
+    if without > 0 {
+        preview.warnings.push(format!("{without} of your stored requests name no person; such requests are left out. Send the header X-Fieldmark-Person"));
+    }
+    preview.costs = Some(price);
+    Ok(preview)
 }
 
 /// Leaves a feedback series. A report that has not been sent is withdrawn. Returns the remaining series and their windows.

@@ -109,7 +109,7 @@ fn source(record: &Record, base: &Base) -> Source {
         .and_then(|group| statistics.extra.groups.get(usize::from(group)));
     let views = statistics.slices.iter().zip(&record.views);
     Source {
-person: None,
+        person: None,
         record_id: String::new(),
         target: target.unwrap_or_else(|| Target::Class(UNKNOWN_LABEL.to_owned())),
         group: group.cloned(),

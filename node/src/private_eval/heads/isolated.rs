@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use fieldmark_node_core::io::{CommandError, Dataset};
+use fieldmark_node_data::DatasetFile;
 use fieldmark_pipeline::Reading;
 use fieldmark_prediction::{DatasetSchema, LabelRules};
 
 use crate::private_eval::private::{Alone, truncate};
 use crate::private_eval::trial::Prepared;
-use crate::private_eval::{file_within, invalid, is_held_out, without_sizes};
+use crate::private_eval::{invalid, is_held_out, without_sizes};
 use crate::services::handle::NodeHandle;
 use crate::training::features::{self, Base, Record, Vectors};
 
@@ -19,13 +20,11 @@ use crate::training::features::{self, Base, Record, Vectors};
 pub(super) async fn records(
     node: &NodeHandle,
     (base, prepared): (&Base, &Prepared),
-    data: &Dataset,
+    (data, file): (&Dataset, DatasetFile),
     advance: impl Fn(),
 ) -> Result<Vec<Record>, CommandError> {
     let timed = prepared.models.first();
     let timed = timed.ok_or_else(|| invalid("the backbone was not loaded"))?;
-    let limits = prepared.images.as_ref().map(|images| images.limits.clone());
-    let file = file_within(node, data, limits).await?;
     let (schema, options) = (
         without_sizes(DatasetSchema::of(&file), data),
         file.reading().clone(),

@@ -46,7 +46,7 @@ pub(in crate::private_eval) struct HeadCampaign {
 /// The first of `from`, `from + 1/64`, … that is held out, or that trains, as the only number of a record.
 pub(in crate::private_eval) fn number(from: f64, held_out: bool) -> f64 {
     let record = |number: f64| Source {
-person: None,
+        person: None,
         record_id: String::new(),
         target: Target::Value(0.0),
         group: None,
@@ -276,6 +276,7 @@ impl HeadCampaign {
     async fn cached(&self, data: &Dataset, records: &[Record]) -> [Vec<i64>; 2] {
         let step = self.step(data, Mode::Trusted);
         step.cache(&self.node)
+            .unwrap()
             .write(Stamp::new(data, None), records)
             .unwrap();
         self.reports(&step).await

@@ -60,14 +60,14 @@ async fn each_mode_uses_only_its_own_cache_and_plans_from_public_sizes() {
     isolated.learn(node, &sums).await.unwrap();
     assert!(node.state::<Tried>().take(&isolated.batch).is_none());
     // Its report was never sent, as after an abort, so the next step must not show that the computation had ended.
-    assert!(isolated.cache(node).stamp().is_some());
+    assert!(isolated.cache(node).unwrap().stamp().is_some());
     assert!(isolated.trial(node).await.unwrap() > from_cache);
     assert!(
-        isolated.cache(node).stamp().is_some(),
+        isolated.cache(node).unwrap().stamp().is_some(),
         "the trial spent time on the cache"
     );
 
-    std::fs::write(trusted.cache(node).path(), b"damaged").unwrap();
+    std::fs::write(trusted.cache(node).unwrap().path(), b"damaged").unwrap();
     assert!(trusted.trial(node).await.is_err());
 }
 
@@ -118,7 +118,7 @@ async fn a_changed_file_loses_its_cache_before_the_charge() {
     std::fs::write(&data.path, longer).unwrap();
     let error = step.trial(node).await.unwrap_err();
     assert!(error.message.contains("its files have changed"), "{error}");
-    assert!(!step.cache(node).path().exists());
+    assert!(!step.cache(node).unwrap().path().exists());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -168,9 +168,15 @@ async fn the_comparison_from_the_cache_equals_running_both_releases() {
             .await
             .unwrap();
         let mut sums = private::empty_sums(node, &step.task).unwrap();
-        private::add_dataset(node, (&step.task, &prepared), &data, &mut sums, || {})
-            .await
-            .unwrap();
+        private::add_dataset(
+            node,
+            (&step.task, &prepared),
+            (&data, prepared.open(node, &data).await.unwrap()),
+            &mut sums,
+            || {},
+        )
+        .await
+        .unwrap();
         assert_eq!(from_cache, sums.finish().unwrap());
         assert_eq!(from_cache.1.records, 5);
         assert_eq!(

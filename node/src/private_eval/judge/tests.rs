@@ -11,7 +11,7 @@ use super::*;
 fn source(target: Target, slices: &[&str]) -> Source {
     let view = |slice: &&str| ((*slice).to_owned().into(), View::Numbers(vec![0.5]));
     Source {
-person: None,
+        person: None,
         record_id: "r1".to_owned(),
         target,
         group: Some("south".to_owned()),

@@ -3,8 +3,9 @@
 use std::path::PathBuf;
 
 use fieldmark_fl::head::{self, Head, HeadTraining, Label, Linear, Start};
-use fieldmark_node_core::io::CommandError;
+use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_core::series::campaigns::Lesson;
+use fieldmark_node_data::PERSON_RECORDS_MAX;
 use fieldmark_node_data::{Source, Target};
 use fieldmark_prediction::LabelRules;
 use fieldmark_protocol::release::Release;
@@ -95,6 +96,16 @@ impl Base {
         head::length(self.head.linear.dimension(), self.head.linear.outputs())
     }
 
+    /// Most records of one person that train: as many as the cache has room for.
+    pub(crate) fn records_each(&self, data: &Dataset) -> u32 {
+        let row = cache::row_bytes(self.statistics.slices.len(), self.head.projection.dimension())
+            + cache::PERSON_BYTES;
+        let room = cache::BYTES_MAX / (row as u64 * u64::from(self.statistics.records_max)).max(1);
+        data.persons.map_or(1, |_| {
+            u32::try_from(room.clamp(1, PERSON_RECORDS_MAX as u64)).unwrap_or(1)
+        })
+    }
+
     /// The features and label of a record.
     pub(crate) fn record(&self, source: &Source, vectors: &Vectors, rules: LabelRules<'_>) -> Record {
         let features = |view: &Option<Vec<f32>>| {
@@ -104,6 +115,7 @@ impl Base {
         let mut groups = self.statistics.extra.groups.iter();
         let group = groups.position(|group| Some(group) == source.group.as_ref());
         Record {
+            person: source.person,
             views: vectors.views.iter().map(features).collect(),
             label: self.label(&source.target, rules),
             group: group.and_then(|group| u16::try_from(group).ok()),

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use fieldmark_node_core::io::{CommandError, Dataset};
-use fieldmark_node_data::{DatasetFile, Source, open_with};
+use fieldmark_node_data::{DatasetFile, RecordSet, Source, open_with};
 use fieldmark_pipeline::models::Models;
 use fieldmark_pipeline::{Candidate, Context, Entrant, Predicted, Reading, SCORE_AGAIN, Selection};
 use fieldmark_prediction::DatasetSchema;
@@ -87,9 +87,10 @@ impl<'a> Batched<'a> {
         let columns = fit.inputs.preparation.columns();
         // The same release has other outputs in `evaluate`, whose checkpoints must not be used here.
         let run = format!(
-            "vectors {} {}",
+            "vectors {} {}{}",
             self.file.summary().version,
-            self.selection.count(0)
+            self.selection.count(0),
+            self.file.restriction().map(RecordSet::digest).unwrap_or_default()
         );
         let candidate = Candidate::guarded(fit, entrant, checkpoints.map(|root| (root, run.as_str())));
         let candidates = std::slice::from_ref(&candidate);
@@ -130,7 +131,12 @@ impl<'a> Batched<'a> {
             let message = format!("{} changed while it was being read", file.path().display());
             return Err(CommandError::new("conflict", message));
         }
-        Ok(file)
+        Ok(self
+            .file
+            .restriction()
+            .cloned()
+            .into_iter()
+            .fold(file, DatasetFile::restricted_to))
     }
 }
 

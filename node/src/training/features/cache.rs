@@ -3,6 +3,7 @@
 //! ```text
 //! file   stamp (72 bytes) ‖ rows ‖ BLAKE3 of both, keyed with everything that the features depend on
 //! row    held out ‖ truncated ‖ label type (1 byte each) ‖ label (8) ‖ group (2) ‖ for each slice: present (1) ‖ features (FP32)
+//!        ‖ in a population: person (16)
 //! ```
 //!
 //! All rows have the same size, so the time to check a file does not depend on what its records contain. A file that is damaged, or
@@ -17,8 +18,9 @@ use fieldmark_api::challenges::Mode;
 use fieldmark_fl::head::Label;
 use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_core::privacy::datasets;
-use fieldmark_protocol::RecordId;
+use fieldmark_node_core::series::contributor::Sample;
 use fieldmark_protocol::aggregation::BatchId;
+use fieldmark_protocol::{PersonId, RecordId};
 use serde_json::json;
 
 use super::base::Base;
@@ -34,6 +36,7 @@ const DIRECTORY: &str = "features";
 const FORMAT: &str = "fieldmark/v1/feature cache";
 /// Bytes of a row before its views.
 const ROW_HEADER_BYTES: usize = 13;
+pub(super) const PERSON_BYTES: usize = 16;
 const NO_GROUP: u16 = u16::MAX;
 const CLASS: u8 = 1;
 const VALUE: u8 = 2;
@@ -122,6 +125,8 @@ pub(crate) struct Cache {
     key: [u8; 32],
     slices: usize,
     dimension: usize,
+    /// [`PERSON_BYTES`] in a population, and otherwise 0.
+    person_bytes: usize,
 }
 
 impl Cache {
@@ -145,7 +150,16 @@ impl Cache {
             key,
             slices: statistics.slices.len(),
             dimension: base.head.projection.dimension(),
+            person_bytes: dataset.persons.map_or(0, |_| PERSON_BYTES),
         }
+    }
+
+    /// The cache of the records that one campaign has drawn, from the persons of one admission.
+    pub(crate) fn of_sample(self, sample: Sample, admission: Option<u32>) -> Self {
+        let drawn = json!([hex::encode(self.key), sample.scope, sample.size, admission]);
+        let key = blake3::derive_key(FORMAT, drawn.to_string().as_bytes());
+        let name = self.name.replace(&hex::encode(self.key), &hex::encode(key));
+        Self { name, key, ..self }
     }
 
     pub(crate) fn path(&self) -> PathBuf {
@@ -191,7 +205,7 @@ impl Cache {
         let (mut file, mut hasher) = (BufReader::new(file), blake3::Hasher::new_keyed(&self.key));
         file.read_exact(&mut stamp).ok()?;
         hasher.update(&stamp);
-        let mut row = vec![0; row_bytes(self.slices, self.dimension)];
+        let mut row = vec![0; row_bytes(self.slices, self.dimension) + self.person_bytes];
         for _ in 0..bytes / row.len() as u64 {
             file.read_exact(&mut row).ok()?;
             hasher.update(&row);
@@ -263,10 +277,15 @@ impl Cache {
             }
             row.resize(row_bytes(slice + 1, self.dimension), 0);
         }
+        let person = record
+            .person
+            .map_or([0; PERSON_BYTES], |person| *person.as_bytes());
+        row.extend(person.iter().take(self.person_bytes));
         row
     }
 
     fn decode(&self, row: &[u8]) -> Option<Record> {
+        let (row, person) = row.split_at_checked(row.len().checked_sub(self.person_bytes)?)?;
         let (&[held_out, truncated, kind], row) = row.split_first_chunk::<3>()?;
         let (label, row) = row.split_first_chunk::<8>()?;
         let (group, row) = row.split_first_chunk::<2>()?;
@@ -285,6 +304,7 @@ impl Cache {
             group: Some(u16::from_le_bytes(*group)).filter(|group| *group != NO_GROUP),
             held_out: held_out == 1,
             truncated: truncated == 1,
+            person: PersonId::from_slice(person).ok(),
         })
     }
 }

@@ -5,6 +5,7 @@ use fieldmark_node_core::io::CommandError;
 use fieldmark_node_data::Source;
 use fieldmark_pipeline::Fit;
 use fieldmark_prediction::{DatasetSchema, Decoder, Prediction, Signature};
+use fieldmark_protocol::PersonId;
 
 /// Checks a model whose only output is a vector against the columns of a dataset.
 pub(crate) fn fit(signature: &Signature, dataset: (&str, &DatasetSchema)) -> Result<Fit, CommandError> {
@@ -59,6 +60,7 @@ pub(crate) struct Record {
     pub(crate) held_out: bool,
     /// Whether a text was truncated to the campaign's limit.
     pub(crate) truncated: bool,
+    pub(crate) person: Option<PersonId>,
 }
 
 impl Record {

@@ -93,6 +93,17 @@ pub(crate) fn stored_head(store: &dyn Read) -> Result<Option<Head>, StoreError> 
     Ok(value.and_then(|value| String::from_utf8(value).ok()?.parse().ok()))
 }
 
+/// The time of the newest entry; 0 if there is none or it is unreadable.
+pub fn last_at_ms(store: &dyn Read) -> Result<u64, StoreError> {
+    let Some(head) = stored_head(store)? else {
+        return Ok(0);
+    };
+    let line = store.get(Column::Meta, &entry_key(head.seq))?;
+    Ok(line
+        .and_then(|line| decode(&line))
+        .map_or(0, |(entry, _)| entry.at_ms))
+}
+
 /// The keys and values of `Column::Meta` with a prefix, from a key on, in constant memory.
 pub fn paged<'a>(
     store: &'a dyn Read,

@@ -12,6 +12,7 @@ use fieldmark_protocol::machine::{Batch, Column, Damage, Read, StoreError};
 use crate::kernel::context::Checked;
 use crate::kernel::output::CommandError;
 use crate::privacy::datasets::DatasetSketch;
+use crate::privacy::populations;
 
 /// Share of the smaller of two sources from which on they count as one: shared records would lose the sum
 /// of both budgets. Below it, two sources may have a record in common by chance, such as an empty one.
@@ -36,6 +37,8 @@ struct Common {
     source: String,
     /// Share of rows that are the same.
     rows: f64,
+    /// How many of the compared rows that is.
+    shared: usize,
     /// Whether the source has all rows of the dataset.
     is_whole: bool,
     cells: Likeness,
@@ -88,8 +91,12 @@ pub(super) fn owner(
         return owner(&whole.source, others.map(|other| twice(whole, other)).collect());
     }
     match sharing.as_slice() {
-        [] if is_known => owner(asked, Vec::new()),
-        [] => owner(asked, only_ids(asked, &all).into_iter().collect()),
+        [] => {
+            let mut warnings = few_shared(store, asked, sketch)?;
+            warnings.retain(|_| left.is_none());
+            warnings.extend(only_ids(asked, &all).filter(|_| !is_known));
+            owner(asked, warnings)
+        }
         [one] if !is_known => {
             let warning = (!one.has_rows()).then(|| by_values(&one.source));
             owner(&one.source, warning.into_iter().collect())
@@ -107,6 +114,36 @@ pub fn overlapping_source(store: &dyn Read, sketch: &DatasetSketch) -> Result<Op
         .into_iter()
         .find(Common::is_same)
         .map(|common| common.source))
+}
+
+/// All sources that share records with the sketched data, by the same criterion.
+pub(in crate::privacy) fn overlapping_sources(
+    store: &dyn Read,
+    sketch: &DatasetSketch,
+) -> Result<Vec<String>, StoreError> {
+    let all = compared(store, sketch, None)?.into_iter();
+    Ok(all.filter(Common::is_same).map(|common| common.source).collect())
+}
+
+/// Warnings about the other sources that have some rows of the data, but too few to share its budget.
+pub(super) fn few_shared(
+    store: &dyn Read,
+    own: &str,
+    sketch: &DatasetSketch,
+) -> Result<Vec<String>, StoreError> {
+    let mut warnings = Vec::new();
+    for other in compared(store, sketch, None)? {
+        let is_own =
+            other.source == own || populations::joined(store, &other.source)?.as_deref() == Some(own);
+        if other.shared > 0 && !other.is_same() && !is_own && warnings.len() < NAMED_MAX {
+            warnings.push(format!(
+                "at least {} of its rows are also in source '{}', so their privacy loss is the sum of both budgets; if they are \
+                 about the same persons, add both datasets to one population with a person column",
+                other.shared, other.source
+            ));
+        }
+    }
+    Ok(warnings)
 }
 
 /// A source that shares any row with the sketched data, as far as the sketches show.
@@ -154,7 +191,7 @@ fn by_values(source: &str) -> String {
 fn only_ids(asked: &str, all: &[Common]) -> Option<String> {
     let named: Vec<&str> = all
         .iter()
-        .filter(|other| other.source != asked && other.cells.ids > 0.0)
+        .filter(|other| other.source != asked && other.cells.ids > 0.0 && other.shared == 0)
         .map(|other| other.source.as_str())
         .collect();
     let first = named.first()?;
@@ -184,6 +221,7 @@ fn compared(store: &dyn Read, sketch: &DatasetSketch, left: Option<&str>) -> Res
             set(found.entry(source.clone()).or_insert(Common {
                 source,
                 rows: 0.0,
+                shared: 0,
                 is_whole: false,
                 cells: Likeness::default(),
             }));
@@ -192,7 +230,8 @@ fn compared(store: &dyn Read, sketch: &DatasetSketch, left: Option<&str>) -> Res
     for (key, value) in store.scan_all(Column::Datasets, &[ROWS])? {
         let known = read(&key, RecordSketch::decode(&value))?;
         each(&key, &|common| {
-            common.rows = known.overlap(&sketch.records).share();
+            let overlap = known.overlap(&sketch.records);
+            (common.rows, common.shared) = (overlap.share(), overlap.shared);
             common.is_whole = known.holds(&sketch.records).share() >= WHOLE_MIN;
         });
     }

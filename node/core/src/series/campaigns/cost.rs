@@ -48,6 +48,21 @@ impl Cost {
         Ok(Self { rounds, comparison })
     }
 
+    /// What a campaign costs a contributor, which is more if it reports a sample of its data.
+    ///
+    /// # Errors
+    /// As [`Self::of`].
+    pub fn for_contributor(campaign: &Campaign, is_sampled: bool) -> Result<Self, ParamsError> {
+        let (mut cost, first) = (Self::of(campaign)?, TaskPosition::default());
+        if is_sampled {
+            for (number, round) in (0..).zip(&mut cost.rounds) {
+                *round = params::sampled_cost(&campaign.task(&TaskPosition { number, ..first }))?;
+            }
+            cost.comparison = params::sampled_cost(&campaign.compared(&first, RecordId::new([0xff; 32])))?;
+        }
+        Ok(cost)
+    }
+
     /// Of all steps together.
     #[must_use]
     pub fn total(&self) -> Rho {

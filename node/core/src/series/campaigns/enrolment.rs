@@ -21,6 +21,7 @@ use crate::kernel::context::{Checked, CommandResult, Context, not_found, or_refu
 use crate::kernel::output::{CommandError, Event, Reply};
 use crate::kernel::own_log;
 use crate::privacy::budgets;
+use crate::privacy::datasets::Dataset;
 use crate::series::consent::{CONSENTS, Choice, Consent, Scope};
 use crate::series::contributor::{Contribution, Schedule, State, charge_id, contributions, suited};
 
@@ -128,7 +129,7 @@ pub(super) fn join(ctx: &mut Context<'_>, wish: &Enrolment, is_dry_run: bool) ->
     }
     let (consent, first) = consent_to(&ctx.view, &view, wish)?;
     let data = or_refuse!(suited(ctx, &consent, &first)?);
-    or_refuse!(payable(ctx, &view, wish, &data.source)?);
+    or_refuse!(payable(ctx, &view, wish, &data)?);
     if let Some(error) = own_log::silence(ctx)? {
         return Ok(Err(error));
     }
@@ -170,18 +171,18 @@ pub(crate) fn announce(ctx: &mut Context<'_>, campaign: RecordId, leaves: bool) 
 }
 
 /// What a campaign costs, unless its noise breaks its promise or it does not fit its base release.
-fn terms(store: &dyn Read, view: &CampaignView) -> Checked<Cost> {
+fn terms(store: &dyn Read, view: &CampaignView, is_sampled: bool) -> Checked<Cost> {
     let base = view.campaign.base().map(|base| catalogue::release(store, &base));
     let base = base.transpose()?.flatten();
     let cost = match base.and_then(|base| cost::mismatch(&view.campaign, &base)) {
         Some(why) => Err(why),
-        None => Cost::of(&view.campaign).map_err(|error| error.to_string()),
+        None => Cost::for_contributor(&view.campaign, is_sampled).map_err(|error| error.to_string()),
     };
     Ok(cost.map_err(|why| CommandError::new("refused", format!("invalid campaign parameters: {why}"))))
 }
 
 /// What a limit must leave for the comparison after this step, or why nobody may report to it. Zero outside campaigns.
-pub(crate) fn reserve(store: &dyn Read, step: &TaskView) -> Checked<Rho> {
+pub(crate) fn reserve(store: &dyn Read, step: &TaskView, is_sampled: bool) -> Checked<Rho> {
     let Some(training) = &step.task.training else {
         return Ok(Ok(Rho::ZERO));
     };
@@ -189,7 +190,7 @@ pub(crate) fn reserve(store: &dyn Read, step: &TaskView) -> Checked<Rho> {
     let why = match view.filter(|view| course::follows(view, step)) {
         Some(_) if is_over(store, &step.task)? => "the campaign is finished",
         Some(view) => {
-            let cost = or_refuse!(terms(store, &view)?);
+            let cost = or_refuse!(terms(store, &view, is_sampled)?);
             return Ok(Ok(step.task.round().map_or(Rho::ZERO, |_| cost.comparison)));
         }
         None => "the task claims to belong to a campaign, but does not match it",
@@ -210,13 +211,24 @@ pub(crate) fn is_over(store: &dyn Read, step: &Task) -> Result<bool, StoreError>
 }
 
 /// Whether the owner's limit and the source's budget are enough for the whole campaign.
-fn payable(ctx: &Context<'_>, view: &CampaignView, wish: &Enrolment, source: &str) -> Checked<()> {
-    let cost = or_refuse!(terms(&ctx.view, view)?);
+fn payable(ctx: &Context<'_>, view: &CampaignView, wish: &Enrolment, data: &Dataset) -> Checked<()> {
+    let is_sampled = data.exceeds(view.campaign.round.statistics.records_max);
+    let (cost, source) = (or_refuse!(terms(&ctx.view, view, is_sampled)?), &data.source);
     let needed = cost::epsilon(&view.campaign, cost.total());
     if needed > wish.epsilon_max {
         let message = format!(
-            "the rounds and the comparison cost epsilon {:.2} per record, but your limit is {}",
+            "the rounds and the comparison cost epsilon {:.2} per {}{}, but your limit is {}",
             (needed * 100.0).ceil() / 100.0,
+            if data.persons.is_some() {
+                "person"
+            } else {
+                "record"
+            },
+            if is_sampled {
+                " for a sample of this dataset, which exceeds records_max"
+            } else {
+                ""
+            },
             wish.epsilon_max
         );
         let epsilon = Some(format!("{:.1}", (needed * 10.0).ceil() / 10.0));

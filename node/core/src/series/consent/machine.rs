@@ -16,7 +16,7 @@ use crate::kernel::audit::Cause;
 use crate::kernel::context::{CommandResult, Context, not_found, or_refuse, refuse};
 use crate::kernel::output::{Event, Reply};
 use crate::series::contributor::{self, Contributor, State};
-use crate::series::{campaigns, feedback};
+use crate::series::{campaigns, feedback, restore};
 use crate::served::entry::{self, Windows};
 use crate::{kernel::own_log, registry::lifecycle};
 
@@ -113,6 +113,7 @@ impl Consents {
         let is_behind = ctx.shared.policy.keeping.has_spool && !self.is_caught_up;
         // A node that is recovering its own log cannot report yet.
         let waits = is_behind && consent.enrolment().is_some() || own_log::silence(ctx)?.is_some();
+        let is_restored = restore::reconciled(&ctx.view)?.is_err();
         let due = consent
             .windows
             .iter()
@@ -120,6 +121,8 @@ impl Consents {
         for (task, at) in due.collect::<Vec<_>>() {
             if at > ctx.now {
                 self.due_at_ms = self.due_at_ms.min(at);
+            } else if is_restored {
+                // Reconciling makes the next tick read the table again.
             } else if waits {
                 self.due_at_ms = self.due_at_ms.min(ctx.now + contributor::RETRY_MS);
             } else if consent.follows() {
@@ -133,11 +136,17 @@ impl Consents {
             consent.save(ctx);
         }
         self.operators.insert(consent.operator);
+        if consent.choice.scope == Scope::Campaign && consent.follows() {
+            let until_ms = if consent.is_over(&ctx.view)? { 0 } else { u64::MAX };
+            contributor::persons::hold_campaign(ctx, consent.series, until_ms)?;
+        }
         if let Some(enrolment) = consent.enrolment()
             && let Some(agreed) = tasks::task(&ctx.view, &consent.terms)?
             && Series::of(&ctx.view, &consent.series)?.is_none_or(|series| series.stopped.is_none())
         {
-            self.sampled.extend(feedback::Series::of(&agreed.task, enrolment));
+            let persons = feedback::person_windows(&ctx.view, &agreed, &enrolment.dataset)?;
+            self.sampled
+                .extend(feedback::Series::of(&agreed.task, enrolment, persons));
         }
         Ok(())
     }
@@ -256,6 +265,7 @@ fn decide(
     consent: &mut Consent,
     task: RecordId,
 ) -> Result<(), StoreError> {
+    restore::assume_late(ctx, consent, task)?;
     if let Some(window) = consent.tracked_mut(&task) {
         window.due_at_ms = None;
     }

@@ -1,7 +1,8 @@
 //! Whether a report may leave ([`may_report`]), and whether a dataset and the clock allow making one.
 
+use fieldmark_api::budgets::format_epsilon;
 use fieldmark_api::challenges::Mode;
-use fieldmark_fl::privacy::Rho;
+use fieldmark_fl::privacy::{Delta, Rho, epsilon_of};
 use fieldmark_ledger::batch::{self as ledger_batch, Phase};
 use fieldmark_ledger::catalogue;
 use fieldmark_ledger::tasks::{ChallengeView, TaskView};
@@ -10,15 +11,17 @@ use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::{ColumnKind, Eligibility, Extra, SKEW_MS, ScoreKind, Task};
 use fieldmark_results::Remedy;
 
-use super::{State, available_ms, charge, contributions, free_at, kept};
+use super::{Payer, State, available_ms, charge, contributions, free_at, kept};
 use crate::aggregation::committee::CertifiedCommittee;
 use crate::aggregation::signing;
 use crate::kernel::context::{Checked, Context, or_refuse, refuse_with};
 use crate::kernel::output::CommandError;
 use crate::kernel::own_log;
 use crate::privacy::datasets::Dataset;
+use crate::privacy::populations;
 use crate::registry::lifecycle::phase_name;
 use crate::series::consent::{Choice, Consent, Scope};
+use crate::series::restore;
 use crate::{aggregation::member, privacy::datasets, series::campaigns, series::feedback};
 
 type Verdict<T> = Result<T, CommandError>;
@@ -29,14 +32,14 @@ fn no<T>(message: impl Into<String>) -> Verdict<T> {
 
 /// Decides whether a report may leave, by consent, trust, mode, keys, policy and budget, and returns its recipients.
 ///
-/// It runs for the preview, the join, each window, the charge and every upload, and reads no dataset. `source` is the data source
-/// that pays. It is `None` for a standing consent that is being given, whose windows are still to come.
+/// It runs for the preview, the join, each window, the charge and every upload, and reads no dataset. `payer` is
+/// `None` for a standing consent that is being given, whose windows are still to come.
 pub(in crate::series) fn may_report(
     ctx: &Context<'_>,
     consent: &Consent,
     view: &TaskView,
     mode: Mode,
-    source: Option<&str>,
+    payer: Option<&Payer>,
 ) -> Checked<CertifiedCommittee> {
     let (store, task) = (&ctx.view, &view.task);
     or_refuse!(consent.objection(store, view)?.map_or(Ok(()), no));
@@ -54,22 +57,68 @@ pub(in crate::series) fn may_report(
     if mode == Mode::Isolated {
         or_refuse!(checkable(ctx, task)?);
     }
+    or_refuse!(payer.map_or(Ok(()), |payer| has_unit(ctx, task, payer.is_per_person)));
     // The remaining checks decide whether to charge, and a charged report has passed them.
-    if source.map_or(Ok(false), |source| charge::is_paid(store, view, source))? {
+    if payer.map_or(Ok(false), |payer| charge::is_paid(store, view, &payer.source))? {
         return Ok(Ok(committee));
     }
     or_refuse!(eligible(ctx, task)?);
     or_refuse!(crate::registry::access::earned::challenges::refusal(ctx, view)?.map_or(Ok(()), Err));
-    let Some(source) = source else {
-        return Ok(consent.affords(store, &view.id, Rho::ZERO)?.map(|()| committee));
+    let Some(payer) = payer else {
+        let cost = charge::cost(view, false).unwrap_or(Rho::ZERO);
+        return Ok(consent
+            .affords(store, (&view.id, cost), Rho::ZERO)?
+            .map(|()| committee));
     };
+    or_refuse!(restore::reconciled(store)?);
     or_refuse!(feedback::agreed(store, view)?);
-    let reserve = or_refuse!(campaigns::reserve(store, view)?);
+    let cost = or_refuse!(payable(ctx, view, payer)?);
+    let reserve = or_refuse!(campaigns::reserve(store, view, payer.is_sampled)?);
     // A challenge window counts from its join, and the owner may join one beyond the limit.
     if task.training.is_some() || !consent.is_joined(&view.id) {
-        or_refuse!(consent.affords(store, &view.id, reserve)?);
+        or_refuse!(consent.affords(store, (&view.id, cost), reserve)?);
     }
-    Ok(charge::reserved(store, view, source, consent.enrolment().is_some())?.map(|_| committee))
+    Ok(charge::reserved(store, view, payer, consent.enrolment().is_some())?.map(|_| committee))
+}
+
+/// Whether the task and the policy allow a report with or without persons.
+fn has_unit(ctx: &Context<'_>, task: &Task, is_per_person: bool) -> Verdict<()> {
+    if is_per_person {
+        return Ok(());
+    }
+    if task.statistics.extra.per_person {
+        return no_with(
+            "the task requires one contribution per person, but the data has no persons",
+            Remedy::AddPersons,
+        );
+    }
+    ctx.shared.policy.company.allows_records()
+}
+
+/// What a report costs, unless its source does not take its unit or the policy forbids the cost of sampling.
+fn payable(ctx: &Context<'_>, view: &TaskView, payer: &Payer) -> Checked<Rho> {
+    if !payer.is_per_person {
+        or_refuse!(populations::takes_records(&ctx.view, &payer.source)?);
+    }
+    let (cost, most) = (
+        or_refuse!(charge::cost(view, payer.is_sampled)),
+        ctx.shared.policy.epsilon_max,
+    );
+    let delta = Delta::new(view.task.privacy.delta())
+        .ok()
+        .filter(|_| payer.is_sampled);
+    Ok(
+        match delta
+            .map(|delta| epsilon_of(cost, delta))
+            .filter(|epsilon| *epsilon > most)
+        {
+            Some(epsilon) => no(format!(
+                "the dataset exceeds records_max, and a sample of it costs epsilon {}, but your policy allows at most {most}",
+                format_epsilon(epsilon)
+            )),
+            None => Ok(cost),
+        },
+    )
 }
 
 fn registered(ctx: &Context<'_>, dataset: &str) -> Checked<Dataset> {
@@ -85,6 +134,9 @@ fn fits(task: &Task, data: &Dataset, mode: Mode) -> Verdict<()> {
 pub(in crate::series) fn suited(ctx: &Context<'_>, consent: &Consent, view: &TaskView) -> Checked<Dataset> {
     let data = or_refuse!(registered(ctx, &consent.choice.dataset)?);
     or_refuse!(may_report(ctx, consent, view, consent.choice.mode, None)?);
+    or_refuse!(has_unit(ctx, &view.task, data.persons.is_some()));
+    let cost = or_refuse!(payable(ctx, view, &Payer::of(&ctx.view, view, &data)?)?);
+    or_refuse!(consent.affords(&ctx.view, (&view.id, cost), Rho::ZERO)?);
     Ok(fits(&view.task, &data, consent.choice.mode).map(|()| data))
 }
 
@@ -92,7 +144,13 @@ pub(in crate::series) fn suited(ctx: &Context<'_>, consent: &Consent, view: &Tas
 pub(in crate::series) fn permitted(ctx: &Context<'_>, consent: &Consent, view: &TaskView) -> Checked<()> {
     let Choice { dataset, mode, .. } = &consent.choice;
     let data = or_refuse!(registered(ctx, dataset)?);
-    or_refuse!(may_report(ctx, consent, view, *mode, Some(&data.source))?);
+    or_refuse!(may_report(
+        ctx,
+        consent,
+        view,
+        *mode,
+        Some(&Payer::of(&ctx.view, view, &data)?)
+    )?);
     Ok(fits(&view.task, &data, *mode))
 }
 
@@ -117,7 +175,13 @@ pub(super) fn admissible(
         ));
     }
     // A larger budget does not help if the dataset or the time is wrong, so it is named last.
-    let paid = match may_report(ctx, consent, view, mode, Some(&data.source))? {
+    let paid = match may_report(
+        ctx,
+        consent,
+        view,
+        mode,
+        Some(&Payer::of(&ctx.view, view, &data)?),
+    )? {
         Err(error) if error.code != "budget" => return Ok(Err(error)),
         verdict => verdict,
     };
@@ -376,18 +440,11 @@ pub fn has_column(data: &Dataset, name: &str, kind: ColumnKind) -> bool {
     is_unrecorded || data.kind == "texts" && kind == ColumnKind::Text || names.any(|own| plain(own) == wanted)
 }
 
-/// Whether the data has what the task measures, and no more records than it counts.
+/// Whether the data has what the task measures.
 ///
 /// # Errors
 /// `refused` with what does not fit.
 pub fn fitting(task: &Task, data: &Dataset, mode: Mode) -> Result<(), CommandError> {
-    let most = task.statistics.records_max;
-    if task.counted(u32::try_from(data.records).unwrap_or(u32::MAX)) > most {
-        return no(format!(
-            "the dataset has {} source records, but a report for this task covers at most {most}",
-            data.records
-        ));
-    }
     let (slices, extra) = (&task.statistics.slices, &task.statistics.extra);
     // Prompts read their own columns, and scores from a file need no labels.
     if mode == Mode::Trusted && extra.needs_only_scores() && task.training.is_none() {

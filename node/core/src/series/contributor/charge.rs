@@ -1,56 +1,117 @@
 //! What a task is charged to the budget of a data source.
 //!
 //! A served request enters one feedback window, so the windows of a series compose in parallel: together they cost a request as
-//! much as the most expensive one. A window is charged only for what the charges of earlier windows do not cover.
+//! much as the most expensive one. A window is charged only for what the charges of earlier windows do not cover. In a population
+//! every window is charged in full, to the persons who were admitted to it ([`super::persons`]).
 
-use fieldmark_fl::budget::ChargeState;
+use fieldmark_fl::budget::{ChargeId, ChargeState, Filter};
 use fieldmark_fl::privacy::Rho;
-use fieldmark_ledger::tasks::TaskView;
-use fieldmark_protocol::machine::{Batch, Read, StoreError};
+use fieldmark_ledger::tasks::{self, TaskView};
+use fieldmark_protocol::machine::{Read, StoreError};
 
-use super::{charge_id, contributions};
+use super::{Contribution, Sample, charge_id, contributions};
 use crate::kernel::context::{Checked, or_refuse};
 use crate::kernel::output::CommandError;
+use crate::privacy::datasets::Dataset;
 use crate::{aggregation::params, privacy::budgets, series::feedback};
 
+/// Who pays for a report, and at which price.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(in crate::series) struct Payer {
+    pub(in crate::series) source: String,
+    /// Whether the report has one contribution for each person.
+    pub(crate) is_per_person: bool,
+    pub(in crate::series) is_sampled: bool,
+}
+
+impl Payer {
+    pub(in crate::series) fn of(
+        store: &dyn Read,
+        view: &TaskView,
+        data: &Dataset,
+    ) -> Result<Self, StoreError> {
+        Ok(Self {
+            source: data.source.clone(),
+            is_per_person: data.persons.is_some(),
+            is_sampled: data.exceeds(Sample::of(store, view.id, &view.task)?.size),
+        })
+    }
+}
+
+impl Contribution {
+    pub(super) fn payer(&self) -> Payer {
+        Payer {
+            source: self.source.clone(),
+            is_per_person: self.is_per_person,
+            is_sampled: self.is_sampled,
+        }
+    }
+}
+
 /// Whether the source holds a charge for the task.
-pub(super) fn is_paid(store: &dyn Read, view: &TaskView, source: &str) -> Result<bool, StoreError> {
+pub(in crate::series) fn is_paid(
+    store: &dyn Read,
+    view: &TaskView,
+    source: &str,
+) -> Result<bool, StoreError> {
     let filter = budgets::closed(budgets::filter(store, source))?.ok().flatten();
     let charge = filter.and_then(|filter| filter.charge(&charge_id(view.batch())));
     Ok(charge.is_some_and(|charge| charge.state != ChargeState::Refunded))
 }
 
 /// What a report to a task costs.
-pub(crate) fn cost(view: &TaskView) -> Result<Rho, CommandError> {
-    let invalid = |error| CommandError::new("refused", format!("invalid task parameters: {error}"));
-    params::check(&view.task).map_err(invalid)
+///
+/// # Errors
+/// `refused` if its noise does not give its ε.
+pub fn cost(view: &TaskView, is_sampled: bool) -> Result<Rho, CommandError> {
+    let cost = if is_sampled {
+        params::sampled_cost
+    } else {
+        params::check
+    };
+    cost(&view.task)
+        .map_err(|error| CommandError::new("refused", format!("invalid task parameters: {error}")))
 }
 
-/// The write that reserves the task's charge, or why the source cannot pay. The caller stores it with what it pays for.
-/// `is_served` is whether the records are served requests.
-pub(super) fn reserved(store: &dyn Read, view: &TaskView, source: &str, is_served: bool) -> Checked<Batch> {
-    let (mut due, mut covering) = (or_refuse!(cost(view)), Vec::new());
-    if is_served && let Ok(Some(filter)) = budgets::closed(budgets::filter(store, source))? {
+/// What is still to be paid for a task, and the charges of earlier windows that pay the rest. `is_served` is whether the records
+/// are served requests.
+pub(in crate::series) fn due(
+    store: &dyn Read,
+    view: &TaskView,
+    payer: &Payer,
+    is_served: bool,
+) -> Checked<(Rho, Vec<ChargeId>)> {
+    let (mut due, mut covering) = (or_refuse!(cost(view, payer.is_sampled)), Vec::new());
+    if is_served
+        && !payer.is_per_person
+        && let Ok(Some(filter)) = budgets::closed(budgets::filter(store, &payer.source))?
+    {
         for other in contributions(store)?.iter().filter(|other| other.task != view.id) {
             let id = charge_id(other.batch());
             if let Some(charge) = filter.charge(&id)
                 && charge.state != ChargeState::Refunded
                 && charge.rho.min(due) > Rho::ZERO
-                && feedback::members(store, other.batch())?.is_some()
+                // A backup has no members.
+                && (feedback::members(store, other.batch())?.is_some()
+                    || tasks::task(store, &other.task)?.is_some_and(|other| other.task.recurrence.is_some()))
             {
                 due = due.saturating_sub(charge.rho);
                 covering.push(id);
             }
         }
     }
+    Ok(Ok((due, covering)))
+}
+
+/// The source's filter with the task's charge reserved, or why it cannot pay. The caller stores it with what it pays for.
+pub(super) fn reserved(store: &dyn Read, view: &TaskView, payer: &Payer, is_served: bool) -> Checked<Filter> {
+    let (due, covering) = or_refuse!(due(store, view, payer, is_served)?);
     let (id, relation) = (charge_id(view.batch()), params::relation(&view.task));
-    let mut filter = or_refuse!(budgets::charged(store, source, id, relation, due)?);
+    let mut filter = or_refuse!(budgets::charged(store, &payer.source, id, relation, due)?);
     // This window relies on them, so no abort of their own windows may refund them any more.
     for id in &covering {
         let committed = filter.commit(id);
         or_refuse!(committed.map_err(|error| CommandError::new("budget", error.to_string())));
     }
-    let mut writes = Batch::new();
-    budgets::put_filter(&mut writes, source, &filter);
-    Ok(Ok(writes))
+    Ok(Ok(filter))
 }

@@ -11,9 +11,10 @@ use fieldmark_protocol::task::{SKEW_MS, Task};
 use fieldmark_results::Remedy;
 
 use super::upload::recheck;
-use super::{Contribution, Contributor, Schedule, State, because, free_at, refund};
+use super::{Contribution, Contributor, Payer, Schedule, State, because, free_at, refund};
 use crate::kernel::context::{Checked, Context, Work, invalid, or_refuse};
 use crate::kernel::output::CommandError;
+use crate::privacy::budgets;
 use crate::privacy::datasets::{self, Pinned};
 use crate::registry::blobs::{self, Blobs};
 use crate::series::campaigns::{self, Lesson};
@@ -108,16 +109,17 @@ impl Contributor {
         let may_be_trusted = result.as_ref().is_ok_and(|ms| *ms > 0) && view.task.training.is_none();
         let planned = result.and_then(|work_ms| Schedule::new(ctx.now, work_ms, &view.task));
         let reserved = match planned {
-            Ok(schedule) => charge(ctx, &view, &contribution)?.map(|writes| (schedule, writes)),
+            Ok(schedule) => charge(ctx, &view, &contribution)?.map(|charge| (schedule, charge)),
             Err(detail) if may_be_trusted => {
                 Err(CommandError::new("refused", detail).with(Remedy::TrustedMode))
             }
             Err(detail) => Err(CommandError::new("refused", detail)),
         };
         match reserved {
-            Ok((schedule, writes)) => {
+            Ok((schedule, (writes, admission))) => {
                 let reserved = Contribution {
                     state: State::Reserved,
+                    admission,
                     schedule,
                     ..contribution
                 };
@@ -146,8 +148,14 @@ impl Contributor {
         let fitting = Measurement::new(&schema, values.clone());
         or_refuse!(fitting.map_err(|error| invalid(format!("the sums do not fit the task: {error}"))));
         let schedule = or_refuse!(Schedule::new(ctx.now, 0, &view.task).map_err(invalid));
-        let writes = or_refuse!(charge(ctx, view, &contribution)?);
+        let (writes, admission) = or_refuse!(charge(ctx, view, &contribution)?);
+        if admission != scored.admission {
+            let message = "the records were not scored for the persons who are admitted to this window; nothing was charged, so \
+                join again";
+            return Ok(Err(CommandError::new("conflict", message)));
+        }
         let charged = Contribution {
+            admission,
             state: State::Charged { values },
             schedule,
             isolation: scored.isolation,
@@ -247,11 +255,30 @@ impl Contributor {
     }
 }
 
-/// The write that charges a contribution to its source's budget, or why it cannot be charged.
-fn charge(ctx: &Context<'_>, view: &TaskView, contribution: &Contribution) -> Checked<Batch> {
-    or_refuse!(datasets::pinned(&ctx.view, &contribution.pinned())?);
+/// The write that charges a contribution to its source's budget, and in a population the admission that pays.
+fn charge(ctx: &Context<'_>, view: &TaskView, contribution: &Contribution) -> Checked<(Batch, Option<u32>)> {
+    let data = or_refuse!(datasets::pinned(&ctx.view, &contribution.pinned())?);
+    let (payer, mut writes) = (contribution.payer(), Batch::new());
+    if payer != Payer::of(&ctx.view, view, &data)? {
+        let message = format!(
+            "dataset '{}' has changed since this node joined the task with it",
+            data.name
+        );
+        return Ok(Err(CommandError::new("conflict", message)));
+    }
     let is_served = feedback::members(&ctx.view, view.batch())?.is_some();
-    super::charge::reserved(&ctx.view, view, &contribution.source, is_served)
+    let filter = or_refuse!(super::charge::reserved(&ctx.view, view, &payer, is_served)?);
+    budgets::put_filter(&mut writes, &payer.source, &filter);
+    let admission = match payer.is_per_person {
+        true => Some(or_refuse!(super::persons::pay(
+            ctx,
+            &mut writes,
+            (view, &data),
+            filter
+        )?)),
+        false => None,
+    };
+    Ok(Ok((writes, admission)))
 }
 
 /// What a round of training asks for, with the weights that it begins from; nothing inside where the task is none, nothing at

@@ -15,6 +15,7 @@ use super::charge_id;
 use crate::aggregation::params;
 use crate::kernel::context::{CommandResult, Context, not_found};
 use crate::kernel::output::{CommandError, Reply};
+use crate::privacy::persons::{Period, Population};
 use crate::privacy::{budgets, datasets};
 use crate::series::consent::Consent;
 
@@ -29,7 +30,11 @@ pub struct Preview {
     pub organisation: Option<Price>,
 }
 
-fn price_of(source: &str, filter: &Filter, cost: Rho) -> Price {
+pub(in crate::series) fn price_of(
+    source: &str,
+    (filter, period): (&Filter, Option<Period>),
+    cost: Rho,
+) -> Price {
     let before = filter.remaining();
     Price {
         source: source.to_owned(),
@@ -39,6 +44,8 @@ fn price_of(source: &str, filter: &Filter, cost: Rho) -> Price {
         rho_cost: cost.value(),
         rho_before: before.value(),
         rho_after: (cost <= before).then(|| before.saturating_sub(cost).value()),
+        per_person: filter.is_per_person(),
+        period,
     }
 }
 
@@ -47,7 +54,9 @@ pub(crate) fn preview(ctx: &Context<'_>, task: RecordId, dataset: &str, mode: Mo
     let Some(view) = tasks::task(&ctx.view, &task)? else {
         return not_found("task", task.short());
     };
-    let (price, organisation) = match params::check(&view.task) {
+    let size = super::Sample::of(&ctx.view, view.id, &view.task)?.size;
+    let is_sampled = datasets::dataset(&ctx.view, dataset)?.is_some_and(|data| data.exceeds(size));
+    let (price, organisation) = match super::cost(&view, is_sampled) {
         Ok(rho) => prices(&ctx.view, (view.id, &view.task), dataset, rho)?.unzip(),
         Err(_) => (None, None),
     };
@@ -88,7 +97,12 @@ pub fn prices(
     let Ok(cost) = cost else {
         return Ok(None);
     };
-    let price = price_of(&data.source, &filter, cost);
+    let population = Population::read(store, &data.source, 0)?.ok().flatten();
+    let price = price_of(
+        &data.source,
+        (&filter, population.and_then(|one| one.period())),
+        cost,
+    );
     Ok(Some((price, of_organisation(store, &filter, cost)?)))
 }
 
@@ -102,7 +116,7 @@ fn of_organisation(store: &dyn Read, source: &Filter, cost: Rho) -> Result<Optio
     };
     let price = budgets::over_sources(&promise, &sources).and_then(|whole| {
         let cost = whole.cost_under(source.relation(), cost)?;
-        Ok(price_of("", &whole, cost))
+        Ok(price_of("", (&whole, None), cost))
     });
     Ok(price.ok())
 }
@@ -117,14 +131,14 @@ mod tests {
         let (epsilon, delta) = (Epsilon::new(4.0).unwrap(), Delta::new(1e-6).unwrap());
         let mut filter = Filter::new(Relation::AddOrRemoveOneRecord, epsilon, delta).unwrap();
         let half = Rho::from_units(filter.limit().units() / 2);
-        let price = price_of("wards", &filter, half);
+        let price = price_of("wards", (&filter, None), half);
         assert_eq!(price.rho_before, filter.limit().value());
         assert!((price.rho_after.unwrap() - half.value()).abs() < 1e-11);
         filter.reserve([1; 32], half).unwrap();
         filter.reserve([2; 32], Rho::from_units(1_000)).unwrap();
-        assert_eq!(price_of("wards", &filter, half).rho_after, None);
+        assert_eq!(price_of("wards", (&filter, None), half).rho_after, None);
         assert_eq!(
-            price_of("wards", &filter, Rho::ZERO).rho_after,
+            price_of("wards", (&filter, None), Rho::ZERO).rho_after,
             Some(filter.remaining().value())
         );
     }

@@ -372,6 +372,7 @@ fn a_second_task_starts_at_the_planned_end_of_the_first() {
 
 fn scored(node: &Node, version: &str, values: &[u64]) -> Command {
     let scored = ScoredSums {
+        admission: None,
         isolation: None,
         task: tasks::tasks(node.store())
             .map(|tasks| tasks.first().map(|task| task.id))

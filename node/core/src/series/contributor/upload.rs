@@ -221,7 +221,7 @@ impl Contributor {
 /// Whether a contribution that is under way may still report.
 pub(super) fn recheck(ctx: &Context<'_>, view: &TaskView, own: &Contribution) -> Checked<CertifiedCommittee> {
     match consent::of_task(&ctx.view, &view.id)? {
-        Some(consent) => super::may_report(ctx, &consent, view, own.mode, Some(&own.source)),
+        Some(consent) => super::may_report(ctx, &consent, view, own.mode, Some(&own.payer())),
         None => Ok(Err(CommandError::new("refused", "no consent covers it"))),
     }
 }

@@ -1,8 +1,18 @@
 //! When the windows of a series open, and which requests they take. Any of its tasks tells, because only time passes between them.
 
+use fieldmark_fl::privacy::{Delta, Epsilon, Rho, rho_limit};
+use fieldmark_ledger::tasks::{self, TaskView};
+use fieldmark_protocol::PersonId;
+use fieldmark_protocol::id::ContentHash;
+use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::{SKEW_MS, Task};
 
 use super::Enrolment;
+use crate::aggregation::params;
+use crate::privacy::datasets;
+use crate::privacy::persons::Population;
+use crate::series::consent;
+use crate::served::entry::PersonWindows;
 pub(crate) use crate::served::entry::Series;
 pub use crate::served::entry::is_in;
 
@@ -13,7 +23,7 @@ const LABELLING_PERCENT: u64 = 75;
 
 impl Series {
     /// `None` for a task that does not recur.
-    pub(crate) fn of(task: &Task, enrolment: &Enrolment) -> Option<Self> {
+    pub(crate) fn of(task: &Task, enrolment: &Enrolment, persons: Option<PersonWindows>) -> Option<Self> {
         let recurrence = task.recurrence?;
         let passed = recurrence.period_ms.saturating_mul(task.window);
         // One window fills, one is open, and others wait for labels.
@@ -32,8 +42,73 @@ impl Series {
             period_ms: recurrence.period_ms,
             length_ms: task.closes_at_ms.saturating_sub(task.opens_at_ms),
             label_delay_ms: recurrence.label_delay_ms,
+            persons,
         })
     }
+}
+
+/// The terms on which persons enter the windows of a series, given the task that the owner agreed to; `None` unless the requests of
+/// `dataset` are charged to a population.
+pub(crate) fn person_windows(
+    store: &dyn Read,
+    agreed: &TaskView,
+    dataset: &str,
+) -> Result<Option<PersonWindows>, StoreError> {
+    let data = datasets::dataset(store, dataset)?.filter(|data| data.persons.is_some());
+    Ok(data.map(|data| in_population(agreed, data.source)))
+}
+
+/// How many of some persons a population would not admit to the next window of a series.
+///
+/// # Errors
+/// [`StoreError`] when the store fails.
+pub fn left_out(
+    store: &dyn Read,
+    agreed: &TaskView,
+    population: &str,
+    persons: &[PersonId],
+    now: u64,
+) -> Result<usize, StoreError> {
+    let Ok(Some(mut found)) = Population::read(store, population, now)? else {
+        return Ok(0);
+    };
+    let windows = in_population(agreed, population.to_owned());
+    let gate = found
+        .hold(&windows.terms(now.saturating_add(windows.length_ms)))
+        .and_then(|number| found.gate(number));
+    let members = gate.map_or(Ok(Vec::new()), |gate| gate.members(store, persons, true))?;
+    Ok(persons.len() - members.into_iter().filter(|is_member| *is_member).count())
+}
+
+fn in_population(agreed: &TaskView, population: String) -> PersonWindows {
+    let task = &agreed.task;
+    let promise = Epsilon::new(task.privacy.epsilon())
+        .ok()
+        .zip(Delta::new(task.privacy.delta()).ok());
+    // New releases change the noise, but not the ε that it gives.
+    let may_change = task.recurrence.is_some_and(|series| series.follows_releases);
+    let promised = promise
+        .filter(|_| may_change)
+        .map(|(epsilon, delta)| rho_limit(epsilon, delta));
+    PersonWindows {
+        population,
+        series: ContentHash::of(&[agreed.author.as_bytes().as_slice(), task.name.as_bytes()].concat()),
+        hold: params::check(task).ok().max(promised).unwrap_or(Rho::ZERO),
+        windows_max: task.windows_per_person(),
+        records_max: task.statistics.records_max,
+        length_ms: task.closes_at_ms.saturating_sub(task.opens_at_ms),
+    }
+}
+
+/// The same for a window, under the terms of the consent that covers it.
+pub(crate) fn person_window(
+    store: &dyn Read,
+    window: &TaskView,
+    dataset: &str,
+) -> Result<Option<PersonWindows>, StoreError> {
+    let agreed = consent::of_task(store, &window.id)?.map(|consent| consent.terms_of(window.task.window));
+    let agreed = agreed.map(|id| tasks::task(store, &id)).transpose()?.flatten();
+    person_windows(store, agreed.as_ref().unwrap_or(window), dataset)
 }
 
 /// The time up to which a window covers requests.

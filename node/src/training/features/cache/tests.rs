@@ -34,6 +34,7 @@ fn dataset(home: &Path, version: &str) -> Dataset {
 
 fn records() -> Vec<Record> {
     let record = |views, label, group, held_out: bool| Record {
+        person: None,
         views,
         label,
         group,

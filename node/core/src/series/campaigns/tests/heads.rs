@@ -307,6 +307,7 @@ fn trusted_mode_needs_a_head_the_policy_and_an_enrolment() {
     let mut company = Company::new(|_| {});
     let (task, _) = company.open(&company.round(0));
     let scored = ScoredSums {
+        admission: None,
         isolation: None,
         task,
         version: "1".into(),

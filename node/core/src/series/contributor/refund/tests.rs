@@ -232,6 +232,9 @@ fn reported(ledger: &MemoryStore, batch: BatchId, options: &NodeOptions) -> Memo
     let half = Rho::from_units(filter.limit().units() / 2);
     filter.reserve(charge_id(batch), half).unwrap();
     let contribution = Contribution {
+        admission: None,
+        is_per_person: false,
+        is_sampled: false,
         mode: Default::default(),
         isolation: None,
         counts: None,

@@ -1,0 +1,225 @@
+//! Creating a population, and the sources that join one.
+//!
+//! A source without persons joins when any of its data is added with them. It is closed at once, so that nothing more is charged
+//! to it, and is marked as carried once the shell has charged its persons. A kill in between repeats that, which changes nothing.
+//!
+//! Layout in `Column::Meta`: `persons/s/` ‖ source → [`Joined`].
+
+use std::collections::BTreeSet;
+
+use fieldmark_fl::budget::Filter;
+use fieldmark_fl::privacy::Relation;
+use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
+use fieldmark_protocol::text;
+use fieldmark_results::Remedy;
+use serde::{Deserialize, Serialize};
+
+use super::budgets::{self, SourceBudget};
+use super::datasets::{self, Dataset, DatasetSketch};
+use super::persons::{Period, Population};
+use crate::kernel::audit::{Action, Entry};
+use crate::kernel::context::{Checked, Context, invalid, or_refuse, refuse, refuse_with};
+use crate::kernel::output::CommandError;
+use crate::kernel::table::Table;
+
+/// The population of a node's first dataset with persons, unless one is named.
+const DEFAULT_NAME: &str = "persons";
+
+const JOINED: Table<Joined> = Table::new(Column::Meta, b"persons/s/");
+
+/// A source that has joined a population.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct Joined {
+    source: String,
+    population: String,
+    /// Whether its persons have been charged for its spending.
+    is_carried: bool,
+}
+
+/// The population that a source has joined. An unreadable row closes the source all the same.
+///
+/// # Errors
+/// [`StoreError`] when the store fails.
+pub fn joined(store: &dyn Read, source: &str) -> Result<Option<String>, StoreError> {
+    match JOINED.get(store, source.as_bytes()) {
+        Err(StoreError::Damaged(_)) => Ok(Some(String::new())),
+        found => Ok(found?.map(|joined| joined.population)),
+    }
+}
+
+/// Whether a source is a population. One whose budget cannot be read is not, and pays for nothing.
+///
+/// # Errors
+/// [`StoreError`] when the store fails.
+pub fn is_population(store: &dyn Read, source: &str) -> Result<bool, StoreError> {
+    let filter = budgets::closed(budgets::filter(store, source))?;
+    Ok(filter.ok().flatten().is_some_and(|filter| filter.is_per_person()))
+}
+
+/// Refuses data without persons in a source that is a population, or has joined one. Its budget does not cover single records.
+pub(crate) fn takes_records(store: &dyn Read, source: &str) -> Checked<()> {
+    let own = is_population(store, source)?.then(|| source.to_owned());
+    let Some(population) = joined(store, source)?.or(own) else {
+        return Ok(Ok(()));
+    };
+    let message =
+        format!("this data belongs to population '{population}', whose budget is kept for each person");
+    refuse_with("conflict", message, Remedy::AddPersons)
+}
+
+/// The population of a dataset with persons: the stated one, that of its last version, or the only one.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged. The inner error is for a node with several.
+pub fn choose(store: &dyn Read, dataset: &str, stated: Option<String>) -> Checked<String> {
+    let before = datasets::dataset(store, dataset)?.filter(|before| before.persons.is_some());
+    if let Some(name) = stated.or(before.map(|before| before.source)) {
+        return Ok(Ok(name));
+    }
+    let mut all = budgets::readable_filters(store)?;
+    all.retain(|(_, filter)| filter.is_per_person());
+    let mut names = Vec::from_iter(all.into_iter().map(|(name, _)| name));
+    if names.len() > 1 {
+        return refuse(
+            "invalid",
+            format!("name the population; this node has {}", names.join(", ")),
+        );
+    }
+    Ok(Ok(names.pop().unwrap_or_else(|| DEFAULT_NAME.to_owned())))
+}
+
+/// A dataset with persons that is about to be added. Its source names the population.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Entering<'a> {
+    pub(crate) dataset: &'a Dataset,
+    pub(crate) sketch: &'a DatasetSketch,
+    pub(crate) budget: &'a SourceBudget,
+    pub(crate) period: Option<Period>,
+}
+
+impl Entering<'_> {
+    /// The sources without persons that hold its data.
+    fn sources(&self, store: &dyn Read) -> Checked<BTreeSet<String>> {
+        let Dataset {
+            name,
+            source: population,
+            version,
+            ..
+        } = self.dataset;
+        let mut related = datasets::datasets(store)?;
+        related.retain(|known| known.name == *name || known.version == *version);
+        let mut sources = or_refuse!(budgets::closed(datasets::overlapping_sources(
+            store,
+            self.sketch
+        ))?);
+        sources.extend(related.into_iter().map(|known| known.source));
+        let mut open = BTreeSet::new();
+        for source in sources {
+            let own = is_population(store, &source)?.then(|| source.clone());
+            match joined(store, &source)?.or(own) {
+                Some(other) if other != *population => {
+                    let message = format!(
+                        "this data belongs to population '{other}', and would get a second budget in '{population}'"
+                    );
+                    return refuse("conflict", message);
+                }
+                Some(_) => {}
+                None => drop(open.insert(source)),
+            }
+        }
+        Ok(Ok(open))
+    }
+
+    /// The filter that the population has or gets, and whether it exists.
+    pub(crate) fn filter(&self, store: &dyn Read) -> Checked<(Filter, bool)> {
+        let name = &self.dataset.source;
+        or_refuse!(text::name("the population's name", name).map_err(invalid));
+        if self.budget.order.is_some() {
+            return refuse_with(
+                "invalid",
+                "a population's budget is tracked in zCDP",
+                Remedy::OmitOrder,
+            );
+        }
+        let sources = or_refuse!(self.sources(store)?);
+        if let Some(population) = or_refuse!(Population::read(store, name, 0)?) {
+            if self
+                .period
+                .is_some_and(|stated| Some(stated) != population.period())
+            {
+                let period = Some(Period::suffix(population.period())).filter(|period| !period.is_empty());
+                let period = period.unwrap_or(" for all time");
+                return refuse(
+                    "conflict",
+                    format!(
+                        "the budget of population '{name}' is{period}, which was fixed when it was created"
+                    ),
+                );
+            }
+            return budgets::of_source(store, name, self.budget);
+        }
+        let taken = or_refuse!(budgets::closed(budgets::filter(store, name))?);
+        if taken.is_some_and(|filter| !sources.contains(name) || filter.charges().next().is_some()) {
+            return refuse(
+                "conflict",
+                format!("'{name}' is a data source without persons; give the population another name"),
+            );
+        }
+        Ok(budgets::fresh(self.budget, Relation::AddOrRemoveOnePerson).map(|filter| (filter, false)))
+    }
+
+    /// Creates the population if it is new, and closes the sources that join it. Returns whether it existed, and all sources whose
+    /// spending is still to be carried over.
+    pub(crate) fn open(&self, ctx: &mut Context<'_>) -> Checked<(bool, Vec<String>)> {
+        or_refuse!(text::name("the dataset name", &self.dataset.name).map_err(invalid));
+        let (filter, is_known) = or_refuse!(self.filter(&ctx.view)?);
+        let (population, mut writes) = (&self.dataset.source, Batch::new());
+        for source in or_refuse!(self.sources(&ctx.view)?)
+            .into_iter()
+            .filter(|source| source != population)
+        {
+            let what = format!("data source '{source}' joined population '{population}' with its spending");
+            ctx.audit(Entry::new(Action::Budget, what));
+            let row = Joined {
+                source,
+                population: population.clone(),
+                is_carried: false,
+            };
+            JOINED.put(&mut writes, row.source.as_bytes(), &row);
+        }
+        if !is_known {
+            budgets::put_filter(&mut writes, population, &filter);
+            Population::create(&mut writes, population, self.period);
+        }
+        ctx.persist(writes);
+        Ok(Ok((is_known, pending(&ctx.view, population)?)))
+    }
+}
+
+/// The sources of a population whose spending has not been carried over.
+pub(super) fn pending(store: &dyn Read, population: &str) -> Result<Vec<String>, StoreError> {
+    let mut all = JOINED.all(store)?;
+    all.retain(|joined| joined.population == population && !joined.is_carried);
+    Ok(all.into_iter().map(|joined| joined.source).collect())
+}
+
+/// Marks a source's spending as carried over. If its persons are unknown, everyone is charged.
+pub(crate) fn carried(ctx: &mut Context<'_>, source: &str, are_persons_known: bool) -> Checked<()> {
+    let missing = || {
+        CommandError::new(
+            "not-found",
+            format!("data source '{source}' has not joined a population"),
+        )
+    };
+    let mut row = or_refuse!(JOINED.get(&ctx.view, source.as_bytes())?.ok_or_else(missing));
+    let mut writes = Batch::new();
+    if !are_persons_known {
+        let mut population = or_refuse!(Population::named(&ctx.view, &row.population, ctx.now)?);
+        or_refuse!(population.carry(source, None));
+        population.save(&mut writes);
+    }
+    row.is_carried = true;
+    JOINED.put(&mut writes, source.as_bytes(), &row);
+    ctx.persist(writes);
+    Ok(Ok(()))
+}

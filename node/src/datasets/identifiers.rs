@@ -1,0 +1,179 @@
+//! Notices a column that seems to identify persons with several records, in a dataset that is added without `--person`.
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher as _};
+
+use fieldmark_node_data::{DatasetFile, Source, View, is_gap};
+
+/// Words in the names of such columns. Those in the second list count only as the whole name, or before an identifying word.
+const IDENTIFYING: [&str; 8] = ["id", "uuid", "guid", "mrn", "ssn", "iban", "email", "pseudonym"];
+const PERSONS: [&str; 12] = [
+    "patient",
+    "customer",
+    "user",
+    "person",
+    "subject",
+    "member",
+    "client",
+    "account",
+    "participant",
+    "employee",
+    "student",
+    "kunde",
+];
+/// Most columns that are watched, and values of each that are counted: those with the smallest hashes.
+const COLUMNS_MAX: usize = 32;
+const VALUES_MAX: usize = 4_096;
+/// With fewer distinct values, a column is a category.
+const VALUES_MIN: usize = 10;
+
+/// Counts the values of the columns that may identify persons.
+#[derive(Debug)]
+pub(crate) struct Identifiers(Vec<Watched>);
+
+#[derive(Debug)]
+struct Watched {
+    name: String,
+    /// Its index among the features, if it is one.
+    feature: Option<usize>,
+    /// Whether its name, or else every value so far, looks like that of an identifier.
+    is_named: bool,
+    has_codes: bool,
+    counts: BTreeMap<u64, u64>,
+}
+
+/// Whether a name is like `patient_id`, `CustomerID`, `userid`, `account_no` or `patient`.
+fn names_identifier(name: &str) -> bool {
+    let lower = name.to_lowercase();
+    let last = lower
+        .rsplit(|c: char| !c.is_alphanumeric())
+        .next()
+        .unwrap_or_default();
+    let plain: String = lower.chars().filter(|c| c.is_alphanumeric()).collect();
+    let mut rests = PERSONS.iter().filter_map(|person| plain.strip_prefix(person));
+    IDENTIFYING.contains(&last)
+        || name.ends_with("ID")
+        || name.ends_with("Id")
+        || rests.any(|rest| {
+            [
+                "", "id", "no", "nr", "nbr", "num", "number", "key", "code", "ref", "name",
+            ]
+            .contains(&rest)
+        })
+}
+
+impl Identifiers {
+    pub(crate) fn of(file: &DatasetFile, attributes: &[String]) -> Self {
+        let features = file.summary().columns.iter().enumerate();
+        let features = features
+            .filter(|(_, name)| names_identifier(name))
+            .map(|(at, name)| (Some(at), name));
+        let watched = |(feature, name): (Option<usize>, &String)| Watched {
+            name: name.clone(),
+            feature,
+            is_named: names_identifier(name),
+            has_codes: true,
+            counts: BTreeMap::new(),
+        };
+        let mut all = Vec::from_iter(
+            features
+                .chain(attributes.iter().map(|name| (None, name)))
+                .map(watched),
+        );
+        all.sort_by_key(|column| !column.is_named);
+        all.truncate(if file.reading().person.is_some() {
+            0
+        } else {
+            COLUMNS_MAX
+        });
+        Self(all)
+    }
+
+    pub(crate) fn add(&mut self, source: &Source) {
+        for column in self
+            .0
+            .iter_mut()
+            .filter(|column| column.is_named || column.has_codes)
+        {
+            let mut hasher = DefaultHasher::new();
+            if let Some(at) = column.feature {
+                let number = source
+                    .views
+                    .values()
+                    .next()
+                    .and_then(View::numbers)
+                    .and_then(|numbers| numbers.get(at));
+                let Some(number) = number.filter(|number| !number.is_nan()) else {
+                    continue;
+                };
+                number.to_bits().hash(&mut hasher);
+            } else {
+                let Some(text) = source.attributes.get(&column.name).filter(|text| !is_gap(text)) else {
+                    continue;
+                };
+                // Such as P-00417, and unlike words, dates and short codes.
+                column.has_codes &= text.len() >= 6
+                    && !text.contains([' ', ':'])
+                    && text.contains(char::is_alphabetic)
+                    && text.bytes().filter(u8::is_ascii_digit).count() >= 4;
+                text.hash(&mut hasher);
+            }
+            *column.counts.entry(hasher.finish()).or_default() += 1;
+            if column.counts.len() > VALUES_MAX {
+                column.counts.pop_last();
+            }
+        }
+    }
+
+    /// A warning for each such column whose values repeat.
+    pub(crate) fn warnings(self) -> Vec<String> {
+        let repeating = self.0.into_iter().filter_map(|column| {
+            let most = column.counts.values().copied().max().filter(|most| *most > 1)?;
+            ((column.is_named || column.has_codes) && column.counts.len() >= VALUES_MIN).then(|| {
+                format!(
+                    "column '{0}' looks like an identifier that repeats, in up to {most} records. ε protects one record, so a person \
+                     with several loses more privacy, and confidence intervals are too narrow; if it identifies persons, add the \
+                     data with --person '{0}'",
+                    column.name
+                )
+            })
+        });
+        repeating.take(3).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn repeating_identifiers_are_named_and_categories_are_not() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("visits.csv");
+        let row = |at: u32| {
+            format!(
+                "{at},a,{},AB{:05},{at},{},ward {},2026-01-{:02},{}\n",
+                at / 3,
+                at / 2,
+                at % 4,
+                at % 20,
+                at % 28 + 1,
+                at % 50
+            )
+        };
+        let header = "id,label,Patient Nr,ref,order_id,site_id,ward,day,paid\n";
+        std::fs::write(&path, header.to_owned() + &String::from_iter((0..300).map(row))).unwrap();
+        let file = fieldmark_node_data::open(&path).unwrap();
+        let mut identifiers = Identifiers::of(&file, &file.attributes().unwrap());
+        file.records()
+            .unwrap()
+            .for_each(|source| identifiers.add(&source.unwrap()));
+        let warnings = identifiers.warnings();
+        assert_eq!(warnings.len(), 2, "{warnings:?}");
+        assert!(
+            warnings[0].contains("'Patient Nr'") && warnings[0].contains("up to 3 records"),
+            "{warnings:?}"
+        );
+        assert!(warnings[1].contains("--person 'ref'"), "{warnings:?}");
+    }
+}

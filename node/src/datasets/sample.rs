@@ -1,0 +1,194 @@
+//! Which records of a dataset a report reads, if not all: those of the admitted persons with the smallest draws.
+
+use std::collections::BinaryHeap;
+
+use fieldmark_api::persons::SampleCounts;
+use fieldmark_node_core::io::{CommandError, Dataset};
+use fieldmark_node_core::privacy::persons::{Gate, PERSONS_AT_ONCE, Population};
+use fieldmark_node_core::series::contributor::{self, Sample};
+use fieldmark_node_data::{DataError, DatasetFile, Person, RecordSet, Roster};
+use fieldmark_protocol::RecordId;
+use fieldmark_protocol::machine::Read;
+
+use super::split::is_person_held_out;
+use crate::home::now_ms;
+use crate::support::{invalid, storage};
+
+/// Whether a report reads only some records of a dataset.
+#[must_use]
+pub fn is_needed(data: &Dataset, records_max: u32) -> bool {
+    data.persons.is_some() || data.exceeds(records_max)
+}
+
+/// How the records of a report are drawn.
+#[derive(Debug)]
+pub struct Drawing {
+    sample: Sample,
+    /// Who may be in it, in a population.
+    gate: Option<Gate>,
+    /// Whether those count who would be admitted, and not only those who are.
+    is_preview: bool,
+}
+
+impl Drawing {
+    /// For a report. In a population, only persons whose admission is in the store are drawn.
+    ///
+    /// # Errors
+    /// A population's admission is missing or has lapsed, or the store fails.
+    pub fn new(
+        store: &dyn Read,
+        data: &Dataset,
+        sample: Sample,
+        admission: Option<u32>,
+    ) -> Result<Self, CommandError> {
+        let gate = data.persons.map(|_| {
+            let population = Population::named(store, &data.source, now_ms()).map_err(storage)??;
+            population.gate(admission.unwrap_or(u32::MAX))
+        });
+        Ok(Self {
+            sample,
+            gate: gate.transpose()?,
+            is_preview: false,
+        })
+    }
+
+    /// For the preview of the Task or Campaign record `id`.
+    pub(crate) fn preview(
+        store: &dyn Read,
+        data: &Dataset,
+        sample: Sample,
+        id: RecordId,
+    ) -> Result<Self, CommandError> {
+        let gate = data.persons.map(|_| {
+            let mut population = Population::named(store, &data.source, now_ms()).map_err(storage)??;
+            let terms =
+                contributor::persons::terms(store, &population, (id, data), now_ms()).map_err(storage)??;
+            let number = population.hold(&terms)?;
+            population.gate(number)
+        });
+        Ok(Self {
+            sample,
+            gate: gate.transpose()?,
+            is_preview: true,
+        })
+    }
+
+    /// Draws the records: one of each person, or up to `training_max` of each who is not held out.
+    ///
+    /// # Errors
+    /// The store or a temporary file cannot be read.
+    pub fn draw(
+        &self,
+        store: &dyn Read,
+        roster: &Roster,
+        training_max: usize,
+    ) -> Result<(RecordSet, SampleCounts), CommandError> {
+        let mut counts = SampleCounts {
+            rows_without_person: roster.rows_without_person,
+            ..SampleCounts::default()
+        };
+        let mut drawn = BinaryHeap::new();
+        in_chunks(roster, |persons| {
+            let ids = Vec::from_iter(persons.iter().map(|person| person.id));
+            let members = self
+                .gate
+                .as_ref()
+                .map(|gate| gate.members(store, &ids, self.is_preview));
+            let members = members
+                .transpose()
+                .map_err(storage)?
+                .unwrap_or_else(|| vec![true; ids.len()]);
+            for (person, is_member) in persons.into_iter().zip(members) {
+                counts.found += 1;
+                counts.left_out += u64::from(!is_member);
+                let claim = is_member.then(|| (self.sample.draw(&person.id), person));
+                if drawn.len() < self.sample.size as usize {
+                    drawn.extend(claim);
+                } else if let Some((claim, mut largest)) = claim.zip(drawn.peek_mut())
+                    && claim < *largest
+                {
+                    *largest = claim;
+                }
+            }
+            Ok(())
+        })?;
+        counts.drawn = drawn.len() as u64;
+        let records = drawn.into_iter().flat_map(|(_, person): (u64, Person)| {
+            let most = if is_person_held_out(&person.id) {
+                1
+            } else {
+                training_max
+            };
+            person.records.into_iter().take(most)
+        });
+        Ok((records.collect(), counts))
+    }
+}
+
+/// What a command needs to draw the records of a report in trusted mode, once the node has admitted the persons.
+#[derive(Clone, Copy)]
+pub struct Drawn<'a> {
+    /// The node's store, as it is since then.
+    pub store: &'a dyn Read,
+    pub sample: Sample,
+    /// The admission, in a population. Without one, those are drawn who would be admitted; the node refuses a report on them.
+    pub admission: Option<u32>,
+}
+
+impl std::fmt::Debug for Drawn<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Drawn")
+            .field("sample", &self.sample)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Drawn<'_> {
+    /// As [`Drawing::draw`], from a file.
+    ///
+    /// # Errors
+    /// The file has changed, the admission has lapsed, or the store fails.
+    pub fn records(
+        &self,
+        file: &DatasetFile,
+        data: &Dataset,
+        secret: &[u8; 32],
+        training_max: usize,
+    ) -> Result<(RecordSet, SampleCounts), CommandError> {
+        let drawing = match self.admission {
+            Some(_) => Drawing::new(self.store, data, self.sample, self.admission)?,
+            None => Drawing::preview(self.store, data, self.sample, self.sample.scope)?,
+        };
+        drawing.draw(self.store, &file.roster(secret).map_err(invalid)?, training_max)
+    }
+}
+
+/// The admission whose hold is in force for a dataset, if it is in a population and there is one.
+pub(crate) fn held(store: &dyn Read, data: &Dataset, sample: Sample) -> Result<Option<u32>, CommandError> {
+    let population = Population::read(store, &data.source, now_ms()).map_err(storage)??;
+    let found = population.and_then(|population| population.find(&sample.key(data)));
+    Ok(found.and_then(|(number, is_held)| is_held.then_some(number)))
+}
+
+/// Passes the persons to `take`, as many at a time as one command carries.
+pub(crate) fn in_chunks(
+    roster: &Roster,
+    mut take: impl FnMut(Vec<Person>) -> Result<(), CommandError>,
+) -> Result<(), CommandError> {
+    struct Stopped(CommandError);
+    impl From<DataError> for Stopped {
+        fn from(error: DataError) -> Self {
+            Self(invalid(error))
+        }
+    }
+    let mut chunk = Vec::new();
+    let visited = roster.each(|person| {
+        chunk.push(person);
+        match chunk.len() < PERSONS_AT_ONCE {
+            true => Ok(()),
+            false => take(std::mem::take(&mut chunk)).map_err(Stopped),
+        }
+    });
+    visited.map_err(|Stopped(error)| error)?;
+    take(chunk)
+}

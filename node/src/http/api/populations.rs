@@ -1,0 +1,234 @@
+//! Datasets with persons: their declared size, the sources that they bring into their population, and admission in trusted mode.
+
+use std::collections::BTreeMap;
+
+use fieldmark_api::datasets::AddDataset;
+use fieldmark_api::persons::{AdmitPersons, AdmittedPersons, DatasetPersons, Period};
+use fieldmark_node_core::io::{
+    CommandError, Dataset, DatasetSketch, PrivacyCommand, SeriesCommand, SourceBudget,
+};
+use fieldmark_node_core::privacy::{budgets, datasets, populations};
+use fieldmark_node_core::served::labels;
+use fieldmark_node_data::{ReadOptions, Roster};
+use fieldmark_spool::Keys;
+
+use super::extract::{Json, JsonResult};
+use crate::datasets::sample::in_chunks;
+use crate::services::failure::Failure;
+use crate::services::handle::NodeHandle;
+use crate::services::persons;
+
+/// Most ids of a dataset that are looked up among the served requests.
+const SERVED_CHECKED_MAX: u64 = 20_000;
+
+/// Gives a dataset with a `roster` its population and its declared size.
+pub(super) fn declare(
+    node: &NodeHandle,
+    add: &AddDataset,
+    dataset: &mut Dataset,
+    roster: Option<&Roster>,
+) -> Result<(), Failure> {
+    let Some(roster) = roster else {
+        return match add.population.is_some()
+            || add.period.is_some()
+            || add.persons_max.or(add.rows_max).is_some()
+        {
+            true => Err(Failure::invalid(
+                "a population, a period and a declared size need a person column; name it with --person",
+            )),
+            false => Ok(()),
+        };
+    };
+    if add.source.is_some() {
+        return Err(Failure::invalid(
+            "the budget of a dataset with persons is its population's; use --population instead of --source",
+        ));
+    }
+    dataset.source = populations::choose(&node.store, &add.name, add.population.clone())??;
+    let mut count = 0;
+    in_chunks(roster, |persons| {
+        count += persons.len() as u64;
+        Ok(())
+    })?;
+    let declared = DatasetPersons {
+        count,
+        rows_without_person: roster.rows_without_person,
+        persons_max: add.persons_max.unwrap_or(count),
+        rows_max: add.rows_max.unwrap_or_else(|| dataset.rows_max()),
+    };
+    for (found, most, what) in [
+        (count, declared.persons_max, "persons"),
+        (dataset.rows, declared.rows_max, "rows"),
+    ] {
+        if found > most {
+            return Err(Failure::invalid(format!(
+                "the dataset has {found} {what}, more than --{what}-max {most}"
+            )));
+        }
+    }
+    if count == 0 {
+        return Err(Failure::invalid(
+            "the person column is empty in every row; name another with --person",
+        ));
+    }
+    dataset.persons = Some(declared);
+    Ok(())
+}
+
+/// Opens a dataset's population, and carries over the spending of the sources that join it. Returns whether the population
+/// existed, and what the owner should know.
+pub(super) async fn join(
+    handle: &NodeHandle,
+    (dataset, sketch): (&Dataset, &DatasetSketch),
+    (budget, period): (SourceBudget, Option<Period>),
+    roster: Roster,
+) -> Result<(bool, Vec<String>), Failure> {
+    let (dataset, sketch) = (dataset.clone(), sketch.clone());
+    let open = PrivacyCommand::OpenPopulation {
+        dataset: dataset.clone(),
+        sketch,
+        budget,
+        period,
+    };
+    let opened = handle.command(open).await?.value::<(bool, Vec<String>)>();
+    let (is_known, sources) = opened.ok_or_else(super::models::unexpected)?;
+    let (node, joining) = (handle.clone(), sources.clone());
+    let carried = move || {
+        joining
+            .iter()
+            .map(|source| carry(&node, &dataset, &roster, source))
+            .collect()
+    };
+    let notes: Vec<Vec<String>> = super::blocking(carried).await?;
+    for source in sources {
+        handle
+            .command(PrivacyCommand::Carried {
+                source,
+                are_persons_known: true,
+            })
+            .await?;
+    }
+    Ok((is_known, notes.concat()))
+}
+
+/// Charges the persons of a source's datasets for its spending. A dataset that cannot be read with the person column any more is
+/// taken to have had the persons of the new one.
+fn carry(node: &NodeHandle, new: &Dataset, roster: &Roster, source: &str) -> Result<Vec<String>, Failure> {
+    let (population, person) = (
+        &new.source,
+        ReadOptions::of_note(&new.reading).unwrap_or_default().person,
+    );
+    let mut old = datasets::datasets(&node.store)?;
+    old.retain(|old| old.source == source);
+    let others = old.iter().filter(|old| old.name != new.name);
+    let mut notes = Vec::from_iter(others.map(|old| {
+        format!(
+            "dataset '{}' shares its records, and cannot be used until it is added again with --person",
+            old.name
+        )
+    }));
+    if budgets::filter(&node.store, source)?.is_none_or(|filter| filter.charges().next().is_none()) {
+        return Ok(notes);
+    }
+    notes.push(format!(
+        "source '{source}' has joined population '{population}' with its spending: a person with k records in it has spent k² times as much as one record"
+    ));
+    let mut is_complete = !old.is_empty();
+    for old in old {
+        let options = ReadOptions {
+            person: person.clone(),
+            ..ReadOptions::of_note(&old.reading).unwrap_or_default()
+        };
+        let file = fieldmark_node_data::open_with(&old.path, &options).ok();
+        let file = file.filter(|file| file.summary().version == old.version);
+        match file.and_then(|file| file.roster(&node.home.dataset_secret).ok()) {
+            Some(own) => persons::carry(node, &own, population, source)?,
+            None => is_complete = false,
+        }
+    }
+    if !is_complete {
+        persons::carry(node, roster, population, source)?;
+        notes.push(format!(
+            "not all files of source '{source}' can still be read with this person column, so the persons of this file are charged; others who were in them are not"
+        ));
+    }
+    Ok(notes)
+}
+
+/// Counts the records of a dataset that have the id of a served request.
+pub(super) struct ServedIds<'a> {
+    node: &'a NodeHandle,
+    keys: Keys,
+    source: String,
+    /// One of so many records is looked up.
+    step: u64,
+    seen: u64,
+    /// By the dataset that stands for the series whose window the request entered, if any did.
+    found: BTreeMap<Option<String>, u64>,
+}
+
+impl<'a> ServedIds<'a> {
+    pub(super) fn new(node: &'a NodeHandle, dataset: &Dataset) -> Self {
+        // Requests that are still in the spool count too. If it cannot be read, the node logs that.
+        let _ = tokio::runtime::Handle::current().block_on(crate::services::traffic::catch_up(node));
+        Self {
+            node,
+            keys: Keys::new(&node.home.dataset_secret),
+            source: dataset.source.clone(),
+            step: dataset.records.div_ceil(SERVED_CHECKED_MAX).max(1),
+            seen: 0,
+            found: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn add(&mut self, id: &str) {
+        self.seen += 1;
+        if self.seen.is_multiple_of(self.step)
+            && let Ok(stored) = labels::of_request(&self.node.store, &self.keys.prefix(id), id)
+            && !stored.is_empty()
+        {
+            let series = stored
+                .into_iter()
+                .find_map(|kept| kept.enters)
+                .map(|entry| entry.dataset);
+            *self.found.entry(series).or_default() += 1;
+        }
+    }
+
+    pub(super) fn warnings(self) -> Vec<String> {
+        let warning = |(dataset, count): (&Option<String>, &u64)| {
+            let stand_in = datasets::dataset(&self.node.store, dataset.as_ref()?).ok()??;
+            (stand_in.source != self.source).then(|| {
+                format!(
+                    "at least {count} of its records have the ids of served requests that are charged to '{}'. If they are the same, \
+                     their privacy loss is the sum of both budgets; to share one, add the data with --person and join the feedback \
+                     series with the same --population",
+                    stand_in.source
+                )
+            })
+        };
+        self.found.iter().filter_map(warning).collect()
+    }
+}
+
+/// Holds the cost of a task or campaign for the persons of a dataset who can afford it, before a command scores their records in
+/// trusted mode. The hold lapses unless the task is joined.
+#[utoipa::path(post, path = "/admissions", responses((status = OK, body = AdmittedPersons), Failure))]
+pub(crate) async fn admit(
+    handle: NodeHandle,
+    Json(AdmitPersons { task, dataset }): Json<AdmitPersons>,
+) -> JsonResult<AdmittedPersons> {
+    let (node, name) = (handle.clone(), dataset.clone());
+    let read = move || {
+        let data = crate::private_eval::find(&node, &name)?;
+        Ok::<_, CommandError>((persons::roster(&node, &data)?, data.source))
+    };
+    let (roster, population) = crate::support::blocking(read).await?;
+    let held = handle
+        .command(SeriesCommand::Hold { task, dataset })
+        .await?
+        .value::<u32>();
+    let admission = held.ok_or_else(super::models::unexpected)?;
+    crate::support::blocking(move || persons::admit(&handle, &roster, &population, admission)).await?;
+    Ok(Json(AdmittedPersons { admission }))
+}

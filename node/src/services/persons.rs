@@ -1,0 +1,121 @@
+//! Passes the persons of a dataset to the core, some at a time, so that the node answers its peers while they are charged.
+//!
+//! Every step is durable and can be repeated, and a report reads only persons whose admission is in the store.
+
+use std::sync::{Arc, Mutex};
+
+use fieldmark_api::persons::SampleCounts;
+use fieldmark_node_core::io::{CommandError, Dataset, PrivacyCommand};
+use fieldmark_node_core::series::contributor::{self, Sample};
+use fieldmark_node_data::{DatasetFile, Person, Roster};
+use fieldmark_protocol::RecordId;
+use fieldmark_protocol::aggregation::BatchId;
+use fieldmark_protocol::task::Task;
+use tokio::runtime::Handle;
+
+use crate::datasets::sample::{self, Drawing, in_chunks};
+use crate::services::handle::NodeHandle;
+use crate::support::{blocking, invalid, lock, storage};
+
+/// Held while the persons of one task are admitted. Two tasks at once would reach each person in an order that depends on how many
+/// others there are.
+#[derive(Debug, Clone, Default)]
+struct Turn(Arc<Mutex<()>>);
+
+/// Sends a command for each chunk of persons. It blocks.
+fn send(
+    node: &NodeHandle,
+    roster: &Roster,
+    command: impl Fn(Vec<Person>) -> PrivacyCommand,
+) -> Result<(), CommandError> {
+    let (turn, runtime) = (node.state::<Turn>(), Handle::current());
+    let _turn = lock(&turn.0);
+    in_chunks(roster, |persons| {
+        runtime.block_on(node.command(command(persons))).map(drop)
+    })
+}
+
+/// Admits those of a roster who can afford an admission of their population. It blocks.
+///
+/// # Errors
+/// The admission has lapsed, the ledger is unreadable, or the node stops.
+pub fn admit(
+    node: &NodeHandle,
+    roster: &Roster,
+    population: &str,
+    admission: u32,
+) -> Result<(), CommandError> {
+    send(node, roster, |persons| PrivacyCommand::AdmitPersons {
+        population: population.to_owned(),
+        admission,
+        persons: persons.into_iter().map(|person| person.id).collect(),
+    })
+}
+
+/// Charges all of a roster for what a source spent before it joined their population. It blocks.
+pub(crate) fn carry(
+    node: &NodeHandle,
+    roster: &Roster,
+    population: &str,
+    source: &str,
+) -> Result<(), CommandError> {
+    send(node, roster, |persons| PrivacyCommand::CarryPersons {
+        population: population.to_owned(),
+        source: source.to_owned(),
+        persons: persons
+            .into_iter()
+            .map(|person| (person.id, person.count))
+            .collect(),
+    })
+}
+
+/// Admits the persons of a report that is charged, and restricts the file to the records that it draws: up to `training_max` of
+/// each person.
+pub(crate) async fn restrict(
+    node: &NodeHandle,
+    (batch, task): (BatchId, &Task),
+    (data, file): (&Dataset, DatasetFile),
+    training_max: usize,
+) -> Result<DatasetFile, CommandError> {
+    let sample = Sample::of(&node.store, batch.task, task).map_err(storage)?;
+    if !sample::is_needed(data, sample.size) {
+        return Ok(file);
+    }
+    let own = contributor::kept(&node.store, batch).map_err(storage)?;
+    let Some(own) = own.filter(|own| own.is_sampled || !data.exceeds(sample.size)) else {
+        return Err(CommandError::new(
+            "conflict",
+            format!("dataset '{}' has grown since it was charged", data.name),
+        ));
+    };
+    let (node, data) = (node.clone(), data.clone());
+    blocking(move || {
+        let roster = file.roster(&node.home.dataset_secret).map_err(invalid)?;
+        if let Some(admission) = own.admission {
+            admit(&node, &roster, &data.source, admission)?;
+        }
+        let drawing = Drawing::new(&node.store, &data, sample, own.admission)?;
+        Ok(file.restricted_to(drawing.draw(&node.store, &roster, training_max)?.0))
+    })
+    .await
+}
+
+/// The persons of a registered dataset. It blocks.
+pub(crate) fn roster(node: &NodeHandle, data: &Dataset) -> Result<Roster, CommandError> {
+    let file = crate::datasets::registered(data)?.open(|reading| node.checked.open(&data.path, reading))?;
+    file.roster(&node.home.dataset_secret).map_err(invalid)
+}
+
+/// Who would be in a report to the Task or Campaign record `id`; `None` if every record would. It blocks, and changes nothing.
+pub(crate) fn preview(
+    node: &NodeHandle,
+    (id, task): (RecordId, &Task),
+    data: &Dataset,
+) -> Result<Option<SampleCounts>, CommandError> {
+    let sample = Sample::of(&node.store, id, task).map_err(storage)?;
+    if !sample::is_needed(data, sample.size) {
+        return Ok(None);
+    }
+    let drawing = Drawing::preview(&node.store, data, sample, id)?;
+    Ok(Some(drawing.draw(&node.store, &roster(node, data)?, 1)?.1))
+}
