@@ -37,7 +37,7 @@ enum Suite {
         #[arg(long)]
         json: bool,
     },
-    /// Accountants and exact samplers
+    /// Accountants, exact samplers, and charging millions of persons
     Privacy(programs::Options),
     /// Uploads and joint verification of sealed reports
     Aggregation(programs::Options),
@@ -71,7 +71,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
     let (ordinary, workspace) = (workspace, &workspace.optimised());
     match &options.suite {
         Suite::Smoke { json } => smoke::run(workspace, &stages, *json),
-        Suite::Privacy(options) => programs::run(workspace, "privacy", options),
+        Suite::Privacy(options) => programs::privacy(workspace, options),
         Suite::Aggregation(options) => programs::run(workspace, "aggregation", options),
         Suite::Search(options) => programs::search(workspace, options),
         Suite::Verify(options) => programs::run(workspace, "verify", options),

@@ -172,7 +172,7 @@ pub(crate) struct DatasetAdd {
     /// ε (epsilon) of the privacy budget of a new source, or of each person in a new population [default: 4]
     #[arg(long = "budget", alias = "epsilon", value_parser = text::finite)]
     pub(crate) epsilon: Option<f64>,
-    /// δ (delta) of a new source's privacy budget [default: 0.000001]
+    /// δ (delta) of that budget [default: 0.000001]
     #[arg(long, value_parser = text::finite)]
     pub(crate) delta: Option<f64>,
     /// Rényi order at which a new source's budget is tracked; cannot be changed later [default: zCDP, which covers all orders]

@@ -39,6 +39,12 @@ pub struct DatasetPersons {
     pub persons_max: u64,
     /// Declared upper bound on the rows, from which isolated mode plans the time for reading.
     pub rows_max: u64,
+    /// The bound on the persons, if the owner stated it. Later versions keep it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stated_persons_max: Option<u64>,
+    /// Likewise for the rows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stated_rows_max: Option<u64>,
 }
 
 /// What the persons of a population have spent, in the current period if it has one. Holds are included.

@@ -159,7 +159,13 @@ impl Roles {
         let layout = options.layout.as_ref();
         let known = layout.and_then(|l| l.id.as_ref());
         let (usual, usual_labels) = usual_names(names, options, pictures);
-        let ids = chosen(path, names, ("--id", options.id.as_ref(), known), usual)?;
+        let mut ids = chosen(path, names, ("--id", options.id.as_ref(), known), usual)?;
+        // A person column repeats, so its name alone does not make it the id.
+        let person = options
+            .person
+            .as_ref()
+            .filter(|_| options.id.is_none() && options.by_row);
+        ids.retain(|at| Some(*at) != person.and_then(|person| position(names, person)));
         let id = ids.first().copied().or(file).or(options.by_row.then_some(BY_ROW));
         let id = id.ok_or_else(|| missing(path, names, "record_id"))?;
         let known = layout.and_then(|l| l.label.as_ref());

@@ -413,11 +413,11 @@ impl Home {
             own_log::nothing_missing(&mut writes);
             return Ok(store.commit(&writes)?);
         }
-        let records = own_log::length(&store, &self.identity.public())?;
-        mark(&mut store, records)?;
         // Every charge has an audit entry, so the copy knows all that was spent before its last one.
         let made_at_ms = audit::last_at_ms(&store)?;
         store.commit(&restore::mark(&store, made_at_ms, now_ms())?)?;
+        let records = own_log::length(&store, &self.identity.public())?;
+        mark(&mut store, records)?;
         let what =
             "restored a copy of the data directory; entries written after the copy was made are missing";
         Ok(log_restore(&mut store, &self.identity.public(), what, user)?)

@@ -3,6 +3,7 @@
 //! asked about together or by one process, as local evaluation does it, and no longer in a private task.
 
 mod heads;
+mod persons;
 
 use std::path::Path;
 use std::sync::Arc;

@@ -21,6 +21,7 @@ mod kills;
 mod local;
 mod metrics;
 mod mistakes;
+mod persons;
 mod ratings;
 mod released;
 mod remembers;

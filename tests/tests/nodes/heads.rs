@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 
 use crate::modes::{at, refused, row};
 
+mod persons;
 mod planning;
 mod private_base;
 mod relayed;

@@ -21,6 +21,7 @@ mod marketplace_in_a_browser;
 mod modes;
 mod overviews;
 mod pages_in_a_browser;
+mod persons;
 mod proofs;
 mod python;
 mod released;

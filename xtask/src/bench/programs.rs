@@ -68,6 +68,15 @@ pub(super) fn private(workspace: &Workspace, options: &PrivateOptions) -> Result
     })
 }
 
+/// Measures noise and accounting, and then a node that charges the persons of a population.
+pub(super) fn privacy(workspace: &Workspace, options: &Options) -> Result<ExitCode> {
+    workspace.build(PROGRAMS)?;
+    match run(workspace, "privacy", options)? {
+        ExitCode::SUCCESS => run(workspace, "persons", options),
+        failure => Ok(failure),
+    }
+}
+
 /// Builds the launcher, without which a node's handle cannot be made, and measures searches.
 pub(super) fn search(workspace: &Workspace, options: &Options) -> Result<ExitCode> {
     workspace.build_programs(&["fieldmark-launcher"])?;

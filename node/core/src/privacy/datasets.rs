@@ -190,7 +190,10 @@ pub(crate) fn remove(ctx: &mut Context<'_>, name: &str) -> CommandResult {
     let Some(removed) = dataset(&ctx.view, name)? else {
         return refuse("not-found", format!("dataset '{name}' not found"));
     };
-    ctx.write(|writes| DATASETS.delete(writes, name.as_bytes()));
+    ctx.write(|writes| {
+        DATASETS.delete(writes, name.as_bytes());
+        populations::remember(writes, &removed);
+    });
     let what = format!(
         "removed dataset '{name}'; the spending of '{}' remains",
         removed.source

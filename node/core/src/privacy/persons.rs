@@ -14,9 +14,9 @@ pub use fieldmark_api::persons::Period;
 use fieldmark_fl::budget::persons::{ADMISSIONS_MAX, History, Page, page_of};
 use fieldmark_fl::budget::{ChargeId, ChargeState, Filter};
 use fieldmark_fl::privacy::Rho;
-use fieldmark_protocol::PersonId;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
+use fieldmark_protocol::{PersonId, RecordId};
 use serde::{Deserialize, Serialize};
 
 use crate::kernel::audit;
@@ -45,6 +45,8 @@ struct Ledger {
 pub struct Terms {
     /// Identifies the task, window or campaign, with the data that it reads.
     pub key: ContentHash,
+    /// The challenge's window or the campaign. It has one hold at a time, so an abandoned attempt leaves nobody out of the next.
+    pub scope: Option<RecordId>,
     /// Identifies its series.
     pub series: ContentHash,
     /// Most admissions of that series that one person may enter.
@@ -187,10 +189,18 @@ impl Population {
     /// # Errors
     /// The ledger is full.
     pub fn hold(&mut self, terms: &Terms) -> Result<u32, CommandError> {
-        match self.find(&terms.key) {
-            Some((number, true)) => Ok(number),
-            _ => self.push(Admission::new(terms.clone())),
+        if let Some((number, true)) = self.find(&terms.key) {
+            return Ok(number);
         }
+        let earlier = self
+            .ledger
+            .admissions
+            .iter_mut()
+            .map(|admission| &mut admission.terms);
+        for earlier in earlier.filter(|earlier| terms.scope.is_some() && earlier.scope == terms.scope) {
+            earlier.hold = Rho::ZERO;
+        }
+        self.push(Admission::new(terms.clone()))
     }
 
     /// Sets when the holds of a series lapse; at 0 they are released now.
@@ -272,6 +282,7 @@ impl Population {
         {
             let terms = Terms {
                 key,
+                scope: None,
                 series,
                 windows_max: None,
                 at_ms,
@@ -297,6 +308,7 @@ impl Population {
         let series = ContentHash::of(format!("carried {source}").as_bytes());
         let terms = Terms {
             key,
+            scope: None,
             series,
             windows_max: None,
             at_ms: self.now,

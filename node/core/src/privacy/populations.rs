@@ -3,7 +3,7 @@
 //! A source without persons joins when any of its data is added with them. It is closed at once, so that nothing more is charged
 //! to it, and is marked as carried once the shell has charged its persons. A kill in between repeats that, which changes nothing.
 //!
-//! Layout in `Column::Meta`: `persons/s/` ‖ source → [`Joined`].
+//! Layout in `Column::Meta`: `persons/s/` ‖ source → [`Joined`]; `persons/r/` ‖ source ‖ 0 ‖ version → a removed [`Dataset`].
 
 use std::collections::BTreeSet;
 
@@ -26,6 +26,26 @@ use crate::kernel::table::Table;
 const DEFAULT_NAME: &str = "persons";
 
 const JOINED: Table<Joined> = Table::new(Column::Meta, b"persons/s/");
+const REMOVED: Table<Dataset> = Table::new(Column::Meta, b"persons/r/");
+
+/// Remembers a dataset without persons that is removed, so that its persons can be charged if its source joins a population.
+pub(super) fn remember(writes: &mut Batch, removed: &Dataset) {
+    if removed.persons.is_none() {
+        REMOVED.put(
+            writes,
+            format!("{}\0{}", removed.source, removed.version).as_bytes(),
+            removed,
+        );
+    }
+}
+
+/// The registered datasets, and the removed ones without persons.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn datasets_ever(store: &dyn Read) -> Result<Vec<Dataset>, StoreError> {
+    Ok([datasets::datasets(store)?, REMOVED.all(store)?].concat())
+}
 
 /// A source that has joined a population.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -106,13 +126,14 @@ impl Entering<'_> {
             version,
             ..
         } = self.dataset;
-        let mut related = datasets::datasets(store)?;
-        related.retain(|known| known.name == *name || known.version == *version);
+        let mut related = datasets_ever(store)?;
+        let is_named = datasets::dataset(store, name)?;
+        related.retain(|known| is_named.as_ref() == Some(known) || known.version == *version);
         let mut sources = or_refuse!(budgets::closed(datasets::overlapping_sources(
             store,
             self.sketch
         ))?);
-        sources.extend(related.into_iter().map(|known| known.source));
+        sources.extend(related.iter().map(|known| known.source.clone()));
         let mut open = BTreeSet::new();
         for source in sources {
             let own = is_population(store, &source)?.then(|| source.clone());
@@ -123,8 +144,12 @@ impl Entering<'_> {
                     );
                     return refuse("conflict", message);
                 }
-                Some(_) => {}
-                None => drop(open.insert(source)),
+                // Each dataset of a source brings its own persons, who may be in another column.
+                Some(_)
+                    if !related
+                        .iter()
+                        .any(|known| known.source == source && known.persons.is_none()) => {}
+                _ => drop(open.insert(source)),
             }
         }
         Ok(Ok(open))

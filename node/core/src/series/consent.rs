@@ -78,7 +78,7 @@ pub(super) struct Choice {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Consent {
     /// The first record of the series, with its author and name.
-    series: RecordId,
+    pub(super) series: RecordId,
     operator: PublicKey,
     name: String,
     /// The Task or Campaign record whose terms were agreed to, with its window number and δ.
@@ -308,10 +308,19 @@ impl Consent {
                 && self.affords(store, (&view.id, window.rho), Rho::ZERO)?.is_ok())
     }
 
-    /// Its name, if it is in force and this node lacks the record of its terms.
+    /// Its name, if this node lacks the record of its terms while it is in force, or of a window that it has joined.
     pub(super) fn unsynced(&self, store: &dyn Read) -> Result<Option<&str>, StoreError> {
-        let is_here = store.get(Column::Records, self.terms.as_bytes())?.is_some();
-        Ok((self.follows() && !is_here).then_some(self.name.as_str()))
+        let joined = self
+            .windows
+            .iter()
+            .filter(|window| window.is_joined)
+            .map(|window| window.task);
+        for id in joined.chain(self.follows().then_some(self.terms)) {
+            if store.get(Column::Records, id.as_bytes())?.is_none() {
+                return Ok(Some(&self.name));
+            }
+        }
+        Ok(None)
     }
 
     /// Adds the new windows of its series, if it follows them.

@@ -6,7 +6,7 @@
 //! one durable write, before anything is measured. A window without requests is reported like any other, or a report would reveal
 //! that there were some.
 //!
-//! Layout in `Column::Served`: `b` ‖ batch → members.
+//! Layout in `Column::Served`: `b` ‖ batch → members; `u` ‖ batch → the terms of their admission, if they are persons.
 
 use fieldmark_api::challenges::Mode;
 pub use fieldmark_api::feedback::Enrolment;
@@ -46,6 +46,7 @@ pub use series::{SERIES_BYTES_MAX, covers_until_ms, is_in, left_out, reports_at_
 pub(crate) use series::{Series, person_window, person_windows};
 
 const MEMBERS: u8 = b'b';
+const ADMITTED: u8 = b'u';
 
 /// The enrolments of this node.
 ///
@@ -277,8 +278,22 @@ pub(super) fn finalise(ctx: &mut Context<'_>, window: &TaskView, dataset: &str) 
         );
     }
     let (batch, mut writes) = (window.batch(), Batch::new());
-    if members(&ctx.view, batch)?.is_none() {
-        let chosen = match person_window(&ctx.view, window, dataset)? {
+    let (persons, admitted) = (
+        person_window(&ctx.view, window, dataset)?,
+        served::key(ADMITTED, &[&batch.key()]),
+    );
+    let space = persons.as_ref().map(entry::PersonWindows::space);
+    if members(&ctx.view, batch)?.is_some() {
+        if served::read::<String>(&ctx.view, &admitted)? != space {
+            return refused(
+                "the requests of this window were chosen before the series was joined on its present terms",
+            );
+        }
+    } else {
+        if let Some(space) = &space {
+            served::write(&mut writes, admitted, space);
+        }
+        let chosen = match persons {
             Some(persons) => {
                 entry::finalise_persons(&ctx.view, &mut writes, &persons, window.task.closes_at_ms)?
             }

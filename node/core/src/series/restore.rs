@@ -16,7 +16,7 @@ use fieldmark_protocol::task::SKEW_MS;
 use fieldmark_results::Remedy;
 use serde::{Deserialize, Serialize};
 
-use super::consent::{CONSENTS, Consent};
+use super::consent::{CONSENTS, Consent, Scope};
 use super::contributor::{self, CONTRIBUTIONS, Contribution, Payer, State, charge_id};
 use super::feedback;
 use crate::kernel::audit::{Action, Entry};
@@ -125,6 +125,17 @@ pub fn reconciled(store: &dyn Read) -> Checked<()> {
     refuse_with("budget", message, Remedy::ReconcileBudgets)
 }
 
+/// Refuses like [`reconciled`], and also a task of the gap that was not known when the owner reconciled.
+pub(super) fn accounted(store: &dyn Read, view: &TaskView) -> Checked<()> {
+    or_refuse!(reconciled(store)?);
+    if Gap::read(store)?.map(|gap| gap.hides(store, view)).transpose()? != Some(true) {
+        return Ok(Ok(()));
+    }
+    let message =
+        "this task was open before this node was restored, and may have had a report from it already";
+    refuse_with("budget", message, Remedy::ReconcileBudgets)
+}
+
 /// Tasks of one series in the gap.
 struct Missed {
     row: MissedSeries,
@@ -198,7 +209,9 @@ fn answer(store: &dyn Read, all: &mut [Missed], request: &Reconcile) -> Checked<
         {
             return refuse_with(
                 "not-found",
-                format!("dataset '{dataset}', which pays for '{name}', not found"),
+                format!(
+                    "dataset '{dataset}', which pays for '{name}', not found (that of a feedback series is 'served.{name}', once it is joined again)"
+                ),
                 Remedy::AddDataset,
             );
         }
@@ -208,10 +221,10 @@ fn answer(store: &dyn Read, all: &mut [Missed], request: &Reconcile) -> Checked<
 
 /// Lists what may have been spent in the gap or, once the owner confirms, charges it and lets the node report again.
 pub(super) fn reconcile(ctx: &mut Context<'_>, request: &Reconcile) -> CommandResult {
-    let Some(mut gap) = Gap::read(&ctx.view)?.filter(|gap| !gap.is_reconciled) else {
+    let Some(mut gap) = Gap::read(&ctx.view)? else {
         return refuse(
             "conflict",
-            "there is nothing to reconcile: this node was not restored, or is already reconciled",
+            "there is nothing to reconcile: this node was not restored",
         );
     };
     gap.until_ms = gap.until_ms.min(ctx.now.max(gap.from_ms));
@@ -222,6 +235,7 @@ pub(super) fn reconcile(ctx: &mut Context<'_>, request: &Reconcile) -> CommandRe
     }
     let mut all = missed(ctx, &gap, &consents)?;
     or_refuse!(answer(&ctx.view, &mut all, request)?);
+    let is_complete = all.is_empty();
     if request.confirm {
         or_refuse!(own_log::silence(ctx)?.map_or(Ok(()), Err));
         if !unsynced.is_empty() && !request.force {
@@ -243,6 +257,13 @@ pub(super) fn reconcile(ctx: &mut Context<'_>, request: &Reconcile) -> CommandRe
                 )?);
             }
         }
+        // The lost node may have left a campaign, and spent elsewhere what was held for it.
+        for consent in consents
+            .iter()
+            .filter(|one| !gap.is_reconciled && one.choice.scope == Scope::Campaign)
+        {
+            contributor::persons::hold_campaign(ctx, consent.series, 0)?;
+        }
         gap.is_reconciled = true;
         ctx.write(|writes| GAP.put(writes, &[], &gap));
         ctx.audit(Entry::new(
@@ -255,7 +276,7 @@ pub(super) fn reconcile(ctx: &mut Context<'_>, request: &Reconcile) -> CommandRe
         until_ms: gap.until_ms,
         series: all.into_iter().map(|series| series.row).collect(),
         unsynced,
-        is_reconciled: gap.is_reconciled,
+        is_reconciled: request.confirm || gap.is_reconciled && is_complete,
     })))
 }
 

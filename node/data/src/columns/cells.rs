@@ -171,10 +171,19 @@ impl Columns {
             return Ok(());
         }
         let detail = format!(
-            "{location}, column '{}': the id '{}' is stored as a floating-point number and has lost digits, so several records may share it; save ids as strings \
+            "{location}, column '{}': the id{} is stored as a floating-point number and has lost digits, so several records may share it; save ids as strings \
              or integers",
             shortened(self.names.get(column).map_or("", String::as_str)),
-            shortened(&self.word(cell))
+            // A person's identifier must not reach a log.
+            if self
+                .person
+                .and_then(|person| self.attributes.get(person))
+                .is_some_and(|(at, ..)| *at == column)
+            {
+                String::new()
+            } else {
+                format!(" '{}'", shortened(&self.word(cell)))
+            }
         );
         Err(DataError::options(&self.path, detail))
     }

@@ -61,8 +61,17 @@ pub(crate) fn take_column(servable: &Servable, inputs: &mut Vec<Tensor>) -> Resu
              header X-Fieldmark-Person"
         )));
     }
+    // Only so many rows are recorded, so one person's rows would displace those of others.
+    if shape
+        .first()
+        .is_some_and(|rows| usize::try_from(*rows).is_ok_and(|rows| rows > ROWS_MAX))
+    {
+        return Err(wrong(&format!(
+            "has more than {ROWS_MAX} rows; send them in several requests"
+        )));
+    }
     let values = match column.datatype {
-        Datatype::Bytes => Vec::from_iter(column.text_elements().iter().take(ROWS_MAX).cloned()),
+        Datatype::Bytes => Vec::from_iter(column.text_elements().iter().cloned()),
         _ => integers(&column).ok_or_else(|| wrong("must have the datatype BYTES or an integer type"))?,
     };
     let persons = values.iter().map(|value| given("person", "", Some(value)));
@@ -88,7 +97,7 @@ fn rows(servable: &Servable, inputs: &[Tensor]) -> Option<i64> {
     Some(first.filter(is_batch).unwrap_or(1))
 }
 
-/// The first [`ROWS_MAX`] elements in decimal, exact also beyond 2⁵³; `None` if they are not integers.
+/// The elements in decimal, exact also beyond 2⁵³; `None` if they are not integers.
 fn integers(column: &Tensor) -> Option<Vec<Bytes>> {
     use Datatype::{Int8, Int16, Int32, Int64, Uint8, Uint16, Uint32, Uint64};
     let is_signed = match column.datatype {
@@ -105,7 +114,7 @@ fn integers(column: &Tensor) -> Option<Vec<Bytes>> {
         Bytes::from(i128::from_le_bytes(wide).to_string())
     };
     let (bytes, width) = (column.elements.to_bytes(), column.datatype.width()?);
-    Some(bytes.chunks(width).take(ROWS_MAX).map(decimal).collect())
+    Some(bytes.chunks(width).map(decimal).collect())
 }
 
 /// The failure for JSON that is not a request. The parser quotes a value of the wrong type, which could be an identifier.

@@ -50,11 +50,20 @@ pub(super) fn declare(
         count += persons.len() as u64;
         Ok(())
     })?;
+    let before = datasets::dataset(&node.store, &add.name)?
+        .and_then(|before| before.persons)
+        .unwrap_or_default();
+    let (stated_persons_max, stated_rows_max) = (
+        add.persons_max.or(before.stated_persons_max),
+        add.rows_max.or(before.stated_rows_max),
+    );
     let declared = DatasetPersons {
         count,
         rows_without_person: roster.rows_without_person,
-        persons_max: add.persons_max.unwrap_or(count),
-        rows_max: add.rows_max.unwrap_or_else(|| dataset.rows_max()),
+        persons_max: stated_persons_max.unwrap_or(count),
+        rows_max: stated_rows_max.unwrap_or_else(|| dataset.rows_max()),
+        stated_persons_max,
+        stated_rows_max,
     };
     for (found, most, what) in [
         (count, declared.persons_max, "persons"),
@@ -118,9 +127,14 @@ fn carry(node: &NodeHandle, new: &Dataset, roster: &Roster, source: &str) -> Res
         &new.source,
         ReadOptions::of_note(&new.reading).unwrap_or_default().person,
     );
-    let mut old = datasets::datasets(&node.store)?;
+    let (mut old, registered) = (
+        populations::datasets_ever(&node.store)?,
+        datasets::datasets(&node.store)?,
+    );
     old.retain(|old| old.source == source);
-    let others = old.iter().filter(|old| old.name != new.name);
+    let others = registered
+        .iter()
+        .filter(|old| old.source == source && old.name != new.name);
     let mut notes = Vec::from_iter(others.map(|old| {
         format!(
             "dataset '{}' shares its records, and cannot be used until it is added again with --person",

@@ -145,8 +145,11 @@ impl Consents {
             && Series::of(&ctx.view, &consent.series)?.is_none_or(|series| series.stopped.is_none())
         {
             let persons = feedback::person_windows(&ctx.view, &agreed, &enrolment.dataset)?;
-            self.sampled
-                .extend(feedback::Series::of(&agreed.task, enrolment, persons));
+            // Nobody is admitted against a ledger that lacks what was spent after the backup.
+            if persons.is_none() || !is_restored {
+                self.sampled
+                    .extend(feedback::Series::of(&agreed.task, enrolment, persons));
+            }
         }
         Ok(())
     }

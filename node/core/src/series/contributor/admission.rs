@@ -70,7 +70,7 @@ pub(in crate::series) fn may_report(
             .affords(store, (&view.id, cost), Rho::ZERO)?
             .map(|()| committee));
     };
-    or_refuse!(restore::reconciled(store)?);
+    or_refuse!(restore::accounted(store, view)?);
     or_refuse!(feedback::agreed(store, view)?);
     let cost = or_refuse!(payable(ctx, view, payer)?);
     let reserve = or_refuse!(campaigns::reserve(store, view, payer.is_sampled)?);

@@ -23,7 +23,7 @@ use crate::privacy::datasets::{self, Dataset};
 use crate::privacy::persons::{Population, Terms};
 use crate::series::campaigns::Cost;
 use crate::series::consent::Consent;
-use crate::series::feedback;
+use crate::series::{feedback, restore};
 
 /// How long a campaign's cost is held for a join that is still computing its features.
 const JOINING_MS: u64 = 7 * 24 * 3_600_000;
@@ -126,6 +126,7 @@ pub fn terms(
     };
     Ok(Ok(Terms {
         key: sample.key(data),
+        scope: Some(sample.scope),
         series,
         windows_max: view
             .filter(|_| campaign.is_none())
@@ -156,6 +157,7 @@ pub(in crate::series) fn terms_of(
 /// Trusted mode: holds the cost of a challenge's window or of a campaign, so that persons can be admitted before they are scored.
 /// Replies with the number of the admission.
 pub(crate) fn hold(ctx: &mut Context<'_>, id: RecordId, dataset: &str) -> CommandResult {
+    or_refuse!(restore::reconciled(&ctx.view)?);
     if let Some(view) = tasks::task(&ctx.view, &id)? {
         or_refuse!(super::supports(&view.task, Mode::Trusted));
         let consent = Consent::single(&ctx.view, &view, dataset, Mode::Trusted)?;

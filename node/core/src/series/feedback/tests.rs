@@ -16,7 +16,7 @@ use crate::lone_node::{Node, committee};
 
 mod neighbours;
 mod series;
-mod traffic;
+pub(in crate::series) mod traffic;
 
 /// A feedback window of 40 s every minute, its first from second 100 on, that draws half of what is served.
 pub(crate) fn example_terms(node: &Node) -> (Task, Challenge) {
@@ -59,7 +59,7 @@ fn calibrate(task: &mut Task) {
 }
 
 /// A node that opens the series and is enrolled in it.
-fn enrolled() -> Node {
+pub(in crate::series) fn enrolled() -> Node {
     enrolled_in(|_| ())
 }
 
@@ -105,7 +105,7 @@ fn enrol(task: RecordId, budget: SourceBudget) -> Command {
 }
 
 /// Passes time up to `until`, a second at a time; returns the windows that were asked to be evaluated.
-fn pass(node: &mut Node, until: u64) -> Vec<BatchId> {
+pub(in crate::series) fn pass(node: &mut Node, until: u64) -> Vec<BatchId> {
     let mut asked = Vec::new();
     while node.now < until {
         node.now += 1_000;

@@ -26,15 +26,19 @@ pub(crate) struct PersonWindows {
 impl PersonWindows {
     /// Stands for the dataset in the keys of a window. A window starts empty under other terms: a person who kept a place from
     /// before could otherwise displace another without paying, or change more than one place.
-    fn space(&self) -> String {
+    pub(crate) fn space(&self) -> String {
         let (hold, windows) = (self.hold.units(), self.windows_max);
-        format!("{} {hold} {windows:?} {}", self.series, self.records_max)
+        format!(
+            "{} {} {hold} {windows:?} {}",
+            self.population, self.series, self.records_max
+        )
     }
 
     /// The terms of the window that closes at a time.
     pub(crate) fn terms(&self, closes_at_ms: u64) -> Terms {
         Terms {
             key: ContentHash::of(format!("{} {closes_at_ms}", self.space()).as_bytes()),
+            scope: None,
             series: self.series,
             windows_max: self.windows_max,
             at_ms: closes_at_ms.saturating_sub(self.length_ms),

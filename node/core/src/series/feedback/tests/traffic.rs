@@ -20,7 +20,7 @@ fn id_of(request: &str, row: u16) -> ServedId {
     ServedId::from_slice(&[&prefix(request)[..], &[1; 4], &row.to_be_bytes()].concat()).unwrap()
 }
 
-pub(super) fn sample(node: &Node, request: &str, draw: u64) -> Sample {
+pub(in crate::series) fn sample(node: &Node, request: &str, draw: u64) -> Sample {
     Sample {
         id: id_of(request, 0),
         model: node.release,
@@ -38,7 +38,7 @@ pub(super) fn sample(node: &Node, request: &str, draw: u64) -> Sample {
 }
 
 /// Records samples, to which the model responds with "cat" if it has probabilities.
-pub(super) fn record(node: &mut Node, samples: Vec<Sample>, probabilities: &[f32]) {
+pub(in crate::series) fn record(node: &mut Node, samples: Vec<Sample>, probabilities: &[f32]) {
     let model: ServedModel = served::model(node.store(), &node.release).unwrap().unwrap();
     let respond = |sample: &Sample| Response {
         id: sample.id,
