@@ -87,13 +87,15 @@ pub(crate) struct MappingArgs {
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Data options")]
 pub(crate) struct Reading {
-    /// Label type: class, value (regression), preference (a, b or tie), text (expected answers) or none
+    /// Label type: class, value, preference, text or none
+    ///
+    /// value is for regression, preference is a, b or tie, and text is an expected answer.
     #[arg(long, value_name = "KIND", default_value = "class")]
     pub(crate) target: String,
     /// Source record ID column [default: record_id or id]
     #[arg(long, value_name = "COLUMN", hide_short_help = true)]
     pub(crate) id: Option<String>,
-    /// Column that identifies the person whom a record is about, such as patient_id
+    /// Column that identifies a record's person, such as patient_id
     ///
     /// Privacy budgets and confidence intervals then treat all rows of a person as one unit.
     #[arg(long, value_name = "COLUMN")]

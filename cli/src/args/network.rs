@@ -36,10 +36,10 @@ pub(crate) enum IdentityAction {
     #[command(after_help = "Example:\n  fieldmark identity show")]
     Show,
     /// Same as `fieldmark backup`
-    #[command(hide = true)]
+    #[command(hide = true, after_help = "Example:\n  fieldmark backup acme.backup")]
     Backup(BackupFile),
     /// Same as `fieldmark restore`
-    #[command(hide = true)]
+    #[command(hide = true, after_help = "Example:\n  fieldmark restore acme.backup")]
     Restore(Restore),
     /// Resynchronise a data directory that was restored from a copy
     ///

@@ -90,9 +90,9 @@ fn catch_up(global: &Global, args: &CatchUp, out: &Output) -> anyhow::Result<()>
             "the node will resume signing immediately, after the last local record. It sends no report until you run `fieldmark budget reconcile`".to_owned()
         } else {
             format!(
-                "the node will sync its earlier records from peers before it signs again; start it with `fieldmark node run{0}`. \
-                 It sends no report until you run `fieldmark budget reconcile{0}`",
-                data_option(global)
+                "the node will sync its earlier records from peers before it signs again; start it with `fieldmark node run{data}`. \
+                 It sends no report until you run `fieldmark budget reconcile{data}`",
+                data = data_option(global)
             )
         }
     })

@@ -241,15 +241,7 @@ impl Derive {
         others: Vec<Row>,
         mut views: LiteMap<SliceName, View>,
     ) -> Result<Source, DataError> {
-        let person_of = |row: &Row| self.person.as_ref().and_then(|(at, key)| key.of_row(row, *at));
-        let person = person_of(&first);
-        if let Some(other) = others.iter().find(|row| person_of(row) != person) {
-            let detail = format!(
-                "{} and {} have the same record id but different persons; give every record its own id",
-                first.location, other.location
-            );
-            return Err(DataError::options(&self.path, detail));
-        }
+        let person = self.person.as_ref().and_then(|(at, key)| key.of_row(&first, *at));
         let chosen = self.chosen(std::iter::once(&first).chain(&others));
         let mut attributes = BTreeMap::new();
         views.insert(first.slice, first.view);

@@ -98,8 +98,8 @@ fn a_person_contributes_once_and_their_spending_outlives_the_dataset_and_the_mac
         &["--person"],
     )?;
     let added = add(&network, ACME, "may", 0..20, 9)?;
-    assert_eq!(at(&added, "/persons/count")?, 20);
-    assert_eq!(at(&added, "/persons/rows_without_person")?, 1);
+    assert_eq!(at(&added, "/dataset/persons/count")?, 20);
+    assert_eq!(at(&added, "/dataset/persons/rows_without_person")?, 1);
     let (sums, _) = joined(
         &network,
         ACME,

@@ -83,7 +83,7 @@ fn equal_rows_are_chosen_as_often_as_they_occur() {
 #[test]
 fn rows_without_a_person_are_counted_and_views_are_one_record() {
     let directory = tempfile::tempdir().unwrap();
-    let table = "id,slice,patient_id,label,x\n1,clean,7,a,1\n1,dark,7.0,a,2\n2,clean,,a,3\n3,clean,NA,a,4\n4,clean,007,a,5\n";
+    let table = "id,slice,patient_id,label,x\n1,clean,7,a,1\n1,dark,7,a,2\n2,clean,,a,3\n3,clean,NA,a,4\n4,clean,007.0,a,5\n";
     let file = opened(directory.path(), table).unwrap();
     assert_eq!(file.summary().columns, ["x"]);
     let (roster, mut counts) = (file.roster(&SECRET).unwrap(), Vec::new());
@@ -102,7 +102,7 @@ fn rounded_identifiers_and_a_record_of_two_persons_are_refused() {
         ("id,patient_id,label,x\n1,1.23E+17,a,1\n", "lost digits"),
         (
             "id,slice,patient_id,label,x\n1,clean,7,a,1\n1,dark,8,a,2\n",
-            "different persons",
+            "'one value', but 'another'",
         ),
         ("id,label,x\n1,a,1\n", "given in --person was not found"),
     ] {

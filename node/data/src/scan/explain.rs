@@ -40,7 +40,11 @@ pub(super) fn explained(
         };
         *record = shortened(&later.record_id);
         if slice.is_empty() {
-            let (column, found, expected) = difference(later, earlier);
+            let (column, mut found, mut expected) = difference(later, earlier);
+            // A person's identifier must not reach a log.
+            if options.person.is_some() && column.starts_with("attribute") {
+                (found, expected) = ("one value".to_owned(), "another".to_owned());
+            }
             *error = DataError::Label {
                 path: path.to_owned(),
                 location: *location,

@@ -88,15 +88,16 @@ async fn a_fast_backbone_is_allowed_the_minimum_time_for_each_record() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn features_are_not_computed_for_more_records_than_their_time_is_planned_for() {
+async fn features_are_not_computed_for_more_records_than_were_charged() {
     let lone = Lone::start();
     let campaign = campaign(&lone, Objective::Classes).await;
     let mut data = table(&lone, TargetKind::Class, &[("yes", 1.0, false)]);
     data.records = u64::from(campaign.base.statistics.records_max) + 1;
-    let step = campaign.step(&data, Mode::Isolated);
-    let error = step.trial(&lone.node).await.unwrap_err();
+    let (step, [sums, _]) = (campaign.step(&data, Mode::Isolated), campaign.lessons());
+    step.trial(&lone.node).await.unwrap();
+    let error = step.learn(&lone.node, &sums).await.unwrap_err();
     assert!(
-        error.message.contains("computes the features of at most"),
+        error.message.contains("has grown since it was charged"),
         "{error}"
     );
 }

@@ -94,7 +94,7 @@ pub(super) fn owner(
         [] => {
             let mut warnings = few_shared(store, asked, sketch)?;
             warnings.retain(|_| left.is_none());
-            warnings.extend(only_ids(asked, &all).filter(|_| !is_known));
+            warnings.splice(0..0, only_ids(asked, &all).filter(|_| !is_known));
             owner(asked, warnings)
         }
         [one] if !is_known => {
@@ -137,8 +137,8 @@ pub(super) fn few_shared(
             other.source == own || populations::joined(store, &other.source)?.as_deref() == Some(own);
         if other.shared > 0 && !other.is_same() && !is_own && warnings.len() < NAMED_MAX {
             warnings.push(format!(
-                "at least {} of its rows are also in source '{}', so their privacy loss is the sum of both budgets; if they are \
-                 about the same persons, add both datasets to one population with a person column",
+                "at least {} of its rows equal rows of source '{}'. If they are about the same persons, their privacy loss is the \
+                 sum of both budgets; add both datasets to one population with a person column",
                 other.shared, other.source
             ));
         }
@@ -191,7 +191,7 @@ fn by_values(source: &str) -> String {
 fn only_ids(asked: &str, all: &[Common]) -> Option<String> {
     let named: Vec<&str> = all
         .iter()
-        .filter(|other| other.source != asked && other.cells.ids > 0.0 && other.shared == 0)
+        .filter(|other| other.source != asked && other.cells.ids > 0.0)
         .map(|other| other.source.as_str())
         .collect();
     let first = named.first()?;
@@ -205,7 +205,7 @@ fn only_ids(asked: &str, all: &[Common]) -> Option<String> {
         list.push(format!("{more} more"));
     }
     Some(format!(
-        "its ids also occur in {} {}, but no values match: if these are the same people or entities, add the data again \
+        "its ids also occur in {} {}, but most values differ: if these are the same people or entities, add the data again \
          with its source set to '{first}', so that they share one budget; otherwise ignore this warning",
         if named.len() == 1 { "source" } else { "sources" },
         list.join(", ")

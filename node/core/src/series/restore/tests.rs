@@ -77,9 +77,12 @@ fn a_restored_node_reports_nothing_until_it_has_charged_what_its_consents_covere
     );
     assert!(reconcile(&mut node, true, &[]).unwrap().is_reconciled);
     assert_eq!(charges(&node), 1, "the windows of a series are charged once");
+    pass(&mut node, 254_000);
+    let all = contributor::contributions(node.store()).unwrap().into_iter();
+    let states = BTreeMap::from_iter(all.map(|own| (own.window, own.state)));
     assert_eq!(
-        Vec::from_iter(pass(&mut node, 254_000).iter().map(|batch| batch.window)),
-        [2]
+        Vec::from_iter(states.into_values()),
+        [State::Lost, State::Lost, State::Joined]
     );
     assert_eq!(reconcile(&mut node, false, &[]).unwrap().series, []);
 }

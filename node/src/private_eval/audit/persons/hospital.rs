@@ -216,11 +216,11 @@ impl Hospital {
         let lines = rows
             .iter()
             .enumerate()
-            .map(|(at, (person, x))| format!("{at},p{person},field,{x},yes\n"));
+            .map(|(at, (person, x))| format!("{at},p{person},{x},yes\n"));
         let path = self.folder.path().join(format!("{name}.csv"));
         std::fs::write(
             &path,
-            format!("id,patient,slice,x,label\n{}", lines.collect::<String>()),
+            format!("id,patient,x,label\n{}", lines.collect::<String>()),
         )
         .unwrap();
         let options = ReadOptions {
@@ -254,7 +254,7 @@ impl Hospital {
         self.files.insert(name.to_owned(), file);
     }
 
-    /// Creates a challenge that is open for so many seconds from now, with noise for ρ = 1/16.
+    /// Creates a challenge that opens now, or a feedback series that opens later, with noise for ρ = 1/16.
     fn create(
         &mut self,
         name: &str,
@@ -265,7 +265,8 @@ impl Hospital {
         let task = Task::example()
             .with_name(name)
             .with_committee(self.committee.clone());
-        let task = task.with_statistics(&[self.release], &[FIELD_SLICE], records_max);
+        let slice = if from > 0 { FIELD_SLICE } else { "clean" };
+        let task = task.with_statistics(&[self.release], &[slice], records_max);
         let mut task = task.with_window(self.now + 1_000 * from, self.now + 1_000 * to);
         change(&mut task);
         task.version = task.version.max(task.statistics.extra.least_version());
@@ -277,10 +278,10 @@ impl Hospital {
             scenario: "Visits.".into(),
             task: RecordId::new([0; 32]),
             slices: vec![Slice {
-                name: FIELD_SLICE.into(),
+                name: slice.into(),
                 description: String::new(),
             }],
-            clean_slice: FIELD_SLICE.into(),
+            clean_slice: slice.into(),
             metric: "accuracy".into(),
             previous: None,
             witnesses: Vec::new(),
