@@ -1,7 +1,7 @@
 //! Reads registered datasets. Independent of a running node.
 
 pub(crate) mod checked;
-pub(crate) mod identifiers;
+pub mod identifiers;
 pub mod sample;
 pub(crate) mod sketch;
 pub(crate) mod split;

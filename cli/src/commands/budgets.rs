@@ -118,7 +118,7 @@ fn table(found: &Budgets, is_verbose: bool) -> String {
     let mut lines = vec![table, legend.to_owned()];
     lines.extend(
         budgets()
-            .any(|budget| budget.epsilon_spent > budget.epsilon_limit)
+            .any(|budget| budget.population.is_none() && budget.epsilon_spent > budget.epsilon_limit)
             .then(|| ABOVE.to_owned()),
     );
     lines.extend(budgets().filter_map(persons));
@@ -170,8 +170,14 @@ fn persons(budget: &BudgetView) -> Option<String> {
             ),
         ),
     ]);
+    let exception = match spending.above_limit {
+        0 => String::new(),
+        count => format!(
+            ", except {count} who had lost more before they were in it or before a restore, and are in no further report"
+        ),
+    };
     Some(format!(
-        "\nPopulation '{source}': no person loses more than ε = {} at δ = {:e}{}. Its row shows the person who has spent most.\n{}",
+        "\nPopulation '{source}': no person loses more than ε = {} at δ = {:e}{}{exception}. Its row shows the person who has spent most.\n{}",
         budget.epsilon_limit,
         budget.delta,
         Period::suffix(spending.period),

@@ -10,8 +10,9 @@ use anyhow::Context as _;
 use fieldmark_api::challenges::Mode;
 use fieldmark_api::datasets::{AddDataset, AddedDataset, Dataset as Row, Datasets};
 use fieldmark_api::persons::Period;
+use fieldmark_node::datasets::identifiers;
 use fieldmark_node::home::Home;
-use fieldmark_node_data::{DataKind, Range, views};
+use fieldmark_node_data::{DataKind, Range, ReadOptions, Report, views};
 use serde_json::json;
 
 use self::piped::Piped;
@@ -179,7 +180,8 @@ fn check(global: &Global, args: &DatasetCheck, out: &Output) -> anyhow::Result<(
         options = contract::reading(task, path, options)?;
     }
     options.by_row |= options.person.is_some() && options.corruptions.is_empty();
-    let report = fieldmark_node_data::check(path, &options)?;
+    let mut report = fieldmark_node_data::check(path, &options)?;
+    let persons = persons(path, &options, &mut report)?;
     spinner.finish_and_clear();
     out.observe(&Fact::of_data(report.summary.kind));
     let errors: Vec<String> = report.errors.iter().map(ToString::to_string).collect();
@@ -198,6 +200,7 @@ fn check(global: &Global, args: &DatasetCheck, out: &Output) -> anyhow::Result<(
         "summary": report.summary,
         "profile": report.profile,
         "errors": errors,
+        "persons": persons,
     });
     if let Some((fields, found)) = value.as_object_mut().zip(found.as_ref()) {
         fields.insert("mismatches".to_owned(), json!(found));
@@ -220,6 +223,22 @@ fn check(global: &Global, args: &DatasetCheck, out: &Output) -> anyhow::Result<(
     };
     let message = format!("{}: {what}", args.file.display());
     Err(Failure::new("data", message).into())
+}
+
+/// Counts the persons of a valid file, or warns of a column that seems to identify them. That reads the file again.
+fn persons(path: &Path, options: &ReadOptions, report: &mut Report) -> anyhow::Result<Option<u64>> {
+    if !report.errors.is_empty() || options.person.is_none() && !identifiers::is_suspected(&report.profile) {
+        return Ok(None);
+    }
+    let (counts, warnings) = identifiers::check(path, options)?;
+    report.profile.warnings.extend(warnings);
+    report.profile.notes.extend(counts.map(|counts| {
+        format!(
+            "{} persons; rows without a person: {}",
+            counts.found, counts.rows_without_person
+        )
+    }));
+    Ok(counts.map(|counts| counts.found))
 }
 
 fn list(global: &Global, out: &Output) -> anyhow::Result<()> {

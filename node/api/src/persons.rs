@@ -52,16 +52,18 @@ pub struct DatasetPersons {
 pub struct PopulationSpending {
     /// The period of the limit; absent if it covers all time.
     pub period: Option<Period>,
-    /// Number of persons in the ledger.
+    /// Number of persons who have spent anything of their own.
     pub persons: u64,
     /// The largest ε of any person.
     pub epsilon_largest: f64,
-    /// The median ε of the persons in the ledger.
+    /// The median ε of those persons.
     pub epsilon_median: f64,
     /// ε that is charged to everyone, new persons included, for reports whose persons are unknown.
     pub epsilon_everyone: f64,
     /// Number of persons who cannot afford a task of `epsilon_latest`.
     pub exhausted: u64,
+    /// Number of persons whose spending from before the population, or from before a restore, exceeds the limit.
+    pub above_limit: u64,
     /// ε that the latest task cost a person.
     pub epsilon_latest: f64,
 }

@@ -210,7 +210,10 @@ fn limit(source: Option<&str>, old: Option<&Filter>, new: Option<&Filter>) -> Op
     let promise = |filter: &Filter| (filter.epsilon().value(), filter.delta().value());
     let whose = source.map_or_else(
         || "the organisation".to_owned(),
-        |source| format!("data source '{source}'"),
+        |source| match old.or(new).is_some_and(Filter::is_per_person) {
+            true => format!("each person in population '{source}'"),
+            false => format!("data source '{source}'"),
+        },
     );
     let (what, (epsilon, delta)) = match (old.map(promise), new.map(promise)) {
         (None, Some(new)) => (format!("created the budget of {whose}"), new),

@@ -17,7 +17,6 @@ use datasets::{Dataset, DatasetSketch};
 
 /// Commands about datasets and budgets.
 #[derive(Debug, Clone)]
-#[expect(clippy::large_enum_variant, reason = "inputs carry commands in a box")]
 pub enum PrivacyCommand {
     /// Tell the node of a dataset, or of a new version of one.
     AddDataset {

@@ -120,11 +120,23 @@ impl Divided {
     }
 
     /// Makes the person column an attribute that is read as it is written, and returns its index among them.
-    fn take_person(&mut self, path: &Path, names: &[String], stated: &str) -> Result<usize, DataError> {
+    fn take_person(
+        &mut self,
+        path: &Path,
+        names: &[String],
+        (stated, label): (&str, usize),
+    ) -> Result<usize, DataError> {
         let Some((at, name)) = position(names, stated).and_then(|at| Some((at, names.get(at)?))) else {
-            let detail = format!("column '{}' given in --person was not found", shortened(stated));
+            let detail = format!(
+                "column '{}' given in --person was not found; if it holds binary values or lists, which are not read, save it as text",
+                shortened(stated)
+            );
             return Err(DataError::options(path, detail));
         };
+        if at == label {
+            let detail = "--person names the label column; name the column that identifies persons";
+            return Err(DataError::options(path, detail.to_owned()));
+        }
         self.features.retain(|(column, _)| *column != at);
         self.attributes.retain(|(column, ..)| *column != at);
         let name = name.strip_prefix("attr.").unwrap_or(name);
@@ -254,7 +266,7 @@ impl Columns {
         }
         let mut divided = Divided::new(path, &names, &roles, options, &layout)?;
         let person = options.person.as_ref();
-        let person = person.map(|name| divided.take_person(path, &names, name));
+        let person = person.map(|name| divided.take_person(path, &names, (name, roles.label)));
         let needs_input = matches!(options.target, TargetKind::Class | TargetKind::Value);
         let is_empty = divided.features.is_empty() && options.features.is_empty();
         if roles.text.is_none() && roles.file.is_none() && needs_input && is_empty {

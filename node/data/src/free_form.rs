@@ -115,6 +115,10 @@ impl FreeForm {
 }
 
 impl Cells for FreeForm {
+    fn is_single_precision(&self, column: usize) -> bool {
+        (self.reader()).is_some_and(|reader| reader.is_single_precision(column))
+    }
+
     fn cell(&self, column: usize) -> Cell<'_> {
         match (self.reader(), self.row.get(column)) {
             (Some(reader), _) if !self.is_nested(column) => reader.cell(column),

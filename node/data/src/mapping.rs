@@ -213,6 +213,10 @@ struct Renamed {
 }
 
 impl Cells for Renamed {
+    fn is_single_precision(&self, column: usize) -> bool {
+        self.table.is_single_precision(column)
+    }
+
     fn cell(&self, column: usize) -> Cell<'_> {
         self.table.cell(column)
     }

@@ -295,6 +295,15 @@ impl ParquetTable {
 }
 
 impl Cells for ParquetTable {
+    fn is_single_precision(&self, column: usize) -> bool {
+        let schema = self.reader.metadata().file_metadata().schema_descr();
+        let leaf = self
+            .columns
+            .get(column)
+            .and_then(|flat| schema.columns().get(flat.place));
+        leaf.is_some_and(|leaf| leaf.physical_type() == Type::FLOAT)
+    }
+
     fn cell(&self, column: usize) -> Cell<'_> {
         let row = self.at.saturating_sub(1);
         let cell = self

@@ -131,6 +131,10 @@ fn places(file: &Path, names: &[String], found: &[String], first: &Path) -> Resu
 }
 
 impl Cells for Parts {
+    fn is_single_precision(&self, column: usize) -> bool {
+        (self.places.get(column)).is_some_and(|place| self.part.is_single_precision(*place))
+    }
+
     fn cell(&self, column: usize) -> Cell<'_> {
         if let Some(place) = self.places.get(column) {
             return self.part.cell(*place);

@@ -39,14 +39,15 @@ impl PersonKey {
         Self(blake3::derive_key("fieldmark person v1 identifier", secret))
     }
 
-    /// The person with this identifier; `None` for an empty one, and for a word such as `NA` or `null`.
+    /// The person with this identifier; `None` for an empty one, and for a word such as `NA`, `null`, `unknown` or `-`.
     ///
     /// Spellings that tools change are ignored, because one person under two hashes would get two budgets: case, surrounding
     /// spaces, Unicode composition, and the leading zeros and trailing `.0` of a whole number.
     #[must_use]
     pub fn person(&self, identifier: &str) -> Option<PersonId> {
         let text = identifier.trim();
-        if is_no_number(text) {
+        if is_no_number(text) || text.eq_ignore_ascii_case("unknown") || !text.contains(char::is_alphanumeric)
+        {
             return None;
         }
         let text = whole_number(text).unwrap_or(text);

@@ -166,6 +166,9 @@ impl Profiler {
             notes: rows.notes(),
             warnings: rows.warnings(),
         };
+        // The person column is the last attribute. Its extremes are identifiers.
+        let person = options.person.as_ref().and(profile.attributes.last_mut());
+        person.into_iter().for_each(|column| column.spread = None);
         let is_mixed = |(column, sums): &(&ColumnProfile, &Sums)| {
             let filled = summary.rows.saturating_sub(column.missing) as f64;
             sums.count < filled

@@ -95,6 +95,10 @@ impl Several {
 }
 
 impl Cells for Several {
+    fn is_single_precision(&self, column: usize) -> bool {
+        self.table.is_single_precision(column)
+    }
+
     fn cell(&self, column: usize) -> Cell<'_> {
         if column == self.own() {
             return Cell::Text(&self.held);

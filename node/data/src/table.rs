@@ -35,6 +35,11 @@ pub(crate) trait Cells {
     /// The value in a column; missing where there is no such column.
     fn cell(&self, column: usize) -> Cell<'_>;
 
+    /// Whether a column's numbers were saved with 32 bits.
+    fn is_single_precision(&self, _column: usize) -> bool {
+        false
+    }
+
     /// Appends the values in `columns` as far as they are finite numbers in the simplest form, which most are. It is compiled for
     /// each format, so a row takes one dynamic call instead of one per cell.
     fn plain_numbers(&self, columns: &[(usize, String)], decimal: Decimal, numbers: &mut Vec<f64>) {

@@ -2,8 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
+use std::path::Path;
 
-use fieldmark_node_data::{DatasetFile, Source, View, is_gap};
+use fieldmark_api::persons::SampleCounts;
+use fieldmark_node_data::{DataError, DatasetFile, ReadOptions, Source, View, is_gap, open_with};
+use fieldmark_results::Profile;
 
 /// Words in the names of such columns. Those in the second list count only as the whole name, or before an identifying word.
 const IDENTIFYING: [&str; 8] = ["id", "uuid", "guid", "mrn", "ssn", "iban", "email", "pseudonym"];
@@ -140,6 +143,41 @@ impl Identifiers {
         });
         repeating.take(3).collect()
     }
+}
+
+/// For a file that is only checked: the number of its persons, or the warnings that adding it would give.
+///
+/// # Errors
+/// The file cannot be read.
+pub fn check(path: &Path, options: &ReadOptions) -> Result<(Option<SampleCounts>, Vec<String>), DataError> {
+    let file = open_with(path, options)?;
+    if options.person.is_some() {
+        let roster = file.roster(&[0; 32])?;
+        let mut counts = SampleCounts {
+            rows_without_person: roster.rows_without_person,
+            ..SampleCounts::default()
+        };
+        roster.each(|_| {
+            counts.found += 1;
+            Ok::<_, DataError>(())
+        })?;
+        return Ok((Some(counts), Vec::new()));
+    }
+    let mut identifiers = Identifiers::of(&file, &file.attributes()?);
+    for source in file.records_with(&[0; 32])? {
+        identifiers.add(&source?);
+    }
+    Ok((None, identifiers.warnings()))
+}
+
+/// Whether a column's name is like `patient_id`.
+#[must_use]
+pub fn is_suspected(profile: &Profile) -> bool {
+    profile
+        .features
+        .iter()
+        .chain(&profile.attributes)
+        .any(|column| names_identifier(&column.name))
 }
 
 #[cfg(test)]

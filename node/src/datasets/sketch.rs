@@ -34,12 +34,16 @@ pub(crate) fn visiting(
     secret: &[u8; 32],
     mut visit: impl FnMut(&Source),
 ) -> Result<DatasetSketch, DataError> {
-    let mut records = RecordSketch::default();
+    let (mut records, mut persons) = (RecordSketch::default(), RecordSketch::default());
     let mut cells = CellSketcher::new(secret);
     let range = file.reading().range.unwrap_or(Range { low: 0.0, high: 1.0 });
     for source in file.records_with(secret)? {
         let source = source?;
         visit(&source);
+        source
+            .person
+            .iter()
+            .for_each(|person| persons.insert(person.as_bytes()));
         for view in source.views.values() {
             match view {
                 View::Numbers(numbers) => insert(&mut records, numbers.iter().copied()),
@@ -52,6 +56,7 @@ pub(crate) fn visiting(
     Ok(DatasetSketch {
         records,
         cells: cells.finish(),
+        persons,
     })
 }
 

@@ -36,7 +36,7 @@ pub(super) fn sums(
     for one in &raw.scores {
         scores.insert((key(&one.id), one.view.as_deref(), one.model), one.score);
     }
-    let mut unmatched: HashSet<&str> = raw.scores.iter().map(|one| key(&one.id)).collect();
+    let mut unmatched = unmatched(job, &raw, secret)?;
     // A row without a slice stands for the record as the file has it, not for its corruptions.
     let corrupted: Vec<String> = file
         .reading()
@@ -73,8 +73,7 @@ pub(super) fn sums(
         sums.add(&question, &source, &views);
     }
     let mut notes = raw.notes.clone();
-    // The scores of records that were not drawn are unmatched too.
-    if let Some(id) = unmatched.iter().min().filter(|_| job.only.is_none()) {
+    if let Some(id) = unmatched.iter().min() {
         let (count, dataset) = (unmatched.len(), &job.dataset.name);
         notes.push(format!("warning: ignored the scores of ids that are not in dataset '{dataset}', such as '{id}' ({count} in all)"));
     }
@@ -92,6 +91,28 @@ pub(super) fn sums(
         ));
     }
     Ok((sums, notes))
+}
+
+/// The ids of the scores. For a sample, only those that the whole dataset lacks: whether the scores belong to it must not depend
+/// on who was drawn.
+fn unmatched<'a>(
+    job: &Trusted<'_>,
+    raw: &'a RawScores,
+    secret: &[u8; 32],
+) -> Result<HashSet<&'a str>, CommandError> {
+    let mut ids: HashSet<&str> = raw.scores.iter().map(|one| key(&one.id)).collect();
+    if job.only.is_some() {
+        let (count, dataset) = (ids.len(), &job.dataset.name);
+        for source in job.open_whole()?.records_with(secret).map_err(invalid)? {
+            ids.remove(key(&source.map_err(invalid)?.record_id));
+        }
+        if ids.len() == count {
+            return Err(invalid(format!(
+                "none of the {count} ids of the scores is the id of a record in dataset '{dataset}'"
+            )));
+        }
+    }
+    Ok(ids)
 }
 
 /// Reads the files with what the task states: its models, and its range of scores, which implies how predictions are scored.

@@ -87,14 +87,18 @@ impl Trusted<'_> {
         Ok(drawn.records(&self.open()?, self.dataset, secret, 1)?.0)
     }
 
-    fn open(&self) -> Result<DatasetFile, CommandError> {
+    /// The file with all its records.
+    pub(super) fn open_whole(&self) -> Result<DatasetFile, CommandError> {
         let dataset = registered(self.dataset)?;
-        let file = dataset.open(|options| open_with(&dataset.path, options))?;
+        dataset.open(|options| open_with(&dataset.path, options))
+    }
+
+    fn open(&self) -> Result<DatasetFile, CommandError> {
         Ok(self
             .only
             .cloned()
             .into_iter()
-            .fold(file, DatasetFile::restricted_to))
+            .fold(self.open_whole()?, DatasetFile::restricted_to))
     }
 
     /// The file once more, without checking it again if that is possible.

@@ -119,6 +119,7 @@ fn stored(home: &Home, head: &Head) -> PathBuf {
 fn decode(bytes: &[u8]) -> Option<(String, DatasetSketch)> {
     let fingerprint: Fingerprint = serde_json::from_slice(bytes).ok()?;
     let sketch = DatasetSketch {
+        persons: RecordSketch::default(),
         records: RecordSketch::decode(&hex::decode(fingerprint.records).ok()?).ok()?,
         cells: CellSketch::decode(&hex::decode(fingerprint.cells).ok()?).ok()?,
     };

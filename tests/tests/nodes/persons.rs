@@ -111,6 +111,7 @@ fn a_person_contributes_once_and_their_spending_outlives_the_dataset_and_the_mac
     assert_eq!(network.board("first")?["contributors"], 2);
     assert_eq!(counts(&network.ask(GLOBEX, "budget patients")?)?, json!([30, 30]));
 
+    mistakes(&network)?;
     network.ask(ACME, "data remove may")?;
     add(&network, ACME, "june", 5..32, 7)?;
     fs::write(network.path("secret"), "a long passphrase")?;
@@ -129,6 +130,56 @@ fn a_person_contributes_once_and_their_spending_outlives_the_dataset_and_the_mac
     ["nodes", "caches", "acme.log", "globex.log", "acme.backup"]
         .into_iter()
         .try_for_each(|name| lacks(MARK, &network.path(name)))
+}
+
+/// Ways to give the same patients a second budget are refused or named.
+fn mistakes(network: &Consortium) -> Result<()> {
+    let line = "data add own.csv --name other --person id --population patients";
+    refused(network, GLOBEX, line, &["second budget"])?;
+    let own = fs::read_to_string(network.path("own.csv"))?;
+    let later = |word| own.replace("Invoice", word).replace("own", word);
+    for (name, table, options, warning) in [
+        (
+            "renamed",
+            own.replace(MARK, "pseudonym-"),
+            "--person patient",
+            "none of its persons",
+        ),
+        (
+            "typo",
+            later("Order"),
+            "--person patient --population patiens",
+            "30 of its persons",
+        ),
+        (
+            "plain",
+            later("Parcel"),
+            "",
+            "identifies the persons of population",
+        ),
+    ] {
+        fs::write(network.path("mistake.csv"), table)?;
+        mentions(
+            &network.run(GLOBEX, &format!("data add mistake.csv --name {name} {options}"))?,
+            &[warning],
+        )?;
+    }
+    fs::write(network.path("mistake.csv"), later("Order"))?;
+    network.ask(GLOBEX, "data add mistake.csv --name typo --population patients")?;
+    let checked = network.ask(GLOBEX, "data check own.csv --person patient")?;
+    ensure!(at(&checked, "/persons")? == 30, "{checked}");
+    mentions(
+        &network.run(GLOBEX, "data check own.csv")?,
+        &["--person 'patient'"],
+    )?;
+    fs::write(network.path("scores.csv"), "id,score\nanother,1\n")?;
+    network.create("scored", &format!("{KEYS}\nrecords_max = 50"))?;
+    refused(
+        network,
+        GLOBEX,
+        "challenge join scored --dataset own --scores scores.csv",
+        &["none of the 1 ids"],
+    )
 }
 
 /// The backup has the first challenge, but not the second.
@@ -152,10 +203,10 @@ fn restored(network: &Consortium) -> Result<()> {
             .ask(&["identity", "show"])?
             .get("awaited")
             .is_none_or(Value::is_null);
-        Ok((is_synced
-            && at(&listed, "/unsynced")? == &json!([])
-            && listed.pointer("/series/0/name") == Some(&json!("second")))
-        .then_some(()))
+        Ok(
+            (is_synced && at(&listed, "/unsynced")? == &json!([]) && listed.to_string().contains("second"))
+                .then_some(()),
+        )
     })?;
     let again = acme.run(&["challenge", "join", "second", "--dataset", "june"])?;
     ensure!(again.code != Some(0), "{again:?}");

@@ -77,10 +77,7 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
     };
     let name = dataset.as_ref().map_or(&args.dataset, |dataset| &dataset.name);
     let is_new = (joining.challenge.contribution.as_ref()).is_none_or(|own| own.state == "failed");
-    if let Some(dataset) = dataset
-        .as_ref()
-        .filter(|dataset| is_new && is_needed(dataset, joining.task.statistics.records_max))
-    {
+    if let Some(dataset) = dataset.as_ref().filter(|_| is_new) {
         joining.confirm_sample(dataset)?;
     }
     let scored = match &dataset {
@@ -221,6 +218,9 @@ impl<'a> Joining<'a> {
 
     /// Says who is in the report and what that costs, unless the node refuses anyway.
     fn confirm_sample(&self, dataset: &Dataset) -> anyhow::Result<()> {
+        if !is_needed(dataset, self.task.statistics.records_max) {
+            return Ok(());
+        }
         let found = self
             .out
             .during("drawing the sample", || self.preview(&dataset.name))?;

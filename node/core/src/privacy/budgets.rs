@@ -96,8 +96,13 @@ pub(crate) fn of_source(store: &dyn Read, source: &str, budget: &SourceBudget) -
         let differs = |stated: Option<f64>, has: f64| stated.is_some_and(|stated| stated != has);
         if differs(budget.epsilon, epsilon) || differs(budget.delta, delta) {
             let message = format!(
-                "the budget of source '{source}' is epsilon {epsilon} at delta {delta:e}, which was fixed when it was \
-                 created"
+                "the budget of {} '{source}' is epsilon {epsilon} at delta {delta:e}, which was fixed when it was \
+                 created",
+                if known.is_per_person() {
+                    "population"
+                } else {
+                    "source"
+                }
             );
             return refuse_with("conflict", message, Remedy::OmitBudget);
         }

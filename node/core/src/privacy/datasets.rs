@@ -136,6 +136,7 @@ pub(crate) fn add(
         budgets::put_filter(&mut batch, &source, &filter);
     }
     copies::remember(&ctx.view, &mut batch, &source, sketch)?;
+    copies::remember_persons(&ctx.view, &mut batch, &source, sketch)?;
     if let Some(before) = known.iter().find(|known| known.name == dataset.name)
         && before.path != dataset.path
     {
@@ -173,7 +174,12 @@ fn owner(
                 format!("population '{source}' is not ready; add the data again"),
             );
         }
-        let warnings = or_refuse!(budgets::closed(copies::few_shared(store, &source, sketch))?);
+        let mut warnings = or_refuse!(budgets::closed(copies::few_shared(store, &source, sketch))?);
+        warnings.extend(or_refuse!(budgets::closed(copies::of_persons(
+            store,
+            (&dataset.name, &source),
+            sketch
+        ))?));
         return Ok(Ok((copies::Owner { source, warnings }, None)));
     }
     let SourceAssignment { source, left } = or_refuse!(assign(store, known, dataset)?);
@@ -269,6 +275,8 @@ pub struct DatasetSketch {
     pub records: RecordSketch,
     /// Of ids and values, by which records are found whose rows were changed.
     pub cells: CellSketch,
+    /// Of the keyed hashes of its persons.
+    pub persons: RecordSketch,
 }
 
 #[cfg(test)]

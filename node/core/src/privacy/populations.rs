@@ -76,6 +76,22 @@ pub fn is_population(store: &dyn Read, source: &str) -> Result<bool, StoreError>
     Ok(filter.ok().flatten().is_some_and(|filter| filter.is_per_person()))
 }
 
+/// Whether a population has no charge and no dataset besides this one, as after a mistyped name. It then binds no data.
+pub(super) fn is_unused(store: &dyn Read, population: &str, besides: &str) -> Result<bool, StoreError> {
+    let filter = budgets::closed(budgets::filter(store, population))?
+        .ok()
+        .flatten();
+    let is_used = |known: &Dataset| known.source == population && known.name != besides;
+    Ok(
+        filter.is_some_and(|filter| filter.is_per_person() && filter.charges().next().is_none())
+            && !datasets::datasets(store)?.iter().any(is_used)
+            && !JOINED
+                .all(store)?
+                .iter()
+                .any(|joined| joined.population == population),
+    )
+}
+
 /// Refuses data without persons in a source that is a population, or has joined one. Its budget does not cover single records.
 pub(crate) fn takes_records(store: &dyn Read, source: &str) -> Checked<()> {
     let own = is_population(store, source)?.then(|| source.to_owned());
@@ -138,6 +154,7 @@ impl Entering<'_> {
         for source in sources {
             let own = is_population(store, &source)?.then(|| source.clone());
             match joined(store, &source)?.or(own) {
+                Some(other) if is_unused(store, &other, name)? => {}
                 Some(other) if other != *population => {
                     let message = format!(
                         "this data belongs to population '{other}', and would get a second budget in '{population}'"

@@ -47,7 +47,10 @@ fn show_persons(
         BTreeMap::<Rho, u64>::new(),
     );
     let unreadable = population.each(store, |history| {
-        *counts.entry(costs.spent(history)).or_default() += 1
+        // Whoever was refunded, or spent only in an earlier period, is like a new person.
+        if let Some(spent) = Some(costs.spent(history)).filter(|spent| *spent > costs.everyone) {
+            *counts.entry(spent).or_default() += 1;
+        }
     })?;
     let (persons, latest) = (counts.values().sum::<u64>(), population.latest_cost());
     let largest = counts
@@ -78,6 +81,11 @@ fn show_persons(
         exhausted: counts
             .iter()
             .filter(|(spent, _)| is_exhausted(**spent))
+            .map(|(_, count)| count)
+            .sum(),
+        above_limit: counts
+            .iter()
+            .filter(|(spent, _)| **spent > filter.limit())
             .map(|(_, count)| count)
             .sum(),
         epsilon_latest: epsilon(filter, latest),

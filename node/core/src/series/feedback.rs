@@ -152,13 +152,7 @@ pub(crate) fn enrol(ctx: &mut Context<'_>, task: RecordId, joining: Joining) -> 
     };
     or_refuse!(joinable(ctx, &view, &consent, &filter)?);
     if !joining.is_dry_run {
-        if stand_in.persons.is_some() {
-            let (_, joining) = or_refuse!(entering.open(ctx)?);
-            // Windows that counted requests did not know their persons.
-            if joining.contains(&stand_in.name) {
-                or_refuse!(populations::carried(ctx, &stand_in.name, false)?);
-            }
-        }
+        or_refuse!(open_population(ctx, &entering)?);
         or_refuse!(datasets::add(ctx, &stand_in, &sketch, &joining.budget)?);
         consent.give(ctx, &view.task);
     }
@@ -172,6 +166,16 @@ pub(crate) fn enrol(ctx: &mut Context<'_>, task: RecordId, joining: Joining) -> 
         or_refuse!(contributor::cost(&view, false)),
     );
     Ok(Ok(Reply::of((enrolment, opens_at_ms, price))))
+}
+
+/// Opens the population of a series, if it has one.
+fn open_population(ctx: &mut Context<'_>, entering: &Entering<'_>) -> Checked<()> {
+    let Dataset { name, persons, .. } = entering.dataset;
+    if persons.is_some() && or_refuse!(entering.open(ctx)?).1.contains(name) {
+        // Windows that counted requests did not know their persons.
+        return populations::carried(ctx, name, false);
+    }
+    Ok(Ok(()))
 }
 
 /// The population that pays for a series: the stated one or, if it had one before or the series or the policy requires persons,

@@ -65,7 +65,14 @@ impl Columns {
             spellings: Vec::new(),
         };
         if let Some((at, ..)) = self.person.and_then(|person| self.attributes.get(person)) {
-            self.check_digits(location, *at, cells.cell(*at))?;
+            // 32 bits have 29 fewer for the digits.
+            let cell = match cells.cell(*at) {
+                Cell::Number(number) if cells.is_single_precision(*at) => {
+                    Cell::Number(number * f64::from(1 << 29))
+                }
+                cell => cell,
+            };
+            self.check_digits(location, *at, cell)?;
         }
         if !self.spelled.is_empty() {
             row.spellings = self.spellings(&row, cells);

@@ -132,7 +132,12 @@ fn noted(node: &NodeHandle, add: &AddDataset, reading: &ReadOptions) -> Result<N
             columns: summary.columns,
             image: summary.image,
         },
-        warnings: [identifiers.warnings(), served.warnings()].concat(),
+        warnings: [
+            identifiers.warnings(),
+            served.warnings(),
+            Vec::from_iter(super::populations::unused_person_column(node, &dataset)?),
+        ]
+        .concat(),
         dataset,
     })
 }

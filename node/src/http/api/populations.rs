@@ -45,6 +45,7 @@ pub(super) fn declare(
         ));
     }
     dataset.source = populations::choose(&node.store, &add.name, add.population.clone())??;
+    keeps_persons(node, dataset)?;
     let mut count = 0;
     in_chunks(roster, |persons| {
         count += persons.len() as u64;
@@ -82,6 +83,51 @@ pub(super) fn declare(
     }
     dataset.persons = Some(declared);
     Ok(())
+}
+
+/// The column that identifies the persons of a dataset.
+fn person_column(dataset: &Dataset) -> Option<String> {
+    ReadOptions::of_note(&dataset.reading).ok()?.person
+}
+
+/// Refuses a file that its population has with another person column, once that has spent anything.
+fn keeps_persons(node: &NodeHandle, new: &Dataset) -> Result<(), Failure> {
+    let is_spent =
+        budgets::filter(&node.store, &new.source)?.is_some_and(|filter| filter.charges().next().is_some());
+    let mut same = datasets::datasets(&node.store)?;
+    same.retain(|known| is_spent && known.version == new.version && known.source == new.source);
+    let other = same.iter().find_map(|known| {
+        Some((
+            &known.name,
+            person_column(known).filter(|column| Some(column) != person_column(new).as_ref())?,
+        ))
+    });
+    other.map_or(Ok(()), |(name, column)| {
+        Err(Failure::invalid(format!(
+            "dataset '{name}' has the same content with --person '{column}'; with another column, its persons would get a second budget"
+        )))
+    })
+}
+
+/// A warning if a dataset without persons has a column by which another identifies them.
+pub(super) fn unused_person_column(node: &NodeHandle, new: &Dataset) -> Result<Option<String>, Failure> {
+    let options = ReadOptions::of_note(&new.reading).unwrap_or_default();
+    let columns = || {
+        new.columns
+            .iter()
+            .chain(new.attributes.iter().flatten())
+            .chain(&options.id)
+    };
+    let warning = |known: &Dataset| {
+        let column = person_column(known)
+            .filter(|column| new.persons.is_none() && columns().any(|own| own == column))?;
+        Some(format!(
+            "column '{column}' identifies the persons of population '{0}', whose budget does not cover this dataset; to include it, add it \
+             with --person '{column}' --population {0}",
+            known.source
+        ))
+    };
+    Ok(datasets::datasets(&node.store)?.iter().find_map(warning))
 }
 
 /// Opens a dataset's population, and carries over the spending of the sources that join it. Returns whether the population
@@ -123,10 +169,7 @@ pub(super) async fn join(
 /// Charges the persons of a source's datasets for its spending. A dataset that cannot be read with the person column any more is
 /// taken to have had the persons of the new one.
 fn carry(node: &NodeHandle, new: &Dataset, roster: &Roster, source: &str) -> Result<Vec<String>, Failure> {
-    let (population, person) = (
-        &new.source,
-        ReadOptions::of_note(&new.reading).unwrap_or_default().person,
-    );
+    let (population, person) = (&new.source, person_column(new));
     let (mut old, registered) = (
         populations::datasets_ever(&node.store)?,
         datasets::datasets(&node.store)?,

@@ -278,7 +278,7 @@ fn disclosures(eligibility: &Eligibility, min_batch: u32, is_campaign: bool) -> 
         }
     };
     vec![
-        format!("ε protects single records, not your totals, such as {totals}."),
+        format!("ε protects a single record or person, not your totals, such as {totals}."),
         format!("{subtraction} read your totals, up to the noise."),
         others.to_owned(),
         "Comparing results with and without your report also gives an estimate of your totals.".to_owned(),

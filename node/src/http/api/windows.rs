@@ -58,11 +58,8 @@ pub(crate) async fn enrol(
     };
     let task = view.id;
     let enrol = |joining| handle.command(SeriesCommand::Enrol { task, joining });
-    let Some((enrolment, opens_at_ms, price)) =
-        enrol(joining.clone()).await?.value::<(Enrolment, u64, Price)>()
-    else {
-        return Err(super::models::unexpected());
-    };
+    let checked = enrol(joining.clone()).await?.value::<(Enrolment, u64, Price)>();
+    let (enrolment, opens_at_ms, price) = checked.ok_or_else(super::models::unexpected)?;
     let (node, task, traffic) = (handle.clone(), view.task.clone(), enrolment.traffic.clone());
     let forecast = feedback::forecast(&task, task.statistics.records_max, now_ms());
     let expected = forecast.clone();

@@ -24,6 +24,8 @@ const NAMED_MAX: usize = 3;
 
 const ROWS: u8 = 1;
 const CELLS: u8 = 2;
+/// The start of the keys of the sketches of each population's persons, in `Column::Meta`. They only cause warnings.
+const PERSONS: &[u8] = b"persons/k/";
 
 /// The source that a dataset's records belong to.
 pub(super) struct Owner {
@@ -144,6 +146,57 @@ pub(super) fn few_shared(
         }
     }
     Ok(warnings)
+}
+
+/// Warnings about persons who seem to get a second budget: in another population, or under other identifiers in their own.
+pub(super) fn of_persons(
+    store: &dyn Read,
+    (name, own): (&str, &str),
+    sketch: &DatasetSketch,
+) -> Result<Vec<String>, StoreError> {
+    let mut warnings = Vec::new();
+    for (key, value) in store.scan_all(Column::Meta, PERSONS)? {
+        let population = String::from_utf8_lossy(key.strip_prefix(PERSONS).unwrap_or_default());
+        let overlap = RecordSketch::decode(&value)
+            .unwrap_or_default()
+            .overlap(&sketch.persons);
+        if population != own && overlap.shared > 0 && !populations::is_unused(store, &population, name)? {
+            warnings.push(format!(
+                "at least {} of its persons have identifiers that are also in population '{population}'. If they are the same persons, \
+                 their privacy loss is the sum of both budgets; add the data to that population instead",
+                overlap.shared
+            ));
+        }
+        let has_rows = |common: &Common| common.source == own && common.is_same();
+        if population == own
+            && overlap.shared == 0
+            && overlap.compared > 0
+            && compared(store, sketch, None)?.iter().any(has_rows)
+        {
+            warnings.push(format!(
+                "population '{own}' already has some of its rows, but none of its persons. If the same persons have other identifiers \
+                 here, they get a second budget and the guarantee does not hold; use the same identifiers in all data"
+            ));
+        }
+    }
+    Ok(warnings)
+}
+
+/// Adds the persons of a dataset to the sketch of their population.
+pub(super) fn remember_persons(
+    store: &dyn Read,
+    writes: &mut Batch,
+    population: &str,
+    sketch: &DatasetSketch,
+) -> Result<(), StoreError> {
+    if !sketch.persons.is_empty() {
+        let key = [PERSONS, population.as_bytes()].concat();
+        let mut all =
+            RecordSketch::decode(&store.get(Column::Meta, &key)?.unwrap_or_default()).unwrap_or_default();
+        all.merge(&sketch.persons);
+        writes.put(Column::Meta, key, all.encode());
+    }
+    Ok(())
 }
 
 /// A source that shares any row with the sketched data, as far as the sketches show.

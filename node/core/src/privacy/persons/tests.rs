@@ -1,3 +1,5 @@
+//! Who is admitted: limits, holds, refunds, windows, periods, earlier spending and damage.
+
 use fieldmark_fl::privacy::{Delta, Epsilon, Relation};
 use fieldmark_ledger::store::MemoryStore;
 use fieldmark_protocol::machine::Store as _;

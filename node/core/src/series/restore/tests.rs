@@ -1,3 +1,5 @@
+//! What a restored node charges before it reports again.
+
 use fieldmark_ledger::store::MemoryStore;
 use fieldmark_protocol::PersonId;
 use fieldmark_protocol::machine::Store as _;

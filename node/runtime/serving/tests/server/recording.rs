@@ -261,7 +261,10 @@ fn with_persons(datatype: &str, persons: &Value) -> Value {
     let mut body = infer("id", &json!({ "person": "ada" }), &["a", "b"]);
     let shape = [persons.as_array().unwrap().len()];
     let column = json!({ "name": "fieldmark_person", "datatype": datatype, "shape": shape, "data": persons });
-    body["inputs"].as_array_mut().unwrap().insert(0, column);
+    body.get_mut("inputs")
+        .and_then(Value::as_array_mut)
+        .unwrap()
+        .insert(0, column);
     body
 }
 

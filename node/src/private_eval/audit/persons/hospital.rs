@@ -379,7 +379,8 @@ impl Hospital {
         if let Some(admission) = own.admission {
             let mut all = Vec::new();
             sample::in_chunks(&roster, |persons| {
-                Ok(all.extend(persons.iter().map(|person| person.id)))
+                all.extend(persons.iter().map(|person| person.id));
+                Ok(())
             })
             .unwrap();
             for persons in all.chunks(2).map(Vec::from) {
