@@ -137,7 +137,11 @@ fn mistakes(network: &Consortium) -> Result<()> {
     let line = "data add own.csv --name other --person id --population patients";
     refused(network, GLOBEX, line, &["second budget"])?;
     let own = fs::read_to_string(network.path("own.csv"))?;
-    let later = |word| own.replace("Invoice", word).replace("own", word);
+    let later = |word: &str| {
+        let rows =
+            (0..30).map(|at| format!("{}{at:02},{MARK}{at},{word} {at} is late.,billing\n", word.len()));
+        format!("id,patient,text,label\n{}", Vec::from_iter(rows).concat())
+    };
     for (name, table, options, warning) in [
         (
             "renamed",

@@ -60,7 +60,7 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
         return preview::preview(&joining, &named);
     }
     // Before it costs anything.
-    let shown = joining.review(&named)?;
+    let mut shown = joining.review(&named)?;
     let dataset = match named {
         Named::Registered(dataset) => Some(*dataset),
         Named::File(path, name) => {
@@ -78,7 +78,7 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
     let name = dataset.as_ref().map_or(&args.dataset, |dataset| &dataset.name);
     let is_new = (joining.challenge.contribution.as_ref()).is_none_or(|own| own.state == "failed");
     if let Some(dataset) = dataset.as_ref().filter(|_| is_new) {
-        joining.confirm_sample(dataset)?;
+        shown.extend(joining.confirm_sample(dataset)?);
     }
     let scored = match &dataset {
         Some(dataset) if is_new && joining.mode == Mode::Trusted => {
@@ -216,17 +216,20 @@ impl<'a> Joining<'a> {
         }
     }
 
-    /// Says who is in the report and what that costs, unless the node refuses anyway.
-    fn confirm_sample(&self, dataset: &Dataset) -> anyhow::Result<()> {
+    /// Says who is in the report and what that costs. Returns those lines.
+    fn confirm_sample(&self, dataset: &Dataset) -> anyhow::Result<Vec<String>> {
         if !is_needed(dataset, self.task.statistics.records_max) {
-            return Ok(());
+            return Ok(Vec::new());
         }
         let found = self
             .out
             .during("drawing the sample", || self.preview(&dataset.name))?;
+        let lines = crate::commands::preview::sample(&found);
+        if let Some(message) = over_budget(self.epsilon(&found), self.args) {
+            return Err(Failure::new("budget", format!("{message}. {}", lines.join(" "))).into());
+        }
         sample::confirm(&found, self.args.yes || found.refused.is_some(), self.out)?;
-        over_budget(self.epsilon(&found), self.args)
-            .map_or(Ok(()), |message| Err(Failure::new("budget", message).into()))
+        Ok(lines)
     }
 
     /// Scores the records in trusted mode, once the node has said that it would take them. Also returns the warnings it printed.

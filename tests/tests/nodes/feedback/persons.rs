@@ -8,6 +8,7 @@ use super::tickets::{TRIAGE, Ticket};
 use super::{
     EPSILON, LIMIT, Series, count, ensure_before, first_opening, list, post, serve, wait_until_stored,
 };
+use crate::modes::mentions;
 use crate::persons::lacks;
 
 const ACME: &str = COMPANIES[0];
@@ -62,8 +63,11 @@ fn a_person_has_one_request_in_a_window_and_one_budget_with_their_rows() -> Resu
         ),
         (1, 7)
     );
-    let preview = network.ask(ACME, &SERIES.join("--trust-models --dry-run"))?;
-    assert_eq!(count(&preview, "/preview/sample/left_out")?, 7);
+    let preview = network.run(ACME, &SERIES.join("--trust-models --dry-run"))?;
+    mentions(
+        &preview,
+        &["7 of the 7 persons", "8 of your stored requests name no person"],
+    )?;
     server.stop()?;
     ["nodes", "server", "acme.log"]
         .into_iter()

@@ -22,7 +22,7 @@ fn a_campaign_charges_each_person_once_for_all_their_images_in_both_modes() -> R
         if company == TRUSTED {
             // A person who is held out has one image in the comparison, and none in training.
             let persons =
-                number(&joined, "/features/training")? / 3.0 + number(&joined, "/features/held_out")?;
+                number(&joined, "/features/records")? / 3.0 + number(&joined, "/features/held_out")?;
             ensure!((persons - PERSONS as f64).abs() < 1e-9, "{joined}");
         }
     }
