@@ -2,7 +2,8 @@
 //!
 //! Every step is durable and can be repeated, and a report reads only persons whose admission is in the store.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, mpsc};
+use std::thread;
 
 use fieldmark_api::persons::SampleCounts;
 use fieldmark_node_core::io::{CommandError, Dataset, PrivacyCommand};
@@ -30,8 +31,16 @@ fn send(
 ) -> Result<(), CommandError> {
     let (turn, runtime) = (node.state::<Turn>(), Handle::current());
     let _turn = lock(&turn.0);
-    in_chunks(roster, |persons| {
-        runtime.block_on(node.command(command(persons))).map(drop)
+    // The next chunk is merged from the sorted files while the core writes this one.
+    let (chunks, ready) = mpsc::sync_channel(1);
+    thread::scope(|scope| {
+        let stopped = || CommandError::new("internal", "the persons could not be passed on");
+        let reader =
+            scope.spawn(move || in_chunks(roster, |persons| chunks.send(persons).map_err(|_| stopped())));
+        for persons in ready {
+            runtime.block_on(node.command(command(persons)))?;
+        }
+        reader.join().unwrap_or_else(|_| Err(stopped()))
     })
 }
 
