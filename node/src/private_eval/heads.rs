@@ -96,10 +96,8 @@ impl Step {
             return Ok(from_cache);
         }
         let prepared = self.prepare(node).await?;
-        let work_ms = prepared
-            .work_ms
-            .saturating_add(pace::features(&self.base))
-            .saturating_mul(each);
+        let features_ms = pace::features(&self.base).saturating_mul(each);
+        let work_ms = prepared.work_ms.saturating_add(features_ms);
         let work_ms = work_ms.saturating_add(pace::drawing(&self.data, self.base.statistics.records_max));
         node.state::<Tried>().keep(self.batch, prepared);
         Ok(work_ms.saturating_add(from_cache))
@@ -195,10 +193,13 @@ impl Step {
             );
             return Err(CommandError::new("not-found", message));
         }
-        let task = Task {
+        let mut task = Task {
             statistics: self.base.statistics.clone(),
             ..self.task.clone()
         };
+        // The window's time is divided among all records of all persons.
+        let most = &mut task.statistics.records_max;
+        *most = most.saturating_mul(self.base.records_each(&self.data));
         Box::pin(prepare_backbone(node, &task, &Declared::of(&self.data))).await
     }
 
