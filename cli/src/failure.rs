@@ -19,6 +19,9 @@ pub(crate) enum Exit {
     Budget = 5,
     Network = 6,
     TimedOut = 7,
+    Alert = 8,
+    InsufficientData = 9,
+    StaleData = 10,
     Interrupted = 130,
 }
 
@@ -37,6 +40,9 @@ impl Exit {
             "unreachable" | "network" | "peer" => Self::Network,
             "stopping" | "starting" | "no-node" => Self::NoNode,
             "timed-out" => Self::TimedOut,
+            "alert" => Self::Alert,
+            "insufficient-data" => Self::InsufficientData,
+            "stale-data" => Self::StaleData,
             _ => Self::Failed,
         }
     }

@@ -9,6 +9,9 @@ pub(crate) struct Subscribe {
     /// Model: name, author/name or release ID prefix
     #[arg(value_name = "MODEL")]
     pub(crate) model: String,
+    /// Receive alerts on your own traffic of the model instead of its news; they contain exact figures
+    #[arg(long)]
+    pub(crate) alerts: bool,
     /// POST each event, signed, to this HTTP or HTTPS URL
     #[arg(long, value_name = "URL", conflicts_with = "follow")]
     pub(crate) webhook: Option<String>,

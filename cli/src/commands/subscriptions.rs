@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use fieldmark_api::releases::ReleaseDetail;
 use fieldmark_api::subscriptions::{
     Channel, ConfirmNews, ConfirmedNews, EndedSubscription, News, PendingNews, Subscribe as Ask, Subscribed,
-    SubscriptionRow, Subscriptions,
+    Subscription, SubscriptionRow, Subscriptions,
 };
 use fieldmark_node::home::now_ms;
 use fieldmark_protocol::PublicKey;
@@ -19,7 +19,7 @@ use crate::args::Global;
 use crate::args::scopes::Fact;
 use crate::args::subscriptions::{Subscribe, Unsubscribe, Verify, Webhook, WebhookAction};
 use crate::client::{Client, encoded};
-use crate::failure::Failure;
+use crate::failure::{Exit, Failure, classify};
 use crate::output::Output;
 use crate::text;
 
@@ -36,11 +36,12 @@ pub(crate) fn subscribe(global: &Global, args: &Subscribe, out: &Output) -> anyh
         webhook: args.webhook.clone(),
         allow_private: args.allow_private,
         history: args.history,
+        alerts: args.alerts,
     };
     let made = client.post::<Subscribed>("subscriptions", &request)?;
     out.observe(&[(Fact::Registered, made.known)]);
     out.warn_unused();
-    let (id, model) = (made.subscription.id, text::plain(&made.subscription.model));
+    let (id, model) = (made.subscription.id, subject(&made.subscription));
     if args.follow {
         out.note(&format!("subscribed to {model}; press Ctrl-C to stop"));
         return follow(&client, id, out);
@@ -56,7 +57,7 @@ pub(crate) fn subscribe(global: &Global, args: &Subscribe, out: &Output) -> anyh
         if lines.is_empty() {
             format!(
                 "{head}\nno updates; wait for updates with `fieldmark subscribe {} --follow`",
-                args.model
+                args.model.clone() + if args.alerts { " --alerts" } else { "" }
             )
         } else {
             format!("{head}\n{}", lines.join("\n"))
@@ -65,10 +66,14 @@ pub(crate) fn subscribe(global: &Global, args: &Subscribe, out: &Output) -> anyh
     confirm(&client, id, &pending.news)
 }
 
+fn subject(subscription: &Subscription) -> String {
+    text::plain(&subscription.model) + if subscription.alerts { " (alerts)" } else { "" }
+}
+
 fn webhook_text(made: &Subscribed) -> String {
     text::fields(&[
         ("subscription", made.subscription.id.to_string()),
-        ("model", made.subscription.model.clone()),
+        ("model", subject(&made.subscription)),
         ("posts to", url(&made.subscription.channel).to_owned()),
         ("signed by", made.key.to_string()),
         ("verify with", "fieldmark webhook verify".to_owned()),
@@ -135,13 +140,9 @@ pub(crate) fn unsubscribe(global: &Global, args: &Unsubscribe, out: &Output) -> 
         ended.push(answer.into_read().ended);
     }
     out.result(&json!({ "ended": ended }), || {
-        let rows = ended.iter().map(|s| {
-            format!(
-                "removed subscription {} to {}",
-                s.id.short(),
-                text::plain(&s.model)
-            )
-        });
+        let rows = ended
+            .iter()
+            .map(|s| format!("removed subscription {} to {}", s.id.short(), subject(s)));
         rows.collect::<Vec<_>>().join("\n")
     })
 }
@@ -157,10 +158,20 @@ fn matching(client: &Client, all: &Subscriptions, which: &str) -> anyhow::Result
     if !by_id.is_empty() {
         return Ok(by_id);
     }
-    let release = client.get::<ReleaseDetail>(&format!("releases/{}", encoded(which)))?;
-    let model = (&release.row.name, release.row.author);
+    // A model with alerts need not be a release.
+    let has_alerts = |subscription: &Subscription| subscription.alerts && subscription.model == which;
+    let release = match client.get::<ReleaseDetail>(&format!("releases/{}", encoded(which))) {
+        Err(error) if classify(&error).0 == Exit::NotFound && all().any(has_alerts) => None,
+        release => Some(release?),
+    };
+    let is_of_release = |subscription: &Subscription| {
+        release.as_ref().is_some_and(|release| {
+            subscription.model == release.row.name
+                && (subscription.alerts || subscription.owner == release.row.author)
+        })
+    };
     let found: Vec<ContentHash> = all()
-        .filter(|subscription| (&subscription.model, subscription.owner) == model)
+        .filter(|subscription| has_alerts(subscription) || is_of_release(subscription))
         .map(|subscription| subscription.id)
         .collect();
     if found.is_empty() {
@@ -190,7 +201,7 @@ fn row(row: &SubscriptionRow) -> Vec<String> {
     };
     vec![
         subscription.id.short(),
-        subscription.model.clone(),
+        subject(subscription),
         to,
         row.pending.to_string(),
         text::when(subscription.created_at_ms),

@@ -36,6 +36,10 @@ pub struct Subscription {
     /// When the webhook returned 410 Gone, in Unix milliseconds. Deliveries stop until the same subscription is created again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gone_at_ms: Option<u64>,
+    /// Whether it receives the alerts on this node's traffic of the model, instead of the model's news. `owner` is then this
+    /// node's identity.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub alerts: bool,
 }
 
 /// The subscriptions of a node.
@@ -69,6 +73,9 @@ pub struct Subscribe {
     /// Whether to include past events.
     #[serde(default)]
     pub history: bool,
+    /// Whether to receive the alerts on this node's traffic of the model, instead of the model's news. They contain exact figures.
+    #[serde(default)]
+    pub alerts: bool,
 }
 
 /// A new or existing subscription.
@@ -127,7 +134,7 @@ pub struct ModelNews {
     pub news: Vec<News>,
 }
 
-/// An event about a model. Event streams, webhooks and `--json` all use this JSON.
+/// An event about a model. Event streams, webhooks and `--json` all use this JSON. Webhooks also get `text`, for chat services.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct News {
     /// Item ID, which is the same on every node.
@@ -158,6 +165,9 @@ pub struct News {
     /// For an access request or decision, the customer and terms. Only subscriptions on the parties' nodes receive these events.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<crate::access::AccessNews>,
+    /// For an event about this node's traffic, the alert. Only subscriptions to alerts receive these events, which have no path.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub alert: Option<crate::alerts::AlertNews>,
 }
 
 /// Type of a model event.
@@ -192,6 +202,10 @@ pub enum NewsKind {
     AccessDenial,
     /// Access was revoked.
     AccessRevocation,
+    /// This node's traffic of the model shows a significant drop or drift.
+    Alert,
+    /// An alert is no longer active.
+    AlertEnded,
 }
 
 impl NewsKind {
@@ -212,6 +226,8 @@ impl NewsKind {
             Self::AccessGrant => "access-grant",
             Self::AccessDenial => "access-denial",
             Self::AccessRevocation => "access-revocation",
+            Self::Alert => "alert",
+            Self::AlertEnded => "alert-ended",
         }
     }
 }

@@ -5,6 +5,8 @@
 //! or a reader fetched and confirmed it. A crash between an acknowledgement and its mark delivers the item
 //! once more under the same id; nothing is lost, and receivers drop what they know.
 //!
+//! Alerts ([`crate::served::alerts`]) contain private figures, so they have subscriptions of their own.
+//!
 //! Webhooks get what is pending, in the order and with the waits of `subscriptions/delivery.rs`, until it is acknowledged
 //! or unsubscribed, or the receiver says that it is gone.
 //!
@@ -32,6 +34,7 @@ use crate::kernel::machine::Machine;
 use crate::kernel::output::{Computation, Event, Reply};
 use crate::kernel::table::Table;
 use crate::registry::access;
+use crate::served::alerts::{self, Monitor};
 use crate::views::news::{self, News};
 
 use delivery::Delivery;
@@ -81,11 +84,26 @@ pub fn pending(
     policy: &TrustPolicy,
 ) -> Result<Vec<News>, StoreError> {
     let told = delivered(store, &subscription.id)?;
-    let model = subscription::model(subscription);
-    let mut items = news::news(store, &model, policy)?;
-    items.extend(access::view::news(store, &model, false)?);
+    let mut items = events(store, subscription, policy, false)?;
     items.sort_by_key(|item| item.at_ms);
     items.retain(|item| !told.contains(&item.id));
+    Ok(items)
+}
+
+/// The events of a subscription. `settled_only` leaves out unanswered access requests and active alerts, which later subscribers
+/// receive too.
+fn events(
+    store: &dyn Read,
+    subscription: &Subscription,
+    policy: &TrustPolicy,
+    settled_only: bool,
+) -> Result<Vec<News>, StoreError> {
+    if subscription.alerts {
+        return alerts::news(store, subscription, settled_only);
+    }
+    let model = subscription::model(subscription);
+    let mut items = news::news(store, &model, policy)?;
+    items.extend(access::view::news(store, &model, settled_only)?);
     Ok(items)
 }
 
@@ -147,18 +165,14 @@ impl Subscriptions {
         self.seen = None;
     }
 
-    /// Subscribes to the model of a release. Without `history` only what happens from now on is news.
-    pub(crate) fn subscribe(
+    /// Adds a subscription. Without `history` only what happens from now on is news.
+    fn subscribe(
         &mut self,
         ctx: &mut Context<'_>,
-        release: RecordId,
-        channel: Channel,
+        subscription: Subscription,
         history: bool,
     ) -> CommandResult {
-        let Some(view) = catalogue::release(&ctx.view, &release)? else {
-            return not_found("release", release.short());
-        };
-        if let Channel::Webhook { url, .. } = &channel
+        if let Channel::Webhook { url, .. } = &subscription.channel
             && url.len() > URL_BYTES_MAX
         {
             let found = url.len();
@@ -167,7 +181,6 @@ impl Subscriptions {
                 format!("the URL is {found} bytes long; the limit is {URL_BYTES_MAX}"),
             );
         }
-        let subscription = subscription::subscription(&view.model(), channel, ctx.now);
         let id = subscription.id;
         let before = self.all.iter().position(|s| s.id == id);
         if before.is_none() && self.all.len() >= SUBSCRIPTIONS_MAX {
@@ -180,10 +193,7 @@ impl Subscriptions {
         let mut batch = Batch::new();
         SUBSCRIPTIONS.put(&mut batch, subscription.id.as_bytes(), &subscription);
         if before.is_none() && !history {
-            let mut past = news::news(&ctx.view, &view.model(), &reading(ctx))?;
-            // Unanswered access requests are delivered to later subscribers too.
-            past.extend(access::view::news(&ctx.view, &view.model(), true)?);
-            for item in past {
+            for item in events(&ctx.view, &subscription, &reading(ctx), true)? {
                 mark(&mut batch, &id, &item.id, ctx.now);
             }
         }
@@ -301,7 +311,7 @@ impl Subscriptions {
             let Some((_, item)) = delivery.next(items).filter(|(at, _)| ctx.now >= *at) else {
                 continue;
             };
-            let Ok(body) = serde_json::to_vec(item) else {
+            let Ok(body) = body(item) else {
                 continue;
             };
             delivery.sending = true;
@@ -321,6 +331,25 @@ impl Subscriptions {
             ctx.compute(post, work);
         }
     }
+}
+
+/// An item as JSON, with the `text` that Slack's incoming webhooks require.
+fn body(item: &News) -> serde_json::Result<Vec<u8>> {
+    #[derive(serde::Serialize)]
+    struct Message<'a> {
+        #[serde(flatten)]
+        item: &'a News,
+        text: &'a str,
+    }
+    // Strangers write issues, and Slack reads `<…>` as a mention or a link.
+    let text = format!("{}\n{}", item.title, item.detail)
+        .replace('&', "&amp;")
+        .replace('<', "&lt;")
+        .replace('>', "&gt;");
+    serde_json::to_vec(&Message {
+        item,
+        text: text.trim_end(),
+    })
 }
 
 fn mark(batch: &mut Batch, subscription: &ContentHash, item: &ContentHash, now: u64) {
@@ -389,6 +418,14 @@ pub enum NewsCommand {
         /// Whether what happened before is news, too.
         history: bool,
     },
+    /// Subscribe to the alerts on this node's traffic of all versions of the model with this name.
+    SubscribeToAlerts {
+        name: String,
+        channel: Channel,
+        history: bool,
+    },
+    /// Store the result of a look at a model's traffic, and announce its new events.
+    StoreAlerts(Monitor),
     /// End a subscription and forget what it was told.
     Unsubscribe { subscription: ContentHash },
     /// A reader has these items of news.
@@ -405,7 +442,30 @@ impl NewsCommand {
                 release,
                 channel,
                 history,
-            } => news.subscribe(ctx, release, channel, history),
+            } => match catalogue::release(&ctx.view, &release)? {
+                Some(view) => news.subscribe(
+                    ctx,
+                    subscription::subscription(&view.model(), channel, ctx.now),
+                    history,
+                ),
+                None => not_found("release", release.short()),
+            },
+            Self::SubscribeToAlerts {
+                name,
+                channel,
+                history,
+            } => {
+                let model = catalogue::Model {
+                    owner: ctx.identity(),
+                    name,
+                };
+                news.subscribe(ctx, subscription::to_alerts(&model, channel, ctx.now), history)
+            }
+            Self::StoreAlerts(monitor) => {
+                ctx.write(|batch| alerts::MONITORS.put(batch, monitor.model.as_bytes(), &monitor));
+                news.look_again();
+                Ok(Ok(Reply::Recorded(Vec::new())))
+            }
             Self::Unsubscribe { subscription: id } | Self::ConfirmNews { subscription: id, .. }
                 if !news.all.iter().any(|known| known.id == id) =>
             {

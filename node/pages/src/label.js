@@ -19,6 +19,7 @@
     ["Correct", () => ({ right: true })],
     ["Wrong", () => (typed() ? { truth: typed() } : { right: false })],
   ];
+  const SAVE = [["Save", () => (at("value").reportValidity() ? { truth: at("value").value } : null)]];
 
   const say = (text) => { at("message").textContent = text; };
   const order = () => (at("order-uncertain").checked ? "uncertain" : "field");
@@ -38,15 +39,28 @@
     return flat.length > 0 && flat.every((n) => typeof n === "number") ? flat : null;
   }
 
-  function draw(input) {
+  function column([name, value]) {
+    const [line, head, cell] = ["tr", "th", "td"].map((tag) => document.createElement(tag));
+    head.scope = "row";
+    head.textContent = name;
+    cell.textContent = value === "" ? "(missing)" : value;
+    line.append(head, cell);
+    return line;
+  }
+
+  function draw({ input, columns = [] }) {
+    at("columns").replaceChildren(...columns.map(column));
     const values = numbers(input);
     const side = values ? Math.sqrt(values.length) : 0;
-    const square = Number.isInteger(side) && side >= 4;
+    // Columns are pixels only if their names differ in nothing but numbers.
+    const stems = new Set(columns.map(([name]) => name.replace(/[0-9]+/g, "")));
+    const square = Number.isInteger(side) && side >= (columns.length ? 8 : 4) && stems.size <= 1;
+    at("table-row").hidden = columns.length === 0;
     at("picture").hidden = !square;
-    at("input").hidden = square;
+    at("input").hidden = square || columns.length > 0;
     const first = input === null ? null : Object.values(input)[0];
     const text = typeof first === "string" ? first : JSON.stringify(input);
-    at("input").textContent = input === null ? "(the input was pruned)" : text;
+    at("input").textContent = input === null ? "(the input is not stored, or is too large to show)" : text;
     if (!square) { return; }
     const canvas = at("picture");
     canvas.width = side;
@@ -90,17 +104,20 @@
     at("why").textContent = order() === "uncertain"
       ? "Local only: this label is never reported."
       : next.counted ? "Counts towards the field score." : "Not sampled, so it does not count towards the field score.";
-    const isFree = next.labels.length === 0;
+    at("request").textContent = next.name + ", request " + (next.id ?? next.request_id) + (next.row === undefined ? "" : ", row " + next.row);
+    const isNumeric = next.output === "value";
+    const isFree = next.labels.length === 0 && !isNumeric;
+    at("numeric").hidden = !isNumeric;
     at("said").hidden = isFree;
     at("written").hidden = !isFree;
     at(isFree ? "text" : "answer").textContent = next.answer;
     at("certainty").textContent = next.probabilities.length === 0 ? ""
       : " with confidence " + (100 * Math.max(...next.probabilities)).toFixed(1) + "%";
-    if (shown !== next.request_id) { at("correction").value = ""; }
+    if (shown !== next.request_id) { at("correction").value = ""; at("value").value = ""; }
     shown = next.request_id;
-    draw(next.input);
+    draw(next);
     explain();
-    const choices = isFree ? VERDICTS : next.labels.map((label) => [label, () => ({ truth: label })]);
+    const choices = isNumeric ? SAVE : isFree ? VERDICTS : next.labels.map((label) => [label, () => ({ truth: label })]);
     at("labels").replaceChildren(...choices.map(([label, told], index) => {
       const button = document.createElement("button");
       button.type = "button";
@@ -135,6 +152,7 @@
   }
 
   async function tell(kept, told) {
+    if (told === null) { return; }
     at("labels").querySelectorAll("button").forEach((button) => { button.disabled = true; });
     try {
       const local = order() === "uncertain";
@@ -154,6 +172,10 @@
   document.addEventListener("keydown", (event) => {
     if (event.target === at("correction")) { return; }
     const buttons = at("labels").querySelectorAll("button");
+    if (!at("numeric").hidden) {
+      if (event.key === "Enter" && event.target === at("value")) { buttons[0].click(); }
+      return;
+    }
     if (!event.ctrlKey && !event.metaKey && !event.altKey && /^[0-9]$/.test(event.key) && buttons.length <= 10) {
       const button = buttons[Number(event.key)];
       if (button && !button.disabled) { button.click(); }

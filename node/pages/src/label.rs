@@ -37,7 +37,9 @@ pub fn label() -> Markup {
                     p #message role="status" { "Loading …" }
                     div #tally {}
                     section #card hidden {
+                        h2 #request {}
                         p #why {}
+                        div #table-row tabindex="0" hidden { table #columns aria-label="Model input" {} }
                         canvas #picture width="8" height="8" role="img" aria-label="Model input" {}
                         pre #input {}
                         p #said { "The model predicted " strong #answer {} span #certainty {} "." }
@@ -46,6 +48,9 @@ pub fn label() -> Markup {
                             pre #text {}
                             label for="correction" { "If the response is wrong, enter the correct one (optional):" }
                             textarea #correction rows="3" {}
+                        }
+                        p #numeric hidden {
+                            label { "True value: " input #value type="number" step="any" required; }
                         }
                         div #labels role="group" aria-label="Labels" {}
                         p { button #skip type="button" { "Skip" } }

@@ -43,6 +43,13 @@ async fn metrics(handle: NodeHandle, is_private: bool) -> Result<impl IntoRespon
         if let Err(error) = add_states(&mut out, &handle, is_private) {
             tracing::warn!(%error, "cannot count windows and reports");
         }
+        if is_private {
+            super::intake::add_metrics(&mut out, &handle);
+        }
+        if is_private && let Err(error) = crate::services::traffic::alerts::add_gauge(&mut out, &handle.store)
+        {
+            tracing::warn!(%error, "cannot read the alerts");
+        }
         Ok(String::from(out))
     });
     Ok(([(header::CONTENT_TYPE, CONTENT_TYPE)], text.await?))

@@ -105,7 +105,7 @@ impl Receiver {
         Ok(())
     }
 
-    fn messages(&self) -> Vec<Message> {
+    pub(crate) fn messages(&self) -> Vec<Message> {
         locked(&self.got).clone()
     }
 

@@ -130,6 +130,8 @@ fn words_and_columns_are_explained_as_one_prediction_follows_the_other() -> Resu
         page.text("#explanation .amounts")?.contains("age = 1"),
         "columns have their names"
     );
+    ensure!(page.texts("#columns th")?.contains(&"age".to_owned()));
+    ensure!(page.texts("#columns td")?.len() == 6);
     nodes.stop()
 }
 

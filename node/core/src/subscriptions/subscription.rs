@@ -22,6 +22,18 @@ pub fn subscription(model: &Model, channel: Channel, created_at_ms: u64) -> Subs
         channel,
         created_at_ms,
         gone_at_ms: None,
+        alerts: false,
+    }
+}
+
+/// A subscription to the alerts on this node's traffic of `model`. It is separate from one to the model's news.
+#[must_use]
+pub fn to_alerts(model: &Model, channel: Channel, created_at_ms: u64) -> Subscription {
+    let news = subscription(model, channel, created_at_ms);
+    Subscription {
+        id: ContentHash::of(&[b"fieldmark/v1/alerts\0".as_slice(), news.id.as_bytes()].concat()),
+        alerts: true,
+        ..news
     }
 }
 

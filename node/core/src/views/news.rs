@@ -60,6 +60,7 @@ fn published(model: &Model, release: &ReleaseView) -> News {
         records: vec![release.id],
         variant_of: None,
         access: None,
+        alert: None,
     }
 }
 
@@ -105,6 +106,7 @@ fn words(store: &dyn Read, model: &Model, found: &mut Vec<News>) -> Result<(), S
             records: vec![record],
             variant_of: None,
             access: None,
+            alert: None,
         };
         let by = |name: &Option<String>, key: &PublicKey| fingerprinted(name.as_deref(), key);
         let reporter = by(&issue.author_name, &issue.author);

@@ -50,7 +50,7 @@ fn inputs(store: &dyn Read, id: &ServedId) -> Result<(RecordId, Value, Vec<Value
         ))
     };
     let kept = served::prediction(store, id)?.ok_or_else(missing)?;
-    let (release, input) = (kept.release, super::served::shown_input(store, &kept)?);
+    let (release, input) = (kept.release, super::served_input::shown_input(store, &kept)?);
     let gone = || {
         Failure::not_found(format!(
             "the input of prediction {id} was pruned, or was too large to store"
@@ -60,7 +60,7 @@ fn inputs(store: &dyn Read, id: &ServedId) -> Result<(RecordId, Value, Vec<Value
         |other: &Prediction| Ok((other.release == release).then_some(std::cmp::Reverse(other.at_ms)));
     let mut others = Vec::new();
     for other in view::first(store, OTHERS_MAX, newest)? {
-        others.extend(super::served::shown_input(store, &other)?);
+        others.extend(super::served_input::shown_input(store, &other)?);
     }
     Ok((release, input.ok_or_else(gone)?, others))
 }

@@ -10,7 +10,7 @@ use fieldmark_api::subscriptions::{
     SubscriptionRow, Subscriptions, WaitForNews,
 };
 use fieldmark_ledger::catalogue;
-use fieldmark_node_core::io::{Command, Event, NewsCommand, Reply};
+use fieldmark_node_core::io::{Event, NewsCommand, Reply};
 use fieldmark_node_core::subscriptions::{self, Channel, Subscription};
 use fieldmark_node_core::views::news::{self, News};
 use fieldmark_pages::{Author, FEED_ITEMS_MAX, FeedPage};
@@ -60,12 +60,22 @@ pub(crate) async fn create(handle: NodeHandle, Json(wish): Json<Subscribe>) -> J
             }
         }
     };
-    let release = resolve(&handle, wish.model).await?;
-    let subscribe = Command::News(NewsCommand::Subscribe {
-        release,
-        channel,
-        history: wish.history,
-    });
+    let history = wish.history;
+    let subscribe = if wish.alerts {
+        let name = super::alerts::model_name(&handle, wish.model).await?;
+        NewsCommand::SubscribeToAlerts {
+            name,
+            channel,
+            history,
+        }
+    } else {
+        let release = resolve(&handle, wish.model).await?;
+        NewsCommand::Subscribe {
+            release,
+            channel,
+            history,
+        }
+    };
     let Reply::Subscribed { subscription, known } = handle.command(subscribe).await? else {
         return Err(unexpected());
     };

@@ -188,6 +188,7 @@ fn item(case: &Case, statement: &Statement, name: Option<&str>, releases: &[Rele
         path: format!("/models/{}", release.id),
         records: Vec::new(),
         variant_of: None,
+        alert: None,
         access: Some(AccessNews {
             customer,
             customer_name: name.map(str::to_owned),

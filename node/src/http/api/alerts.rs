@@ -1,0 +1,273 @@
+//! `feedback check`: a verdict on a model's traffic, from its alerts or from limits on one metric.
+
+use fieldmark_api::alerts::{AlertSignal, CheckOutcome, CheckTraffic, CheckedMetric, TrafficCheck};
+use fieldmark_api::traffic::TrafficEstimate;
+use fieldmark_fl::drift::Calibration;
+use fieldmark_fl::normal::upper_quantile;
+use fieldmark_ledger::catalogue;
+use fieldmark_node_core::served::alerts::{FALSE_ALARMS_PER_YEAR, History, IDLE_MS, Monitor};
+use fieldmark_node_core::served::report::{Report, is_named};
+use fieldmark_node_core::served::totals::HOUR_MS;
+use fieldmark_node_core::served::{self, view};
+use fieldmark_pages::metrics;
+use fieldmark_protocol::machine::Read;
+use fieldmark_results::traffic::ServedModel;
+use fieldmark_results::{CommandError, MetricInfo, MetricOptions, MetricValue};
+
+use super::extract::{Json, JsonResult};
+use crate::home::now_ms;
+use crate::inference::drift;
+use crate::services::failure::Failure;
+use crate::services::handle::NodeHandle;
+use crate::services::traffic::metrics::LabelCounts;
+use crate::services::traffic::{self, alerts};
+
+const DAY_MS: u64 = 24 * HOUR_MS;
+/// The default period of a metric.
+const LAST_MS: u64 = 30 * DAY_MS;
+/// The fewest labels or ratings for a verdict on a metric.
+const RECORDS_MIN: u64 = 30;
+const SATISFACTION: &str = AlertSignal::Satisfaction.name();
+
+/// Tests a model's traffic for drops and drift now, and optionally one metric against limits. New alerts go to their subscriptions.
+#[utoipa::path(post, path = "/served/check", responses((status = OK, body = TrafficCheck), Failure))]
+pub(crate) async fn check_traffic(
+    handle: NodeHandle,
+    Json(ask): Json<CheckTraffic>,
+) -> JsonResult<TrafficCheck> {
+    validate(&ask)?;
+    traffic::catch_up(&handle).await?;
+    let (name, now) = (ask.model.clone(), now_ms());
+    let (mut latest, others) = super::read(&handle, move |store| in_use(store, &name, now)).await?;
+    let mut active = Vec::new();
+    for model in others {
+        active.extend(alerts::look(&handle, model).await?.active().cloned());
+    }
+    let mut monitor = alerts::look(&handle, latest.model.clone()).await?;
+    super::read_with(&handle, move |node, store| {
+        let ms = |seconds: u64| seconds.saturating_mul(1_000);
+        let (end_ms, age_ms) = (latest.end_ms(), now.saturating_sub(latest.end_ms()));
+        let is_stale = age_ms > ask.max_age_seconds.map_or(IDLE_MS, ms);
+        if !is_stale && age_ms > IDLE_MS {
+            // The caller accepts a log that is too old to be monitored, so only the caller gets its alerts.
+            latest.read_feedback(store)?;
+            monitor = Monitor::new(&latest.model);
+            monitor.look(&latest, end_ms);
+        }
+        active.extend(monitor.active().cloned());
+        let since_ms = end_ms.min(now).saturating_sub(ask.last_seconds.map_or(LAST_MS, ms));
+        let measured = ask.metric.as_ref().map(|_| measure(node, store, &latest.model, &ask, since_ms)).transpose()?;
+        let (outcome, message) = match (&measured, active.first()) {
+            _ if is_stale => {
+                let (days, hours) = (age_ms / DAY_MS, age_ms % DAY_MS / HOUR_MS);
+                (CheckOutcome::StaleData, format!("the latest prediction is over {days}d {hours}h old; log newer ones, or raise --max-age"))
+            }
+            (Some((info, metric)), _) => judge(info, metric, ask.min, ask.max)?,
+            (None, Some(alert)) => (CheckOutcome::Alert, alert.message.clone()),
+            _ if monitor.monitored.iter().all(|signal| *signal == AlertSignal::Failures) => (
+                CheckOutcome::InsufficientData,
+                "alerts need 8 days with predictions (for free text, with labels or ratings); log earlier ones, or use --metric".to_owned(),
+            ),
+            _ => (CheckOutcome::Ok, "no significant drop or drift".to_owned()),
+        };
+        Ok(Json(TrafficCheck {
+            model: latest.model.title(),
+            outcome,
+            message,
+            latest_ms: end_ms.saturating_sub(HOUR_MS),
+            alerts: active,
+            monitored: monitor.monitored,
+            metric: measured.map(|(_, metric)| metric),
+        }))
+    })
+    .await
+}
+
+/// The name under which a model's traffic is stored. A release need not have any yet.
+pub(super) async fn model_name(handle: &NodeHandle, reference: String) -> Result<String, Failure> {
+    traffic::catch_up(handle).await?;
+    super::read(handle, move |store| {
+        let models = served::traffic::models(store)?;
+        if let Some(model) = models.iter().find(|model| is_named(model, &reference)) {
+            return Ok(model.name.clone());
+        }
+        match catalogue::resolve(store, &reference).map_err(Failure::from) {
+            Err(failure) if failure.code == "not-found" => Err(no_traffic(&reference, &models)),
+            release => Ok(super::models::known(store, &release?)?.release.name),
+        }
+    })
+    .await
+}
+
+fn no_traffic(name: &str, models: &[ServedModel]) -> Failure {
+    let others = Vec::from_iter(
+        models
+            .iter()
+            .filter(|model| !is_named(model, name))
+            .map(ServedModel::title),
+    );
+    Failure::not_found(traffic::dataset::no_traffic(
+        name,
+        others.iter().map(String::as_str),
+    ))
+}
+
+fn validate(ask: &CheckTraffic) -> Result<(), CommandError> {
+    Err(CommandError::usage(
+        if ask.metric.is_some() != ask.min.or(ask.max).is_some() {
+            "a metric and a limit require each other, as in --metric recall --min 0.6"
+        } else if ask.min.zip(ask.max).is_some_and(|(min, max)| min > max) {
+            "--min must not be above --max"
+        } else if ask.metric.as_deref() == Some(SATISFACTION)
+            && (ask.positive.is_some() || ask.threshold.is_some())
+        {
+            "--positive and --threshold do not apply to satisfaction"
+        } else {
+            return Ok(());
+        },
+    ))
+}
+
+/// The version of a model that has the latest prediction, and the others that were used within a day of it.
+fn in_use(store: &dyn Read, name: &str, now: u64) -> Result<(History, Vec<ServedModel>), Failure> {
+    let models = served::traffic::models(store)?;
+    let named = models.iter().filter(|model| is_named(model, name));
+    let mut versions = named
+        .map(|model| History::read(store, model.clone(), now))
+        .collect::<Result<Vec<_>, _>>()?;
+    // Of two versions in the same hour, the one that started later is the successor.
+    versions.sort_by_key(|version| (version.end_ms(), version.hours.first().map(|hour| hour.from_ms)));
+    let latest = versions
+        .pop()
+        .filter(|latest| latest.end_ms() > 0)
+        .ok_or_else(|| no_traffic(name, &models))?;
+    versions.retain(|version| version.end_ms() + DAY_MS > latest.end_ms());
+    Ok((
+        latest,
+        versions.into_iter().map(|version| version.model).collect(),
+    ))
+}
+
+/// The requested metric as `feedback show` computes it, over the predictions since a time.
+fn measure(
+    node: &NodeHandle,
+    store: &dyn Read,
+    model: &ServedModel,
+    ask: &CheckTraffic,
+    since_ms: u64,
+) -> Result<(MetricInfo, CheckedMetric), Failure> {
+    let (mut report, mut labels) = (Report::of(model), LabelCounts::new(model.clone()));
+    view::each_with_feedback(store, &model.id, |kept| {
+        // All labels choose the positive class, so that it does not change with the period.
+        labels.add(&kept);
+        if kept.at_ms >= since_ms {
+            report.add(&kept);
+        }
+        Ok(())
+    })?;
+    let mut report = report.finish(
+        model.id,
+        model.title(),
+        drift::calibration(&Calibration::default(), None),
+    );
+    let options = MetricOptions {
+        metric: ask.metric.clone(),
+        positive: ask.positive.clone(),
+        threshold: ask.threshold,
+    };
+    let mut info = MetricInfo {
+        label: ask.metric.clone().unwrap_or_default(),
+        ..MetricInfo::default()
+    };
+    let value = |TrafficEstimate { value, lo, hi }| MetricValue { value, lo, hi };
+    let is_plain = ask.positive.is_none() && ask.threshold.is_none();
+    let (mut records, mut estimate) = (report.overall.labelled, None);
+    if info.label == SATISFACTION {
+        (info.percentage, records, estimate) =
+            (true, report.overall.rated, report.overall.satisfaction.map(value));
+    } else if info.label == "accuracy" && is_plain && model.output.is_text() {
+        (info.percentage, estimate) = (true, report.overall.accuracy.map(value));
+    } else if let Some(mut metrics) = labels
+        .plan(
+            node.runners.signature(model.id).ok().as_deref(),
+            &report,
+            &options,
+        )?
+        .filter(|_| records > 0)
+    {
+        view::each_with_feedback(store, &model.id, |kept| {
+            if kept.at_ms >= since_ms {
+                metrics.add(&kept, &report);
+            }
+            Ok(())
+        })?;
+        metrics.finish(&mut report, false);
+        info = report
+            .scoring
+            .and_then(|scoring| scoring.ranking().cloned())
+            .unwrap_or(info);
+        (records, estimate) = (
+            records.saturating_sub(report.unknown_labels),
+            report.overall.metrics.remove(&info.name),
+        );
+    }
+    let label = info.label.clone();
+    Ok((
+        info,
+        CheckedMetric {
+            label,
+            since_ms,
+            records,
+            estimate,
+        },
+    ))
+}
+
+fn judge(
+    info: &MetricInfo,
+    metric: &CheckedMetric,
+    min: Option<f64>,
+    max: Option<f64>,
+) -> Result<(CheckOutcome, String), CommandError> {
+    const FIX: &str = "add feedback, or choose a longer period with --last";
+    let (label, records) = (&metric.label, metric.records);
+    if info.percentage && !info.lower_is_better && min.into_iter().chain(max).any(|limit| limit > 1.0) {
+        return Err(CommandError::usage(format!(
+            "a limit of {label} must be at most 1; write 0.6 for 60%"
+        )));
+    }
+    let Some(MetricValue { value, lo, hi }) = metric.estimate.filter(|_| records >= RECORDS_MIN) else {
+        let why = if records < RECORDS_MIN {
+            format!("needs {RECORDS_MIN} records, found {records}")
+        } else {
+            format!("is undefined on these {records} records")
+        };
+        return Ok((CheckOutcome::InsufficientData, format!("{label} {why}; {FIX}")));
+    };
+    let (min, max) = (min.unwrap_or(f64::NEG_INFINITY), max.unwrap_or(f64::INFINITY));
+    let found = format!("{label} is {}", metrics::estimate(info, metric.estimate.as_ref()));
+    let miss = match value < min {
+        true => format!("below the minimum of {min}"),
+        false => format!("above the maximum of {max}"),
+    };
+    // A year of daily checks shares the false-alarm budget.
+    let widening = upper_quantile(FALSE_ALARMS_PER_YEAR / 365.0) / upper_quantile(0.025);
+    Ok(
+        if value + widening * (hi - value) < min || value - widening * (value - lo) > max {
+            (CheckOutcome::Alert, format!("{found}, significantly {miss}"))
+        } else if !(min..=max).contains(&value) {
+            (
+                CheckOutcome::InsufficientData,
+                format!("{found}, {miss} but not significantly for repeated checks; {FIX}"),
+            )
+        } else if !info.lower_is_better && hi - lo > 0.5 && (lo < min || hi > max) {
+            // Many labels can still have only one or two positives.
+            (
+                CheckOutcome::InsufficientData,
+                format!("{found}, which is too uncertain; {FIX}"),
+            )
+        } else {
+            (CheckOutcome::Ok, found)
+        },
+    )
+}
