@@ -134,6 +134,13 @@ impl Client {
         Ok(serde_json::from_str(&self.answer(request.send_json(body))?)?)
     }
 
+    /// Posts a binary body once.
+    pub(crate) fn upload<T: DeserializeOwned>(&self, path: &str, body: &[u8]) -> anyhow::Result<T> {
+        let request = self.authorised(self.agent.post(self.url(path)));
+        let response = request.content_type("application/octet-stream").send(body);
+        Ok(serde_json::from_str(&self.answer(response)?)?)
+    }
+
     pub(crate) fn get<T: DeserializeOwned>(&self, path: &str) -> anyhow::Result<Answer<T>> {
         Answer::parse(&self.get_text(path)?)
     }

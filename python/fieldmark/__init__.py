@@ -29,6 +29,7 @@ __all__ = [
     "leaderboard",
     "license_text",
     "list_access",
+    "log",
     "predict",
     "proof",
     "publish",
@@ -59,6 +60,7 @@ join = _here.join
 leaderboard = _here.leaderboard
 license_text = _here.license_text
 list_access = _here.list_access
+log = _here.log
 predict = _here.predict
 proof = _here.proof
 publish = _here.publish

@@ -150,6 +150,53 @@ class Node:
         rows = said["predictions"] or _outputs(said["outputs"])
         return Table(rows if caller is None else caller.added_to(rows), index=getattr(data, "index", None))
 
+    def log(
+        self,
+        data: Data,
+        model: str | None = None,
+        *,
+        id: str = "id",
+        time: str = "time",
+        prediction: str | None = None,
+        probabilities: str | Iterable[str] = (),
+        classes: Iterable[Any] = (),
+        positive: Any = None,
+        threshold: float | None = None,
+        target: Literal["class", "value", "text"] | None = None,
+        label: str | None = None,
+        slice: str | None = None,
+        person: str | None = None,
+        inputs: str | Iterable[str] | bool = False,
+        label_map: Mapping[Any, str] | None = None,
+        columns: Mapping[str, str] | None = None,
+        dry_run: bool = False,
+    ) -> Row:
+        """Stores the predictions of a model that runs elsewhere, and returns counts such as `stored` and `repeated`.
+
+        `data` is a DataFrame, an Arrow table, a file or a directory. `model` is any name, by default the one in a DataFrame's
+        column "model". The other arguments are the options of `fieldmark feedback log`; `inputs=True` is `--all-inputs`.
+        Without `prediction` and `probabilities`, the column "prediction" is used.
+
+        Repeating a call changes nothing. Invalid rows raise an error that names the first. If the node is stopped,
+        the rows are `queued` for it.
+
+        >>> import pandas
+        >>> scores = pandas.DataFrame({"id": ["p-1"], "time": ["2025-03-01 08:30"], "p_fraud": [0.9]})
+        >>> fieldmark.log(scores, "fraud-model", prediction="p_fraud")["classes"]
+        ['not fraud', 'fraud']
+        """
+        lists = {"probabilities": probabilities, "classes": classes, "inputs": () if isinstance(inputs, bool) else inputs}
+        words = [f"--{name}={value}" for name, values in lists.items() for value in several(values)]
+        if prediction is None and not any(word.startswith("--probabilities=") for word in words):
+            prediction = "prediction"
+        named = {"id": id, "time": time, "prediction": prediction, "label": label, "slice": slice, "person": person}
+        options = {**named, "positive": positive, "threshold": threshold, "target": target}
+        words += [word for name, value in options.items() for word in _option(name, value)]
+        words += ["--all-inputs"] * (inputs is True) + ["--dry-run"] * dry_run + _mappings(label_map, columns)
+        with exporting.scratch() as folder:
+            name, file = model or recording.model_of(data), exporting.table(data, folder)
+            return dict(self._ask("feedback", "log", *words, "--", name, file))
+
     def feedback(
         self,
         data: Data,
@@ -158,6 +205,9 @@ class Node:
         label: str | None = None,
         rating: str | None = None,
         scale: int | None = None,
+        comment: str | None = None,
+        withdraw: bool = False,
+        time: str | None = None,
         row: str | None = None,
         model: str | None = None,
         dry_run: bool = False,
@@ -170,7 +220,8 @@ class Node:
         `data` is a DataFrame, an Arrow table or a file. `id`, `label`, `rating` and `row` name its columns; without `label`
         and `rating`, the column "label" is used. Ratings are thumbs (1, 0 or -1), or run from 1 to `scale`. `row` addresses
         the rows of a batch, and `model` names the model if several received the same ids. `label_map` and `columns` are as
-        in `evaluate`.
+        in `evaluate`. `comment` is a column with comments on the ratings, and `withdraw` removes the ratings of all rows.
+        `time` is a column with the logged times of the predictions, for ids that recur.
 
         Repeating a call changes nothing, and a later label corrects an earlier one. It raises an error if no id matches,
         or if most labels are not classes of the model, unless `force` is set. `dry_run` returns the counts and stores nothing.
@@ -181,10 +232,11 @@ class Node:
         >>> fieldmark.feedback(pandas.DataFrame({"id": ["scan-1"], "label": [4]}))["accepted"]
         1
         """
-        if label is None and rating is None:
+        if label is None and rating is None and not withdraw:
             label = "label"
         options = {"id": id, "label": label, "rating": rating, "scale": scale, "row": row, "model": model}
         words = [word for name, value in options.items() for word in _option(name, value)]
+        words += [*_option("comment", comment), *_option("time", time), *["--withdraw"] * withdraw]
         words += ["--dry-run"] * dry_run + ["--force"] * force + _mappings(label_map, columns)
         with exporting.scratch() as folder:
             outcome = dict(self._ask("feedback", "import", *words, "--", exporting.table(data, folder)))

@@ -57,6 +57,15 @@ def identify(data: Any, id: Any, slice: Any, person: Any = None) -> tuple[Any, C
     return data, replace(caller, persons=persons)
 
 
+def model_of(data: Any) -> str:
+    """Returns the one name in a DataFrame's column "model"."""
+    column = _column(data, "model") if hasattr(data, "columns") else None
+    names = [] if column is None else list(set(data[column]))
+    if len(names) != 1 or not isinstance(names[0], str):
+        raise FieldmarkError("pass the model's name, as in log(data, 'fraud-model')", "usage")
+    return names[0]
+
+
 def _ids_and_slices(data: Any, id: Any, slice: Any) -> tuple[Any, Caller]:
     id, slice = (list(value) if _is_sequence(value) else value for value in (id, slice))
     is_frame = hasattr(data, "columns")
@@ -108,6 +117,8 @@ def _is_sequence(value: object) -> bool:
 
 def _text(value: Any) -> str | None:
     """Returns a value as `feedback` reads it: a missing one is None, and 7.0 is "7"."""
+    if isinstance(value, str | int):
+        return str(value).strip() or None
     if isinstance(value, Real) and not isinstance(value, Integral):
         number = float(value)
         return None if number != number else str(int(number)) if number.is_integer() else str(value)

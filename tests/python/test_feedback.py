@@ -75,5 +75,25 @@ class Labelling(unittest.TestCase):
         self.assertAlmostEqual(scores["slice:north"], correct[:100:2].mean(), places=4)
 
 
+class Logging(unittest.TestCase):
+    def test_a_rival_is_evaluated_on_logged_inputs(self) -> None:
+        folder = self.enterContext(TemporaryDirectory(ignore_cleanup_errors=True))
+        node, (rows, truth) = fieldmark.Node(data_folder(Path(folder) / "node")), people(120)
+        model = pipeline(LogisticRegression()).fit(rows, truth)  # type: ignore[attr-defined]
+        node.publish(model, rows, name="risk")
+        times = pandas.date_range("2025-03-01", periods=120, freq="h", tz="Europe/Berlin")
+        log = rows.assign(id=range(120), time=times, scores=list(model.predict_proba(rows)), label=truth)
+        for name in ("risk", "not-a-release"):
+            for counted in ("stored", "repeated"):
+                outcome = node.log(log, name, probabilities="scores", classes=model.classes_, label="label", inputs=True)
+                self.assertEqual((outcome[counted], outcome["labels"]["accepted"]), (120, 120))
+            self.assertAlmostEqual(node.evaluate(f"feedback:{name}", "risk")[0]["overall"], model.score(rows, truth), places=4)
+        broken = pandas.DataFrame(
+            {"model": "risk", "id": ["a", "b"], "time": ["2025-03-01", "03/04/2025"], "prediction": "yes"}
+        )
+        with self.assertRaisesRegex(fieldmark.FieldmarkError, "row 1: .* ambiguous"):
+            node.log(broken)
+
+
 if __name__ == "__main__":
     unittest.main()

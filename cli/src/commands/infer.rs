@@ -7,13 +7,14 @@ mod stream;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use fieldmark_api::runs::{Infer as Ask, Inferred};
 use fieldmark_package::{Package, Source};
 use fieldmark_prediction::{Request, Signature, output_tensors, predictions};
 use fieldmark_protocol::manifest::Manifest;
 use fieldmark_results::{LabelProbability, OutputTensor, Prediction};
 use fieldmark_serving::Model;
-use fieldmark_tensors::values;
+use fieldmark_tensors::{packed, values};
 use serde_json::{Value, json};
 
 use super::servables::is_path;
@@ -160,17 +161,24 @@ fn on_node(
     let requests = asked
         .requests(&signature, &|text| out.note(text))?
         .unwrap_or_default();
-    for (request, [caller_id, slice, person]) in identified::requests(requests, &signature, args)? {
-        let inputs = request.inputs.iter().map(values::to_input);
-        let inputs: Vec<Value> = inputs.collect::<Result<_, _>>()?;
+    for (request, rows) in identified::requests(requests, &signature, args)? {
+        // For a large table, JSON numbers would take longer than the model.
+        let inputs = if rows.is_empty() {
+            let inputs = request.inputs.iter().map(values::to_input);
+            inputs.collect::<Result<Value, _>>()?
+        } else {
+            let bytes = packed::encode(&request.inputs).context("the input is too large")?;
+            BASE64_STANDARD.encode(bytes).into()
+        };
         let records = (request.records < request.rows).then_some(request.records);
         let body = Ask {
             release: id.to_string(),
-            inputs: Value::Array(inputs),
+            inputs,
             records,
-            id: caller_id,
-            slice,
-            person,
+            id: args.id.clone(),
+            slice: args.slice.clone(),
+            person: args.person.clone(),
+            rows,
         };
         if asked.streams(&signature, out) {
             return stream::on_node(&client, &body, out).map(|()| None);

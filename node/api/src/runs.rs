@@ -15,7 +15,7 @@ use crate::failure::Refusal;
 pub struct Infer {
     /// `name`, `name@version`, `author/name` or a record ID.
     pub release: String,
-    /// Nested arrays by input name, or tensor objects of the Open Inference Protocol.
+    /// Nested arrays by input name, or tensor objects of the Open Inference Protocol. The command line also sends packed tensors in base64.
     pub inputs: Value,
     /// Number of leading records that are real inputs; the rest pad a model's fixed batch size. Default: all.
     pub records: Option<usize>,
@@ -28,6 +28,9 @@ pub struct Infer {
     /// The identifier of the person whom the request is about. Only a keyed hash of it is stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub person: Option<String>,
+    /// The id, slice and person of each record, in place of those of the request. Each is then recorded as a request of its own.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rows: Vec<[Option<String>; 3]>,
 }
 
 /// An inference response.

@@ -31,6 +31,14 @@ impl Location {
         }
     }
 
+    /// The inverse of [`Self::in_part`]; the part of a single file is 0.
+    pub(crate) fn split(mut self) -> (usize, Self) {
+        let (Self::Line(number) | Self::Row(number) | Self::Index(number)) = &mut self;
+        let part = usize::try_from(*number >> PLACE_BITS).unwrap_or(0);
+        *number &= (1 << PLACE_BITS) - 1;
+        (part, self)
+    }
+
     /// The id of a record that has none. Ids identify records across versions, so an index stays as it is.
     pub(crate) fn record_id(self) -> String {
         match self {
@@ -484,7 +492,8 @@ impl DataError {
     }
 
     /// Whether one row is at fault and others can still be read.
-    pub(crate) fn is_of_row(&self) -> bool {
+    #[must_use]
+    pub fn is_of_row(&self) -> bool {
         matches!(
             self,
             Self::Value { .. } | Self::Width { .. } | Self::OutOfRange { .. } | Self::ImageFile { .. }

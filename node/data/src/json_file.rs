@@ -274,7 +274,8 @@ fn topological_order(
 }
 
 /// The members of an object in the order of the file, which `serde_json::Map` does not keep.
-struct Members<V>(Vec<(String, V)>);
+#[derive(Debug)]
+pub struct Members<V>(pub Vec<(String, V)>);
 
 impl<'de, V: Deserialize<'de>> Deserialize<'de> for Members<V> {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {

@@ -4,6 +4,8 @@
 
 #[path = "feedback/limits.rs"]
 pub(crate) mod limits;
+#[path = "feedback/log.rs"]
+pub(crate) mod log;
 #[path = "feedback/upstream.rs"]
 pub(crate) mod upstream;
 
@@ -39,13 +41,17 @@ struct Company {
 
 impl Company {
     fn start(models: &[PathBuf], options: &[&str]) -> Result<Self> {
-        let (programs, scratch) = (Programs::beside_this_test()?, tempfile::tempdir()?);
+        Self::with(&Programs::beside_this_test()?, models, options)
+    }
+
+    fn with(programs: &Programs, models: &[PathBuf], options: &[&str]) -> Result<Self> {
+        let scratch = tempfile::tempdir()?;
         // `Server` uses the data directory `data`.
-        let operator = Participant::init(&programs, scratch.path(), "data", &["contributor"])?;
+        let operator = Participant::init(programs, scratch.path(), "data", &["contributor"])?;
         let (node, _) = Node::started(&operator, scratch.path(), &NodeOptions::default())?;
         let options = [options, &["--feedback"]].concat();
         Ok(Self {
-            server: Server::start(&programs, scratch.path(), models, &options)?,
+            server: Server::start(programs, scratch.path(), models, &options)?,
             node,
             operator,
             scratch,

@@ -2,6 +2,7 @@
 
 use fieldmark_api::feedback::{Feedback, FeedbackOutcome};
 use fieldmark_node::home::Home;
+use fieldmark_node::services::traffic::classes::is_negative;
 use fieldmark_node::services::traffic::import::{self, Columns};
 use fieldmark_node_core::served::{self, labels::Preview};
 use fieldmark_node_data::{ReadOptions, boolean};
@@ -15,7 +16,7 @@ use crate::output::Output;
 use crate::text;
 
 /// The most ids, reasons or labels that are printed; `--json` has more.
-const LISTED_MAX: usize = 5;
+pub(super) const LISTED_MAX: usize = 5;
 
 /// Why an id in a table may differ from that of its request.
 const ID_HINT: &str = "ids are case-sensitive, and spreadsheets drop leading zeros";
@@ -44,6 +45,9 @@ pub(super) fn import(global: &Global, args: &Import, out: &Output) -> anyhow::Re
         label: args.label.clone(),
         rating: args.rating.clone(),
         scale: args.scale,
+        comment: args.comment.clone(),
+        withdraws: args.withdraw,
+        time: args.time.clone(),
         row: args.row.clone(),
         model: args.model.clone(),
     };
@@ -86,7 +90,37 @@ pub(super) fn import(global: &Global, args: &Import, out: &Output) -> anyhow::Re
         },
         || outcome_text(&outcome, empty),
     )?;
-    if outcome.accepted + outcome.queued > 0 {
+    warn(&outcome, !args.mapping.label_map.is_empty(), out);
+    verdict(global, args, &outcome, out)
+}
+
+/// Warns of feedback that may have gone to the wrong prediction or class.
+pub(super) fn warn(outcome: &FeedbackOutcome, has_label_map: bool, out: &Output) {
+    if outcome.ambiguous > 0 {
+        out.warning(&format!(
+            "feedback on an id with several predictions went to the latest ({} of {}); choose another with --time",
+            outcome.ambiguous, outcome.accepted
+        ));
+    }
+    let is_inverted =
+        |(label, class): &(&String, &String)| boolean(label) == Some(true) && is_negative(class);
+    if let Some((label, class)) = outcome
+        .mapped_labels
+        .iter()
+        .find(is_inverted)
+        .filter(|_| !has_label_map)
+    {
+        out.warning(&format!("the label {label} was read as '{class}'; if that is wrong, import the labels with --label-map VALUE=CLASS"));
+    }
+}
+
+/// Fails if no row could be used. Ids that match none of the stored traffic suggest the wrong column.
+fn verdict(global: &Global, args: &Import, outcome: &FeedbackOutcome, out: &Output) -> anyhow::Result<()> {
+    let has_no_traffic = || {
+        super::stored(global)
+            .is_ok_and(|(_, store)| served::traffic::models(&store).is_ok_and(|models| models.is_empty()))
+    };
+    if outcome.accepted + outcome.queued > 0 || outcome.unknown > 0 && (args.force || has_no_traffic()) {
         if outcome.unknown > 0 {
             out.note(&format!("If the unknown ids should match: {ID_HINT}."));
         }
@@ -96,7 +130,8 @@ pub(super) fn import(global: &Global, args: &Import, out: &Output) -> anyhow::Re
         (_, Some((id, why))) => format!("no row could be used ('{id}': {why})"),
         (Some(id), None) => format!(
             "no id, such as '{id}', matches a stored request; check that '{}' has the ids that the requests were sent with \
-             ({ID_HINT}), and that `fieldmark serve --feedback` recorded them",
+             ({ID_HINT}), and that `fieldmark serve --feedback` or `feedback log` recorded them. Imported rows wait for their \
+             predictions; if these are yet to be logged, --force makes this a success",
             args.id
         ),
         (None, None) => "no row has a label or a rating".to_owned(),
@@ -175,19 +210,17 @@ fn classes(global: &Global) -> Vec<String> {
         .collect()
 }
 
+/// `None` in place of the error that the node is not running.
+pub(super) fn unless_stopped<T>(result: anyhow::Result<T>) -> anyhow::Result<Option<T>> {
+    match result {
+        Err(error) if classify(&error).0 == Exit::NoNode => Ok(None),
+        result => result.map(Some),
+    }
+}
+
 /// Passes feedback to the node in chunks. What a stopped node does not take is queued.
 pub(super) fn send(global: &Global, items: &[Feedback], out: &Output) -> anyhow::Result<FeedbackOutcome> {
-    let unless_stopped = |error: anyhow::Error| {
-        if classify(&error).0 == Exit::NoNode {
-            Ok(())
-        } else {
-            Err(error)
-        }
-    };
-    let client = Client::connect(global);
-    let mut client = client
-        .map(Some)
-        .or_else(|error| unless_stopped(error).map(|()| None))?;
+    let mut client = unless_stopped(Client::connect(global))?;
     let (mut outcome, bar) = (
         FeedbackOutcome::default(),
         out.bar(items.len() as u64, "importing"),
@@ -199,7 +232,7 @@ pub(super) fn send(global: &Global, items: &[Feedback], out: &Output) -> anyhow:
         {
             Some(Ok(stored)) => outcome.merge(stored.into_read()),
             failed => {
-                failed.and_then(Result::err).map(unless_stopped).transpose()?;
+                unless_stopped(failed.transpose())?;
                 client = None;
                 outcome.merge(import::queue(&Home::open(&data_dir(global)?)?, items)?);
             }
@@ -220,7 +253,7 @@ fn listed(items: impl Iterator<Item = String>, all: u64) -> String {
     format!("{}{more}", text::joined(&shown))
 }
 
-fn mapped_text(outcome: &FeedbackOutcome) -> String {
+pub(super) fn mapped_text(outcome: &FeedbackOutcome) -> String {
     let pairs = outcome.mapped_labels.iter();
     listed(
         pairs.map(|(label, class)| format!("{label} → {class}")),
@@ -284,7 +317,7 @@ pub(super) fn outcome_text(outcome: &FeedbackOutcome, empty: u64) -> String {
             "unknown ids",
             line(
                 outcome.unknown,
-                &format!(" never served, not sampled or expired: {unknown}"),
+                &format!(" waiting for a prediction (not logged yet, not sampled or expired): {unknown}"),
             ),
         ),
         ("rejected", line(outcome.rejected, &format!(": {rejected}"))),

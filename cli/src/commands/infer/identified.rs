@@ -9,7 +9,10 @@ use fieldmark_tensors::{Tensor, concatenate};
 use crate::args::Infer;
 use crate::failure::Failure;
 
-/// The id, the slice and the person of a request.
+/// The most bytes of inputs in a request whose rows have their own ids.
+const PART_BYTES_MAX: usize = 16 << 20;
+
+/// The id, the slice and the person of a row.
 type Caller = [Option<String>; 3];
 
 /// Refuses ids, slices and persons where nothing is recorded.
@@ -23,22 +26,21 @@ pub(super) fn refuse(args: &Infer, why: &str) -> Result<(), Failure> {
     }
 }
 
-/// The requests to send. An id names one request, so rows are joined under `--id` and separated under `--row-ids`.
+/// The requests to send, with the `--row-ids` of their rows. `--id` names one request, so rows are joined under it.
 pub(super) fn requests(
     mut requests: Vec<Request>,
     signature: &Signature,
     args: &Infer,
-) -> anyhow::Result<Vec<(Request, Caller)>> {
+) -> anyhow::Result<Vec<(Request, Vec<Caller>)>> {
+    let model = Recordable::new(None, signature, None, None);
     if args.id.is_some() || args.row_ids.is_some() {
         // The tensors of a JSON or NumPy file come without a count of their rows.
-        let model = Recordable::new(None, signature, None, None);
         for request in requests.iter_mut().filter(|request| request.rows == usize::MAX) {
-            request.rows = model.as_ref().map_or(1, |model| model.rows(&request.inputs));
+            request.rows = model.rows(&request.inputs);
             request.records = request.rows;
         }
     }
     let records: usize = requests.iter().map(|request| request.records).sum();
-    let caller = [args.id.clone(), args.slice.clone(), args.person.clone()];
     if let Some(path) = &args.row_ids {
         let json =
             std::fs::read(path).with_context(|| format!("{}: cannot read the file", path.display()))?;
@@ -47,13 +49,16 @@ pub(super) fn requests(
         if callers.len() != records {
             return Err(Failure::usage(format!("there are {} ids for {records} rows", callers.len())).into());
         }
-        let rows = requests
-            .iter()
-            .flat_map(|request| (0..request.records).map(move |at| row(request, at, signature)));
-        return rows
-            .zip(callers)
-            .map(|(row, caller)| Ok((row?, caller)))
-            .collect();
+        let mut callers = callers.into_iter();
+        let named = |request: Request| {
+            let callers = callers.by_ref().take(request.records).collect();
+            (request, callers)
+        };
+        return Ok(requests
+            .into_iter()
+            .flat_map(|request| parts(request, signature, &model))
+            .map(named)
+            .collect());
     }
     if args.id.is_some() && (records > ROWS_MAX || requests.len() > 1 && !signature.is_by_record()) {
         let message = format!(
@@ -72,30 +77,47 @@ pub(super) fn requests(
                 records,
                 rows: records,
             },
-            caller,
+            Vec::new(),
         )]);
     }
     Ok(requests
         .into_iter()
-        .map(|request| (request, caller.clone()))
+        .map(|request| (request, Vec::new()))
         .collect())
 }
 
-/// One row as a request. A model with a fixed batch size gets copies of it.
-fn row(request: &Request, at: usize, signature: &Signature) -> anyhow::Result<Request> {
-    let is_fixed = signature
+/// A request in parts that the node can record. One with a fixed batch size stays whole.
+fn parts(request: Request, signature: &Signature, model: &Recordable) -> Vec<Request> {
+    if signature
         .inputs
         .iter()
-        .any(|input| input.shape.first().is_some_and(|size| *size > 0));
-    let (inputs, rows) = (
-        Recordable::row(&request.inputs, at, request.rows),
-        if is_fixed { request.rows } else { 1 },
-    );
-    Ok(Request {
-        inputs: stacked(&vec![inputs.as_slice(); rows])?,
-        records: 1,
-        rows,
-    })
+        .any(|input| input.shape.first().is_some_and(|size| *size > 0))
+    {
+        return vec![request];
+    }
+    let bytes: usize = request.inputs.iter().map(|input| input.elements.bytes()).sum();
+    let step = (PART_BYTES_MAX.saturating_mul(request.rows) / bytes.max(1))
+        .min(model.rows(&request.inputs))
+        .clamp(1, ROWS_MAX);
+    let part = |first: usize| {
+        let rows = step.min(request.records - first);
+        let of = |input: &Tensor| {
+            let is_apart = input
+                .shape
+                .first()
+                .is_some_and(|size| usize::try_from(*size) == Ok(request.rows));
+            input
+                .rows(first, first + rows)
+                .filter(|_| is_apart)
+                .unwrap_or_else(|| input.clone())
+        };
+        Request {
+            inputs: request.inputs.iter().map(of).collect(),
+            records: rows,
+            rows,
+        }
+    };
+    (0..request.records).step_by(step).map(part).collect()
 }
 
 /// The inputs of several requests as those of one.

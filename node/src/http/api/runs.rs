@@ -1,21 +1,24 @@
 //! Running models: one request, or local scores on a dataset. Nothing of this leaves the machine. The ids in
 //! an answer name the predictions it holds, for `POST feedback`.
 
+mod keep;
+
 use std::path::PathBuf;
 
 use axum::response::sse::{Event, KeepAlive, Sse};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use fieldmark_api::failure::Refusal;
 use fieldmark_api::runs::{Evaluate, Infer, Inferred, Progress, Writing};
 use fieldmark_ledger::catalogue;
-use fieldmark_node_core::io::ServedCommand;
 use fieldmark_node_data::{DatasetFile, ReadOptions};
 use fieldmark_pipeline::{Entrant, Run, compare};
 use fieldmark_prediction::{output_tensors, predictions};
 use fieldmark_protocol::RecordId;
+use fieldmark_protocol::release::TensorSpec;
 use fieldmark_protocol::task::RELEASES_MAX;
 use fieldmark_results::Evaluated;
 use fieldmark_results::traffic::Recorded;
-use fieldmark_tensors::{Tensor, values};
+use fieldmark_tensors::{Tensor, fits, packed, values};
 use futures::{Stream, StreamExt as _};
 use serde_json::{Map, Value};
 use tokio::sync::mpsc;
@@ -26,6 +29,7 @@ use super::extract::{Json, JsonResult, Path};
 use crate::private_eval;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
+use crate::services::traffic;
 
 /// Events of an answer that may wait for its reader.
 const EVENTS_MAX: usize = 256;
@@ -74,8 +78,7 @@ struct Asked {
     inputs: Vec<Tensor>,
     /// How many of the records count.
     records: usize,
-    /// The caller's id, slice and person, if it gave one of them.
-    caller: Option<[Option<String>; 3]>,
+    callers: keep::Callers,
 }
 
 impl Asked {
@@ -86,10 +89,9 @@ impl Asked {
             Ok(Self {
                 id,
                 name: view.label(),
-                inputs: values::read(&infer.inputs, &view.release.inputs)?,
+                inputs: tensors(&infer.inputs, &view.release.inputs)?,
                 records: infer.records.unwrap_or(usize::MAX),
-                caller: Some([infer.id, infer.slice, infer.person])
-                    .filter(|named| named.iter().any(Option::is_some)),
+                callers: keep::Callers::new([infer.id, infer.slice, infer.person], infer.rows)?,
             })
         })
         .await
@@ -106,17 +108,14 @@ impl Asked {
         handle.runners.model(id).await?;
         let recordable = handle.runners.recordable(id)?;
         let asked = (self.inputs.as_slice(), self.records);
-        let rows = match &recordable {
-            Some(model) => super::served::keep(handle, model, asked, self.caller).await?,
-            None => Vec::new(),
-        };
+        let rows = keep::keep(handle, &recordable, asked, self.callers).await?;
         let outputs = handle.runners.answer(id, self.inputs.clone(), pieces).await?;
-        if let Some(model) = recordable.filter(|_| !rows.is_empty()) {
+        if !rows.is_empty() {
             let recorded = Recorded {
-                responses: model.responses(&rows, &outputs),
+                responses: recordable.responses(&rows, &outputs),
                 ..Recorded::default()
             };
-            handle.command(ServedCommand::Record(recorded)).await?;
+            traffic::record(handle, recorded).await?;
         }
         let (signature, request_ids) = (
             handle.runners.signature(id)?,
@@ -151,6 +150,32 @@ impl Asked {
         };
         let _ = events.send(answer.map_or_else(refused, Writing::Answer)).await;
     }
+}
+
+/// The inputs of a request, from JSON values or from packed tensors in base64.
+fn tensors(inputs: &Value, specs: &[TensorSpec]) -> Result<Vec<Tensor>, Failure> {
+    let bytes = inputs.as_str().and_then(|text| BASE64_STANDARD.decode(text).ok());
+    let Some(tensors) = bytes.and_then(|bytes| packed::decode(bytes.into()).ok()) else {
+        return Ok(values::read(inputs, specs)?);
+    };
+    for Tensor {
+        name,
+        datatype,
+        shape,
+        ..
+    } in &tensors
+    {
+        let datatype = datatype.name();
+        if !specs
+            .iter()
+            .any(|spec| spec.name == *name && spec.datatype == datatype && fits(&spec.shape, shape))
+        {
+            return Err(Failure::invalid(format!(
+                "the model has no input '{name}' that takes {datatype} {shape:?}"
+            )));
+        }
+    }
+    Ok(tensors)
 }
 
 /// Returns the progress of a running evaluation.

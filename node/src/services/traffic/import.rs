@@ -6,7 +6,7 @@ use std::path::Path;
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::served::labels::{self, Preview};
 use fieldmark_node_core::served::{self, report::is_named};
-use fieldmark_node_data::{RawTable, ReadOptions, alike, is_gap, located_table, whole_number};
+use fieldmark_node_data::{RawTable, ReadOptions, alike, cell_time_ms, is_gap, located_table, whole_number};
 use fieldmark_protocol::ServedId;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_results::traffic::{Feedback, FeedbackOutcome, satisfaction};
@@ -34,6 +34,12 @@ pub struct Columns {
     pub rating: Option<String>,
     /// The best rating; without it, ratings are thumbs.
     pub scale: Option<u16>,
+    /// The column with comments on the ratings.
+    pub comment: Option<String>,
+    /// Whether every row withdraws the rating of its request.
+    pub withdraws: bool,
+    /// The column with the times of the predictions.
+    pub time: Option<String>,
     /// The column with the rows of batched requests.
     pub row: Option<String>,
     /// The name of the model that all the feedback is for.
@@ -144,28 +150,26 @@ pub fn read(
     let find = |name: &Option<String>| name.as_ref().map(|name| position(path, &table, name)).transpose();
     let (at_id, at_label) = (position(path, &table, &columns.id)?, find(&columns.label)?);
     let (at_rating, at_row) = (find(&columns.rating)?, find(&columns.row)?);
+    let (at_comment, at_time) = (find(&columns.comment)?, find(&columns.time)?);
     let classes = at_label.and_then(|at| table.classes.get(table.names.get(at)?));
-    let (mut imported, at_ms) = (Imported::default(), now_ms());
+    let (mut imported, at_ms, file) = (Imported::default(), now_ms(), path.display());
     imported.notes.clone_from(&table.notes);
     for (row, location) in table.rows.iter().zip(locations) {
         let cell = |at: Option<usize>| at.and_then(|at| row.get(at)).unwrap_or(&Value::Null);
         let number = |at: Option<usize>| Some(text(cell(at))).filter(|text| !is_gap(text));
-        let refused = |why: String| {
-            invalid(format!(
-                "{}, {location}: {why}; nothing was imported",
-                path.display()
-            ))
-        };
+        let refused = |why: String| invalid(format!("{file}, {location}: {why}; nothing was imported"));
         let label = label(cell(at_label), classes).map_err(refused)?;
         let label = match at_label.and(options.mapping.label(label.as_deref().unwrap_or_default())) {
             Some(class) => Some(class.to_owned()).filter(|class| !class.is_empty()),
             None => label.filter(|label| !is_gap(label) || is_class(label)),
         };
         let rating = number(at_rating).map(|rating| satisfaction(&rating.replace(',', "."), columns.scale));
-        if label.is_none() && rating.is_none() {
+        if label.is_none() && rating.is_none() && !columns.withdraws {
             imported.empty += 1;
             continue;
         }
+        let time = at_time.map(|_| cell_time_ms(&text(cell(at_time))));
+        let comment = number(at_comment).filter(|_| rating.is_some());
         let item = Feedback {
             id: id(cell(Some(at_id))).map_err(refused)?,
             row: number(at_row)
@@ -180,6 +184,9 @@ pub fn read(
             by_name: !options.mapping.labels.is_empty(),
             label,
             satisfaction: rating.transpose().map_err(refused)?,
+            comment: comment.map(Cow::into_owned),
+            withdraws_rating: columns.withdraws,
+            predicted_at_ms: time.transpose().map_err(refused)?,
             at_ms,
         };
         match item.check() {
@@ -271,6 +278,7 @@ pub fn chunks(mut items: &[Feedback]) -> impl Iterator<Item = &[Feedback]> {
         let mut bytes = 0;
         let fits = |item: &&Feedback| {
             bytes += item.id.len() + item.label.as_ref().map_or(0, String::len);
+            bytes += item.comment.as_ref().map_or(0, String::len);
             bytes <= CHUNK_BYTES
         };
         let count = items.iter().take(CHUNK_ITEMS).take_while(fits).count().max(1);

@@ -63,7 +63,7 @@ pub(crate) fn rows(options: &Options) -> Result<Vec<Row>> {
 }
 
 /// Sends random rows, which the store cannot compress away, and waits whenever the spool is over half full.
-fn send(company: &Company, requests: usize) -> Result<()> {
+pub(super) fn send(company: &Company, requests: usize) -> Result<()> {
     let url = format!("http://{}/v2/models/{MODEL}/infer", company.server.http);
     let (agent, mut random) = (ureq::agent(), blake3::Hasher::new().finalize_xof());
     for first in (0..requests).step_by(BATCH) {
@@ -111,7 +111,7 @@ fn peak_sizes(data: &Path, ended: &mpsc::Receiver<()>) -> [u64; 2] {
 }
 
 /// Peak resident memory of a process, in bytes.
-fn peak_memory(pid: u32) -> Result<u64> {
+pub(super) fn peak_memory(pid: u32) -> Result<u64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
     let kibibytes = line.and_then(|line| line.trim().strip_suffix(" kB"));

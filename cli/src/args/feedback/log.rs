@@ -1,0 +1,64 @@
+//! `feedback log`: predictions that a model made elsewhere.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use fieldmark_protocol::release::Threshold;
+
+#[derive(Debug, Args)]
+pub(crate) struct Log {
+    /// Name of the model, optionally with @VERSION; it need not be a release
+    pub(crate) model: String,
+    /// Table with one row per prediction, or a directory of its parts
+    pub(crate) file: PathBuf,
+    /// Column with the request ids
+    #[arg(long, value_name = "COLUMN")]
+    pub(crate) id: String,
+    /// Column with the times: timestamps, ISO 8601 (UTC without a zone) or Unix time
+    #[arg(long, value_name = "COLUMN")]
+    pub(crate) time: String,
+    /// Column with the predictions; a name such as p_fraud or score means a probability
+    #[arg(long, value_name = "COLUMN", required_unless_present = "probabilities")]
+    pub(crate) prediction: Option<String>,
+    /// One column per class, one with a list, or one for the positive class
+    #[arg(long, alias = "probability", value_name = "A,B", value_delimiter = ',')]
+    pub(crate) probabilities: Vec<String>,
+    /// Classes of a new model [default: from the names of the probability columns]
+    #[arg(long, value_name = "A,B", value_delimiter = ',', allow_hyphen_values = true)]
+    pub(crate) classes: Vec<String>,
+    /// Class that a single probability and the threshold refer to
+    #[arg(long, value_name = "CLASS")]
+    pub(crate) positive: Option<String>,
+    /// Probability from which the positive class is predicted [default: the release's, or 0.5]
+    #[arg(long, value_name = "P")]
+    pub(crate) threshold: Option<Threshold>,
+    /// What a new model predicts; value is for regression [default: class]
+    #[arg(long, value_name = "KIND", value_parser = ["class", "value", "text"])]
+    pub(crate) target: Option<String>,
+    /// Column with the labels that are already known
+    #[arg(long, value_name = "COLUMN")]
+    pub(crate) label: Option<String>,
+    /// Column with the slices, such as sites or languages
+    #[arg(long, value_name = "COLUMN")]
+    pub(crate) slice: Option<String>,
+    /// Column that identifies persons; only a keyed hash is stored
+    #[arg(long, value_name = "COLUMN")]
+    pub(crate) person: Option<String>,
+    /// Columns with the model's inputs, so that other models can be run on them
+    #[arg(long, value_name = "A,B", value_delimiter = ',')]
+    pub(crate) inputs: Vec<String>,
+    /// Store the columns that the release takes as inputs, or else all other columns
+    #[arg(long, conflicts_with = "inputs")]
+    pub(crate) all_inputs: bool,
+    #[command(flatten)]
+    pub(crate) mapping: crate::args::datasets::MappingArgs,
+    /// Sheet of a workbook [default: the only one with values]
+    #[arg(long, hide_short_help = true)]
+    pub(crate) sheet: Option<String>,
+    /// Encoding of a CSV file, such as windows-1252
+    #[arg(long, hide_short_help = true)]
+    pub(crate) encoding: Option<String>,
+    /// Check every row, without storing anything
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+}

@@ -1,0 +1,247 @@
+//! `feedback log`: a prediction log goes to the node, or into its spool if it is not running. One thread reads while another stores.
+
+use std::sync::mpsc::{self, Receiver};
+
+use anyhow::Context as _;
+use fieldmark_ledger_rocks::RocksStore;
+use fieldmark_node::home::Home;
+use fieldmark_node::services::traffic::log::table::{LogReader, Progress, Source};
+use fieldmark_node::services::traffic::log::{Fields, LogOutcome, ModelOptions, Target};
+use fieldmark_node_data::ReadOptions;
+use fieldmark_protocol::machine::Read;
+use fieldmark_spool::{Content, Spool};
+use serde::Serialize;
+
+use super::import::{LISTED_MAX, mapped_text, unless_stopped};
+use crate::args::Global;
+use crate::args::feedback::Log;
+use crate::client::{Client, data_dir};
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::text;
+
+/// The most characters of a list of classes or columns.
+const SHOWN_MAX: usize = 400;
+
+#[derive(Default, Serialize)]
+struct Delivered {
+    #[serde(flatten)]
+    outcome: LogOutcome,
+    /// The number of rows in the spool of a stopped node.
+    queued: u64,
+}
+
+#[derive(Serialize)]
+struct Summary<'a> {
+    model: String,
+    classes: &'a [String],
+    prediction: String,
+    inputs: &'a [String],
+    #[serde(flatten)]
+    progress: &'a Progress,
+    #[serde(flatten)]
+    delivered: Delivered,
+}
+
+/// `feedback log`
+pub(super) fn log(global: &Global, args: &Log, out: &Output) -> anyhow::Result<()> {
+    let home = Home::open(&data_dir(global)?)?;
+    // The spool may hold the model's description.
+    let client =
+        unless_stopped(Client::connect(global).and_then(|client| super::catch_up(&client).map(|()| client)))?;
+    let mut reader = open(&home, args)?;
+    reader
+        .notes()
+        .iter()
+        .for_each(|note| out.note(&text::plain(note)));
+    let (spinner, spool) = (out.spinner("logging"), Spool::new(home.path()));
+    let delivered = std::thread::scope(|scope| {
+        let (batches, received) = mpsc::sync_channel(0);
+        let storing = scope.spawn(|| deliver(client, &spool, received));
+        while let Some(content) = reader.next_batch()? {
+            spinner.set_message(format!("read {} rows", reader.progress.rows));
+            if !args.dry_run && batches.send(content).is_err() {
+                break;
+            }
+        }
+        drop(batches);
+        let delivered = storing
+            .join()
+            .unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        delivered.context("not all rows were logged; the command is safe to repeat")
+    });
+    spinner.finish_and_clear();
+    let summary = Summary {
+        model: reader.model().title(),
+        classes: &reader.model().labels,
+        prediction: reader.describe(),
+        inputs: reader.inputs(),
+        progress: &reader.progress,
+        delivered: delivered?,
+    };
+    if args.dry_run {
+        out.note("Dry run: nothing was stored.");
+    }
+    out.result(&summary, || summary.text())?;
+    summary.check(args, out)
+}
+
+fn open(home: &Home, args: &Log) -> anyhow::Result<LogReader> {
+    let source = Source {
+        path: &args.file,
+        reading: ReadOptions {
+            sheet: args.sheet.clone(),
+            encoding: args.encoding.clone(),
+            ..ReadOptions::default()
+        },
+        columns: Fields {
+            id: args.id.clone(),
+            time: args.time.clone(),
+            prediction: args.prediction.clone(),
+            probabilities: args.probabilities.clone(),
+            label: args.label.clone(),
+            slice: args.slice.clone(),
+            person: args.person.clone(),
+            inputs: args.inputs.clone(),
+        },
+        has_all_inputs: args.all_inputs,
+    };
+    let options = ModelOptions {
+        name: args.model.clone(),
+        target: args.target.as_deref().map(|target| match target {
+            "value" => Target::Value,
+            "text" => Target::Text,
+            _ => Target::Class,
+        }),
+        classes: args.classes.iter().map(|class| class.trim().to_owned()).collect(),
+        positive: args.positive.clone(),
+        threshold: args.threshold,
+        mapping: args.mapping.parse()?,
+    };
+    let has_store = home
+        .ledger_dir()
+        .read_dir()
+        .is_ok_and(|mut files| files.next().is_some());
+    let store = has_store
+        .then(|| RocksStore::read_only(&home.ledger_dir()))
+        .transpose()?;
+    LogReader::open(
+        home,
+        store.as_ref().map(|store| store as &dyn Read),
+        source,
+        options,
+    )
+}
+
+/// Passes batches to the node. Once it has stopped, they are queued.
+fn deliver(
+    mut client: Option<Client>,
+    spool: &Spool,
+    batches: Receiver<Content>,
+) -> anyhow::Result<Delivered> {
+    let mut delivered = Delivered::default();
+    for content in batches {
+        let sent = client
+            .as_ref()
+            .map(|client| client.upload::<LogOutcome>("served/log", &content.encode()));
+        if let Some(outcome) = unless_stopped(sent.transpose())?.flatten() {
+            delivered.outcome.predictions.merge(outcome.predictions);
+            delivered.outcome.labels.merge(outcome.labels);
+        } else {
+            client = None;
+            spool.queue_content(&content)?;
+            delivered.queued += content.recorded.samples.len() as u64;
+            delivered.outcome.labels.queued += content.feedback.len() as u64;
+        }
+    }
+    Ok(delivered)
+}
+
+impl Summary<'_> {
+    fn text(&self) -> String {
+        let LogOutcome { predictions, labels } = &self.delivered.outcome;
+        let line = |count: u64, what: &str| {
+            if count > 0 {
+                format!("{count}{what}")
+            } else {
+                String::new()
+            }
+        };
+        text::fields(&[
+            ("model", text::plain(&self.model)),
+            ("classes", text::cut(&self.classes.join(", "), SHOWN_MAX)),
+            ("prediction", text::plain(&self.prediction)),
+            ("inputs", text::cut(&self.inputs.join(", "), SHOWN_MAX)),
+            ("rows", self.progress.rows.to_string()),
+            ("stored", line(predictions.stored, "")),
+            (
+                "queued",
+                line(
+                    self.delivered.queued,
+                    "; the node is not running, and stores them when it starts",
+                ),
+            ),
+            (
+                "repeated",
+                line(predictions.repeated, " already stored with the same id and time"),
+            ),
+            (
+                "in windows",
+                line(predictions.in_windows, " offered to a feedback series"),
+            ),
+            ("labels", line(labels.accepted + labels.queued, "")),
+            ("mapped labels", mapped_text(labels)),
+            ("rejected", line(self.progress.rejected, "")),
+        ])
+    }
+
+    /// Warns of what was not stored, and fails if a row was invalid, so that a scheduler notices.
+    fn check(&self, args: &Log, out: &Output) -> anyhow::Result<()> {
+        let (
+            LogOutcome { predictions, labels },
+            Progress {
+                rows,
+                rejected,
+                errors,
+            },
+        ) = (&self.delivered.outcome, self.progress);
+        let warnings = [
+            (
+                predictions.conflicting,
+                "differ from the stored prediction with the same id and time, which is kept; log a second model under another name",
+            ),
+            (
+                predictions.expired,
+                "were skipped, because predictions from their time have been evicted and they could be counted twice",
+            ),
+            (
+                labels.rejected,
+                "have a label that was not stored; --json lists the reasons",
+            ),
+        ];
+        for (count, what) in warnings.into_iter().filter(|(count, _)| *count > 0) {
+            out.warning(&format!("{count} of {rows} rows {what}"));
+        }
+        if *rows == 0 {
+            out.warning(&format!("{} has no rows", args.file.display()));
+        }
+        let Some(first) = errors.first() else {
+            return Ok(());
+        };
+        errors
+            .iter()
+            .take(LISTED_MAX)
+            .skip(1)
+            .for_each(|why| out.warning(&text::plain(why)));
+        let others = if args.dry_run {
+            ""
+        } else {
+            ", and the others were logged"
+        };
+        Err(Failure::new(
+            "invalid",
+            format!("{rejected} of {rows} rows are invalid{others}. The first: {first}"),
+        )
+        .into())
+    }
+}

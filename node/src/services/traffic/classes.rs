@@ -1,0 +1,126 @@
+//! The classes of a model that is known only from its log.
+//!
+//! A column such as `p_fraud` names one class, so the other is called `not fraud`. A label means that class only if it says so:
+//! were every other word to count as negative, `chargeback` and `pending` would too.
+
+use fieldmark_node_data::{alike, boolean};
+
+const NOT: &str = "not ";
+/// The usual names of the class that a detector is not looking for.
+const NEGATIVES: [&str; 12] = [
+    "legit",
+    "legitimate",
+    "genuine",
+    "normal",
+    "benign",
+    "negative",
+    "ok",
+    "good",
+    "clean",
+    "healthy",
+    "ham",
+    "no",
+];
+/// The words by which the name of a column says that it holds probabilities.
+const PROBABILITY: [&str; 8] = [
+    "p",
+    "prob",
+    "probs",
+    "proba",
+    "probability",
+    "probabilities",
+    "score",
+    "scores",
+];
+/// The words around them that do not name a class.
+const FILLERS: [&str; 9] = [
+    "y",
+    "pred",
+    "predict",
+    "predicted",
+    "prediction",
+    "model",
+    "class",
+    "is",
+    "of",
+];
+
+/// `fraud`, if the classes are `not fraud` and `fraud`.
+#[must_use]
+pub fn positive(classes: &[String]) -> Option<&String> {
+    let [rest, class] = classes else { return None };
+    (rest.strip_prefix(NOT) == Some(class)).then_some(class)
+}
+
+/// Which of such classes a flag or a word such as `legit` means. In a column such as `is_legit`, true is the negative class.
+#[must_use]
+pub fn one_vs_rest<'c>(label: &str, column: &str, classes: &'c [String]) -> Option<&'c String> {
+    let class = positive(classes)?;
+    let word = || {
+        ["no", "yes"]
+            .iter()
+            .position(|word| alike(word, label))
+            .map(|at| at == 1)
+    };
+    let holds = match boolean(label).or_else(word) {
+        _ if alike(label, class) => true,
+        Some(flag) => {
+            let column = column.to_lowercase();
+            flag != is_opposite(column.trim_start_matches("is").trim_end_matches("flag"), class)
+        }
+        None => is_opposite(label, class).then_some(false)?,
+    };
+    classes.get(usize::from(holds))
+}
+
+/// The two `named` classes in the order of such classes, if one of them is the positive one.
+#[must_use]
+pub fn renamed(own: &[String], named: &[String]) -> Option<Vec<String>> {
+    let (class, [one, other]) = (positive(own)?, named) else {
+        return None;
+    };
+    let mut orders = [[one, other], [other, one]].into_iter();
+    let order = orders.find(|[_, second]| alike(second, class))?;
+    Some(order.map(String::clone).into())
+}
+
+/// Whether a class is usually the negative one.
+#[must_use]
+pub fn is_negative(class: &str) -> bool {
+    NEGATIVES.iter().any(|word| alike(word, class)) || boolean(class) == Some(false)
+}
+
+/// The classes of a binary classifier with this class.
+pub(super) fn around(class: &str) -> Vec<String> {
+    match boolean(class) {
+        Some(_) => vec!["0".to_owned(), "1".to_owned()],
+        None => vec![format!("{NOT}{class}"), class.to_owned()],
+    }
+}
+
+/// The class in the name of a probability column: `fraud` for `p_fraud`, and empty for `score`. `None` for other columns.
+pub(super) fn of_probability(column: &str) -> Option<String> {
+    let is_in = |list: &[&str], word: &str| list.iter().any(|known| known.eq_ignore_ascii_case(word));
+    let mut words: Vec<&str> = column
+        .split(['_', ' ', '.', ':', '(', ')'])
+        .filter(|word| !word.is_empty())
+        .collect();
+    let at = words.iter().position(|word| is_in(&PROBABILITY, word))?;
+    words.remove(at);
+    // In `p_y`, the last word is a class.
+    let kept = usize::from(at == 0 && words.last().is_some_and(|word| word.len() == 1));
+    let fillers = words
+        .iter()
+        .take(words.len() - kept)
+        .take_while(|word| is_in(&FILLERS, word))
+        .count();
+    Some(words.get(fillers..)?.join("_"))
+}
+
+/// Whether a name says that something is not of this class.
+pub(super) fn is_opposite(name: &str, class: &str) -> bool {
+    is_negative(name) && !is_negative(class)
+        || ["not", "non", "no"]
+            .iter()
+            .any(|prefix| alike(name, &format!("{prefix}{class}")))
+}

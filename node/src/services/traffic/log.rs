@@ -1,0 +1,241 @@
+//! Prediction logs: rows of a [`table`] or of [`json`] become the samples, responses and labels that a server would have recorded.
+//!
+//! How a row is read follows from the options, the names of its columns and the model, never from other rows.
+
+pub mod json;
+mod known;
+mod outputs;
+pub mod table;
+#[cfg(test)]
+mod tests;
+
+use std::borrow::Cow;
+
+use fieldmark_node_core::io::CommandError;
+use fieldmark_node_data::{Mapping, PersonKey, cell_time_ms, is_gap, whole_number};
+use fieldmark_protocol::release::Threshold;
+use fieldmark_results::traffic::{
+    Feedback, FeedbackOutcome, ID_BYTES_MAX, INPUT_BYTES_MAX, RecordOutcome, Recorded, Response, Sample,
+};
+use fieldmark_spool::{Content, Keys, Occasion};
+use fieldmark_tensors::packed;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::columns::{self, Feed};
+use crate::home::{Home, now_ms};
+use crate::services::handle::NodeHandle;
+use known::Known;
+use outputs::Outputs;
+
+/// How far a time may be ahead of this machine's clock: a local time without its zone is up to 14 hours ahead.
+const AHEAD_MS_MAX: u64 = 24 * 3_600_000;
+
+/// What a model predicts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Target {
+    Class,
+    Value,
+    Text,
+}
+
+/// What the owner of a log states about its model.
+#[derive(Debug, Clone, Default)]
+pub struct ModelOptions {
+    /// `NAME` or `NAME@VERSION`.
+    pub name: String,
+    pub target: Option<Target>,
+    pub classes: Vec<String>,
+    /// The class of a single probability, and of the threshold.
+    pub positive: Option<String>,
+    pub threshold: Option<Threshold>,
+    /// Applies to labels and to predicted classes.
+    pub mapping: Mapping,
+}
+
+/// The columns of a log, or the cells of one of its rows.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Fields<T> {
+    pub id: T,
+    pub time: T,
+    pub prediction: Option<T>,
+    pub probabilities: Vec<T>,
+    pub label: Option<T>,
+    pub slice: Option<T>,
+    pub person: Option<T>,
+    pub inputs: Vec<T>,
+}
+
+impl<T> Fields<T> {
+    fn map<U>(&self, mut convert: impl FnMut(&T) -> U) -> Fields<U> {
+        Fields {
+            id: convert(&self.id),
+            time: convert(&self.time),
+            prediction: self.prediction.as_ref().map(&mut convert),
+            probabilities: self.probabilities.iter().map(&mut convert).collect(),
+            label: self.label.as_ref().map(&mut convert),
+            slice: self.slice.as_ref().map(&mut convert),
+            person: self.person.as_ref().map(&mut convert),
+            inputs: self.inputs.iter().map(convert).collect(),
+        }
+    }
+}
+
+/// What became of logged predictions.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LogOutcome {
+    #[serde(flatten)]
+    pub predictions: RecordOutcome,
+    /// What became of the labels in their rows.
+    pub labels: FeedbackOutcome,
+}
+
+/// Stores logged rows. They are durable on return.
+pub(crate) async fn store(node: &NodeHandle, content: Content) -> Result<LogOutcome, CommandError> {
+    let (predictions, labels) = super::ingest(node, content).await?;
+    Ok(LogOutcome { predictions, labels })
+}
+
+/// What all rows of one upload share.
+#[derive(Debug)]
+struct Upload {
+    options: ModelOptions,
+    known: Known,
+    keys: Keys,
+    persons: PersonKey,
+    at_ms: u64,
+}
+
+/// How rows with the same columns are read.
+#[derive(Debug)]
+struct Layout {
+    names: Fields<String>,
+    outputs: Outputs,
+    /// Present if inputs are stored as a release takes them.
+    feed: Option<Feed>,
+}
+
+impl Upload {
+    fn new(home: &Home, options: ModelOptions, known: Known) -> Self {
+        Self {
+            options,
+            known,
+            keys: Keys::new(&home.dataset_secret),
+            persons: PersonKey::new(&home.dataset_secret),
+            at_ms: now_ms(),
+        }
+    }
+
+    fn layout(&self, names: Fields<String>) -> Result<Layout, String> {
+        let signature = self.known.signature.as_ref().filter(|_| !names.inputs.is_empty());
+        Ok(Layout {
+            outputs: Outputs::new(&self.options, &self.known, &names)?,
+            feed: signature
+                .map(|signature| Feed::new(&names.inputs, signature))
+                .transpose()?,
+            names,
+        })
+    }
+
+    fn content(&self, layout: &Layout) -> Content {
+        Content {
+            recorded: Recorded {
+                models: vec![layout.outputs.model.clone()],
+                logged_at_ms: Some(self.at_ms),
+                ..Recorded::default()
+            },
+            feedback: Vec::new(),
+        }
+    }
+
+    /// Adds a row and returns about how many bytes that took, or says what is wrong with it and adds nothing.
+    fn add(
+        &self,
+        layout: &Layout,
+        row: &Fields<Cow<'_, str>>,
+        content: &mut Content,
+    ) -> Result<usize, String> {
+        let (model, mapping) = (&layout.outputs.model, &self.options.mapping);
+        let request = name("id", &row.id)?
+            .filter(|id| !is_gap(id))
+            .ok_or("the id is missing")?;
+        let at_ms = cell_time_ms(&row.time)?;
+        if at_ms > self.at_ms + AHEAD_MS_MAX {
+            return Err(format!("the time '{:.40}' is in the future", row.time));
+        }
+        let slice = name("slice", row.slice.as_deref().unwrap_or_default())?;
+        let (answer, probabilities) = layout.outputs.read(row, mapping)?;
+        let label = match layout.names.label.as_ref().zip(row.label.as_ref()) {
+            Some((column, cell)) => layout.outputs.label(column, cell, mapping)?,
+            None => None,
+        };
+        // A label has its prediction's time, so that logging it again never undoes a correction.
+        let label = label.map(|label| Feedback {
+            id: request.to_owned(),
+            model: Some(model.name.clone()),
+            predicted_at_ms: Some(at_ms),
+            at_ms,
+            ..label
+        });
+        label.as_ref().map(Feedback::check).transpose()?;
+        let (input, outlying) = self.input(layout, &row.inputs)?;
+        let id = self
+            .keys
+            .id(request, &model.title(), 0, Occasion::Logged { at_ms });
+        let texts = 2 * request.len() + answer.len() + row.label.as_deref().map_or(0, str::len);
+        let bytes = size_of::<Sample>() + texts + input.len() + size_of_val(probabilities.as_slice());
+        content.recorded.samples.push(Sample {
+            id,
+            model: model.id,
+            request: request.to_owned(),
+            row: 0,
+            rows: 1,
+            at_ms,
+            slice: slice.map(str::to_owned),
+            person: row.person.as_ref().and_then(|person| self.persons.person(person)),
+            draw: self.keys.draw(&id),
+            rate_ppm: 1_000_000,
+            outlying,
+            input,
+        });
+        content.recorded.responses.push(Response {
+            id,
+            answer,
+            probabilities,
+        });
+        content.feedback.extend(label);
+        Ok(bytes)
+    }
+
+    /// A row's packed inputs, and their bin in the model's drift reference.
+    fn input(&self, layout: &Layout, cells: &[Cow<'_, str>]) -> Result<(Vec<u8>, Option<u16>), String> {
+        let tensors = match &layout.feed {
+            _ if cells.is_empty() => return Ok((Vec::new(), None)),
+            Some(feed) => feed.tensors(cells)?,
+            None => vec![columns::tensor(&layout.names.inputs, cells)],
+        };
+        let input = packed::encode(&tensors).filter(|input| input.len() <= INPUT_BYTES_MAX);
+        let input = input.ok_or_else(|| format!("the inputs exceed {} MiB", INPUT_BYTES_MAX >> 20))?;
+        Ok((
+            input,
+            self.known
+                .bins
+                .as_ref()
+                .and_then(|bins| bins.of(&tensors, 1).pop()?),
+        ))
+    }
+}
+
+/// An id or another name; `None` if it is empty. `4711.0` is `4711`: pandas writes integers so if a value is missing.
+fn name<'t>(what: &str, text: &'t str) -> Result<Option<&'t str>, String> {
+    if text.len() > ID_BYTES_MAX || text.contains(char::is_control) {
+        return Err(format!(
+            "the {what} must have at most {ID_BYTES_MAX} bytes, without control characters"
+        ));
+    }
+    let text = whole_number(text)
+        .filter(|_| text.ends_with(".0"))
+        .unwrap_or(text);
+    Ok(Some(text).filter(|text| !text.is_empty()))
+}

@@ -1,0 +1,278 @@
+//! The body of `POST /v1/predictions`. A request is stored completely or not at all.
+
+use std::borrow::Cow;
+use std::fmt;
+
+use bytes::Bytes;
+use fieldmark_node_core::io::CommandError;
+use fieldmark_node_data::{Mapping, Members};
+use fieldmark_protocol::machine::Read;
+use fieldmark_protocol::release::Threshold;
+use fieldmark_spool::Content;
+use serde::Deserialize;
+use serde::de::{self, Deserializer, SeqAccess, Visitor};
+use serde_json::value::RawValue;
+
+use super::{Fields, Known, Layout, LogOutcome, ModelOptions, Target, Upload};
+use crate::home::Home;
+use crate::services::handle::NodeHandle;
+use crate::support::{blocking, invalid};
+
+/// The largest body.
+pub const BYTES_MAX: usize = 16 << 20;
+/// The most rows of a request.
+const ROWS_MAX: usize = 100_000;
+/// The largest row, and the largest list of classes.
+const ROW_BYTES_MAX: usize = 1 << 20;
+/// The most bytes that the rows take in memory: a model with a fixed batch size multiplies its inputs.
+const CONTENT_BYTES_MAX: usize = 8 * BYTES_MAX;
+/// The most sets of keys among the rows of a request.
+const LAYOUTS_MAX: usize = 64;
+/// The most entries of a label map.
+const MAPPED_MAX: usize = 256;
+
+const EXAMPLE: &str = r#"{"model": "fraud-model", "predictions": [{"id": "p-1", "time": "2026-12-20T08:30:00Z", "probabilities": {"fraud": 0.9}}]}"#;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "an object")]
+struct Body<'a> {
+    model: String,
+    #[serde(borrow, deserialize_with = "rows")]
+    predictions: Vec<&'a RawValue>,
+    target: Option<Target>,
+    classes: Option<&'a RawValue>,
+    positive: Option<&'a RawValue>,
+    threshold: Option<Threshold>,
+    label_map: Option<&'a RawValue>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "an object")]
+struct Row<'a> {
+    #[serde(borrow)]
+    id: &'a RawValue,
+    time: &'a RawValue,
+    prediction: Option<&'a RawValue>,
+    #[serde(alias = "probability")]
+    probabilities: Option<&'a RawValue>,
+    label: Option<&'a RawValue>,
+    slice: Option<&'a RawValue>,
+    person: Option<&'a RawValue>,
+    inputs: Option<&'a RawValue>,
+}
+
+/// Reads a body and stores its rows. They are durable on return.
+///
+/// # Errors
+/// As [`parse`], and those of the store.
+pub async fn store(node: &NodeHandle, body: Bytes) -> Result<LogOutcome, CommandError> {
+    let (home, reader) = (std::sync::Arc::clone(&node.home), node.store.clone());
+    super::store(node, blocking(move || parse(&home, &reader, &body)).await?).await
+}
+
+/// Reads a body.
+///
+/// # Errors
+/// `invalid`, naming the first row that cannot be used, counted from 1.
+pub fn parse(home: &Home, store: &dyn Read, body: &[u8]) -> Result<Content, CommandError> {
+    let (options, rows) = envelope(body).map_err(invalid)?;
+    let known = Known::find(home, Some(store), &options.name)?;
+    content(&Upload::new(home, options, known), &rows).map_err(invalid)
+}
+
+pub(super) fn envelope(body: &[u8]) -> Result<(ModelOptions, Vec<&RawValue>), String> {
+    if body.len() > BYTES_MAX {
+        return Err(format!(
+            "the body exceeds {} MiB; send several requests",
+            BYTES_MAX >> 20
+        ));
+    }
+    let malformed = |why: &str| format!("{why:.200}; send JSON such as {EXAMPLE}");
+    if !body.trim_ascii_start().starts_with(b"{") {
+        return Err(malformed("the body is not an object"));
+    }
+    let body: Body<'_> = serde_json::from_slice(body).map_err(|error| malformed(&error.to_string()))?;
+    let classes = body
+        .classes
+        .map(decode::<Vec<&RawValue>>)
+        .transpose()
+        .map_err(|why| format!("\"classes\": {why}"))?;
+    let classes = classes
+        .into_iter()
+        .flatten()
+        .map(|class| scalar("classes", class).map(Cow::into_owned));
+    let (values, mapped) = members(body.label_map).map_err(|why| format!("\"label_map\": {why}"))?;
+    if values.len() > MAPPED_MAX {
+        return Err(format!("\"label_map\" has more than {MAPPED_MAX} entries"));
+    }
+    let options = ModelOptions {
+        name: body.model,
+        target: body.target,
+        classes: classes.collect::<Result<_, _>>()?,
+        positive: optional("positive", body.positive)?.map(Cow::into_owned),
+        threshold: body.threshold,
+        mapping: Mapping {
+            labels: values
+                .into_iter()
+                .zip(mapped.into_iter().map(Cow::into_owned))
+                .collect(),
+            ..Mapping::default()
+        },
+    };
+    Ok((options, body.predictions))
+}
+
+pub(super) fn content(upload: &Upload, rows: &[&RawValue]) -> Result<Content, String> {
+    let (mut content, mut layouts, mut bytes) = (None, Vec::<Layout>::new(), 0);
+    let mut add = |row: &RawValue| {
+        let (names, cells) = fields(row)?;
+        if layouts.len() < LAYOUTS_MAX && layouts.iter().all(|layout| layout.names != names) {
+            layouts.push(upload.layout(names.clone())?);
+        }
+        let layout = layouts.iter().find(|layout| layout.names == names);
+        let layout = layout.ok_or_else(|| {
+            format!("the rows have more than {LAYOUTS_MAX} sets of keys; send null for a missing input")
+        })?;
+        if layouts
+            .first()
+            .is_some_and(|first| first.outputs.model.id != layout.outputs.model.id)
+        {
+            return Err("its classes differ from those of row 1; state them with --classes".to_owned());
+        }
+        bytes += upload.add(
+            layout,
+            &cells,
+            content.get_or_insert_with(|| upload.content(layout)),
+        )?;
+        (bytes <= CONTENT_BYTES_MAX)
+            .then_some(())
+            .ok_or_else(|| "the rows are too large; send several requests".to_owned())
+    };
+    for (row, number) in rows.iter().zip(1..) {
+        add(row).map_err(|why| format!("row {number}: {}", with_keys(why)))?;
+    }
+    Ok(content.unwrap_or_default())
+}
+
+/// The keys of a row as the names of columns, and its cells.
+fn fields(row: &RawValue) -> Result<(Fields<String>, Fields<Cow<'_, str>>), String> {
+    if !row.get().starts_with('{') {
+        return Err(
+            "expected an object with \"id\", \"time\", and \"prediction\" or \"probabilities\"".to_owned(),
+        );
+    }
+    let row: Row<'_> = decode(row)?;
+    let (columns, inputs) = members(row.inputs).map_err(|why| format!("\"inputs\": {why}"))?;
+    let (scored, probabilities) = match row.probabilities {
+        Some(value) if !value.get().starts_with('{') => (
+            vec!["probabilities".to_owned()],
+            vec![value.get().trim_matches('"').into()],
+        ),
+        object => {
+            // The order of an object's keys must not decide that of the classes.
+            let (classes, cells) = members(object)?;
+            let mut pairs = Vec::from_iter(classes.into_iter().zip(cells));
+            pairs.sort_unstable();
+            pairs.into_iter().unzip()
+        }
+    };
+    let names = Fields {
+        prediction: row.prediction.map(|_| "prediction".to_owned()),
+        probabilities: scored,
+        label: Some("label".to_owned()),
+        inputs: columns,
+        ..Fields::default()
+    };
+    let cells = Fields {
+        id: scalar("id", row.id)?,
+        time: scalar("time", row.time)?,
+        prediction: optional("prediction", row.prediction)?,
+        probabilities,
+        label: optional("label", row.label)?,
+        slice: optional("slice", row.slice)?,
+        person: optional("person", row.person)?,
+        inputs,
+    };
+    Ok((names, cells))
+}
+
+fn decode<'a, T: Deserialize<'a>>(value: &'a RawValue) -> Result<T, String> {
+    if value.get().len() > ROW_BYTES_MAX {
+        return Err(format!("it exceeds {} MiB", ROW_BYTES_MAX >> 20));
+    }
+    // The position would be that within the value.
+    serde_json::from_str(value.get()).map_err(|error| {
+        format!(
+            "{:.200}",
+            error.to_string().split(" at line ").next().unwrap_or_default()
+        )
+    })
+}
+
+/// The keys and values of an object, in the order in which they were sent.
+fn members(object: Option<&RawValue>) -> Result<(Vec<String>, Vec<Cow<'_, str>>), String> {
+    let members = object.map(decode::<Members<&RawValue>>).transpose()?;
+    let pairs = members.into_iter().flat_map(|members| members.0);
+    pairs
+        .map(|(key, value)| scalar(&key, value).map(|cell| (key, cell)))
+        .collect()
+}
+
+/// A value as a cell. Numbers keep all their digits.
+fn scalar<'a>(key: &str, value: &'a RawValue) -> Result<Cow<'a, str>, String> {
+    match value.get() {
+        "null" => Ok("".into()),
+        text if text.starts_with('"') => Ok(decode::<String>(value)?.trim().to_owned().into()),
+        text if text.starts_with(['[', '{']) => {
+            Err(format!("\"{key:.40}\" must be a string, a number or a boolean"))
+        }
+        text => Ok(text.into()),
+    }
+}
+
+fn optional<'a>(key: &str, value: Option<&'a RawValue>) -> Result<Option<Cow<'a, str>>, String> {
+    value.map(|value| scalar(key, value)).transpose()
+}
+
+/// A message with the keys of the body in place of the command's options.
+fn with_keys(message: String) -> String {
+    let phrases = [
+        ("--label-map VALUE=CLASS", r#""label_map""#),
+        ("--classes A,B", r#""classes""#),
+        ("--target value", r#""target": "value""#),
+        ("--target text", r#""target": "text""#),
+    ];
+    let message = phrases
+        .iter()
+        .fold(message, |message, (option, key)| message.replace(option, key));
+    let keys = ["classes", "target", "positive", "threshold", "probabilities"];
+    keys.iter().fold(message, |message, key| {
+        message.replace(&format!("--{key}"), &format!("\"{key}\""))
+    })
+}
+
+/// Splits an array into its rows without building them, which would take many times the size of the body.
+fn rows<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<&'de RawValue>, D::Error> {
+    struct Rows;
+    impl<'de> Visitor<'de> for Rows {
+        type Value = Vec<&'de RawValue>;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("an array of predictions")
+        }
+
+        fn visit_seq<A: SeqAccess<'de>>(self, mut array: A) -> Result<Self::Value, A::Error> {
+            let mut rows = Vec::new();
+            let why = loop {
+                match array.next_element() {
+                    Ok(None) => return Ok(rows),
+                    Ok(Some(row)) if rows.len() < ROWS_MAX => rows.push(row),
+                    Ok(Some(_)) => break format!("a request may have at most {ROWS_MAX} rows"),
+                    Err(error) => break error.to_string(),
+                }
+            };
+            Err(de::Error::custom(format_args!("row {}: {why}", rows.len() + 1)))
+        }
+    }
+    from.deserialize_seq(Rows)
+}

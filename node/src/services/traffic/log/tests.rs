@@ -1,0 +1,170 @@
+//! Rows as JSON has them, which pass through the same code as those of a table.
+
+use serde_json::{Value, json};
+
+use super::*;
+use crate::services::traffic::classes;
+
+/// 2025-03-01T08:30:00Z
+const AT_MS: u64 = 1_740_817_800_000;
+
+fn parse(body: &str, known: Known) -> Result<Content, String> {
+    let (options, rows) = json::envelope(body.as_bytes())?;
+    let upload = Upload {
+        options,
+        known,
+        keys: Keys::new(&[1; 32]),
+        persons: PersonKey::new(&[1; 32]),
+        at_ms: AT_MS,
+    };
+    json::content(&upload, &rows)
+}
+
+fn body(mut options: Value, mut row: Value) -> String {
+    (row["id"], row["time"]) = (json!("a"), json!(AT_MS));
+    (options["model"], options["predictions"]) = (json!("m"), json!([row]));
+    options.to_string()
+}
+
+fn outcome(body: &str, known: Known) -> String {
+    let shown = |Content { recorded, .. }| {
+        let Response {
+            answer,
+            probabilities,
+            ..
+        } = &recorded.responses[0];
+        format!(
+            "{} → {answer} {probabilities:?}",
+            recorded.models[0].labels.join("/")
+        )
+    };
+    parse(body, known).map_or_else(|why| why, shown)
+}
+
+#[test]
+fn times_are_read_as_people_save_them() {
+    for text in [
+        "2025-03-01T08:30:00.25Z",
+        "2025-03-01 09:30:00.250+01:00",
+        "01.03.2025 08:30:00.25",
+        "1740817800.25",
+        "1740817800250.0",
+        "1740817800250999",
+        "1740817800250999999",
+    ] {
+        assert_eq!(cell_time_ms(text), Ok(AT_MS + 250), "{text}");
+    }
+    for text in ["2025-03-01", "20250301", "1740787200"] {
+        assert_eq!(cell_time_ms(text), Ok(1_740_787_200_000), "{text}");
+    }
+    for text in [
+        "03/04/2025",
+        "13/04/2025",
+        "1970-01-01",
+        "45717",
+        "20250301083000",
+        "-1",
+        "",
+        "éééé",
+    ] {
+        assert!(cell_time_ms(text).is_err(), "{text}");
+    }
+}
+
+#[test]
+fn only_a_label_that_says_so_is_the_unnamed_class() {
+    let own = classes::around("fraud");
+    let of = |label, column| classes::one_vs_rest(label, column, &own).map_or("", String::as_str);
+    assert_eq!(
+        ["FRAUD", "1.0", "True", "yes"].map(|label| of(label, "outcome")),
+        ["fraud"; 4]
+    );
+    assert_eq!(
+        ["legit", "0", "non-fraud", "No"].map(|label| of(label, "is_fraud")),
+        ["not fraud"; 4]
+    );
+    assert_eq!(
+        ["chargeback", "pending", "2"].map(|label| of(label, "outcome")),
+        [""; 3]
+    );
+    assert_eq!(of("1", "is_legit"), "not fraud");
+    for (column, class) in [
+        ("p_fraud", Some("fraud")),
+        ("fraud_score", Some("fraud")),
+        ("y_pred_proba", Some("")),
+        ("p_y", Some("y")),
+        ("prediction", None),
+    ] {
+        assert_eq!(classes::of_probability(column).as_deref(), class);
+    }
+}
+
+#[test]
+fn outputs_are_read_or_refused_but_never_guessed() {
+    let cases = json!([
+        [{}, { "probabilities": { "fraud": 0.75 } }, "not fraud/fraud → fraud [0.25, 0.75]"],
+        [{ "threshold": 0.25 }, { "prediction": "0,25" , "label": null}, "0/1 → 1 [0.75, 0.25]"],
+        [{ "positive": "fraud" }, { "probabilities": { "p_legit": 0.75 } }, "legit/fraud → legit [0.75, 0.25]"],
+        [{ "classes": ["fraud", "legit"] }, { "probabilities": [0.75, 0.25] }, "legit/fraud → fraud [0.25, 0.75]"],
+        [{}, { "probabilities": { "a": 0.25, "b": 0.5, "c": 0.25 } }, "a/b/c → b [0.25, 0.5, 0.25]"],
+        [{ "classes": ["cat", "dog"] }, { "prediction": "DOG" }, "cat/dog → dog []"],
+        [{ "target": "value" }, { "prediction": 1.5, "label": 2 }, " → 1.5 []"],
+        [{ "target": "text" }, { "prediction": "Paris" }, " → Paris []"],
+        [{}, { "prediction": 0.5 }, "state what it predicts"],
+        [{}, { "probability": 75 }, "row 1: the probability 75 is not between"],
+        [{}, { "prediction": 0, "probability": 0.75 }, "state it with \"positive\""],
+        [{}, { "probabilities": { "a": 0.75, "b": 0.75 } }, "add up to 1.500"],
+        [{ "classes": ["fraud", "legit"] }, { "prediction": 1 }, "the prediction '1' is not a class"],
+        [{ "classes": ["fraud", "legit"] }, { "prediction": "fraud", "label": 1 }, "the label '1' is not a class"],
+        [{ "target": "value" }, { "prediction": "1,250" }, "is not a number"],
+        [{}, { "probability": 0.5, "lable": 1 }, "row 1: unknown field `lable`"],
+    ]);
+    for case in cases.as_array().unwrap() {
+        let found = outcome(&body(case[0].clone(), case[1].clone()), Known::default());
+        assert!(found.contains(case[2].as_str().unwrap()), "{case}: {found}");
+    }
+}
+
+#[test]
+fn a_stored_description_is_kept() {
+    let first = body(json!({}), json!({ "probabilities": { "fraud": 0.75 } }));
+    let model = parse(&first, Known::default()).unwrap().recorded.models.pop();
+    let again = |options, row| {
+        outcome(
+            &body(options, row),
+            Known {
+                model: model.clone(),
+                ..Known::default()
+            },
+        )
+    };
+    let both = json!({ "probabilities": { "fraud": 0.25, "legit": 0.75 } });
+    assert_eq!(again(json!({}), both), "not fraud/fraud → not fraud [0.75, 0.25]");
+    assert!(again(json!({}), json!({ "probabilities": { "churn": 0.25 } })).contains("is not known"));
+    assert!(again(json!({ "target": "value" }), json!({ "prediction": 3 })).contains("does not match"));
+}
+
+#[test]
+fn ids_keep_their_digits_and_inputs_their_order() {
+    let start = r#"{"model": "m", "predictions": [
+        {"id": 123456789012345678901234, "time": "2025-03-01", "probability": 0.5, "inputs": {"zip": "01067", "age": null}}"#;
+    let sample = parse(&format!("{start}]}}"), Known::default())
+        .unwrap()
+        .recorded
+        .samples
+        .remove(0);
+    assert_eq!(sample.request, "123456789012345678901234");
+    let row = columns::of(&packed::decode(sample.input.into()).unwrap()).unwrap();
+    assert_eq!(
+        row,
+        [("zip".into(), "01067".into()), ("age".into(), String::new())]
+    );
+    for second in [
+        r#"{"id": "b", "time": "2025-03-03", "probability": 0.5}]}"#,
+        r#"{"id": "#,
+        "7]}",
+    ] {
+        let why = outcome(&format!("{start}, {second}"), Known::default());
+        assert!(why.starts_with("row 2: "), "{why}");
+    }
+}

@@ -1,0 +1,241 @@
+//! `feedback log` on a tenth of `--requests` and on all of them, `feedback show` over those, and `fieldmark.predict` with ids.
+
+use std::fs::{self, File, Metadata};
+use std::io::{BufWriter, Write as _};
+use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::path::Path;
+use std::process::Stdio;
+use std::time::{Duration, Instant, SystemTime};
+
+use anyhow::{Context as _, Result, ensure};
+use fieldmark_tests::{Node, NodeOptions, Participant, Programs, python3, user_cache};
+use serde_json::Value;
+
+use super::limits::{peak_memory, send};
+use super::{CATCH_UP_MAX, Company, MODEL, WRITTEN_WITHIN, median, size};
+use crate::load::digits;
+use crate::{Options, Row};
+
+const TESTS: &str = env!("CARGO_MANIFEST_DIR");
+/// The last release without `feedback log`.
+const WHEEL: &str = "../../shared/released/b2defcdf/fieldmark-0.2.0-py3-none-manylinux_2_34_x86_64.whl";
+/// The period that a log covers.
+const SPAN_MS: u128 = 20 * 86_400_000;
+const MEASURE_EVERY: Duration = Duration::from_millis(20);
+const MIB: f64 = 1_048_576.0;
+
+/// What one log costs a new node.
+struct Cost {
+    rows_per_second: f64,
+    command_mib: f64,
+    node_mib: f64,
+    show_seconds: f64,
+    bytes_per_row: f64,
+}
+
+pub(crate) fn rows(options: &Options) -> Result<Vec<Row>> {
+    let (wheel, tenth) = (Path::new(TESTS).join(WHEEL), options.requests / 10);
+    let (baseline, name) = match wheel.exists() {
+        true => (
+            released_rate(&wheel, tenth)?,
+            "release 0.2.0, storing served rows",
+        ),
+        false => (6_700.0, "release 0.2.0 on another machine; its wheel is missing"),
+    };
+    let (small, large, fewer) = (cost(tenth)?, cost(options.requests)?, "a tenth of the rows");
+    Ok(vec![
+        Row::new(
+            "feedback/log-rate",
+            small.rows_per_second,
+            "rows/s",
+            baseline,
+            name,
+        )
+        .with_goal(10.0),
+        Row::new(
+            "feedback/log-rate-all",
+            large.rows_per_second,
+            "rows/s",
+            small.rows_per_second,
+            fewer,
+        ),
+        Row::new(
+            "feedback/log-command-memory",
+            large.command_mib,
+            "MiB",
+            small.command_mib,
+            fewer,
+        ),
+        Row::new(
+            "feedback/log-node-memory",
+            large.node_mib,
+            "MiB",
+            small.node_mib,
+            fewer,
+        ),
+        Row::new("feedback/log-show", large.show_seconds, "s", 2.0, "goal"),
+        Row::new(
+            "feedback/log-disk",
+            large.bytes_per_row,
+            "bytes/row",
+            120.0,
+            "goal",
+        ),
+    ])
+}
+
+/// Seconds of `fieldmark.predict` with an id for each row, beside the same call without.
+pub(crate) fn predict(_: &Options) -> Result<Vec<Row>> {
+    let (programs, scratch) = (Programs::beside_this_test()?, tempfile::tempdir()?);
+    let user = Participant::init(&programs, scratch.path(), "data", &["contributor"])?;
+    let (node, _) = Node::started(&user, scratch.path(), &NodeOptions::default())?;
+    user.ask(&["publish", &digits("logistic")?.to_string_lossy()])?;
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let path = std::env::join_paths(
+        [programs.path("")]
+            .into_iter()
+            .chain(std::env::split_paths(&path)),
+    )?;
+    let mut python = python3(&programs)?;
+    python
+        .env("PATH", path)
+        .env("PYTHONPATH", Path::new(TESTS).join("../python"))
+        .current_dir(scratch.path());
+    let output = python
+        .arg(Path::new(TESTS).join("benches/serving/feedback/predict.py"))
+        .arg(&user.data)
+        .arg(MODEL)
+        .output()?;
+    ensure!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    let [with, without] = median(serde_json::from_slice(&output.stdout)?)?;
+    node.stop()?;
+    Ok(vec![Row::new(
+        "feedback/predict",
+        with,
+        "s",
+        without,
+        "without ids; the goal is at most twice that",
+    )])
+}
+
+/// The rate at which a release stores the rows that its server gets.
+fn released_rate(wheel: &Path, rows: usize) -> Result<f64> {
+    let folder = tempfile::tempdir()?;
+    zip::ZipArchive::new(File::open(wheel)?)?.extract(folder.path())?;
+    let package = folder.path().join("fieldmark");
+    for program in fs::read_dir(package.join("bin"))? {
+        fs::set_permissions(program?.path(), fs::Permissions::from_mode(0o755))?;
+    }
+    fs::create_dir_all(package.join("lib"))?;
+    symlink(
+        user_cache()?.join("torch-2.11.0/site"),
+        package.join("lib/fieldmark"),
+    )?;
+    let company = Company::with(
+        &Programs::in_folder(&package.join("bin"))?,
+        &[digits("logistic")?],
+        &[],
+    )?;
+    let started = Instant::now();
+    send(&company, rows)?;
+    std::thread::sleep(WRITTEN_WITHIN);
+    // A label makes the node empty the spool without its usual rests, which would understate its rate.
+    company
+        .operator
+        .run_within(&["feedback", "label", "none", "0"], CATCH_UP_MAX)?;
+    company.catch_up()?;
+    let rate = (rows as f64 - company.dropped("")?.value) / started.elapsed().as_secs_f64();
+    company.stop().map(|()| rate)
+}
+
+fn cost(rows: usize) -> Result<Cost> {
+    let (programs, scratch) = (Programs::beside_this_test()?, tempfile::tempdir()?);
+    let user = Participant::init(&programs, scratch.path(), "data", &["contributor"])?;
+    // Eviction would understate the bytes of a row.
+    let config = user.data.join("config.toml");
+    fs::write(&config, with_room(&fs::read_to_string(&config)?))?;
+    let (file, printed) = (
+        scratch.path().join("log.csv"),
+        scratch.path().join("outcome.json"),
+    );
+    write_log(&file, rows)?;
+    let start = || Node::started(&user, scratch.path(), &NodeOptions::default());
+    let (node, _) = start()?;
+    let mut command = user.command(&["feedback", "log", "fraud-model"]);
+    command.arg(file).args(
+        "--id payment --time scored_at --prediction p_fraud --person customer --label outcome".split(' '),
+    );
+    let (started, mut command_bytes) = (Instant::now(), 0);
+    let mut logging = command
+        .stdin(Stdio::null())
+        .stdout(File::create(&printed)?)
+        .spawn()?;
+    while logging.try_wait()?.is_none() {
+        command_bytes = peak_memory(logging.id()).unwrap_or(command_bytes);
+        std::thread::sleep(MEASURE_EVERY);
+    }
+    let (seconds, node_bytes) = (started.elapsed().as_secs_f64(), peak_memory(node.process())?);
+    let outcome: Value = serde_json::from_slice(&fs::read(printed)?).context("`feedback log` failed")?;
+    ensure!(
+        outcome.get("stored") == Some(&rows.into()),
+        "not all rows were stored: {outcome}"
+    );
+    let started = Instant::now();
+    let shown = user.ask(&["feedback", "show", "fraud-model"])?;
+    let show_seconds = started.elapsed().as_secs_f64();
+    ensure!(
+        shown.pointer("/models/0/labelled") == Some(&rows.div_ceil(50).into()),
+        "labels are missing: {shown}"
+    );
+    node.stop()?;
+    // A restart empties the write-ahead log, whose size does not depend on the number of rows.
+    start()?.0.stop()?;
+    Ok(Cost {
+        rows_per_second: rows as f64 / seconds,
+        command_mib: command_bytes as f64 / MIB,
+        node_mib: node_bytes as f64 / MIB,
+        show_seconds,
+        bytes_per_row: size(&user.data.join("ledger"), Metadata::len) as f64 / rows as f64,
+    })
+}
+
+/// A configuration with 64 GiB for traffic.
+fn with_room(config: &str) -> String {
+    let (before, section) = config.split_once("\n[serving]\n").unwrap_or((config, ""));
+    let after = section
+        .find("\n[")
+        .and_then(|at| section.get(at..))
+        .unwrap_or_default();
+    format!("{before}\n[serving]\nbytes_max = {}\n{after}", 64_u64 << 30)
+}
+
+/// Payments of five for each customer on average, with 3% fraud. Every fiftieth has its label.
+fn write_log(path: &Path, rows: usize) -> Result<()> {
+    let (mut file, first_ms) = (
+        BufWriter::new(File::create(path)?),
+        SystemTime::UNIX_EPOCH.elapsed()?.as_millis() - SPAN_MS,
+    );
+    writeln!(file, "payment,scored_at,p_fraud,customer,outcome")?;
+    let mut random = blake3::Hasher::new().finalize_xof();
+    for row in 0..rows {
+        let mut bytes = [[0; 4]; 3];
+        random.fill(bytes.as_flattened_mut());
+        let [risk, luck, who] = bytes.map(|bytes| f64::from(u32::from_le_bytes(bytes)) / f64::from(u32::MAX));
+        let (probability, customer) = (0.001 * risk + 0.999 * risk.powi(32), who * rows as f64 / 5.0);
+        let label = match row % 50 {
+            0 if luck < probability => "fraud",
+            0 => "legit",
+            _ => "",
+        };
+        let at_ms = first_ms + SPAN_MS * row as u128 / rows as u128;
+        writeln!(
+            file,
+            "pay-{row:08},{at_ms},{probability:.9},c{customer:.0},{label}"
+        )?;
+    }
+    Ok(file.flush()?)
+}

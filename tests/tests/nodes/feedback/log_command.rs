@@ -1,0 +1,78 @@
+//! `feedback log` for a model that is not a release, and the labels and ratings that follow.
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+use fieldmark_tests::{Node, NodeOptions, Participant, Programs, answer};
+
+use super::{LIMIT, count, number, text};
+
+const LOG: &str =
+    "log fraud-model predictions/ --id payment --time scored_at --prediction p_fraud --person customer";
+const IMPORT: &str = "import chargebacks.csv --id payment --label outcome";
+
+#[test]
+fn a_partitioned_log_gets_early_and_late_labels() -> Result<()> {
+    let (programs, folder) = (Programs::beside_this_test()?, tempfile::tempdir()?);
+    let user = Participant::init(&programs, folder.path(), "bank", &["contributor"])?;
+    let run = |line: &str| {
+        let mut command = user.command(&Vec::from_iter(["feedback"].into_iter().chain(line.split(' '))));
+        command.current_dir(folder.path());
+        answer(&programs, command, LIMIT)
+    };
+    let ask = |line: &str| run(line)?.success()?.json();
+    let day = |day: u8, rows: &str| {
+        let partition = folder
+            .path()
+            .join(format!("predictions/scored_at=2025-03-0{day}"));
+        fs::create_dir_all(&partition)?;
+        fs::write(
+            partition.join("part-0.csv"),
+            format!("payment,p_fraud,customer\n{rows}"),
+        )
+    };
+    let labels = |rows: &str| fs::write(folder.path().join("chargebacks.csv"), rows);
+
+    day(1, "1,0.9,ada\n2,0.1,bob\n3,0.2,cy\n")?;
+    assert_eq!(count(&ask(&format!("{LOG} --dry-run"))?, "/queued")?, 0);
+    assert_eq!(count(&ask(LOG)?, "/queued")?, 3);
+    let (node, _) = Node::started(&user, folder.path(), &NodeOptions::default())?;
+    labels("payment,outcome\n1,fraud\n2,legit\n3,True\n4.0,fraud\n")?;
+    let imported = ask(IMPORT)?;
+    assert_eq!(
+        (count(&imported, "/accepted")?, count(&imported, "/unknown")?),
+        (3, 1)
+    );
+
+    day(2, "4,0.8,di\n1,0.3,ada\n5,high,ed\n")?;
+    let logged = run(LOG)?;
+    let summary = logged.json()?;
+    ensure!(logged.success().is_err(), "an invalid row went unnoticed");
+    assert_eq!(
+        (count(&summary, "/stored")?, count(&summary, "/repeated")?),
+        (2, 3)
+    );
+    ensure!(
+        text(&summary, "/errors/0")?.contains("02/part-0.csv, line 4: the probability 'high'"),
+        "{summary}"
+    );
+
+    assert_eq!(count(&ask("label 1 fraud")?, "/ambiguous")?, 1);
+    labels("payment,outcome,day\n1,1,2025-03-01\n1,0,2025-03-02\n")?;
+    assert_eq!(count(&ask(&format!("{IMPORT} --time day"))?, "/corrected")?, 1);
+    ask("label 2 --rating up")?;
+    ask("label 3 --rating -1 --comment missed")?;
+    ask("label 3 --withdraw")?;
+    let shown = ask("show fraud-model --metric recall")?;
+    for (name, expected) in [
+        ("labelled", 5.0),
+        ("rated", 1.0),
+        ("metrics/recall/value", 2.0 / 3.0),
+    ] {
+        ensure!(
+            (number(&shown, &format!("/models/0/{name}"))? - expected).abs() < 1e-3,
+            "{name}: {shown}"
+        );
+    }
+    node.stop()
+}
