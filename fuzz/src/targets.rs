@@ -10,6 +10,7 @@ mod packages;
 mod proofs;
 mod samples;
 mod shares;
+mod spool;
 mod tensors;
 mod wire;
 
@@ -301,6 +302,12 @@ pub const TARGETS: &[Target] = &[
         "reference figures of privacy as CSV",
         local::reference,
         local::references,
+    ),
+    named(
+        "spool",
+        "a batch that a replica forwards to its node",
+        spool::batch,
+        spool::batches,
     ),
     named("csv", "a CSV dataset", files::csv, files::csvs),
     named(

@@ -9,6 +9,7 @@
 pub mod api;
 pub mod export;
 pub mod hub;
+pub mod intake;
 
 mod extract;
 mod health;

@@ -11,7 +11,7 @@
 //! namespaces.
 
 use std::path::{Path, PathBuf};
-use std::process::Child;
+use std::process::{Child, Command};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use tempfile::TempDir;
@@ -266,6 +266,26 @@ impl Host {
             "ip address flush dev eth0 scope global\nip link set eth0 down\nip link set eth0 up\n{}",
             self.place.host(true, "eth0")
         ))
+    }
+
+    /// Cuts this host off from all others, or connects it again. Its packets are lost without an error.
+    ///
+    /// # Errors
+    /// When the kernel has no token bucket filter.
+    pub fn partition(&self, is_cut_off: bool) -> Result<()> {
+        self.namespace.run(match is_cut_off {
+            // No packet fits into the bucket.
+            true => "tc qdisc replace dev eth0 root tbf rate 8kbit burst 16 limit 16\n",
+            false => "tc qdisc delete dev eth0 root\n",
+        })
+    }
+
+    /// A command that runs a program of this machine in this host's network.
+    #[must_use]
+    pub fn command(&self, program: &str) -> Command {
+        let mut command = self.namespace.enter();
+        command.arg(program);
+        command
     }
 
     /// Takes the IPv4 address away; loopback keeps its own.

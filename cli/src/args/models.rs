@@ -89,7 +89,7 @@ pub(crate) enum ModelAction {
     #[command(
         after_help = "Examples:\n  fieldmark serve ./digits-cnn\n  fieldmark serve ./digits-cnn digits-mlp@1.0.0 --batch-max 32 --replicas 2\n  fieldmark serve triage --feedback\n  fieldmark serve --upstream http://127.0.0.1:11434 --feedback\n  fieldmark serve ./digits-cnn --http 0.0.0.0:8000 --token \"$(cat token)\""
     )]
-    Serve(serve::Serve),
+    Serve(Box<serve::Serve>),
     /// Benchmark a model's latency and throughput in the MLPerf Inference scenarios
     #[command(
         after_help = "Examples:\n  fieldmark bench ./digits-cnn --plot latency.svg\n  fieldmark bench digits-cnn --url http://127.0.0.1:8000 --scenario server --latency-ms 20"

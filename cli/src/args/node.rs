@@ -68,6 +68,13 @@ pub(crate) struct Run {
         hide_short_help = true
     )]
     pub(crate) hub_token: Option<String>,
+    /// Accept predictions and labels at this address; needs --tls-cert unless it is a loopback address
+    ///
+    /// Applications and servers on other machines send the token that `fieldmark feedback token` prints.
+    #[arg(long, value_name = "ADDR")]
+    pub(crate) feedback: Option<SocketAddr>,
+    #[command(flatten)]
+    pub(crate) tls: super::serve::TlsArgs,
     /// Listen address for model transfers to other nodes [default: the UDP port after libp2p's, on all interfaces]
     #[arg(long, value_name = "ADDR", hide_short_help = true)]
     pub(crate) blobs: Option<SocketAddr>,

@@ -2,9 +2,13 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use clap::Args;
+use fieldmark_http::guard::is_loopback;
 use fieldmark_package::Bytes;
+use fieldmark_serving::{Tls, TlsError};
+use ureq::http::Uri;
 
 use super::models::RunnerArgs;
 
@@ -15,21 +19,42 @@ pub(crate) struct Serve {
     #[arg(required_unless_present = "upstream", value_name = "MODEL")]
     pub(crate) models: Vec<String>,
     /// Record requests and responses in the data directory, and accept labels at /v1/feedback
-    #[arg(long)]
+    #[arg(long, group = "recording")]
     pub(crate) feedback: bool,
+    /// Record as with --feedback, and forward to a node on another machine, such as https://node.internal:8443
+    #[arg(long, value_name = "URL", group = "recording", value_parser = node_url, hide_short_help = true)]
+    pub(crate) feedback_to: Option<Uri>,
+    /// Token for --feedback-to, which `fieldmark feedback token --replica` prints on the node's machine
+    #[arg(
+        long,
+        env = "FIELDMARK_FEEDBACK_TOKEN",
+        hide_env_values = true,
+        value_name = "TOKEN",
+        hide_short_help = true
+    )]
+    pub(crate) feedback_token: Option<String>,
+    /// PEM file of a certificate authority to trust for --feedback-to, in addition to the system's
+    #[arg(long, value_name = "FILE", hide_short_help = true)]
+    pub(crate) feedback_ca: Option<PathBuf>,
     /// Fraction of requests to record, from 0 to 1 [default: serving.rate in config.toml, or 1]
-    #[arg(long, value_name = "FRACTION", requires = "feedback", value_parser = rate, hide_short_help = true)]
+    #[arg(long, value_name = "FRACTION", requires = "recording", value_parser = rate, hide_short_help = true)]
     pub(crate) feedback_rate: Option<f64>,
+    /// Store whole chat requests, with system prompt, earlier turns and tools, so that they can be replayed
+    #[arg(long, requires = "recording")]
+    pub(crate) feedback_context: bool,
+    /// Field of a chat's JSON response that holds the prediction, such as category, or arguments.team for a tool call
+    #[arg(long, value_name = "PATH", requires = "recording", value_parser = clap::builder::NonEmptyStringValueParser::new(), hide_short_help = true)]
+    pub(crate) feedback_field: Option<String>,
     /// Classes of the label values sent to /v1/feedback, such as 1=fraud,0=legit
     #[arg(
         long,
         value_name = "VALUE=CLASS",
-        requires = "feedback",
+        requires = "recording",
         allow_hyphen_values = true,
         hide_short_help = true
     )]
     pub(crate) label_map: Vec<String>,
-    /// Pass OpenAI requests through to this server, such as Ollama or vLLM
+    /// Pass inference requests through to this server, such as Ollama or vLLM
     #[arg(long, value_name = "URL")]
     pub(crate) upstream: Option<String>,
     /// Allow sending requests to this host: another machine, or another user's server on this one
@@ -55,6 +80,17 @@ pub(crate) struct Serve {
         value_name = "TOKEN"
     )]
     pub(crate) token: Option<String>,
+    /// Token for applications, which can run models and send feedback, but cannot load or unload models
+    #[arg(
+        long,
+        env = "FIELDMARK_CLIENT_TOKEN",
+        hide_env_values = true,
+        value_name = "TOKEN",
+        hide_short_help = true
+    )]
+    pub(crate) client_token: Option<String>,
+    #[command(flatten)]
+    pub(crate) tls: TlsArgs,
     /// Accept requests from other machines without a token; this disables loading and unloading models through the API
     #[arg(long, hide_short_help = true)]
     pub(crate) allow_anyone: bool,
@@ -96,7 +132,7 @@ pub(crate) struct Serve {
         hide_short_help = true
     )]
     pub(crate) body_timeout: u64,
-    /// Export request spans to this OpenTelemetry collector (OTLP over HTTP), such as http://127.0.0.1:4318
+    /// Export request spans to this OpenTelemetry collector (OTLP over HTTP or HTTPS) [default: OTEL_EXPORTER_OTLP_ENDPOINT]
     #[arg(long, value_name = "URL", hide_short_help = true)]
     pub(crate) otlp: Option<String>,
     /// Write the listen addresses to this file when the server is ready
@@ -104,6 +140,39 @@ pub(crate) struct Serve {
     pub(crate) ready_file: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) runner: RunnerArgs,
+}
+
+/// The certificate of a listener.
+#[derive(Debug, Args)]
+pub(crate) struct TlsArgs {
+    /// PEM file with the TLS certificate chain; it is read again when it changes
+    #[arg(long, value_name = "FILE", requires = "tls_key", hide_short_help = true)]
+    tls_cert: Option<PathBuf>,
+    /// PEM file with the private key of --tls-cert
+    #[arg(long, value_name = "FILE", requires = "tls_cert", hide_short_help = true)]
+    tls_key: Option<PathBuf>,
+}
+
+impl TlsArgs {
+    pub(crate) fn load(&self) -> Result<Option<Arc<Tls>>, TlsError> {
+        let files = self.tls_cert.as_deref().zip(self.tls_key.as_deref());
+        files
+            .map(|(certificate, key)| Tls::load(certificate, key).map(Arc::new))
+            .transpose()
+    }
+}
+
+/// The URL of a node's feedback listener. Records leave the machine only over TLS.
+fn node_url(text: &str) -> Result<Uri, &'static str> {
+    let url: Uri = text.parse().unwrap_or_default();
+    match (
+        url.scheme_str(),
+        url.host().filter(|_| !text.contains(['@', '?', '#'])),
+    ) {
+        (Some("http"), Some(host)) if !is_loopback(host) => Err("a node on another machine needs https"),
+        (Some("http" | "https"), Some(_)) => Ok(url),
+        _ => Err("expected a URL such as https://node.internal:8443"),
+    }
 }
 
 /// A sampling rate that records something.
@@ -114,7 +183,7 @@ fn rate(text: &str) -> Result<f64, String> {
 
 /// The origin of a page as browsers send it.
 fn origin(text: &str) -> Result<String, String> {
-    let page: ureq::http::Uri = text.to_lowercase().parse().unwrap_or_default();
+    let page: Uri = text.to_lowercase().parse().unwrap_or_default();
     match (page.scheme_str(), page.host(), page.port_u16()) {
         (Some("http"), Some(host), None | Some(80)) => Ok(format!("http://{host}")),
         (Some("https"), Some(host), None | Some(443)) => Ok(format!("https://{host}")),

@@ -33,6 +33,7 @@ pub(crate) fn run(global: &Global, args: &Run, out: &Output) -> anyhow::Result<(
         api: loopback(args)?,
         pages: args.pages,
         hub: hub(args)?,
+        intake: super::feedback::intake::listener(args, &home)?,
         blobs: args.blobs,
         announce: args.announce.clone(),
         mdns: args.mdns,
@@ -124,6 +125,7 @@ fn ready_text(ready: &Ready) -> String {
         ("API", format!("http://{}", ready.api)),
         ("pages", pages),
         ("hub", hub_url(ready)),
+        ("feedback", ready.feedback.clone().unwrap_or_default()),
         ("blobs", ready.blobs.to_string()),
         ("listening", ready.multiaddrs.join(" ")),
     ])
@@ -147,6 +149,7 @@ fn status_text(status: &Status) -> String {
         ("API", ready.api.to_string()),
         ("pages", pages.unwrap_or_default()),
         ("hub", hub_url(ready)),
+        ("feedback", ready.feedback.clone().unwrap_or_default()),
         ("blobs", ready.blobs.to_string()),
         ("reachable at", reach::best(status).to_owned()),
         ("reachable from", status.reachable_from.clone()),

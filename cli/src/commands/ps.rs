@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use fieldmark_api::feedback::{ReleaseTally, Served};
 use fieldmark_api::node::{Drifted, FeatureDrift, RunnerView, Status};
+use fieldmark_http::client;
 use fieldmark_supervisor::IsolationLevel;
 use serde::{Deserialize as _, Serialize};
 use serde_json::{Value, json};
@@ -39,10 +40,14 @@ pub(crate) fn ps(global: &Global, args: &Ps, out: &Output) -> anyhow::Result<()>
 
 /// The state of a server.
 fn server(args: &Ps) -> anyhow::Result<Value> {
-    let config = fieldmark_http::client::config();
+    let url = args.server.trim_end_matches('/');
+    let (scheme, address) = url.split_once("://").unwrap_or(("http", url));
+    let mut config = client::config();
+    if scheme == "https" {
+        config = config.tls_config(client::tls(client::roots(&[])));
+    }
     let agent = config.timeout_global(Some(ANSWER_MAX)).build().new_agent();
-    let address = args.server.trim_start_matches("http://").trim_end_matches('/');
-    let mut request = agent.get(format!("http://{address}/fieldmark/ps"));
+    let mut request = agent.get(format!("{scheme}://{address}/fieldmark/ps"));
     if let Some(token) = &args.token {
         request = request.header("Authorization", format!("Bearer {token}"));
     }

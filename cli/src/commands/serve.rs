@@ -41,6 +41,7 @@ struct Ready {
     event: &'static str,
     http: String,
     grpc: Option<String>,
+    tls: bool,
     models: Vec<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
     upstream: Option<upstream::Summary>,
@@ -59,11 +60,10 @@ struct Parts {
 
 /// `serve`
 pub(crate) fn serve(global: &Global, args: &Serve, out: &Output) -> anyhow::Result<()> {
-    let _posting = log(args)?;
+    let _exporting = log(args, out)?;
     let mut options = server_options(args)?;
-    let recording = args
-        .feedback
-        .then(|| Recording::start(global, args.feedback_rate, &args.label_map))
+    let recording = (args.feedback || args.feedback_to.is_some())
+        .then(|| Recording::start(global, args))
         .transpose()?;
     options.feedback = recording.clone().map(|recording| recording as _);
     let connect = |url: &String| {
@@ -81,7 +81,7 @@ pub(crate) fn serve(global: &Global, args: &Serve, out: &Output) -> anyhow::Resu
     };
     let served = super::block_on(Box::pin(run(args, &parts, out)));
     if let Some(recording) = &parts.recording {
-        recording.flush();
+        recording.finish();
     }
     served??;
     out.note("the server has stopped");
@@ -120,19 +120,18 @@ fn find(
 }
 
 /// Logs go to standard error as those of a node do; spans to the collector, if there is one.
-fn log(args: &Serve) -> anyhow::Result<Option<traces::Posting>> {
+fn log(args: &Serve, out: &Output) -> anyhow::Result<Option<traces::Exporting>> {
     let stderr = super::node::stderr_layer();
-    let Some(url) = &args.otlp else {
+    let Some((layer, exporting)) = traces::start(args.otlp.as_deref(), out)? else {
         tracing_subscriber::registry().with(stderr).init();
         return Ok(None);
     };
-    let (layer, posting) = traces::to(url)?;
     let spans = Targets::new().with_target("fieldmark_serving", tracing::Level::INFO);
     tracing_subscriber::registry()
         .with(stderr)
         .with(layer.with_filter(spans))
         .init();
-    Ok(Some(posting))
+    Ok(Some(exporting))
 }
 
 /// An upstream server alone has nothing to offer over gRPC.
@@ -147,6 +146,7 @@ fn server_options(args: &Serve) -> anyhow::Result<ServerOptions> {
         .find(|address| !address.ip().is_loopback());
     if let Some(address) = remote
         && args.token.is_none()
+        && args.client_token.is_none()
         && !args.allow_anyone
     {
         let message = format!(
@@ -155,17 +155,24 @@ fn server_options(args: &Serve) -> anyhow::Result<ServerOptions> {
         );
         return Err(Failure::usage(message).into());
     }
-    if args.token.as_ref().is_some_and(String::is_empty) {
+    if args.token.iter().chain(&args.client_token).any(String::is_empty) {
         return Err(Failure::usage("the token is empty; it must have at least one character").into());
+    }
+    if args.token.is_some() && args.token == args.client_token {
+        return Err(
+            Failure::usage("--client-token must differ from --token, which can unload models").into(),
+        );
     }
     let body_bytes_max =
         usize::try_from(args.body_max.0).context("--body-max exceeds this machine's address space")?;
     let defaults = ServerOptions::default();
     Ok(ServerOptions {
         token: args.token.clone(),
+        client_token: args.client_token.clone(),
+        tls: args.tls.load()?,
         local_only: remote.is_none(),
         origins: args.allow_origin.clone(),
-        control: remote.is_none() || args.token.is_some(),
+        control: remote.is_none() && args.client_token.is_none() || args.token.is_some(),
         page: Some(page::page()),
         body_bytes_max,
         bodies_bytes_max: defaults.bodies_bytes_max.max(body_bytes_max.saturating_mul(4)),
@@ -263,6 +270,7 @@ fn announce(
         event: "ready",
         http: address(http)?,
         grpc: grpc.map(address).transpose()?,
+        tls: parts.options.tls.is_some(),
         models: described(&repository.snapshot()),
         upstream: parts.upstream.clone(),
         feedback: parts.recording.as_ref().map(summary).transpose()?,
@@ -389,7 +397,7 @@ fn ready_text(ready: &Ready, repository: &Repository) -> String {
     let has_models = !ready.models.is_empty();
     let mut paragraphs = Vec::from_iter(has_models.then(|| table(&ready.models)));
     let grpc = ready.grpc.clone().unwrap_or_else(|| "off".to_owned());
-    let base = format!("http://{}", ready.http);
+    let base = format!("{}://{}", if ready.tls { "https" } else { "http" }, ready.http);
     let leased = |model: &Value| repository.lease(&text::string(model, "name"), None).ok();
     let leases: Vec<Lease> = ready.models.iter().filter_map(leased).collect();
     let has_language =

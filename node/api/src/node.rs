@@ -29,6 +29,9 @@ pub struct Ready {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub hub: Option<SocketAddr>,
+    /// URL at which the node accepts predictions and labels, if enabled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub feedback: Option<String>,
     /// Address of the blob transfer service.
     #[schema(value_type = String)]
     pub blobs: SocketAddr,

@@ -39,6 +39,18 @@ impl PersonKey {
         Self(blake3::derive_key("fieldmark person v1 identifier", secret))
     }
 
+    /// The key for a server on another machine. It does not reveal the secret.
+    #[must_use]
+    pub fn to_bytes(&self) -> [u8; 32] {
+        self.0
+    }
+
+    /// The inverse of [`Self::to_bytes`].
+    #[must_use]
+    pub fn from_bytes(bytes: [u8; 32]) -> Self {
+        Self(bytes)
+    }
+
     /// The person with this identifier; `None` for an empty one, and for a word such as `NA`, `null`, `unknown` or `-`.
     ///
     /// Spellings that tools change are ignored, because one person under two hashes would get two budgets: case, surrounding

@@ -67,8 +67,16 @@ impl Guard {
         }
         let bearer = headers.get(AUTHORIZATION);
         let bearer = bearer.and_then(|value| value.as_bytes().strip_prefix(b"Bearer "));
+        // Where the clients of Anthropic and Azure put their key.
+        let key = || {
+            ["x-api-key", "api-key"]
+                .into_iter()
+                .find_map(|name| Some(headers.get(name)?.as_bytes()))
+        };
         match self.token {
-            Some(token) if blake3::hash(bearer.unwrap_or_default()) != token => Err(Denial::Token),
+            Some(token) if blake3::hash(bearer.or_else(key).unwrap_or_default()) != token => {
+                Err(Denial::Token)
+            }
             _ => Ok(()),
         }
     }
@@ -81,7 +89,8 @@ impl fmt::Debug for Guard {
 }
 
 /// Whether a host, with or without a port, is `localhost` or a loopback address.
-fn is_loopback(host: &str) -> bool {
+#[must_use]
+pub fn is_loopback(host: &str) -> bool {
     let name = match host.rsplit_once(':') {
         Some((name, port)) if !port.is_empty() && port.bytes().all(|b| b.is_ascii_digit()) => name,
         _ => host,

@@ -29,6 +29,7 @@ use crate::daemon::network::{Pump, Reached};
 use crate::home::{Home, Role};
 use crate::http;
 use crate::http::hub::HubOptions;
+use crate::http::intake::IntakeOptions;
 use crate::inference::runners::Runners;
 use crate::services::handle::{NodeHandle, Ready};
 use crate::services::webhook::{self, Authorities};
@@ -56,6 +57,8 @@ pub struct RunOptions {
     pub pages: Option<SocketAddr>,
     /// Address and token of the model hub.
     pub hub: Option<HubOptions>,
+    /// Where other machines send predictions and labels.
+    pub intake: Option<IntakeOptions>,
     /// Address of the blob plane.
     pub blobs: Option<SocketAddr>,
     /// Where others reach this node beside its own addresses; added to `network.toml`'s.
@@ -226,6 +229,7 @@ fn spawn_background_tasks(tasks: &mut JoinSet<()>, handle: &NodeHandle, endpoint
     tasks.spawn(crate::training::features::prune(handle.clone()));
     tasks.spawn(crate::services::search::follow(handle.clone()));
     tasks.spawn(crate::services::traffic::follow(handle.clone()));
+    tasks.spawn(crate::services::traffic::alerts::watch(handle.clone()));
     tasks.spawn(http::api::held::room::follow(handle.clone()));
     tasks.spawn(crate::services::cards::background::run(
         handle.clone(),
@@ -317,6 +321,7 @@ struct Bound {
     api: (TcpListener, SocketAddr),
     pages: Option<(TcpListener, SocketAddr)>,
     hub: Option<((TcpListener, SocketAddr), HubOptions)>,
+    intake: Option<((TcpListener, SocketAddr), IntakeOptions)>,
 }
 
 impl Bound {
@@ -340,12 +345,17 @@ impl Bound {
             Some(hub) => Some((bind("the hub", hub.address()).await?, hub.clone())),
             None => None,
         };
+        let intake = match &options.intake {
+            Some(intake) => Some((bind("feedback", intake.address).await?, intake.clone())),
+            None => None,
+        };
         Ok(Self {
             endpoint,
             blobs,
             api,
             pages,
             hub,
+            intake,
         })
     }
 
@@ -358,6 +368,10 @@ impl Bound {
             api: self.api.1,
             pages: self.pages.as_ref().map(|(_, address)| *address),
             hub: self.hub.as_ref().map(|((_, address), _)| *address),
+            feedback: self
+                .intake
+                .as_ref()
+                .map(|((_, address), options)| options.url(*address)),
             blobs: reach::blobs(&told, self.blobs),
             multiaddrs: told.iter().map(ToString::to_string).collect(),
         }
@@ -370,6 +384,9 @@ impl Bound {
         }
         if let Some(((listener, _), options)) = self.hub {
             tasks.spawn(http::serve(listener, http::hub::router(handle.clone(), &options)));
+        }
+        if let Some(((listener, _), options)) = self.intake {
+            tasks.spawn(http::intake::serve(listener, handle.clone(), options.tls));
         }
         self.endpoint
     }

@@ -20,6 +20,7 @@ mod language;
 mod marketplace;
 mod reach;
 pub(crate) mod released;
+mod replicas;
 mod restricted;
 mod routers;
 mod sharing;

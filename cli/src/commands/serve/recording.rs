@@ -1,4 +1,9 @@
 //! `serve --feedback`: samples and responses go to the spool, and labels to the node, or to the spool while it is stopped or busy.
+//! With `--feedback-to`, all of them go to the spool, which is forwarded.
+
+mod chat;
+mod destination;
+mod forward;
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -6,23 +11,31 @@ use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::Context as _;
 use fieldmark_api::feedback::GiveFeedback;
-use fieldmark_node::home::{Endpoint, Home, HomeError};
+use fieldmark_ledger_rocks::RocksStore;
+use fieldmark_node::home::{Endpoint, Home};
+use fieldmark_node::http::intake;
+use fieldmark_node::services::traffic::log::{self, LogOutcome};
 use fieldmark_node::services::traffic::{Recordable, Request};
 use fieldmark_node_data::{Mapping, PersonKey};
 use fieldmark_prompts::Labels;
 use fieldmark_protocol::ServedId;
 use fieldmark_results::traffic::{Feedback, FeedbackOutcome, ROWS_MAX, ServedModel};
 use fieldmark_serving::{
-    Failure as Refused, FeedbackStore, Recorder, RecordingCounts, Repository, Respond, Tag, Tensor,
+    Failure as Refused, FeedbackStore, Kind, Recorder, RecordingCounts, Repository, Respond, RespondChat,
+    Tag, Tensor,
 };
 use fieldmark_spool::{BYTES_MAX, Ids, Keys, Limits, QUEUE_BYTES_MAX, Spool, Writer};
 use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
 
 use crate::args::Global;
 use crate::args::datasets::MappingArgs;
-use crate::client::{Client, data_dir};
-use crate::failure::Failure;
+use crate::args::serve::Serve;
+use crate::client::Client;
 use crate::text;
+use destination::{Destination, Setup};
 
 /// How long labels wait for the node before they are queued.
 const NODE_WAIT: Duration = Duration::from_secs(5);
@@ -42,9 +55,9 @@ pub(crate) struct Recording {
     spool: Spool,
     writer: Writer,
     rate_ppm: u32,
-    days: u64,
-    bytes_max: u64,
+    destination: Destination,
     mapping: Mapping,
+    chats: chat::Options,
     node: Mutex<Node>,
 }
 
@@ -63,71 +76,63 @@ pub(super) struct Summary {
     directory: String,
     spool: String,
     rate: f64,
-    days: u64,
-    bytes_max: u64,
+    #[serde(flatten)]
+    storage: Storage,
     spool_bytes_max: u64,
     recorded: Vec<String>,
-    not_recorded: Vec<String>,
+    /// Every model is recorded; the field remains for scripts.
+    not_recorded: [String; 0],
     /// Whether the upstream server's models are recorded too.
     upstream: bool,
-    node_running: bool,
+    /// Absent if no model takes chats.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    chats: Option<chat::Options>,
     #[serde(skip_serializing_if = "Mapping::is_empty")]
     mapping: Mapping,
 }
 
+/// The node that stores the records.
+#[derive(Debug, Serialize)]
+#[serde(untagged)]
+enum Storage {
+    Local {
+        days: u64,
+        bytes_max: u64,
+        node_running: bool,
+    },
+    Remote {
+        forwarded_to: String,
+    },
+}
+
 impl Recording {
-    /// Starts to write to the spool of the data directory, at `rate` or else the configured one.
-    pub(super) fn start(
-        global: &Global,
-        rate: Option<f64>,
-        label_map: &[String],
-    ) -> anyhow::Result<Arc<Self>> {
+    /// Starts to write to the spool, and with `--feedback-to` to forward it.
+    pub(super) fn start(global: &Global, args: &Serve) -> anyhow::Result<Arc<Self>> {
         let mapping = MappingArgs {
-            label_map: label_map.to_vec(),
+            label_map: args.label_map.clone(),
             column: Vec::new(),
         }
         .parse()?;
-        let data = data_dir(global)?;
-        let mut home = match Home::open(&data) {
-            Err(error @ HomeError::Missing { .. }) => {
-                return Err(error).context("--feedback stores requests in a data directory");
-            }
-            home => home?,
+        let setup = match &args.feedback_to {
+            Some(url) => Setup::remote(global, args, url)?,
+            None => Setup::local(global, args)?,
         };
-        let serving = &mut home.config.serving;
-        serving.rate = rate.unwrap_or(serving.rate);
-        let keeping = serving.keeping();
-        for (key, value) in [
-            ("keep", keeping.inputs_max),
-            ("rate", keeping.rate.ppm().into()),
-            ("days", keeping.age_ms_max),
-            ("bytes_max", keeping.bytes_max),
-        ] {
-            if value == 0 {
-                let path = data.join("config.toml");
-                let message = format!(
-                    "--feedback would store nothing, because serving.{key} is 0 in {}; raise it, or omit --feedback",
-                    path.display()
-                );
-                return Err(Failure::usage(message).into());
-            }
+        let (data, mut limits) = (setup.directory, Limits::default());
+        if let Destination::Local(keeping) = &setup.destination {
+            limits.age = Duration::from_millis(keeping.age_ms_max);
         }
-        let limits = Limits {
-            age: Duration::from_millis(keeping.age_ms_max),
-            ..Limits::default()
-        };
         let spool = Spool::new(&data);
         let writer = Writer::start(&data, limits);
         Ok(Arc::new(Self {
             writer: writer
                 .with_context(|| format!("{}: cannot use this directory", spool.path().display()))?,
-            keys: Keys::new(&home.dataset_secret),
-            person_key: PersonKey::new(&home.dataset_secret),
+            keys: setup.keys,
+            person_key: setup.person_key,
             ids: Ids::new().context("cannot get random bytes from the operating system")?,
-            rate_ppm: keeping.rate.ppm(),
-            days: keeping.age_ms_max / DAY_MS,
-            bytes_max: keeping.bytes_max,
+            rate_ppm: setup.rate_ppm,
+            destination: setup.destination,
             mapping,
+            chats: chat::Options::of(args),
             node: Mutex::default(),
             spool,
             data,
@@ -155,26 +160,33 @@ impl Recording {
     }
 
     /// Writes what is still in memory. The writer logs its own errors.
-    pub(super) fn flush(&self) {
+    fn flush(&self) {
         let _ = self.writer.flush();
     }
 
-    /// Describes the recording of the loaded models, and fails if nothing would be recorded.
+    /// Writes and forwards what is left when the server stops.
+    pub(super) fn finish(&self) {
+        self.flush();
+        if let Destination::Remote(forwarder) = &self.destination
+            && !forwarder.drain()
+        {
+            tracing::warn!(
+                "forwarding to {} is incomplete; keep {}, which the next server with this data directory sends",
+                forwarder.url(),
+                self.spool.path().display()
+            );
+        }
+    }
+
+    /// Describes the recording of the loaded models.
     pub(super) fn summary(&self, repository: &Repository, upstream: bool) -> anyhow::Result<Summary> {
-        let (mut recorded, mut not_recorded) = (Vec::new(), Vec::new());
+        let (mut recorded, mut has_chats) = (Vec::new(), upstream);
         for listed in repository.index() {
             let (_, servable) = repository.describe(&listed.name, Some(&listed.version))?;
-            match servable.recorder {
-                Some(_) => recorded.push(servable.title()),
-                None => not_recorded.push(servable.title()),
-            }
-        }
-        if recorded.is_empty() && !upstream {
-            let message = format!(
-                "--feedback records classifiers and models that generate text, so it cannot record {}; omit --feedback",
-                not_recorded.join(", ")
-            );
-            return Err(Failure::usage(message).into());
+            recorded.push(servable.title());
+            has_chats |= repository
+                .lease(&listed.name, None)
+                .is_ok_and(|lease| lease.model().is_language_model());
         }
         // A node that was killed leaves its address behind.
         let listens = |node: Endpoint| std::net::TcpStream::connect_timeout(&node.address, NODE_WAIT).is_ok();
@@ -182,18 +194,47 @@ impl Recording {
             directory: self.data.display().to_string(),
             spool: self.spool.path().display().to_string(),
             rate: f64::from(self.rate_ppm) / 1e6,
-            days: self.days,
-            bytes_max: self.bytes_max,
+            storage: match &self.destination {
+                Destination::Local(keeping) => Storage::Local {
+                    days: keeping.age_ms_max / DAY_MS,
+                    bytes_max: keeping.bytes_max,
+                    node_running: Endpoint::find(&self.data).is_ok_and(listens),
+                },
+                Destination::Remote(forwarder) => Storage::Remote {
+                    forwarded_to: forwarder.url().to_owned(),
+                },
+            },
             spool_bytes_max: BYTES_MAX,
             recorded,
-            not_recorded,
+            not_recorded: [],
             upstream,
+            chats: has_chats.then(|| self.chats.clone()),
             mapping: self.mapping.clone(),
-            node_running: Endpoint::find(&self.data).is_ok_and(listens),
         })
     }
 
-    /// A client for the node, unless it is stopped or has just been too slow.
+    /// The local node's response, if it takes an upload in time. Otherwise it may still store it, but storing twice changes nothing.
+    fn post<T: DeserializeOwned>(&self, path: &str, body: &impl Serialize) -> Option<T> {
+        let began = Instant::now();
+        let outcome = self.client()?.post_once(path, body);
+        if outcome.is_err() && began.elapsed() >= NODE_WAIT {
+            self.node.lock().unwrap_or_else(PoisonError::into_inner).timed_out = Some(Instant::now());
+        }
+        outcome
+            .inspect_err(|error| tracing::debug!(%error, path, "the node did not take an upload"))
+            .ok()
+    }
+
+    /// Checks logged predictions as the local node would, and queues them for it.
+    fn queue_log(&self, body: &[u8]) -> Result<Value, Refused> {
+        let home = Home::open(&self.data).map_err(not_stored)?;
+        let store = RocksStore::read_only(&home.ledger_dir()).map_err(not_stored)?;
+        let content = log::json::parse(&home, &store, body).map_err(intake::failure)?;
+        self.spool.queue_content(&content).map_err(not_stored)?;
+        Ok(json!({ "queued": content.recorded.samples.len() }))
+    }
+
+    /// A client for the node, unless it is remote, is stopped or has just been too slow.
     fn client(&self) -> Option<Client> {
         let endpoint = Endpoint::find(&self.data).ok()?;
         let mut node = self.node.lock().unwrap_or_else(PoisonError::into_inner);
@@ -212,6 +253,10 @@ impl Recording {
     }
 }
 
+fn not_stored(error: impl std::fmt::Display) -> Refused {
+    Refused::unavailable(format!("cannot store the feedback: {error}"), RETRY_AFTER)
+}
+
 impl FeedbackStore for Recording {
     fn new_id(&self) -> String {
         self.ids.generate()
@@ -228,30 +273,34 @@ impl FeedbackStore for Recording {
                 item.label = Some(class.to_owned()).filter(|class| !class.is_empty());
             }
         }
-        items.retain(|item| item.label.is_some() || item.satisfaction.is_some());
+        items.retain(|item| item.label.is_some() || item.satisfaction.is_some() || item.withdraws_rating);
         // The node must find the requests that the labels are for.
         self.flush();
-        let (body, began) = (GiveFeedback { items }, Instant::now());
-        match self
-            .client()
-            .map(|client| client.post_once("served/labels", &body))
-        {
-            Some(Ok(outcome)) => return Ok(outcome),
-            Some(Err(error)) => tracing::debug!(%error, "the node did not take the labels; they are queued"),
-            None => {}
+        let body = GiveFeedback { items };
+        if let Some(outcome) = self.post("served/labels", &body) {
+            return Ok(outcome);
         }
-        if began.elapsed() >= NODE_WAIT {
-            self.node.lock().unwrap_or_else(PoisonError::into_inner).timed_out = Some(Instant::now());
-        }
-        // The node may have stored them after all, but storing them twice changes nothing.
-        let queued = self.spool.queue(&body.items);
-        queued.map_err(|error| {
-            Refused::unavailable(format!("cannot store the feedback: {error}"), RETRY_AFTER)
-        })?;
+        self.spool.queue(&body.items).map_err(not_stored)?;
         Ok(FeedbackOutcome {
             queued: body.items.len() as u64,
             ..FeedbackOutcome::default()
         })
+    }
+
+    fn log(&self, body: &[u8]) -> Result<Value, Refused> {
+        let (bytes, limit) = (body.len(), log::json::BYTES_MAX);
+        if bytes > limit {
+            let message = format!(
+                "the request is {bytes} bytes, but the limit is {limit}; send fewer predictions per request"
+            );
+            return Err(Refused::new(Kind::TooLarge, message));
+        }
+        if let Destination::Remote(forwarder) = &self.destination {
+            return forwarder.log::<LogOutcome>(body).map(|outcome| json!(outcome));
+        }
+        let json = serde_json::from_slice::<&RawValue>(body).ok();
+        let stored = json.and_then(|json| self.post("served/predictions", &json));
+        stored.map_or_else(|| self.queue_log(body), Ok)
     }
 
     fn counts(&self) -> RecordingCounts {
@@ -260,6 +309,10 @@ impl FeedbackStore for Recording {
             samples: counts.samples,
             dropped: counts.dropped,
             spool_bytes: counts.spool_bytes,
+            forwarding: match &self.destination {
+                Destination::Local(_) => None,
+                Destination::Remote(forwarder) => Some(forwarder.counts()),
+            },
         }
     }
 }
@@ -272,43 +325,60 @@ impl Summary {
             1.0.. => "every request".to_owned(),
             rate => format!("{}% of requests", (rate * 1e6).round() / 1e4),
         };
-        let days = text::plural(usize::try_from(self.days).unwrap_or(usize::MAX), "day");
-        let node = match self.node_running {
-            true => "running".to_owned(),
-            false => format!(
-                "not running; requests (up to {}) and labels wait in {} until you start it with `fieldmark node run`",
-                text::bytes(self.spool_bytes_max),
-                self.spool
-            ),
-        };
-        let mut rows =
-            vec![
+        let [place, kept, node] = self.storage_text();
+        let rows = [
             ("recording", format!("{sampled} to {}", models.join(", "))),
             (
                 "stored",
                 "input, prediction, request id, slice and time, with the labels and ratings that you send"
                     .to_owned(),
             ),
-            ("persons", "as keyed hashes only; name one with the header X-Fieldmark-Person".to_owned()),
-            ("where", format!("{}, on this machine", self.directory)),
             (
-                "kept",
-                format!(
-                    "for {days}, up to {}; the oldest requests are deleted first",
-                    text::bytes(self.bytes_max)
-                ),
+                "chats",
+                self.chats.as_ref().map_or("", chat::Options::describe).to_owned(),
             ),
+            (
+                "persons",
+                "as keyed hashes only; name one with the header X-Fieldmark-Person".to_owned(),
+            ),
+            ("where", place),
+            ("kept", kept),
             ("node", node),
             ("labels", self.mapping.describe().concat()),
         ];
-        if !self.not_recorded.is_empty() {
-            let reason = "only classifiers and models that generate text are recorded";
-            rows.push((
-                "not recorded",
-                format!("{}: {reason}", self.not_recorded.join(", ")),
-            ));
-        }
         text::fields(&rows)
+    }
+
+    /// Where records are stored, for how long, and what happens without the node.
+    fn storage_text(&self) -> [String; 3] {
+        let waiting = format!(
+            "requests (up to {}) and labels wait in {}",
+            text::bytes(self.spool_bytes_max),
+            self.spool
+        );
+        match &self.storage {
+            Storage::Remote { forwarded_to } => [
+                format!("on the node at {forwarded_to}"),
+                "as configured on that node".to_owned(),
+                format!("{waiting} until it has stored them"),
+            ],
+            Storage::Local {
+                days,
+                bytes_max,
+                node_running,
+            } => [
+                format!("{}, on this machine", self.directory),
+                format!(
+                    "for {}, up to {}; unlabelled requests are deleted first",
+                    text::plural(usize::try_from(*days).unwrap_or(usize::MAX), "day"),
+                    text::bytes(*bytes_max)
+                ),
+                match node_running {
+                    true => "running".to_owned(),
+                    false => format!("not running; {waiting} until you start it with `fieldmark node run`"),
+                },
+            ],
+        }
     }
 }
 
@@ -324,6 +394,21 @@ struct ModelRecorder {
 
 impl Recorder for ModelRecorder {
     fn record(self: Arc<Self>, tag: &Tag, inputs: &[Tensor]) -> Option<Respond> {
+        let sampled = self.sample(tag, inputs, None)?;
+        Some(Box::new(move |outputs| self.respond(&sampled, outputs)))
+    }
+
+    fn record_chat(self: Arc<Self>, tag: &Tag, prompts: Tensor, body: &str) -> Option<RespondChat> {
+        let sampled = self.sample(tag, &[prompts], Some(body))?;
+        Some(Box::new(move |messages| {
+            self.respond(&sampled, &[self.recording.chats.predictions(messages)])
+        }))
+    }
+}
+
+impl ModelRecorder {
+    /// Writes the sampled rows of a request, and returns their ids. `chat` is the body of a request to an OpenAI route.
+    fn sample(&self, tag: &Tag, inputs: &[Tensor], chat: Option<&str>) -> Option<Vec<(u16, ServedId)>> {
         let Recording {
             keys,
             person_key,
@@ -359,13 +444,13 @@ impl Recorder for ModelRecorder {
             let identifier = tag.persons.of(sample.row.into());
             sample.person = identifier.and_then(|identifier| person_key.person(identifier));
         }
+        if let Some(body) = chat {
+            self.recording.chats.attach(&mut samples, body);
+        }
         writer.samples(&self.model, &samples);
-        let sampled: Vec<_> = samples.iter().map(|sample| (sample.row, sample.id)).collect();
-        Some(Box::new(move |outputs| self.respond(&sampled, outputs)))
+        Some(samples.iter().map(|sample| (sample.row, sample.id)).collect())
     }
-}
 
-impl ModelRecorder {
     fn respond(&self, sampled: &[(u16, ServedId)], outputs: &[Tensor]) {
         let mut responses = self.recordable.responses(sampled, outputs);
         if let Some(labels) = &self.labels {

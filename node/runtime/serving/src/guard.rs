@@ -26,6 +26,8 @@ const HOST_SHOWN_MAX: usize = 80;
 #[derive(Clone)]
 pub(crate) struct Guard {
     checks: guard::Guard,
+    /// The same for the client token.
+    client: Option<guard::Guard>,
     /// Other origins, whose pages may use `/v1`.
     origins: Arc<[String]>,
     /// Whether failures are said as gRPC does.
@@ -34,12 +36,13 @@ pub(crate) struct Guard {
 
 impl Guard {
     pub(crate) fn new(options: &ServerOptions, grpc: bool) -> Self {
+        let checks = |token: Option<&str>| {
+            guard::Guard::new(token, options.local_only && token.is_none()).allowing_tls_proxy()
+        };
+        let client_token = options.client_token.as_deref();
         Self {
-            checks: guard::Guard::new(
-                options.token.as_deref(),
-                options.local_only && options.token.is_none(),
-            )
-            .allowing_tls_proxy(),
+            checks: checks(options.token.as_deref().or(client_token)),
+            client: client_token.map(|token| checks(Some(token))),
             origins: options.origins.clone().into(),
             grpc,
         }
@@ -59,6 +62,18 @@ impl Guard {
             return Ok(());
         }
         let any_origin = self.welcomed(uri, headers).is_some();
+        if self
+            .client
+            .as_ref()
+            .is_some_and(|client| client.check(uri, headers, any_origin).is_ok())
+        {
+            let message =
+                "the client token cannot load, unload or inspect models; that needs the server's --token";
+            return match is_for_owner(uri.path()) {
+                true => Err(Failure::new(Kind::Forbidden, message)),
+                false => Ok(()),
+            };
+        }
         self.checks.check(uri, headers, any_origin).map_err(|denial| match denial {
             Denial::Host(host) => {
                 let shown: String = host.chars().take(HOST_SHOWN_MAX).collect();
@@ -114,6 +129,16 @@ fn preflight(asked: &HeaderMap) -> Response {
             .insert(ACCESS_CONTROL_ALLOW_HEADERS, headers.clone());
     }
     response
+}
+
+/// Whether a path changes what is served, or shows what the models were asked. Routers match the same undecoded text.
+fn is_for_owner(path: &str) -> bool {
+    let prefixes = [
+        "/fieldmark/",
+        "/v2/repository/models/",
+        "/inference.GRPCInferenceService/RepositoryModel",
+    ];
+    path == "/" || prefixes.iter().any(|prefix| path.starts_with(prefix))
 }
 
 /// Whether all that is asked is if the server, or a model, can be asked.
@@ -189,6 +214,14 @@ mod tests {
             refused(&options, "/v2", &[host, ("authorization", "Bearer secret")]),
             None
         );
+        assert_eq!(
+            refused(&options, "/v1/messages", &[host, ("x-api-key", "secret")]),
+            None
+        );
+        assert_eq!(
+            refused(&options, "/v2", &[host, ("api-key", "wrong")]),
+            Some(Kind::Unauthorized)
+        );
         for wrong in ["", "Bearer ", "Bearer secre", "secret", "Basic secret"] {
             let answer = refused(&options, "/v2", &[host, ("authorization", wrong)]);
             assert_eq!(answer, Some(Kind::Unauthorized), "{wrong}");
@@ -197,6 +230,41 @@ mod tests {
         let public = [("host", "models.example"), ("authorization", "Bearer secret")];
         assert_eq!(refused(&options, "/v2", &public), None);
         assert_eq!(refused(&options, "/v2", &public[..1]), Some(Kind::Unauthorized));
+    }
+
+    #[test]
+    fn the_client_token_runs_models_and_cannot_unload_them() {
+        for token in [None, Some("owner".to_owned())] {
+            let as_owner = token.is_none().then_some(Kind::Unauthorized);
+            let options = ServerOptions {
+                token,
+                client_token: Some("client".into()),
+                ..ServerOptions::default()
+            };
+            let of = |path, bearer| {
+                refused(
+                    &options,
+                    path,
+                    &[("host", "localhost"), ("authorization", bearer)],
+                )
+            };
+            for (path, as_client) in [
+                ("/v2/models/m/infer", None),
+                ("/v1/feedback", None),
+                ("/inference.GRPCInferenceService/ModelInfer", None),
+                ("/", Some(Kind::Forbidden)),
+                ("/fieldmark/ps", Some(Kind::Forbidden)),
+                ("/v2/repository/models/m/unload", Some(Kind::Forbidden)),
+                (
+                    "/inference.GRPCInferenceService/RepositoryModelLoad",
+                    Some(Kind::Forbidden),
+                ),
+            ] {
+                assert_eq!(of(path, "Bearer client"), as_client, "{path}");
+                assert_eq!(of(path, "Bearer owner"), as_owner, "{path}");
+                assert_eq!(of(path, ""), Some(Kind::Unauthorized), "{path}");
+            }
+        }
     }
 
     #[test]

@@ -30,6 +30,7 @@ mod request;
 pub mod rest;
 mod servable;
 mod statistics;
+mod tls;
 mod upstream;
 
 pub use backend::{Backend, Doing, Instance, Processes, Refusal, Remedy};
@@ -41,11 +42,12 @@ pub use observer::{Catalog, Observer, Offered};
 pub use options::ServerOptions;
 pub use page::Page;
 pub use persons::Persons;
-pub use recording::{FeedbackStore, Recorder, RecordingCounts, Respond, Tag};
+pub use recording::{FeedbackStore, ForwardingCounts, Recorder, RecordingCounts, Respond, RespondChat, Tag};
 pub use repository::{Lease, Listed, ReplicaSnapshot, Repository, Snapshot, State, VersionSnapshot};
 pub use request::{InferResponse, Request, Wanted};
 pub use servable::{PoolOptions, Servable};
-pub use statistics::{BatchTotal, Counts, Latency, Timing, Total};
+pub use statistics::{BatchTotal, Counts, Durations, Latency, Timing, Total};
+pub use tls::{Tls, TlsError};
 pub use upstream::{Upstream, UpstreamPolicy};
 
 /// Name of the server in its metadata.

@@ -5,7 +5,8 @@
 
 use std::convert::Infallible;
 use std::future::Future;
-use std::pin::pin;
+use std::io::{self, Cursor};
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -86,7 +88,7 @@ pub async fn serve(listener: TcpListener, face: Face, options: &ServerOptions, s
         // Nobody has to leave before somebody comes.
         let accepted = async {
             let (stream, _) = listener.accept().await?;
-            std::io::Result::Ok((stream, connections.open().await))
+            io::Result::Ok((stream, connections.open().await))
         };
         let accepted = tokio::select! {
             accepted = accepted => accepted,
@@ -121,16 +123,16 @@ async fn converse(stream: TcpStream, face: Face, options: &ServerOptions, stop: 
     let _ = stream.set_nodelay(true);
     let Face { router, http2 } = face;
     let head = options.head_timeout;
-    let speaks = async { !http2 || prefaced(&stream, head).await };
-    let speaks = tokio::select! {
+    let established = tokio::select! {
         biased;
-        speaks = speaks => speaks,
-        () = stop.wait() => false,
-        () = opened.asked_to_leave() => false,
+        established = tokio::time::timeout(head, establish(stream, http2, options)) => established,
+        () = stop.wait() => return,
+        () = opened.asked_to_leave() => return,
     };
-    if !speaks {
-        return;
-    }
+    let stream = match established.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+        Ok(stream) => stream,
+        Err(error) => return tracing::debug!(%error, "a connection ended before its first request"),
+    };
     let opened = Arc::new(opened);
     let worked_on = Arc::clone(&opened);
     let service = service_fn(move |request: Request<Incoming>| {
@@ -158,11 +160,6 @@ async fn converse(stream: TcpStream, face: Face, options: &ServerOptions, stop: 
     } else {
         builder.http1_only()
     };
-    // A client that does not read on would keep its answer in memory.
-    let mut stream = Box::pin(TimeoutStream::new(stream));
-    stream
-        .as_mut()
-        .set_write_timeout_pinned(Some(options.body_timeout));
     let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
     let ended = tokio::select! {
         ended = connection.as_mut() => ended,
@@ -184,19 +181,39 @@ async fn converse(stream: TcpStream, face: Face, options: &ServerOptions, stop: 
     }
 }
 
-/// Whether a client sends as much as an HTTP/2 preface in time. What it sends is left to be read.
-async fn prefaced(stream: &TcpStream, within: Duration) -> bool {
-    let looking = async {
-        let mut seen = [0; PREFACE_BYTES];
-        loop {
-            match stream.peek(&mut seen).await {
-                Ok(0) | Err(_) => return false,
-                Ok(PREFACE_BYTES) => return true,
-                Ok(_) => tokio::time::sleep(PREFACE_PAUSE).await,
-            }
+/// A connection, with or without TLS.
+trait Transport: AsyncRead + AsyncWrite + Send {}
+
+impl<T: AsyncRead + AsyncWrite + Send> Transport for T {}
+
+/// Waits for the TLS handshake and the HTTP/2 preface, where they apply. The preface is left to be read.
+async fn establish(
+    stream: TcpStream,
+    http2: bool,
+    options: &ServerOptions,
+) -> io::Result<Pin<Box<dyn Transport>>> {
+    // A client that does not read on would keep its answer in memory.
+    let mut stream = Box::pin(TimeoutStream::new(stream));
+    stream
+        .as_mut()
+        .set_write_timeout_pinned(Some(options.body_timeout));
+    let mut preface = [0; PREFACE_BYTES];
+    match &options.tls {
+        Some(tls) if http2 => {
+            let (mut read, write) = tokio::io::split(tls.acceptor("h2").accept(stream).await?);
+            read.read_exact(&mut preface).await?;
+            Ok(Box::pin(tokio::io::join(Cursor::new(preface).chain(read), write)))
         }
-    };
-    tokio::time::timeout(within, looking).await.unwrap_or(false)
+        Some(tls) => Ok(Box::pin(tls.acceptor("http/1.1").accept(stream).await?)),
+        None if http2 => loop {
+            match TimeoutStream::get_ref(&stream).peek(&mut preface).await? {
+                0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+                PREFACE_BYTES => return Ok(stream),
+                _ => tokio::time::sleep(PREFACE_PAUSE).await,
+            }
+        },
+        None => Ok(stream),
+    }
 }
 
 fn answer(

@@ -182,6 +182,35 @@ fn feedback(out: &mut Exposition, counts: RecordingCounts) {
         help,
         counts.spool_bytes,
     );
+    let Some(counts) = counts.forwarding else { return };
+    for (name, kind, help, value) in [
+        (
+            "up",
+            "gauge",
+            "Whether the last attempt reached the node",
+            counts.is_up.into(),
+        ),
+        (
+            "rows_total",
+            "counter",
+            "Predictions and labels that the node acknowledged",
+            counts.forwarded,
+        ),
+        (
+            "failures_total",
+            "counter",
+            "Failed attempts to forward",
+            counts.failures,
+        ),
+        (
+            "refused_files",
+            "gauge",
+            "Spool files that the node refuses",
+            counts.refused_files,
+        ),
+    ] {
+        out.single(&format!("fieldmark_feedback_forward_{name}"), kind, help, value);
+    }
 }
 
 fn failures(out: &mut Exposition, snapshot: &Snapshot) {
@@ -211,6 +240,11 @@ fn latency(out: &mut Exposition, snapshot: &Snapshot) {
         }
         out.sample(&format!("{name}_sum"), &labels(version, None), latency.sum_us);
         out.sample(&format!("{name}_count"), &labels(version, None), latency.count);
+    }
+    let name = "fieldmark_request_duration_seconds";
+    out.family(name, "histogram", "Latency of successful requests");
+    for version in &snapshot.versions {
+        version.counts.durations.expose(out, name, &labels(version, None));
     }
 }
 

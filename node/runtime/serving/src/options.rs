@@ -7,9 +7,9 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 
 use crate::memory::Memory;
-use crate::{Failure, FeedbackStore, Page, Repository, Upstream};
+use crate::{Failure, FeedbackStore, Page, Repository, Tls, Upstream};
 
-/// Requests with labels that are stored at once. Each occupies a thread, of which inference needs some too.
+/// Uploads of labels or predictions that are stored at once. Each occupies a thread, of which inference needs some too.
 const LABELLING_MAX: usize = 16;
 
 /// What a server allows, and whom.
@@ -18,6 +18,10 @@ pub struct ServerOptions {
     /// Token that every request must bring (`Authorization: Bearer`), but for whether the server is live and
     /// ready. Default: none is needed.
     pub token: Option<String>,
+    /// A second token, which can neither load and unload models nor see the owner's page. Default: none.
+    pub client_token: Option<String>,
+    /// The certificate of the listeners. Default: no TLS.
+    pub tls: Option<Arc<Tls>>,
     /// Whether `Host` must name this machine, which keeps web pages out whose name was rebound to it; with a token, any is
     /// taken. Default: yes; for servers that other machines reach, no.
     pub local_only: bool,
@@ -49,6 +53,8 @@ impl Default for ServerOptions {
     fn default() -> Self {
         Self {
             token: None,
+            client_token: None,
+            tls: None,
             local_only: true,
             origins: Vec::new(),
             control: true,

@@ -33,10 +33,16 @@ pub struct Tag {
 /// Records the outputs for a sampled request. It is dropped without a call if the request fails.
 pub type Respond = Box<dyn FnOnce(&[Tensor]) + Send + Sync>;
 
+/// The same for a completion. It receives the assistant's message for each prompt, or a Response.
+pub type RespondChat = Box<dyn FnOnce(&[serde_json::Value]) + Send + Sync>;
+
 /// Records the requests to one model. Neither it nor its [`Respond`] may block.
 pub trait Recorder: fmt::Debug + Send + Sync + 'static {
     /// Samples a valid request, with its inputs in the model's order, before the model runs. `None` if no row is sampled.
     fn record(self: Arc<Self>, tag: &Tag, inputs: &[Tensor]) -> Option<Respond>;
+
+    /// The same for the JSON `body` of a request to an OpenAI route. `prompts` holds its last user message, or its prompts.
+    fn record_chat(self: Arc<Self>, tag: &Tag, prompts: Tensor, body: &str) -> Option<RespondChat>;
 }
 
 /// Turns recording on for a server, and receives its labels.
@@ -49,6 +55,12 @@ pub trait FeedbackStore: fmt::Debug + Send + Sync + 'static {
     /// # Errors
     /// If it can do neither.
     fn store(&self, items: Vec<Feedback>) -> Result<FeedbackOutcome, Failure>;
+
+    /// Stores or queues the JSON body of `POST /v1/predictions` durably. The outcome counts `queued` rows, if any. It may block.
+    ///
+    /// # Errors
+    /// If any row is invalid, or it can do neither.
+    fn log(&self, body: &[u8]) -> Result<serde_json::Value, Failure>;
 
     /// Its metrics.
     fn counts(&self) -> RecordingCounts;
@@ -63,6 +75,21 @@ pub struct RecordingCounts {
     pub dropped: u64,
     /// The size of what waits for the node.
     pub spool_bytes: u64,
+    /// Present if the node is on another machine.
+    pub forwarding: Option<ForwardingCounts>,
+}
+
+/// The metrics of a server that forwards its spool.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ForwardingCounts {
+    /// Whether the last attempt reached the node.
+    pub is_up: bool,
+    /// Predictions and labels that the node has acknowledged.
+    pub forwarded: u64,
+    /// Failed attempts.
+    pub failures: u64,
+    /// Files in the spool whose content the node has refused.
+    pub refused_files: u64,
 }
 
 impl Shared {

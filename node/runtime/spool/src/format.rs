@@ -14,6 +14,8 @@ const DROPPED: u8 = 4;
 const FEEDBACK: u8 = 5;
 /// The person of the sample before it, in the same frame.
 const PERSON: u8 = 6;
+/// The samples of the file come from a prediction log.
+const LOGGED: u8 = 7;
 
 /// An upper bound on the bytes of a record besides its strings and arrays.
 const FIXED_BYTES: usize = 96;
@@ -25,6 +27,46 @@ pub struct Content {
     pub recorded: Recorded,
     /// Labels and ratings, in the order in which they were queued.
     pub feedback: Vec<Feedback>,
+}
+
+impl Content {
+    /// A file with one frame.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        let payload = self.payload();
+        [MAGIC, &frame_header(&payload), &payload].concat()
+    }
+
+    /// Reads a complete file.
+    ///
+    /// # Errors
+    /// Where it is damaged.
+    pub fn decode(file: &[u8]) -> Result<Self, String> {
+        let mut frames = Cursor(file.strip_prefix(MAGIC).ok_or("not a batch of recorded traffic")?);
+        let mut content = Self::default();
+        while !frames.0.is_empty() {
+            let row = |content: &Self| format!("row {} is incomplete or damaged", content.recorded.samples.len() + 1);
+            let mut records = frames.frame().ok_or_else(|| row(&content))?;
+            while !records.0.is_empty() {
+                records.record(&mut content).ok_or_else(|| row(&content))?;
+            }
+        }
+        Ok(content)
+    }
+
+    pub(crate) fn payload(&self) -> Vec<u8> {
+        let (recorded, mut out) = (&self.recorded, Vec::new());
+        if let Some(at_ms) = recorded.logged_at_ms {
+            out.push(LOGGED);
+            out.extend_from_slice(&at_ms.to_le_bytes());
+        }
+        put_dropped(&mut out, recorded.dropped);
+        (recorded.models.iter()).for_each(|model| put_model(&mut out, model));
+        (recorded.samples.iter()).for_each(|sample| put_sample(&mut out, sample));
+        (recorded.responses.iter()).for_each(|response| put_response(&mut out, response));
+        put_feedback(&mut out, &self.feedback);
+        out
+    }
 }
 
 /// The bytes that precede a payload.
@@ -174,6 +216,7 @@ impl<'a> Cursor<'a> {
             [MODEL] => recorded.models.push(serde_json::from_slice(self.bytes()?).ok()?),
             [SAMPLE] => recorded.samples.push(self.sample()?),
             [PERSON] => recorded.samples.last_mut()?.person = Some(PersonId::new(self.array()?)),
+            [LOGGED] => recorded.logged_at_ms = Some(u64::from_le_bytes(self.array()?)),
             [RESPONSE] => recorded.responses.push(self.response()?),
             [DROPPED] => {
                 recorded.dropped = recorded.dropped.saturating_add(u64::from_le_bytes(self.array()?))

@@ -4,7 +4,18 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::{fmt, io};
 
 use fieldmark_protocol::ServedId;
-use fieldmark_results::traffic::PREFIX_BYTES;
+use fieldmark_results::traffic::{PREFIX_BYTES, request_row};
+
+const DAY_MS: u64 = 86_400_000;
+
+/// What distinguishes the predictions that one model makes under one id.
+#[derive(Debug, Clone, Copy)]
+pub enum Occasion<'a> {
+    /// A request to a server. The same packed input on the same day (UTC) is a retry.
+    Served { at_ms: u64, input: &'a [u8] },
+    /// A row of a prediction log, with the time that it states.
+    Logged { at_ms: u64 },
+}
 
 /// Generates request ids without a system call for each.
 pub struct Ids {
@@ -60,27 +71,45 @@ impl Keys {
         }
     }
 
+    /// The keys for a server on another machine. They do not reveal the secret.
+    #[must_use]
+    pub fn to_bytes(&self) -> [[u8; 32]; 3] {
+        [self.request, self.model, self.draw]
+    }
+
+    /// The inverse of [`Self::to_bytes`].
+    #[must_use]
+    pub fn from_bytes([request, model, draw]: [[u8; 32]; 3]) -> Self {
+        Self { request, model, draw }
+    }
+
     /// The leading bytes of the ids of all predictions for a request.
     #[must_use]
     pub fn prefix(&self, id: &str) -> [u8; PREFIX_BYTES] {
         leading(&blake3::keyed_hash(&self.request, id.as_bytes()))
     }
 
-    /// The id of a model's prediction for one row: the request's prefix, four bytes for the model's name, and the row.
+    /// The id of a model's prediction for one row: the request's prefix, four bytes for the model's name and the occasion, and the row.
     #[must_use]
-    pub fn id(&self, request: &str, model_name: &str, row: u16) -> ServedId {
-        let model: [u8; 4] = leading(&blake3::keyed_hash(&self.model, model_name.as_bytes()));
+    pub fn id(&self, request: &str, model_name: &str, row: u16, occasion: Occasion<'_>) -> ServedId {
+        let (time, input) = match occasion {
+            Occasion::Served { at_ms, input } => (!(at_ms / DAY_MS), input),
+            Occasion::Logged { at_ms } => (at_ms, &[][..]),
+        };
+        let mut hasher = blake3::Hasher::new_keyed(&self.model);
+        hasher.update(&time.to_le_bytes()).update(model_name.as_bytes());
+        let model: [u8; 4] = leading(&hasher.update(&[0xFF]).update(input).finalize());
         let parts = (self.prefix(request).into_iter().chain(model)).chain(row.to_be_bytes());
         let mut id = [0; 16];
         id.iter_mut().zip(parts).for_each(|(byte, part)| *byte = part);
         ServedId::new(id)
     }
 
-    /// The uniform number that decides whether a row is sampled.
+    /// The uniform number that decides whether a row is sampled. It is the same for every model and occasion, so a label never
+    /// reaches an earlier prediction because the later one was not sampled.
     #[must_use]
-    pub fn draw(&self, id: &ServedId, input: &[u8]) -> u64 {
-        let mut hasher = blake3::Hasher::new_keyed(&self.draw);
-        u64::from_le_bytes(leading(&hasher.update(id.as_bytes()).update(input).finalize()))
+    pub fn draw(&self, id: &ServedId) -> u64 {
+        u64::from_le_bytes(leading(&blake3::keyed_hash(&self.draw, &request_row(id))))
     }
 }
 

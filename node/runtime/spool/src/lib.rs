@@ -10,16 +10,18 @@
 //! | `format` | the bytes of a file |
 //! | `files` | the directory, its file names, and appending under a lock |
 //! | `spool` | claiming files, and queueing labels |
+//! | `upload` | batches for a node on another machine, and their validation |
 //! | `writer` | a server's bounded queue and the thread that writes it |
 
 mod files;
 mod format;
 mod keys;
 mod spool;
+mod upload;
 mod writer;
 
 pub use format::Content;
-pub use keys::{Ids, Keys, new_id};
+pub use keys::{Ids, Keys, Occasion, new_id};
 pub use spool::{Claimed, Spool};
 pub use writer::{Counts, Limits, Writer};
 

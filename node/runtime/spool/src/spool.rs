@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use fieldmark_results::traffic::Feedback;
 
-use crate::LABEL_BYTES_MAX;
 use crate::files::{self, Appender, Directory, Kind, present};
 use crate::format::{self, Content};
+use crate::{BYTES_MAX, LABEL_BYTES_MAX};
 
 /// No writer creates a larger file.
 const READ_BYTES_MAX: u64 = 2 * LABEL_BYTES_MAX;
@@ -20,6 +20,7 @@ const READ_BYTES_MAX: u64 = 2 * LABEL_BYTES_MAX;
 pub struct Spool {
     directory: Directory,
     labels: Mutex<Appender>,
+    logged: Mutex<Appender>,
 }
 
 /// A file that no server writes to any more. It is claimed again until it is removed.
@@ -35,7 +36,12 @@ impl Spool {
     pub fn new(data_dir: &Path) -> Self {
         let directory = Directory::of(data_dir);
         let labels = Mutex::new(Appender::new(directory.clone(), Kind::Labels));
-        Self { directory, labels }
+        let logged = Mutex::new(Appender::new(directory.clone(), Kind::Samples));
+        Self {
+            directory,
+            labels,
+            logged,
+        }
     }
 
     /// Its directory.
@@ -83,6 +89,24 @@ impl Spool {
         labels.append(&[], &payload)?;
         labels.sync()
     }
+
+    /// Queues logged predictions for the node, in files without served ones. They are durable on return.
+    ///
+    /// # Errors
+    /// [`ErrorKind::QuotaExceeded`] beyond [`BYTES_MAX`], and errors of the disk.
+    pub fn queue_content(&self, content: &Content) -> io::Result<()> {
+        let payload = content.payload();
+        let mut file = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.directory.measure(Kind::Samples, Duration::MAX)? + payload.len() as u64 > BYTES_MAX {
+            let message = format!(
+                "the spool is full ({} MiB); start the node with `fieldmark node run`, which empties it",
+                BYTES_MAX >> 20
+            );
+            return Err(io::Error::new(ErrorKind::QuotaExceeded, message));
+        }
+        file.append(&[], &payload)?;
+        file.sync()
+    }
 }
 
 fn claimed(paths: Vec<PathBuf>) -> io::Result<Vec<Claimed>> {
@@ -99,6 +123,12 @@ fn claimed(paths: Vec<PathBuf>) -> io::Result<Vec<Claimed>> {
 }
 
 impl Claimed {
+    /// Its path.
+    #[must_use]
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
     /// Its size.
     #[must_use]
     pub fn bytes(&self) -> u64 {

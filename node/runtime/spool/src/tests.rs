@@ -19,12 +19,13 @@ fn model() -> Arc<ServedModel> {
         version: "1".into(),
         labels: vec!["refund".into(), "other".into()],
         manifest: Some("[model]".into()),
+        output: Default::default(),
     })
 }
 
 fn sample(request: &str, bytes: usize) -> Sample {
     Sample {
-        id: Keys::new(&[1; 32]).id(request, "triage", 2),
+        id: Keys::new(&[1; 32]).id(request, "triage", 2, Occasion::Logged { at_ms: 0 }),
         model: model().id,
         request: request.into(),
         row: 2,
@@ -88,25 +89,35 @@ fn totals(contents: &[Content]) -> (usize, u64) {
 #[test]
 fn ids_and_draws_depend_on_the_secret_and_all_their_parts() {
     let (keys, other) = (Keys::new(&[1; 32]), Keys::new(&[2; 32]));
-    let id = keys.id("a", "triage", 258);
+    let served = |at_ms, input| Occasion::Served { at_ms, input };
+    let first = served(1, b"x");
+    let id = keys.id("a", "triage", 258, first);
     assert_eq!(
         (&id.as_bytes()[..10], &id.as_bytes()[14..]),
         (&keys.prefix("a")[..], &[1, 2][..])
     );
     let ids = [
         id,
-        keys.id("b", "triage", 258),
-        keys.id("a", "rival", 258),
-        other.id("a", "triage", 258),
+        keys.id("b", "triage", 258, first),
+        keys.id("a", "rival", 258, first),
+        other.id("a", "triage", 258, first),
     ];
     assert_eq!(BTreeSet::from(ids).len(), 4);
-    let draws = [
-        keys.draw(&id, b"x"),
-        keys.draw(&id, b"y"),
-        keys.draw(&ids[1], b"x"),
-        other.draw(&id, b"x"),
+    let occasions = [
+        served(2, b"x"),
+        served(2, b"y"),
+        served(86_400_000, b"x"),
+        Occasion::Logged { at_ms: 1 },
     ];
-    assert_eq!(BTreeSet::from(draws).len(), 4);
+    assert_eq!(
+        occasions.map(|again| keys.id("a", "triage", 258, again) == id),
+        [true, false, false, false]
+    );
+    assert_eq!(
+        ids.map(|other| keys.draw(&other) == keys.draw(&id)),
+        [true, false, true, false]
+    );
+    assert_ne!(keys.draw(&id), other.draw(&id));
     let generator = Ids::new().unwrap();
     let generated = BTreeSet::from([generator.generate(), generator.generate(), new_id().unwrap()]);
     assert!(generated.len() == 3 && generated.iter().all(|id| id.len() == 36));

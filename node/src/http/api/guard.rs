@@ -15,11 +15,7 @@ use crate::services::handle::NodeHandle;
 /// Middleware that admits the node's API token to every route, and a scoped token only to the routes of its scope.
 pub(crate) async fn authorize(handle: NodeHandle, request: Request, next: Next) -> Response {
     let token = handle.home.token();
-    let is_presented = |scope: &Scope| {
-        let guard = Guard::new(Some(&scope.token(token)), true);
-        guard.check(request.uri(), request.headers(), false).is_ok()
-    };
-    let scope = Scope::ALL.into_iter().find(is_presented);
+    let scope = Scope::presented(token, &request, true);
     match scope {
         None => check(State(Guard::new(Some(token), true)), request, next).await,
         Some(scope) if scope.allows(request.method(), request.uri().path()) => next.run(request).await,

@@ -1,14 +1,16 @@
-//! Scoped tokens of the private API. A scope is a name and the routes that its token may call; every other route is denied.
+//! Scoped tokens of the private API and the feedback listener. A scope is a name and the only routes that its token may call.
 //!
 //! A scoped token is a one-way function of the node's API token, so it needs no storage and changes when that token does.
 
+use axum::extract::Request;
 use axum::http::Method;
+use fieldmark_http::guard::Guard;
 
 /// What a token may do.
 #[derive(Debug, Clone, Copy)]
 pub struct Scope {
-    pub(crate) name: &'static str,
-    /// Methods and paths below `/api/v1`, as in the OpenAPI document.
+    pub name: &'static str,
+    /// Methods and paths, with parameters as in the OpenAPI document.
     routes: &'static [(&'static str, &'static str)],
 }
 
@@ -17,13 +19,25 @@ impl Scope {
     pub const LABELLING: Self = Self {
         name: "labelling",
         routes: &[
-            ("GET", "/served"),
-            ("GET", "/served/{id}/explanation"),
-            ("POST", "/feedback"),
+            ("GET", "/api/v1/served"),
+            ("GET", "/api/v1/served/{id}/explanation"),
+            ("POST", "/api/v1/feedback"),
         ],
     };
 
-    pub(crate) const ALL: [Self; 1] = [Self::LABELLING];
+    /// An application on another machine: writes predictions, labels and ratings.
+    pub const LOGGING: Self = Self {
+        name: "logging",
+        routes: &[("POST", "/v1/predictions"), ("POST", "/v1/feedback")],
+    };
+
+    /// A replica: uploads its spool, and passes logged predictions on.
+    pub const FORWARDING: Self = Self {
+        name: "forwarding",
+        routes: &[("POST", "/v1/predictions"), ("POST", "/v1/spool")],
+    };
+
+    const ALL: [Self; 3] = [Self::LABELLING, Self::LOGGING, Self::FORWARDING];
 
     /// The token of this scope on the node that has `api_token`.
     #[must_use]
@@ -34,10 +48,25 @@ impl Scope {
             .to_string()
     }
 
+    /// The scope whose token a request carries, if the request passes the other checks of a [`Guard`].
+    pub(crate) fn presented(api_token: &str, request: &Request, loopback_only: bool) -> Option<Self> {
+        Self::ALL.into_iter().find(|scope| {
+            let guard = Guard::new(Some(&scope.token(api_token)), loopback_only);
+            guard.check(request.uri(), request.headers(), false).is_ok()
+        })
+    }
+
+    /// Its routes, for a message.
+    pub(crate) fn routes(self) -> String {
+        Vec::from_iter(
+            self.routes
+                .iter()
+                .map(|(method, path)| format!("{method} {path}")),
+        )
+        .join(", ")
+    }
+
     pub(crate) fn allows(self, method: &Method, path: &str) -> bool {
-        let Some(path) = path.strip_prefix("/api/v1") else {
-            return false;
-        };
         self.routes.iter().any(|(allowed, route)| {
             let mut segments = route.split('/').zip(path.split('/'));
             method.as_str() == *allowed
@@ -84,6 +113,12 @@ mod tests {
         let (token, mut allowed) = (Scope::LABELLING.token(home.token()), Vec::new());
         for path in &paths {
             for method in ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"] {
+                for remote in [Scope::LOGGING, Scope::FORWARDING] {
+                    assert_eq!(
+                        status(&remote.token(home.token()), method, path).await,
+                        StatusCode::FORBIDDEN
+                    );
+                }
                 let found = status(&token, method, path).await;
                 if found != StatusCode::FORBIDDEN {
                     assert_eq!(found, status(home.token(), method, path).await);

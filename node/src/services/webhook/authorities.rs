@@ -23,7 +23,7 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 #[non_exhaustive]
 pub enum AuthoritiesError {
     /// It cannot be read.
-    #[error("{}: cannot read the certificate authorities for webhooks", path.display())]
+    #[error("{}: cannot read the certificate authorities", path.display())]
     Read {
         path: PathBuf,
         #[source]
@@ -89,7 +89,9 @@ impl Authorities {
         })
     }
 
-    pub(super) fn tls(&self) -> TlsConfig {
+    /// TLS for a client that trusts them.
+    #[must_use]
+    pub fn tls(&self) -> TlsConfig {
         client::tls(self.all.get_or_init(|| client::roots(&self.own)).clone())
     }
 }

@@ -1,4 +1,4 @@
-//! `POST /v1/feedback`: labels and ratings for recorded requests.
+//! `POST /v1/feedback` and `POST /v1/predictions`: uploads of labels, ratings and logged predictions.
 //!
 //! Any content type is accepted, because `curl -d` declares a form. A web page cannot exploit that: browsers send `Origin` with
 //! every POST, and the guard checks it.
@@ -13,51 +13,117 @@ use fieldmark_results::traffic::{Feedback, FeedbackOutcome};
 use serde::de::{self, Deserializer as _, SeqAccess, Visitor};
 use serde_json::Value;
 use serde_json::value::RawValue;
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::body::Reader;
-use super::off_thread;
 use super::openai::Refused;
+use crate::memory::Reservation;
 use crate::options::Shared;
 use crate::upstream::blocking;
-use crate::{Failure, Kind};
+use crate::{Failure, FeedbackStore, Kind, Repository, ServerOptions};
 
 /// The most items of one request.
 const ITEMS_MAX: usize = 100_000;
 /// The longest item, in bytes: room for the longest label with every byte escaped.
 const ITEM_BYTES_MAX: usize = 512 << 10;
 
+/// Reads uploads within a server's limits on size, memory, time and concurrency. A node's listener uses it too.
+#[derive(Debug, Clone)]
+pub struct Uploads(Shared);
+
+/// An upload's share of those limits, to be held until it is stored.
+#[derive(Debug)]
+pub struct Permit {
+    _held: (Reservation, OwnedSemaphorePermit),
+}
+
+impl Uploads {
+    /// With the limits of `options`.
+    #[must_use]
+    pub fn new(options: &ServerOptions) -> Self {
+        Self(Shared::new(Repository::new(None), options.clone()))
+    }
+
+    /// Reads a body, and passes it to `parse` on a thread that may block.
+    ///
+    /// # Errors
+    /// If the body exceeds a limit, and those of `parse`.
+    pub async fn receive<T: Send + 'static>(
+        &self,
+        request: Request,
+        parse: impl FnOnce(&[u8]) -> Result<T, Failure> + Send + 'static,
+    ) -> Result<(T, Permit), Failure> {
+        let (parts, body) = request.into_parts();
+        let mut reader = Reader::new(&self.0, &parts.headers, body)?;
+        let (body, held) = (reader.rest().await?, reader.lend());
+        let turn = Arc::clone(&self.0.labelling).acquire_owned().await;
+        let turn = turn.map_err(|_| Failure::new(Kind::Internal, "the request was interrupted"))?;
+        blocking(move || Ok((parse(&body)?, Permit { _held: (held, turn) }))).await
+    }
+
+    /// Reads labels and ratings, and passes the valid ones to `store`.
+    ///
+    /// # Errors
+    /// If the body is invalid or is a single item that is rejected, and those of `store`.
+    pub async fn feedback<F: Future<Output = Result<FeedbackOutcome, Failure>>>(
+        &self,
+        request: Request,
+        store: impl FnOnce(Vec<Feedback>, Permit) -> F,
+    ) -> Result<FeedbackOutcome, Failure> {
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let at_ms = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
+        let read = move |body: &[u8]| Ok((parse(body, at_ms)?, body.trim_ascii_start().starts_with(b"[")));
+        let (((items, mut outcome), is_array), permit) = self.receive(request, read).await?;
+        if !items.is_empty() {
+            outcome.merge(store(items, permit).await?);
+        }
+        match outcome.rejected_ids.values().next().filter(|_| !is_array) {
+            Some(reason) => Err(Failure::invalid(format_args!("invalid feedback: {reason}"))),
+            None => Ok(outcome),
+        }
+    }
+}
+
 /// Responds with 200 if the node has stored the feedback, and with 202 if it is queued for the node.
 pub(super) async fn feedback(
     State(shared): State<Shared>,
     request: Request,
 ) -> Result<(StatusCode, Json<FeedbackOutcome>), Refused> {
-    let off = || Failure::not_found("this server does not record requests; start it with --feedback");
-    let store = shared.options.feedback.clone().ok_or_else(off)?;
-    let (parts, body) = request.into_parts();
-    let mut reader = Reader::new(&shared, &parts.headers, body)?;
-    let (body, held) = (reader.rest().await?, reader.lend());
-    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-    let at_ms = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
-    let turn = Arc::clone(&shared.labelling).acquire_owned().await;
-    let turn = turn.map_err(|_| Failure::new(Kind::Internal, "the request was interrupted"))?;
-    let is_array = body.trim_ascii_start().starts_with(b"[");
-    let (items, mut outcome) = off_thread(body.len(), move || parse(&body, at_ms)).await??;
-    if !items.is_empty() {
-        let stored = blocking(move || {
-            let _held = (held, turn);
+    let store = store_of(&shared)?;
+    let store = |items, permit| {
+        blocking(move || {
+            let _permit = permit;
             store.store(items)
-        });
-        outcome.merge(stored.await?);
-    }
-    if let Some(reason) = outcome.rejected_ids.values().next().filter(|_| !is_array) {
-        return Err(Failure::invalid(format_args!("invalid feedback: {reason}")).into());
-    }
-    let status = if outcome.queued > 0 {
+        })
+    };
+    let outcome = Uploads(shared).feedback(request, store).await?;
+    Ok((status(outcome.queued), Json(outcome)))
+}
+
+/// The same for logged predictions.
+pub(super) async fn predictions(
+    State(shared): State<Shared>,
+    request: Request,
+) -> Result<(StatusCode, Json<Value>), Refused> {
+    let store = store_of(&shared)?;
+    let (outcome, _) = Uploads(shared)
+        .receive(request, move |body| store.log(body))
+        .await?;
+    let queued = outcome.get("queued").and_then(Value::as_u64);
+    Ok((status(queued.unwrap_or(0)), Json(outcome)))
+}
+
+fn status(queued: u64) -> StatusCode {
+    if queued > 0 {
         StatusCode::ACCEPTED
     } else {
         StatusCode::OK
-    };
-    Ok((status, Json(outcome)))
+    }
+}
+
+fn store_of(shared: &Shared) -> Result<Arc<dyn FeedbackStore>, Failure> {
+    let off = || Failure::not_found("this server does not record requests; start it with --feedback");
+    shared.options.feedback.clone().ok_or_else(off)
 }
 
 /// The valid items, and an outcome that lists the others.
