@@ -307,7 +307,7 @@ class Layout:
         require(1 <= m <= 16 and 1 <= s <= 32 and not (self.missing and (paired or calibration)), "invalid statistics")
         kind, collected = statistics.integer(6), set(varints(statistics.data(7)))
         classes, groups, bins = len(statistics.repeated(8)), len(statistics.repeated(10)), statistics.integer(11)
-        require(kind <= 6 and collected <= set(range(1, 13)), "unknown score kind or statistic")
+        require(kind <= 6 and collected <= set(range(1, 14)), "unknown score kind or statistic")
         steps = [2 if self.missing else 1, 64, 64, 2 * max(m - 1, 1), 2, 1000, 1000][kind]
 
         pairs, t = m * (m - 1) // 2, s if by_slice else 1
@@ -317,6 +317,7 @@ class Layout:
             7: 2 * pairs,
             8: 4 * m * groups,
             12: 1,
+            13: 1,
         }
         self.length = 1 + m * s + paired * (m * (s > 1 or steps > 1) + pairs) + calibration * m + self.missing * s
         self.length += sum(sizes[key] for key in collected)

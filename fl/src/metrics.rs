@@ -245,7 +245,7 @@ fn of_statistic(
             let rate = calibration::mean(release, ExtraTable::Unlabelled, 0, None, |part| part);
             vec![(Metric::UnlabelledRate, None, rate)]
         }
-        Statistic::Wins => Vec::new(),
+        Statistic::Wins | Statistic::Logged => Vec::new(),
     }
 }
 

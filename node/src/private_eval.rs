@@ -27,6 +27,7 @@ use crate::support::{blocking, invalid, storage};
 mod answers;
 #[cfg(test)]
 mod audit;
+pub(crate) mod chat;
 pub mod conformance;
 mod declared;
 mod edges;
@@ -50,7 +51,7 @@ pub use edges::{open_public_rows, public_edges};
 use heads::Step;
 use judge::Question;
 pub(crate) use runnable::{check_outputs, runnable};
-pub(crate) use served::replayable;
+pub(crate) use served::{LogSample, log_problems, replayable};
 pub(crate) use trial::run_time;
 pub use trusted::Trusted;
 

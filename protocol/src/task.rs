@@ -38,7 +38,7 @@ pub const PROTOCOL_VERSION: u32 = 1;
 /// [`crate::release::Release::task_version`]. For feedback windows of version 3 see [`EXCHANGE_VERSION`], for campaigns
 /// [`TRAINING_VERSION`] and [`HEAD_VERSION`], for models of pairs and of several labels [`crate::manifest::DESCRIPTION_VERSION`].
 pub const TASK_VERSION_MAX: u32 = 10;
-/// Version of tasks that require one contribution per person.
+/// Version of tasks that require one contribution per person, and of series that score logged predictions.
 pub const PERSON_VERSION: u32 = 10;
 /// Version of tasks with a ranking metric, a threshold or a data contract, and of those whose inputs, labels or outputs earlier
 /// nodes would read differently.
@@ -406,6 +406,13 @@ impl Task {
                 let (least, most) = (SCORER_VERSION.into(), TASK_VERSION_MAX.into());
                 range("the protocol version", least, most, self.version.into())?;
             }
+        }
+        let extra = &self.statistics.extra;
+        if self.recurrence.is_none() && extra.scores_logs() && !extra.external.is_empty() {
+            return Err(TaskError::Needs {
+                what: "the logged predictions of an external model",
+                needs: "a feedback series",
+            });
         }
         if let Some(training) = &self.training {
             training.check(self)?;

@@ -1,5 +1,7 @@
 //! `label` and `feedback`: labels and ratings for served predictions, their local report, and series.
 
+mod log;
+
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
@@ -7,6 +9,7 @@ use fieldmark_api::challenges::Span;
 
 use super::series::{Reference, Stop, Terms};
 use crate::text;
+pub(crate) use log::Log;
 
 #[derive(Debug, Args)]
 pub(crate) struct Label {
@@ -32,6 +35,15 @@ pub(crate) struct Feedback {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum FeedbackAction {
+    /// Store the predictions of a model that runs elsewhere
+    ///
+    /// Reads CSV, Parquet, JSON Lines and workbooks. Logging a row again changes nothing, and the same id at another time is another
+    /// prediction. Invalid rows are skipped and make the command fail. If the node is not running, the rows are queued for it.
+    #[command(
+        after_help = "Examples:\n  fieldmark feedback log fraud-model scores/ --id payment --time scored_at --prediction p_fraud\n  \
+                            fieldmark feedback log eta trips.csv --id trip --time start --prediction eta --target value"
+    )]
+    Log(Box<Log>),
     /// Import labels or ratings from a table
     ///
     /// Reads CSV, Parquet, JSON Lines and workbooks. Importing a file again changes nothing, and a later label corrects an earlier
@@ -41,7 +53,7 @@ pub(crate) enum FeedbackAction {
                             fieldmark feedback import survey.xlsx --id request --rating stars --scale 5"
     )]
     Import(Box<Import>),
-    /// Record the ground truth for one prediction
+    /// Record the ground truth or a rating for one prediction
     #[command(
         name = "label",
         alias = "give",
@@ -53,6 +65,13 @@ pub(crate) enum FeedbackAction {
         after_help = "Examples:\n  fieldmark feedback show\n  fieldmark feedback show triage --html traffic.html"
     )]
     Show(Show),
+    /// Check a model's traffic for drops and drift, or a metric against a limit
+    ///
+    /// Exits with 0 if the check passes, 8 on an alert, 9 if there is too little data for a verdict, and 10 if the data is stale.
+    #[command(
+        after_help = "Examples:\n  fieldmark feedback check fraud-model\n  fieldmark feedback check fraud-model --metric recall --min 0.6 --last 14d"
+    )]
+    Check(Box<Check>),
     /// Report a model's production results to a series, within a privacy budget
     #[command(
         after_help = "Examples:\n  fieldmark feedback join triage-in-use --dry-run\n  \
@@ -90,6 +109,13 @@ pub(crate) enum FeedbackAction {
     /// Delete stored predictions older than a given age
     #[command(after_help = "Example:\n  fieldmark feedback prune --days 30")]
     Prune(Prune),
+    /// Print a token with which other machines can write predictions and labels, and read nothing
+    #[command(after_help = "Examples:\n  fieldmark feedback token\n  fieldmark feedback token --replica")]
+    Token {
+        /// Print the token for a server with --feedback-to, which includes the keys that hash ids and persons
+        #[arg(long)]
+        replica: bool,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -100,7 +126,7 @@ pub(crate) struct Import {
     #[arg(long, value_name = "COLUMN")]
     pub(crate) id: String,
     /// Column with the correct labels or responses
-    #[arg(long, value_name = "COLUMN", required_unless_present = "rating")]
+    #[arg(long, value_name = "COLUMN", required_unless_present_any = ["rating", "withdraw"])]
     pub(crate) label: Option<String>,
     /// Column with ratings: thumbs (1 or up; 0, -1 or down), unless --scale is given
     #[arg(long, value_name = "COLUMN")]
@@ -108,6 +134,15 @@ pub(crate) struct Import {
     /// Ratings run from 1 (worst) to N (best)
     #[arg(long, value_name = "N", requires = "rating", value_parser = clap::value_parser!(u16).range(2..))]
     pub(crate) scale: Option<u16>,
+    /// Column with comments on the ratings; they never leave this machine
+    #[arg(long, value_name = "COLUMN", requires = "rating")]
+    pub(crate) comment: Option<String>,
+    /// Withdraw the ratings of these requests, with their comments
+    #[arg(long, conflicts_with_all = ["label", "rating", "scale", "comment"])]
+    pub(crate) withdraw: bool,
+    /// Column with the logged times of the predictions, for ids that recur [default: the latest]
+    #[arg(long, value_name = "COLUMN")]
+    pub(crate) time: Option<String>,
     /// Column with the row in a batched request, from 0
     #[arg(long, value_name = "COLUMN")]
     pub(crate) row: Option<String>,
@@ -125,9 +160,30 @@ pub(crate) struct Import {
     /// Show what would be imported, without storing anything
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Import even if most labels are not classes of the model
+    /// Import even if most labels are not classes of the model, or no id is stored yet
     #[arg(long)]
     pub(crate) force: bool,
+}
+
+#[derive(Debug, Args)]
+#[command(mut_arg("metric", |metric| metric.help("Metric to check, such as recall, auroc, rmse or satisfaction [default: check for alerts]").long_help(None)))]
+pub(crate) struct Check {
+    /// A served or logged model, as NAME or NAME@VERSION
+    pub(crate) model: String,
+    #[command(flatten)]
+    pub(crate) metrics: super::metrics::MetricArgs,
+    /// Lowest acceptable value of the metric, such as 0.6 for 60%
+    #[arg(long, value_name = "VALUE", requires = "metric", allow_negative_numbers = true, value_parser = text::finite)]
+    pub(crate) min: Option<f64>,
+    /// Highest acceptable value of the metric
+    #[arg(long, value_name = "VALUE", requires = "metric", allow_negative_numbers = true, value_parser = text::finite)]
+    pub(crate) max: Option<f64>,
+    /// Period of the metric, up to the latest prediction [default: 30d]
+    #[arg(long, value_name = "DURATION", value_parser = seconds)]
+    pub(crate) last: Option<u64>,
+    /// The data is stale if the latest prediction is older than this [default: 7d]
+    #[arg(long, value_name = "DURATION", value_parser = seconds)]
+    pub(crate) max_age: Option<u64>,
 }
 
 #[derive(Debug, Args)]
@@ -142,9 +198,9 @@ pub(crate) struct Show {
     pub(crate) metrics: super::metrics::MetricArgs,
 }
 
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 pub(crate) struct RequestSeries {
-    /// Releases to measure; with --ratings, one model, which may be ollama:NAME
+    /// Releases to measure, or external:NAME for a model that companies only log; with --ratings, one model, which may be ollama:NAME
     #[arg(value_name = "MODEL", required = true)]
     pub(crate) models: Vec<String>,
     /// Aggregators, leader first
@@ -172,7 +228,7 @@ pub(crate) struct RequestSeries {
     #[arg(long)]
     pub(crate) per_person: bool,
     /// Most windows that one person may enter [default: 1]
-    #[arg(long, value_name = "N", requires = "per_person")]
+    #[arg(long, value_name = "N", requires = "per_person", hide_short_help = true)]
     pub(crate) windows_per_person: Option<u32>,
     /// Maximum number of requests in a company's report
     #[arg(long, value_name = "N", default_value_t = 1000, value_parser = text::record_count)]
@@ -190,17 +246,49 @@ pub(crate) struct RequestSeries {
     #[arg(long, value_name = "CLASS", conflicts_with = "ratings")]
     pub(crate) positive: Option<String>,
     /// Probability from which the positive class is predicted
-    #[arg(long, value_name = "P", value_parser = text::finite, conflicts_with = "ratings")]
+    #[arg(long, value_name = "P", value_parser = text::finite, conflicts_with = "ratings", hide_short_help = true)]
     pub(crate) threshold: Option<f64>,
     /// Public rows that place the bin edges of a binned metric, such as auroc
-    #[arg(long, value_name = "FILE", conflicts_with = "ratings")]
+    #[arg(long, value_name = "FILE", conflicts_with = "ratings", hide_short_help = true)]
     pub(crate) public_rows: Option<PathBuf>,
+    /// Classes of the models [default: those of the first release, or else the positive class and one other]
+    #[arg(
+        long,
+        value_name = "A,B",
+        value_delimiter = ',',
+        conflicts_with = "ratings",
+        hide_short_help = true
+    )]
+    pub(crate) classes: Vec<String>,
+    /// Range of a regression's target
+    #[arg(long, value_name = "LOW,HIGH", value_parser = range, allow_hyphen_values = true)]
+    #[arg(conflicts_with_all = ["ratings", "classes", "positive", "threshold"])]
+    pub(crate) target_range: Option<[f64; 2]>,
+    /// Score only requests that are replayed, never logged predictions
+    #[arg(long, conflicts_with = "ratings", hide_short_help = true)]
+    pub(crate) no_logs: bool,
+    /// For the forecast: fraction of requests that get a label or rating in time [default: 1]
+    #[arg(long, value_name = "FRACTION", value_parser = text::finite)]
+    pub(crate) label_rate: Option<f64>,
+    /// For the forecast: a company's requests per window [default: as many as a window holds]
+    #[arg(long, value_name = "N", hide_short_help = true)]
+    pub(crate) requests: Option<u32>,
+    /// For the forecast: size of a request's input [default: 0]
+    #[arg(long, value_name = "BYTES", hide_short_help = true)]
+    pub(crate) input_bytes: Option<u32>,
     /// Do not enter new releases of the models automatically
-    #[arg(long)]
+    #[arg(long, hide_short_help = true)]
     pub(crate) no_follow: bool,
     /// Same as `feedback plan`
     #[arg(long, hide = true)]
     pub(crate) dry_run: bool,
+}
+
+fn range(ends: &str) -> Result<[f64; 2], String> {
+    let (low, high) = ends
+        .split_once(',')
+        .ok_or("expected two numbers, such as 0,500")?;
+    Ok([text::finite(low.trim())?, text::finite(high.trim())?])
 }
 
 fn seconds(text: &str) -> Result<u64, String> {
@@ -216,7 +304,7 @@ pub(crate) struct Give {
     #[arg(value_name = "REQUEST_ID")]
     pub(crate) request_id: String,
     /// One of the model's labels, or the correct response for a free-text model
-    #[arg(value_name = "LABEL", required_unless_present_any = ["right", "wrong"])]
+    #[arg(value_name = "LABEL", required_unless_present_any = ["right", "wrong", "rating", "withdraw"])]
     pub(crate) truth: Option<String>,
     /// Mark the served prediction as correct
     #[arg(long = "correct", alias = "right", conflicts_with_all = ["truth", "wrong"])]
@@ -224,6 +312,21 @@ pub(crate) struct Give {
     /// Mark the served free-text response as incorrect
     #[arg(long = "incorrect", alias = "wrong", conflicts_with = "truth")]
     pub(crate) wrong: bool,
+    /// Rate the prediction: a thumb (1 or up; 0, -1 or down), unless --scale is given
+    #[arg(long, allow_negative_numbers = true, conflicts_with_all = ["right", "wrong"])]
+    pub(crate) rating: Option<String>,
+    /// The rating runs from 1 (worst) to N (best)
+    #[arg(long, value_name = "N", requires = "rating")]
+    pub(crate) scale: Option<u16>,
+    /// Comment on the rating; it never leaves this machine
+    #[arg(long, value_name = "TEXT", requires = "rating")]
+    pub(crate) comment: Option<String>,
+    /// Withdraw the rating, with its comment
+    #[arg(long, conflicts_with_all = ["right", "wrong", "rating", "scale", "comment"])]
+    pub(crate) withdraw: bool,
+    /// Logged time of the prediction, for an id that recurs [default: the latest]
+    #[arg(long, value_parser = fieldmark_node_data::cell_time_ms)]
+    pub(crate) time: Option<u64>,
     /// Row in a batched request, from 0
     #[arg(long)]
     pub(crate) row: Option<u16>,
@@ -245,7 +348,7 @@ pub(crate) struct JoinWindows {
     pub(crate) delta: Option<f64>,
     #[command(flatten)]
     pub(crate) population: super::datasets::PopulationArgs,
-    /// Use trusted mode: ordinary runners and a GPU; required for ratings
+    /// Use trusted mode: ordinary runners and a GPU; required for ratings and for logs without inputs
     ///
     /// The privacy guarantee then assumes that the model scores each record from that record alone, and does not signal through
     /// its timing or failures. By default, every record gets its own process and a fixed time, which holds against hostile models.
@@ -257,7 +360,7 @@ pub(crate) struct JoinWindows {
     /// Show the cost and what to expect, without joining
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Join even if no window is expected to show a score or to finish in time
+    /// Join even if no window is expected to show a score or to finish in time, or your logs cannot be scored
     #[arg(long)]
     pub(crate) force: bool,
 }

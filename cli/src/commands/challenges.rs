@@ -143,6 +143,7 @@ fn summary(challenge: &ChallengeDetail) -> String {
             "follows releases",
             text::optional(series.map(|series| text::yes(series.follows_releases))),
         ),
+        ("scores", scored_requests(challenge).unwrap_or_default()),
         ("previous window", text::optional(row.previous)),
         ("opens", text::when(row.opens_at_ms)),
         ("closes", text::when(row.closes_at_ms)),
@@ -192,6 +193,18 @@ pub(super) fn progress_text(progress: &WindowProgress) -> String {
         ("reachable aggregators", names(&progress.reachable)),
         ("unreachable aggregators", names(&progress.unreachable)),
     ])
+}
+
+/// Which requests the scores of a series hold for.
+fn scored_requests(challenge: &ChallengeDetail) -> Option<String> {
+    let task = fieldmark_protocol::task::Task::decode(&hex::decode(&challenge.task_payload).ok()?).ok()?;
+    let logs = if task.statistics.extra.scores_logs() {
+        ", and may come from logged predictions"
+    } else {
+        ""
+    };
+    task.recurrence
+        .map(|_| format!("hold for the requests that received feedback{logs}"))
 }
 
 fn label_delay(series: &Recurring) -> Option<String> {

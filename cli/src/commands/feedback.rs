@@ -1,7 +1,10 @@
 //! `label` and `feedback`: labels and ratings for the predictions that this node and its servers made. Nothing leaves the machine
 //! except what a series reports privately.
 
+mod check;
 mod import;
+pub(super) mod intake;
+mod log;
 pub(super) mod series;
 mod show;
 mod spec;
@@ -20,6 +23,7 @@ use fieldmark_node::services::traffic::dataset;
 use fieldmark_node_core::series::feedback::offers;
 use fieldmark_node_core::served::text::is_right;
 use fieldmark_protocol::ServedId;
+use fieldmark_results::traffic::satisfaction;
 use serde_json::json;
 
 use super::series::{SeriesKind, leave, list, stop};
@@ -61,12 +65,15 @@ pub(crate) fn label(global: &Global, args: &Label, out: &Output) -> anyhow::Resu
 /// `feedback`
 pub(crate) fn feedback(global: &Global, args: &Feedback, out: &Output) -> anyhow::Result<()> {
     match &args.action {
+        FeedbackAction::Log(args) => log::log(global, args, out),
         FeedbackAction::Import(args) => import::import(global, args, out),
         FeedbackAction::Give(args) => give(global, args, out),
         FeedbackAction::Show(args) => show::show(global, args, out),
+        FeedbackAction::Check(args) => check::check(global, args, out),
         FeedbackAction::Join(args) => series::join(global, args, out),
         FeedbackAction::Leave(args) => leave(global, SeriesKind::Feedback, &args.reference, out),
         FeedbackAction::Stop(args) => stop(global, SeriesKind::Feedback, args, out),
+        FeedbackAction::Token { replica } => intake::token(global, *replica, out),
         FeedbackAction::List => list(global, SeriesKind::Feedback, out),
         FeedbackAction::Windows => series::windows(global, out),
         FeedbackAction::Plan(args) => series::create(global, args, true, out),
@@ -96,7 +103,7 @@ pub(crate) fn open_series(global: &Global, model_name: &str) -> Vec<String> {
             "The series '{}' measures {model_name} on production traffic, for ε = {} {scope}: {}",
             series.name,
             series::epsilon(&series.forecast),
-            series::join_command(&series.name, &series.forecast, series.has_ratings)
+            series::join_command(&series.name, &series.forecast, series.needs_trust)
         ))
     };
     found.unwrap_or_default().into_iter().map(line).collect()
@@ -118,7 +125,12 @@ pub(super) fn catch_up(client: &Client) -> anyhow::Result<()> {
 
 /// `feedback label`
 fn give(global: &Global, args: &Give, out: &Output) -> anyhow::Result<()> {
-    let is_plain = args.row.is_none() && args.model.is_none();
+    let is_rating = args.rating.is_some() || args.withdraw;
+    let is_plain = args.row.is_none() && args.model.is_none() && args.time.is_none();
+    let rating = args
+        .rating
+        .as_ref()
+        .map(|rating| satisfaction(rating, args.scale));
     let item = fieldmark_api::feedback::Feedback {
         id: args.request_id.clone(),
         row: args.row,
@@ -126,10 +138,14 @@ fn give(global: &Global, args: &Give, out: &Output) -> anyhow::Result<()> {
         label: args.truth.clone(),
         column: None,
         by_name: false,
-        satisfaction: None,
+        satisfaction: rating.transpose().map_err(Failure::usage)?,
+        comment: args.comment.clone(),
+        withdraws_rating: args.withdraw,
+        predicted_at_ms: args.time,
         at_ms: now_ms(),
     };
     let request_id = match args.truth {
+        _ if is_rating => None,
         None => Some(only_prediction(global, &item)?),
         Some(_) => args.request_id.parse::<ServedId>().ok().filter(|_| is_plain),
     };
@@ -154,14 +170,15 @@ fn give(global: &Global, args: &Give, out: &Output) -> anyhow::Result<()> {
         return Err(Failure::new("invalid", format!("{}: {why}", args.request_id)).into());
     }
     if outcome.unknown > 0 {
-        return Err(not_stored(&args.request_id).into());
+        return Err(not_stored(&args.request_id, ". The feedback is kept until it arrives").into());
     }
+    import::warn(&outcome, false, out);
     out.result(&outcome, || import::outcome_text(&outcome, 0))
 }
 
-fn not_stored(id: &str) -> Failure {
+fn not_stored(id: &str, consequence: &str) -> Failure {
     Failure::not_found(format!(
-        "request '{id}' not found on this node; it was not sampled, or has expired"
+        "request '{id}' not found on this node; it has not been logged yet, was not sampled, or has expired{consequence}"
     ))
 }
 
@@ -173,7 +190,7 @@ fn only_prediction(global: &Global, item: &fieldmark_api::feedback::Feedback) ->
     let found = fieldmark_node::services::traffic::import::find(&home, &store, item)?;
     match found.map_err(|why| invalid(&why))?.as_slice() {
         [only] => Ok(*only),
-        [] => Err(not_stored(&item.id).into()),
+        [] => Err(not_stored(&item.id, "").into()),
         _ => Err(invalid("several models responded to this request; choose one with --model").into()),
     }
 }
@@ -240,7 +257,11 @@ fn waiting_text(answer: &Served) -> String {
             text::cut(&kept.answer, SHOWN_MAX),
             text::yes(kept.counted).to_owned(),
         ];
-        row.extend(has_texts.then(|| text::cut(asked(kept).unwrap_or_default(), SHOWN_MAX)));
+        let input = match waiting.columns.as_slice() {
+            [] => asked(kept).unwrap_or_default().to_owned(),
+            columns => Vec::from_iter(columns.iter().map(|column| column.join("="))).join(", "),
+        };
+        row.extend(has_texts.then(|| text::cut(&input, SHOWN_MAX)));
         row
     };
     let rows: Vec<_> = answer.waiting.iter().map(row).collect();

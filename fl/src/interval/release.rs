@@ -124,6 +124,15 @@ impl Release {
         })
     }
 
+    /// The number of records for which a logged prediction was scored, if the task counts them.
+    pub fn logged(&self) -> Option<Estimate> {
+        let (records, logged) = (self.records(), self.sum(ExtraTable::Logged, 0, 0)?);
+        Some(Estimate {
+            value: records.value / 2.0 + logged.value,
+            variance: records.variance / 4.0 + logged.variance,
+        })
+    }
+
     /// The number of records with a view in the slice.
     pub fn views(&self, slice: u16) -> Estimate {
         self.count(EntryKind::Views { slice })

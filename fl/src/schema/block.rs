@@ -78,11 +78,13 @@ pub enum ExtraTable {
     Failed,
     /// Records without a usable label; one count for all models and slices.
     Unlabelled,
+    /// Records for which a logged prediction was scored; one count for all models and slices.
+    Logged,
 }
 
 impl ExtraTable {
     /// Every table, in the order of the vector.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::Confusion,
         Self::BinViews,
         Self::BinConfidence,
@@ -100,6 +102,7 @@ impl ExtraTable {
         Self::InputDrift,
         Self::Failed,
         Self::Unlabelled,
+        Self::Logged,
     ];
 
     /// The statistic it belongs to.
@@ -118,6 +121,7 @@ impl ExtraTable {
             Self::InputDrift => Statistic::InputDrift,
             Self::Failed => Statistic::Failures,
             Self::Unlabelled => Statistic::Unlabelled,
+            Self::Logged => Statistic::Logged,
         }
     }
 
@@ -134,12 +138,16 @@ impl ExtraTable {
                 | Self::SquaredTarget
                 | Self::Failed
                 | Self::Unlabelled
+                | Self::Logged
         )
     }
 
     /// Whether all models share it.
     pub fn is_shared(self) -> bool {
-        matches!(self, Self::Target | Self::SquaredTarget | Self::Unlabelled)
+        matches!(
+            self,
+            Self::Target | Self::SquaredTarget | Self::Unlabelled | Self::Logged
+        )
     }
 
     /// Its share of the counts' squared sensitivity, in percent.
@@ -149,7 +157,7 @@ impl ExtraTable {
             Self::BinViews | Self::BinConfidence => 10,
             Self::BinCorrect => 20,
             Self::Brier | Self::LogLoss | Self::AbsoluteError | Self::Failed => 8,
-            Self::Error | Self::Target | Self::SquaredTarget | Self::Unlabelled => 5,
+            Self::Error | Self::Target | Self::SquaredTarget | Self::Unlabelled | Self::Logged => 5,
             Self::SquaredError => 10,
             Self::Histogram | Self::GroupConfusion => 40,
             Self::Drift | Self::InputDrift => 15,
@@ -173,7 +181,8 @@ impl ExtraTable {
 
     /// Whether it is kept apart by slice.
     pub(super) fn by_slice(self, params: &SchemaParams) -> bool {
-        params.statistics.extra.by_slice && !matches!(self, Self::GroupConfusion | Self::Unlabelled)
+        params.statistics.extra.by_slice
+            && !matches!(self, Self::GroupConfusion | Self::Unlabelled | Self::Logged)
     }
 
     /// What one view adds at most to one cell, in the table's own units.

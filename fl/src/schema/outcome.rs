@@ -64,6 +64,8 @@ pub struct Details {
     pub preferred: Option<Preferred>,
     /// Whether its label is missing or outside the data contract.
     pub is_unlabelled: bool,
+    /// Whether a view comes from a prediction log instead of a run of the model.
+    pub is_logged: bool,
 }
 
 /// What one model made of one view. Numbers are finite.

@@ -361,8 +361,12 @@ pub struct InUse {
     /// Sampling rate: the fraction of served predictions that was selected before labelling.
     pub rate: Fixed,
     /// Number of sampled predictions without a label, including the committee's noise. They count as records but are excluded
-    /// from scores.
+    /// from scores. Reports take labelled requests first, so their fraction is a lower bound for the traffic.
     pub unlabelled: Option<Estimate>,
+    /// Number of records that were scored from the contributors' prediction logs, including the committee's noise. Absent if the
+    /// series scores no logs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub logged: Option<Estimate>,
 }
 
 /// Summary of a leaderboard's pairwise strengths.

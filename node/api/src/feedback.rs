@@ -53,6 +53,12 @@ pub struct WaitingPrediction {
     pub name: String,
     /// The release's labels; empty if it generates free text.
     pub labels: Vec<String>,
+    /// What the model predicts.
+    #[serde(default)]
+    pub output: fieldmark_results::traffic::ServedOutput,
+    /// If the input is a row of a table, the name and value of each column. A missing value is empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub columns: Vec<[String; 2]>,
 }
 
 /// A served prediction.
@@ -281,6 +287,20 @@ pub struct Forecast {
     /// Whether the series reports ratings, so that requests need a rating instead of a label.
     #[serde(default)]
     pub has_ratings: bool,
+    /// The traffic from which `records` follows. Absent if every report is assumed to be full.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub traffic: Option<ForecastTraffic>,
+}
+
+/// What a forecast assumes of each company's traffic in one period.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ForecastTraffic {
+    /// The fraction of requests that get a label or rating in time.
+    pub label_rate: f64,
+    /// Number of sampled requests among which a window looks for labels.
+    pub candidates: u32,
+    /// The most that it can hold.
+    pub candidates_max: u32,
 }
 
 impl Forecast {
@@ -312,6 +332,9 @@ pub struct EnrolledRelease {
     pub traffic: Vec<String>,
     /// What to expect if every report is full.
     pub forecast: Option<Forecast>,
+    /// What to expect if every company has this node's traffic and label rate. It never leaves the node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub own_forecast: Option<Forecast>,
     /// How long a window takes on this machine in isolated mode, if its models are here.
     pub run_time: Option<RunTime>,
     /// When the first window that this node reports to opens, in Unix milliseconds.
@@ -373,6 +396,12 @@ pub struct FilledWindow {
     pub records: usize,
     /// Number of those that had a label or rating when the report was made; the rest are reported as unlabelled.
     pub labelled: usize,
+    /// Number of the labelled ones that were scored from a prediction log.
+    #[serde(default)]
+    pub logged: u64,
+    /// Number reported as unlabelled despite a label, because a model could be neither replayed nor read from a log.
+    #[serde(default)]
+    pub unscored: u64,
     /// Status of the report; `skipped` if there is none.
     pub state: String,
     /// More about the status, such as the reason for a failure.

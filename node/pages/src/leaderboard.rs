@@ -251,6 +251,7 @@ fn figures(board: &Board) -> Markup {
             (noisy_count(counted, board.records.as_ref()))
             @if let Some(in_use) = &board.in_use {
                 (noisy_count("Sampled but unlabelled", in_use.unlabelled.as_ref()))
+                @if in_use.logged.is_some() { (noisy_count("Scored from logs", in_use.logged.as_ref())) }
                 div {
                     dt { "Request sampling rate" }
                     dd { (format!("{:.1}", 100.0 * in_use.rate.to_f64())) " %" }

@@ -73,6 +73,8 @@ pub(crate) async fn place_edges(
         edges.sort_unstable();
     }
     if let Some(ranking) = &mut task.statistics.extra.ranking {
+        // External models cannot be run, and keep their edges.
+        found.extend(ranking.edges.iter().skip(found.len()).cloned());
         ranking.edges = found;
     }
     if task.training.is_none() {

@@ -315,6 +315,7 @@ impl<'a> Question<'a> {
                 .map(|(model, views)| self.binned(model, views))
                 .collect(),
             is_unlabelled: false,
+            is_logged: false,
             preferred: self.preferred(source, titles),
         }))
     }

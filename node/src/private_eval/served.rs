@@ -1,7 +1,9 @@
 //! Feedback windows: each request that entered one is a record. Its stored input is replayed on every model of the series, so
-//! that all are scored on the same requests and nothing that the served model remembers is reported. A request without a label, or
-//! with an input too large to store, counts as a record in no slice: as unlabelled.
+//! that nothing that the served model remembers is reported. In trusted mode, a series may score a model's logged prediction where
+//! that is not possible. All models are scored on the same requests: one without a label, or that any model cannot be scored on,
+//! counts as a record in no slice, that is, as unlabelled.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use fieldmark_fl::schema::{Details, RecordOutcome, ViewOutcome};
@@ -14,15 +16,23 @@ use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::manifest::{Input, Manifest};
 use fieldmark_protocol::task::{Statistic, Task};
 use fieldmark_protocol::{RecordId, ServedId};
+use fieldmark_results::traffic::ServedModel;
 use fieldmark_serving::Model;
 use fieldmark_tensors::{Elements, Tensor, element_count, fits, packed};
 
+use self::logs::{Column, Models};
+use super::chat::{self, Replay};
 use super::judge::Question;
-use super::private::{ask, empty_sums};
+use super::private::empty_sums;
 use super::sums::Sums;
 use super::{invalid, storage};
 use crate::inference::drift::InputBins;
 use crate::services::handle::NodeHandle;
+use crate::services::traffic::columns;
+
+mod logs;
+
+pub(crate) use logs::{LogSample, log_problems};
 
 /// How often trusted mode waits for a runner that is restarting.
 const RESTARTS: u32 = 6;
@@ -32,53 +42,52 @@ pub(super) fn members(store: &dyn Read, batch: BatchId) -> Result<Option<Vec<Ser
     feedback::members(store, batch).map_err(storage)
 }
 
-/// A member of a window; `None` if it was erased or cannot be read.
-fn member(store: &dyn Read, id: &ServedId) -> Result<Option<served::Prediction>, CommandError> {
-    match served::prediction(store, id) {
-        Err(StoreError::Damaged(_)) => Ok(None),
+/// The predictions for a member of a window; none if it was erased or cannot be read.
+fn member(store: &dyn Read, id: &ServedId) -> Result<Vec<served::Prediction>, CommandError> {
+    match served::entry::member(store, id) {
+        Err(StoreError::Damaged(_)) => Ok(Vec::new()),
         read => read.map_err(storage),
     }
 }
 
-/// The label and input of a member; `None` if either is missing, or the label is outside the contract.
-fn labelled(
-    store: &dyn Read,
-    question: &Question<'_>,
-    kept: &served::Prediction,
-) -> Result<Option<(Source, Vec<Tensor>)>, CommandError> {
-    let Some(truth) = kept.reported_truth() else {
-        return Ok(None);
+/// A member with its label; `None` without one, or if it is outside the contract. `own` are the classes of its model.
+fn labelled(question: &Question<'_>, kept: &served::Prediction, own: &[String]) -> Option<Source> {
+    let truth = kept.reported_truth()?;
+    let target = match question.extra.target_range {
+        Some(_) => Target::Value(logs::number(&truth.label)?),
+        // The label is stored in the served model's spelling, which may be 0 or 1.
+        None if kept.is_logged() => respelled(
+            &truth.label,
+            own,
+            logs::names(question.extra, own, &question.extra.classes),
+        ),
+        None => respelled(&truth.label, own, question.names_for(own)),
     };
-    // The label is stored in the served model's spelling, which may be 0 or 1.
-    let own = served::model(store, &kept.release)
-        .ok()
-        .flatten()
-        .map(|model| model.labels)
-        .unwrap_or_default();
-    let mut renamed = own.iter().zip(question.names_for(&own).unwrap_or_default());
-    let renamed = renamed.find(|(class, _)| **class == truth.label);
-    let target = Target::Class(renamed.map_or_else(|| truth.label.clone(), |(_, name)| name));
-    if question.is_unlabelled(&target) || truth.by_position && question.extra.contract.is_some() {
-        return Ok(None);
-    }
-    let input = served::entry::input(store, &kept.request_id).map_err(storage)?;
-    let source = Source {
+    let is_outside =
+        question.is_unlabelled(&target) || truth.by_position && question.extra.contract.is_some();
+    (!is_outside).then(|| Source {
         person: None,
         record_id: kept.request_id.to_string(),
         target,
         group: None,
         attributes: std::collections::BTreeMap::new(),
         views: std::iter::empty().collect(),
-    };
-    Ok(input
-        .and_then(|bytes| packed::decode(bytes.into()).ok())
-        .map(|inputs| (source, inputs)))
+    })
 }
 
-/// A model of a series.
+/// A label under the name that stands in the place of its class.
+fn respelled(label: &str, own: &[String], names: Option<Vec<String>>) -> Target {
+    let renamed = own
+        .iter()
+        .zip(names.unwrap_or_default())
+        .find(|(class, _)| *class == label);
+    Target::Class(renamed.map_or_else(|| label.to_owned(), |(_, name)| name))
+}
+
+/// A release of a series.
 struct Challenger<'a> {
     model: &'a Model,
-    inputs: Vec<Input>,
+    signature: Arc<Signature>,
     decoder: Decoder,
     bins: Option<InputBins>,
 }
@@ -88,12 +97,10 @@ impl Challenger<'_> {
     async fn view(
         &self,
         question: &Question<'_>,
-        (source, stored): (&Source, &[Tensor]),
+        source: &Source,
+        (inputs, replay): (Vec<Tensor>, &Replay),
         restarts: u32,
     ) -> Result<ViewOutcome, CommandError> {
-        let Some(inputs) = adapted(stored, &self.inputs) else {
-            return Ok(question.failed(&self.decoder, source));
-        };
         let mut waited = 0;
         let said = loop {
             let request = Request {
@@ -101,7 +108,7 @@ impl Challenger<'_> {
                 records: 1,
                 rows: 1,
             };
-            match ask(self.model, &self.decoder, request).await {
+            match replay.ask(self.model, &self.decoder, request).await {
                 Err(_) if waited < restarts => tokio::time::sleep(Duration::from_millis(500 << waited)).await,
                 said => break said?.into_iter().flatten().next(),
             }
@@ -148,42 +155,143 @@ pub(super) async fn window(
         let has_bins = statistics.extra.collected.contains(&Statistic::InputDrift);
         challengers.push(Challenger {
             model,
-            inputs: signature.inputs.clone(),
+            signature: Arc::clone(&signature),
             decoder: question.decoder(&signature).map_err(invalid)?,
             bins: has_bins.then(|| node.runners.input_bins(&release)).flatten(),
         });
     }
-    let (mut sums, columns) = (empty_sums(node, task)?, challengers.len().max(1));
-    let mut scored = 0;
+    let scorer = Scorer {
+        question,
+        challengers,
+        columns: Column::all(node, task),
+        chats: chat::Mode::of(node, task, is_trusted),
+        is_trusted,
+    };
+    let (mut sums, mut known) = (empty_sums(node, task)?, Models::default());
+    let (mut scored, mut logged, mut unscored) = (0, 0, 0);
     for id in members {
-        let Some(kept) = member(&node.store, id)? else {
+        let predictions = member(&node.store, id)?;
+        let Some(kept) = predictions.first() else {
             continue;
         };
-        let (mut source, mut outcomes) = (None, Vec::new());
+        let (mut source, mut found) = (None, Scored::default());
+        let predictions = known.of(&node.store, &predictions);
+        let own = predictions.first().map_or(&[][..], |(_, model)| &model.labels);
         if task.reports_ratings() {
-            outcomes.extend(
+            found.views.extend(
                 kept.rating
                     .map(|rating| ViewOutcome::of_score(rating.satisfaction)),
             );
-        } else if let Some((labelled, mut inputs)) = labelled(&node.store, &question, &kept)? {
-            let limit = Some(statistics.extra.text_bytes_max).filter(|limit| *limit > 0 && !is_trusted);
-            sums.counts.truncated +=
-                u64::from(limit.is_some_and(|limit| truncate(&mut inputs, limit as usize)));
-            for challenger in &challengers {
-                let restarts = if is_trusted { RESTARTS } else { 0 };
-                outcomes.push(challenger.view(&question, (&labelled, &inputs), restarts).await?);
+        } else if let Some(labelled) = labelled(&question, kept, own) {
+            match scorer.score(node, id, &predictions, &labelled).await? {
+                Some(all) => (source, found) = (Some(labelled), all),
+                None => unscored += 1,
             }
-            source = Some(labelled);
         }
-        scored += u64::from(!outcomes.is_empty());
-        let views = views(&question, columns, &outcomes, kept.slice.as_deref());
-        sums.add_outcome(
-            &outcome(&question, source.as_ref(), &views),
-            views.chunks(question.slices.len().max(1)),
+        scored += u64::from(!found.views.is_empty());
+        logged += u64::from(found.is_logged);
+        sums.counts.truncated += u64::from(found.is_truncated);
+        let views = views(
+            &question,
+            scorer.columns.len(),
+            &found.views,
+            kept.slice.as_deref(),
         );
+        let mut outcome = outcome(&question, source.as_ref(), &views);
+        outcome
+            .details
+            .iter_mut()
+            .for_each(|details| details.is_logged = found.is_logged);
+        sums.add_outcome(&outcome, views.chunks(question.slices.len().max(1)));
     }
-    sums.counts.labelled = Some(scored);
+    let counts = &mut sums.counts;
+    (counts.labelled, counts.logged, counts.unscored) = (Some(scored), Some(logged), Some(unscored));
     Ok(sums)
+}
+
+/// Scores each request from that request alone.
+struct Scorer<'a> {
+    question: Question<'a>,
+    /// The releases, which are the first of the columns.
+    challengers: Vec<Challenger<'a>>,
+    columns: Vec<Column>,
+    chats: chat::Mode,
+    is_trusted: bool,
+}
+
+/// The outcome of each model for one request.
+#[derive(Default)]
+struct Scored {
+    views: Vec<ViewOutcome>,
+    is_logged: bool,
+    is_truncated: bool,
+}
+
+impl Scorer<'_> {
+    /// `None` if some model can be neither replayed nor read from a log.
+    async fn score(
+        &self,
+        node: &NodeHandle,
+        id: &ServedId,
+        predictions: &[(&served::Prediction, Arc<ServedModel>)],
+        source: &Source,
+    ) -> Result<Option<Scored>, CommandError> {
+        let (question, extra, mut scored) = (&self.question, self.question.extra, Scored::default());
+        let Some((kept, own)) = predictions.first() else {
+            return Ok(None);
+        };
+        let stored = served::entry::input(&node.store, id).map_err(storage)?;
+        let stored = stored.filter(|bytes| !bytes.is_empty()).and_then(|bytes| {
+            let mut inputs = packed::decode(bytes.into()).ok()?;
+            Replay::of(&node.store, kept, &mut inputs, self.chats).map(|replay| (inputs, replay))
+        });
+        // Without classes in the task, each model has its own spelling of a log's labels.
+        let spelled_for = |classes: &[String]| match source.target.class() {
+            Some(label) if kept.is_logged() && extra.classes.is_empty() => Source {
+                target: respelled(label, &own.labels, logs::names(extra, &own.labels, classes)),
+                ..source.clone()
+            },
+            _ => source.clone(),
+        };
+        let limit = Some(extra.text_bytes_max).filter(|limit| *limit > 0 && !self.is_trusted);
+        let restarts = if self.is_trusted { RESTARTS } else { 0 };
+        for (at, column) in self.columns.iter().enumerate() {
+            if let Some((challenger, (stored, replay))) = self.challengers.get(at).zip(stored.as_ref()) {
+                if let Ok(mut inputs) = inputs_for(stored, &challenger.signature) {
+                    scored.is_truncated |= limit.is_some_and(|limit| truncate(&mut inputs, limit as usize));
+                    let source = spelled_for(challenger.decoder.classes());
+                    scored.views.push(
+                        challenger
+                            .view(question, &source, (inputs, replay), restarts)
+                            .await?,
+                    );
+                    continue;
+                } else if !kept.is_logged() {
+                    scored.views.push(question.failed(&challenger.decoder, source));
+                    continue;
+                }
+            }
+            let mut logged = predictions.iter().filter(|(kept, model)| {
+                self.is_trusted && extra.scores_logs() && kept.is_logged() && column.is(model)
+            });
+            let Some(view) = logged
+                .find_map(|(kept, model)| logs::view(question, (kept, model), &spelled_for(&model.labels)))
+            else {
+                return Ok(None);
+            };
+            scored.views.push(view);
+            scored.is_logged = true;
+        }
+        Ok(Some(scored))
+    }
+}
+
+/// A model's inputs from the stored tensors or the logged columns of a request.
+fn inputs_for(stored: &[Tensor], signature: &Signature) -> Result<Vec<Tensor>, String> {
+    match columns::of(stored) {
+        Some(cells) => columns::tensors(&cells, signature),
+        None => adapted(stored, &signature.inputs).ok_or_else(|| "it takes other inputs".to_owned()),
+    }
 }
 
 /// The outcome of each model in the slices that the request is in, by model and then by slice.
@@ -211,7 +319,7 @@ fn outcome(
     labelled: Option<&Source>,
     views: &[Option<ViewOutcome>],
 ) -> RecordOutcome {
-    if labelled.is_none() && question.extra.collected.contains(&Statistic::Unlabelled) {
+    if views.iter().all(Option::is_none) && question.extra.collected.contains(&Statistic::Unlabelled) {
         let slices = question.slices.len().max(1);
         return RecordOutcome::detailed(Details::unlabelled(views.len() / slices, slices));
     }

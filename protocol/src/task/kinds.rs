@@ -122,11 +122,13 @@ pub enum Statistic {
     Failures,
     /// The number of records without a usable label.
     Unlabelled,
+    /// The number of records for which a logged prediction was scored. Only a feedback series that collects it scores any.
+    Logged,
 }
 
 impl Statistic {
     /// Every statistic, in the order of their numbers, which start at 1.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::Confusion,
         Self::CalibrationBins,
         Self::Brier,
@@ -139,6 +141,7 @@ impl Statistic {
         Self::InputDrift,
         Self::Failures,
         Self::Unlabelled,
+        Self::Logged,
     ];
 
     /// Its name in a challenge specification.
@@ -157,6 +160,7 @@ impl Statistic {
             Self::InputDrift => "input-drift",
             Self::Failures => "failures",
             Self::Unlabelled => "unlabelled",
+            Self::Logged => "logged",
         }
     }
 

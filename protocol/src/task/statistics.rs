@@ -232,10 +232,16 @@ impl Extra {
         ranking.or(scorer).unwrap_or(self.score.name())
     }
 
+    /// Whether a contributor may score the predictions in its own log, where a model cannot be run on a request.
+    #[must_use]
+    pub fn scores_logs(&self) -> bool {
+        self.collected.contains(&Statistic::Logged)
+    }
+
     /// The lowest task version that can express these choices.
     #[must_use]
     pub fn least_version(&self) -> u32 {
-        if self.per_person {
+        if self.per_person || self.scores_logs() {
             return PERSON_VERSION;
         }
         if self.ranking.is_some()
@@ -305,6 +311,7 @@ impl Extra {
             } else if !(self.external.is_empty()
                 || is_prompted
                 || is_supplied
+                || self.scores_logs()
                 || self.score == ScoreKind::Preference)
             {
                 (
@@ -429,7 +436,7 @@ impl Extra {
                     "input drift",
                     "models to be run: preferences contain no information about the inputs",
                 )?,
-                Statistic::Wins | Statistic::Failures | Statistic::Unlabelled => {}
+                Statistic::Wins | Statistic::Failures | Statistic::Unlabelled | Statistic::Logged => {}
             }
         }
         Ok(())

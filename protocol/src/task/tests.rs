@@ -142,6 +142,7 @@ fn rich() -> Task {
                         | Statistic::InputDrift
                         | Statistic::Failures
                         | Statistic::Unlabelled
+                        | Statistic::Logged
                 )
             })
             .collect(),

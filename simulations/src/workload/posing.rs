@@ -70,9 +70,13 @@ impl Workload {
         };
         let further = Statistic::ALL
             .into_iter()
-            // They need a number as the target, or a data contract.
+            // They need a number as the target, a data contract or a series.
             .filter(|statistic| {
-                plan.further && !matches!(statistic, Statistic::Regression | Statistic::Unlabelled)
+                plan.further
+                    && !matches!(
+                        statistic,
+                        Statistic::Regression | Statistic::Unlabelled | Statistic::Logged
+                    )
             });
         ChallengeSpec {
             name: "field".to_owned(),

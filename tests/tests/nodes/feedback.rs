@@ -14,11 +14,15 @@ use serde_json::{Value, json};
 
 use crate::modes::at;
 
+mod alerts;
+mod banks;
+mod chats;
 mod companies;
 mod identifiers;
 mod joining;
 mod kills;
 mod local;
+mod log_command;
 mod metrics;
 mod mistakes;
 mod persons;

@@ -33,7 +33,7 @@ pub(in crate::commands) fn fetch_ranked(global: &Global, spec: &ChallengeSpec, o
     if draft.is_ranked()
         && draft.mistakes().is_empty()
         && let Ok(client) = Client::connect(global)
-        && let Err(error) = run_time::fetch(&client, &spec.models, out)
+        && let Err(error) = run_time::fetch(&client, &Vec::from_iter(draft.releases().cloned()), out)
     {
         out.warning(&format!(
             "cannot check the outputs of every model: {}",

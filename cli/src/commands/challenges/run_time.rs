@@ -35,9 +35,10 @@ pub(in crate::commands) fn of_series(client: &Client, spec: &ChallengeSpec, out:
     is_timed.then(|| of_spec(client, spec, out))?
 }
 
-/// Whether models are run at all: a series of ratings runs none.
+/// Whether isolated mode is possible: a series of ratings or with an external model needs trusted mode.
 pub(super) fn is_replayed(spec: &ChallengeSpec) -> bool {
-    spec.metric.as_deref() != Some("rating")
+    let has_logged = spec.feedback.is_some() && Draft(spec).releases().count() < spec.models.len();
+    spec.metric.as_deref() != Some("rating") && !has_logged
 }
 
 /// Of a signed challenge, on a registered dataset if one is named.

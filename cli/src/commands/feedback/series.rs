@@ -3,10 +3,15 @@
 use fieldmark_api::challenges::{ChallengeSeat, ChallengeSpec, CreatedChallenge, Mistake, Mode, RunTime};
 use fieldmark_api::feedback::{EnrolRelease, EnrolledRelease, FilledWindow, Forecast, Windows};
 use fieldmark_api::per_person;
+use fieldmark_api::releases::ReleaseDetail;
+use fieldmark_fl::registry::Definition;
 use fieldmark_node_core::privacy::budgets::{DELTA_DEFAULT, EPSILON_DEFAULT};
 use fieldmark_node_core::series::feedback::offers;
 use fieldmark_node_core::specs::challenges::Draft;
 use fieldmark_node_core::specs::spec_file::SpecFile;
+use fieldmark_prediction::Signature;
+use fieldmark_protocol::manifest::Manifest;
+use fieldmark_protocol::task::ExternalModel;
 use serde_json::json;
 
 use crate::args::Global;
@@ -24,12 +29,12 @@ pub(super) fn epsilon(forecast: &Forecast) -> f64 {
 }
 
 /// The command that joins a series, with the options that it needs.
-pub(in crate::commands) fn join_command(name: &str, forecast: &Forecast, has_ratings: bool) -> String {
+pub(in crate::commands) fn join_command(name: &str, forecast: &Forecast, needs_trust: bool) -> String {
     // The noise is calibrated to at most the series' ε, also for new releases, so a budget of that ε is enough.
     let needed = (forecast.epsilon * 100.0 - 1e-9).ceil() / 100.0;
     let budget = (needed > EPSILON_DEFAULT).then(|| format!(" --budget {needed}"));
     let delta = (forecast.delta > DELTA_DEFAULT).then(|| format!(" --delta {:e}", forecast.delta));
-    let mode = if has_ratings { " --trust-models" } else { "" };
+    let mode = if needs_trust { " --trust-models" } else { "" };
     format!(
         "fieldmark feedback join {name}{}{}{mode}",
         budget.unwrap_or_default(),
@@ -86,9 +91,30 @@ fn precision(forecast: &Forecast) -> String {
         ""
     };
     format!(
-        "Expected interval {assumed}: {interval}.{more}\n\
+        "{}Expected interval {assumed}: {interval}.{more}\n\
          To show scores, a window needs at least {} {} in all reports together.",
+        labels_per_report(forecast),
         forecast.records_needed,
+        forecast.requests()
+    )
+}
+
+/// A line on how the label rate limits a report; empty if full reports are assumed.
+fn labels_per_report(forecast: &Forecast) -> String {
+    let Some(traffic) = forecast.traffic else {
+        return String::new();
+    };
+    let is_full = traffic.candidates == traffic.candidates_max;
+    format!(
+        "With feedback on {}% of {} requests{}, a report has {} {}. Scores hold for those.\n",
+        (traffic.label_rate * 1e5).round() / 1e3,
+        traffic.candidates,
+        if is_full {
+            " (the most that a window holds)"
+        } else {
+            ""
+        },
+        forecast.records,
         forecast.requests()
     )
 }
@@ -160,7 +186,7 @@ fn joined_text(name: &str, args: &JoinWindows, enrolled: &EnrolledRelease) -> St
     let heading = match args.dry_run {
         true => preview::verdict(name, None),
         false => format!(
-            "Joined '{name}': requests served from now on are sampled for its windows. Track them with `fieldmark feedback windows`."
+            "Joined '{name}': requests served or logged from now on are sampled for its windows. Track them with `fieldmark feedback windows`."
         ),
     };
     let mode = match enrolled.mode {
@@ -187,7 +213,13 @@ fn joined_text(name: &str, args: &JoinWindows, enrolled: &EnrolledRelease) -> St
     if let Some(terms) = &enrolled.preview {
         parts.push(preview::describe(terms, &scope));
     }
-    parts.extend(forecast.map(precision));
+    parts.extend(match &enrolled.own_forecast {
+        Some(own) => Some(format!(
+            "If every company has traffic like yours:\n{}",
+            precision(own)
+        )),
+        None => forecast.map(precision),
+    });
     parts.extend(enrolled.run_time.as_ref().map(run_time::text));
     if is_untimed {
         let advice = "To estimate the run time too, download the series' models with `fieldmark pull`.";
@@ -202,6 +234,9 @@ pub(super) fn windows(global: &Global, out: &Output) -> anyhow::Result<()> {
     out.result(&answer, || windows_text(&answer))
 }
 
+const LABELLED_FIRST: &str = "Reports take the labelled or rated requests first, and scores hold for those. `fieldmark feedback show` \
+     prints their share of your traffic.";
+
 fn windows_text(answer: &Windows) -> String {
     if answer.series.is_empty() && answer.windows.is_empty() {
         return "this node reports to no series; join one with `fieldmark feedback join`".to_owned();
@@ -212,13 +247,25 @@ fn windows_text(answer: &Windows) -> String {
             window.window.to_string(),
             window.records.to_string(),
             window.labelled.to_string(),
+            window.logged.to_string(),
             window.state.clone(),
             window.detail.clone(),
         ]
     };
     let rows: Vec<_> = answer.windows.iter().map(row).collect();
-    let header = ["SERIES", "WINDOW", "RECORDS", "LABELLED", "REPORT", "DETAIL"];
+    let header = [
+        "SERIES",
+        "WINDOW",
+        "RECORDS",
+        "LABELLED",
+        "FROM LOGS",
+        "REPORT",
+        "DETAIL",
+    ];
     let mut parts = Vec::from_iter((!rows.is_empty()).then(|| text::table(&header, &rows)));
+    if answer.windows.iter().any(|window| window.records > 0) {
+        parts.push(LABELLED_FIRST.to_owned());
+    }
     let names = answer.series.iter().map(|series| series.name.clone());
     let waiting: Vec<String> = names
         .filter(|name| answer.windows.iter().all(|window| window.series != *name))
@@ -238,6 +285,13 @@ pub(super) fn create(
 ) -> anyhow::Result<()> {
     let rows = args.public_rows.as_deref();
     let rows = rows.map(|path| spec_files::public_rows(path, out)).transpose()?;
+    let args = &RequestSeries {
+        positive: args
+            .positive
+            .clone()
+            .or_else(|| declared_positive(global, args, out)),
+        ..args.clone()
+    };
     let file = super::spec::file(args, rows.as_deref());
     let read = SpecFile::<ChallengeSpec>::read(file.as_bytes());
     let spec = read
@@ -267,6 +321,30 @@ pub(super) fn create(
     create::announce(&spec, &created, run_time.as_ref(), out)
 }
 
+/// The positive class that the first release declares, for a metric that cannot do without one.
+fn declared_positive(global: &Global, args: &RequestSeries, out: &Output) -> Option<String> {
+    Definition::named(args.metric.as_deref()?).filter(|metric| metric.is_binned())?;
+    let name = args
+        .models
+        .iter()
+        .find(|name| ExternalModel::parse(name).is_none())?;
+    let client = Client::connect(global).ok()?;
+    let release = client
+        .get::<ReleaseDetail>(&format!("releases/{}", encoded(name)))
+        .ok()?;
+    let manifest = release
+        .manifest
+        .as_deref()
+        .and_then(|text| Manifest::parse(text).ok());
+    let declared = manifest.and_then(|manifest| Signature::of(&manifest).rules.decision.positive);
+    let positive = declared.or_else(|| (release.labels == ["0", "1"]).then(|| "1".to_owned()))?;
+    out.note(&format!(
+        "the positive class is '{}', as in {name}",
+        text::plain(&positive)
+    ));
+    Some(positive)
+}
+
 /// Refuses a request with mistakes, and names them by the options that cause them.
 fn refuse(mistakes: &[Mistake]) -> Result<(), Failure> {
     if mistakes.is_empty() {
@@ -276,8 +354,13 @@ fn refuse(mistakes: &[Mistake]) -> Result<(), Failure> {
         "slice" | "clean_slice" => format!("--slices: {}", mistake.message),
         "window_seconds" => format!("--every: {}", mistake.message),
         key @ ("name" | "committee" | "eligible" | "epsilon" | "records_max" | "metric" | "positive"
-        | "threshold" | "public_rows" | "windows_per_person") => {
-            format!("--{}: {}", key.replace('_', "-"), mistake.message)
+        | "classes" | "target_range" | "threshold" | "public_rows" | "windows_per_person") => {
+            let options = ["positive", "classes", "target_range"].into_iter();
+            let option = |key: &str| format!("--{}", key.replace('_', "-"));
+            let message = options.fold(mistake.message.clone(), |text, key| {
+                text.replace(&format!("`{key}`"), &option(key))
+            });
+            format!("{}: {message}", option(key))
         }
         _ => mistake.message.clone(),
     };
@@ -314,6 +397,7 @@ mod tests {
                 windows: 1,
                 delta,
                 has_ratings: true,
+                traffic: None,
             };
             assert_eq!(
                 join_command("s", &forecast, false),

@@ -25,12 +25,14 @@ pub(super) fn file(args: &RequestSeries, public_rows: Option<&str>) -> String {
         true => (Some("rating"), "User ratings"),
         false => (
             args.metric.as_deref(),
-            ranking.map_or("Accuracy", |metric| metric.title),
+            ranking.map_or(args.target_range.map_or("Accuracy", |_| "Closeness"), |metric| {
+                metric.title
+            }),
         ),
     };
     let opens_in = args.every.saturating_add(args.label_delay.unwrap_or(0));
     let eligible = (!args.eligible.is_empty()).then_some(&args.eligible);
-    let follows = !args.no_follow && !args.ratings;
+    let follows = !args.no_follow && !args.ratings && has_releases(args);
     let mut file = keys(&[
         ("name", json!(name)),
         ("scenario", json!(format!("{measure} on production traffic."))),
@@ -48,6 +50,8 @@ pub(super) fn file(args: &RequestSeries, public_rows: Option<&str>) -> String {
         ("eligible", json!(eligible)),
         ("metric", json!(metric)),
         ("positive", json!(args.positive)),
+        ("classes", json!(classes(args))),
+        ("target_range", json!(args.target_range)),
         ("public_rows", json!(public_rows)),
         ("threshold", json!(args.threshold)),
     ]);
@@ -58,11 +62,33 @@ pub(super) fn file(args: &RequestSeries, public_rows: Option<&str>) -> String {
         ("rate", json!(1.0)),
         ("label_delay", json!(args.label_delay)),
         ("follow_releases", json!(follows.then_some(true))),
+        (
+            "score_logs",
+            json!((!args.no_logs && !args.ratings).then_some(true)),
+        ),
+        ("label_rate", json!(args.label_rate)),
+        ("requests", json!(args.requests)),
+        ("input_bytes", json!(args.input_bytes)),
     ]);
     for slice in slices {
         file += &format!("\n[[slice]]\nname = {}\n", json!(slice));
     }
     file
+}
+
+fn has_releases(args: &RequestSeries) -> bool {
+    args.models
+        .iter()
+        .any(|name| ExternalModel::parse(name).is_none())
+}
+
+/// `None` if they follow from a release, or are not needed.
+fn classes(args: &RequestSeries) -> Option<Vec<String>> {
+    if !args.classes.is_empty() {
+        return Some(args.classes.clone());
+    }
+    let positive = args.positive.as_ref().filter(|_| !has_releases(args))?;
+    Some(vec![format!("not {positive}"), positive.clone()])
 }
 
 /// A line for each key that has a value. These JSON values are also TOML.
@@ -112,6 +138,33 @@ mod tests {
             forecast.windows == 52 && forecast.half_width.is_some(),
             "{forecast:?}"
         );
+    }
+
+    #[test]
+    fn a_forecast_counts_the_labels_among_the_requests_that_a_window_holds() {
+        let records = |options: &str| {
+            planned(&spec(&format!("m --label-rate 0.02{options}")))
+                .unwrap()
+                .unwrap()
+                .records
+        };
+        // 1 GiB holds about 4,096 inputs of 256 KiB.
+        assert_eq!(
+            ["", " --requests 10000", " --input-bytes 200000"].map(records),
+            [1_000, 200, 82]
+        );
+    }
+
+    #[test]
+    fn only_a_series_that_released_nodes_measure_alike_keeps_a_low_version() {
+        let version = |options| Draft(&spec(options)).extra().unwrap().least_version();
+        let options = [
+            "m --no-logs",
+            "m --no-logs --target-range -5,5",
+            "m",
+            "external:m --metric auroc --positive fraud",
+        ];
+        assert_eq!(options.map(version), [1, 9, 10, 10]);
     }
 
     #[test]

@@ -65,6 +65,9 @@ fn quantised_sum<'v>(
     if table == ExtraTable::Unlabelled {
         return u64::from(details.is_unlabelled) * u64::from(SUM_STEPS);
     }
+    if table == ExtraTable::Logged {
+        return u64::from(details.is_logged) * u64::from(SUM_STEPS);
+    }
     let half = u64::from(SUM_STEPS / 2);
     let target = match details.target {
         None if table.statistic() == Statistic::Regression => return half,

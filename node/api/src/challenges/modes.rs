@@ -37,6 +37,12 @@ pub struct LocalCounts {
     /// Number of records with a label or rating; only for a feedback window.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub labelled: Option<u64>,
+    /// Number of those that were scored from a prediction log.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub logged: Option<u64>,
+    /// Number of labelled requests that count as unlabelled, because a model could be neither replayed nor read from a log.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unscored: Option<u64>,
     /// Failures by model, in the task's order.
     pub models: Vec<ModelFailures>,
 }

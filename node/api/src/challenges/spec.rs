@@ -204,6 +204,18 @@ section! {
         /// Whether new releases of the models enter the next window by themselves. Default: false.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         pub follow_releases: bool,
+        /// Whether companies in trusted mode may score their logged predictions where a request cannot be replayed. Default: false.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub score_logs: bool,
+        /// For the forecast only: the fraction of requests that get a label or rating in time. Default: 1.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub label_rate: Option<f64>,
+        /// For the forecast only: a company's requests in one period. Default: as many as a window holds.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub requests: Option<u64>,
+        /// For the forecast only: the size of a request's input, in bytes. Default: 0.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub input_bytes: Option<u64>,
     }
 }
 

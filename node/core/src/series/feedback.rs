@@ -41,7 +41,7 @@ pub mod offers;
 mod series;
 
 pub(crate) use following::{agreed, with_new_releases};
-pub use forecast::forecast;
+pub use forecast::{Traffic, forecast};
 pub use series::{SERIES_BYTES_MAX, covers_until_ms, is_in, left_out, reports_at_ms};
 pub(crate) use series::{Series, person_window, person_windows};
 
@@ -226,6 +226,12 @@ fn traffic(store: &dyn Read, task: &Task, chosen: Vec<String>) -> Result<Vec<Str
             names.extend(catalogue::release(store, id)?.map(|view| view.release.name));
         }
     }
+    let versioned = statistics.extra.external.iter().map(|model| &model.name);
+    names.extend(
+        versioned
+            .filter_map(|name| name.split('@').next())
+            .map(str::to_owned),
+    );
     names.sort_unstable();
     names.dedup();
     Ok(names)
@@ -297,12 +303,7 @@ pub(super) fn finalise(ctx: &mut Context<'_>, window: &TaskView, dataset: &str) 
         if let Some(space) = &space {
             served::write(&mut writes, admitted, space);
         }
-        let chosen = match persons {
-            Some(persons) => {
-                entry::finalise_persons(&ctx.view, &mut writes, &persons, window.task.closes_at_ms)?
-            }
-            None => entry::finalise(&ctx.view, &mut writes, dataset, &window.task)?,
-        };
+        let chosen = entry::finalise(ctx, space.as_deref().unwrap_or(dataset), &window.task)?;
         let Some(chosen) = chosen else {
             return refused("the same window was created twice");
         };

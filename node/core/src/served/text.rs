@@ -37,7 +37,11 @@ pub fn measurable(extra: &Extra) -> Result<(), Unmeasurable> {
     let is_beyond = |statistic: &&Statistic| {
         !matches!(
             statistic,
-            Statistic::Wins | Statistic::InputDrift | Statistic::Failures
+            Statistic::Wins
+                | Statistic::InputDrift
+                | Statistic::Failures
+                | Statistic::Unlabelled
+                | Statistic::Logged
         )
     };
     let beyond = match (extra.score, extra.collected.iter().find(is_beyond)) {
@@ -53,8 +57,7 @@ pub fn measurable(extra: &Extra) -> Result<(), Unmeasurable> {
 
 /// The first [`TEXT_BYTES_MAX`] bytes of an answer, in whole characters.
 pub(super) fn kept(mut answer: String) -> String {
-    let end = (0..=TEXT_BYTES_MAX).rfind(|end| answer.is_char_boundary(*end));
-    answer.truncate(end.unwrap_or_default());
+    answer.truncate(answer.floor_char_boundary(TEXT_BYTES_MAX));
     answer
 }
 

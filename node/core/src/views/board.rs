@@ -236,6 +236,7 @@ pub fn weighted(
         publication: publication(store, &inputs, policy)?,
     };
     if let Some(release) = sum {
+        in_use::complete(&mut board, task, &release);
         ranked::complete(&mut board, &inputs, &release.weighted(&weights));
     }
     Ok(board)

@@ -7,7 +7,7 @@ use crate::outputs::{Share, found, listed};
 use crate::{RecordError, Signature, Unfit};
 
 /// How outputs are read as predicted numbers.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Regressor {
     pub(crate) output: String,
 }

@@ -153,6 +153,7 @@ pub(crate) fn in_use_board() -> Board {
         window: 3,
         windows: 52,
         rate: fixed(0.25),
+        logged: None,
         unlabelled: Some(Estimate {
             value: fixed(113.0),
             lo: fixed(81.0),

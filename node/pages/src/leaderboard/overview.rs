@@ -65,6 +65,7 @@ fn data(board: &Board, disclosures: &Disclosures) -> Markup {
                 }
             }
             ". Metric: " (board.metric_label()) "."
+            @if board.in_use.is_some() { " Scores hold for the requests that received feedback." }
         }
         dd {
             @if board.eligibility == "open" { "Open to anyone." } @else if !eligible.is_empty() {

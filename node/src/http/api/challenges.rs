@@ -126,7 +126,7 @@ pub(crate) async fn check(
 }
 
 const DEFAULT_EDGES: &str = "warning: this window uses the default bin edges, so its binning error may be large. Later windows take \
-    their edges from its result. To fit the edges from the start, name a few hundred public rows with `public_rows` or --public-rows";
+    their edges from its result. To fit the edges of releases from the start, name a few hundred public rows with `public_rows` or --public-rows";
 
 /// Creates and signs a challenge.
 #[utoipa::path(post, path = "/challenges", responses((status = OK, body = CreatedChallenge), Failure))]
@@ -137,6 +137,7 @@ pub(crate) async fn create(
     let (now_ms, operator) = (now_ms(), handle.home.identity.public());
     let is_risk_accepted = spec.allow_open_early_close;
     let public_rows = spec.public_rows.clone();
+    let traffic = fieldmark_node_core::series::feedback::Traffic::of(&spec);
     let (mut task, challenge, plan) = super::read_with(&handle, move |node, store| {
         let (spec, unrunnable) = private_eval::runnable(node, &spec)?;
         let draft = Draft(&spec);
@@ -154,8 +155,7 @@ pub(crate) async fn create(
     if board::is_open_early_close(&task) && !is_risk_accepted {
         notes.push(OPEN_EARLY_CLOSE.to_owned());
     }
-    let forecast =
-        fieldmark_node_core::series::feedback::forecast(&task, task.statistics.records_max, now_ms);
+    let forecast = traffic.forecast(&task, now_ms);
     notes.extend(
         forecast
             .iter()

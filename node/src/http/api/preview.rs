@@ -218,6 +218,7 @@ fn words(name: &str) -> &'static str {
         (_, Some(Statistic::Drift)) => "distribution of predictions",
         (_, Some(Statistic::InputDrift)) => "how unusual the inputs are",
         (_, Some(Statistic::Unlabelled)) => "how many records have no usable label",
+        (_, Some(Statistic::Logged)) => "how many records were scored from your prediction log",
         (_, Some(Statistic::Failures)) => "how many records timed out or failed, for each model",
         _ => "",
     }

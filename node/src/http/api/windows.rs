@@ -1,7 +1,5 @@
 //! Feedback series: joining one, and what became of each window.
 
-use std::collections::BTreeSet;
-
 use fieldmark_api::budgets::Price;
 use fieldmark_api::challenges::JoinPreview;
 use fieldmark_api::challenges::{Mode, RunTime};
@@ -9,16 +7,19 @@ use fieldmark_api::feedback::{EnrolRelease, EnrolledRelease, Enrolment, FilledWi
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_node_core::io::{CommandError, SeriesCommand, SourceBudget};
 use fieldmark_node_core::series::feedback::{self, Joining};
-use fieldmark_node_core::served::{self, view};
+use fieldmark_node_core::served;
 use fieldmark_node_core::{registry::blobs, series::contributor};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::{SKEW_MS, Task};
 
+use self::stored::{Outlook, Stored};
 use super::challenges::{self, now_ms};
 use super::extract::{Json, JsonResult, Path};
 use crate::private_eval;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
+
+mod stored;
 
 /// Joins a feedback series: from now on, this node reports sampled production requests to its windows. What would fail is refused
 /// here, before anything is charged.
@@ -60,14 +61,12 @@ pub(crate) async fn enrol(
     let enrol = |joining| handle.command(SeriesCommand::Enrol { task, joining });
     let checked = enrol(joining.clone()).await?.value::<(Enrolment, u64, Price)>();
     let (enrolment, opens_at_ms, price) = checked.ok_or_else(super::models::unexpected)?;
-    let (node, task, traffic) = (handle.clone(), view.task.clone(), enrolment.traffic.clone());
-    let forecast = feedback::forecast(&task, task.statistics.records_max, now_ms());
-    let expected = forecast.clone();
-    let mut warnings = super::read(&handle, move |store| {
-        private_eval::replayable(&node, &task, &traffic)?;
-        Ok(outlook(store, &task, &traffic, expected.as_ref())?)
-    })
-    .await?;
+    let forecast = feedback::forecast(&view.task, view.task.statistics.records_max, now_ms());
+    let previewed = (view.clone(), enrolment.clone());
+    let (outlook, preview) =
+        super::read_with(&handle, move |node, _| preview(node, previewed, price)).await?;
+    let hopeless = forecast.iter().filter(|forecast| forecast.half_width.is_none());
+    let mut warnings = Vec::from_iter(hopeless.map(too_few).chain(outlook.warnings));
     let run_time = match run_time(&handle, &view.task, joining.mode).await {
         Err(failure) if failure.code == "conflict" => {
             warnings.push(failure.message);
@@ -75,13 +74,13 @@ pub(crate) async fn enrol(
         }
         timed => timed?,
     };
-    if let Some(why) = futile(forecast.as_ref(), run_time.as_ref()).filter(|_| !asked.force && !asked.dry_run)
-    {
+    let refusal = outlook
+        .refusal
+        .or_else(|| futile(forecast.as_ref(), run_time.as_ref()));
+    if let Some(why) = refusal.filter(|_| !asked.force && !asked.dry_run) {
         let message = format!("{why}. Nothing was charged; to join anyway, pass --force");
         return Err(CommandError::new("refused", message).into());
     }
-    let previewed = (view.clone(), enrolment.clone());
-    let preview = super::read_with(&handle, move |node, _| preview(node, previewed, price)).await?;
     warnings.extend(preview.warnings.iter().cloned());
     if !asked.dry_run {
         joining.is_dry_run = false;
@@ -94,35 +93,30 @@ pub(crate) async fn enrol(
         mode: enrolment.mode,
         traffic: enrolment.traffic,
         forecast,
+        own_forecast: outlook.forecast,
         run_time,
         first_window_at_ms: Some(opens_at_ms),
         warnings,
     }))
 }
 
-/// The preview of a series, with the persons of the stored requests.
+/// What to expect of the stored requests, and the preview of a series with their persons.
 fn preview(
     node: &NodeHandle,
     (view, enrolment): (TaskView, Enrolment),
     price: Price,
-) -> Result<JoinPreview, Failure> {
+) -> Result<(Outlook, JoinPreview), Failure> {
+    private_eval::replayable(node, &view.task, &enrolment.traffic)?;
     let mut preview = super::preview::terms(node, view.id, &view.task, enrolment.mode)?;
-    let mut models = served::traffic::models(&node.store)?;
-    models.retain(|model| enrolment.traffic.contains(&model.name));
-    let (mut persons, mut without) = (BTreeSet::new(), 0);
-    view::each(&node.store, |kept| {
-        if models.iter().any(|model| model.id == kept.release) {
-            without += u64::from(kept.person.is_none());
-            persons.extend(kept.person);
-        }
-        Ok(())
-    })?;
+    let stored = Stored::read(&node.store, &view.task, &enrolment)?;
+    let outlook = stored.outlook(node, &view.task, enrolment.mode);
+    let (persons, without) = (stored.persons, stored.without_person);
     if !price.per_person {
         let warning = "your requests name persons, but each is charged as a separate record; join with --population to protect persons";
         preview
             .warnings
             .extend((!persons.is_empty()).then(|| warning.to_owned()));
-        return Ok(preview);
+        return Ok((outlook, preview));
     }
     super::preview::for_persons(&mut preview, &view.task);
     let persons = Vec::from_iter(persons);
@@ -132,10 +126,10 @@ fn preview(
         preview.warnings.push(format!("{left_out} of the {found} persons in your stored requests have used up their budget or their windows, and are left out"));
     }
     if without > 0 {
-        preview.warnings.push(format!("{without} of your stored requests name no person; such requests are left out. Send the header X-Fieldmark-Person"));
+        preview.warnings.push(format!("{without} of your stored requests name no person; such requests are left out. Send the header X-Fieldmark-Person, or log them with --person"));
     }
     preview.costs = Some(price);
-    Ok(preview)
+    Ok((outlook, preview))
 }
 
 /// Leaves a feedback series. A report that has not been sent is withdrawn. Returns the remaining series and their windows.
@@ -173,68 +167,15 @@ async fn run_time(handle: &NodeHandle, task: &Task, mode: Mode) -> Result<Option
 
 /// Why full windows would show no score.
 pub(crate) fn too_few(forecast: &Forecast) -> String {
+    let labels = forecast.traffic.map_or("", |_| "more feedback per window, ");
     format!(
         "even with {} reports of {} {} each, a window would show \"too few records\": it needs about {} in all, so \
-         the series needs a larger `records_max` or `epsilon`, more contributors, or fewer models and slices",
+         the series needs {labels}a larger `records_max` or `epsilon`, more contributors, or fewer models and slices",
         forecast.reports,
         forecast.records,
         forecast.requests(),
         forecast.records_needed
     )
-}
-
-/// What the owner should know about the stored traffic. It warns, and never decides whether a report is sent.
-fn outlook(
-    store: &dyn Read,
-    task: &Task,
-    traffic: &[String],
-    forecast: Option<&Forecast>,
-) -> Result<Vec<String>, StoreError> {
-    let (Some(series), Some(forecast)) = (task.recurrence, forecast) else {
-        return Ok(Vec::new());
-    };
-    let mut warnings = Vec::from_iter(forecast.half_width.is_none().then(|| too_few(forecast)));
-    let mut models = served::traffic::models(store)?;
-    models.retain(|model| traffic.contains(&model.name));
-    let is_taken = |id| models.iter().any(|model| model.id == id) || task.statistics.releases.contains(&id);
-    let until_ms = now_ms().saturating_sub(series.label_delay_ms);
-    let (mut stored, mut in_slices, mut recent, mut labelled) = (0u64, 0u64, 0u64, 0u64);
-    view::each(store, |kept| {
-        if is_taken(kept.release) {
-            let is_in = task
-                .statistics
-                .slices
-                .iter()
-                .any(|slice| feedback::is_in(slice, kept.slice.as_deref()));
-            let is_recent =
-                is_in && (until_ms.saturating_sub(series.period_ms)..until_ms).contains(&kept.at_ms);
-            let has_feedback = if task.reports_ratings() {
-                kept.rating.is_some()
-            } else {
-                kept.truth.is_some()
-            };
-            stored += 1;
-            in_slices += u64::from(is_in);
-            recent += u64::from(is_recent);
-            labelled += u64::from(is_recent && has_feedback);
-        }
-        Ok(())
-    })?;
-    let sampled = (recent * u64::from(series.rate_ppm) / 1_000_000).min(task.statistics.records_max.into());
-    let own = (sampled * labelled).checked_div(recent);
-    if stored == 0 {
-        warnings.push("no requests to the series' models are stored yet; record them with `fieldmark serve MODEL --feedback`, or name the model that you serve with --model".to_owned());
-    } else if in_slices == 0 {
-        let slices = task.statistics.slices.join(", ");
-        warnings.push(format!("none of your stored requests is in a slice of the series ({slices}); send the header X-Fieldmark-Slice"));
-    } else if let Some(own) = own.filter(|own| own * u64::from(forecast.reports) < forecast.records_needed) {
-        warnings.push(format!(
-            "your last period would have contributed about {own} {}; with {} such reports a window shows \"too few \
-             records\", because it needs about {} in all",
-            forecast.requests(), forecast.reports, forecast.records_needed
-        ));
-    }
-    Ok(warnings)
 }
 
 /// Lists the series that this node reports to, and what it contributed to each window, or why it did not.
@@ -269,10 +210,14 @@ fn window(
     let is_covered = enrolment.is_some_and(|enrolment| feedback::covers_until_ms(task) > enrolment.since_ms);
     let is_missed = is_covered && now_ms() + SKEW_MS >= task.closes_at_ms;
     let contribution = contributor::kept(store, batch)?;
-    let reported = contribution
+    let counts = contribution
         .as_ref()
-        .and_then(|own| usize::try_from(own.counts.as_ref()?.labelled?).ok());
-    let (state, detail) = match (contribution, feedback::skipped(store, batch)?) {
+        .and_then(|own| own.counts.clone())
+        .unwrap_or_default();
+    let reported = counts
+        .labelled
+        .and_then(|labelled| usize::try_from(labelled).ok());
+    let (state, mut detail) = match (contribution, feedback::skipped(store, batch)?) {
         (Some(contribution), _) => (contribution.name(), contribution.explained()),
         (None, Some(reason)) => ("skipped", reason),
         (None, None) if is_missed => (
@@ -281,15 +226,23 @@ fn window(
         ),
         (None, None) => return Ok(None),
     };
+    let unscored = counts.unscored.unwrap_or(0);
+    if unscored > 0 {
+        detail += if detail.is_empty() { "" } else { "; " };
+        detail += &format!(
+            "{unscored} labelled requests count as unlabelled, because a model could be neither replayed nor read from a log; \
+             to see why, repeat the join with --dry-run"
+        );
+    }
     let members = feedback::members(store, batch)?.unwrap_or_default();
     let mut labelled = reported.unwrap_or(0);
     for id in members.iter().filter(|_| reported.is_none()) {
-        labelled += usize::from(served::prediction(store, id)?.is_some_and(
-            |kept| match task.reports_ratings() {
+        labelled += usize::from(served::entry::member(store, id)?.first().is_some_and(|kept| {
+            match task.reports_ratings() {
                 true => kept.rating.is_some(),
                 false => kept.reported_truth().is_some(),
-            },
-        ));
+            }
+        }));
     }
     Ok(Some(FilledWindow {
         series: task.name.clone(),
@@ -297,6 +250,8 @@ fn window(
         window: task.window,
         records: members.len(),
         labelled,
+        logged: counts.logged.unwrap_or(0),
+        unscored,
         state: state.to_owned(),
         detail,
     }))

@@ -12,7 +12,7 @@ use super::Question;
 
 impl Question<'_> {
     /// Applies the task's threshold, and refuses a model that lacks what the metric needs.
-    pub(super) fn for_metric(&self, mut decoder: Decoder) -> Result<Decoder, Unfit> {
+    pub(in crate::private_eval) fn for_metric(&self, mut decoder: Decoder) -> Result<Decoder, Unfit> {
         let extra = self.extra;
         let lacks = |metric: &str, what: &str| {
             Unfit::Answer(format!("{metric} needs {what}, but {}", decoder.limitation()))

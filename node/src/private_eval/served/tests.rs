@@ -1,77 +1,131 @@
 //! What predictions add to a window's statistics.
 
 use fieldmark_fl::schema::{Measurement, Schema, SchemaParams, Statistics};
-use fieldmark_ledger::log::{self, Ingest};
 use fieldmark_ledger::store::MemoryStore;
 use fieldmark_node_core::aggregation::params::extra_params;
 use fieldmark_protocol::machine::{Batch, Column, Store as _};
 use fieldmark_protocol::release::Release;
-use fieldmark_protocol::task::{Contract, ContractClass, Extra, METRIC_VERSION, Statistic};
-use fieldmark_protocol::{Kind, Record, RecordId, SecretKey};
+use fieldmark_protocol::task::{Contract, ContractClass, Extra, METRIC_VERSION, Statistic, TargetRange};
+use fieldmark_results::traffic::ServedOutput;
 use serde_json::json;
 
 use super::*;
 
-fn published(store: &mut MemoryStore) -> RecordId {
-    let release = Release::example();
-    let key = SecretKey::from_seed(&[1; 32]);
-    let record = Record::sign(&key, key.public(), None, Kind::Release, release.encode(), 1);
-    let Ingest::Stored(batch) = log::ingest(&*store, &record).unwrap() else {
-        panic!("a first record is stored")
-    };
-    store.commit(&batch).unwrap();
-    record.id()
+/// A prediction that a cat was seen.
+fn served(truth: Option<&str>, too_large: bool) -> served::Prediction {
+    let truth = truth.map(|label| json!({ "label": label, "at_ms": 2, "local": false }));
+    let enters = json!({ "dataset": "served.cats", "window": 0, "closes_at_ms": 9, "too_large": too_large });
+    let kept = json!({
+        "request_id": ServedId::new([1; 16]), "release": RecordId::new([1; 32]), "at_ms": 1, "answer": "cat",
+        "probabilities": [0.9, 0.1], "input": null, "rate": 1_000_000, "counted": true, "enters": enters, "truth": truth,
+    });
+    serde_json::from_str(&kept.to_string()).unwrap()
 }
 
-/// A prediction that a cat was seen, as the node core keeps it.
-fn served(store: &mut MemoryStore, release: RecordId, truth: Option<&str>, input: &[Tensor]) -> ServedId {
-    let number = store.scan_all(Column::Served, b"p").unwrap().len();
-    let id = ServedId::new([u8::try_from(number).unwrap() + 1; 16]);
-    let truth = truth.map(|label| json!({ "label": label, "at_ms": 2, "local": false }));
-    let enters =
-        json!({ "dataset": "served.cats", "window": 0, "closes_at_ms": 9, "too_large": input.is_empty() });
-    let kept = json!({
-        "request_id": id, "release": release, "at_ms": 1, "answer": "cat", "probabilities": [0.9, 0.1], "input": null,
-        "rate": 1_000_000, "counted": true, "enters": enters, "truth": truth,
-    });
-    let mut batch = Batch::new();
-    let key = |tag: &[u8]| [tag, id.as_bytes()].concat();
-    batch.put(
-        Column::Served,
-        key(&[b"p", &1u64.to_be_bytes()[..]].concat()),
-        kept.to_string(),
-    );
-    batch.put(Column::Served, key(b"i"), "1");
-    if !input.is_empty() {
-        batch.put(Column::Served, key(b"x"), packed::encode(input).unwrap());
+fn classes(list: &str) -> Vec<String> {
+    list.split_terminator(',').map(str::to_owned).collect()
+}
+
+#[test]
+fn the_classes_of_a_log_are_matched_by_name_or_by_the_positive_one_but_never_by_position() {
+    let extra = Extra {
+        classes: classes("fraud,legit"),
+        positive: Some(0),
+        ..Extra::default()
+    };
+    for (own, expected) in [
+        ("Legit,FRAUD", Some("legit,fraud")),
+        ("not fraud,fraud", Some("legit,fraud")),
+        ("0,1", Some("legit,fraud")),
+        ("true,false", Some("fraud,legit")),
+        ("bad,good", None),
+        ("fraud,legit,review", None),
+    ] {
+        assert_eq!(
+            logs::names(&extra, &classes(own), &extra.classes),
+            expected.map(classes),
+            "{own}"
+        );
     }
-    store.commit(&batch).unwrap();
-    id
+    assert_eq!(
+        logs::names(&Extra::default(), &classes("0,1"), &extra.classes),
+        None
+    );
+}
+
+#[test]
+fn a_logged_prediction_is_scored_in_the_terms_of_the_task() {
+    let view = |extra: &Extra, kept: &served::Prediction, (labels, output)| {
+        let model = ServedModel::described("m", "", classes(labels), output, None);
+        let question = Question::new(&[], extra, METRIC_VERSION);
+        logs::view(
+            &question,
+            (kept, &model),
+            &labelled(&question, kept, &model.labels)?,
+        )
+    };
+    let (mut kept, pets) = (served(Some("dog"), false), ("cat,dog", ServedOutput::Text));
+    let plain = Extra {
+        classes: classes("dog,cat"),
+        positive: Some(0),
+        ..Extra::default()
+    };
+    let lenient = Extra {
+        threshold_micro: 50_000,
+        ..plain.clone()
+    };
+    let found = view(&plain, &kept, pets).unwrap();
+    assert!(!found.correct && (found.positive - 0.1).abs() < 1e-6, "{found:?}");
+    assert!(view(&lenient, &kept, pets).unwrap().correct);
+    kept.probabilities.clear();
+    assert_eq!(view(&plain, &kept, pets).unwrap().answer, Some(1));
+    assert_eq!(
+        view(&lenient, &kept, pets),
+        None,
+        "a threshold needs probabilities"
+    );
+    assert!(
+        view(
+            &Extra::default(),
+            &served(Some("Cat."), false),
+            ("", ServedOutput::Text)
+        )
+        .unwrap()
+        .correct
+    );
+
+    let target_range = Some(TargetRange {
+        low_micro: 0,
+        high_micro: 10_000_000,
+    });
+    let (regression, mut kept) = (
+        Extra {
+            target_range,
+            ..Extra::default()
+        },
+        served(Some("2.5"), false),
+    );
+    kept.answer = "5".to_owned();
+    assert!((view(&regression, &kept, ("", ServedOutput::Value)).unwrap().error - 0.25).abs() < 1e-9);
+    assert_eq!(view(&regression, &kept, pets), None);
 }
 
 #[test]
 fn what_has_no_truth_or_too_large_an_input_counts_as_unlabelled_beside_tables() {
-    let mut store = MemoryStore::default();
-    let release = published(&mut store);
-    let input = [Tensor::fp32("x", [1, 2], &[0.25, 4.0])];
     let members = [
-        served(&mut store, release, None, &input),
-        served(&mut store, release, Some("cat"), &input),
-        served(&mut store, release, Some("dog"), &[]),
-        served(&mut store, release, Some("dog"), &input),
+        served(None, false),
+        served(Some("cat"), false),
+        served(Some("dog"), true),
     ];
     let plain = Extra::default();
-    let judged = members.map(|id| {
-        labelled(
-            &store,
-            &Question::new(&[], &plain, 1),
-            &member(&store, &id).unwrap().unwrap(),
+    let truths = members.map(|kept| {
+        Some(
+            labelled(&Question::new(&[], &plain, 1), &kept, &[])?
+                .target
+                .to_string(),
         )
-        .unwrap()
     });
-    assert_eq!(judged[1].as_ref().unwrap().1, input);
-    let truths = judged.map(|kept| kept.map(|(source, _)| source.target.to_string()));
-    assert_eq!(truths, [None, Some("cat".into()), None, Some("dog".into())]);
+    assert_eq!(truths, [None, Some("cat".into()), None]);
 
     let (extra, slices) = (
         Extra {
@@ -89,8 +143,7 @@ fn what_has_no_truth_or_too_large_an_input_counts_as_unlabelled_beside_tables() 
 
 #[test]
 fn under_a_contract_class_indices_and_other_labels_count_as_unlabelled() {
-    let mut store = MemoryStore::default();
-    let (release, classes) = (published(&mut store), ["cat", "dog"].map(str::to_owned));
+    let classes = ["cat", "dog"].map(str::to_owned);
     let class = |name| ContractClass {
         name,
         description: String::new(),
@@ -104,19 +157,9 @@ fn under_a_contract_class_indices_and_other_labels_count_as_unlabelled() {
     for (label, counts) in [("Dog", true), ("1", false), ("True", false), ("bird", false)] {
         let matched = crate::services::traffic::matching_class(label, &classes, Default::default())
             .unwrap_or_else(|| label.into());
-        let id = served(
-            &mut store,
-            release,
-            Some(&matched.class),
-            &[Tensor::fp32("x", [1, 1], &[1.0])],
-        );
-        let mut kept = member(&store, &id).unwrap().unwrap();
+        let mut kept = served(Some(&matched.class), false);
         kept.truth.as_mut().unwrap().by_position = matched.by_position;
-        assert_eq!(
-            labelled(&store, &question, &kept).unwrap().is_some(),
-            counts,
-            "{label}"
-        );
+        assert_eq!(labelled(&question, &kept, &[]).is_some(), counts, "{label}");
     }
     assert!(outcome(&question, None, &[None]).details.unwrap().is_unlabelled);
 }
@@ -124,16 +167,17 @@ fn under_a_contract_class_indices_and_other_labels_count_as_unlabelled() {
 #[test]
 fn no_prediction_keeps_others_from_counting() {
     let mut store = MemoryStore::default();
-    let release = published(&mut store);
-    let input = [Tensor::fp32("x", [1, 2], &[0.25, 4.0])];
-    let members = [
-        served(&mut store, release, None, &input),
-        served(&mut store, release, Some("cat"), &input),
-        served(&mut store, release, Some("cat"), &input),
-    ];
+    let members = [1, 2, 3].map(|number| ServedId::new([number; 16]));
+    let [unlabelled, cat] = [None, Some("cat")].map(|truth| json!(served(truth, false)).to_string());
     let mut batch = Batch::new();
-    let damaged = [b"p", &1u64.to_be_bytes()[..], members[2].as_bytes()].concat();
-    batch.put(Column::Served, damaged, "no JSON");
+    for (id, value) in members.iter().zip([unlabelled, cat, "no JSON".to_owned()]) {
+        batch.put(
+            Column::Served,
+            [b"p", &1u64.to_be_bytes()[..], id.as_bytes()].concat(),
+            value,
+        );
+        batch.put(Column::Served, [&b"i"[..], id.as_bytes()].concat(), "1");
+    }
     store.commit(&batch).unwrap();
     let slices = ["field".to_owned()];
     // Released nodes may have joined windows that have no place for unlabelled predictions.
@@ -154,13 +198,13 @@ fn no_prediction_keeps_others_from_counting() {
         })
         .unwrap();
         let mut sums = vec![0; schema.len()];
-        for kept in members.iter().filter_map(|id| member(&store, id).unwrap()) {
-            let kept = labelled(&store, &question, &kept).unwrap();
+        for kept in members.iter().flat_map(|id| member(&store, id).unwrap()) {
+            let kept = labelled(&question, &kept, &[]);
             let right = ViewOutcome {
                 correct: true,
                 ..ViewOutcome::default()
             };
-            let (source, view) = kept.as_ref().map(|(source, _)| (source, right)).unzip();
+            let (source, view) = kept.as_ref().map(|source| (source, right)).unzip();
             let _unfit = schema.add(0, &outcome(&question, source, &[view]), &mut sums);
         }
         let measured = Measurement::new(&schema, sums).unwrap();

@@ -257,6 +257,13 @@ fn supports_window(task: &Task, mode: Mode) -> Verdict<()> {
         }
         (true, 1, 0) | (true, 0, 1) => return Ok(()),
         (false, _, 0) if extra.prompt.is_none() && extra.score != ScoreKind::Preference => return Ok(()),
+        (false, ..) if extra.scores_logs() && extra.score != ScoreKind::Preference && !is_pinned => {
+            let why = "this series scores the logged predictions of a model that cannot be replayed, so that model must be trusted";
+            return match mode {
+                Mode::Isolated => no_with(why, Remedy::TrustedMode),
+                Mode::Trusted => Ok(()),
+            };
+        }
         _ => "a feedback series must measure releases against labels, or the ratings of one model",
     };
     no(why)

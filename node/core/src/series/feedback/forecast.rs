@@ -2,15 +2,66 @@
 
 use std::convert::Infallible;
 
-use fieldmark_api::feedback::Forecast;
+use fieldmark_api::challenges::ChallengeSpec;
+use fieldmark_api::feedback::{Forecast, ForecastTraffic};
+use fieldmark_fl::cast::to_u32;
 use fieldmark_fl::privacy::{self, Delta};
 use fieldmark_fl::rehearsal::{Assumed, Expected, least};
 use fieldmark_protocol::task::{Eligibility, FIELD_SLICE, Task};
 
+use crate::served::entry;
 use crate::specs::challenges::{per_person, ranking};
 
 /// The upper end of the search for the number of requests that shows a score.
 const REQUESTS_MAX: u64 = 1 << 32;
+
+/// A company's traffic in one period, as far as it is known.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub struct Traffic {
+    /// Default: enough to fill a window.
+    pub requests: Option<u64>,
+    /// The fraction that gets a label or rating in time. Default: 1.
+    pub label_rate: Option<f64>,
+    /// The size of one input. Default: 0.
+    pub input_bytes: Option<u64>,
+}
+
+impl Traffic {
+    /// What a specification assumes.
+    #[must_use]
+    pub fn of(spec: &ChallengeSpec) -> Self {
+        spec.feedback.as_ref().map_or_else(Self::default, |series| Self {
+            requests: series.requests,
+            label_rate: series.label_rate,
+            input_bytes: series.input_bytes,
+        })
+    }
+
+    /// The forecast if every company has this traffic. `None` for an invalid task.
+    #[must_use]
+    pub fn forecast(&self, task: &Task, now_ms: u64) -> Option<Forecast> {
+        let (recurrence, records_max) = (task.recurrence?, task.statistics.records_max);
+        let input_bytes_max = super::series::input_bytes_max(&recurrence, records_max);
+        let candidates_max = entry::places(records_max, input_bytes_max, self.input_bytes.unwrap_or(0));
+        let sampled = |requests: u64| {
+            u32::try_from(requests.saturating_mul(recurrence.rate_ppm.into()) / 1_000_000).ok()
+        };
+        let traffic = ForecastTraffic {
+            label_rate: self.label_rate.unwrap_or(1.0),
+            candidates: self
+                .requests
+                .and_then(sampled)
+                .unwrap_or(u32::MAX)
+                .min(candidates_max),
+            candidates_max,
+        };
+        let labelled = to_u32((f64::from(traffic.candidates) * traffic.label_rate).round());
+        Some(Forecast {
+            traffic: (*self != Self::default()).then_some(traffic),
+            ..forecast(task, labelled.min(records_max), now_ms)?
+        })
+    }
+}
 
 /// The forecast for reports with this many labelled requests, spread evenly over the slices. `None` for an invalid task.
 #[must_use]
@@ -57,6 +108,7 @@ pub fn forecast(task: &Task, records: u32, now_ms: u64) -> Option<Forecast> {
         delta: task.privacy.delta(),
         per_person: per_person(task),
         has_ratings: task.reports_ratings(),
+        traffic: None,
         epsilon: match task.covers_exchange() {
             true => task.privacy.epsilon(),
             false => privacy::epsilon_at(sensitivity, task.privacy.sigma_squared, delta),

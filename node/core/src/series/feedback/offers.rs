@@ -11,10 +11,10 @@ use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::Aggregator;
 use fieldmark_protocol::{PublicKey, RecordId};
 
-use super::{enrolment, forecast};
+use super::{Traffic, enrolment, forecast};
 use crate::specs::challenges::{Draft, SpecError};
 
-/// The forecast of a series that is not signed yet, with full reports. It needs no node. `None` for any other challenge.
+/// The forecast of a series that is not signed yet. It needs no node. `None` for any other challenge.
 ///
 /// # Errors
 /// [`SpecError`] for a specification that makes no task.
@@ -31,7 +31,7 @@ pub fn planned(spec: &ChallengeSpec) -> Result<Option<Forecast>, SpecError> {
     let committee = (0..=u8::MAX).take(spec.committee.len()).map(seat);
     let (task, _) =
         draft.task_and_challenge(releases.collect(), committee.collect(), draft.stand_ins(), 0)?;
-    Ok(forecast(&task, spec.records_max, 0))
+    Ok(Traffic::of(spec).forecast(&task, 0))
 }
 
 /// A series that this node could join.
@@ -39,8 +39,8 @@ pub fn planned(spec: &ChallengeSpec) -> Result<Option<Forecast>, SpecError> {
 pub struct OpenSeries {
     pub name: String,
     pub forecast: Forecast,
-    /// Whether it reports ratings, which need trusted mode.
-    pub has_ratings: bool,
+    /// Whether it reports ratings or has an external model, which need trusted mode.
+    pub needs_trust: bool,
 }
 
 /// Up to `limit` series, newest first, that measure a model of this name, have windows to come, and that this node has not joined.
@@ -89,7 +89,7 @@ pub fn open_series(
             found.extend(forecast.map(|forecast| OpenSeries {
                 name: task.name.clone(),
                 forecast,
-                has_ratings: task.reports_ratings(),
+                needs_trust: task.reports_ratings() || !statistics.extra.external.is_empty(),
             }));
         }
     }

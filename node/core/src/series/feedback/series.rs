@@ -5,7 +5,7 @@ use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::PersonId;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::{SKEW_MS, Task};
+use fieldmark_protocol::task::{Recurrence, SKEW_MS, Task};
 
 use super::Enrolment;
 use crate::aggregation::params;
@@ -26,8 +26,6 @@ impl Series {
     pub(crate) fn of(task: &Task, enrolment: &Enrolment, persons: Option<PersonWindows>) -> Option<Self> {
         let recurrence = task.recurrence?;
         let passed = recurrence.period_ms.saturating_mul(task.window);
-        // One window fills, one is open, and others wait for labels.
-        let holding = 2 + recurrence.label_delay_ms.div_ceil(recurrence.period_ms.max(1));
         Some(Self {
             dataset: enrolment.dataset.clone(),
             traffic: enrolment.traffic.clone(),
@@ -36,7 +34,7 @@ impl Series {
             since_ms: enrolment.since_ms,
             rate_ppm: recurrence.rate_ppm,
             records_max: task.statistics.records_max,
-            input_bytes_max: SERIES_BYTES_MAX / holding / u64::from(task.statistics.records_max.max(1)),
+            input_bytes_max: input_bytes_max(&recurrence, task.statistics.records_max),
             windows: recurrence.windows,
             first_opens_at_ms: task.opens_at_ms.saturating_sub(passed),
             period_ms: recurrence.period_ms,
@@ -45,6 +43,13 @@ impl Series {
             persons,
         })
     }
+}
+
+/// The largest input that a window stores.
+pub(super) fn input_bytes_max(recurrence: &Recurrence, records_max: u32) -> u64 {
+    // One window fills, one is open, and others wait for labels.
+    let holding = 2 + recurrence.label_delay_ms.div_ceil(recurrence.period_ms.max(1));
+    SERIES_BYTES_MAX / holding / u64::from(records_max.max(1))
 }
 
 /// The terms on which persons enter the windows of a series, given the task that the owner agreed to; `None` unless the requests of

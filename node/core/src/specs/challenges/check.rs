@@ -268,6 +268,12 @@ impl Draft<'_> {
                 "; for a model that contributors run themselves, write ollama:NAME or external:NAME",
             );
         }
+        let takes_logs = self.feedback.as_ref().is_some_and(|series| series.score_logs);
+        for unknown in checks.0.iter_mut().filter(|one| one.is_unknown && takes_logs) {
+            unknown
+                .message
+                .push_str("; for a model that companies only log, write external:NAME");
+        }
         self.check_free_text(store, &mut checks)?;
         checks.known_committee(store, &self.committee)?;
         let identity = |text: &str| identity_of(store, text).map(|key| vec![key.to_vec()]);

@@ -35,13 +35,13 @@ pub(crate) fn disregard(now: &mut Extra, agreed: &Extra) {
     }
 }
 
-/// A release's column and edges.
+/// A model's column and edges.
 fn of<'s>(statistics: &'s Statistics, release: &RecordId) -> Option<(u16, &'s Vec<i32>)> {
     let mut all = statistics
-        .releases
-        .iter()
+        .models()
+        .into_iter()
         .zip((0..).zip(&statistics.extra.ranking.as_ref()?.edges));
-    all.find(|(id, _)| *id == release).map(|(_, found)| found)
+    all.find(|(id, _)| id == release).map(|(_, found)| found)
 }
 
 /// Gives each release its previous edges, or those of the last entered release of its model, or the default ones.
@@ -50,12 +50,13 @@ pub(crate) fn inherit(
     before: &Statistics,
     next: &mut Statistics,
 ) -> Result<(), StoreError> {
+    let models = next.models();
     let (Some(bins), Some(ranking)) = (bins(&before.extra), &mut next.extra.ranking) else {
         return Ok(());
     };
     let model = |id: &RecordId| catalogue::release(store, id).map(|view| view.map(|view| view.model()));
     ranking.edges.clear();
-    for id in &next.releases {
+    for id in &models {
         let mut found = of(before, id);
         for other in before.releases.iter().rev() {
             if found.is_none() && model(other)? == model(id)? {
@@ -71,13 +72,14 @@ pub(crate) fn inherit(
 
 /// Moves default edges, and those that proved too coarse, to the quantiles of the latest released window.
 pub(crate) fn refine(store: &dyn Read, windows: &[Window], next: &mut Statistics) -> Result<(), StoreError> {
+    let models = next.models();
     let (Some(bins), Some(ranking)) = (bins(&next.extra), &mut next.extra.ranking) else {
         return Ok(());
     };
     for window in windows.iter().rev() {
         let (task, batch) = (&window.task.task, batch::batch(store, window.task.batch())?);
         if let Some(sum) = reveal::sum(task, &batch).filter(|_| batch.phase == batch::Phase::Released) {
-            for (id, edges) in next.releases.iter().zip(&mut ranking.edges) {
+            for (id, edges) in models.iter().zip(&mut ranking.edges) {
                 if let Some(better) = refined((task, &sum), id, edges, bins) {
                     *edges = better;
                 }

@@ -1,8 +1,11 @@
 //! A feedback series in a challenge's specification.
 
 use fieldmark_fl::cast::to_u32;
-use fieldmark_protocol::task::{FIELD_SLICE, PERIOD_MS, Recurrence, ScoreKind, SuppliedScore};
+use fieldmark_protocol::task::{
+    Extra, FIELD_SLICE, METRIC_VERSION, PERIOD_MS, Recurrence, ScoreKind, Statistic, SuppliedScore,
+};
 
+use super::scoring::invalid;
 use super::{ChallengeSpec, Draft, FeedbackSpec, SpecError};
 
 /// The metric of a series that reports users' ratings.
@@ -30,9 +33,24 @@ pub(super) fn ratings(spec: &ChallengeSpec) -> Option<SuppliedScore> {
     })
 }
 
+/// Adds the counts that a series needs.
+pub(super) fn collect(spec: &ChallengeSpec, extra: &mut Extra) {
+    let Some(series) = &spec.feedback else { return };
+    // Means such as the failure rate divide by the number of labelled records.
+    let has_means = !extra.collected.is_empty();
+    extra
+        .collected
+        .extend(series.score_logs.then_some(Statistic::Logged));
+    // The count also keeps released nodes, which record no regressor, from paying for empty reports.
+    if has_means && extra.least_version() >= METRIC_VERSION || extra.target_range.is_some() {
+        extra.collected.insert(Statistic::Unlabelled);
+    }
+}
+
 /// Whether it is a series that released nodes can report to.
 pub(super) fn is_single(spec: &ChallengeSpec) -> bool {
-    let is_plain = |series: &FeedbackSpec| series.label_delay.is_none() && !series.follow_releases;
+    let is_plain =
+        |series: &FeedbackSpec| series.label_delay.is_none() && !series.follow_releases && !series.score_logs;
     let is_field = matches!(spec.slice.as_slice(), [slice] if slice.name == FIELD_SLICE);
     spec.feedback.as_ref().is_some_and(is_plain)
         && is_field
@@ -42,6 +60,16 @@ pub(super) fn is_single(spec: &ChallengeSpec) -> bool {
 
 /// Checks that a specification with `[feedback]` measures what production traffic can tell.
 pub(super) fn check(spec: &ChallengeSpec) -> Result<(), SpecError> {
+    if spec
+        .statistics
+        .iter()
+        .any(|name| name == Statistic::Logged.name())
+    {
+        return invalid(
+            "statistics",
+            "'logged' is added by `score_logs = true` in [feedback]; remove it here",
+        );
+    }
     let Some(series) = &spec.feedback else {
         return Ok(());
     };
@@ -67,10 +95,10 @@ pub(super) fn check(spec: &ChallengeSpec) -> Result<(), SpecError> {
             "models",
             "ratings belong to the response that was served, so a series of ratings has one model and follows no releases",
         )
-    } else if !is_rated && Draft(spec).releases().count() != spec.models.len() {
+    } else if !is_rated && !series.score_logs && Draft(spec).releases().count() != spec.models.len() {
         (
             "models",
-            "stored requests are replayed on releases only; an external model needs `metric = \"rating\"`",
+            "stored requests are replayed on releases only; an external model needs `metric = \"rating\"`, or a series that scores logs (`score_logs = true`)",
         )
     } else if spec
         .pin
@@ -82,7 +110,44 @@ pub(super) fn check(spec: &ChallengeSpec) -> Result<(), SpecError> {
             "the weights behind served traffic cannot be checked, so a series pins none; remove [[pin]]",
         )
     } else {
-        return Ok(());
+        return check_logs(spec, series).and_then(|()| check_forecast(series));
     };
-    super::scoring::invalid(key, message)
+    invalid(key, message)
+}
+
+fn check_logs(spec: &ChallengeSpec, series: &FeedbackSpec) -> Result<(), SpecError> {
+    let external = Draft(spec).external();
+    if !series.score_logs {
+        Ok(())
+    } else if ratings(spec).is_some() {
+        invalid(
+            "feedback",
+            "a series of ratings scores no predictions; remove `score_logs`",
+        )
+    } else if let Some(model) = external.iter().find(|model| !model.engine.is_empty()) {
+        let (title, name) = (model.title(), &model.name);
+        invalid(
+            "models",
+            format!(
+                "requests cannot be replayed on {title}; measure its ratings, or write external:{name} to score its logged predictions"
+            ),
+        )
+    } else if spec.public_rows.is_some() && external.len() == spec.models.len() {
+        invalid(
+            "public_rows",
+            "only releases can be run on public rows, and this series has none",
+        )
+    } else {
+        Ok(())
+    }
+}
+
+fn check_forecast(series: &FeedbackSpec) -> Result<(), SpecError> {
+    match series.label_rate.filter(|rate| !(*rate > 0.0 && *rate <= 1.0)) {
+        Some(rate) => invalid(
+            "feedback",
+            format!("the label rate must be above 0 and at most 1, such as 0.05 for 5%; found {rate}"),
+        ),
+        None => Ok(()),
+    }
 }

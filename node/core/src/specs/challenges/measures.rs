@@ -78,6 +78,7 @@ impl Draft<'_> {
         if extra.least_version() > 1 && extra.score != ScoreKind::Preference {
             extra.collected.insert(Statistic::Failures);
         }
+        super::feedback::collect(self, &mut extra);
         // Only now, so that requiring persons adds no statistic and no noise.
         extra.per_person = self.per_person;
         extra.windows_per_person = self.windows_per_person.unwrap_or(0);

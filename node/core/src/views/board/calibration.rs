@@ -17,7 +17,8 @@ pub(super) fn applies(inputs: &BoardInputs, release: &RecordId) -> bool {
     let view = inputs.releases.iter().find(|view| view.id == *release);
     let statistics = &inputs.task.task.statistics;
     let is_run = statistics.extra.supplied.is_none() && statistics.external(release).is_none();
-    is_run && view.is_none_or(|view| provides(&view.release) == Needs::Probabilities)
+    (is_run || statistics.extra.scores_logs())
+        && view.is_none_or(|view| provides(&view.release) == Needs::Probabilities)
 }
 
 /// What a model's release states of its scores.

@@ -5,7 +5,10 @@ use fieldmark_fl::board::count;
 use fieldmark_fl::interval::Release;
 use fieldmark_protocol::task::{FIELD_SLICE, Task};
 
-use super::{Fixed, InUse, estimate};
+use super::{Board, Fixed, InUse, estimate};
+
+/// How many standard deviations of its noise the count of logged predictions must reach before rows are marked.
+const MARK_DEVIATIONS: f64 = 3.0;
 
 /// Nothing for a task that does not recur.
 pub(super) fn of_task(task: &Task, sum: Option<&Release>) -> Option<InUse> {
@@ -15,10 +18,48 @@ pub(super) fn of_task(task: &Task, sum: Option<&Release>) -> Option<InUse> {
     let field = slices().find(|(name, _)| *name == FIELD_SLICE);
     let covering: Vec<u16> = field.map_or_else(|| slices().map(|(_, at)| at).collect(), |(_, at)| vec![at]);
     let lacking = sum.and_then(|sum| Some(count(&sum.lacking(&covering)?)));
+    let logged = sum.and_then(|sum| Some(count(&sum.logged()?)));
     Some(InUse {
         window: task.window,
         windows: recurrence.windows,
         rate: Fixed(i64::from(recurrence.rate_ppm)),
         unlabelled: lacking.map(|lacking| estimate(lacking.value, lacking.interval)),
+        logged: logged.map(|logged| estimate(logged.value, logged.interval)),
     })
+}
+
+/// Says which requests the scores of a released window hold for, and whether they come from logs.
+pub(super) fn complete(board: &mut Board, task: &Task, sum: &Release) {
+    if task.recurrence.is_none() {
+        return;
+    }
+    let feedback = if task.reports_ratings() {
+        "rated"
+    } else {
+        "labelled"
+    };
+    // Full reports hide the label rate, so this cannot depend on it.
+    board.notices.push(format!(
+        "The scores hold for the {feedback} requests, which may be few and may differ from the others. Reports take those \
+         first, so their share of the traffic can be smaller than their share of the records."
+    ));
+    let Some(logged) = sum.logged() else { return };
+    let noise = logged.variance.sqrt();
+    if logged.value <= MARK_DEVIATIONS * noise && task.statistics.extra.external.is_empty() {
+        let notice = "Contributors may score logged predictions instead of running the models. The number of such records is \
+            not significantly above 0.";
+        board.notices.push(notice.to_owned());
+        return;
+    }
+    board.notices.push(format!(
+        "About {:.0} records were scored from the contributors' logged predictions, in trusted mode. Which model made those \
+         predictions, and when, is each contributor's claim.",
+        logged.value.max(0.0)
+    ));
+    for row in board.models.iter_mut().filter(|row| row.origin.is_none()) {
+        // One count covers all models, and some of them may have been replayed.
+        let is_certain = task.statistics.models().len() == 1;
+        let verb = if is_certain { "includes" } else { "may include" };
+        row.origin = Some(format!("{verb} logged predictions"));
+    }
 }

@@ -12,10 +12,10 @@ use super::{Fixed, MetricCell, calibration, fixed, ranked};
 /// The metrics of every model, in the order of the task's releases.
 pub(super) fn of_models(inputs: &BoardInputs, release: &Release) -> Vec<Vec<MetricCell>> {
     let task = &inputs.task.task;
-    let context = context(inputs);
+    let (context, ids) = (context(inputs), task.statistics.models());
     let cells = |model| {
         let found = metrics::metrics(release, model, &context);
-        let id = task.statistics.releases.get(usize::from(model));
+        let id = ids.get(usize::from(model));
         let has_probabilities = id.is_some_and(|id| calibration::applies(inputs, id));
         let scores = id.map(|id| calibration::scores(inputs, id)).unwrap_or_default();
         let hidden = |measured: &Measured| calibration::not_applicable(cell(measured, task));

@@ -8,6 +8,7 @@ pub(super) fn of(statistics: &Statistics, model: &RecordId) -> Option<&'static s
     match statistics.extra.score {
         ScoreKind::Supplied => Some("computed by the contributors"),
         ScoreKind::Preference => None,
+        _ if statistics.extra.scores_logs() => statistics.external(model).map(|_| "logged predictions"),
         _ => statistics
             .external(model)
             .map(|_| "run by the contributors' own servers"),

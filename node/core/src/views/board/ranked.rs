@@ -58,7 +58,7 @@ pub(super) fn metrics(release: &Release, model: u16, statistics: &Statistics) ->
 /// Adds the curves, the class balance and the notices to a released leaderboard.
 pub(super) fn complete(board: &mut Board, inputs: &BoardInputs, release: &Release) {
     let statistics = &inputs.task.task.statistics;
-    for (model, id) in (0..).zip(&statistics.releases) {
+    for (model, id) in (0..).zip(&statistics.models()) {
         if calibration::scores(inputs, id) != ClassScores::Unusable
             && let Some(row) = board.models.iter_mut().find(|row| row.release == *id)
         {

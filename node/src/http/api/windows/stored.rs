@@ -1,0 +1,225 @@
+//! What a company's stored traffic lets it expect of a series. It informs the owner's decision to join, and never a report.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use fieldmark_api::challenges::Mode;
+use fieldmark_api::feedback::{Enrolment, Forecast};
+use fieldmark_node_core::series::feedback::{self, Traffic};
+use fieldmark_node_core::served::totals::{self, HOUR_MS};
+use fieldmark_node_core::served::{self, Prediction, view};
+use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_protocol::task::Task;
+use fieldmark_protocol::{PersonId, RecordId};
+
+use crate::home::now_ms;
+use crate::private_eval::{LogSample, chat, log_problems};
+use crate::services::handle::NodeHandle;
+
+const LOG_AGAIN: &str = "predictions that were logged before you joined enter no window. Once you have joined, repeat `fieldmark \
+    feedback log` and `fieldmark feedback import` for those that should; nothing is stored or counted twice";
+const NEW_RELEASES: &str = "this series follows new releases. Once one enters, a request without inputs counts only if it is logged \
+    for each release, as NAME@VERSION";
+
+/// The stored requests to the models whose traffic a series takes.
+#[derive(Debug, Default)]
+pub(super) struct Stored {
+    pub(super) persons: BTreeSet<PersonId>,
+    pub(super) without_person: u64,
+    requests: u64,
+    in_slices: u64,
+    has_served: bool,
+    has_earlier_logs: bool,
+    logs: Vec<LogSample>,
+    /// That of the model with the most feedback.
+    traffic: Option<Traffic>,
+}
+
+/// What the owner should know before joining.
+#[derive(Debug)]
+pub(super) struct Outlook {
+    pub(super) forecast: Option<Forecast>,
+    pub(super) warnings: Vec<String>,
+    /// Why no request like the stored ones could be scored.
+    pub(super) refusal: Option<String>,
+}
+
+/// One model's requests in the slices of a series whose labels have had their time.
+#[derive(Debug, Default)]
+struct Due {
+    requests: u64,
+    with_feedback: u64,
+    /// Those of the last period.
+    recent: u64,
+    latest: Option<Prediction>,
+}
+
+impl Stored {
+    pub(super) fn read(store: &dyn Read, task: &Task, enrolment: &Enrolment) -> Result<Self, StoreError> {
+        let (mut stored, statistics) = (Self::default(), &task.statistics);
+        let mut models = view::models(store)?;
+        models.retain(|model| {
+            enrolment.traffic.contains(&model.name) || statistics.releases.contains(&model.id)
+        });
+        let Some(series) = task.recurrence.filter(|_| !models.is_empty()) else {
+            return Ok(stored);
+        };
+        let until_ms = now_ms().saturating_sub(series.label_delay_ms);
+        let from_ms = until_ms.saturating_sub(series.period_ms);
+        let mut by_model = BTreeMap::from_iter(models.iter().map(|model| (model.id, Due::default())));
+        let mut last_logged: BTreeMap<RecordId, Prediction> = BTreeMap::new();
+        view::each(store, |kept| {
+            let Some(due) = by_model.get_mut(&kept.release) else {
+                return Ok(());
+            };
+            let is_in = statistics
+                .slices
+                .iter()
+                .any(|slice| feedback::is_in(slice, kept.slice.as_deref()));
+            stored.add(&kept, is_in, enrolment.since_ms);
+            if kept.is_logged() {
+                keep_latest(&mut last_logged, &kept);
+            }
+            if is_in && kept.at_ms < until_ms {
+                due.requests += 1;
+                due.recent += u64::from(kept.at_ms >= from_ms);
+                due.with_feedback += u64::from(match task.reports_ratings() {
+                    true => kept.rating.is_some(),
+                    false => kept.label().is_some(),
+                });
+                due.latest = due
+                    .latest
+                    .take()
+                    .filter(|latest| latest.at_ms > kept.at_ms)
+                    .or(Some(kept));
+            }
+            Ok(())
+        })?;
+        for model in models {
+            if let Some(prediction) = last_logged.remove(&model.id) {
+                let input = served::traffic::input(store, &prediction)?.unwrap_or_default();
+                stored.logs.push(LogSample {
+                    model,
+                    prediction,
+                    input,
+                });
+            }
+        }
+        stored.logs.sort_by_key(|log| logged_order(&log.prediction));
+        let busiest = by_model
+            .into_values()
+            .max_by_key(|due| (due.recent > 0, due.with_feedback, due.requests));
+        stored.traffic = busiest.map_or(Ok(None), |due| due.traffic(store, (from_ms, until_ms)))?;
+        Ok(stored)
+    }
+
+    fn add(&mut self, kept: &Prediction, is_in_slices: bool, joined_at_ms: u64) {
+        self.requests += 1;
+        self.in_slices += u64::from(is_in_slices);
+        self.without_person += u64::from(kept.person.is_none());
+        self.persons.extend(kept.person);
+        self.has_served |= !kept.is_logged();
+        self.has_earlier_logs |= logged_order(kept).0.is_some_and(|at_ms| at_ms < joined_at_ms);
+    }
+
+    pub(super) fn outlook(&self, node: &NodeHandle, task: &Task, mode: Mode) -> Outlook {
+        let (extra, is_trusted) = (&task.statistics.extra, mode == Mode::Trusted);
+        let needs_logs = extra.scores_logs() && !extra.external.is_empty();
+        let mut warnings = log_problems(node, task, is_trusted, &self.logs);
+        let is_futile = !warnings.is_empty() && (needs_logs || !self.has_served);
+        let refusal = is_futile.then(|| {
+            format!(
+                "none of your requests could be scored:\n  {}",
+                warnings.join("\n  ")
+            )
+        });
+        let forecast = self.traffic.and_then(|traffic| traffic.forecast(task, now_ms()));
+        if self.logs.is_empty() && needs_logs {
+            let names = Vec::from_iter(extra.external.iter().map(|model| model.name.as_str())).join(", ");
+            warnings.push(format!("no predictions of {names} are logged yet, and a request counts only with them; see `fieldmark feedback log`"));
+        } else if self.requests == 0 {
+            warnings.push("no requests to the series' models are stored yet; record them with `fieldmark serve MODEL --feedback` or `fieldmark feedback log`, or name the model that you serve with --model".to_owned());
+            let needs_inputs = !(task.reports_ratings() || is_trusted && extra.scores_logs());
+            let unless = if extra.scores_logs() {
+                ", unless you join with --trust-models"
+            } else {
+                " in this series"
+            };
+            warnings.extend(
+                needs_inputs.then(|| format!("logged requests count only with their inputs{unless}")),
+            );
+        } else if self.in_slices == 0 {
+            let slices = task.statistics.slices.join(", ");
+            warnings.push(format!("none of your stored requests is in a slice of the series ({slices}); send the header X-Fieldmark-Slice, or log them with --slice"));
+        } else if let Some(own) = forecast.as_ref().filter(|own| own.half_width.is_none()) {
+            warnings.push(format!(
+                "your last period would have contributed about {} {}; with {} such reports a window shows \"too few \
+                 records\", because it needs about {} in all",
+                own.records, own.requests(), own.reports, own.records_needed
+            ));
+        }
+        let follows = task.recurrence.is_some_and(|series| series.follows_releases);
+        let lacks_inputs = !self.logs.is_empty() && self.logs.iter().all(|log| log.input.is_empty());
+        warnings.extend((follows && lacks_inputs && extra.scores_logs()).then(|| NEW_RELEASES.to_owned()));
+        warnings.extend(self.has_earlier_logs.then(|| LOG_AGAIN.to_owned()));
+        warnings.extend(
+            chat::Mode::of(node, task, is_trusted)
+                .warning()
+                .filter(|_| !task.reports_ratings()),
+        );
+        Outlook {
+            forecast,
+            warnings,
+            refusal,
+        }
+    }
+}
+
+impl Due {
+    /// The traffic of the last period, or of all earlier times if that had none.
+    fn traffic(
+        mut self,
+        store: &dyn Read,
+        (from_ms, until_ms): (u64, u64),
+    ) -> Result<Option<Traffic>, StoreError> {
+        let Some(latest) = self.latest else {
+            return Ok(None);
+        };
+        // Unlabelled requests are evicted first, so the stored ones overstate the label rate.
+        for (hour_ms, hour) in totals::of_model(store, &latest.release)? {
+            if hour_ms < until_ms && hour.evicted < hour.all.requests {
+                self.requests += hour.evicted;
+                self.recent += if hour_ms + HOUR_MS > from_ms {
+                    hour.evicted
+                } else {
+                    0
+                };
+            }
+        }
+        Ok(Some(Traffic {
+            requests: Some(if self.recent > 0 {
+                self.recent
+            } else {
+                self.requests
+            }),
+            label_rate: Some(self.with_feedback as f64 / self.requests as f64),
+            input_bytes: served::traffic::input(store, &latest)?.map(|input| input.len() as u64),
+        }))
+    }
+}
+
+/// When a prediction was logged, and when it was made.
+fn logged_order(kept: &Prediction) -> (Option<u64>, u64) {
+    (
+        kept.origin.as_ref().and_then(|origin| origin.logged_at_ms),
+        kept.at_ms,
+    )
+}
+
+fn keep_latest(by_model: &mut BTreeMap<RecordId, Prediction>, kept: &Prediction) {
+    if by_model
+        .get(&kept.release)
+        .is_none_or(|known| logged_order(known) < logged_order(kept))
+    {
+        by_model.insert(kept.release, kept.clone());
+    }
+}
