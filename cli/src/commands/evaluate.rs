@@ -52,7 +52,7 @@ pub(crate) fn evaluate(global: &Global, args: &Evaluate, out: &Output) -> anyhow
         .map(fieldmark_imports::PredictionsWriter::check)
         .transpose()?;
     let piped = Piped::replace(&mut request.dataset)?;
-    let traffic = Traffic::prepare(global, &mut request, out)?;
+    let traffic = Traffic::prepare(global, &host, &mut request, out)?;
     super::audit::events::data_transfer(global, "evaluate", &options.send_data_to, args.dataset.as_deref())?;
     let is_packaged = fieldmark_pipeline::is_packaged(&*host, &request)?;
     if is_packaged {
@@ -109,6 +109,7 @@ fn request(args: &Evaluate) -> Result<Request, Failure> {
         reading,
         preprocessed_for: None,
         is_free_text: false,
+        replays_chats: false,
         metrics: args.metrics.options(),
         limit: args.limit,
         ignores_cache: options.fresh,

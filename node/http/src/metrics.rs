@@ -13,13 +13,17 @@ pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 pub struct Exposition(String);
 
 impl Exposition {
-    /// Starts a metric family; `kind` is `counter`, `gauge` or `summary`.
+    /// Starts a metric family; `kind` is `counter`, `gauge`, `histogram` or `summary`.
     pub fn family(&mut self, name: &str, kind: &str, help: &str) {
         let _ = writeln!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}");
     }
 
     /// Adds a sample to the current family. Label values are escaped.
     pub fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: u64) {
+        self.line(name, labels, value);
+    }
+
+    fn line(&mut self, name: &str, labels: &[(&str, &str)], value: impl std::fmt::Display) {
         let label = |(name, value): &(&str, &str)| {
             let escaped = value
                 .replace('\\', "\\\\")
@@ -31,6 +35,26 @@ impl Exposition {
             "" => writeln!(self.0, "{name} {value}"),
             labels => writeln!(self.0, "{name}{{{labels}}} {value}"),
         };
+    }
+
+    /// Adds a histogram to the current family. `buckets` are upper bounds with cumulative counts, without the infinite one.
+    pub fn histogram(
+        &mut self,
+        name: &str,
+        labels: &[(&str, &str)],
+        buckets: &[(f64, u64)],
+        (sum, count): (f64, u64),
+    ) {
+        let finite = buckets.iter().map(|(bound, count)| (bound.to_string(), *count));
+        for (bound, count) in finite.chain([("+Inf".to_owned(), count)]) {
+            self.line(
+                &format!("{name}_bucket"),
+                &[labels, &[("le", &bound)]].concat(),
+                count,
+            );
+        }
+        self.line(&format!("{name}_sum"), labels, sum);
+        self.line(&format!("{name}_count"), labels, count);
     }
 
     /// Adds a family with one sample and no labels.

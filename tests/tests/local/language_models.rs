@@ -21,6 +21,7 @@ fn question(text: &str) -> Question {
         schema: None,
         wants_likely: false,
         repetition: 0,
+        recorded: Default::default(),
     }
 }
 

@@ -1,8 +1,10 @@
 //! `evaluate --dataset feedback:NAME`: the labelled requests to a served model.
 
 use fieldmark_api::releases::ReleaseDetail;
-use fieldmark_node::services::traffic::dataset::{Labelled, PREFIX, has_queued};
+use fieldmark_node::services::traffic::dataset::{Labelled, PREFIX, Purpose, has_queued};
+use fieldmark_package::Package;
 use fieldmark_pipeline::{Context, Outcome, Request};
+use fieldmark_prediction::Signature;
 use fieldmark_protocol::RecordId;
 
 use crate::args::Global;
@@ -22,6 +24,7 @@ impl Traffic {
     /// If the request names recorded traffic, writes it to a file and makes the request read that.
     pub(super) fn prepare(
         global: &Global,
+        host: &Context,
         request: &mut Request,
         out: &Output,
     ) -> anyhow::Result<Option<Self>> {
@@ -29,6 +32,7 @@ impl Traffic {
         let Some(model) = name.strip_prefix(PREFIX) else {
             return Ok(None);
         };
+        let is_packaged = fieldmark_pipeline::is_packaged(&**host, request)?;
         let client = Client::connect(global).ok();
         let spinner = out.spinner("reading the labelled requests");
         client.as_ref().map(feedback::catch_up).transpose()?;
@@ -48,8 +52,18 @@ impl Traffic {
             .ok(),
         };
         let (home, store) = feedback::stored(global)?;
-        let has_queued = client.is_none() && has_queued(home.path());
-        let mut labelled = Labelled::write(&store, home.path(), model, has_queued, &manifest)?;
+        let classes = |named: &String| {
+            let package =
+                Package::read(&releases::laid_out(global, named).unwrap_or_else(|_| named.into())).ok()?;
+            Some(Signature::of(package.manifest()).labels)
+        };
+        let purpose = Purpose {
+            has_queued: client.is_none() && has_queued(home.path()),
+            replays_chats: !is_packaged && !request.models.is_empty() && request.prompting.tasks.is_empty(),
+            classes: &|| request.models.iter().find_map(classes).unwrap_or_default(),
+        };
+        let mut labelled = Labelled::write(&store, home.path(), model, &purpose, &manifest)?;
+        request.replays_chats = purpose.replays_chats;
         spinner.finish_and_clear();
         request.reading = labelled.reading(std::mem::take(&mut request.reading))?;
         request.dataset = Some(labelled.path().canonicalize()?.display().to_string());

@@ -1,181 +1,234 @@
-//! Spans of requests, posted to an OpenTelemetry collector as OTLP over HTTP in its JSON form.
+//! Spans of requests, exported by OpenTelemetry's SDK as OTLP over HTTP or HTTPS, and configured by its standard variables.
 //!
-//! A span goes into a bounded queue when it ends; a thread posts what has come together. When the collector is
-//! slow or away, spans are lost and counted, never requests held up. The W3C `traceparent` of a request becomes
-//! the span's parent.
+//! The SDK's queue is bounded and has its own thread, so a slow collector loses spans and never delays a request.
 
-use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
-use std::thread::JoinHandle;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::collections::HashMap;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use anyhow::Context as _;
-use serde_json::{Value, json};
+use fieldmark_http::client;
+use opentelemetry::propagation::TextMapPropagator as _;
+use opentelemetry::trace::{Span as _, SpanBuilder, SpanKind, Status, TracerProvider as _};
+use opentelemetry::{KeyValue, Value};
+use opentelemetry_http::{Bytes, HttpClient, HttpError, Request, Response};
+use opentelemetry_otlp::{Protocol, SpanExporter, WithExportConfig as _, WithHttpConfig as _};
+use opentelemetry_sdk::Resource;
+use opentelemetry_sdk::propagation::TraceContextPropagator;
+use opentelemetry_sdk::trace::{SdkTracer, SdkTracerProvider, Span};
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing_subscriber::layer::{Context, Layer};
 use tracing_subscriber::registry::LookupSpan;
 use ureq::Agent;
+use ureq::http::Uri;
+use ureq::tls::PemItem;
 
-/// The attribute that names the server.
-const SERVICE: &str = "service.name";
-/// Spans that wait to be posted.
-const WAITING_MAX: usize = 4096;
-/// Spans of one post.
-const POST_MAX: usize = 512;
-/// How long spans come together before they are posted.
-const POST_EVERY: Duration = Duration::from_secs(2);
-/// Longest time for one post.
-const POST_WITHIN: Duration = Duration::from_secs(5);
+use crate::failure::Failure;
+use crate::output::Output;
 
-/// Posts what is left when it is dropped.
+/// OpenTelemetry's default time limit for one export.
+const TIMEOUT_MS: u64 = 10_000;
+/// The most that is read of a collector's response.
+const RESPONSE_BYTES_MAX: u64 = 1 << 20;
+
+/// Exports what is left when it is dropped.
 #[derive(Debug)]
-pub(super) struct Posting {
-    spans: Option<SyncSender<Value>>,
-    thread: Option<JoinHandle<()>>,
-}
+pub(super) struct Exporting(SdkTracerProvider);
 
-impl Drop for Posting {
+impl Drop for Exporting {
     fn drop(&mut self) {
-        // The layer lives as long as the process, so an empty object says that this is the end.
-        if let Some(spans) = self.spans.take() {
-            let _ = spans.send(Value::Null);
-        }
-        if let Some(thread) = self.thread.take() {
-            let _ = thread.join();
-        }
+        // The collector's client logs failures.
+        let _ = self.0.shutdown();
     }
 }
 
-/// Hears of every span that ends.
+/// Passes `tracing`'s spans to the SDK.
 #[derive(Debug)]
-pub(super) struct Traces {
-    spans: SyncSender<Value>,
-    seed: [u8; 32],
-    count: AtomicU64,
-    lost: AtomicU64,
+pub(super) struct Traces(SdkTracer);
+
+/// Starts to export to the collector of `--otlp`, or else to that of the environment, if there is one.
+pub(super) fn start(option: Option<&str>, out: &Output) -> anyhow::Result<Option<(Traces, Exporting)>> {
+    let Some(url) = option.map(str::to_owned).or_else(|| setting("ENDPOINT")) else {
+        return Ok(None);
+    };
+    if variable("OTEL_SDK_DISABLED").is_some_and(|value| value.eq_ignore_ascii_case("true"))
+        || variable("OTEL_TRACES_EXPORTER").is_some_and(|names| !names.contains("otlp"))
+    {
+        if option.is_some() {
+            out.warning(
+                "--otlp has no effect: OTEL_SDK_DISABLED or OTEL_TRACES_EXPORTER turns the export off",
+            );
+        }
+        return Ok(None);
+    }
+    let exporter = match exporter(&url, option.is_some()) {
+        Ok(exporter) => exporter,
+        Err(error) if option.is_some() => return Err(Failure::usage(format!("--otlp: {error:#}")).into()),
+        // A cluster may set these variables for all its programs.
+        Err(error) => {
+            out.warning(&format!("no spans are exported over OTLP: {error:#}"));
+            return Ok(None);
+        }
+    };
+    let provider = SdkTracerProvider::builder()
+        .with_batch_exporter(exporter)
+        .with_resource(resource())
+        .build();
+    Ok(Some((
+        Traces(provider.tracer("fieldmark_serving")),
+        Exporting(provider),
+    )))
 }
 
-/// A layer that posts to `url` (`/v1/traces` is added), and what must be kept until the end.
-pub(super) fn to(url: &str) -> anyhow::Result<(Traces, Posting)> {
-    let mut seed = [0; 32];
-    getrandom::fill(&mut seed).context("cannot get random bytes from the operating system")?;
-    let (sender, spans) = sync_channel(WAITING_MAX);
-    let url = format!("{}/v1/traces", url.trim_end_matches('/'));
-    let config = fieldmark_http::client::config()
-        .http_status_as_error(true)
-        .timeout_global(Some(POST_WITHIN));
-    let agent = Agent::new_with_config(config.build());
-    let thread = std::thread::Builder::new()
-        .name("otlp".to_owned())
-        .spawn(move || post_all(&agent, &url, &spans))
-        .context("cannot start a thread")?;
-    let traces = Traces {
-        spans: sender.clone(),
-        seed,
-        count: AtomicU64::new(0),
-        lost: AtomicU64::new(0),
-    };
-    let posting = Posting {
-        spans: Some(sender),
-        thread: Some(thread),
-    };
-    Ok((traces, posting))
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-/// Posts spans until the end is announced.
-fn post_all(agent: &Agent, url: &str, spans: &Receiver<Value>) {
-    let mut failing = false;
-    let mut over = false;
-    while !over {
-        let Ok(first) = spans.recv() else { return };
-        let mut batch = Vec::new();
-        over = first.is_null();
-        batch.extend((!over).then_some(first));
-        let until = std::time::Instant::now() + POST_EVERY;
-        while !over && batch.len() < POST_MAX {
-            match spans.recv_timeout(until.saturating_duration_since(std::time::Instant::now())) {
-                Ok(Value::Null) | Err(RecvTimeoutError::Disconnected) => over = true,
-                Ok(span) => batch.push(span),
-                Err(RecvTimeoutError::Timeout) => break,
-            }
+/// A setting of the exporter for traces, or else for all signals.
+fn setting(name: &str) -> Option<String> {
+    variable(&format!("OTEL_EXPORTER_OTLP_TRACES_{name}"))
+        .or_else(|| variable(&format!("OTEL_EXPORTER_OTLP_{name}")))
+}
+
+fn exporter(url: &str, is_option: bool) -> anyhow::Result<SpanExporter> {
+    anyhow::ensure!(
+        url.parse::<Uri>()
+            .is_ok_and(|uri| matches!(uri.scheme_str(), Some("http" | "https"))),
+        "'{url}' is not an HTTP or HTTPS URL, such as http://127.0.0.1:4318"
+    );
+    let protocol = match setting("PROTOCOL").as_deref() {
+        Some("http/json") => Protocol::HttpJson,
+        // `--otlp` names an HTTP endpoint, which gets JSON as from earlier versions.
+        None | Some("grpc") if is_option => Protocol::HttpJson,
+        None | Some("http/protobuf") => Protocol::HttpBinary,
+        Some(other) => {
+            anyhow::bail!("OTEL_EXPORTER_OTLP_PROTOCOL is '{other}'; use http/protobuf or http/json")
         }
-        if batch.is_empty() {
-            continue;
-        }
-        match agent.post(url).send_json(request(batch)) {
-            Ok(_) => failing = false,
-            Err(error) => {
-                if !failing {
-                    tracing::warn!(%error, url, "cannot export spans");
+    };
+    let mut builder = SpanExporter::builder()
+        .with_http()
+        .with_protocol(protocol)
+        .with_http_client(Collector::new()?);
+    if is_option {
+        builder = builder.with_endpoint(format!(
+            "{}/v1/traces",
+            url.trim_end_matches('/').trim_end_matches("/v1/traces")
+        ));
+    }
+    Ok(builder.build()?)
+}
+
+/// The SDK's resource, with a default name. The SDK leaves the values of `OTEL_RESOURCE_ATTRIBUTES` percent-encoded.
+fn resource() -> Resource {
+    let detected = Resource::builder().build();
+    let attributes = detected.iter().map(|(key, value)| {
+        let value = value.as_str();
+        let is_unnamed = key.as_str() == "service.name" && value.starts_with("unknown_service");
+        let decoded = percent_encoding::percent_decode_str(if is_unnamed { "fieldmark" } else { &value });
+        KeyValue::new(key.clone(), decoded.decode_utf8_lossy().into_owned())
+    });
+    Resource::builder_empty().with_attributes(attributes).build()
+}
+
+/// The connection to the collector. It blocks, on the SDK's thread.
+#[derive(Debug)]
+struct Collector {
+    agent: Agent,
+    is_failing: AtomicBool,
+}
+
+impl Collector {
+    fn new() -> anyhow::Result<Self> {
+        anyhow::ensure!(
+            setting("CLIENT_CERTIFICATE").is_none(),
+            "OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE is not supported; authenticate with OTEL_EXPORTER_OTLP_HEADERS"
+        );
+        let mut authorities = Vec::new();
+        if let Some(path) = setting("CERTIFICATE") {
+            let pem = std::fs::read(&path).with_context(|| format!("{path}: cannot read the certificate"))?;
+            for item in ureq::tls::parse_pem(&pem).map_while(Result::ok) {
+                if let PemItem::Certificate(certificate) = item {
+                    authorities.push(certificate.der().to_vec().into());
                 }
-                failing = true;
             }
+            anyhow::ensure!(
+                !authorities.is_empty(),
+                "{path}: expected a certificate in PEM format"
+            );
         }
+        let timeout_ms = setting("TIMEOUT").map_or(Ok(TIMEOUT_MS), |text| text.parse());
+        let timeout_ms = timeout_ms.context("OTEL_EXPORTER_OTLP_TIMEOUT must be a number of milliseconds")?;
+        let config = client::config()
+            .tls_config(client::tls(client::roots(&authorities)))
+            .timeout_global((timeout_ms > 0).then(|| Duration::from_millis(timeout_ms)));
+        Ok(Self {
+            agent: config.build().new_agent(),
+            is_failing: AtomicBool::new(false),
+        })
+    }
+
+    fn send(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
+        let response = self.agent.run(request.map(Vec::from));
+        let error = match &response {
+            Ok(response) => (!response.status().is_success()).then(|| response.status().to_string()),
+            Err(error) => Some(error.to_string()),
+        };
+        if !self.is_failing.swap(error.is_some(), Ordering::Relaxed) && error.is_some() {
+            tracing::warn!(error, "cannot export spans to the OTLP collector");
+        }
+        // The status decides: to fail on an unreadable body would send accepted spans again.
+        Ok(response?.map(|mut body| {
+            body.with_config()
+                .limit(RESPONSE_BYTES_MAX)
+                .read_to_vec()
+                .unwrap_or_default()
+                .into()
+        }))
     }
 }
 
-fn request(spans: Vec<Value>) -> Value {
-    json!({ "resourceSpans": [{
-        "resource": { "attributes": resource(|name| std::env::var(name).ok()) },
-        "scopeSpans": [{ "scope": { "name": "fieldmark_serving" }, "spans": spans }],
-    }] })
-}
-
-/// What spans come from, as OpenTelemetry's own variables say: `OTEL_RESOURCE_ATTRIBUTES` has pairs such as `a=b,c=d`, and
-/// `OTEL_SERVICE_NAME` counts before the name in them.
-fn resource(variable: impl Fn(&str) -> Option<String>) -> Vec<Value> {
-    let pairs = variable("OTEL_RESOURCE_ATTRIBUTES").unwrap_or_default();
-    let pairs = pairs.split(',').filter_map(|pair| pair.split_once('='));
-    let mut attributes: BTreeMap<String, String> =
-        pairs.map(|(key, value)| (decoded(key), decoded(value))).collect();
-    if let Some(name) = variable("OTEL_SERVICE_NAME").filter(|name| !name.is_empty()) {
-        attributes.insert(SERVICE.to_owned(), name);
+impl HttpClient for Collector {
+    fn send_bytes<'client, 'future>(
+        &'client self,
+        request: Request<Bytes>,
+    ) -> Pin<Box<dyn Future<Output = Result<Response<Bytes>, HttpError>> + Send + 'future>>
+    where
+        'client: 'future,
+        Self: 'future,
+    {
+        Box::pin(async move { self.send(request) })
     }
-    attributes
-        .entry(SERVICE.to_owned())
-        .or_insert_with(|| "fieldmark".to_owned());
-    let attribute = |(key, value)| json!({ "key": key, "value": { "stringValue": value } });
-    attributes.into_iter().map(attribute).collect()
-}
-
-/// Text with `%2C` for a comma and so on.
-fn decoded(text: &str) -> String {
-    percent_encoding::percent_decode_str(text.trim())
-        .decode_utf8_lossy()
-        .into_owned()
-}
-
-/// A span that has begun.
-struct Begun {
-    at: SystemTime,
-    fields: Fields,
 }
 
 /// Fields of a span.
 #[derive(Default)]
-struct Fields(Vec<(&'static str, String)>);
-
-impl Fields {
-    fn of(&self, name: &str) -> Option<&str> {
-        self.0
-            .iter()
-            .find(|(field, _)| *field == name)
-            .map(|(_, value)| value.as_str())
-    }
+struct Fields {
+    attributes: Vec<KeyValue>,
+    /// The header that names its parent.
+    parent: HashMap<String, String>,
+    has_failed: bool,
 }
 
 impl Visit for Fields {
     fn record_debug(&mut self, field: &Field, value: &dyn std::fmt::Debug) {
-        self.0.push((field.name(), format!("{value:?}")));
+        self.record_str(field, &format!("{value:?}"));
     }
 
     fn record_str(&mut self, field: &Field, value: &str) {
-        self.0.push((field.name(), value.to_owned()));
+        let name = field.name();
+        self.has_failed |= name == "error" || name == "status" && value.starts_with('5');
+        if name == "traceparent" {
+            self.parent.insert(name.to_owned(), value.to_owned());
+        } else {
+            self.attributes
+                .push(KeyValue::new(name, Value::from(value.to_owned())));
+        }
     }
 }
 
+/// An exported span ends when it is dropped, with the extensions of `tracing`'s.
 impl<S> Layer<S> for Traces
 where
     S: tracing::Subscriber + for<'a> LookupSpan<'a>,
@@ -184,145 +237,23 @@ where
         let Some(span) = context.span(id) else { return };
         let mut fields = Fields::default();
         attributes.record(&mut fields);
-        let at = SystemTime::now();
-        span.extensions_mut().insert(Begun { at, fields });
+        let parent = TraceContextPropagator::new().extract(&fields.parent);
+        let builder = SpanBuilder::from_name(span.name())
+            .with_kind(SpanKind::Server)
+            .with_attributes(fields.attributes);
+        span.extensions_mut()
+            .insert(builder.start_with_context(&self.0, &parent));
     }
 
     fn on_record(&self, id: &Id, values: &Record<'_>, context: Context<'_, S>) {
         let Some(span) = context.span(id) else { return };
-        if let Some(begun) = span.extensions_mut().get_mut::<Begun>() {
-            values.record(&mut begun.fields);
-        }
-    }
-
-    fn on_close(&self, id: Id, context: Context<'_, S>) {
-        let Some(span) = context.span(&id) else { return };
-        let Some(begun) = span.extensions_mut().remove::<Begun>() else {
-            return;
-        };
-        let ended = self.ended(span.name(), &begun);
-        if self.spans.try_send(ended).is_err() {
-            let lost = self.lost.fetch_add(1, Ordering::Relaxed) + 1;
-            if lost.is_power_of_two() {
-                tracing::warn!(lost, "dropping spans: the collector is too slow");
+        let mut fields = Fields::default();
+        values.record(&mut fields);
+        if let Some(exported) = span.extensions_mut().get_mut::<Span>() {
+            exported.set_attributes(fields.attributes);
+            if fields.has_failed {
+                exported.set_status(Status::error(""));
             }
-        }
-    }
-}
-
-impl Traces {
-    fn ended(&self, name: &str, begun: &Begun) -> Value {
-        let number = self.count.fetch_add(1, Ordering::Relaxed);
-        let own = blake3::keyed_hash(&self.seed, &number.to_le_bytes()).to_hex();
-        let (trace, parent) = begun
-            .fields
-            .of("traceparent")
-            .and_then(parent_of)
-            .unwrap_or_else(|| {
-                let trace = own.get(16..48).unwrap_or_default().to_owned();
-                (trace, String::new())
-            });
-        let attributes: Vec<Value> = begun
-            .fields
-            .0
-            .iter()
-            .filter(|(name, _)| *name != "traceparent")
-            .map(|(name, value)| json!({ "key": name, "value": { "stringValue": value } }))
-            .collect();
-        json!({
-            "traceId": trace,
-            "spanId": own.get(..16).unwrap_or_default(),
-            "parentSpanId": parent,
-            "name": name,
-            // A server's span.
-            "kind": 2,
-            "startTimeUnixNano": nanos(begun.at),
-            "endTimeUnixNano": nanos(SystemTime::now()),
-            "attributes": attributes,
-        })
-    }
-}
-
-/// Trace and span of a `traceparent`: `00-<32 hex>-<16 hex>-<2 hex>`.
-fn parent_of(text: &str) -> Option<(String, String)> {
-    let mut parts = text.split('-');
-    let (_, trace, span) = (parts.next()?, parts.next()?, parts.next()?);
-    let hex = |text: &str, length| text.len() == length && text.bytes().all(|b| b.is_ascii_hexdigit());
-    (hex(trace, 32) && hex(span, 16)).then(|| (trace.to_owned(), span.to_owned()))
-}
-
-fn nanos(at: SystemTime) -> String {
-    at.duration_since(UNIX_EPOCH)
-        .unwrap_or_default()
-        .as_nanos()
-        .to_string()
-}
-
-#[cfg(test)]
-mod tests {
-    use std::io::{Read as _, Write as _};
-    use std::net::TcpListener;
-
-    use tracing_subscriber::layer::SubscriberExt as _;
-
-    use super::*;
-
-    #[test]
-    fn a_span_is_posted_with_its_fields_and_its_parent() {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let url = format!("http://{}", listener.local_addr().unwrap());
-        let collector = std::thread::spawn(move || {
-            let (mut stream, _) = listener.accept().unwrap();
-            let mut seen = Vec::new();
-            let mut buffer = [0; 4096];
-            // The body is whole once it is JSON.
-            let whole = |seen: &[u8]| {
-                let text = String::from_utf8_lossy(seen);
-                text.split_once("\r\n\r\n")
-                    .is_some_and(|(_, body)| serde_json::from_str::<Value>(body).is_ok())
-            };
-            while !whole(&seen) {
-                let count = stream.read(&mut buffer).unwrap();
-                assert!(count > 0, "it ended after {}", String::from_utf8_lossy(&seen));
-                seen.extend_from_slice(&buffer[..count]);
-            }
-            stream
-                .write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}")
-                .unwrap();
-            String::from_utf8(seen).unwrap()
-        });
-        let (traces, posting) = to(&url).unwrap();
-        let parent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
-        tracing::subscriber::with_default(tracing_subscriber::registry().with(traces), || {
-            let span = tracing::info_span!(
-                "infer",
-                model = "net",
-                traceparent = parent,
-                status = tracing::field::Empty
-            );
-            span.record("status", 200);
-        });
-        drop(posting);
-        let seen = collector.join().unwrap();
-        assert!(seen.starts_with("POST /v1/traces HTTP/1.1"), "{seen}");
-        let body: Value = serde_json::from_str(seen.split_once("\r\n\r\n").unwrap().1).unwrap();
-        let span = &body["resourceSpans"][0]["scopeSpans"][0]["spans"][0];
-        assert_eq!(span["name"], "infer");
-        assert_eq!(span["traceId"], "0af7651916cd43dd8448eb211c80319c");
-        assert_eq!(span["parentSpanId"], "b7ad6b7169203331");
-        let attributes = span["attributes"].to_string();
-        assert!(attributes.contains("net") && attributes.contains("200") && !attributes.contains("0af7"));
-    }
-
-    #[test]
-    fn what_is_no_parent_starts_a_trace() {
-        for text in [
-            "",
-            "00-xyz-b7ad6b7169203331-01",
-            "00-0af7651916cd43dd8448eb211c80319c",
-            "a-b-c",
-        ] {
-            assert_eq!(parent_of(text), None, "{text}");
         }
     }
 }

@@ -29,12 +29,21 @@ pub(super) struct Summary {
     url: String,
     engine: &'static str,
     models: Vec<String>,
+    /// Both lists are empty if the server does not record.
+    recorded_routes: Vec<&'static str>,
+    unrecorded_routes: Vec<&'static str>,
 }
 
 impl Summary {
     pub(super) fn text(&self) -> String {
+        let unrecorded = match self.unrecorded_routes.as_slice() {
+            [] => "",
+            _ => {
+                "; completions and Responses are recorded, but not /v1/messages, /api/chat, /api/generate or other routes"
+            }
+        };
         format!(
-            "{} at {}, with {}",
+            "{} at {}, with {}{unrecorded}",
             self.engine,
             self.url,
             text::plural(self.models.len(), "model")
@@ -56,7 +65,14 @@ pub(super) fn connect(
     }
     let server = Server::at(url, key.clone(), &args.send_data_to)?;
     let listed = server.models();
+    let routes = |are_recorded| {
+        recording
+            .as_ref()
+            .map_or_else(Vec::new, |_| Upstream::routes(are_recorded))
+    };
     let summary = Summary {
+        recorded_routes: routes(true),
+        unrecorded_routes: routes(false),
         url: server.api_url(),
         engine: server.engine.name(),
         models: listed.iter().map(|model| model.name.clone()).collect(),

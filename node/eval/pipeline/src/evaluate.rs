@@ -36,6 +36,8 @@ pub struct Request {
     pub preprocessed_for: Option<Signature>,
     /// Whether the dataset's texts are complete prompts and its labels free text, as in the traffic of a model without labels.
     pub is_free_text: bool,
+    /// Whether the dataset is recorded traffic with a column of chats, whose stored requests are sent as they are.
+    pub replays_chats: bool,
     /// The ranking metric, the positive class and the threshold.
     pub metrics: MetricOptions,
     /// Most records to evaluate.

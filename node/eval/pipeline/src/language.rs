@@ -227,12 +227,8 @@ fn scored(
         }
         let percent = |sum: f64| 100.0 * sum / responses.replies.len().max(1) as f64;
         samples.notes.extend(responses.notes(&name));
-        if responses
-            .replies
-            .iter()
-            .flatten()
-            .any(|reply| !is_complete(task, reply))
-        {
+        let answers = samples.records.iter().filter_map(|row| row.answers.last());
+        if answers.flatten().any(|answer| answer.is_truncated) {
             samples
                 .notes
                 .push("truncated responses are not parsed, and count as incorrect".to_owned());
@@ -275,7 +271,7 @@ fn answer(
         tokens_out: reply.tokens_out.and_then(|count| count.try_into().ok()),
         ..Answer::default()
     };
-    if !is_complete(task, reply) {
+    if !is_complete(task, reply) && !task.has_recorded_limit(record) {
         return Answer {
             is_truncated: true,
             error: Some("truncated at the token limit".into()),

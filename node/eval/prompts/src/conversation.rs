@@ -113,7 +113,7 @@ fn role(message: &Value) -> Result<Role, String> {
 }
 
 /// The text of one part of a message; `None` for reasoning.
-fn text_of(part: &Value) -> Result<Option<&str>, String> {
+pub(crate) fn text_of(part: &Value) -> Result<Option<&str>, String> {
     let kind = part.get("type").and_then(Value::as_str);
     let is_thought = part.get("thought") == Some(&Value::Bool(true));
     if is_thought || matches!(kind, Some("thinking" | "redacted_thinking" | "reasoning")) {

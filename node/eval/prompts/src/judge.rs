@@ -130,6 +130,7 @@ pub(crate) fn request(messages: Vec<Message>) -> Question {
         schema: None,
         wants_likely: false,
         repetition: 0,
+        recorded: Default::default(),
     }
 }
 

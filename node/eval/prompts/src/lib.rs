@@ -8,6 +8,7 @@
 //! | `answer` | the answer without its reasoning, and why one cannot be read |
 //! | `labels`, `choices`, `json` | what an answer says, of labels, choices or fields |
 //! | `conversation` | data that is a conversation with its answer |
+//! | `chat` | recorded chat requests, and the text of a response |
 //! | `checks` | promptfoo's assertions on a response |
 //! | `imported` | tasks of promptfoo and lm-eval |
 //! | `judge` | another model's opinion |
@@ -16,6 +17,7 @@
 //! Nothing here asks a model: a server's client does.
 
 mod answer;
+pub mod chat;
 mod checks;
 mod choices;
 mod conversation;

@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use crate::chat::Fields;
+
 /// A row of the data, by the names of its columns. Cells of tables are texts; lines of JSON may hold anything.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Record {
@@ -69,6 +71,9 @@ pub struct Question {
     /// Which time the same is asked, from 0.
     #[serde(default)]
     pub repetition: u32,
+    /// The fields of a recorded request that is replayed. They replace `messages`, and are sent as they are.
+    #[serde(default, skip_serializing_if = "Fields::is_empty")]
+    pub recorded: Fields,
 }
 
 /// What a model answers.

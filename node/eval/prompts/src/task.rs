@@ -17,6 +17,7 @@ use serde_json::Value;
 use crate::{
     DefinitionError, Judge, LabelParser, Labels, Message, Question, Record, Role, TaskError,
     answer::Unread,
+    chat::{Chat, Fields},
     checks::{Check, Checks},
     choices, conversation, json,
     record::{references, text},
@@ -51,6 +52,7 @@ pub struct Task {
     choices: Option<Template>,
     labels: Labels,
     label_parser: LabelParser,
+    replays_chats: bool,
     /// What the metric `equal` takes out.
     ignored: Vec<Regex>,
     pattern: Option<Regex>,
@@ -97,6 +99,30 @@ impl TryFrom<Definition> for Task {
 }
 
 impl Task {
+    /// Makes a record that holds a [`Chat`] send its stored request, and reads the response as when it was recorded.
+    #[must_use]
+    pub fn replaying_chats(self, replays_chats: bool) -> Self {
+        Self {
+            replays_chats,
+            ..self
+        }
+    }
+
+    /// Whether a record is replayed with its application's token limit. A truncated response is then what the application got.
+    #[must_use]
+    pub fn has_recorded_limit(&self, record: &Record) -> bool {
+        self.replayed(record, 0)
+            .is_some_and(|question| question.parameters.max_tokens.is_some())
+    }
+
+    fn chat(&self, record: &Record) -> Option<Chat> {
+        self.replays_chats.then(|| Chat::of(record))?
+    }
+
+    fn replayed(&self, record: &Record, repetition: u32) -> Option<Question> {
+        self.chat(record)?.question(self.text(record), repetition)
+    }
+
     /// What a model is asked about a record, the first time with `repetition` 0.
     ///
     /// # Errors
@@ -107,6 +133,9 @@ impl Task {
             detail,
         };
         self.check_answer(record).map_err(wrong)?;
+        if let Some(question) = self.replayed(record, repetition) {
+            return Ok(question);
+        }
         let mut messages = Vec::with_capacity(self.messages.len() + self.examples.len());
         for (place, (role, template)) in self.messages.iter().enumerate() {
             if place + 1 == self.messages.len() {
@@ -139,6 +168,7 @@ impl Task {
                 .map(|(schema, _)| schema.clone()),
             wants_likely: self.definition.read == Read::Likeliest,
             repetition,
+            recorded: Fields::default(),
         })
     }
 

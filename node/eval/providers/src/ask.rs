@@ -6,7 +6,6 @@ use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
 use fieldmark_prompts::{Question, Reply};
-use serde_json::Value;
 
 use crate::client::Response;
 use crate::listing::Served;
@@ -58,7 +57,8 @@ impl Served {
     /// [`AskError`]
     pub fn ask(&self, question: &Question, longest: Duration) -> Result<Reply, AskError> {
         match self.server.engine {
-            Engine::Ollama => self.ask_ollama(question, longest),
+            // A recorded request is in the form of OpenAI's API.
+            Engine::Ollama if question.recorded.is_empty() => self.ask_ollama(question, longest),
             _ => self.ask_openai(question, longest),
         }
     }
@@ -73,7 +73,7 @@ impl Served {
         // Each repetition removes a field from the body.
         loop {
             let body = self.openai_body(question, limit, &refused);
-            let (response, seconds) = self.post(&path, &body, longest)?;
+            let (response, seconds) = self.post(&path, &question.recorded.over(&body), longest)?;
             match refusal::read(&response, &body) {
                 Some(Refusal::Parameter(name)) => refused.extend([name]),
                 Some(Refusal::Length) if limit.is_some() && !self.is_llama_cpp() => limit = None,
@@ -90,7 +90,7 @@ impl Served {
     pub(crate) fn post(
         &self,
         path: &str,
-        body: &Value,
+        body: &str,
         longest: Duration,
     ) -> Result<(Response, f64), AskError> {
         let begun = Instant::now();

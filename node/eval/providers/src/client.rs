@@ -116,13 +116,13 @@ impl Client {
     }
 
     /// Posts JSON and waits at most `longest` for all of the answer.
-    pub(crate) fn post(&self, path: &str, body: &Value, longest: Duration) -> Result<Response, ureq::Error> {
+    pub(crate) fn post(&self, path: &str, body: &str, longest: Duration) -> Result<Response, ureq::Error> {
         let mut request = self.agent.post(format!("{}/{path}", self.url));
         if let Some(key) = &self.key {
             request = request.header("Authorization", format!("Bearer {key}"));
         }
         let request = request.config().timeout_global(Some(longest)).build();
-        self.read(request.send_json(body)?)
+        self.read(request.content_type("application/json").send(body)?)
     }
 
     fn read(&self, mut response: ureq::http::Response<ureq::Body>) -> Result<Response, ureq::Error> {

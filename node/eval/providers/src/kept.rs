@@ -192,7 +192,11 @@ impl Kept {
 /// Identifies a question apart from its token limit: a complete response is valid under every limit that it fits.
 pub(crate) fn key(question: &Question) -> Hash {
     let mut question = question.clone();
-    question.parameters.max_tokens = None;
+    // A recorded request is scored also if it is truncated, so its limit is part of it.
+    question
+        .parameters
+        .max_tokens
+        .take_if(|_| question.recorded.is_empty());
     // A question is plain data, which always serializes.
     blake3::hash(&serde_json::to_vec(&question).unwrap_or_default())
 }

@@ -157,7 +157,10 @@ impl Server {
             let is_cloud = [":cloud", "-cloud"]
                 .iter()
                 .any(|end| named.to_lowercase().ends_with(end));
-            match self.client.post("api/show", &json!({ "model": named }), SHOW_MAX) {
+            match self
+                .client
+                .post("api/show", &json!({ "model": named }).to_string(), SHOW_MAX)
+            {
                 Ok(shown) if matches!(shown.status, 400 | 404) => (false, unknown().filter(|_| is_cloud)),
                 shown => match shown.ok().and_then(|shown| shown.json()) {
                     Some(shown) => (
@@ -182,9 +185,9 @@ impl Server {
         let mut model = model.clone();
         match self.engine {
             Engine::Ollama if model.remote.is_none() => {
-                let shown = self
-                    .client
-                    .post("api/show", &json!({ "model": model.name }), SHOW_MAX);
+                let shown =
+                    self.client
+                        .post("api/show", &json!({ "model": model.name }).to_string(), SHOW_MAX);
                 match shown.ok().and_then(|shown| shown.json()) {
                     Some(shown) => {
                         let family = text(&shown, "/model_info/general.architecture").unwrap_or_default();

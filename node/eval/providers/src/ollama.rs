@@ -44,7 +44,7 @@ impl Served {
         let mut smaller = None;
         loop {
             let body = self.ollama_body(question, context);
-            let (response, seconds) = self.post("api/chat", &body, longest)?;
+            let (response, seconds) = self.post("api/chat", &body.to_string(), longest)?;
             let result = self.reply(&response, seconds, question.parameters.max_tokens);
             let (prompt, used) = match (&result, smaller) {
                 (Ok(reply), _) => {

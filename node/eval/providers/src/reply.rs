@@ -2,7 +2,7 @@
 //!
 //! Ollama answers with one message, all others with a list of choices. Reasoning has three names.
 
-use fieldmark_prompts::Reply;
+use fieldmark_prompts::{Reply, chat};
 use serde_json::Value;
 
 use crate::ask::AskError;
@@ -53,7 +53,7 @@ pub(crate) fn read(body: &str, model: &Listed, limit: Option<u32>) -> Result<Rep
     let ended = ["done_reason", "finish_reason"]
         .iter()
         .find_map(|name| choice.get(name)?.as_str());
-    let text = written(message.get("content"));
+    let text = chat::message_text(message);
     if text.is_none() && reasoning.is_none() && ended.is_none() {
         return Err(failed("the response has no text"));
     }
@@ -90,20 +90,6 @@ pub(crate) fn read(body: &str, model: &Listed, limit: Option<u32>) -> Result<Rep
             Vec::new()
         },
     })
-}
-
-/// Text, also where it comes in parts.
-fn written(content: Option<&Value>) -> Option<String> {
-    match content? {
-        Value::String(text) => Some(text.clone()),
-        Value::Array(parts) => Some(
-            parts
-                .iter()
-                .filter_map(|part| part.get("text")?.as_str())
-                .collect(),
-        ),
-        _ => None,
-    }
 }
 
 /// The likeliest first tokens, where the server tells them.

@@ -71,6 +71,8 @@ impl Served {
         let mut body = self.conversation(question);
         body.extend(sampling(question));
         match self.server.engine {
+            // A recorded request gets the penalties that it got in production.
+            engine if engine != Engine::Other && !question.recorded.is_empty() => {}
             Engine::LlamaCpp | Engine::Own | Engine::LmStudio | Engine::Ollama => {
                 body.extend(no_penalties("repeat_penalty"));
             }

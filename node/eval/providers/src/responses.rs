@@ -34,6 +34,8 @@ pub struct Responses {
 enum Cause {
     /// It reached the question's `max_tokens`.
     Limit(u32),
+    /// A replayed request has a limit of its own.
+    Recorded,
     /// The server ended it earlier.
     Server,
     /// The server does not count tokens, so it may be either.
@@ -141,6 +143,7 @@ impl Responses {
                     self.retry_error.get_or_insert_with(|| failure.to_owned());
                     Cause::Retry
                 }
+                (None, _, Some(_)) if !question.recorded.is_empty() => Cause::Recorded,
                 (None, Some(tokens), Some(most)) if tokens >= most.into() => Cause::Limit(most),
                 (None, None, Some(_)) => Cause::Unknown,
                 _ => Cause::Server,
@@ -188,6 +191,9 @@ impl Responses {
             Cause::Limit(most) => format!(
                 "at max_tokens = {most}; raise max_tokens in a task file (--save-task writes one), {STOP}"
             ),
+            Cause::Recorded => {
+                "under the token limit of their recorded request, and are scored as they are".to_owned()
+            }
             Cause::Server => {
                 let size = self
                     .context

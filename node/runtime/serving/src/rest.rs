@@ -12,7 +12,7 @@ mod upstream;
 use axum::extract::{FromRequestParts, Path, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::request::Parts;
-use axum::http::{StatusCode, Uri, header};
+use axum::http::{StatusCode, header};
 use axum::middleware;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
@@ -22,7 +22,9 @@ use crate::guard::{Guard, check};
 use crate::listen::Face;
 use crate::options::Shared;
 use crate::{Failure, Kind, Repository, ServerOptions, metrics};
-pub(crate) use infer::{INLINE_BYTES_MAX, off_thread};
+pub use feedback::{Permit, Uploads};
+pub(crate) use infer::{INLINE_BYTES_MAX, off_thread, traceparent};
+pub use openai::Refused;
 
 /// The OpenAPI 3.1 document of this face.
 pub const OPENAPI: &str = include_str!("rest/openapi.json");
@@ -38,10 +40,7 @@ pub fn face(repository: &Repository, options: &ServerOptions) -> Face {
         routes = routes.route("/", get(show));
     }
     let router = routes
-        .fallback(async |uri: Uri| {
-            let failure = Failure::not_found("path not found; see /v2/openapi.json");
-            openai::refusal_at(uri.path(), failure)
-        })
+        .fallback(openai::infer)
         .layer(middleware::map_response(method_not_allowed))
         .layer(middleware::from_fn_with_state(guard, check))
         .with_state(shared);
@@ -76,10 +75,11 @@ fn routes() -> Router<Shared> {
         .route("/v2/repository/models/{model}/unload", post(meta::unload))
         .route("/v1/models", get(openai::models))
         .route("/v1/models/{model}", get(openai::model))
-        .route("/v1/chat/completions", post(openai::chat))
-        .route("/v1/completions", post(openai::completions))
-        .route("/v1/embeddings", post(openai::embeddings))
+        .route("/v1/chat/completions", post(openai::infer))
+        .route("/v1/completions", post(openai::infer))
+        .route("/v1/embeddings", post(openai::infer))
         .route("/v1/feedback", post(feedback::feedback))
+        .route("/v1/predictions", post(feedback::predictions))
         .route("/v2/openapi.json", get(openapi))
         .route("/fieldmark/ps", get(processes))
         .route("/metrics", get(prometheus))
@@ -103,7 +103,17 @@ async fn processes(State(shared): State<Shared>) -> Response {
 
 async fn prometheus(State(shared): State<Shared>) -> Response {
     let recording = shared.options.feedback.as_ref().map(|store| store.counts());
-    let text = metrics::text(&shared.repository.snapshot(), recording);
+    let is_up = shared.is_upstream_ready().await;
+    let mut snapshot = shared.repository.snapshot();
+    snapshot.ready &= is_up;
+    let mut text = metrics::text(&snapshot, recording);
+    text.extend(
+        shared
+            .options
+            .upstream
+            .as_ref()
+            .map(|upstream| upstream.metrics(is_up)),
+    );
     ([(CONTENT_TYPE, fieldmark_http::metrics::CONTENT_TYPE)], text).into_response()
 }
 

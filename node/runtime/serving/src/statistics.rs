@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use fieldmark_http::metrics::Exposition;
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
@@ -15,6 +16,38 @@ const LATENCY_MICROS_MAX: u64 = 3_600_000_000;
 const LATENCY_DIGITS: u8 = 3;
 /// Most batch sizes told apart; further ones are counted together with the last.
 const BATCH_SIZES_MAX: usize = 256;
+
+/// The upper bounds of the latency buckets that Prometheus gets, in seconds.
+const BUCKET_SECONDS: [f64; 18] = [
+    0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 120.0,
+    300.0,
+];
+
+/// Latencies in fixed buckets. Unlike quantiles, these can be added over servers and subtracted over time.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Durations {
+    cumulative: [u64; BUCKET_SECONDS.len()],
+    total: Total,
+}
+
+impl Durations {
+    pub(crate) fn add(&mut self, latency: Duration) {
+        self.total.add(latency);
+        for (count, bound) in self.cumulative.iter_mut().zip(BUCKET_SECONDS) {
+            *count += u64::from(latency.as_secs_f64() <= bound);
+        }
+    }
+
+    pub(crate) fn expose(&self, out: &mut Exposition, name: &str, labels: &[(&str, &str)]) {
+        let buckets = Vec::from_iter(BUCKET_SECONDS.into_iter().zip(self.cumulative));
+        out.histogram(
+            name,
+            labels,
+            &buckets,
+            (self.total.ns as f64 / 1e9, self.total.count),
+        );
+    }
+}
 
 /// How often and how long in all.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
@@ -104,6 +137,8 @@ pub struct Counts {
     /// By records that ran at once.
     pub batches: BTreeMap<u64, BatchTotal>,
     pub latency: Latency,
+    /// The same latencies in buckets.
+    pub durations: Durations,
 }
 
 /// Counts requests.
@@ -137,6 +172,7 @@ impl Statistics {
         }
         let counts = &mut inner.counts;
         counts.success.add(latency);
+        counts.durations.add(latency);
         counts.latency.count += 1;
         counts.latency.sum_us = counts.latency.sum_us.saturating_add(micros);
         counts.queue.add(timing.queue);
@@ -212,6 +248,14 @@ mod tests {
         for (found, expected) in [(counts.latency.p50_us, 500_000), (counts.latency.p99_us, 990_000)] {
             assert!(found.abs_diff(expected) <= expected / 1000, "{found} {expected}");
         }
+        let mut out = Exposition::default();
+        counts.durations.expose(&mut out, "t", &[]);
+        let text = String::from(out);
+        assert!(text.contains("t_bucket{le=\"0.25\"} 250\n"), "{text}");
+        assert!(
+            text.ends_with("t_bucket{le=\"+Inf\"} 1000\nt_sum 500.5\nt_count 1000\n"),
+            "{text}"
+        );
         statistics.failed(Kind::QueueFull, Duration::ZERO);
         assert_eq!(statistics.counts().failures[&Kind::QueueFull], 1);
     }

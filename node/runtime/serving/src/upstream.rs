@@ -1,7 +1,9 @@
 //! The connection to a server of OpenAI's API that this server passes requests to.
 //!
-//! Only the body of a request is forwarded, never a header. Redirects are not followed and no proxy is used. Dropping a request or
-//! the body of its response closes the connection, which stops the generation.
+//! Only the [`routes`] for inference are passed. Redirects are not followed and no proxy is used. Dropping a request or the body of
+//! its response closes the connection, which stops the generation.
+
+pub(crate) mod routes;
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -12,8 +14,10 @@ use std::time::{Duration, Instant};
 use std::{fmt, io};
 
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
-use axum::http::{HeaderValue, Method, Request, Response, Uri};
+use axum::http::request::{Builder, Parts};
+use axum::http::{HeaderValue, Request, Response, StatusCode, Uri};
 use bytes::Bytes;
+use fieldmark_http::metrics::Exposition;
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper_util::client::legacy::Client;
@@ -25,8 +29,14 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::ServerName;
 
-use crate::{Failure, Kind, Recorder};
+use crate::options::Shared;
+use crate::{Durations, Failure, Kind, Recorder};
+use routes::{Api, Route};
 
+/// The longest wait for a readiness probe.
+const PROBE_MAX: Duration = Duration::from_secs(3);
+/// How long its result holds. Anyone may ask for readiness, and must not be able to flood the upstream.
+const PROBED_FOR: Duration = Duration::from_secs(1);
 /// The longest time to open a connection.
 const CONNECT_MAX: Duration = Duration::from_secs(5);
 /// Servers close unused connections, after 5 seconds at the earliest.
@@ -73,6 +83,10 @@ pub struct Upstream {
     client: Client<Connector, Full<Bytes>>,
     policy: Arc<dyn UpstreamPolicy>,
     admitted: Mutex<BTreeMap<String, Admission>>,
+    /// When it was last probed, and whether it was ready.
+    probed: tokio::sync::Mutex<Option<(Instant, bool)>>,
+    /// By route pattern and status.
+    durations: Mutex<BTreeMap<(&'static str, StatusCode), Durations>>,
 }
 
 impl fmt::Debug for Upstream {
@@ -130,6 +144,8 @@ impl Upstream {
                 .build(connector),
             policy,
             admitted: Mutex::default(),
+            probed: tokio::sync::Mutex::default(),
+            durations: Mutex::default(),
         })
     }
 
@@ -137,6 +153,67 @@ impl Upstream {
     #[must_use]
     pub fn timeout(&self) -> Duration {
         self.timeout
+    }
+
+    /// The routes with a body that are passed and recorded, or else those that are only passed.
+    #[must_use]
+    pub fn routes(are_recorded: bool) -> Vec<&'static str> {
+        let is_wanted =
+            |route: &Route| route.is_recorded() == are_recorded && !matches!(route.api, Api::Bodiless(_));
+        Route::all()
+            .filter(is_wanted)
+            .map(|route| route.pattern)
+            .collect()
+    }
+
+    /// Whether it lists its models. One that is only limiting the rate is ready.
+    async fn is_ready(self: Arc<Self>) -> bool {
+        let mut probed = self.probed.lock().await;
+        if let Some((_, is_ready)) = probed.filter(|(at, _)| at.elapsed() < PROBED_FOR) {
+            return is_ready;
+        }
+        let status = timeout(PROBE_MAX, self.models())
+            .await
+            .ok()
+            .and_then(|listed| Some(listed.ok()?.status()));
+        let is_ready =
+            status.is_some_and(|status| status.is_success() || status == StatusCode::TOO_MANY_REQUESTS);
+        if !is_ready && probed.is_none_or(|(_, was_ready)| was_ready) {
+            tracing::warn!(
+                url = self.base,
+                status = status.map(u16::from),
+                "the upstream server is not ready"
+            );
+        }
+        *probed = Some((Instant::now(), is_ready));
+        is_ready
+    }
+
+    pub(crate) fn count(&self, route: Route, status: StatusCode, latency: Duration) {
+        let mut durations = self.durations.lock().unwrap_or_else(PoisonError::into_inner);
+        durations.entry((route.pattern, status)).or_default().add(latency);
+    }
+
+    pub(crate) fn metrics(&self, is_ready: bool) -> String {
+        let (mut out, name) = (
+            Exposition::default(),
+            "fieldmark_upstream_request_duration_seconds",
+        );
+        out.single(
+            "fieldmark_upstream_ready",
+            "gauge",
+            "Whether the upstream server is ready",
+            is_ready.into(),
+        );
+        out.family(
+            name,
+            "histogram",
+            "Latency of requests for the upstream server, to the end of the response",
+        );
+        for ((route, status), durations) in &*self.durations.lock().unwrap_or_else(PoisonError::into_inner) {
+            durations.expose(&mut out, name, &[("route", route), ("status", status.as_str())]);
+        }
+        out.into()
     }
 
     /// The recorder of a model, also if the upstream is down. A request may be sent only after [`Self::admit`].
@@ -182,20 +259,45 @@ impl Upstream {
         self.admitted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Posts JSON to a path below the base URL, or gets the path if there is no `body`.
-    pub(crate) async fn send(&self, path: &str, body: Option<Bytes>) -> Result<Response<Incoming>, Failure> {
-        let mut request = Request::builder()
-            .uri(format!("{}{path}", self.base))
-            .header(USER_AGENT, concat!("fieldmark/", env!("CARGO_PKG_VERSION")));
-        if body.is_some() {
-            request = request
-                .method(Method::POST)
-                .header(CONTENT_TYPE, "application/json");
+    /// Gets its list of models.
+    pub(crate) async fn models(&self) -> Result<Response<Incoming>, Failure> {
+        self.send(Request::get(format!("{}/models", self.base)), Bytes::new())
+            .await
+    }
+
+    /// Sends a client's request, for which a [`Route`] was found.
+    pub(crate) async fn forward(&self, head: &Parts, body: Bytes) -> Result<Response<Incoming>, Failure> {
+        let target = head.uri.path_and_query().map_or("", |target| target.as_str());
+        let root = self.base.strip_suffix("/v1").unwrap_or(&self.base);
+        let (url, key_header) = match target.strip_prefix("/v1") {
+            Some(rest) => (
+                format!("{}{rest}", self.base),
+                rest.starts_with("/messages").then_some("x-api-key"),
+            ),
+            None if target.starts_with("/openai/") => {
+                (format!("{}{target}", azure_root(root)), Some("api-key"))
+            }
+            None => (format!("{root}{target}"), None),
+        };
+        let mut request = Request::builder().method(&head.method).uri(url);
+        for (name, value) in &routes::passed(&head.headers, routes::REQUEST_HEADERS) {
+            request = request.header(name, value);
+        }
+        if let Some((name, key)) = key_header.zip(self.key.as_ref()) {
+            request = request.header(name, key);
+        }
+        self.send(request, body).await
+    }
+
+    async fn send(&self, request: Builder, body: Bytes) -> Result<Response<Incoming>, Failure> {
+        let mut request = request.header(USER_AGENT, concat!("fieldmark/", env!("CARGO_PKG_VERSION")));
+        if !body.is_empty() {
+            request = request.header(CONTENT_TYPE, "application/json");
         }
         if let Some(authorization) = &self.authorization {
             request = request.header(AUTHORIZATION, authorization);
         }
-        let request = request.body(Full::new(body.unwrap_or_default()));
+        let request = request.body(Full::new(body));
         let response = self.client.request(request.map_err(|error| failed(&error))?);
         let response = timeout(self.timeout, response)
             .await
@@ -231,6 +333,24 @@ impl Upstream {
         );
         Failure::new(Kind::TimedOut, message)
     }
+}
+
+impl Shared {
+    /// Whether the upstream server is ready, if there is one.
+    pub(crate) async fn is_upstream_ready(&self) -> bool {
+        match self.options.upstream.clone() {
+            // In a task, so that the result is remembered also if the caller gives up.
+            Some(upstream) => tokio::spawn(upstream.is_ready()).await.unwrap_or(false),
+            None => true,
+        }
+    }
+}
+
+/// A URL without a final path segment `openai`, with which Azure's paths start. A host of that name stays.
+fn azure_root(url: &str) -> &str {
+    url.strip_suffix("/openai")
+        .filter(|root| !root.ends_with('/'))
+        .unwrap_or(url)
 }
 
 /// The innermost cause of an error, as this server's failure.

@@ -5,7 +5,7 @@
 
 mod cells;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::fs::File;
 use std::path::Path;
 
@@ -13,17 +13,21 @@ use anyhow::Context as _;
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::served::report::{ROWS_MAX, is_named};
 use fieldmark_node_core::served::{self, Prediction, view};
-use fieldmark_node_data::{ReadOptions, SliceRule, alike, is_gap, is_total};
+use fieldmark_node_data::{ReadOptions, SliceRule, TargetKind, alike, cell_number, is_gap, is_total};
 use fieldmark_prediction::Signature;
-use fieldmark_protocol::machine::Read;
+use fieldmark_prompts::chat::{self, Chat};
+use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::manifest::{Manifest, TEXT_PAIR};
 use fieldmark_protocol::{RecordId, ServedId, text};
 use fieldmark_results::Evaluated;
-use fieldmark_results::traffic::ServedModel;
+use fieldmark_results::traffic::{ServedModel, ServedOutput};
 use fieldmark_spool::Spool;
 use fieldmark_tables::{ParquetWriter, Table, Values};
+use fieldmark_tensors::{Tensor, packed};
 use tempfile::NamedTempFile;
 
+use super::{classes, columns};
+use crate::private_eval::chat::{missing_context, strip};
 use cells::Cell;
 
 /// What the name of such a dataset starts with.
@@ -38,15 +42,33 @@ const CLEAN: &str = "clean";
 const ATTRIBUTES_NOTE: &str = "columns that are not numeric features";
 /// The bytes of cells that are held in memory.
 const CHUNK_BYTES: usize = 64 << 20;
+/// The most input columns of logged predictions.
+const COLUMNS_MAX: usize = 16_384;
 /// The most models that an error lists.
 const LISTED_MAX: usize = 10;
 
 const QUEUED: &str =
     "the spool holds requests or labels that only a running node stores; start it with `fieldmark node run`";
-const NO_INPUT: &str = "their input is not stored (it was too large, or has been pruned)";
-const NO_LABEL: &str = "they are only marked as incorrect, without the correct response";
+const NO_INPUT: &str = "their input is not stored (it was not logged, was too large, or has been pruned)";
+const NO_NUMBER: &str = "their label is not a number";
 const NO_CLASS: &str = "their label is not a class of the model (`feedback show` counts them as incorrect)";
 const OTHER_INPUTS: &str = "they were sent to a version with other inputs or image preprocessing";
+
+/// The evaluation that a dataset is written for.
+pub struct Purpose<'a> {
+    /// Whether the store lacks data which is still in the spool.
+    pub has_queued: bool,
+    /// Whether chats are sent as they were. Otherwise a classifier or the user's task gets their last user message.
+    pub replays_chats: bool,
+    /// Looks up the classes of the evaluated models.
+    pub classes: &'a dyn Fn() -> Vec<String>,
+}
+
+impl std::fmt::Debug for Purpose<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Purpose").finish_non_exhaustive()
+    }
+}
 
 /// The labelled requests in a file.
 #[derive(Debug)]
@@ -56,7 +78,9 @@ pub struct Labelled {
     columns: Vec<String>,
     slices: Vec<SliceRule>,
     has_gaps: bool,
-    has_numbers: bool,
+    /// The column that is the text input, if the file has it.
+    text: Option<String>,
+    is_regression: bool,
     /// Whether the model has no classes, so that labels are expected responses.
     pub is_free_text: bool,
     /// The model whose inputs the file holds; `None` for an upstream model.
@@ -98,52 +122,107 @@ pub fn has_queued(data_dir: &Path) -> bool {
     files.any(|file| file.metadata().is_ok_and(|file| file.is_file() && file.len() > 0))
 }
 
-/// The labelled requests to a model, before their inputs are read.
+/// The labelled requests to a model, without their inputs.
 #[derive(Default)]
 struct Selection {
     /// Oldest first.
     requests: Vec<(u64, ServedId, RecordId)>,
-    models: BTreeMap<RecordId, Option<ServedModel>>,
+    models: BTreeMap<RecordId, ServedModel>,
     /// The largest slices, in lower case.
     slices: Vec<String>,
     has_persons: bool,
+    has_chats: bool,
+    /// The number of chats with a context.
+    contexts: usize,
+    /// The number of requests that are only marked as correct or incorrect. They are not among `requests`.
+    marks: usize,
+    /// The input columns of logged predictions, in their order, and whether each holds only numbers.
+    logged: Vec<(String, bool)>,
+}
+
+/// The stored inputs of a request, and the rest of it if it is a chat.
+fn stored(store: &dyn Read, kept: &Prediction) -> Result<(Option<Vec<Tensor>>, Option<Chat>), StoreError> {
+    let mut tensors =
+        served::traffic::input(store, kept)?.and_then(|bytes| packed::decode(bytes.into()).ok());
+    let chat = tensors.as_mut().and_then(strip);
+    Ok((tensors, chat))
 }
 
 impl Selection {
-    fn of(store: &dyn Read, name: &str, has_queued: bool) -> anyhow::Result<Self> {
-        let (mut found, mut slices, mut stored) = (Self::default(), BTreeMap::<String, u64>::new(), 0u64);
-        view::each(store, |kept| {
-            if let std::collections::btree_map::Entry::Vacant(new) = found.models.entry(kept.release) {
-                new.insert(served::model(store, &kept.release)?);
-            }
-            if found
-                .model(&kept.release)
-                .is_some_and(|model| is_named(model, name))
+    fn add(&mut self, store: &dyn Read, kept: &Prediction) -> Result<(), StoreError> {
+        self.requests.push((kept.at_ms, kept.request_id, kept.release));
+        self.has_persons |= kept.person.is_some();
+        let (tensors, chat) = stored(store, kept)?;
+        self.has_chats |= chat.is_some();
+        self.contexts += usize::from(chat.is_some_and(|chat| chat.has_context));
+        for (at, (name, cell)) in tensors
+            .as_deref()
+            .and_then(columns::of)
+            .into_iter()
+            .flatten()
+            .enumerate()
+        {
+            let is_numeric = is_gap(&cell) || cell_number(&cell).is_some();
+            let start = self
+                .logged
+                .get(at)
+                .filter(|(known, _)| *known == name)
+                .map_or(0, |_| at);
+            if let Some((_, all)) = self
+                .logged
+                .iter_mut()
+                .skip(start)
+                .find(|(known, _)| *known == name)
             {
-                stored += 1;
-                if kept.truth.is_some_and(|truth| !truth.local) {
-                    found.requests.push((kept.at_ms, kept.request_id, kept.release));
-                    found.has_persons |= kept.person.is_some();
-                    kept.slice
-                        .iter()
-                        .for_each(|slice| *slices.entry(slice.to_ascii_lowercase()).or_default() += 1);
-                }
+                *all &= is_numeric;
+            } else if self.logged.len() < COLUMNS_MAX {
+                self.logged.push((name, is_numeric));
             }
-            Ok(())
-        })?;
+        }
+        Ok(())
+    }
+
+    fn of(store: &dyn Read, name: &str, has_queued: bool) -> anyhow::Result<Self> {
+        let (mut found, mut slices, known) = (
+            Self::default(),
+            BTreeMap::<String, u64>::new(),
+            view::models(store)?,
+        );
+        for model in known.iter().filter(|model| is_named(model, name)) {
+            found.models.insert(model.id, model.clone());
+            view::each_with_feedback(store, &model.id, |kept| {
+                match kept.truth.as_ref().filter(|truth| !truth.local) {
+                    Some(truth) if truth.is_mark || truth.label.trim().is_empty() => found.marks += 1,
+                    Some(_) => {
+                        found.add(store, &kept)?;
+                        kept.slice
+                            .iter()
+                            .for_each(|slice| *slices.entry(slice.to_ascii_lowercase()).or_default() += 1);
+                    }
+                    None => {}
+                }
+                Ok(())
+            })?;
+        }
         if has_queued && found.requests.is_empty() {
             let message = format!("no labelled requests to '{name}' are stored yet: {QUEUED}");
             return Err(CommandError::new("not-found", message).into());
         }
-        if stored == 0 {
-            let known: Vec<String> = found.models.values().flatten().map(ServedModel::title).collect();
+        if found.models.is_empty() {
+            let known: Vec<String> = known.iter().map(ServedModel::title).collect();
             return Err(
                 CommandError::new("not-found", no_traffic(name, known.iter().map(String::as_str))).into(),
             );
         }
         anyhow::ensure!(
+            !found.requests.is_empty() || found.marks == 0,
+            "models cannot be compared on marks: the {} requests to '{name}' have only --correct or --incorrect, which judge the \
+             served response; add the correct responses with `fieldmark feedback import`",
+            found.marks
+        );
+        anyhow::ensure!(
             !found.requests.is_empty(),
-            "none of the {stored} stored requests to '{name}' has a label; add labels with `fieldmark feedback import`"
+            "none of the stored requests to '{name}' has a label; add labels with `fieldmark feedback import`"
         );
         found.requests.sort_unstable();
         let mut slices = Vec::from_iter(slices);
@@ -157,7 +236,38 @@ impl Selection {
     }
 
     fn model(&self, id: &RecordId) -> Option<&ServedModel> {
-        self.models.get(id)?.as_ref()
+        self.models.get(id)
+    }
+
+    /// What limits the meaning of a result.
+    fn warnings(&self, purpose: &Purpose<'_>) -> impl Iterator<Item = String> {
+        let Self { marks, contexts, .. } = *self;
+        [
+            (marks > 0).then(|| format!(
+                "warning: {marks} requests marked --correct or --incorrect are left out, because a mark judges only the served \
+                 response. The remaining selection is biased if the served response decided which requests got a label"
+            )),
+            (contexts > 0 && !purpose.replays_chats).then(|| format!(
+                "warning: {contexts} chats had a system prompt, earlier turns or tools; a classifier or a --task gets only the last user message"
+            )),
+            purpose.has_queued.then(|| format!("warning: some traffic may be left out: {QUEUED}")),
+        ].into_iter().flatten()
+    }
+
+    /// The cells of logged inputs as they were written, which the reader of tables interprets.
+    fn logged_cells(&self, named: Vec<(String, String)>) -> Vec<(String, Cell)> {
+        let mut named = BTreeMap::from_iter(named);
+        let cell = |(name, _): &(String, bool)| {
+            (
+                name.clone(),
+                Cell::Text(named.remove(name).filter(|cell| !cell.is_empty())),
+            )
+        };
+        self.logged
+            .iter()
+            .filter(|(name, _)| name != ID)
+            .map(cell)
+            .collect()
     }
 
     /// A rule for each slice. Cells hold `s0`, `s1`, …, so that a slice named `7` is not read as a feature.
@@ -262,41 +372,101 @@ struct Converter<'a> {
     signatures: BTreeMap<RecordId, Signature>,
     latest: RecordId,
     label: &'static str,
+    replays_chats: bool,
+    /// The served classes as the evaluated models name them, if the log named only the positive one.
+    renamed: Option<Vec<String>>,
+    /// The record ids so far.
+    ids: HashSet<String>,
 }
 
-impl Converter<'_> {
+impl<'a> Converter<'a> {
+    fn new(
+        store: &'a dyn Read,
+        selection: &'a Selection,
+        purpose: &Purpose<'_>,
+        manifest: &dyn Fn(&RecordId) -> Option<String>,
+    ) -> Option<Self> {
+        let (signatures, latest) = (signatures(selection, manifest), selection.requests.last()?.2);
+        let declared = signatures.get(&latest).into_iter().flat_map(Signature::columns);
+        let mut taken = declared.chain(selection.logged.iter().map(|(name, _)| name.clone()));
+        let own = &selection.model(&latest)?.labels;
+        Some(Self {
+            label: if taken.any(|column| alike(&column, "label")) {
+                "feedback_label"
+            } else {
+                "label"
+            },
+            replays_chats: purpose.replays_chats,
+            renamed: classes::positive(own).and_then(|_| classes::renamed(own, &(purpose.classes)())),
+            ids: HashSet::new(),
+            store,
+            selection,
+            signatures,
+            latest,
+        })
+    }
+
+    /// The label of a request, as the evaluated models spell it.
+    fn target(&self, kept: &Prediction) -> Result<Cell, &'static str> {
+        let label = kept.truth.as_ref().map_or("", |truth| truth.label.as_str());
+        let model = self.selection.model(&self.latest).ok_or(OTHER_INPUTS)?;
+        if model.output == ServedOutput::Value {
+            return Ok(Cell::Number(Some(cell_number(label).ok_or(NO_NUMBER)?)));
+        }
+        if model.labels.is_empty() {
+            return Ok(Cell::Text(Some(label.to_owned())));
+        }
+        let class = fieldmark_prediction::class_of(label, &model.labels, &[]).ok_or(NO_CLASS)?;
+        let renamed = model
+            .labels
+            .iter()
+            .zip(self.renamed.iter().flatten())
+            .find(|(own, _)| *own == class);
+        Ok(Cell::Text(Some(renamed.map_or(class, |(_, name)| name).clone())))
+    }
+
     /// The row of a request, or why it has none.
-    fn row(&self, kept: &Prediction) -> anyhow::Result<Result<Vec<(String, Cell)>, &'static str>> {
+    fn row(&mut self, kept: &Prediction) -> anyhow::Result<Result<Vec<(String, Cell)>, &'static str>> {
         let inputs = |id: &RecordId| {
             self.signatures
                 .get(id)
                 .map_or(&[][..], |signature| signature.inputs.as_slice())
         };
         let pictures = |id: &RecordId| inputs(id).iter().map(|input| &input.picture);
-        let label = kept.truth.as_ref().map_or("", |truth| truth.label.as_str());
-        let label = match self
-            .selection
-            .model(&self.latest)
-            .map(|model| model.labels.as_slice())
-        {
-            _ if label.trim().is_empty() => return Ok(Err(NO_LABEL)),
-            None | Some([]) => Some(label.to_owned()),
-            Some(classes) => fieldmark_prediction::class_of(label, classes, &[]).cloned(),
+        let label = match self.target(kept) {
+            Ok(label) => label,
+            Err(why) => return Ok(Err(why)),
         };
-        if label.is_none() {
-            return Ok(Err(NO_CLASS));
-        }
         if !pictures(&kept.release).eq(pictures(&self.latest)) {
             return Ok(Err(OTHER_INPUTS));
         }
-        let Some(stored) = cells::stored(served::traffic::input(self.store, kept)?, kept.input.as_ref())
-        else {
-            return Ok(Err(NO_INPUT));
+        let (tensors, chat) = stored(self.store, kept)?;
+        let cells = match tensors.as_deref().and_then(columns::of) {
+            Some(named) => Ok(self.selection.logged_cells(named)),
+            None => cells::stored(tensors, kept.input.as_ref())
+                .map_or(Err(NO_INPUT), |stored| cells::of(stored, inputs(&kept.release))),
         };
+        if self.replays_chats
+            && cells.is_ok()
+            && let Some(why) = missing_context(self.store, kept, chat.as_ref())
+        {
+            return Ok(Err(why));
+        }
+        // The latest prediction of an id that recurs keeps it.
+        let mut id = record_id(kept);
+        while !self.ids.insert(id.clone()) {
+            id = format!("{id}@{}", kept.request_id);
+        }
         let mut row = vec![
-            (ID.to_owned(), Cell::Text(Some(record_id(kept)))),
-            (self.label.to_owned(), Cell::Text(label)),
+            (ID.to_owned(), Cell::Text(Some(id))),
+            (self.label.to_owned(), label),
         ];
+        if self.replays_chats && self.selection.has_chats {
+            row.push((
+                chat::NAME.to_owned(),
+                Cell::Text(chat.as_ref().map(Chat::to_json)),
+            ));
+        }
         if self.selection.has_persons {
             // The letter keeps a hash of digits from being read as a number.
             row.push((
@@ -316,27 +486,20 @@ impl Converter<'_> {
                 Cell::Text(Some(at.map_or_else(|| "other".to_owned(), |at| format!("s{at}")))),
             ));
         }
-        Ok(cells::of(stored, inputs(&kept.release)).map(|cells| [row, cells].concat()))
+        Ok(cells.map(|cells| [row, cells].concat()))
     }
 }
 
 /// The signatures of the served models. That of a release which only `infer` ran comes from `of_release`.
 fn signatures(
     selection: &Selection,
-    name: &str,
     of_release: &dyn Fn(&RecordId) -> Option<String>,
 ) -> BTreeMap<RecordId, Signature> {
     let signature = |model: &ServedModel| {
         let manifest = model.manifest.clone().or_else(|| of_release(&model.id))?;
         Some((model.id, Signature::of(&Manifest::parse(&manifest).ok()?)))
     };
-    selection
-        .models
-        .values()
-        .flatten()
-        .filter(|model| is_named(model, name))
-        .filter_map(signature)
-        .collect()
+    selection.models.values().filter_map(signature).collect()
 }
 
 /// A new temporary file, which [`remove_stale`] leaves alone while it is open.
@@ -353,7 +516,6 @@ fn locked_file(data_dir: &Path) -> anyhow::Result<NamedTempFile> {
 
 impl Labelled {
     /// Writes the labelled requests to `name` or `name@version`, newest first. `manifest` returns the manifest of a release.
-    /// `has_queued` says that the store lacks data which is still in the spool.
     ///
     /// # Errors
     /// There are none that can be evaluated, or the store or the file fails.
@@ -361,29 +523,13 @@ impl Labelled {
         store: &dyn Read,
         data_dir: &Path,
         name: &str,
-        has_queued: bool,
+        purpose: &Purpose<'_>,
         manifest: &dyn Fn(&RecordId) -> Option<String>,
     ) -> anyhow::Result<Self> {
-        let selection = Selection::of(store, name, has_queued)?;
-        let (signatures, all) = (signatures(&selection, name, manifest), selection.requests.len());
-        let latest = selection
-            .requests
-            .last()
-            .context("there are no labelled requests")?
-            .2;
-        let signature = signatures.get(&latest).cloned();
-        let is_taken = signature
-            .iter()
-            .flat_map(Signature::columns)
-            .any(|column| alike(&column, "label"));
-        let label = if is_taken { "feedback_label" } else { "label" };
-        let converter = Converter {
-            store,
-            selection: &selection,
-            signatures,
-            latest,
-            label,
-        };
+        let selection = Selection::of(store, name, purpose.has_queued)?;
+        let mut converter =
+            Converter::new(store, &selection, purpose, manifest).context("there are no labelled requests")?;
+        let (latest, all) = (converter.latest, selection.requests.len());
         let file = locked_file(data_dir)?;
         let (mut rows, mut skipped) = (None::<Rows>, BTreeMap::<&str, usize>::new());
         let (mut has_gaps, mut failed) = (false, 0);
@@ -401,7 +547,7 @@ impl Labelled {
                     failed += usize::from(kept.is_unanswered);
                     rows.push(row)?;
                 }
-                (Ok(_), _) if kept.release == latest => anyhow::bail!(
+                (Ok(_), _) if kept.release == latest && selection.logged.is_empty() => anyhow::bail!(
                     "the requests to '{name}' vary in size, so they do not form a table; evaluate a file with the original records"
                 ),
                 (row, _) => *skipped.entry(row.err().unwrap_or(OTHER_INPUTS)).or_default() += 1,
@@ -410,7 +556,7 @@ impl Labelled {
         let note =
             |(why, count): (&str, usize)| format!("{count} of {all} labelled requests were skipped: {why}");
         let mut notes: Vec<String> = skipped.into_iter().map(note).collect();
-        notes.extend(has_queued.then(|| format!("warning: some traffic may be left out: {QUEUED}")));
+        notes.extend(selection.warnings(purpose));
         let mut rows =
             rows.with_context(|| format!("{PREFIX}{name} has no records; {}", notes.join("; ")))?;
         rows.flush()?;
@@ -420,17 +566,27 @@ impl Labelled {
         }));
         let slices = selection.rules(&mut notes);
         let is_numeric = |column: &Values| matches!(column, Values::Number(_));
+        let has_logged_numbers = selection.logged.iter().any(|(_, is_numeric)| *is_numeric);
+        // The first two columns are the id and the label.
+        let has_numbers = has_logged_numbers || rows.columns.iter().skip(2).any(is_numeric);
+        let (model, text) = (
+            selection.model(&latest),
+            match selection.logged.as_slice() {
+                [(only, _)] => only.as_str(),
+                _ => cells::TEXT,
+            },
+        );
         Ok(Self {
             file,
-            label,
+            label: converter.label,
             columns: rows.names,
             slices,
-            has_gaps,
-            has_numbers: rows.columns.iter().any(is_numeric),
-            is_free_text: selection
-                .model(&latest)
-                .is_some_and(|model| model.labels.is_empty()),
-            signature,
+            has_gaps: has_gaps || has_logged_numbers,
+            // A table with a text column has no numeric features.
+            text: (!has_numbers).then(|| text.to_owned()),
+            is_regression: model.is_some_and(|model| model.output == ServedOutput::Value),
+            is_free_text: model.is_some_and(ServedModel::is_free_text),
+            signature: converter.signatures.remove(&latest),
             notes,
         })
     }
@@ -456,11 +612,12 @@ impl Labelled {
             id: Some(ID.to_owned()),
             label: Some(self.label.to_owned()),
             person: stated.person.clone().or_else(|| column(PERSON)),
-            // A table with a text column has no numeric features.
-            text: stated
-                .text
-                .clone()
-                .or_else(|| column(cells::TEXT).filter(|_| !self.has_numbers)),
+            target: if self.is_regression {
+                TargetKind::Value
+            } else {
+                stated.target
+            },
+            text: stated.text.clone().or_else(|| column(self.text.as_ref()?)),
             text_pair: stated.text_pair.clone().or_else(|| column(TEXT_PAIR)),
             fill: stated.fill.or(self.has_gaps.then_some(f64::NAN)),
             slices: [self.slices.as_slice(), stated.slices.as_slice()].concat(),

@@ -349,3 +349,37 @@ fn a_forgotten_request_remains_in_no_file_of_the_data_directory() -> Result<()> 
     ensure!(list(&listed.json()?, "/waiting")?.len() == 1, "{listed:?}");
     mentions(&listed, &[&kept])
 }
+
+#[test]
+fn logged_inputs_give_the_same_score_as_their_file() -> Result<()> {
+    let company = Company::start()?;
+    for (name, options) in [
+        ("regression", "--target value"),
+        ("pipeline", "--positive leaves"),
+    ] {
+        let fixture = Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join("fixtures/frameworks")
+            .join(name);
+        for file in ["model.onnx", "data.csv"] {
+            fs::copy(fixture.join(file), company.folder.path().join(file))?;
+        }
+        let mut log = String::new();
+        for (at, line) in fs::read_to_string(fixture.join("data.csv"))?.lines().enumerate() {
+            let more = if at == 0 { "time,score" } else { "2024-01-01,0.5" };
+            // Such a log names only the positive class.
+            writeln!(log, "{},{more}", line.replace(",stays,", ",0,"))?;
+        }
+        fs::write(company.folder.path().join("log.csv"), log)?;
+        company.ask(&format!("import --from model.onnx ./{name}"))?;
+        company.ask(&format!("feedback log old-{name} log.csv --id record_id --time time --prediction score --label label --all-inputs {options}"))?;
+        let expected = company.ask(&format!("evaluate ./{name} --dataset data.csv"))?;
+        let found = company.ask(&format!("evaluate ./{name} --dataset feedback:old-{name}"))?;
+        for pointer in ["/records", "/models/0/overall/value"] {
+            ensure!(
+                (number(&found, pointer)? - number(&expected, pointer)?).abs() < 1e-6,
+                "{found}"
+            );
+        }
+    }
+    Ok(())
+}

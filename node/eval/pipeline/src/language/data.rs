@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use fieldmark_eval::{Samples, Scored};
 use fieldmark_node_data::predicate::Predicate;
 use fieldmark_node_data::{PersonKey, RawTable, ReadOptions, SliceRule, TargetKind, is_gap, raw_table};
-use fieldmark_prompts::{Question, Record, Stated, Task};
+use fieldmark_prompts::{Question, Record, Stated, Task, chat};
 use fieldmark_protocol::PersonId;
 use fieldmark_results::CommandError;
 use serde_json::Value;
@@ -71,7 +71,9 @@ impl Data {
         let task = match prompts.first() {
             Some((_, task)) => task.clone(),
             None => {
-                let task = inferred(&columns, &mut records, request, &mut notes)?;
+                columns.retain(|column| column != chat::NAME);
+                let task = inferred(&columns, &mut records, request, &mut notes)?
+                    .replaying_chats(request.replays_chats);
                 prompts.push((String::new(), task.clone()));
                 task
             }

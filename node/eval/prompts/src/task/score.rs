@@ -67,7 +67,10 @@ impl Task {
             .lm_eval
             .as_ref()
             .map(|rules| self.filtered(rules, record, reply));
-        let filtered = filtered.transpose()?;
+        let selected = self.chat(record).map(|chat| chat.answer(&reply.text));
+        let filtered = filtered
+            .transpose()?
+            .or(selected.filter(|answer| !answer.is_empty()));
         let mut answer = filtered.as_deref().map_or_else(|| final_answer(reply), Ok)?;
         if self.pattern.is_some() {
             answer = self.found(answer).ok_or(Unread::NoMatch)?;

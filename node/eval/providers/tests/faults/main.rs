@@ -34,6 +34,7 @@ fn questions(count: usize) -> Vec<Question> {
         schema: None,
         wants_likely: false,
         repetition: 0,
+        recorded: Default::default(),
     };
     (0..count).map(question).collect()
 }

@@ -47,6 +47,8 @@ impl Service {
             model = %message.model_name,
             version = tracing::field::Empty,
             request_id = %message.id,
+            traceparent = crate::rest::traceparent(metadata),
+            error = tracing::field::Empty,
             status = tracing::field::Empty
         );
         let outcome = Box::pin(self.answer(message, metadata, tag).instrument(span.clone())).await;
@@ -54,6 +56,12 @@ impl Service {
             .as_ref()
             .map_or_else(|failure| failure.kind.code(), |_| tonic::Code::Ok);
         span.record("status", code.to_string());
+        let kind = outcome.as_ref().err().map(|failure| failure.kind);
+        span.record(
+            "error",
+            kind.filter(|kind| kind.status().is_server_error())
+                .map(|kind| kind.word()),
+        );
         outcome
     }
 
@@ -132,7 +140,7 @@ impl GrpcInferenceService for Service {
         &self,
         _: Request<proto::ServerReadyRequest>,
     ) -> Result<Response<proto::ServerReadyResponse>, Status> {
-        let ready = self.shared.repository.is_ready();
+        let ready = self.shared.repository.is_ready() && self.shared.is_upstream_ready().await;
         Ok(Response::new(proto::ServerReadyResponse { ready }))
     }
 

@@ -1,17 +1,25 @@
 //! A completion on its way to the client of a server that records: its `id` becomes the request id, so that a label can name it,
-//! and its text is assembled for the recorder. All other bytes are passed on as they are.
+//! and its message is assembled for the recorder, which parses it. All other bytes are passed on as they are.
 
 use bytes::Bytes;
-use fieldmark_results::traffic::{ROWS_MAX, TEXT_BYTES_MAX};
+use fieldmark_results::traffic::ROWS_MAX;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
-use serde_json::Value;
 use serde_json::value::RawValue;
+use serde_json::{Value, json};
 
-use crate::{Respond, Tag, Tensor};
+use crate::RespondChat;
 
 /// The longest line of a stream that is examined.
 const LINE_BYTES_MAX: usize = 4 << 20;
+/// The most that is assembled of one completion, including reasoning. Later pieces are passed on but not recorded.
+const ASSEMBLED_BYTES_MAX: usize = 4 << 20;
+/// What a part of a message takes in memory besides its text.
+const PART_BYTES: usize = 512;
+/// The most tool calls of a message that are assembled.
+const CALLS_MAX: usize = 128;
+/// Finish reasons that `evaluate` counts as a failure too.
+const FAILED: [&str; 4] = ["abort", "error", "insufficient_system_resource", "content_filter"];
 
 /// A whole response, or one event of a stream.
 #[derive(Deserialize)]
@@ -20,6 +28,13 @@ struct Chunk<'a> {
     id: Option<&'a RawValue>,
     choices: Option<Vec<Choice>>,
     error: Option<IgnoredAny>,
+    /// Of a Response.
+    #[serde(default)]
+    status: Value,
+    output: Option<Value>,
+    /// The Response in one of its events.
+    #[serde(default)]
+    response: Value,
 }
 
 #[derive(Deserialize)]
@@ -31,23 +46,94 @@ struct Choice {
     finish_reason: Option<String>,
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
+#[serde(default)]
 struct Message {
-    #[serde(default)]
     content: Value,
+    tool_calls: Option<Vec<Value>>,
+    function_call: Option<Value>,
+}
+
+/// A message that may arrive in pieces.
+#[derive(Clone, Default)]
+struct Assembled {
+    /// Strings and objects.
+    parts: Vec<Value>,
+    /// The name and arguments of each tool call.
+    calls: Vec<[String; 2]>,
+}
+
+impl Assembled {
+    /// Adds a piece, and returns its size in bytes.
+    fn add(&mut self, piece: Message) -> usize {
+        let mut bytes = piece.content.as_str().map_or(0, str::len);
+        match (piece.content, self.parts.last_mut()) {
+            (Value::String(more), Some(Value::String(text))) => text.push_str(&more),
+            (text @ Value::String(_), _) => self.parts.push(text),
+            (Value::Array(parts), _) => {
+                bytes += parts
+                    .iter()
+                    .map(|part| PART_BYTES + part.to_string().len())
+                    .sum::<usize>();
+                self.parts.extend(parts);
+            }
+            _ => {}
+        }
+        for (place, call) in piece
+            .tool_calls
+            .iter()
+            .flatten()
+            .chain(&piece.function_call)
+            .enumerate()
+        {
+            let at = call["index"]
+                .as_u64()
+                .and_then(|at| usize::try_from(at).ok())
+                .unwrap_or(place);
+            if (self.calls.len()..CALLS_MAX).contains(&at) {
+                self.calls.resize(at + 1, Default::default());
+            }
+            let function = call.get("function").unwrap_or(call);
+            for (text, name) in self
+                .calls
+                .get_mut(at)
+                .into_iter()
+                .flatten()
+                .zip(["name", "arguments"])
+            {
+                let more = match &function[name] {
+                    Value::Null => continue,
+                    Value::String(more) => more.clone(),
+                    object => object.to_string(),
+                };
+                bytes += more.len();
+                text.push_str(&more);
+            }
+        }
+        bytes
+    }
+
+    fn message(self) -> Value {
+        let calls = self.calls.into_iter().filter(|[name, _]| !name.is_empty());
+        let calls =
+            calls.map(|[name, arguments]| json!({ "function": { "name": name, "arguments": arguments } }));
+        json!({ "content": self.parts, "tool_calls": Value::from_iter(calls) })
+    }
 }
 
 /// The state of one completion.
 pub(super) struct Completion {
-    /// The request id as a JSON string.
-    id: String,
+    /// The request id as a JSON string, if it replaces the completion's.
+    id: Option<String>,
     /// Taken once the response is complete or has failed.
-    respond: Option<Respond>,
-    /// The text of the first choice for each prompt.
-    texts: Vec<String>,
+    respond: Option<RespondChat>,
+    /// The first choice for each prompt.
+    messages: Vec<Assembled>,
+    /// Their size.
+    bytes: usize,
     /// The request's `n`.
     choices_per_row: usize,
-    /// The number of `texts` that are complete.
+    /// The number of `messages` that are complete.
     finished: usize,
     /// Whether a choice has been seen.
     has_choices: bool,
@@ -57,11 +143,17 @@ pub(super) struct Completion {
 
 impl Completion {
     /// For a request with `rows` prompts, each of which gets `choices_per_row` choices.
-    pub(super) fn new(tag: &Tag, respond: Option<Respond>, rows: usize, choices_per_row: usize) -> Self {
+    pub(super) fn new(
+        id: Option<&str>,
+        respond: Option<RespondChat>,
+        rows: usize,
+        choices_per_row: usize,
+    ) -> Self {
         Self {
-            id: Value::from(tag.id.as_str()).to_string(),
+            id: id.map(|id| Value::from(id).to_string()),
             respond,
-            texts: vec![String::new(); rows.min(ROWS_MAX)],
+            messages: vec![Assembled::default(); rows.min(ROWS_MAX)],
+            bytes: 0,
             choices_per_row: choices_per_row.max(1),
             finished: 0,
             has_choices: false,
@@ -71,7 +163,7 @@ impl Completion {
 
     /// A response that is not streamed.
     pub(super) fn whole(mut self, json: &[u8]) -> Bytes {
-        let mut out = Vec::with_capacity(json.len() + self.id.len());
+        let mut out = Vec::with_capacity(json.len());
         self.chunk(json, &mut out);
         self.record();
         out.into()
@@ -79,7 +171,7 @@ impl Completion {
 
     /// The lines of server-sent events that `bytes` completes.
     pub(super) fn events(&mut self, bytes: &[u8]) -> Bytes {
-        let mut out = Vec::with_capacity(bytes.len() + self.id.len());
+        let mut out = Vec::with_capacity(bytes.len());
         for part in bytes.split_inclusive(|byte| *byte == b'\n') {
             if self.pending.is_empty() && part.ends_with(b"\n") {
                 self.line(part, &mut out);
@@ -112,7 +204,7 @@ impl Completion {
         out.extend_from_slice(b"data:");
         self.chunk(data, out);
         // Before the client sees the end, after which it may disconnect or send a label.
-        if self.finished >= self.texts.len() || data.trim_ascii() == b"[DONE]" {
+        if self.finished >= self.messages.len() || data.trim_ascii() == b"[DONE]" {
             self.record();
         }
     }
@@ -124,14 +216,30 @@ impl Completion {
         if chunk.error.is_some() {
             self.respond = None;
         }
+        let (status, output) = match &chunk.response {
+            Value::Null => (&chunk.status, chunk.output.as_ref()),
+            response => (&response["status"], response.get("output")),
+        };
+        let is_final =
+            status == "completed" || status == "incomplete" || status.is_null() && chunk.response.is_null();
+        if let Some(respond) = self
+            .respond
+            .take_if(|_| is_final && output.is_some_and(Value::is_array))
+        {
+            respond(&[json!({ "output": output })]);
+        }
         chunk
             .choices
             .into_iter()
             .flatten()
             .for_each(|choice| self.add(choice));
-        match chunk.id.and_then(|id| around(json, id.get())) {
-            Some((before, after)) => {
-                for part in [before, self.id.as_bytes(), after] {
+        match chunk
+            .id
+            .and_then(|id| around(json, id.get()))
+            .zip(self.id.as_ref())
+        {
+            Some(((before, after), id)) => {
+                for part in [before, id.as_bytes(), after] {
                     out.extend_from_slice(part);
                 }
             }
@@ -142,30 +250,29 @@ impl Completion {
     fn add(&mut self, choice: Choice) {
         let index = choice.index.unwrap_or(0);
         let is_first = index.is_multiple_of(self.choices_per_row);
-        let Some(text) = self
-            .texts
+        let Some(message) = self
+            .messages
             .get_mut(index / self.choices_per_row)
             .filter(|_| is_first)
         else {
             return;
         };
         self.has_choices = true;
-        self.finished += usize::from(choice.finish_reason.is_some_and(|reason| !reason.is_empty()));
-        let message = choice.delta.or(choice.message);
-        let content = message.as_ref().and_then(|message| message.content.as_str());
-        if self.respond.is_some() && text.len() < TEXT_BYTES_MAX {
-            text.push_str(content.or(choice.text.as_deref()).unwrap_or_default());
+        let reason = choice.finish_reason.unwrap_or_default();
+        self.finished += usize::from(!reason.is_empty());
+        self.respond.take_if(|_| FAILED.contains(&reason.as_str()));
+        if self.respond.is_some() && self.bytes < ASSEMBLED_BYTES_MAX {
+            let text = || Message {
+                content: choice.text.into(),
+                ..Message::default()
+            };
+            self.bytes += message.add(choice.delta.or(choice.message).unwrap_or_else(text));
         }
     }
 
     fn record(&mut self) {
         if let Some(respond) = self.respond.take().filter(|_| self.has_choices) {
-            let rows = i64::try_from(self.texts.len()).unwrap_or(i64::MAX);
-            respond(&[Tensor::texts(
-                "text",
-                [rows],
-                self.texts.iter().map(|text| text.trim()),
-            )]);
+            respond(&Vec::from_iter(self.messages.drain(..).map(Assembled::message)));
         }
     }
 }
@@ -182,17 +289,20 @@ mod tests {
 
     use super::*;
 
-    fn completion(rows: usize, choices: usize) -> (Completion, Receiver<Vec<Bytes>>) {
+    fn completion(rows: usize, choices: usize) -> (Completion, Receiver<Vec<Value>>) {
         let (sender, recorded) = channel();
-        let respond = move |outputs: &[Tensor]| sender.send(outputs[0].text_elements().to_vec()).unwrap();
-        let (id, slice, persons) = ("a\"b".to_owned(), None, crate::Persons::All(None));
+        let respond = move |messages: &[Value]| {
+            sender
+                .send(
+                    messages
+                        .iter()
+                        .map(|message| message["content"][0].clone())
+                        .collect(),
+                )
+                .unwrap()
+        };
         (
-            Completion::new(
-                &Tag { id, slice, persons },
-                Some(Box::new(respond)),
-                rows,
-                choices,
-            ),
+            Completion::new(Some("a\"b"), Some(Box::new(respond)), rows, choices),
             recorded,
         )
     }
@@ -217,15 +327,15 @@ mod tests {
                 .collect();
             out.extend(completion.end());
             assert_eq!(String::from_utf8(out).unwrap(), stream.replace("OLD", "a\\\"b"));
-            assert_eq!(recorded.try_recv().unwrap(), ["Zürich"]);
+            assert_eq!(recorded.try_recv().unwrap(), [" Zürich"]);
         }
     }
 
     #[test]
     fn each_prompt_of_a_batch_has_its_first_choice() {
         let (completion, recorded) = completion(2, 2);
-        let choice = |index: usize| serde_json::json!({ "index": index, "text": index.to_string() });
-        let body = serde_json::json!({ "choices": ([3, 2, 1, 0, usize::MAX - 1].map(choice)) }).to_string();
+        let choice = |index: usize| json!({ "index": index, "text": index.to_string() });
+        let body = json!({ "choices": ([3, 2, 1, 0, usize::MAX - 1].map(choice)) }).to_string();
         assert_eq!(completion.whole(body.as_bytes()), body);
         assert_eq!(recorded.try_recv().unwrap(), ["0", "2"]);
     }

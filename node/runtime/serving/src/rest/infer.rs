@@ -114,7 +114,7 @@ async fn answer(
 }
 
 /// The W3C name of the trace that a request belongs to; empty for none.
-fn traceparent(headers: &HeaderMap) -> &str {
+pub(crate) fn traceparent(headers: &HeaderMap) -> &str {
     let given = headers.get("traceparent").and_then(|given| given.to_str().ok());
     given
         .filter(|given| given.len() <= TRACEPARENT_BYTES_MAX)

@@ -32,6 +32,12 @@ pub(super) async fn live() -> Json<Value> {
 
 /// `GET /v2/health/ready`
 pub(super) async fn ready(State(shared): State<Shared>) -> Result<Json<Value>, Failure> {
+    if !shared.is_upstream_ready().await {
+        return Err(Failure::unavailable(
+            "the upstream server is not ready",
+            READY_PAUSE,
+        ));
+    }
     if shared.repository.is_ready() {
         return Ok(Json(json!({ "ready": true })));
     }

@@ -6,30 +6,33 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Instant;
 
 use axum::Json;
 use axum::body::Body;
 use axum::extract::{Request, State};
-use axum::http::HeaderMap;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use fieldmark_supervisor::{Endpoint, Listener};
 use futures::future::{self, BoxFuture};
 use futures::{FutureExt as _, StreamExt as _, stream};
+use http_body_util::BodyExt as _;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
+use tracing::field::Empty;
 
 use super::answer::Pieces;
 use super::body::{Reader, check_type};
 use super::completion::Completion;
-use super::{Target, off_thread, upstream};
+use super::{Target, off_thread, traceparent, upstream};
 use crate::memory::Reservation;
 use crate::options::Shared;
-use crate::{
-    Failure, Kind, Lease, Parameter, Recorder, Repository, Tag, Tensor, Upstream, persons, recording,
-};
+use crate::upstream::routes::{Api, Route, deployment};
+use crate::{Failure, Kind, Lease, Model, Parameter, Recorder, Repository, Tag, Tensor, Upstream, persons};
 
 /// Events that wait for a client that reads slowly; then the model waits.
 const EVENTS_MAX: usize = 256;
@@ -41,6 +44,7 @@ const NAME_SHOWN_MAX: usize = 80;
 struct Asked {
     model: Option<String>,
     stream: Option<bool>,
+    background: Option<Value>,
     n: Option<Value>,
     slice: Option<Value>,
     person: Option<Value>,
@@ -51,12 +55,38 @@ struct Asked {
 #[serde(default)]
 struct Question {
     messages: Vec<Value>,
+    input: Value,
     prompt: Value,
+}
+
+/// One request, until its response has been sent or abandoned. Its span ends with it.
+struct Exchange {
+    route: Route,
+    span: tracing::Span,
+    arrived: Instant,
+    tag: Option<Tag>,
+    upstream: Option<Arc<Upstream>>,
+    status: Option<StatusCode>,
+}
+
+impl Exchange {
+    fn broke(&mut self) {
+        self.status = Some(StatusCode::BAD_GATEWAY);
+    }
+}
+
+impl Drop for Exchange {
+    fn drop(&mut self) {
+        self.span.record("status", self.status.map(u16::from));
+        if let Some((upstream, status)) = self.upstream.as_ref().zip(self.status) {
+            upstream.count(self.route, status, self.arrived.elapsed());
+        }
+    }
 }
 
 /// A failure as clients of this protocol read it.
 #[derive(Debug)]
-pub(super) struct Refused(Failure);
+pub struct Refused(Failure);
 
 /// `GET /v1/models`
 pub(super) async fn models(State(shared): State<Shared>) -> Result<Response, Refused> {
@@ -78,49 +108,89 @@ pub(super) async fn model(State(shared): State<Shared>, target: Target) -> Resul
     }))
 }
 
-/// `POST /v1/chat/completions`
-pub(super) async fn chat(State(shared): State<Shared>, request: Request) -> Response {
-    tagged(shared, Endpoint::Chat, request).await
-}
-
-/// `POST /v1/completions`
-pub(super) async fn completions(State(shared): State<Shared>, request: Request) -> Response {
-    tagged(shared, Endpoint::Completions, request).await
-}
-
-/// `POST /v1/embeddings`
-pub(super) async fn embeddings(State(shared): State<Shared>, request: Request) -> Response {
-    tagged(shared, Endpoint::Embeddings, request).await
+/// Completions and embeddings, and every path that has no other handler: it may be one of the upstream server.
+pub(super) async fn infer(State(shared): State<Shared>, request: Request) -> Response {
+    let (path, has_upstream) = (request.uri().path(), shared.options.upstream.is_some());
+    match Route::find(request.method(), path) {
+        Some(route) if has_upstream || matches!(route.api, Api::Common(_)) => {
+            traced(shared, route, request).await
+        }
+        _ if has_upstream => refusal_at(
+            path,
+            Failure::not_found(
+                "path not found; only inference routes are passed to the upstream server (see docs/guides/serving.md)",
+            ),
+        ),
+        _ => refusal_at(path, Failure::not_found("path not found; see /v2/openapi.json")),
+    }
 }
 
 /// A failure in the words of the protocol that a path belongs to.
 pub(crate) fn refusal_at(path: &str, failure: Failure) -> Response {
-    match path.starts_with("/v1/") {
+    match path.starts_with("/v1/") || path.starts_with("/openai/") {
         true => Refused(failure).into_response(),
         false => failure.into_response(),
     }
 }
 
 /// The response, with the id of the request if it has one.
-async fn tagged(shared: Shared, endpoint: Endpoint, request: Request) -> Response {
-    let mut tag = None;
-    let answered = Box::pin(answer(&shared, endpoint, request, &mut tag)).await;
-    let mut response = answered.map_err(Refused).into_response();
-    if let Some(tag) = tag {
+async fn traced(shared: Shared, route: Route, request: Request) -> Response {
+    let (head, body) = request.into_parts();
+    let mut exchange = Exchange {
+        span: tracing::info_span!(
+            "infer",
+            route = route.pattern,
+            model = Empty,
+            version = Empty,
+            request_id = Empty,
+            traceparent = traceparent(&head.headers),
+            status = Empty
+        ),
+        route,
+        arrived: Instant::now(),
+        tag: None,
+        upstream: None,
+        status: None,
+    };
+    let answered = match (route.api, &shared.options.upstream) {
+        (Api::Bodiless(_), Some(server)) => {
+            exchange.upstream = Some(Arc::clone(server));
+            Box::pin(upstream::pass(
+                server,
+                (&head, Bytes::new()),
+                None,
+                shared.memory.reserve(),
+            ))
+            .await
+        }
+        _ => Box::pin(answer(&shared, &head, body, &mut exchange)).await,
+    };
+    let mut response = answered.unwrap_or_else(|failure| refusal_at(head.uri.path(), failure));
+    if let Some(tag) = &exchange.tag {
+        exchange.span.record("request_id", tag.id.as_str());
         tag.write_to(response.headers_mut());
     }
-    response
+    exchange.status = Some(response.status());
+    response.map(|body| {
+        Body::new(body.map_err(move |error| {
+            exchange.broke();
+            error
+        }))
+    })
 }
 
 async fn answer(
     shared: &Shared,
-    endpoint: Endpoint,
-    request: Request,
-    tag: &mut Option<Tag>,
+    head: &Parts,
+    body: Body,
+    exchange: &mut Exchange,
 ) -> Result<Response, Failure> {
-    let (parts, body) = request.into_parts();
-    check_type(&parts.headers, &["application/json"])?;
-    let mut reader = Reader::new(shared, &parts.headers, body)?;
+    let route = exchange.route;
+    // Ollama ignores the content type, and its documentation sends none with curl.
+    if !route.pattern.starts_with("/api/") {
+        check_type(&head.headers, &["application/json"])?;
+    }
+    let mut reader = Reader::new(shared, &head.headers, body)?;
     let body = reader.rest().await?;
     let json = body.clone();
     let asked = off_thread(json.len(), move || serde_json::from_slice::<Asked>(&json)).await?;
@@ -129,31 +199,57 @@ async fn answer(
         Some(_) => off_thread(body.len(), move || persons::without_field(&body)).await??,
         None => body,
     };
-    let destination = destination(shared, asked.model.as_deref())?;
-    let generates = endpoint != Endpoint::Embeddings;
-    if generates {
-        *tag = asked.tag(shared, &parts.headers)?;
+    let name = deployment(head.uri.path())
+        .or(asked.model.as_deref())
+        .unwrap_or_default();
+    exchange.span.record("model", shown(name));
+    let destination = destination(shared, Some(name))?;
+    // The result of a background Response is fetched later, so it would be stored as a failure.
+    if route.is_recorded() && asked.background != Some(Value::Bool(true)) {
+        exchange.tag = asked.tag(shared, &head.headers)?;
     }
-    let name = asked.model.as_deref().unwrap_or_default();
-    let (recorder, input) = match &destination {
-        Destination::Local(lease) => {
+    match (destination, route.api) {
+        (Destination::Local(lease), Api::Common(endpoint)) => {
             let (model, servable) = (lease.model(), lease.model().servable());
+            exchange.span.record("version", servable.version.as_str());
             let recorder = servable.recorder.clone().filter(|_| model.is_language_model());
-            (recorder, servable.inputs.first().map(|spec| spec.name.as_str()))
+            let input = servable.inputs.first().map_or("text", |spec| spec.name.as_str());
+            let completion = sampled(exchange, recorder, input, (&asked, &body)).await?;
+            let is_stream = endpoint != Endpoint::Embeddings && asked.stream == Some(true);
+            local(lease, (endpoint, body), is_stream, completion, reader.lend()).await
         }
-        Destination::Upstream(server) => (server.recorder(name).await?, None),
-    };
-    let completion = match tag.as_ref() {
-        Some(tag) => Some(sampled(tag, recorder, input.unwrap_or("text"), (&asked, &body)).await?),
-        None => None,
-    };
-    let (is_stream, held) = (generates && asked.stream == Some(true), reader.lend());
-    match destination {
-        Destination::Local(lease) => local(lease, (endpoint, body), is_stream, completion, held).await,
-        Destination::Upstream(server) => {
+        (Destination::Local(lease), _) => Err(Failure::not_found(format!(
+            "model '{}' runs on this server, which has no {}; use /v1/chat/completions",
+            lease.model().servable().name,
+            route.pattern
+        ))),
+        (Destination::Upstream(server), _) => {
+            exchange.upstream = Some(Arc::clone(server));
+            let recorder = server.recorder(name).await?;
+            let completion = sampled(exchange, recorder, "text", (&asked, &body)).await?;
             server.admit(name).await?;
-            upstream::pass(server, (endpoint, body), completion, held).await
+            upstream::pass(server, (head, body), completion, reader.lend()).await
         }
+    }
+}
+
+impl Model {
+    /// Runs a chat completion that is not streamed on a language model, and returns the JSON response. Its observer gets `inputs`.
+    ///
+    /// # Errors
+    /// [`Failure`] of any kind.
+    pub async fn chat(&self, inputs: Vec<Tensor>, body: Bytes) -> Result<Bytes, Failure> {
+        let (answer, mut pieces) = mpsc::channel(EVENTS_MAX);
+        Box::pin(self.tell(
+            inputs,
+            Listener::Client {
+                endpoint: Endpoint::Chat,
+                body,
+                answer,
+            },
+        ))
+        .await?;
+        Ok(pieces.try_recv().unwrap_or_default())
     }
 }
 
@@ -168,25 +264,29 @@ impl Asked {
 
 /// Samples a request, whose prompts become the tensor `input`, before the model receives it.
 async fn sampled(
-    tag: &Tag,
+    exchange: &Exchange,
     recorder: Option<Arc<dyn Recorder>>,
     input: &str,
     (asked, body): (&Asked, &Bytes),
-) -> Result<Completion, Failure> {
-    let Some(recorder) = recorder else {
-        return Ok(Completion::new(tag, None, 0, 1));
+) -> Result<Option<Completion>, Failure> {
+    let Some(tag) = &exchange.tag else {
+        return Ok(None);
     };
-    let json = body.clone();
-    let prompts = off_thread(json.len(), move || prompts(&json)).await?;
-    let rows = prompts.len();
-    let inputs = [Tensor::texts(
-        input,
-        [i64::try_from(rows).unwrap_or(i64::MAX)],
-        prompts,
-    )];
-    let respond = recording::sample(&recorder, tag, &inputs).await?;
+    let (json, input, own) = (body.clone(), input.to_owned(), tag.clone());
+    let sample = move || {
+        let (recorder, prompts) = (recorder?, prompts(&json));
+        let rows = prompts.len();
+        let prompts = Tensor::texts(input, [i64::try_from(rows).unwrap_or(i64::MAX)], prompts);
+        Some((
+            recorder.record_chat(&own, prompts, &String::from_utf8_lossy(&json)),
+            rows,
+        ))
+    };
+    let (respond, rows) = off_thread(body.len(), sample).await?.unwrap_or_default();
     let choices = asked.n.as_ref().and_then(|n| usize::try_from(n.as_u64()?).ok());
-    Ok(Completion::new(tag, respond, rows, choices.unwrap_or(1)))
+    // A Response keeps its id, by which the client continues the conversation.
+    let id = (exchange.route.api != Api::Responses).then_some(tag.id.as_str());
+    Ok(Some(Completion::new(id, respond, rows, choices.unwrap_or(1))))
 }
 
 /// The response of a model that is loaded here.
@@ -306,15 +406,18 @@ fn lease(repository: &Repository, named: Option<&str>) -> Result<Lease, Failure>
         .lease(name, Some(version))
         .map_err(|failure| match failure.kind {
             Kind::NotFound => {
-                let shown: String = named
-                    .chars()
-                    .filter(|c| !c.is_control())
-                    .take(NAME_SHOWN_MAX)
-                    .collect();
+                let shown = shown(&named);
                 Failure::not_found(format!("model '{shown}' is not loaded; {}", known(repository)))
             }
             _ => failure,
         })
+}
+
+fn shown(name: &str) -> String {
+    name.chars()
+        .filter(|c| !c.is_control())
+        .take(NAME_SHOWN_MAX)
+        .collect()
 }
 
 /// The language models that are loaded.
@@ -339,13 +442,18 @@ fn described(name: &str) -> Value {
 
 /// The text of the user's last message, or the prompt, or the prompts of a batch.
 fn prompts(body: &[u8]) -> Vec<String> {
-    let Question { messages, prompt } = serde_json::from_slice(body).unwrap_or_default();
+    let Question {
+        messages,
+        input,
+        prompt,
+    } = serde_json::from_slice(body).unwrap_or_default();
     let is_users = |message: &&Value| message.get("role").is_some_and(|role| role == "user");
     let last = messages
         .iter()
+        .chain(input.as_array().into_iter().flatten())
         .rfind(is_users)
         .and_then(|message| message.get("content"));
-    match last.unwrap_or(&prompt) {
+    match last.unwrap_or(if input.is_string() { &input } else { &prompt }) {
         Value::String(text) => vec![text.clone()],
         Value::Array(parts) => {
             let texts = parts

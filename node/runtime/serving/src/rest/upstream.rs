@@ -1,13 +1,13 @@
-//! OpenAI requests that are passed through to an upstream server, and its responses.
+//! Requests that are passed through to an upstream server, and its responses.
 
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::http::header::{CACHE_CONTROL, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER};
+use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
+use axum::http::request;
 use axum::http::response::Parts;
 use axum::response::Response;
 use bytes::{Bytes, BytesMut};
-use fieldmark_supervisor::Endpoint;
 use futures::stream;
 use hyper::body::Incoming;
 use serde_json::{Value, json};
@@ -17,7 +17,7 @@ use super::completion::Completion;
 use super::off_thread;
 use crate::memory::Reservation;
 use crate::options::Shared;
-use crate::recording::REQUEST_ID;
+use crate::upstream::routes;
 use crate::{Failure, Kind, Upstream};
 
 /// The largest response that is held in memory as a whole.
@@ -26,16 +26,11 @@ const WHOLE_BYTES_MAX: usize = 64 << 20;
 /// Sends a request upstream and returns the response with its status. Events are passed on as they arrive.
 pub(super) async fn pass(
     upstream: &Arc<Upstream>,
-    (endpoint, body): (Endpoint, Bytes),
+    (request, body): (&request::Parts, Bytes),
     completion: Option<Completion>,
     mut held: Reservation,
 ) -> Result<Response, Failure> {
-    let path = match endpoint {
-        Endpoint::Chat => "/chat/completions",
-        Endpoint::Completions => "/completions",
-        Endpoint::Embeddings => "/embeddings",
-    };
-    let (head, body) = upstream.send(path, Some(body)).await?.into_parts();
+    let (head, body) = upstream.forward(request, body).await?.into_parts();
     let content = head.headers.get(CONTENT_TYPE);
     let is_events = content.is_some_and(|content| content.as_bytes().starts_with(b"text/event-stream"));
     if !head.status.is_success() {
@@ -50,7 +45,7 @@ pub(super) async fn pass(
         }
         completion => {
             let mut response = forwarded(&head, streamed(Arc::clone(upstream), body, completion));
-            if is_events {
+            if is_events || content.is_some_and(|content| content == "application/x-ndjson") {
                 let unbuffered = axum::http::HeaderValue::from_static("no");
                 response.headers_mut().insert("x-accel-buffering", unbuffered);
             } else if let Some(length) = head.headers.get(CONTENT_LENGTH) {
@@ -68,7 +63,7 @@ pub(super) async fn models(
     mut own: Vec<Value>,
 ) -> Result<Response, Failure> {
     let mut held = shared.memory.reserve();
-    let (head, body) = upstream.send("/models", None).await?.into_parts();
+    let (head, body) = upstream.models().await?.into_parts();
     let mut body = whole(upstream, body, &mut held).await?;
     if !head.status.is_success() {
         body = upstream.redacted(body);
@@ -83,7 +78,7 @@ pub(super) async fn models(
 
 /// A model's entry in the upstream's list. No part of a client's path is sent there.
 pub(super) async fn model(shared: &Shared, upstream: &Upstream, name: &str) -> Result<Value, Failure> {
-    let (head, body) = upstream.send("/models", None).await?.into_parts();
+    let (head, body) = upstream.models().await?.into_parts();
     if !head.status.is_success() {
         let message = format!(
             "the upstream server returned {} for its list of models",
@@ -109,21 +104,11 @@ fn listed(body: &[u8]) -> Vec<Value> {
         .unwrap_or_default()
 }
 
-/// A response with the upstream's status and those of its headers that describe the body. `Location` is not among them.
+/// A response with the upstream's status and those of its headers that are passed.
 fn forwarded(head: &Parts, body: Body) -> Response {
     let mut response = Response::new(body);
     *response.status_mut() = head.status;
-    for name in [
-        CONTENT_TYPE,
-        CONTENT_ENCODING,
-        CACHE_CONTROL,
-        RETRY_AFTER,
-        REQUEST_ID,
-    ] {
-        if let Some(value) = head.headers.get(&name) {
-            response.headers_mut().insert(name, value.clone());
-        }
-    }
+    *response.headers_mut() = routes::passed(&head.headers, routes::RESPONSE_HEADERS);
     response
 }
 

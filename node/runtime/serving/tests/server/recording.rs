@@ -12,7 +12,7 @@ use fieldmark_serving::grpc::proto::grpc_inference_service_client::GrpcInference
 use fieldmark_serving::grpc::{self, proto};
 use fieldmark_serving::{
     Backend, Doing, Failure, FeedbackStore, Instance, PoolOptions, Recorder, RecordingCounts, Refusal,
-    Remedy, Repository, Respond, Servable, ServerOptions, Stop, Tag, Tensor, TensorSpec, rest,
+    Remedy, Repository, Respond, RespondChat, Servable, ServerOptions, Stop, Tag, Tensor, TensorSpec, rest,
 };
 use fieldmark_supervisor::{Listener, RunnerStatus};
 use fieldmark_tensors::Arena;
@@ -49,6 +49,16 @@ fn texts(tensors: &[Tensor]) -> String {
 }
 
 impl Recorder for Log {
+    fn record_chat(self: Arc<Self>, tag: &Tag, prompts: Tensor, _: &str) -> Option<RespondChat> {
+        let respond = self.record(tag, &[prompts])?;
+        Some(Box::new(|messages| {
+            let texts = messages
+                .iter()
+                .filter_map(|message| message.pointer("/content/0")?.as_str());
+            respond(&[Tensor::texts("text", [1], texts)]);
+        }))
+    }
+
     fn record(self: Arc<Self>, tag: &Tag, inputs: &[Tensor]) -> Option<Respond> {
         self.add(format!(
             "sample {} {} {}",
@@ -91,11 +101,16 @@ impl FeedbackStore for Log {
         })
     }
 
+    fn log(&self, _: &[u8]) -> Result<Value, Failure> {
+        Ok(Value::Null)
+    }
+
     fn counts(&self) -> RecordingCounts {
         RecordingCounts {
             samples: 3,
             dropped: 2,
             spool_bytes: 1,
+            forwarding: None,
         }
     }
 }

@@ -59,7 +59,11 @@ async fn mock(uri: Uri, body: &str, manual: mpsc::UnboundedSender<Manual>) -> Re
             .into_response(),
         "busy" => (
             StatusCode::TOO_MANY_REQUESTS,
-            [("retry-after", "7")],
+            [
+                ("retry-after", "7"),
+                ("x-ratelimit-remaining-tokens", "0"),
+                ("set-cookie", "a=b"),
+            ],
             "slow down, sk-key",
         )
             .into_response(),
@@ -96,6 +100,12 @@ impl Setup {
             log.add(format!("{uri} {bearer}"));
             if format!("{headers:?} {body}").contains("customer-") {
                 log.add("an identifier".to_owned());
+            }
+            for name in ["traceparent", "api-key", "x-api-key", "cookie"] {
+                headers
+                    .get(name)
+                    .into_iter()
+                    .for_each(|value| log.add(format!("{name} {}", value.to_str().unwrap())));
             }
             let sender = sender.clone();
             async move { mock(uri, &body, sender).await }
@@ -307,4 +317,82 @@ async fn local_models_come_first() {
         404
     );
     assert_eq!(setup.received.take(), ["/v1/models -"; 3]);
+}
+
+#[tokio::test]
+async fn inference_routes_are_passed_with_tracing_and_rate_limit_headers() {
+    let setup = Setup::new(Some("sk-key"), Duration::from_secs(600)).await;
+    let headers = [
+        ("traceparent", "t"),
+        ("cookie", "c"),
+        ("api-key", "theirs"),
+        ("x-api-key", "theirs"),
+    ];
+    for (path, key, samples) in [
+        ("/v1/responses", None, 1),
+        ("/v1/messages", Some("x-api-key sk-key"), 0),
+        ("/api/chat", None, 0),
+        (
+            "/openai/deployments/gpt-4.1/chat/completions?api-version=2024-10-21",
+            Some("api-key sk-key"),
+            1,
+        ),
+        ("/openai/v1/responses", Some("api-key sk-key"), 1),
+    ] {
+        let response = send(&setup.router(), path, &headers, chat("busy")).await;
+        assert_eq!(response.headers()["x-ratelimit-remaining-tokens"], "0");
+        assert!(!response.headers().contains_key("set-cookie"));
+        let first = format!("{path} Bearer sk-key");
+        assert_eq!(
+            setup.received.take(),
+            Vec::from_iter([first.as_str(), "traceparent t"].into_iter().chain(key))
+        );
+        assert_eq!(setup.policy.log.take().len(), samples, "{path}");
+    }
+    let metrics = text(send(&setup.router(), "/metrics", &[], Value::Null).await).await;
+    assert!(
+        metrics.contains("_seconds_count{route=\"/v1/responses\",status=\"429\"} 2\n"),
+        "{metrics}"
+    );
+}
+
+#[tokio::test]
+async fn administrative_routes_are_not_passed() {
+    let setup = Setup::plain().await;
+    for path in [
+        "/api/create",
+        "/api/delete",
+        "/v1/files",
+        "/v1/load_lora_adapter",
+        "/openai/v1/files",
+        "/v1/responses/..",
+        "/v1/responses/a%2Fb",
+    ] {
+        for body in [Value::Null, chat("qwen")] {
+            assert_eq!(
+                send(&setup.router(), path, &[], body).await.status(),
+                404,
+                "{path}"
+            );
+        }
+    }
+    assert_eq!(
+        send(&setup.router(), "/api/chat", &[], chat("cloud"))
+            .await
+            .status(),
+        403
+    );
+    assert!(setup.received.take().is_empty());
+}
+
+#[tokio::test]
+async fn readiness_follows_the_upstream() {
+    let setup = Setup::plain().await;
+    let status = async |path| send(&setup.router(), path, &[], Value::Null).await.status();
+    setup.policy.is_foreign.store(true, Relaxed);
+    assert!(status("/v2/health/ready").await == 503 && status("/v2/health/live").await == 200);
+    setup.policy.is_foreign.store(false, Relaxed);
+    // The result of a probe holds for a second.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(status("/v2/health/ready").await, 200);
 }

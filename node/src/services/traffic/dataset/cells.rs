@@ -3,7 +3,7 @@
 use fieldmark_fl::corrupt::text::TEXT_BYTES_MAX;
 use fieldmark_protocol::manifest::{Input, TEXT_PAIR};
 use fieldmark_tables::Values;
-use fieldmark_tensors::{Datatype, Tensor, packed};
+use fieldmark_tensors::{Datatype, Tensor};
 use serde_json::Value;
 
 /// The column of a model's only text.
@@ -57,9 +57,9 @@ fn values(tensor: &Tensor) -> Vec<Option<Cell>> {
     tensor.numbers().into_iter().map(cell).collect()
 }
 
-/// The inputs of a request: its packed tensors, or else the JSON that `infer` stores.
-pub(super) fn stored(tensors: Option<Vec<u8>>, json: Option<&Value>) -> Option<Stored> {
-    if let Some(tensors) = tensors.and_then(|bytes| packed::decode(bytes.into()).ok()) {
+/// The inputs of a request: its tensors, or else the JSON that `infer` stores.
+pub(super) fn stored(tensors: Option<Vec<Tensor>>, json: Option<&Value>) -> Option<Stored> {
+    if let Some(tensors) = tensors {
         return Some(
             tensors
                 .iter()
@@ -69,9 +69,13 @@ pub(super) fn stored(tensors: Option<Vec<u8>>, json: Option<&Value>) -> Option<S
     }
     let input = |(name, value): (&String, &Value)| {
         let cells = match value {
-            Value::Array(numbers) => numbers
+            Value::Array(values) => values
                 .iter()
-                .map(|number| Some(Cell::Number(number.as_f64())))
+                .map(|value| {
+                    Some(value.as_str().map_or(Cell::Number(value.as_f64()), |text| {
+                        Cell::Text(Some(text.to_owned()))
+                    }))
+                })
                 .collect(),
             other => vec![other.as_str().map(|text| Cell::Text(Some(text.to_owned())))],
         };
@@ -161,7 +165,7 @@ mod tests {
     use super::*;
 
     fn cells(tensor: Tensor, inputs: &[Input]) -> Result<Vec<(String, Cell)>, &'static str> {
-        of(stored(packed::encode(&[tensor]), None).unwrap(), inputs)
+        of(stored(Some(vec![tensor]), None).unwrap(), inputs)
     }
 
     #[test]
