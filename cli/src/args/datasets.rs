@@ -19,12 +19,12 @@ pub(crate) enum DatasetAction {
     #[command(
         after_help = "Examples:\n  fieldmark data add ward-7.csv --name ward-7 --budget 4\n  fieldmark data add visits.parquet --name visits --person patient_id --population patients\n  fieldmark data add lab.csv --name lab --budget 4 --order 8\n  fieldmark data add till.parquet --name till --attributes hour \\\n    --slice \"night=hour >= 20 or hour < 6\"\n  fieldmark data add photos/ --name photos --size 8x8 --channels 1 --severity-of low-light=3,blur=2"
     )]
-    Add(DatasetAdd),
+    Add(Box<DatasetAdd>),
     /// Validate and summarise a dataset (no node needed)
     #[command(
         after_help = "Examples:\n  fieldmark data check ward-7.csv --labels 0,1,2 --range 0..16\n  fieldmark data check payments.parquet --for fraud-2027 --label-map 1=fraud,0=legit"
     )]
-    Check(DatasetCheck),
+    Check(Box<DatasetCheck>),
     /// List registered datasets
     #[command(after_help = "Example:\n  fieldmark data list")]
     List,
@@ -40,7 +40,7 @@ pub(crate) enum DatasetAction {
     #[command(
         after_help = "Example:\n  fieldmark data views digits.csv --out ward-7.csv --clean --max 16 \\\n    --severity-of low-light=3,blur=2,occlusion=3,sensor-noise=2"
     )]
-    Views(Views),
+    Views(Box<Views>),
 }
 
 /// A finite number, or not-a-number.
