@@ -59,6 +59,9 @@ Exit codes:
   5    privacy budget exceeded
   6    network error
   7    timeout
+  8    feedback check: alert
+  9    feedback check: too little data
+  10   feedback check: stale data
   130  interrupted by Ctrl-C"
 )]
 pub(crate) struct Cli {
@@ -171,7 +174,7 @@ pub(crate) enum Command {
     )]
     Budget(Budget),
     /// Label production requests, and measure models on them
-    Feedback(Feedback),
+    Feedback(Box<Feedback>),
     /// Label served predictions in a local web page
     #[command(after_help = "Examples:\n  fieldmark label\n  fieldmark label --list --uncertain --json")]
     Label(Label),

@@ -113,8 +113,7 @@ impl Servables {
                 .as_ref()
                 .and_then(|reference| InputBins::new(reference, &features));
             let recordable = Recordable::new(id, &signature, Some(manifest), bins);
-            recorder =
-                recordable.map(|recordable| recording.recorder(recordable, signature.answers_in_words()));
+            recorder = Some(recording.recorder(recordable, signature.answers_in_words()));
         }
         let watch = reference.map(|reference| DriftWatch::new(reference, &features));
         let spec = self.builder.prepare(&release, Files::Folder(&folder)).await?;

@@ -2,7 +2,9 @@
 //! opens quickly, and whose writes are small and synced.
 
 use fieldmark_protocol::machine::Column;
-use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, DBRecoveryMode, LogLevel, Options};
+use rocksdb::{
+    BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, DBRecoveryMode, LogLevel, Options,
+};
 
 /// Cache of decompressed blocks, indexes and filters, shared by all columns. 8 MiB.
 pub const BLOCK_CACHE_BYTES: usize = 8 << 20;
@@ -66,6 +68,11 @@ pub(crate) fn column(name: &str, cache: &Cache) -> Options {
     blocks.set_block_cache(cache);
     blocks.set_cache_index_and_filter_blocks(true);
     blocks.set_bloom_filter(10.0, false);
+    if name == Column::Served.name() {
+        // The filters of millions of requests exceed the cache, so a lookup must not load that of a whole file.
+        blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+        blocks.set_partition_filters(true);
+    }
     let mut options = Options::default();
     options.set_block_based_table_factory(&blocks);
     options.set_compression_type(DBCompressionType::Lz4);

@@ -57,9 +57,18 @@ pub struct ModelTraffic {
     /// Curves for the positive class, if they were requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub curves: Option<Curves>,
+    /// The active alerts, as of the node's latest look.
+    #[serde(default)]
+    pub alerts: Vec<crate::alerts::Alert>,
     /// What the metrics leave out.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
+    /// Number of requests that are no longer stored, and remain only in the totals.
+    #[serde(default)]
+    pub evicted: u64,
+    /// The latest comments on ratings, newest first; at most 10.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub comments: Vec<TrafficComment>,
     /// Whether the model responds with free text instead of classes.
     #[serde(default)]
     pub is_free_text: bool,
@@ -86,10 +95,23 @@ pub struct ModelTraffic {
     pub input_drift: Option<TrafficDrift>,
 }
 
+/// A comment on a rating.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct TrafficComment {
+    /// The id of the request.
+    pub id: String,
+    /// When it was given, in Unix milliseconds.
+    pub at_ms: u64,
+    /// The rating, from 0 (worst) to 1 (best).
+    pub satisfaction: f64,
+    /// The comment.
+    pub text: String,
+}
+
 /// Counts and scores of some requests. Each row of a batch counts as a request.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct TrafficScores {
-    /// Number of stored requests.
+    /// Number of requests.
     pub requests: u64,
     /// Number without a response. With a label, they count as incorrect.
     pub failed: u64,
@@ -111,7 +133,7 @@ pub struct TrafficScores {
 /// Scores in which every person has the same weight, as on a leaderboard.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct TrafficPersons {
-    /// Number of persons with stored requests.
+    /// Number of persons with stored requests; in a large store or after eviction, of those with a label or rating.
     pub count: u64,
     /// Number of requests without a person, which these scores leave out.
     pub requests_without_person: u64,
@@ -187,7 +209,7 @@ pub struct TrafficDrift {
 }
 
 /// Storage of the recorded traffic, and what could not be stored.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct TrafficStorage {
     /// Bytes that count towards the limit.
     pub bytes: u64,
@@ -195,9 +217,13 @@ pub struct TrafficStorage {
     pub bytes_max: u64,
     /// The retention period, `serving.days`.
     pub days: u64,
+    /// How many days of predictions the limit holds at the rate of the last week of traffic.
+    pub capacity_days: Option<f64>,
+    /// The same with their inputs; absent if there are none.
+    pub capacity_days_with_inputs: Option<f64>,
     /// Samples that servers dropped.
     pub dropped: u64,
-    /// Requests that were not stored, because an earlier one had the same id.
+    /// Requests that counted as retries, because they repeated an id and its input on the same day.
     pub duplicates: u64,
     /// Requests that the disk limit deleted early.
     pub displaced: u64,

@@ -3,27 +3,32 @@
 //! A request is stored before its model responds, and whether it is sampled ([`draw`]) and which feedback window it enters
 //! ([`entry`]) never depend on the response. Labels given in least-confident-first order are marked and never reported.
 //!
-//! This file stores the requests of `fieldmark infer` ([`keep`] limits them), [`traffic`] those of servers, and [`labels`] the
+//! This file stores the requests of `fieldmark infer` ([`keep`] limits them), [`traffic`] those of servers and logs, and [`labels`] the
 //! feedback. [`view`] reads them, and [`crate::series::feedback`] turns them into reports.
 //!
 //! Layout of `Column::Served`: `p` ‖ time in ms (8 bytes, big endian) ‖ id → prediction of `infer`, `i` ‖ id → its time,
-//! `j` ‖ id → prediction of a server, `m` ‖ id → served model, `c` → counts, `k` → key of the draw, `e` ‖ id → the window that
+//! `m` ‖ id → served model, `c` → counts, `k` → key of the draw, `e` ‖ id → the window that
 //! reported it.
 
+pub mod alerts;
 pub mod draw;
+mod early;
 pub mod entry;
 pub mod keep;
 pub mod labels;
+pub mod migration;
+mod packed;
 pub mod prediction;
 pub mod report;
 pub mod text;
+pub mod totals;
 pub mod traffic;
 pub mod view;
 
 use fieldmark_ledger::catalogue;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_protocol::{RecordId, ServedId};
-use fieldmark_results::traffic::{ROWS_MAX, Recorded, ServedModel};
+use fieldmark_results::traffic::{Feedback, ROWS_MAX, Recorded, ServedModel, ServedOutput};
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::kernel::context::{CommandResult, Context, not_found, refuse};
@@ -44,13 +49,20 @@ pub const SERVED_AT_ONCE_MAX: usize = ROWS_MAX;
 
 const PREDICTION: u8 = b'p';
 const PLACE: u8 = b'i';
-const TRAFFIC: u8 = b'j';
 const MODELS: Table<ServedModel> = Table::new(Column::Served, b"m");
 const COUNTS: u8 = b'c';
 const KEY: u8 = b'k';
 
 pub(crate) fn key(tag: u8, rest: &[&[u8]]) -> Vec<u8> {
-    [vec![tag], rest.concat()].concat()
+    let mut key = Vec::with_capacity(1 + rest.iter().map(|part| part.len()).sum::<usize>());
+    key.push(tag);
+    rest.iter().for_each(|part| key.extend_from_slice(part));
+    key
+}
+
+/// The number that follows the first byte of a key.
+fn time_in(key: &[u8]) -> u64 {
+    (key.get(1..).and_then(<[u8]>::first_chunk).copied()).map_or(0, u64::from_be_bytes)
 }
 
 fn place(at_ms: u64, id: &ServedId) -> Vec<u8> {
@@ -65,20 +77,14 @@ pub(crate) fn write(writes: &mut Batch, key: Vec<u8>, value: &impl Serialize) {
     Table::new(Column::Served, b"").put(writes, &key, value);
 }
 
-/// The key of a prediction.
-fn key_of(kept: &Prediction) -> Vec<u8> {
-    match kept.origin {
-        Some(_) => key(TRAFFIC, &[kept.request_id.as_bytes()]),
-        None => place(kept.at_ms, &kept.request_id),
-    }
-}
-
-fn put(writes: &mut Batch, kept: &Prediction) {
-    write(writes, key_of(kept), kept);
-}
-
+/// Decodes a prediction that is stored as JSON.
 fn decode(at: &[u8], value: &[u8]) -> Result<Prediction, StoreError> {
-    Table::new(Column::Served, b"").decode(at, value)
+    let mut kept: Prediction = Table::new(Column::Served, b"").decode(at, value)?;
+    // Earlier releases stored only the empty label for "incorrect".
+    kept.truth
+        .iter_mut()
+        .for_each(|truth| truth.is_mark |= truth.label.is_empty());
+    Ok(kept)
 }
 
 /// The prediction with this id.
@@ -86,13 +92,16 @@ fn decode(at: &[u8], value: &[u8]) -> Result<Prediction, StoreError> {
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
 pub fn prediction(store: &dyn Read, id: &ServedId) -> Result<Option<Prediction>, StoreError> {
-    if let Some(recorded) = read(store, &key(TRAFFIC, &[id.as_bytes()]))? {
+    if let Some(recorded) = traffic::stored(store, id)? {
         return Ok(Some(recorded));
     }
-    match read(store, &key(PLACE, &[id.as_bytes()]))? {
-        Some(at_ms) => read(store, &place(at_ms, id)),
-        None => Ok(None),
-    }
+    let at = match read(store, &key(PLACE, &[id.as_bytes()]))? {
+        Some(at_ms) => place(at_ms, id),
+        None => key(migration::OLD_TRAFFIC, &[id.as_bytes()]),
+    };
+    (store.get(Column::Served, &at)?)
+        .map(|value| decode(&at, &value))
+        .transpose()
 }
 
 /// The model of [`Prediction::release`].
@@ -109,6 +118,7 @@ pub fn model(store: &dyn Read, id: &RecordId) -> Result<Option<ServedModel>, Sto
         version: view.release.version,
         labels: view.release.labels,
         manifest: None,
+        output: ServedOutput::Text,
     }))
 }
 
@@ -146,8 +156,14 @@ pub(crate) fn serve(
         counts.with_input += u64::from(kept.input.is_some());
         let mut writes = Batch::new();
         let drawn = (draw::of(&secret, &id), request.exact.as_slice());
-        windows.admit(&ctx.view, &mut writes, (&mut kept, &model), drawn)?;
-        put(&mut writes, &kept);
+        // No label waits for a random id.
+        windows.offer(
+            ctx,
+            (&mut kept, &model),
+            drawn,
+            &mut labels::Classes::new(|_, _| None),
+        )?;
+        write(&mut writes, place(ctx.now, &id), &kept);
         write(&mut writes, key(PLACE, &[id.as_bytes()]), &ctx.now);
         ctx.persist(writes);
         ids.push(id);
@@ -174,8 +190,15 @@ pub enum ServedCommand {
         release: RecordId,
         requests: Vec<NewRequest>,
     },
-    /// Store what a server recorded, or responses to served records, and delete traffic that is beyond its limits.
-    Record(Recorded),
+    /// Store what was recorded or logged, or responses to served records. The matcher is for labels that arrived earlier.
+    /// Replies with a [`fieldmark_results::traffic::RecordOutcome`].
+    Record(Recorded, labels::Matcher),
+    /// The same for a log whose rows have these labels.
+    Log(Recorded, Vec<Feedback>, labels::Matcher),
+    /// Delete some of the traffic that is beyond its limits.
+    Expire,
+    /// Convert some of the traffic that an earlier release stored.
+    Migrate,
     /// Store labels and ratings.
     Feedback(labels::Given),
     /// Store the label that a person gives for a prediction, and whether it was given in least-confident-first order.
@@ -194,8 +217,13 @@ impl ServedCommand {
     pub(crate) fn run(self, ctx: &mut Context<'_>, windows: Windows<'_>) -> CommandResult {
         match self {
             Self::Serve { release, requests } => serve(ctx, release, requests, windows),
-            Self::Record(recorded) => traffic::record(ctx, recorded, windows),
-            Self::Feedback(given) => labels::give(ctx, given),
+            Self::Record(recorded, matcher) => traffic::record(ctx, (recorded, &[]), matcher, windows),
+            Self::Log(recorded, labels, matcher) => {
+                traffic::record(ctx, (recorded, &labels), matcher, windows)
+            }
+            Self::Expire => traffic::eviction::expire(ctx),
+            Self::Migrate => migration::step(ctx, &windows),
+            Self::Feedback(given) => labels::give(ctx, given, &windows),
             Self::Label(served, label, local) => labels::label(ctx, served, label, local),
             Self::Erase(requests) => labels::erase(ctx, requests),
             Self::Forget { before_ms } => forget(ctx, before_ms),

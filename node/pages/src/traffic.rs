@@ -199,6 +199,7 @@ pub fn traffic_findings(model: &ModelTraffic) -> Vec<(&'static str, String)> {
         .filter_map(|(name, finding)| Some((name, finding?)));
     person_findings(model)
         .into_iter()
+        .chain(model.alerts.iter().map(|alert| ("alert", alert.message.clone())))
         .chain(findings)
         .chain(model.notes.iter().map(|note| ("note", note.clone())))
         .collect()

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::{PersonId, RecordId, ServedId};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -11,6 +12,8 @@ use utoipa::ToSchema;
 pub const ID_BYTES_MAX: usize = 256;
 /// The longest label or stored response, in bytes.
 pub const TEXT_BYTES_MAX: usize = 64 * 1024;
+/// The longest comment on a rating, in bytes.
+pub const COMMENT_BYTES_MAX: usize = 4_096;
 /// The most rows of one request that are recorded.
 pub const ROWS_MAX: usize = 4_096;
 /// The largest input that is stored, in bytes. A larger request is recorded without it.
@@ -34,9 +37,59 @@ pub struct ServedModel {
     /// The text of its `fieldmark.toml`, which describes its inputs. Absent for an upstream model, whose one input is `text`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub manifest: Option<String>,
+    /// What it predicts.
+    #[serde(default, skip_serializing_if = "ServedOutput::is_text")]
+    pub output: ServedOutput,
+}
+
+/// What a recorded model predicts.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum ServedOutput {
+    /// One of its classes, or free text if it has none.
+    #[default]
+    Text,
+    /// A number. Predictions and labels are stored in decimal notation.
+    Value,
+    /// Anything else, such as an embedding. It is not stored, and can be rated but not labelled.
+    Other,
+}
+
+impl ServedOutput {
+    #[must_use]
+    pub fn is_text(&self) -> bool {
+        *self == Self::Text
+    }
 }
 
 impl ServedModel {
+    /// A model that is not a release. Its id is a hash of its description.
+    #[must_use]
+    pub fn described(
+        name: &str,
+        version: &str,
+        labels: Vec<String>,
+        output: ServedOutput,
+        manifest: Option<String>,
+    ) -> Self {
+        let mut description = serde_json::to_vec(&(name, version, &labels, &manifest)).unwrap_or_default();
+        description.extend((!output.is_text()).then_some(output as u8));
+        Self {
+            id: RecordId::new(*ContentHash::of(&description).as_bytes()),
+            name: name.to_owned(),
+            version: version.to_owned(),
+            labels,
+            manifest,
+            output,
+        }
+    }
+
+    /// Whether it responds with free text.
+    #[must_use]
+    pub fn is_free_text(&self) -> bool {
+        self.labels.is_empty() && self.output.is_text()
+    }
+
     /// `name@version`, or the name of an upstream model.
     #[must_use]
     pub fn title(&self) -> String {
@@ -50,7 +103,7 @@ impl ServedModel {
 /// One sampled row of a request. Nothing in it depends on the model's response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sample {
-    /// A keyed hash of the request id ([`PREFIX_BYTES`]), the model's name and the row.
+    /// A keyed hash of the request id ([`PREFIX_BYTES`]), one of the model's name and the occasion, and the row.
     pub id: ServedId,
     /// [`ServedModel::id`].
     pub model: RecordId,
@@ -65,13 +118,13 @@ pub struct Sample {
     pub slice: Option<String>,
     /// A keyed hash of the identifier of the person that the row belongs to, if the request named one.
     pub person: Option<PersonId>,
-    /// A keyed hash of the id and the input. The row is sampled at every rate above `draw` / 2⁶⁴.
+    /// A keyed hash of the request id and the row. The row is sampled at every rate above `draw` / 2⁶⁴.
     pub draw: u64,
     /// The server's sampling rate, in millionths.
     pub rate_ppm: u32,
     /// The bin of the model's drift reference that contains the input.
     pub outlying: Option<u16>,
-    /// The row's input tensors, packed; empty if they exceed [`INPUT_BYTES_MAX`].
+    /// The row's input tensors, packed; empty if they were not logged, or exceed [`INPUT_BYTES_MAX`].
     pub input: Vec<u8>,
 }
 
@@ -96,10 +149,39 @@ pub struct Recorded {
     pub responses: Vec<Response>,
     /// The number of samples that the server had to drop.
     pub dropped: u64,
+    /// Present if the samples come from a prediction log: when its upload began, in Unix milliseconds. Their times are then the
+    /// owner's claim, and their responses are in the same value.
+    pub logged_at_ms: Option<u64>,
+}
+
+/// What became of some predictions.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RecordOutcome {
+    /// Number that were new.
+    pub stored: u64,
+    /// Number that were already stored, with the same model, id and time.
+    pub repeated: u64,
+    /// Number of those whose prediction differs from the stored one, which is kept.
+    pub conflicting: u64,
+    /// Number skipped because predictions from the same time have been evicted, so that they may be in the totals already.
+    pub expired: u64,
+    /// Number that became candidates for a window of a feedback series.
+    pub in_windows: u64,
+}
+
+impl RecordOutcome {
+    /// Adds the outcome of further predictions.
+    pub fn merge(&mut self, other: Self) {
+        self.stored += other.stored;
+        self.repeated += other.repeated;
+        self.conflicting += other.conflicting;
+        self.expired += other.expired;
+        self.in_windows += other.in_windows;
+    }
 }
 
 /// A label or rating for a recorded request.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Feedback {
     /// The id of the request.
@@ -122,17 +204,37 @@ pub struct Feedback {
     /// Satisfaction with the served response, from 0 (worst) to 1 (best).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub satisfaction: Option<f64>,
+    /// A comment on the rating. It never enters a report.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub comment: Option<String>,
+    /// Whether it withdraws an earlier rating, with its comment.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub withdraws_rating: bool,
+    /// The exact time of the prediction, in Unix milliseconds, for an id that recurs. Default: the latest one before `at_ms`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub predicted_at_ms: Option<u64>,
     /// When it was given, in Unix milliseconds. Later feedback replaces earlier feedback.
     pub at_ms: u64,
 }
 
 impl Feedback {
-    /// Reads an object as applications send it: `id`, with `label`, `rating` or both, and optionally `row`, `model` and `scale`.
+    /// Reads an object as applications send it: `id`, with `label`, `rating` or `withdraw`, and optionally `row`, `model`, `scale`,
+    /// `comment` and `predicted_at_ms`.
     ///
     /// # Errors
     /// What is wrong with it, and what to send instead.
     pub fn from_json(item: &Value, at_ms: u64) -> Result<Self, String> {
-        const KEYS: [&str; 6] = ["id", "label", "rating", "scale", "row", "model"];
+        const KEYS: [&str; 9] = [
+            "id",
+            "label",
+            "rating",
+            "scale",
+            "row",
+            "model",
+            "comment",
+            "withdraw",
+            "predicted_at_ms",
+        ];
         let fields = item
             .as_object()
             .ok_or("expected an object with \"id\", and \"label\" or \"rating\"")?;
@@ -156,12 +258,16 @@ impl Feedback {
             row: whole("row")?,
             model: text("model")?,
             label: text("label")?,
-            column: None,
-            by_name: false,
             satisfaction: text("rating")?
                 .map(|rating| satisfaction(&rating, scale))
                 .transpose()?,
+            comment: text("comment")?.filter(|comment| !comment.trim().is_empty()),
+            withdraws_rating: (text("withdraw")?.map_or(Ok(false), |text| text.parse()))
+                .map_err(|_| "\"withdraw\" must be true or false")?,
+            predicted_at_ms: (text("predicted_at_ms")?.map(|text| text.parse()).transpose())
+                .map_err(|_| "\"predicted_at_ms\" must be a time in Unix milliseconds")?,
             at_ms,
+            ..Self::default()
         };
         feedback.check().map(|()| feedback)
     }
@@ -174,7 +280,7 @@ impl Feedback {
         let label = self.label.as_deref();
         Err(if self.id.is_empty() || self.id.len() > ID_BYTES_MAX {
             format!("an id must have 1 to {ID_BYTES_MAX} bytes")
-        } else if label.is_none() && self.satisfaction.is_none() {
+        } else if label.is_none() && self.satisfaction.is_none() && !self.withdraws_rating {
             "there is neither a label nor a rating".to_owned()
         } else if label.is_some_and(|label| label.trim().is_empty() || label.len() > TEXT_BYTES_MAX) {
             format!("a label must have 1 to {TEXT_BYTES_MAX} bytes")
@@ -183,6 +289,22 @@ impl Feedback {
             .is_some_and(|score| !(0.0..=1.0).contains(&score))
         {
             "satisfaction must be between 0 and 1".to_owned()
+        } else if self.withdraws_rating && self.satisfaction.is_some() {
+            "a rating cannot be given and withdrawn at once".to_owned()
+        } else if self.comment.is_some() && self.satisfaction.is_none() {
+            "a comment needs a rating".to_owned()
+        } else if self
+            .comment
+            .as_ref()
+            .is_some_and(|comment| comment.len() > COMMENT_BYTES_MAX)
+        {
+            format!("a comment must have at most {COMMENT_BYTES_MAX} bytes")
+        } else if [&self.model, &self.column]
+            .into_iter()
+            .flatten()
+            .any(|name| name.len() > ID_BYTES_MAX)
+        {
+            format!("the name of a model or column must have at most {ID_BYTES_MAX} bytes")
         } else {
             return Ok(());
         })
@@ -228,10 +350,14 @@ pub struct FeedbackOutcome {
     pub late: u64,
     /// Number written to disk for a node that is stopped or busy. The node matches them later.
     pub queued: u64,
-    /// Number whose request is not stored: it was never served, was not sampled, or has expired.
+    /// Number whose request is not stored: it has not arrived, was not sampled, or has expired. They are kept, and are matched if it
+    /// arrives within the retention period.
     pub unknown: u64,
     /// Their ids.
     pub unknown_ids: Vec<String>,
+    /// Number without a time whose id has several predictions of one model. They went to the latest.
+    #[serde(default)]
+    pub ambiguous: u64,
     /// Number that could not be used.
     pub rejected: u64,
     /// Why, by id.
@@ -281,6 +407,7 @@ impl FeedbackOutcome {
         self.accepted += other.accepted;
         self.corrected += other.corrected;
         self.late += other.late;
+        self.ambiguous += other.ambiguous;
         self.queued += other.queued;
         self.unknown += other.unknown;
         self.rejected += other.rejected;
@@ -302,4 +429,12 @@ impl FeedbackOutcome {
 #[must_use]
 pub fn is_sampled(draw: u64, rate_ppm: u32) -> bool {
     u128::from(draw) * 1_000_000 < u128::from(rate_ppm) << 64
+}
+
+/// The bytes of a prediction's id that identify its request and row, whatever the model and the occasion.
+#[must_use]
+pub fn request_row(id: &ServedId) -> [u8; PREFIX_BYTES + 2] {
+    let mut bytes = *id.as_bytes();
+    bytes.copy_within(14.., PREFIX_BYTES);
+    bytes.first_chunk().copied().unwrap_or_default()
 }

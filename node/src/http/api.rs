@@ -4,6 +4,7 @@
 //! [`document`]).
 
 pub(super) mod access;
+mod alerts;
 pub(super) mod audit;
 pub(super) mod boards;
 pub(super) mod budgets;
@@ -20,6 +21,7 @@ pub mod identities;
 pub mod invites;
 pub mod issues;
 pub(super) mod joining;
+mod logging;
 pub(super) mod marketplace;
 pub mod models;
 pub(super) mod next;
@@ -34,6 +36,7 @@ pub mod scope;
 pub(super) mod search;
 mod series;
 pub(super) mod served;
+mod served_input;
 pub(super) mod site;
 pub(super) mod submissions;
 pub mod subscriptions;
@@ -133,7 +136,10 @@ fn about_data() -> OpenApiRouter<NodeHandle> {
         .routes(routes!(served::feedback))
         .routes(routes!(served::labels).layer(DefaultBodyLimit::max(INFER_BYTES_MAX)))
         .routes(routes!(served::erase))
+        .routes(routes!(logging::batch).layer(DefaultBodyLimit::max(INFER_BYTES_MAX)))
+        .routes(routes!(logging::predictions).layer(DefaultBodyLimit::max(INFER_BYTES_MAX)))
         .routes(routes!(report::traffic_report))
+        .routes(routes!(alerts::check_traffic))
         .routes(routes!(explanations::show))
         .routes(routes!(windows::list))
 }

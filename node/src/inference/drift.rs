@@ -168,11 +168,15 @@ mod tests {
             origin: None,
             slice: None,
             rating: None,
+            comment: None,
+            withdrawn_at_ms: None,
+            output: Default::default(),
             truth: Some(Truth {
                 label: label.into(),
                 at_ms: 0,
                 local,
                 by_position: false,
+                is_mark: false,
             }),
         }
     }

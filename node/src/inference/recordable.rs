@@ -1,15 +1,16 @@
 //! From a model's tensors to what is recorded of a request: a sample for each row, and later its response.
 
 use fieldmark_prediction::{Decoder, Prediction, Signature};
-use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::{RecordId, ServedId};
-use fieldmark_results::traffic::{INPUT_BYTES_MAX, ROWS_MAX, Response, Sample, ServedModel, is_sampled};
-use fieldmark_spool::Keys;
+use fieldmark_results::traffic::{
+    INPUT_BYTES_MAX, ROWS_MAX, Response, Sample, ServedModel, ServedOutput, is_sampled,
+};
+use fieldmark_spool::{Keys, Occasion};
 use fieldmark_tensors::{Tensor, packed};
 
 use crate::inference::drift::InputBins;
 
-/// A classifier or a language model whose requests can be recorded.
+/// A model whose requests are recorded.
 #[derive(Debug)]
 pub struct Recordable {
     model: ServedModel,
@@ -32,20 +33,27 @@ pub struct Request<'a> {
 }
 
 impl Recordable {
-    /// A release, or a package directory if there is no `release`. `None` if it predicts neither a class nor a text.
+    /// A release, or a package directory if there is no `release`.
     #[must_use]
     pub fn new(
         release: Option<RecordId>,
         signature: &Signature,
         manifest: Option<String>,
         bins: Option<InputBins>,
-    ) -> Option<Self> {
-        let decoder = match Decoder::of(signature) {
-            _ if signature.answers_in_words() => Decoder::Text,
-            decoder @ (Decoder::Class(_) | Decoder::Word(_)) => decoder,
-            _ => return None,
+    ) -> Self {
+        let decoder = if signature.answers_in_words() {
+            Decoder::Text
+        } else {
+            Decoder::of(signature)
+        };
+        let output = match decoder {
+            Decoder::Class(_) | Decoder::Word(_) => ServedOutput::Text,
+            Decoder::Text if signature.answers_in_words() => ServedOutput::Text,
+            Decoder::Value(_) => ServedOutput::Value,
+            _ => ServedOutput::Other,
         };
         let labels = match signature.labels.as_slice() {
+            _ if !output.is_text() => &[],
             [] => decoder.classes(),
             labels => labels,
         };
@@ -54,21 +62,31 @@ impl Recordable {
             .outputs
             .iter()
             .filter(|output| output.shape.len() > 1 || output.shape == [-1]);
-        Some(Self {
-            model: described(release, (name, version), labels.to_vec(), manifest),
+        let model = ServedModel::described(name, version, labels.to_vec(), output, manifest);
+        Self {
+            model: ServedModel {
+                id: release.unwrap_or(model.id),
+                ..model
+            },
             batch_sizes: batched
                 .filter_map(|output| output.shape.first().copied())
                 .collect(),
             decoder,
             bins,
-        })
+        }
     }
 
     /// A language model at another server. Its one input is `text`, and its one output a text.
     #[must_use]
     pub fn upstream(name: &str) -> Self {
         Self {
-            model: described(None, (name.trim_end_matches(":latest"), ""), Vec::new(), None),
+            model: ServedModel::described(
+                name.trim_end_matches(":latest"),
+                "",
+                Vec::new(),
+                ServedOutput::Text,
+                None,
+            ),
             decoder: Decoder::Text,
             batch_sizes: vec![-1],
             bins: None,
@@ -113,11 +131,14 @@ impl Recordable {
         let sample = |row: u16| {
             let tensors = Self::row(inputs, row.into(), rows);
             let input = packed::encode(&tensors).filter(|input| input.len() <= INPUT_BYTES_MAX);
-            let (id, input) = (
-                keys.id(request.id, &self.model.name, row),
-                input.unwrap_or_default(),
+            let (at_ms, input) = (request.at_ms, input.unwrap_or_default());
+            let id = keys.id(
+                request.id,
+                &self.model.name,
+                row,
+                Occasion::Served { at_ms, input: &input },
             );
-            let draw = keys.draw(&id, &input);
+            let draw = keys.draw(&id);
             is_sampled(draw, request.rate_ppm).then(|| Sample {
                 id,
                 model: self.model.id,
@@ -144,36 +165,20 @@ impl Recordable {
     pub fn responses(&self, rows: &[(u16, ServedId)], outputs: &[Tensor]) -> Vec<Response> {
         let decoded = self.decoder.decode(outputs, 1).unwrap_or_default();
         let response = |(row, id): &(u16, ServedId)| {
-            let prediction = decoded.get(usize::from(*row))?;
-            let probabilities = match prediction {
-                Prediction::Class(_, scores) if self.decoder.has_probabilities() => scores.probabilities(),
-                _ => None,
+            let (answer, probabilities) = match (self.model.output, decoded.get(usize::from(*row))) {
+                (ServedOutput::Other, _) => (String::new(), None),
+                (_, Some(Prediction::Value(value))) => (value.is_finite().then(|| value.to_string())?, None),
+                (_, Some(class @ Prediction::Class(_, scores))) if self.decoder.has_probabilities() => {
+                    (class.text()?.into_owned(), scores.probabilities())
+                }
+                (_, prediction) => (prediction?.text()?.into_owned(), None),
             };
             Some(Response {
                 id: *id,
-                answer: prediction.text()?.into_owned(),
+                answer,
                 probabilities: probabilities.unwrap_or_default(),
             })
         };
         rows.iter().filter_map(response).collect()
-    }
-}
-
-fn described(
-    release: Option<RecordId>,
-    (name, version): (&str, &str),
-    labels: Vec<String>,
-    manifest: Option<String>,
-) -> ServedModel {
-    let hashed = || {
-        let description = serde_json::to_vec(&(name, version, &labels, &manifest)).unwrap_or_default();
-        RecordId::new(*ContentHash::of(&description).as_bytes())
-    };
-    ServedModel {
-        id: release.unwrap_or_else(hashed),
-        name: name.to_owned(),
-        version: version.to_owned(),
-        labels,
-        manifest,
     }
 }

@@ -189,7 +189,7 @@ impl Runners {
     }
 
     /// How the requests to a release are recorded; `None` if it predicts neither a class nor a text.
-    pub(crate) fn recordable(&self, id: RecordId) -> Result<Option<Recordable>, CommandError> {
+    pub(crate) fn recordable(&self, id: RecordId) -> Result<Recordable, CommandError> {
         let (release, signature) = (self.release(id)?, self.signature(id)?);
         let (manifest, bins) = (self.text(&release, MANIFEST_FILE), self.input_bins(&release));
         Ok(Recordable::new(Some(id), &signature, manifest, bins))

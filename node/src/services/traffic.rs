@@ -2,8 +2,12 @@
 //!
 //! A spool file is removed only after the core has stored it. Storing is idempotent, so a kill in between loses and doubles nothing.
 
+pub(crate) mod alerts;
+pub mod classes;
+pub mod columns;
 pub mod dataset;
 pub mod import;
+pub mod log;
 pub(crate) mod metrics;
 
 use std::time::{Duration, Instant};
@@ -11,9 +15,10 @@ use std::time::{Duration, Instant};
 use fieldmark_api::feedback::ErasedRequests;
 use fieldmark_node_core::io::{Command, CommandError, Reply, SeriesCommand, ServedCommand};
 use fieldmark_node_core::served::labels::{Given, Matched};
+use fieldmark_node_core::served::migration;
 use fieldmark_prediction::LabelRules;
-use fieldmark_results::traffic::{Feedback, FeedbackOutcome, Recorded};
-use fieldmark_spool::{Keys, Spool};
+use fieldmark_results::traffic::{Feedback, FeedbackOutcome, RecordOutcome, Recorded};
+use fieldmark_spool::{Content, Keys, Spool};
 
 pub use crate::inference::recordable::{Recordable, Request};
 use crate::services::handle::NodeHandle;
@@ -60,11 +65,9 @@ pub(crate) async fn follow(node: NodeHandle) {
         failure = read;
         if Instant::now() >= expires_at {
             expires_at = Instant::now() + EXPIRY;
-            has_expired |= delete(&node, || {
-                Command::Served(ServedCommand::Record(Recorded::default()))
-            })
-            .await
-            .is_ok_and(|count| count > 0);
+            has_expired |= delete(&node, || Command::Served(ServedCommand::Expire))
+                .await
+                .is_ok_and(|count| count > 0);
             if has_expired && purged_at.is_none_or(|at| at.elapsed() > PURGE) && purge(&node).await.is_ok() {
                 (purged_at, has_expired) = (Some(Instant::now()), false);
             }
@@ -81,6 +84,9 @@ pub(crate) async fn catch_up(node: &NodeHandle) -> Result<(), CommandError> {
 async fn read(node: &NodeHandle, may_rest: bool) -> Result<(), CommandError> {
     let spool = Spool::new(node.home.path());
     let mut turn = node.spooling.lock().await;
+    if migration::is_due(&node.store).map_err(storage)? {
+        delete(node, || Command::Served(ServedCommand::Migrate)).await?;
+    }
     // Labels come after the requests that they are for.
     let files = blocking(move || spool.claim()).await?;
     let has_room =
@@ -88,10 +94,7 @@ async fn read(node: &NodeHandle, may_rest: bool) -> Result<(), CommandError> {
     for file in files {
         let started = Instant::now();
         let (content, file) = blocking(move || file.read().map(|content| (content, file))).await?;
-        if content.recorded != Recorded::default() {
-            node.command(ServedCommand::Record(content.recorded)).await?;
-        }
-        store(node, content.feedback, true).await?;
+        store_content(node, content, true).await?;
         blocking(move || file.remove()).await?;
         if may_rest && has_room {
             // Whoever catches up meanwhile reads the remaining files, which are then empty here.
@@ -103,11 +106,54 @@ async fn read(node: &NodeHandle, may_rest: bool) -> Result<(), CommandError> {
     Ok(())
 }
 
+/// Stores samples and responses.
+pub(crate) async fn record(node: &NodeHandle, recorded: Recorded) -> Result<RecordOutcome, CommandError> {
+    let reply = node
+        .command(ServedCommand::Record(recorded, class_of_item))
+        .await?;
+    reply.value().ok_or_else(unexpected)
+}
+
+/// Stores logged or forwarded predictions, and then their feedback. They are durable on return, and storing them again changes nothing.
+pub(crate) async fn ingest(
+    node: &NodeHandle,
+    content: Content,
+) -> Result<(RecordOutcome, FeedbackOutcome), CommandError> {
+    if node.home.config.serving.keeping().inputs_max == 0 {
+        return Err(CommandError::new(
+            "refused",
+            "this node stores no predictions, because serving.keep is 0 in config.toml",
+        ));
+    }
+    catch_up(node).await?;
+    store_content(node, content, false).await
+}
+
+async fn store_content(
+    node: &NodeHandle,
+    Content { recorded, feedback }: Content,
+    was_queued: bool,
+) -> Result<(RecordOutcome, FeedbackOutcome), CommandError> {
+    let outcome = if recorded.logged_at_ms.is_some() {
+        let command = ServedCommand::Log(recorded, feedback.clone(), class_of_item);
+        node.command(command).await?.value().ok_or_else(unexpected)?
+    } else if recorded == Recorded::default() {
+        RecordOutcome::default()
+    } else {
+        record(node, recorded).await?
+    };
+    Ok((outcome, store(node, feedback, was_queued).await?))
+}
+
 /// The class that a label means, as in `evaluate`.
 pub(crate) fn matching_class(label: &str, classes: &[String], rules: LabelRules<'_>) -> Option<Matched> {
+    if let Some(class) = classes::one_vs_rest(label, rules.column[0], classes) {
+        return Some(class.as_str().into());
+    }
     Some(Matched {
         class: rules.class(label, classes)?.clone(),
         by_position: rules.is_by_position(label, classes),
+        is_mark: false,
     })
 }
 

@@ -1,7 +1,7 @@
 //! `feedback show`: the local report on production traffic.
 
 use anyhow::Context as _;
-use fieldmark_api::traffic::{ModelTraffic, TrafficReport, TrafficScores};
+use fieldmark_api::traffic::{ModelTraffic, TrafficReport, TrafficScores, TrafficStorage};
 use fieldmark_pages::{
     SATISFACTION_NOTE, estimate_text, metrics, period_start, traffic_findings, traffic_metrics,
 };
@@ -14,6 +14,9 @@ use crate::commands::{challenges, series::SeriesKind};
 use crate::failure::{Exit, classify};
 use crate::output::Output;
 use crate::text;
+
+/// How much of a comment the table shows; the JSON has all of it.
+const COMMENT_CHARS_MAX: usize = 120;
 
 /// `feedback show`
 pub(super) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result<()> {
@@ -58,7 +61,7 @@ fn report_text(report: &TrafficReport) -> String {
     let mut parts: Vec<String> = report.models.iter().map(model_text).collect();
     if parts.is_empty() {
         parts.push(
-            "no predictions have been served; record requests with `fieldmark serve MODEL --feedback`"
+            "no predictions have been served; record requests with `fieldmark serve MODEL --feedback`, or add a prediction log with `fieldmark feedback log`"
                 .to_owned(),
         );
     } else if report
@@ -85,10 +88,29 @@ fn report_text(report: &TrafficReport) -> String {
         .flat_map(|warning| ["\nwarning: ", warning])
         .collect();
     parts.push(format!(
-        "Storage: {bytes} of {most}; requests are kept for {} days{warnings}",
-        storage.days
+        "Storage: {bytes} of {most}; requests are kept for {} days{}{warnings}",
+        storage.days,
+        capacity(storage)
     ));
     parts.join("\n\n")
+}
+
+/// How long the disk limit lasts.
+fn capacity(storage: &TrafficStorage) -> String {
+    let days = |days: f64| match days {
+        ..0.01 => "less than 0.01 days".to_owned(),
+        ..10.0 => format!("{days:.2} days"),
+        _ => format!("{days:.0} days"),
+    };
+    let inputs =
+        (storage.capacity_days_with_inputs).map(|with| format!(", or {} with their inputs", days(with)));
+    storage.capacity_days.map_or_else(String::new, |all| {
+        format!(
+            "\nAt the current rate, the limit holds {} of predictions{}",
+            days(all),
+            inputs.unwrap_or_default()
+        )
+    })
 }
 
 fn labelled(scores: &TrafficScores) -> String {
@@ -137,6 +159,16 @@ fn model_text(model: &ModelTraffic) -> String {
             .map(|scores| ("(other or none)".to_owned(), scores));
         parts.push(table("slice", slices.chain(others), model));
     }
+    if !model.comments.is_empty() {
+        parts.push(text::columns(model.comments.iter().map(|comment| {
+            let shown: String = comment.text.chars().take(COMMENT_CHARS_MAX).collect();
+            vec![
+                ("id", comment.id.clone()),
+                ("rating", format!("{:.0}%", comment.satisfaction * 100.0)),
+                ("latest comments", shown),
+            ]
+        })));
+    }
     parts.join("\n\n")
 }
 
@@ -156,6 +188,8 @@ fn table<'a>(
         }
         if overall.labelled > 0 {
             cells.push(("labelled", labelled(scores)));
+        }
+        if overall.accuracy.is_some() {
             cells.push(("accuracy", estimate_text(scores.accuracy)));
         }
         if overall.rated > 0 {

@@ -4,7 +4,7 @@
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use serde::{Deserialize, Serialize};
 
-use super::{COUNTS, Keeping, PLACE, PREDICTION, Prediction, decode, entry, key, read, traffic, write};
+use super::{COUNTS, Keeping, PLACE, PREDICTION, Prediction, decode, key, read, traffic, write};
 use crate::kernel::context::{CommandResult, Context};
 use crate::kernel::output::Reply;
 
@@ -38,7 +38,6 @@ impl Counts {
         self.with_input = self.with_input.saturating_sub(u64::from(kept.input.is_some()));
         writes.delete(Column::Served, at);
         writes.delete(Column::Served, key(PLACE, &[kept.request_id.as_bytes()]));
-        entry::remove(writes, kept);
     }
 }
 
@@ -110,11 +109,14 @@ pub(super) fn look_again(writes: &mut Batch) {
     writes.delete(Column::Served, [COUNTS, WHOLE]);
 }
 
-/// Forgets what was served before a time. The traffic of servers takes several calls.
+/// Forgets what was served before a time. It may take several calls.
 pub(crate) fn forget(ctx: &mut Context<'_>, before_ms: u64) -> CommandResult {
     let mut counts = Counts::read(&ctx.view)?;
     let (mut writes, mut forgotten) = (Batch::new(), 0);
-    for (at, value) in ctx.view.scan_all(Column::Served, &[PREDICTION])? {
+    let oldest = ctx
+        .view
+        .scan(Column::Served, &[PREDICTION], &[], LOOKED_AT_ONCE)?;
+    for (at, value) in oldest {
         let kept = decode(&at, &value)?;
         if kept.at_ms >= before_ms {
             break;
@@ -124,7 +126,10 @@ pub(crate) fn forget(ctx: &mut Context<'_>, before_ms: u64) -> CommandResult {
     }
     counts.write(&mut writes);
     ctx.persist(writes);
-    let (traffic, has_more) = traffic::forget(ctx, before_ms)?;
+    let (traffic, has_more) = match forgotten == LOOKED_AT_ONCE as u64 {
+        true => (0, true),
+        false => traffic::eviction::forget(ctx, before_ms)?,
+    };
     Ok(Ok(Reply::Forgotten {
         count: forgotten + traffic,
         has_more,

@@ -1,12 +1,16 @@
 //! What is kept of real use: an answer as it was given, whether it counts, and the truth about it.
 
 use fieldmark_protocol::{PersonId, RecordId, ServedId};
-use fieldmark_results::traffic::{Response, ServedModel};
+use fieldmark_results::traffic::{Feedback, Response, ServedModel, ServedOutput};
 use serde::{Deserialize, Serialize};
 
 use super::draw::Rate;
 use super::entry::Entry;
+use super::labels::Matched;
 use super::text;
+
+/// What the keys and fixed fields of a prediction take on disk, after compression.
+const FIXED_BYTES: usize = 56;
 
 /// A record that this node is about to pass to a model. Its response follows separately.
 #[derive(Debug, Clone, PartialEq)]
@@ -32,6 +36,9 @@ pub struct Truth {
     /// Whether it was given as a class index. It then counts as unlabelled under a data contract.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub by_position: bool,
+    /// Whether it only marks a free-text response as correct or incorrect. It then says nothing about other models.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_mark: bool,
 }
 
 /// A user's rating of a served response.
@@ -50,8 +57,12 @@ pub struct Origin {
     pub id: String,
     pub row: u16,
     pub rows: u16,
-    /// What the prediction counts towards the disk limit; 0 once it has expired and only waits for its window to close.
-    pub bytes: u64,
+    /// What its input counts towards the disk limit; 0 if that is not stored.
+    #[serde(default)]
+    pub input_bytes: u64,
+    /// When it was stored, if it comes from a prediction log.
+    #[serde(default)]
+    pub logged_at_ms: Option<u64>,
 }
 
 /// A served prediction as it is kept.
@@ -68,6 +79,9 @@ pub struct Prediction {
     /// Whether the answer is no label.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_free_text: bool,
+    /// What its model predicts.
+    #[serde(default, skip_serializing_if = "ServedOutput::is_text")]
+    pub output: ServedOutput,
     /// Probability of each label of the release, in its order; none of a language model.
     pub probabilities: Vec<f32>,
     /// What was asked; absent once pruned or where it was too large.
@@ -79,7 +93,7 @@ pub struct Prediction {
     pub rate: Rate,
     /// Whether it counts for the field score.
     pub counted: bool,
-    /// The feedback window that it enters, where there is one with room for it.
+    /// The feedback window in whose pool it found a place when it arrived.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub enters: Option<Entry>,
     /// The truth, once given.
@@ -95,6 +109,12 @@ pub struct Prediction {
     pub slice: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rating: Option<Rating>,
+    /// The comment on the rating.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub comment: Option<String>,
+    /// When the rating was withdrawn. One from before then may still be on its way.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub withdrawn_at_ms: Option<u64>,
     /// The person whom the caller named.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub person: Option<PersonId>,
@@ -109,7 +129,8 @@ impl Prediction {
             release: model.id,
             at_ms,
             answer: String::new(),
-            is_free_text: model.labels.is_empty(),
+            is_free_text: model.is_free_text(),
+            output: model.output,
             probabilities: Vec::new(),
             input: None,
             outlying: None,
@@ -121,6 +142,8 @@ impl Prediction {
             origin: None,
             slice: None,
             rating: None,
+            comment: None,
+            withdrawn_at_ms: None,
             person: None,
         }
     }
@@ -131,6 +154,96 @@ impl Prediction {
         let finite = |probability: f32| if probability.is_finite() { probability } else { 0.0 };
         self.probabilities = response.probabilities.into_iter().map(finite).collect();
         (self.answer, self.is_unanswered) = (text::kept(response.answer), false);
+    }
+
+    /// Adds a label or a rating, unless a later one is there. `spelled` is the class that the label means.
+    pub(super) fn take_feedback(&mut self, item: &Feedback, spelled: Option<Matched>) {
+        let at_ms = item.at_ms;
+        if let Some(label) = spelled.or_else(|| item.label.as_deref().map(|label| label.trim().into()))
+            && self
+                .truth
+                .as_ref()
+                .is_none_or(|old| old.at_ms <= at_ms || old.local)
+        {
+            self.truth = Some(Truth {
+                label: label.class,
+                at_ms,
+                local: false,
+                by_position: label.by_position,
+                is_mark: false,
+            });
+        }
+        if (item.satisfaction.is_some() || item.withdraws_rating) && self.rated_at_ms() <= Some(at_ms) {
+            self.rating = item
+                .satisfaction
+                .map(|satisfaction| Rating { satisfaction, at_ms });
+            (self.comment, self.withdrawn_at_ms) =
+                (item.comment.clone(), item.withdraws_rating.then_some(at_ms));
+        }
+    }
+
+    pub(super) fn rated_at_ms(&self) -> Option<u64> {
+        self.rating.map(|rating| rating.at_ms).or(self.withdrawn_at_ms)
+    }
+
+    /// Whether the responses are equal but for the digits that file formats drop.
+    pub(super) fn has_response_of(&self, other: &Self) -> bool {
+        let is_close = |(one, other): (&f32, &f32)| (one - other).abs() <= 1e-6;
+        (self.is_unanswered, &self.answer, self.probabilities.len())
+            == (other.is_unanswered, &other.answer, other.probabilities.len())
+            && self.probabilities.iter().zip(&other.probabilities).all(is_close)
+    }
+
+    /// Whether two predictions for one id were made together, by different models or versions.
+    pub(super) fn is_shadow_of(&self, other: &Self) -> bool {
+        self.release != other.release && self.at_ms == other.at_ms
+    }
+
+    /// The time from which its retention counts.
+    pub(super) fn stored_at_ms(&self) -> u64 {
+        (self.origin.as_ref().and_then(|origin| origin.logged_at_ms)).unwrap_or(self.at_ms)
+    }
+
+    pub(super) fn input_bytes(&self) -> u64 {
+        self.origin.as_ref().map_or(0, |origin| origin.input_bytes)
+    }
+
+    /// What it counts towards the disk limit. One with feedback is stored twice.
+    pub(super) fn bytes(&self) -> u64 {
+        let texts = [
+            self.origin.as_ref().map(|origin| &origin.id),
+            Some(&self.answer).filter(|_| self.class().is_none()),
+            self.slice.as_ref(),
+            self.truth.as_ref().map(|truth| &truth.label),
+            self.comment.as_ref(),
+        ];
+        let texts: usize = texts.into_iter().flatten().map(String::len).sum();
+        let own = FIXED_BYTES + texts + 4 * self.probabilities.len() + self.person.map_or(0, |_| 18);
+        own as u64 * (1 + u64::from(self.has_feedback())) + self.input_bytes()
+    }
+
+    /// The predicted class of a classifier.
+    pub(super) fn class(&self) -> Option<&str> {
+        (self.output.is_text() && !self.is_free_text && !self.is_unanswered).then_some(&self.answer)
+    }
+
+    /// Whether it comes from a prediction log.
+    #[must_use]
+    pub fn is_logged(&self) -> bool {
+        self.origin
+            .as_ref()
+            .is_some_and(|origin| origin.logged_at_ms.is_some())
+    }
+
+    #[must_use]
+    pub fn has_feedback(&self) -> bool {
+        self.truth.is_some() || self.rating.is_some()
+    }
+
+    /// Its label, unless that was given in least-confident-first order, which would bias every metric.
+    #[must_use]
+    pub fn label(&self) -> Option<&str> {
+        (self.truth.as_ref().filter(|truth| !truth.local)).map(|truth| truth.label.as_str())
     }
 
     /// The truth, if it may enter a report.
@@ -146,12 +259,15 @@ impl Prediction {
         self.probabilities.iter().copied().fold(0.0, f32::max)
     }
 
-    /// Whether the answer is the truth; `None` without one.
+    /// Whether the answer is the truth; `None` without one, and for numbers.
     #[must_use]
     pub fn correct(&self) -> Option<bool> {
-        self.truth.as_ref().map(|truth| match self.is_free_text {
-            true => text::is_right(&self.answer, &truth.label),
-            false => !self.is_unanswered && truth.label == self.answer,
-        })
+        self.truth
+            .as_ref()
+            .filter(|_| self.output.is_text())
+            .map(|truth| match self.is_free_text {
+                true => text::is_right(&self.answer, &truth.label),
+                false => !self.is_unanswered && truth.label == self.answer,
+            })
     }
 }

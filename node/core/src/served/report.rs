@@ -1,13 +1,13 @@
 //! The local report on a model's traffic: accuracy and satisfaction over time and by slice, label coverage and drift.
 //!
-//! It is computed in one pass over predictions in any order, in memory that grows only with the number of persons.
+//! It is computed in one pass over predictions or totals in any order, in memory that grows only with the number of persons.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_api::feedback::CalibrationDrift;
 use fieldmark_api::traffic::{
-    ModelTraffic, TrafficDrift, TrafficDrop, TrafficEstimate, TrafficPeriod, TrafficPersons, TrafficScores,
-    TrafficSlice, TrafficStorage,
+    ModelTraffic, TrafficComment, TrafficDrift, TrafficDrop, TrafficEstimate, TrafficPeriod, TrafficPersons,
+    TrafficScores, TrafficSlice,
 };
 use fieldmark_fl::drift::comparison::{RECORDS_MIN, compare};
 use fieldmark_fl::drift::{Distribution, LEVEL};
@@ -15,21 +15,22 @@ use fieldmark_fl::paired::Answers;
 use fieldmark_protocol::{PersonId, RecordId};
 use fieldmark_results::traffic::ServedModel;
 
-use super::traffic::Totals;
-use super::{Keeping, Prediction, Truth};
+use super::Prediction;
+use super::totals::{self, HOUR_MS, SLICES_MAX, STEPS, Totals, adjust, step};
+
+mod storage;
+
+pub use storage::storage;
 
 /// The most periods, and the most slices, of a model's report.
 pub const ROWS_MAX: usize = 32;
-/// The most slices that are counted separately.
-const SLICES_MAX: usize = 1_024;
-/// The most classes or bins that are counted separately in a period.
-const BINS_MAX: usize = 4_096;
+/// The most comments that a report shows.
+const COMMENTS_MAX: usize = 10;
+/// Below this fraction of labelled requests, the report notes that its scores hold for those.
+const COVERAGE_LOW: f64 = 0.5;
 const MINUTE_MS: u64 = 60_000;
-const DAY_MS: u64 = 1_440 * MINUTE_MS;
 /// Lengths of periods in minutes. Each divides the next, so that periods can be merged. Longer ones double.
 const PERIODS: [u64; 7] = [1, 10, 60, 360, 1_440, 10_080, 40_320];
-/// Scores are counted in this many steps, which is exact for every scale of up to 11 points.
-const STEPS: u16 = 2_520;
 
 /// Whether `name` or `name@version` refers to a model.
 #[must_use]
@@ -48,18 +49,20 @@ fn merge<K: Ord>(counts: &mut BTreeMap<K, u64>, more: BTreeMap<K, u64>) {
 struct Histogram(BTreeMap<(Option<PersonId>, u16), u64>);
 
 impl Histogram {
-    #[expect(
-        clippy::cast_possible_truncation,
-        clippy::cast_sign_loss,
-        reason = "clamped to 0 to STEPS"
-    )]
     fn add(&mut self, person: Option<PersonId>, score: Option<f64>) {
         if let Some(score) = score {
-            *self
-                .0
-                .entry((person, (score.clamp(0.0, 1.0) * f64::from(STEPS)).round() as u16))
-                .or_default() += 1;
+            *self.0.entry((person, step(score))).or_default() += 1;
         }
+    }
+
+    fn add_past(&mut self, steps: &BTreeMap<u16, u64>) {
+        merge(
+            &mut self.0,
+            steps
+                .iter()
+                .map(|(step, count)| ((None, *step), *count))
+                .collect(),
+        );
     }
 
     fn sum(parts: impl Iterator<Item = Self>) -> Self {
@@ -111,22 +114,33 @@ impl Histogram {
 struct Counts {
     requests: u64,
     failed: u64,
+    labelled: u64,
     correct: Histogram,
     ratings: Histogram,
 }
 
 impl Counts {
-    fn add(&mut self, kept: &Prediction, is_correct: Option<bool>) {
-        self.requests += 1;
-        self.failed += u64::from(kept.is_unanswered);
+    fn add_feedback(&mut self, kept: &Prediction, is_correct: Option<bool>) {
+        self.labelled += u64::from(kept.label().is_some());
         self.correct.add(kept.person, is_correct.map(f64::from));
         self.ratings
             .add(kept.person, kept.rating.map(|rating| rating.satisfaction));
     }
 
+    fn add_totals(&mut self, counts: &totals::Counts) {
+        self.requests += counts.requests;
+        self.failed += counts.failed;
+        if let Some(past) = &counts.past {
+            self.labelled += past.labelled;
+            self.correct.add_past(&past.correct);
+            self.ratings.add_past(&past.ratings);
+        }
+    }
+
     fn merge(&mut self, other: Self) {
         self.requests += other.requests;
         self.failed += other.failed;
+        self.labelled += other.labelled;
         merge(&mut self.correct.0, other.correct.0);
         merge(&mut self.ratings.0, other.ratings.0);
     }
@@ -135,9 +149,9 @@ impl Counts {
         TrafficScores {
             requests: self.requests,
             failed: self.failed,
-            labelled: self.correct.count(),
+            labelled: self.labelled,
             rated: self.ratings.count(),
-            coverage: self.correct.count() as f64 / self.requests.max(1) as f64,
+            coverage: self.labelled as f64 / self.requests.max(1) as f64,
             accuracy: self.correct.estimate(),
             metrics: BTreeMap::new(),
             satisfaction: self.ratings.estimate(),
@@ -166,6 +180,11 @@ pub struct Report {
     other_slices: Counts,
     persons: BTreeSet<PersonId>,
     requests_without_person: u64,
+    /// The number of requests that remain only in totals; `None` if no totals were added.
+    evicted: Option<u64>,
+    /// The number of those with a label.
+    past_labels: u64,
+    comments: Vec<TrafficComment>,
 }
 
 impl Default for Report {
@@ -180,6 +199,9 @@ impl Default for Report {
             other_slices: Counts::default(),
             persons: BTreeSet::new(),
             requests_without_person: 0,
+            evicted: None,
+            past_labels: 0,
+            comments: Vec::new(),
         }
     }
 }
@@ -190,46 +212,101 @@ impl Report {
     pub fn of(model: &ServedModel) -> Self {
         Self {
             classes: model.labels.iter().cloned().collect(),
+            is_free_text: model.is_free_text(),
             ..Self::default()
         }
     }
 
-    /// Counts a prediction. A label that was given in least-confident-first order is left out, because it would bias the accuracy.
+    /// Counts a prediction with its feedback.
     pub fn add(&mut self, kept: &Prediction) {
-        let is_local = kept.truth.as_ref().is_some_and(|truth| truth.local);
-        let is_correct = kept.correct().filter(|_| !is_local);
-        let is_unknown =
-            |truth: &Truth| !truth.local && !self.classes.is_empty() && !self.classes.contains(&truth.label);
-        self.unknown_labels += u64::from(kept.truth.as_ref().is_some_and(is_unknown));
+        let counts = totals::Counts {
+            requests: 1,
+            failed: kept.is_unanswered.into(),
+            past: None,
+        };
+        let period = self.period(kept.at_ms);
+        period.counts.add_totals(&counts);
+        adjust(&mut period.classes, kept.class(), 1);
+        adjust(&mut period.bins, kept.outlying.as_ref(), 1);
+        self.slice(kept.slice.as_deref()).add_totals(&counts);
+        self.requests_without_person += u64::from(kept.person.is_none());
+        self.add_feedback(kept);
+    }
+
+    /// Counts the requests of an hour, with the feedback on those that are no longer stored.
+    pub fn add_totals(&mut self, from_ms: u64, totals: &Totals) {
+        while self.period_ms < HOUR_MS {
+            self.lengthen_periods();
+        }
+        let period = self.period(from_ms);
+        period.counts.add_totals(&totals.all);
+        merge(&mut period.classes, totals.classes.clone());
+        merge(&mut period.bins, totals.bins.clone());
+        for (name, counts) in &totals.slices {
+            self.slice(Some(name)).add_totals(counts);
+        }
+        self.requests_without_person += totals.without_person;
+        *self.evicted.get_or_insert(0) += totals.evicted;
+        self.past_labels += totals.all.past.as_ref().map_or(0, |past| past.labelled);
+    }
+
+    /// Counts the feedback on a prediction that [`Self::add_totals`] has counted.
+    pub fn add_feedback(&mut self, kept: &Prediction) {
+        let is_correct = kept.label().and(kept.correct());
+        let is_unknown = |label: &str| !self.classes.is_empty() && !self.classes.contains(label);
+        self.unknown_labels += u64::from(kept.label().is_some_and(is_unknown));
         self.is_free_text |= kept.is_free_text;
         self.persons.extend(kept.person);
-        self.requests_without_person += u64::from(kept.person.is_none());
-        let period = self
-            .periods
-            .entry(kept.at_ms - kept.at_ms % self.period_ms)
-            .or_default();
-        period.counts.add(kept, is_correct);
-        if let Some(count) = period
-            .classes
-            .get_mut(&kept.answer)
-            .filter(|_| !kept.is_unanswered)
-        {
-            *count += 1;
-        } else if !kept.is_free_text && !kept.is_unanswered && period.classes.len() < BINS_MAX {
-            period.classes.insert(kept.answer.clone(), 1);
+        self.period(kept.at_ms).counts.add_feedback(kept, is_correct);
+        self.slice(kept.slice.as_deref()).add_feedback(kept, is_correct);
+        if let Some((text, rating)) = kept.comment.clone().zip(kept.rating) {
+            let id = (kept.origin.as_ref())
+                .map_or_else(|| kept.request_id.to_string(), |origin| origin.id.clone());
+            self.comments.push(TrafficComment {
+                id,
+                at_ms: rating.at_ms,
+                satisfaction: rating.satisfaction,
+                text,
+            });
+            self.comments
+                .sort_by_key(|comment| std::cmp::Reverse(comment.at_ms));
+            self.comments.truncate(COMMENTS_MAX);
         }
-        if let Some(bin) = kept.outlying {
-            *period.bins.entry(bin).or_default() += 1;
-        }
-        // Series ignore case too.
-        let slice = kept.slice.as_deref().map(str::to_ascii_lowercase);
-        match slice.filter(|slice| self.slices.len() < SLICES_MAX || self.slices.contains_key(slice)) {
-            Some(slice) => self.slices.entry(slice).or_default().add(kept, is_correct),
-            None => self.other_slices.add(kept, is_correct),
-        }
+    }
+
+    fn period(&mut self, at_ms: u64) -> &mut Period {
+        self.periods.entry(at_ms - at_ms % self.period_ms).or_default();
         while self.span_ms() / self.period_ms >= ROWS_MAX as u64 {
             self.lengthen_periods();
         }
+        self.periods.entry(at_ms - at_ms % self.period_ms).or_default()
+    }
+
+    fn slice(&mut self, name: Option<&str>) -> &mut Counts {
+        // Series ignore case too.
+        let name = name.filter(|name| !name.is_empty()).map(str::to_ascii_lowercase);
+        match name.filter(|name| self.slices.len() < SLICES_MAX || self.slices.contains_key(name)) {
+            Some(name) => self.slices.entry(name).or_default(),
+            None => &mut self.other_slices,
+        }
+    }
+
+    /// What the scores and counts do not cover.
+    fn notes(&self) -> Vec<String> {
+        let sum = |of: fn(&Counts) -> u64| {
+            self.periods
+                .values()
+                .map(|period| of(&period.counts))
+                .sum::<u64>()
+        };
+        let (labelled, past) = (sum(|counts| counts.labelled), self.past_labels);
+        let notes = [
+            (labelled > 0 && (labelled as f64) < COVERAGE_LOW * sum(|counts| counts.requests) as f64)
+                .then(|| format!("the scores hold for the {labelled} labelled requests, which may not be typical of the others")),
+            (past > 0).then(|| format!("{past} labelled requests are no longer stored; they count towards accuracy, but no other metric")),
+            (self.evicted.is_some() && !self.persons.is_empty()).then(|| "only persons with a stored label or rating are counted".to_owned()),
+        ];
+        notes.into_iter().flatten().collect()
     }
 
     fn span_ms(&self) -> u64 {
@@ -345,6 +422,7 @@ impl Report {
             self.drift(|period| &period.classes),
             self.drift(|period| &period.bins),
         );
+        let notes = self.notes();
         let accuracy_drop = self.drop_of(|counts| &counts.correct);
         let satisfaction_drop = self.drop_of(|counts| &counts.ratings);
         let (mut overall, mut periods) = (Counts::default(), Vec::new());
@@ -372,8 +450,11 @@ impl Report {
                 metric: None,
             }),
             scoring: None,
+            alerts: Vec::new(),
             curves: None,
-            notes: Vec::new(),
+            notes,
+            evicted: self.evicted.unwrap_or(0),
+            comments: self.comments,
             is_free_text: self.is_free_text,
             unknown_labels: self.unknown_labels,
             accuracy_drop,
@@ -392,50 +473,6 @@ impl Report {
             prediction_drift,
             input_drift,
         }
-    }
-}
-
-/// Storage against its limits, and what to do about traffic that was lost.
-#[must_use]
-pub fn storage(totals: &Totals, keeping: &Keeping) -> TrafficStorage {
-    let losses = [
-        (
-            totals.dropped,
-            "samples dropped by servers, because their queue or the spool was full",
-            "keep the node running, or lower the servers' feedback rate",
-        ),
-        (
-            totals.duplicates,
-            "requests not stored, because an earlier one had the same id",
-            "give every request its own id",
-        ),
-        (
-            totals.displaced,
-            "requests deleted early, because the disk limit was reached",
-            "raise serving.bytes_max in config.toml, or lower the servers' feedback rate",
-        ),
-        (
-            totals.unmatched,
-            "queued labels and ratings that matched no request",
-            "import them again while the node is running to list their ids",
-        ),
-    ];
-    let losses = losses.into_iter().filter(|(count, ..)| *count > 0);
-    let mut warnings: Vec<String> = losses
-        .map(|(count, what, fix)| format!("{what}: {count}; {fix}"))
-        .collect();
-    if keeping.inputs_max == 0 {
-        warnings.push("nothing is recorded, because serving.keep is 0 in config.toml".to_owned());
-    }
-    TrafficStorage {
-        bytes: totals.bytes,
-        bytes_max: keeping.bytes_max,
-        days: keeping.age_ms_max / DAY_MS,
-        dropped: totals.dropped,
-        duplicates: totals.duplicates,
-        displaced: totals.displaced,
-        unmatched: totals.unmatched,
-        warnings,
     }
 }
 

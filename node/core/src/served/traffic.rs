@@ -1,49 +1,67 @@
-//! The traffic that servers record: storing it, and deleting it beyond the owner's age and disk limits.
+//! The store of served and logged traffic. Storing is idempotent, so a spool file or a log can be read again.
 //!
-//! Storing is idempotent, so a spool file can be read again after a crash. The first request with an id is the one that is kept.
-//! Inputs are in `Column::Served` under `y` ‖ time in ms (8 bytes, big endian) ‖ id, which is also the order of deletion.
+//! Every change goes through [`Traffic`], which keeps the index of feedback, the totals and the sizes consistent. No report to a series
+//! reads this store, because what it holds depends on the sizes of other requests ([`eviction`]).
+//!
+//! Layout in `Column::Served`, with numbers in 8 bytes, big endian: `h` ‖ request ‖ row ‖ the rest of the id → prediction;
+//! `g` ‖ model ‖ id → a copy, if it has feedback; `y` ‖ time of storing in ms ‖ id → input; `q` ‖ that time in seconds ‖ serial number → ids.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry as Slot;
 
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_protocol::{RecordId, ServedId};
-use fieldmark_results::traffic::{Recorded, Response, Sample, ServedModel};
+use fieldmark_results::traffic::ServedModel;
 use serde::{Deserialize, Serialize};
 
-use super::draw::Rate;
-use super::entry::{self, Windows};
-use super::{COUNTS, MODELS, Origin, Prediction, TRAFFIC, key, key_of, prediction, put, read, write};
-use crate::kernel::context::{CommandResult, Context};
-use crate::kernel::output::Reply;
+use super::totals::{HOUR_MS, TOTALS, Totals};
+use super::{COUNTS, MODELS, Prediction, entry, key, packed, place, read, write};
+use crate::kernel::context::Context;
 
+mod arrival;
+pub(super) mod eviction;
+
+pub(super) use arrival::record;
+
+pub(super) const TRAFFIC: u8 = b'h';
+pub(super) const WITH_FEEDBACK: u8 = b'g';
 const INPUT: u8 = b'y';
-/// What the keys and fixed fields of a prediction take.
-const OVERHEAD_BYTES: usize = 400;
-/// Inputs read at once: each can have megabytes.
-const READ_AT_ONCE: usize = 16;
-/// Requests deleted in one step, beyond those that it added, so that no step takes long.
-const DELETED_AT_ONCE: usize = 4_096;
+const QUEUE: u8 = b'q';
+/// The most bytes of ids under one key of the queue; less than the size from which a value gets a file of its own.
+const QUEUED_BYTES_MAX: usize = 60 * 16;
+/// What the key of an input takes.
+const INPUT_KEY_BYTES: u64 = 32;
 
-/// Counts of the stored traffic.
+/// The size of the stored traffic, and what could not be stored.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Totals {
+pub struct Usage {
+    /// The number of stored predictions.
+    pub count: u64,
     /// The bytes that count towards the disk limit.
     pub bytes: u64,
     /// Samples that servers dropped, because their spool was full.
     pub dropped: u64,
-    /// Requests that were not stored, because an earlier one had the same id.
+    /// Requests that repeated the id and input of an answered one.
     pub duplicates: u64,
     /// Requests that the disk limit deleted before their age limit.
     pub displaced: u64,
-    /// Queued labels and ratings that matched no request.
+    /// Inputs that it deleted.
+    pub displaced_inputs: u64,
+    /// Queued labels and ratings that were rejected, or whose request had not arrived.
     pub unmatched: u64,
-    /// No input has a smaller key.
-    oldest: Vec<u8>,
+    /// Predictions that no series took, because their id had been offered to one before.
+    pub recurring: u64,
+    /// The part of `bytes` that has a label or a rating.
+    feedback_bytes: u64,
+    /// The last serial number of the queue.
+    serial: u64,
+    /// For each [`eviction::Tier`], a key below which it has nothing to evict.
+    cursors: [Vec<u8>; 3],
 }
 
-impl Totals {
-    /// As they are stored.
+impl Usage {
+    /// As it is stored.
     ///
     /// # Errors
     /// [`StoreError`] when the store fails or is damaged.
@@ -51,36 +69,22 @@ impl Totals {
         Ok(read(store, &[COUNTS, TRAFFIC])?.unwrap_or_default())
     }
 
-    pub(super) fn persist(&self, ctx: &mut Context<'_>) {
-        ctx.write(|writes| write(writes, vec![COUNTS, TRAFFIC], self));
+    fn count(&mut self, kept: &Prediction, change: i64) {
+        let bytes = change * kept.bytes().cast_signed();
+        self.count = self.count.saturating_add_signed(change);
+        self.bytes = self.bytes.saturating_add_signed(bytes);
+        self.feedback_bytes =
+            (self.feedback_bytes).saturating_add_signed(bytes * i64::from(kept.has_feedback()));
     }
 
-    /// Counts bytes that were added to a prediction.
-    pub(super) fn grow(&mut self, kept: &mut Prediction, bytes: usize) {
-        if let Some(origin) = kept.origin.as_mut().filter(|origin| origin.bytes > 0) {
-            origin.bytes += bytes as u64;
-            self.bytes += bytes as u64;
+    /// Moves the cursors of a new key's table back to it.
+    fn rewind(&mut self, key: &[u8]) {
+        for cursor in &mut self.cursors {
+            if cursor.first() == key.first() && key < cursor.as_slice() {
+                *cursor = key.to_vec();
+            }
         }
     }
-
-    /// Deletes a prediction with its input, also from its window.
-    pub(super) fn remove(&mut self, writes: &mut Batch, kept: &Prediction) {
-        self.bytes = self
-            .bytes
-            .saturating_sub(kept.origin.as_ref().map_or(0, |origin| origin.bytes));
-        writes.delete(Column::Served, key_of(kept));
-        writes.delete(Column::Served, input_key(kept));
-        entry::remove(writes, kept);
-    }
-
-    fn respond(&mut self, kept: &mut Prediction, response: Response) {
-        kept.respond(response);
-        self.grow(kept, kept.answer.len() + 12 * kept.probabilities.len());
-    }
-}
-
-fn input_key(kept: &Prediction) -> Vec<u8> {
-    key(INPUT, &[&kept.at_ms.to_be_bytes(), kept.request_id.as_bytes()])
 }
 
 /// The packed input tensors of a prediction, if they are stored for it or for its window.
@@ -94,7 +98,7 @@ pub fn input(store: &dyn Read, kept: &Prediction) -> Result<Option<Vec<u8>>, Sto
     }
 }
 
-/// The models whose traffic servers have recorded.
+/// The models whose traffic has been recorded or logged.
 ///
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
@@ -102,158 +106,191 @@ pub fn models(store: &dyn Read) -> Result<Vec<ServedModel>, StoreError> {
     MODELS.all(store)
 }
 
-/// Stores what a server recorded, and deletes what is beyond the limits.
-pub(crate) fn record(ctx: &mut Context<'_>, recorded: Recorded, mut windows: Windows<'_>) -> CommandResult {
-    let (keeping, before) = (ctx.shared.policy.keeping, Totals::read(&ctx.view)?);
-    let mut totals = before.clone();
-    totals.dropped += recorded.dropped;
-    let mut models: BTreeMap<RecordId, ServedModel> = BTreeMap::new();
-    for model in recorded.models.into_iter().filter(|_| keeping.inputs_max > 0) {
-        let mut writes = Batch::new();
-        if MODELS.get(&ctx.view, model.id.as_bytes())?.as_ref() != Some(&model) {
-            MODELS.put(&mut writes, model.id.as_bytes(), &model);
-        }
-        ctx.persist(writes);
-        models.insert(model.id, model);
-    }
-    let mut responses: BTreeMap<ServedId, Response> = BTreeMap::new();
-    for response in recorded.responses {
-        responses.entry(response.id).or_insert(response);
-    }
-    let most = DELETED_AT_ONCE + recorded.samples.len();
-    for sample in recorded.samples {
-        let Some(model) = models.get(&sample.model) else {
-            continue;
-        };
-        if let Some(first) = read::<Prediction>(&ctx.view, &key(TRAFFIC, &[sample.id.as_bytes()]))? {
-            // A retry after a failure only supplies the response.
-            totals.duplicates += u64::from(first.at_ms != sample.at_ms && !first.is_unanswered);
-            continue;
-        }
-        let response = responses.remove(&sample.id);
-        let writes = add(&ctx.view, (sample, model, response), &mut totals, &mut windows)?;
-        ctx.persist(writes);
-    }
-    for (id, response) in responses {
-        if let Some(mut kept) = prediction(&ctx.view, &id)?.filter(|kept| kept.is_unanswered) {
-            let mut writes = Batch::new();
-            totals.respond(&mut kept, response);
-            put(&mut writes, &kept);
-            ctx.persist(writes);
-        }
-    }
-    let limits = (ctx.now.saturating_sub(keeping.age_ms_max), keeping.bytes_max);
-    let count = delete_oldest(ctx, &mut totals, limits, (most, true))?;
-    if totals != before {
-        totals.persist(ctx);
-    }
-    Ok(Ok(Reply::Forgotten {
-        count: count as u64,
-        has_more: count == most,
-    }))
+pub(super) fn stored(store: &dyn Read, id: &ServedId) -> Result<Option<Prediction>, StoreError> {
+    let at = traffic_key(id);
+    let value = store.get(Column::Served, &at)?;
+    value
+        .map(|value| packed::decode(&at, id.as_bytes(), &value))
+        .transpose()
 }
 
-fn add(
+/// Up to `limit` predictions of a request, or of one of its rows.
+pub(super) fn starting_with(
     store: &dyn Read,
-    (sample, model, response): (Sample, &ServedModel, Option<Response>),
-    totals: &mut Totals,
-    windows: &mut Windows<'_>,
-) -> Result<Batch, StoreError> {
-    let texts = sample.request.len() + sample.slice.as_ref().map_or(0, String::len);
-    let bytes = (OVERHEAD_BYTES + texts + sample.input.len()) as u64;
-    let mut kept = Prediction {
-        outlying: sample.outlying,
-        rate: Rate::from_ppm(sample.rate_ppm).unwrap_or(Rate::ALL),
-        slice: sample.slice,
-        person: sample.person,
-        origin: Some(Origin {
-            id: sample.request,
-            row: sample.row,
-            rows: sample.rows,
-            bytes,
-        }),
-        ..Prediction::unanswered(sample.id, model, sample.at_ms)
-    };
-    totals.bytes += bytes;
-    let mut writes = Batch::new();
-    windows.admit(
-        store,
-        &mut writes,
-        (&mut kept, model),
-        (sample.draw, &sample.input),
-    )?;
-    if let Some(response) = response {
-        totals.respond(&mut kept, response);
-    }
-    put(&mut writes, &kept);
-    let at = input_key(&kept);
-    if at < totals.oldest {
-        totals.oldest.clone_from(&at);
-    }
-    writes.put(Column::Served, at, sample.input);
-    Ok(writes)
+    prefix: &[u8],
+    limit: usize,
+) -> Result<Vec<Prediction>, StoreError> {
+    let prefix = key(TRAFFIC, &[prefix]);
+    let found = store.scan(Column::Served, &prefix, &prefix, limit)?;
+    found.iter().map(|(at, value)| decode(at, value)).collect()
 }
 
-/// Deletes some of the traffic from before a time. Returns how much, and whether there may be more.
-pub(super) fn forget(ctx: &mut Context<'_>, before_ms: u64) -> Result<(u64, bool), StoreError> {
-    let mut totals = Totals::read(&ctx.view)?;
-    let count = delete_oldest(ctx, &mut totals, (before_ms, u64::MAX), (DELETED_AT_ONCE, false))?;
-    totals.persist(ctx);
-    Ok((count as u64, count == DELETED_AT_ONCE))
+/// Decodes an entry under [`TRAFFIC`].
+pub(super) fn decode(at: &[u8], value: &[u8]) -> Result<Prediction, StoreError> {
+    let mut id: [u8; 16] = at.last_chunk().copied().unwrap_or_default();
+    id[10..].rotate_left(2);
+    packed::decode(at, &id, value)
 }
 
-/// Deletes up to `most` of the oldest requests, as long as they are from before a time or exceed a size. With `spares_windows`, a
-/// request stays in its window, so that other traffic never changes a report.
-fn delete_oldest(
-    ctx: &mut Context<'_>,
-    totals: &mut Totals,
-    (before_ms, bytes_max): (u64, u64),
-    (most, spares_windows): (usize, bool),
-) -> Result<usize, StoreError> {
-    let mut count = 0;
-    while count < most {
-        // Usually nothing is due, and one input is enough to see that.
-        let limit = if count == 0 {
-            1
-        } else {
-            READ_AT_ONCE.min(most - count)
-        };
-        let oldest = ctx.view.scan(Column::Served, &[INPUT], &totals.oldest, limit)?;
-        if oldest.is_empty() {
-            break;
-        }
-        for (at, _) in oldest {
-            let at_ms = at.get(1..9).and_then(|bytes| bytes.try_into().ok());
-            let is_young = at_ms.map_or(0, u64::from_be_bytes) >= before_ms;
-            if is_young && totals.bytes <= bytes_max {
-                return Ok(count);
-            }
-            let id = at.get(9..).unwrap_or_default();
-            let mut writes = Batch::new();
-            match read::<Prediction>(&ctx.view, &key(TRAFFIC, &[id]))? {
-                Some(mut kept)
-                    if spares_windows
-                        && kept
-                            .enters
-                            .as_ref()
-                            .is_some_and(|entry| entry.closes_at_ms > ctx.now) =>
-                {
-                    let bytes = kept
-                        .origin
-                        .as_mut()
-                        .map_or(0, |origin| std::mem::take(&mut origin.bytes));
-                    totals.bytes = totals.bytes.saturating_sub(bytes);
-                    put(&mut writes, &kept);
-                }
-                Some(kept) => totals.remove(&mut writes, &kept),
-                None => {}
-            }
-            totals.displaced += u64::from(is_young);
-            totals.oldest = [at.as_slice(), &[0]].concat();
-            writes.delete(Column::Served, at);
-            ctx.persist(writes);
-            count += 1;
-        }
+/// The row comes before the model, so that the predictions of a row are adjacent.
+fn traffic_key(id: &ServedId) -> [u8; 17] {
+    let mut at = [TRAFFIC; 17];
+    at[1..].copy_from_slice(id.as_bytes());
+    at[11..].rotate_right(2);
+    at
+}
+
+pub(super) fn input_key(kept: &Prediction) -> Vec<u8> {
+    key(
+        INPUT,
+        &[&kept.stored_at_ms().to_be_bytes(), kept.request_id.as_bytes()],
+    )
+}
+
+/// The changes of one command. They are complete after [`Self::save`].
+pub(super) struct Traffic {
+    pub(super) usage: Usage,
+    hours: BTreeMap<(u64, RecordId), Totals>,
+    /// The ids of new predictions, by the second of their storing.
+    queue: BTreeMap<u64, Vec<u8>>,
+}
+
+impl Traffic {
+    pub(super) fn read(store: &dyn Read) -> Result<Self, StoreError> {
+        Ok(Self {
+            usage: Usage::read(store)?,
+            hours: BTreeMap::new(),
+            queue: BTreeMap::new(),
+        })
     }
-    Ok(count)
+
+    pub(super) fn save(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
+        let mut writes = Batch::new();
+        for ((hour_ms, model), totals) in std::mem::take(&mut self.hours) {
+            match totals.all.requests {
+                0 => TOTALS.delete(&mut writes, &hour_id(hour_ms, &model)),
+                _ => TOTALS.put(&mut writes, &hour_id(hour_ms, &model), &totals),
+            }
+        }
+        for (second, ids) in std::mem::take(&mut self.queue) {
+            for ids in ids.chunks(QUEUED_BYTES_MAX) {
+                self.usage.serial += 1;
+                let at = key(QUEUE, &[&second.to_be_bytes(), &self.usage.serial.to_be_bytes()]);
+                self.usage.rewind(&at);
+                writes.put(Column::Served, at, ids);
+            }
+        }
+        if self.usage != Usage::read(&ctx.view)? {
+            write(&mut writes, vec![COUNTS, TRAFFIC], &self.usage);
+        }
+        ctx.persist(writes);
+        Ok(())
+    }
+
+    /// Stores an input. The caller stores its prediction.
+    fn with_input(&mut self, ctx: &mut Context<'_>, mut kept: Prediction, input: Vec<u8>) -> Prediction {
+        if let Some(origin) = kept.origin.as_mut().filter(|_| !input.is_empty()) {
+            origin.input_bytes = INPUT_KEY_BYTES + input.len() as u64;
+            let at = input_key(&kept);
+            self.usage.rewind(&at);
+            ctx.put(Column::Served, at, input);
+        }
+        kept
+    }
+
+    /// Stores a new prediction.
+    pub(super) fn insert(
+        &mut self,
+        ctx: &mut Context<'_>,
+        kept: Prediction,
+        input: Vec<u8>,
+    ) -> Result<(), StoreError> {
+        let kept = self.with_input(ctx, kept, input);
+        let hour = self.hour(&ctx.view, &kept)?;
+        hour.count(&kept, 1);
+        hour.arrive(&kept);
+        (self.queue.entry(kept.stored_at_ms() / 1_000).or_default()).extend(kept.request_id.as_bytes());
+        self.put(ctx, &kept);
+        Ok(())
+    }
+
+    /// Stores a change of a prediction, also of one of `infer`.
+    pub(super) fn update(
+        &mut self,
+        ctx: &mut Context<'_>,
+        old: &Prediction,
+        new: &Prediction,
+    ) -> Result<(), StoreError> {
+        if old == new {
+            return Ok(());
+        }
+        if new.origin.is_none() {
+            ctx.write(|writes| write(writes, place(new.at_ms, &new.request_id), new));
+            return Ok(());
+        }
+        if !old.has_response_of(new) {
+            let hour = self.hour(&ctx.view, new)?;
+            hour.count(new, 1);
+            hour.count(old, -1);
+        }
+        if old.has_feedback() && !new.has_feedback() {
+            ctx.write(|writes| writes.delete(Column::Served, feedback_key(old)));
+        }
+        self.usage.count(old, -1);
+        self.put(ctx, new);
+        Ok(())
+    }
+
+    /// Deletes a prediction, also from the totals.
+    pub(super) fn erase(&mut self, ctx: &mut Context<'_>, kept: &Prediction) -> Result<(), StoreError> {
+        self.hour(&ctx.view, kept)?.count(kept, -1);
+        self.delete(ctx, kept);
+        Ok(())
+    }
+
+    fn put(&mut self, ctx: &mut Context<'_>, kept: &Prediction) {
+        let value = packed::encode(kept);
+        if kept.has_feedback() {
+            ctx.put(Column::Served, feedback_key(kept), value.clone());
+        }
+        ctx.put(Column::Served, traffic_key(&kept.request_id), value);
+        self.usage.count(kept, 1);
+    }
+
+    fn delete(&mut self, ctx: &mut Context<'_>, kept: &Prediction) {
+        let keys = [
+            Some(traffic_key(&kept.request_id).to_vec()),
+            kept.has_feedback().then(|| feedback_key(kept)),
+            (kept.input_bytes() > 0).then(|| input_key(kept)),
+        ];
+        ctx.write(|writes| {
+            keys.into_iter()
+                .flatten()
+                .for_each(|at| writes.delete(Column::Served, at))
+        });
+        self.usage.count(kept, -1);
+    }
+
+    fn hour(&mut self, store: &dyn Read, kept: &Prediction) -> Result<&mut Totals, StoreError> {
+        let hour_ms = kept.at_ms - kept.at_ms % HOUR_MS;
+        Ok(match self.hours.entry((hour_ms, kept.release)) {
+            Slot::Occupied(known) => known.into_mut(),
+            Slot::Vacant(new) => new.insert(
+                TOTALS
+                    .get(store, &hour_id(hour_ms, &kept.release))?
+                    .unwrap_or_default(),
+            ),
+        })
+    }
+}
+
+fn hour_id(hour_ms: u64, model: &RecordId) -> Vec<u8> {
+    [model.as_bytes().as_slice(), &hour_ms.to_be_bytes()].concat()
+}
+
+fn feedback_key(kept: &Prediction) -> Vec<u8> {
+    key(
+        WITH_FEEDBACK,
+        &[kept.release.as_bytes(), kept.request_id.as_bytes()],
+    )
 }

@@ -42,10 +42,18 @@ impl Content {
     /// # Errors
     /// Where it is damaged.
     pub fn decode(file: &[u8]) -> Result<Self, String> {
-        let mut frames = Cursor(file.strip_prefix(MAGIC).ok_or("not a batch of recorded traffic")?);
+        let mut frames = Cursor(
+            file.strip_prefix(MAGIC)
+                .ok_or("not a batch of recorded traffic")?,
+        );
         let mut content = Self::default();
         while !frames.0.is_empty() {
-            let row = |content: &Self| format!("row {} is incomplete or damaged", content.recorded.samples.len() + 1);
+            let row = |content: &Self| {
+                format!(
+                    "row {} is incomplete or damaged",
+                    content.recorded.samples.len() + 1
+                )
+            };
             let mut records = frames.frame().ok_or_else(|| row(&content))?;
             while !records.0.is_empty() {
                 records.record(&mut content).ok_or_else(|| row(&content))?;

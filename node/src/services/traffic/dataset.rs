@@ -94,7 +94,7 @@ pub(crate) fn no_traffic<'n>(name: &str, known: impl Iterator<Item = &'n str>) -
     let known: Vec<&str> = known.take(LISTED_MAX).collect();
     match known.as_slice() {
         [] => format!(
-            "no requests to '{name}' are stored; record them with `fieldmark serve {name} --feedback`"
+            "no requests to '{name}' are stored; record them with `fieldmark serve {name} --feedback`, or add a prediction log with `fieldmark feedback log`"
         ),
         known => format!(
             "no requests to '{name}' are stored (models with requests: {})",

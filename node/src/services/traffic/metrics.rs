@@ -1,4 +1,4 @@
-//! The metrics of the registry on the labelled requests to a classifier.
+//! The metrics of the registry on the labelled requests to a classifier or a regressor.
 //!
 //! The positive class, the periods and the slices depend on all requests, so the store is read twice: once for [`LabelCounts`] and
 //! the rest of the report, and once for the metrics.
@@ -11,17 +11,9 @@ use fieldmark_fl::registry::{Kind, Needs, Observation};
 use fieldmark_node_core::served::Prediction;
 use fieldmark_prediction::{Decoder, Recorded, Signature};
 use fieldmark_protocol::manifest::Manifest;
-use fieldmark_results::traffic::ServedModel;
+use fieldmark_results::traffic::{ServedModel, ServedOutput};
 use fieldmark_results::{CommandError, MetricOptions};
 use fieldmark_scorers::Target;
-
-/// A request's label, unless it was given in least-confident-first order, which would bias every metric.
-fn label(kept: &Prediction) -> Option<&str> {
-    kept.truth
-        .as_ref()
-        .filter(|truth| !truth.local)
-        .map(|truth| truth.label.as_str())
-}
 
 /// The labelled requests to one model, by class.
 #[derive(Debug)]
@@ -29,6 +21,8 @@ pub(crate) struct LabelCounts {
     pub(crate) model: ServedModel,
     counts: BTreeMap<String, u64>,
     has_probabilities: bool,
+    /// Whether a label is a class of the model, or a number for a regressor.
+    has_labels: bool,
 }
 
 impl LabelCounts {
@@ -37,12 +31,15 @@ impl LabelCounts {
             counts: model.labels.iter().map(|class| (class.clone(), 0)).collect(),
             model,
             has_probabilities: true,
+            has_labels: false,
         }
     }
 
     pub(crate) fn add(&mut self, kept: &Prediction) {
-        if let Some(count) = label(kept).and_then(|label| self.counts.get_mut(label)) {
+        self.has_labels |= kept.output == ServedOutput::Value && kept.label().is_some();
+        if let Some(count) = kept.label().and_then(|label| self.counts.get_mut(label)) {
             *count += 1;
+            self.has_labels = true;
             self.has_probabilities &=
                 kept.is_unanswered || kept.probabilities.len() == self.model.labels.len();
         }
@@ -61,38 +58,39 @@ impl LabelCounts {
         let limitation = match signature.map(Decoder::of) {
             Some(decoder) if decoder.provides() == Needs::Prediction => decoder.limitation(),
             Some(decoder) if decoder.provides() == Needs::Probabilities && self.has_probabilities => String::new(),
+            None if self.has_probabilities => String::new(),
             _ => "no probabilities are stored; `fieldmark evaluate --dataset feedback:MODEL` runs the model again".to_owned(),
         };
-        let mut model = Recorded::new(
-            if limitation.is_empty() {
-                classes.clone()
-            } else {
-                Vec::new()
-            },
-            false,
-        );
+        let scored = limitation.is_empty().then(|| classes.clone());
+        let mut model = Recorded::new(scored.unwrap_or_default(), false);
         let capability = Capability {
             name: report.name.clone(),
             provides: model.decoder.provides(),
             limitation,
             classes: classes.clone(),
-            positive: signature.and_then(|signature| signature.rules.decision.positive.clone()),
+            positive: signature
+                .and_then(|signature| signature.rules.decision.positive.clone())
+                .or_else(|| super::classes::positive(&classes).cloned()),
         };
         let counts = classes
             .iter()
             .filter_map(|class| self.counts.get(class).copied())
             .collect();
         let targets = Targets {
-            kind: Kind::Class,
+            kind: if self.model.output == ServedOutput::Value {
+                Kind::Value
+            } else {
+                Kind::Class
+            },
             classes,
             counts,
         };
         let plan = MetricPlan::new(
             options,
-            (!targets.classes.is_empty()).then_some(&targets),
+            (!targets.classes.is_empty() || targets.kind == Kind::Value).then_some(&targets),
             vec![capability],
         )?;
-        let Some(plan) = plan.filter(|_| report.overall.labelled > report.unknown_labels) else {
+        let Some(plan) = plan.filter(|_| self.has_labels) else {
             return Ok(None);
         };
         if let Some(threshold) = options.threshold {
@@ -125,17 +123,23 @@ pub(crate) struct TrafficMetrics {
 
 impl TrafficMetrics {
     pub(crate) fn add(&mut self, kept: &Prediction, ModelTraffic { periods, slices, .. }: &ModelTraffic) {
-        let Some(label) = label(kept) else { return };
+        let Some(label) = kept.label() else { return };
         let prediction = self.model.prediction(
             (!kept.is_unanswered).then_some(kept.answer.as_str()),
             &kept.probabilities,
         );
-        let observation = self.model.decoder.observe(
-            prediction.as_ref(),
-            Target::Text(label),
-            &self.classes,
-            self.positive,
-        );
+        let observation = match (kept.output, label.parse()) {
+            (ServedOutput::Value, Ok(target)) => Observation::Value {
+                target,
+                predicted: kept.answer.parse().unwrap_or(f64::NAN),
+            },
+            _ => (self.model.decoder).observe(
+                prediction.as_ref(),
+                Target::Text(label),
+                &self.classes,
+                self.positive,
+            ),
+        };
         if observation == Observation::Unlabelled {
             return;
         }
@@ -175,7 +179,7 @@ impl TrafficMetrics {
                 "accuracy and drift describe the predictions as served; the other metrics use --threshold",
             ),
         ];
-        report.notes = results.notes;
+        report.notes.extend(results.notes);
         report.notes.extend(
             caveats
                 .into_iter()

@@ -290,7 +290,11 @@ fn kills_lose_no_acknowledged_label_and_put_no_request_in_two_windows() -> Resul
     network.nodes.kill(ACME)?;
     check_audit_log(&acme)?;
     let store = RocksStore::read_only(&acme.data.join("ledger"))?;
-    let predictions = stored(&store, b"j")?;
+    let mut predictions = Vec::new();
+    fieldmark_node_core::served::view::each(&store, |kept| {
+        predictions.push(serde_json::json!(kept));
+        Ok(())
+    })?;
     check_labels(&predictions, &acknowledged)?;
     check_windows(&predictions, &stored(&store, b"b")?, &listed)
 }

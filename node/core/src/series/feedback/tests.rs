@@ -14,6 +14,7 @@ use crate::compute::{Job, JobResult, ModelJob};
 use crate::io::{Command, Input, Output, SeriesCommand, SourceBudget};
 use crate::lone_node::{Node, committee};
 
+mod logs;
 mod neighbours;
 mod series;
 pub(in crate::series) mod traffic;
@@ -335,15 +336,15 @@ fn an_input_stays_until_its_window_closes_whatever_else_is_served() {
         .predictions()
         .into_iter()
         .filter(|kept| kept.enters.is_some());
-    let entering: [ServedId; 2] = Vec::from_iter(entering.map(|kept| kept.request_id))
+    let entering: [ServedId; 32] = Vec::from_iter(entering.map(|kept| kept.request_id))
         .try_into()
         .unwrap();
     let kept = |node: &Node| entering.map(|id| entry::input(node.store(), &id).unwrap().is_some());
-    assert_eq!(kept(&node), [true; 2]);
+    assert_eq!(kept(&node), [true; 32]);
     pass(&mut node, 139_000);
-    assert_eq!(kept(&node), [true; 2], "the window is open");
+    assert_eq!(kept(&node), [true; 32], "the window is open");
     pass(&mut node, 141_000);
-    assert_eq!(kept(&node), [false; 2], "the window is closed");
+    assert_eq!(kept(&node), [false; 32], "the window is closed");
     assert!(node.store().scan_all(Column::Served, b"x").unwrap().is_empty());
     assert!(node.store().scan_all(Column::Served, b"t").unwrap().is_empty());
 }

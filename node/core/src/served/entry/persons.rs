@@ -3,13 +3,20 @@
 use std::collections::BTreeMap;
 
 use fieldmark_fl::privacy::Rho;
+use fieldmark_protocol::PersonId;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
-use fieldmark_protocol::{PersonId, ServedId};
 
-use super::{Claim, DRAWS, Entry, FILLING, Filling, Series, Windows, place_key, release, window_key};
+use super::place::{Candidate, Place};
+use super::pool::{Claim, Window, size_for};
+use super::{Series, Windows};
+use crate::kernel::context::Context;
 use crate::privacy::persons::{Gate, Population, Terms};
-use crate::served::{prediction, read, write};
+
+/// The tag of a window's entries person → the size of their place.
+const SIZE: u8 = b's';
+/// A person's place has room for at least this many requests like their first, as far as the largest size allows.
+const REQUESTS_MIN: u64 = 8;
 
 /// The terms on which persons enter the windows of a series.
 #[derive(Debug, Clone)]
@@ -50,9 +57,9 @@ impl PersonWindows {
 
 impl Series {
     /// A person's draw for a window; `None` if the series counts requests.
-    pub(super) fn draw_of(&self, person: PersonId, entry: &Entry) -> Option<u64> {
+    pub(super) fn draw_of(&self, person: PersonId, closes_at_ms: u64) -> Option<u64> {
         let series = self.persons.as_ref()?.series;
-        let window = entry.closes_at_ms.to_be_bytes();
+        let window = closes_at_ms.to_be_bytes();
         let hash = blake3::keyed_hash(
             series.as_bytes(),
             &[person.as_bytes().as_slice(), &window].concat(),
@@ -95,94 +102,38 @@ impl Gates {
 }
 
 impl Windows<'_> {
-    /// Admits a person to a window, and returns whether this request is now the one in their place.
-    pub(super) fn has_place(
+    /// The place of a request's person, whom their first request admits to the window.
+    pub(super) fn place_of_person(
         &mut self,
-        store: &dyn Read,
-        writes: &mut Batch,
-        (series, entry): (&Series, &Entry),
-        (person_draw, person): (u64, PersonId),
-        (draw, id): (u64, &ServedId),
-    ) -> Result<bool, StoreError> {
-        let Some(persons) = &series.persons else {
-            return Ok(false);
+        ctx: &mut Context<'_>,
+        series: &Series,
+        window: Window,
+        request: &Candidate,
+    ) -> Result<Option<Place>, StoreError> {
+        let Some((persons, person)) = series.persons.as_ref().zip(request.first.person) else {
+            return Ok(None);
         };
-        let entry = Entry {
-            dataset: persons.space(),
-            ..entry.clone()
-        };
-        if Filling::read(store, &entry)?.is_final {
-            return Ok(false);
-        }
-        let terms = persons.terms(entry.closes_at_ms);
-        let gate = self
-            .gates
-            .of(store, writes, (&persons.population, &terms), self.now)?;
-        if gate
-            .map(|gate| gate.admit(store, writes, &[person]))
-            .transpose()?
-            != Some(vec![true])
-        {
-            return Ok(false);
-        }
-        let claim = Claim {
-            draw: person_draw,
+        let mut claim = Claim {
+            size: size_for(REQUESTS_MIN * request.bytes, series.input_bytes_max),
+            draw: series.draw_of(person, window.closes_at_ms).unwrap_or_default(),
             holder: *person.as_bytes(),
-            request: [draw.to_be_bytes().as_slice(), id.as_bytes()].concat(),
         };
-        let place = place_key(&entry, claim.draw, &claim.holder);
-        let Some(held) = store.get(Column::Served, &place)? else {
-            return self.has_room(store, writes, (&entry, series.records_max), claim);
-        };
-        if held <= claim.request {
-            return Ok(false);
+        // A person competes once. If a displaced one could try another size, one person could displace two.
+        let at = window.key(SIZE, person.as_bytes());
+        if let Some(size) = ctx.view.get(Column::Served, &at)? {
+            claim.size = size.first().copied().unwrap_or_default();
+            return Place::read(&ctx.view, &window.place_key(&claim));
         }
-        if let Some(member) = request_of(&held) {
-            release(store, writes, (&member, entry.closes_at_ms), true)?;
+        let (terms, mut writes) = (persons.terms(window.closes_at_ms), Batch::new());
+        let gate = (self.gates).of(&ctx.view, &mut writes, (&persons.population, &terms), self.now)?;
+        let admitted = gate
+            .map(|gate| gate.admit(&ctx.view, &mut writes, &[person]))
+            .transpose()?;
+        ctx.persist(writes);
+        if admitted != Some(vec![true]) {
+            return Ok(None);
         }
-        writes.put(Column::Served, place, claim.request);
-        Ok(true)
+        ctx.put(Column::Served, at, [claim.size]);
+        self.pools.take(ctx, series, window, &claim)
     }
-}
-
-fn request_of(place: &[u8]) -> Option<ServedId> {
-    ServedId::from_slice(place.get(8..)?).ok()
-}
-
-/// As [`super::finalise`]: the request of each person who has a place.
-pub(crate) fn finalise_persons(
-    store: &dyn Read,
-    writes: &mut Batch,
-    persons: &PersonWindows,
-    closes_at_ms: u64,
-) -> Result<Option<Vec<ServedId>>, StoreError> {
-    let (space, mut found) = (persons.space(), Vec::new());
-    let at = window_key(FILLING, &space, closes_at_ms);
-    if read::<Filling>(store, &at)?.is_some_and(|filling| filling.is_final) {
-        return Ok(None);
-    }
-    let filling = Filling {
-        is_final: true,
-        ..Filling::default()
-    };
-    write(writes, at, &filling);
-    for (place, held) in store.scan_all(Column::Served, &window_key(DRAWS, &space, closes_at_ms))? {
-        let kept = request_of(&held).map(|id| prediction(store, &id)).transpose()?;
-        // The id of an erased request may have been used again.
-        let is_member = |kept: &crate::served::Prediction| {
-            kept.person
-                .is_some_and(|person| place.ends_with(person.as_bytes()))
-                && kept
-                    .enters
-                    .as_ref()
-                    .is_some_and(|entry| entry.closes_at_ms == closes_at_ms)
-        };
-        found.extend(
-            kept.flatten()
-                .filter(is_member)
-                .map(|kept| (kept.at_ms, kept.request_id)),
-        );
-    }
-    found.sort_unstable();
-    Ok(Some(found.into_iter().map(|(_, id)| id).collect()))
 }

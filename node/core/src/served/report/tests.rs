@@ -3,7 +3,10 @@
 use fieldmark_protocol::ServedId;
 
 use super::*;
-use crate::served::Rating;
+use crate::served::traffic::Usage;
+use crate::served::{Keeping, Rating, Truth};
+
+const DAY_MS: u64 = 24 * HOUR_MS;
 
 fn model() -> ServedModel {
     ServedModel {
@@ -12,6 +15,7 @@ fn model() -> ServedModel {
         version: "1.0.0".into(),
         labels: vec!["bug".into(), "refund".into()],
         manifest: None,
+        output: Default::default(),
     }
 }
 
@@ -24,6 +28,7 @@ fn served(at_ms: u64, answer: &str, label: Option<&str>) -> Prediction {
             at_ms,
             local: false,
             by_position: false,
+            is_mark: false,
         }),
         ..Prediction::unanswered(ServedId::new([0; 16]), &model(), at_ms)
     }
@@ -198,10 +203,10 @@ fn a_drop_is_flagged_while_the_latest_interval_is_below_the_earlier_one() {
 
 #[test]
 fn every_loss_has_its_advice() {
-    let mut totals = Totals::default();
-    assert!(storage(&totals, &Keeping::default()).warnings.is_empty());
+    let mut totals = Usage::default();
+    assert!(storage(&totals, &Keeping::default(), &[]).warnings.is_empty());
     (totals.dropped, totals.displaced) = (3, 7);
-    let found = storage(&totals, &Keeping::default());
+    let found = storage(&totals, &Keeping::default(), &[]);
     assert_eq!((found.days, found.warnings.len()), (30, 2));
     assert!(found.warnings[1].contains(": 7; raise serving.bytes_max"));
 }

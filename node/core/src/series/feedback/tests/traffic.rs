@@ -7,16 +7,16 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::io::ServedCommand;
-use crate::served::labels::{Given, Prefix};
-use crate::served::traffic::Totals;
+use crate::served::labels::{Given, Matched, Prefix};
+use crate::served::traffic::Usage;
 
-fn prefix(id: &str) -> Prefix {
+pub(super) fn prefix(id: &str) -> Prefix {
     ContentHash::of(id.as_bytes()).as_bytes()[..10]
         .try_into()
         .unwrap()
 }
 
-fn id_of(request: &str, row: u16) -> ServedId {
+pub(super) fn id_of(request: &str, row: u16) -> ServedId {
     ServedId::from_slice(&[&prefix(request)[..], &[1; 4], &row.to_be_bytes()].concat()).unwrap()
 }
 
@@ -53,24 +53,26 @@ pub(in crate::series) fn record(node: &mut Node, samples: Vec<Sample>, probabili
             .map(respond)
             .collect(),
         samples,
-        dropped: 0,
+        ..Recorded::default()
     };
-    node.command(Command::Served(ServedCommand::Record(recorded)))
+    node.command(Command::Served(ServedCommand::Record(recorded, matcher)))
         .unwrap();
 }
 
-fn give(node: &mut Node, at_ms: u64, items: &[Value]) -> FeedbackOutcome {
+pub(super) fn matcher(item: &Feedback, classes: &[String]) -> Option<Matched> {
+    let label = item.label.as_ref()?.trim();
+    let class = classes.iter().find(|class| class.eq_ignore_ascii_case(label))?;
+    Some(class.as_str().into())
+}
+
+pub(super) fn give(node: &mut Node, at_ms: u64, items: &[Value]) -> FeedbackOutcome {
     let item = |item: &Value| {
         let item = Feedback::from_json(item, at_ms).unwrap();
         (prefix(&item.id), item)
     };
     let given = Given {
         items: items.iter().map(item).collect(),
-        matcher: |item, classes| {
-            let label = item.label.as_ref()?.trim();
-            let class = classes.iter().find(|class| class.eq_ignore_ascii_case(label))?;
-            Some(class.as_str().into())
-        },
+        matcher,
         was_queued: false,
     };
     match node
@@ -82,11 +84,11 @@ fn give(node: &mut Node, at_ms: u64, items: &[Value]) -> FeedbackOutcome {
     }
 }
 
-fn stored(node: &Node, request: &str, row: u16) -> Option<served::Prediction> {
+pub(super) fn stored(node: &Node, request: &str, row: u16) -> Option<served::Prediction> {
     served::prediction(node.store(), &id_of(request, row)).unwrap()
 }
 
-fn with_room(records_max: u32) -> Node {
+pub(super) fn with_room(records_max: u32) -> Node {
     enrolled_in(|task| {
         task.statistics.records_max = records_max;
         task.recurrence.as_mut().unwrap().rate_ppm = 1_000_000;
@@ -101,17 +103,17 @@ fn a_spool_that_is_read_twice_changes_nothing_and_a_retry_supplies_the_response(
     assert!(stored(&node, "a", 0).unwrap().is_unanswered);
     let retry = sample(&node, "a", 9);
     record(&mut node, vec![retry], &[0.9, 0.1]);
-    let before = (node.predictions(), Totals::read(node.store()).unwrap());
+    let before = (node.predictions(), Usage::read(node.store()).unwrap());
     assert_eq!((before.0[0].answer.as_str(), before.1.duplicates), ("cat", 0));
     record(&mut node, vec![first], &[0.9, 0.1]);
-    assert_eq!((node.predictions(), Totals::read(node.store()).unwrap()), before);
+    assert_eq!((node.predictions(), Usage::read(node.store()).unwrap()), before);
     // The same id in the next period is the same request.
     pass(&mut node, 131_000);
     let again = sample(&node, "a", 1);
     record(&mut node, vec![again], &[0.9, 0.1]);
     pass(&mut node, 200_000);
     assert_eq!((entered(&node, 0).len(), entered(&node, 1).len()), (1, 0));
-    assert_eq!(Totals::read(node.store()).unwrap().duplicates, 1);
+    assert_eq!(Usage::read(node.store()).unwrap().duplicates, 1);
 }
 
 #[test]
@@ -130,7 +132,6 @@ fn a_full_window_keeps_the_smallest_draws_in_any_order_and_whatever_the_model_do
             record(&mut node, samples, probabilities);
             node = if at == 1 { node.restart() } else { node };
         }
-        assert_eq!(node.store().scan_all(Column::Served, b"x").unwrap().len(), 3);
         pass(&mut node, 131_000);
         assert_eq!(
             entered(&node, 0),
@@ -214,12 +215,12 @@ fn the_disk_limit_deletes_the_oldest_but_takes_nothing_from_a_window() {
     let mut node = with_room(2);
     node.options.policy.keeping.bytes_max = 10_000;
     node = node.restart();
-    for draw in 0..100 {
+    for draw in 0..300 {
         let samples = vec![sample(&node, &format!("r{draw}"), draw)];
         record(&mut node, samples, &[0.9, 0.1]);
-        assert!(Totals::read(node.store()).unwrap().bytes <= 10_000);
+        assert!(Usage::read(node.store()).unwrap().bytes <= 10_000);
     }
-    assert!(stored(&node, "r2", 0).is_none() && stored(&node, "r99", 0).is_some());
+    assert!(stored(&node, "r2", 0).is_none() && stored(&node, "r299", 0).is_some());
     assert_eq!(
         give(&mut node, 1, &[json!({ "id": "r0", "label": "cat" })]).accepted,
         1
@@ -230,20 +231,16 @@ fn the_disk_limit_deletes_the_oldest_but_takes_nothing_from_a_window() {
     pass(&mut node, 141_000);
     assert_eq!(stored(&node, "r0", 0), None);
     node.now += 31 * 86_400_000;
-    node.command(Command::Served(ServedCommand::Record(Recorded::default())))
-        .unwrap();
+    node.command(Command::Served(ServedCommand::Expire)).unwrap();
     assert_eq!(
-        (
-            node.predictions().len(),
-            Totals::read(node.store()).unwrap().bytes
-        ),
+        (node.predictions().len(), Usage::read(node.store()).unwrap().bytes),
         (0, 0)
     );
     assert!(node.store().scan_all(Column::Served, b"y").unwrap().is_empty());
 }
 
 #[test]
-fn an_erased_request_leaves_the_store_and_its_window_and_admits_no_other() {
+fn an_erased_request_leaves_the_store_and_its_window() {
     let mut node = with_room(2);
     let samples = vec![sample(&node, "private", 1), sample(&node, "b", 2)];
     record(&mut node, samples, &[0.9, 0.1]);
@@ -263,26 +260,52 @@ fn an_erased_request_leaves_the_store_and_its_window_and_admits_no_other() {
     let inputs = |tag: &[u8]| node.store().scan_all(Column::Served, tag).unwrap().len();
     assert_eq!(
         (inputs(b"x"), inputs(b"y"), stored(&node, "private", 0)),
-        (1, 2, None)
+        (2, 2, None)
     );
     pass(&mut node, 131_000);
-    assert_eq!(entered(&node, 0), [id_of("b", 0)].into());
+    assert_eq!(entered(&node, 0), [id_of("b", 0), id_of("c", 0)].into());
 }
 
 #[test]
 fn a_request_that_is_sent_to_two_models_is_one_record() {
     let mut node = with_room(5);
+    let rival = ServedModel::described(
+        "rival",
+        "",
+        vec!["cat".into(), "dog".into()],
+        Default::default(),
+        None,
+    );
     let shadow = Sample {
         id: ServedId::from_slice(&[&prefix("a")[..], &[2; 4], &[0, 0]].concat()).unwrap(),
-        ..sample(&node, "a", 1)
+        model: rival.id,
+        ..sample(&node, "a", 2)
     };
-    let samples = vec![sample(&node, "a", 2), shadow];
-    record(&mut node, samples, &[0.9, 0.1]);
+    let recorded = Recorded {
+        samples: vec![sample(&node, "a", 2), shadow],
+        models: vec![
+            served::model(node.store(), &node.release).unwrap().unwrap(),
+            rival,
+        ],
+        ..Recorded::default()
+    };
+    let joining = Joining {
+        traffic: recorded.models.iter().map(|model| model.name.clone()).collect(),
+        ..Joining::default()
+    };
+    let task = tasks::tasks(node.store()).unwrap()[0].id;
+    node.command(Command::Series(SeriesCommand::Enrol { task, joining }))
+        .unwrap();
+    node.command(Command::Served(ServedCommand::Record(recorded, matcher)))
+        .unwrap();
     assert_eq!(
         give(&mut node, 1, &[json!({ "id": "a", "label": "cat" })]).accepted,
         1
     );
-    assert_eq!(node.tally(node.release).labelled, 2);
+    assert_eq!(
+        node.predictions().iter().filter_map(|kept| kept.label()).count(),
+        2
+    );
     pass(&mut node, 131_000);
     assert_eq!(entered(&node, 0), [id_of("a", 0)].into());
 }

@@ -1,0 +1,80 @@
+//! Which requests a series takes, and for which window. That follows from a request's own model, slice and time.
+
+use fieldmark_protocol::RecordId;
+use fieldmark_protocol::task::FIELD_SLICE;
+use fieldmark_results::traffic::ServedModel;
+
+use super::{Entry, PersonWindows};
+use crate::served::Prediction;
+
+/// A series that this node reports to.
+#[derive(Debug)]
+pub(crate) struct Series {
+    pub(crate) dataset: String,
+    /// Names of the models whose traffic it takes; if there are none, it takes that of `release`.
+    pub(crate) traffic: Vec<String>,
+    pub(crate) release: RecordId,
+    pub(crate) slices: Vec<String>,
+    pub(crate) since_ms: u64,
+    pub(crate) rate_ppm: u32,
+    /// The most requests of one window.
+    pub(crate) records_max: u32,
+    /// The largest input that a window stores.
+    pub(crate) input_bytes_max: u64,
+    pub(crate) windows: u32,
+    pub(crate) first_opens_at_ms: u64,
+    pub(crate) period_ms: u64,
+    pub(crate) length_ms: u64,
+    pub(crate) label_delay_ms: u64,
+    /// Present if it was joined with a population. It then takes only requests with a person.
+    pub(crate) persons: Option<PersonWindows>,
+}
+
+impl Series {
+    /// Whether it takes the traffic of a model.
+    pub(super) fn takes(&self, model: &ServedModel) -> bool {
+        match self.traffic.as_slice() {
+            [] => model.id == self.release,
+            names => names.contains(&model.name),
+        }
+    }
+
+    /// The window that a request is for, if the series takes it. A log can reach into the past, but not into the future.
+    pub(crate) fn window_of(&self, model: &ServedModel, request: &Prediction) -> Option<Entry> {
+        let has_slice = self
+            .slices
+            .iter()
+            .any(|slice| is_in(slice, request.slice.as_deref()));
+        let (window, opens_at_ms) = self.next(request.at_ms.min(request.stored_at_ms()))?;
+        let has_unit = self.persons.is_none() || request.person.is_some();
+        (self.takes(model) && has_slice && has_unit && request.stored_at_ms() >= self.since_ms).then(|| {
+            Entry {
+                dataset: self.dataset.clone(),
+                window,
+                closes_at_ms: opens_at_ms.saturating_add(self.length_ms),
+                too_large: false,
+            }
+        })
+    }
+
+    /// The number and opening time of the window that covers a time: the first to open after its label delay.
+    pub(crate) fn next(&self, at_ms: u64) -> Option<(u64, u64)> {
+        let window = match at_ms
+            .saturating_add(self.label_delay_ms)
+            .checked_sub(self.first_opens_at_ms)
+        {
+            None => 0,
+            Some(passed) => passed.checked_div(self.period_ms)?.saturating_add(1),
+        };
+        let opens_at_ms = window
+            .saturating_mul(self.period_ms)
+            .saturating_add(self.first_opens_at_ms);
+        (window < u64::from(self.windows)).then_some((window, opens_at_ms))
+    }
+}
+
+/// Whether a request with this slice is in a slice of a series. Every request is in `field`, and case does not matter.
+#[must_use]
+pub fn is_in(slice: &str, of_request: Option<&str>) -> bool {
+    slice == FIELD_SLICE || of_request.is_some_and(|own| own.eq_ignore_ascii_case(slice))
+}

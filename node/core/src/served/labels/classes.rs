@@ -1,0 +1,172 @@
+//! What a label means to the model of a prediction.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+
+use fieldmark_protocol::RecordId;
+use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_results::traffic::{Feedback, ServedModel, ServedOutput};
+
+use crate::served::report::is_named;
+use crate::served::{Prediction, model, traffic};
+
+/// The most models that an error lists.
+const NAMES_SHOWN_MAX: usize = 20;
+
+/// The class that a label means.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Matched {
+    pub class: String,
+    /// Whether the label was read as a class index.
+    pub by_position: bool,
+    /// See [`crate::served::Truth::is_mark`].
+    pub is_mark: bool,
+}
+
+impl From<&str> for Matched {
+    fn from(class: &str) -> Self {
+        Self {
+            class: class.to_owned(),
+            by_position: false,
+            is_mark: false,
+        }
+    }
+}
+
+/// Finds the class that an item's label means. The shell passes the pipeline's rule.
+pub type Matcher = fn(&Feedback, &[String]) -> Option<Matched>;
+
+/// The models of predictions, and the classes that labels mean for them.
+pub(in crate::served) struct Classes {
+    matcher: Matcher,
+    models: BTreeMap<RecordId, Option<ServedModel>>,
+    /// Whether `models` has all that servers have recorded.
+    is_complete: bool,
+}
+
+impl Classes {
+    pub(in crate::served) fn new(matcher: Matcher) -> Self {
+        Self {
+            matcher,
+            models: BTreeMap::new(),
+            is_complete: false,
+        }
+    }
+
+    /// Gives a prediction an item that suits it, and returns whether it did.
+    pub(in crate::served) fn attach(
+        &mut self,
+        store: &dyn Read,
+        kept: &mut Prediction,
+        item: &Feedback,
+    ) -> Result<bool, StoreError> {
+        if !self.is_for(store, kept, item)? || unsuitable(kept, item).is_some() {
+            return Ok(false);
+        }
+        let label = self.spelled(store, kept, item)?;
+        // A label that is none of the classes may be for another model that received the same id.
+        let is_class = |model: &ServedModel| {
+            kept.label()
+                .is_some_and(|old| model.labels.iter().any(|class| class == old))
+        };
+        if label.is_none()
+            && item.label.is_some()
+            && item.model.is_none()
+            && self.model(store, kept.release)?.is_some_and(is_class)
+        {
+            return Ok(false);
+        }
+        kept.take_feedback(item, label);
+        Ok(true)
+    }
+
+    /// Whether an item names the model of a prediction, or none.
+    pub(in crate::served) fn is_for(
+        &mut self,
+        store: &dyn Read,
+        kept: &Prediction,
+        item: &Feedback,
+    ) -> Result<bool, StoreError> {
+        let model = self.model(store, kept.release)?;
+        let is_meant =
+            |name: &String| model.is_some_and(|model| model.name == *name || is_named(model, name));
+        Ok(item.model.as_ref().is_none_or(is_meant))
+    }
+
+    /// The name of a prediction's model, without its version.
+    pub(in crate::served) fn name(
+        &mut self,
+        store: &dyn Read,
+        kept: &Prediction,
+    ) -> Result<Option<String>, StoreError> {
+        Ok(self.model(store, kept.release)?.map(|model| model.name.clone()))
+    }
+
+    /// An error message if no recorded model has this name.
+    pub(super) fn misnamed(&mut self, store: &dyn Read, name: &str) -> Result<Option<String>, StoreError> {
+        if !std::mem::replace(&mut self.is_complete, true) {
+            let all = traffic::models(store)?;
+            self.models
+                .extend(all.into_iter().map(|model| (model.id, Some(model))));
+        }
+        let known = || self.models.values().flatten();
+        Ok((!known().any(|model| is_named(model, name))).then(|| {
+            let names = BTreeSet::from_iter(known().map(|model| model.name.as_str()));
+            let names = Vec::from_iter(names.into_iter().take(NAMES_SHOWN_MAX)).join(", ");
+            let name: String = name.chars().take(80).collect();
+            format!("model '{name}' not found; recorded models: {names}")
+        }))
+    }
+
+    pub(super) fn model(
+        &mut self,
+        store: &dyn Read,
+        id: RecordId,
+    ) -> Result<Option<&ServedModel>, StoreError> {
+        Ok(match self.models.entry(id) {
+            Entry::Occupied(known) => known.into_mut().as_ref(),
+            Entry::Vacant(new) => new.insert(model(store, &id)?).as_ref(),
+        })
+    }
+
+    /// A label in the spelling of a prediction's model; `None` if it is none of its classes.
+    pub(in crate::served) fn spelled(
+        &mut self,
+        store: &dyn Read,
+        kept: &Prediction,
+        item: &Feedback,
+    ) -> Result<Option<Matched>, StoreError> {
+        let matcher = self.matcher;
+        Ok(match self.model(store, kept.release)? {
+            _ if !kept.output.is_text() => item.label.as_deref().map(|label| label.trim().into()),
+            Some(model) if !model.labels.is_empty() => matcher(item, &model.labels),
+            _ => item.label.as_deref().map(Matched::from),
+        })
+    }
+}
+
+/// Why a prediction cannot take an item, if it cannot.
+pub(super) fn unsuitable(kept: &Prediction, item: &Feedback) -> Option<String> {
+    match kept.origin.as_ref().map(|origin| origin.rows) {
+        Some(rows @ 2..) if item.row.is_none() => Some(format!(
+            "the request had {rows} rows; give the row, counted from 0"
+        )),
+        _ => unusable(kept.output, item.label.as_ref()?),
+    }
+}
+
+/// Why a model cannot be scored against a label, if it cannot.
+pub(super) fn unusable(output: ServedOutput, label: &str) -> Option<String> {
+    match output {
+        ServedOutput::Value if !label.trim().parse().is_ok_and(f64::is_finite) => {
+            let label: String = label.chars().take(40).collect();
+            Some(format!(
+                "the model predicts numbers, but the label {label:?} is not a number such as 12.5"
+            ))
+        }
+        ServedOutput::Other => {
+            Some("the model predicts no class, number or text, so it takes ratings but not labels".to_owned())
+        }
+        _ => None,
+    }
+}

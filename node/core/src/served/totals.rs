@@ -1,0 +1,204 @@
+//! Hourly totals of each model's traffic. They outlive eviction and expiry, and spare reports a pass over every request.
+//!
+//! Layout in `Column::Served`: `s` ‖ model ‖ start of the hour in ms (8 bytes, big endian) → [`Totals`].
+
+use std::borrow::Borrow;
+use std::collections::BTreeMap;
+
+use fieldmark_protocol::RecordId;
+use fieldmark_protocol::machine::{Column, Read, StoreError};
+use fieldmark_results::traffic::ServedOutput;
+use serde::{Deserialize, Serialize};
+
+use super::Prediction;
+use crate::kernel::table::Table;
+
+pub const HOUR_MS: u64 = 3_600_000;
+/// The most slices that are counted separately.
+pub(super) const SLICES_MAX: usize = 1_024;
+/// Scores are counted in this many steps, which is exact for every scale of up to 11 points.
+pub(super) const STEPS: u16 = 2_520;
+pub(super) const TOTALS: Table<Totals> = Table::new(Column::Served, b"s");
+
+/// Counts of some requests.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Counts {
+    pub requests: u64,
+    pub failed: u64,
+    /// The feedback on those that are no longer stored.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) past: Option<PastFeedback>,
+}
+
+/// The number of labels, and how often each score occurred, in [`STEPS`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct PastFeedback {
+    pub(super) labelled: u64,
+    pub(super) correct: BTreeMap<u16, u64>,
+    pub(super) ratings: BTreeMap<u16, u64>,
+}
+
+/// One hour of one model's traffic.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Totals {
+    pub all: Counts,
+    /// How often each class was predicted.
+    pub classes: BTreeMap<String, u64>,
+    /// Inputs by the bin of their outlier score.
+    pub bins: BTreeMap<u16, u64>,
+    /// Predictions by [`score_bin`].
+    pub scores: BTreeMap<i16, u64>,
+    /// The number that are no longer stored.
+    pub evicted: u64,
+    /// The number of stored ones that count for the field score.
+    pub counted: u64,
+    pub(super) without_person: u64,
+    /// By name in lower case. The empty name stands for all other slices, and for none.
+    pub(super) slices: BTreeMap<String, Counts>,
+    /// What arrived, in bytes of predictions and of inputs.
+    pub(super) bytes: [u64; 2],
+    /// The first and the last time of a request.
+    pub(super) span_ms: Option<(u64, u64)>,
+    /// The same of the evicted ones that came from a log, and the earliest time at which one of them was logged.
+    evicted_logs_ms: Option<(u64, u64, u64)>,
+}
+
+/// The totals of a model by the start of their hour, oldest first.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn of_model(store: &dyn Read, model: &RecordId) -> Result<Vec<(u64, Totals)>, StoreError> {
+    let hours = store.scan_all(Column::Served, &TOTALS.key(model.as_bytes()))?;
+    (hours.iter())
+        .map(|(at, value)| Ok((hour_in(at), TOTALS.decode(at, value)?)))
+        .collect()
+}
+
+/// The bin of a prediction's score, in the order of the scores. Bins are half a unit of log-odds wide for a probability (of the second
+/// of two classes, or else of the likeliest), and about 9% of the magnitude for a value, so that no scale has to be known.
+#[must_use]
+#[expect(clippy::cast_possible_truncation, reason = "clamped")]
+pub fn score_bin(kept: &Prediction) -> Option<i16> {
+    if kept.output == ServedOutput::Value {
+        let value: f64 = kept.answer.parse().ok()?;
+        return Some(
+            (8.0 * (value.abs().log2() + 30.0))
+                .clamp(0.0, 1_000.0)
+                .copysign(value) as i16,
+        );
+    }
+    let probability = match kept.probabilities.as_slice() {
+        [] => return None,
+        [_, second] => *second,
+        _ => kept.certainty(),
+    };
+    Some(
+        (2.0 * (probability / (1.0 - probability)).ln())
+            .floor()
+            .clamp(-32.0, 32.0) as i16,
+    )
+}
+
+pub(super) fn hour_in(key: &[u8]) -> u64 {
+    key.last_chunk().copied().map_or(0, u64::from_be_bytes)
+}
+
+#[expect(
+    clippy::cast_possible_truncation,
+    clippy::cast_sign_loss,
+    reason = "clamped to 0 to STEPS"
+)]
+pub(super) fn step(score: f64) -> u16 {
+    (score.clamp(0.0, 1.0) * f64::from(STEPS)).round() as u16
+}
+
+impl Totals {
+    /// Counts a stored request (`change` is 1), or takes it out again (−1).
+    pub(super) fn count(&mut self, kept: &Prediction, change: i64) {
+        let add = |count: &mut u64, applies: bool| {
+            *count = count.saturating_add_signed(change * i64::from(applies))
+        };
+        add(&mut self.counted, kept.counted);
+        add(&mut self.without_person, kept.person.is_none());
+        for counts in self.counts_of(kept, change > 0) {
+            add(&mut counts.requests, true);
+            add(&mut counts.failed, kept.is_unanswered);
+        }
+        if change < 0 {
+            self.slices.retain(|_, counts| counts.requests > 0);
+        }
+        adjust(&mut self.classes, kept.class(), change);
+        adjust(&mut self.bins, kept.outlying.as_ref(), change);
+        adjust(&mut self.scores, score_bin(kept).as_ref(), change);
+    }
+
+    /// Notes the size and time of a new request.
+    pub(super) fn arrive(&mut self, kept: &Prediction) {
+        let ([predictions, inputs], at_ms) = (self.bytes, kept.at_ms);
+        self.bytes = [
+            predictions + kept.bytes() - kept.input_bytes(),
+            inputs + kept.input_bytes(),
+        ];
+        let (first, last) = self.span_ms.unwrap_or((at_ms, at_ms));
+        self.span_ms = Some((first.min(at_ms), last.max(at_ms)));
+    }
+
+    /// Keeps the scores of a request that leaves the store.
+    pub(super) fn evict(&mut self, kept: &Prediction) {
+        self.evicted += 1;
+        self.counted = self.counted.saturating_sub(kept.counted.into());
+        if kept.is_logged() {
+            let (at_ms, stored_ms) = (kept.at_ms, kept.stored_at_ms());
+            let (first, last, logged) = self.evicted_logs_ms.unwrap_or((at_ms, at_ms, stored_ms));
+            self.evicted_logs_ms = Some((first.min(at_ms), last.max(at_ms), logged.min(stored_ms)));
+        }
+        if !kept.has_feedback() {
+            return;
+        }
+        let correct = kept
+            .label()
+            .and(kept.correct())
+            .map(|correct| step(correct.into()));
+        let rating = kept.rating.map(|rating| step(rating.satisfaction));
+        for counts in self.counts_of(kept, false) {
+            let past = counts.past.get_or_insert_default();
+            past.labelled += u64::from(kept.label().is_some());
+            adjust(&mut past.correct, correct.as_ref(), 1);
+            adjust(&mut past.ratings, rating.as_ref(), 1);
+        }
+    }
+
+    /// Whether a prediction of this time may have been logged before an upload began, and evicted since.
+    pub(super) fn may_have_evicted(&self, at_ms: u64, upload_ms: u64) -> bool {
+        (self.evicted_logs_ms)
+            .is_some_and(|(first, last, logged)| (first..=last).contains(&at_ms) && logged < upload_ms)
+    }
+
+    /// The counts of all requests, and of this one's slice.
+    fn counts_of(&mut self, kept: &Prediction, may_add: bool) -> [&mut Counts; 2] {
+        let slice = kept.slice.as_deref().map(str::to_ascii_lowercase);
+        let slice = slice
+            .filter(|slice| may_add && self.slices.len() < SLICES_MAX || self.slices.contains_key(slice));
+        [
+            &mut self.all,
+            self.slices.entry(slice.unwrap_or_default()).or_default(),
+        ]
+    }
+}
+
+pub(super) fn adjust<K: Ord + Borrow<Q>, Q: Ord + ToOwned<Owned = K> + ?Sized>(
+    counts: &mut BTreeMap<K, u64>,
+    key: Option<&Q>,
+    change: i64,
+) {
+    let Some(key) = key else { return };
+    match counts.get_mut(key) {
+        Some(count) if count.saturating_add_signed(change) > 0 => {
+            *count = count.saturating_add_signed(change)
+        }
+        Some(_) => drop(counts.remove(key)),
+        None => counts.extend(u64::try_from(change).map(|count| (key.to_owned(), count))),
+    }
+}

@@ -1,0 +1,165 @@
+//! A batch of served or logged requests, on its way to the windows and into the store.
+//!
+//! One added row moves the boundaries of all later batches, so windows must see the same thing however the rows are batched.
+
+use std::collections::BTreeMap;
+
+use fieldmark_protocol::machine::StoreError;
+use fieldmark_protocol::{RecordId, ServedId};
+use fieldmark_results::traffic::{
+    Feedback, RecordOutcome, Recorded, Response, Sample, ServedModel, request_row,
+};
+
+use super::{Traffic, eviction, stored};
+use crate::kernel::context::{CommandResult, Context};
+use crate::kernel::output::Reply;
+use crate::served::draw::Rate;
+use crate::served::early::{self, Early};
+use crate::served::entry::Windows;
+use crate::served::labels::{Classes, Matcher};
+use crate::served::{MODELS, Origin, Prediction, prediction};
+
+/// Stores what was recorded or logged, evicts what is beyond the limits, and replies with a [`RecordOutcome`]. `labels` are those in
+/// the rows of a log.
+pub(crate) fn record(
+    ctx: &mut Context<'_>,
+    (mut recorded, labels): (Recorded, &[Feedback]),
+    matcher: Matcher,
+    mut windows: Windows<'_>,
+) -> CommandResult {
+    let (mut traffic, mut outcome) = (Traffic::read(&ctx.view)?, RecordOutcome::default());
+    let (models, mut classes) = (describe(ctx, recorded.models)?, Classes::new(matcher));
+    let (upload_ms, has_early) = (
+        recorded.logged_at_ms,
+        early::bytes(&ctx.view, Early::ForStore)? > 0,
+    );
+    // In the order of their keys, the store reads each block once. The requests of one id, and of one person, must keep their order.
+    if !windows.has_persons() {
+        recorded
+            .samples
+            .sort_by_cached_key(|sample| request_row(&sample.id));
+    }
+    let labels = labels.iter().filter(|item| item.check().is_ok());
+    let labels = BTreeMap::from_iter(labels.map(|item| ((item.predicted_at_ms, item.id.as_str()), item)));
+    let mut responses: BTreeMap<ServedId, Vec<Response>> = BTreeMap::new();
+    for response in recorded.responses.into_iter().rev() {
+        responses.entry(response.id).or_default().push(response);
+    }
+    let most = eviction::AT_ONCE + 2 * recorded.samples.len();
+    for mut sample in recorded.samples {
+        let Some(model) = models.get(&sample.model) else {
+            continue;
+        };
+        let label = labels
+            .get(&(Some(sample.at_ms), sample.request.as_str()))
+            .copied();
+        let (draw, input) = (sample.draw, std::mem::take(&mut sample.input));
+        let mut kept = unanswered(sample, model, upload_ms.map(|_| ctx.now));
+        let first = stored(&ctx.view, &kept.request_id)?;
+        let own = responses
+            .get_mut(&kept.request_id)
+            .filter(|_| first.is_none() || kept.is_logged());
+        if let Some(response) = own.and_then(Vec::pop) {
+            kept.respond(response);
+        }
+        if let Some(item) = label {
+            classes.attach(&ctx.view, &mut kept, item)?;
+        }
+        let is_recurring = windows.offer(ctx, (&mut kept, model), (draw, &input), &mut classes)?;
+        if let Some(item) = label {
+            windows.give(ctx, &request_row(&kept.request_id), item, &mut classes)?;
+        }
+        outcome.in_windows += u64::from(kept.enters.is_some());
+        if let Some(first) = first {
+            outcome.repeated += 1;
+            outcome.conflicting += u64::from(kept.is_logged() && !kept.has_response_of(&first));
+            traffic.repeat(ctx, &first, &kept, input)?;
+        } else if let Some(upload_ms) = upload_ms
+            && traffic
+                .hour(&ctx.view, &kept)?
+                .may_have_evicted(kept.at_ms, upload_ms)
+        {
+            outcome.expired += 1;
+        } else {
+            if has_early {
+                early::claim(ctx, Early::ForStore, &mut kept, &mut classes)?;
+            }
+            outcome.stored += 1;
+            traffic.usage.recurring += u64::from(is_recurring);
+            traffic.insert(ctx, kept, input)?;
+        }
+    }
+    for last in responses.into_values().filter_map(|left| left.into_iter().next()) {
+        traffic.respond(ctx, last)?;
+    }
+    traffic.usage.dropped = traffic.usage.dropped.saturating_add(recorded.dropped);
+    traffic.evict(ctx, most)?;
+    Ok(Ok(Reply::of(outcome)))
+}
+
+impl Traffic {
+    /// Handles a prediction that is already stored. A log may add its input, and of a chat's tool loop the last call is replayed.
+    fn repeat(
+        &mut self,
+        ctx: &mut Context<'_>,
+        first: &Prediction,
+        again: &Prediction,
+        input: Vec<u8>,
+    ) -> Result<(), StoreError> {
+        self.usage.duplicates +=
+            u64::from(first.at_ms != again.at_ms && !first.is_unanswered && !first.is_free_text);
+        let is_wanted =
+            first.is_free_text && again.at_ms > first.at_ms || first.is_logged() && first.input_bytes() == 0;
+        if input.is_empty() || !is_wanted {
+            return Ok(());
+        }
+        let last = self.with_input(ctx, first.clone(), input);
+        self.update(ctx, first, &last)
+    }
+
+    /// Stores a server's response. That of a retry replaces the earlier one, unless that has been judged.
+    fn respond(&mut self, ctx: &mut Context<'_>, response: Response) -> Result<(), StoreError> {
+        let is_judged = |kept: &Prediction| {
+            kept.rating.is_some() || kept.truth.as_ref().is_some_and(|truth| truth.is_mark)
+        };
+        let Some(old) =
+            prediction(&ctx.view, &response.id)?.filter(|kept| kept.is_unanswered || !is_judged(kept))
+        else {
+            return Ok(());
+        };
+        let mut new = old.clone();
+        new.respond(response);
+        self.update(ctx, &old, &new)
+    }
+}
+
+/// Stores the descriptions of models; none if the owner keeps no traffic.
+fn describe(
+    ctx: &mut Context<'_>,
+    mut models: Vec<ServedModel>,
+) -> Result<BTreeMap<RecordId, ServedModel>, StoreError> {
+    models.retain(|_| ctx.shared.policy.keeping.inputs_max > 0);
+    for model in &models {
+        if MODELS.get(&ctx.view, model.id.as_bytes())?.as_ref() != Some(model) {
+            ctx.write(|writes| MODELS.put(writes, model.id.as_bytes(), model));
+        }
+    }
+    Ok(models.into_iter().map(|model| (model.id, model)).collect())
+}
+
+fn unanswered(sample: Sample, model: &ServedModel, logged_at_ms: Option<u64>) -> Prediction {
+    Prediction {
+        outlying: sample.outlying,
+        rate: Rate::from_ppm(sample.rate_ppm).unwrap_or(Rate::ALL),
+        slice: sample.slice,
+        person: sample.person,
+        origin: Some(Origin {
+            id: sample.request,
+            row: sample.row,
+            rows: sample.rows,
+            input_bytes: 0,
+            logged_at_ms,
+        }),
+        ..Prediction::unanswered(sample.id, model, sample.at_ms)
+    }
+}
