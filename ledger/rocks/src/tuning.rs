@@ -8,8 +8,8 @@ use rocksdb::{
 
 /// Cache of decompressed blocks, indexes and filters, shared by all columns. 8 MiB.
 pub const BLOCK_CACHE_BYTES: usize = 8 << 20;
-/// Writes held in memory before they are sorted to disk, all columns together. 8 MiB.
-pub const WRITE_BUFFERS_BYTES: usize = 8 << 20;
+/// Writes held in memory before they are sorted to disk, all columns together. 16 MiB.
+pub const WRITE_BUFFERS_BYTES: usize = 16 << 20;
 /// The same for one column. 2 MiB.
 pub const WRITE_BUFFER_BYTES: usize = 2 << 20;
 /// What a column's write buffer grows by: a column that is hardly used costs no more than this. 64 KiB.
@@ -59,6 +59,8 @@ pub(crate) fn database() -> Options {
 const SERVED_BLOB_BYTES_MIN: u64 = 1 << 10;
 /// The size of the first sorted level of served traffic, all of which every compaction of new writes rewrites.
 const SERVED_LEVEL_BYTES: u64 = 32 << 20;
+/// The write buffer of served traffic. It holds several batches of a log, so that lookups have fewer files to search.
+const SERVED_WRITE_BUFFER_BYTES: usize = 8 << 20;
 /// The oldest fraction of those files, from which compactions move the values that remain.
 pub(crate) const SERVED_GC_CUTOFF: f64 = 0.05;
 
@@ -83,6 +85,7 @@ pub(crate) fn column(name: &str, cache: &Cache) -> Options {
     options.set_min_blob_size(BLOB_BYTES_MIN);
     options.set_blob_file_size(BLOB_FILE_BYTES);
     if name == Column::Served.name() {
+        options.set_write_buffer_size(SERVED_WRITE_BUFFER_BYTES);
         options.set_min_blob_size(SERVED_BLOB_BYTES_MIN);
         options.set_max_bytes_for_level_base(SERVED_LEVEL_BYTES);
         options.set_target_file_size_base(SERVED_LEVEL_BYTES / 4);

@@ -23,6 +23,7 @@ pub enum AlertSignal {
 }
 
 impl AlertSignal {
+    /// Every signal.
     pub const ALL: [Self; 5] = [
         Self::Performance,
         Self::Satisfaction,

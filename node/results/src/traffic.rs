@@ -56,6 +56,7 @@ pub enum ServedOutput {
 }
 
 impl ServedOutput {
+    /// Whether it is a class or free text.
     #[must_use]
     pub fn is_text(&self) -> bool {
         *self == Self::Text

@@ -3,6 +3,7 @@
 //! A spool file is removed only after the core has stored it. Storing is idempotent, so a kill in between loses and doubles nothing.
 
 pub(crate) mod alerts;
+pub(crate) mod chat;
 pub mod classes;
 pub mod columns;
 pub mod dataset;

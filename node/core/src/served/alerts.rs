@@ -75,6 +75,7 @@ pub enum EndReason {
 }
 
 impl EndReason {
+    /// Its wording in messages.
     #[must_use]
     pub fn describe(self) -> &'static str {
         match self {

@@ -235,6 +235,7 @@ impl Prediction {
             .is_some_and(|origin| origin.logged_at_ms.is_some())
     }
 
+    /// Whether it has a label or a rating.
     #[must_use]
     pub fn has_feedback(&self) -> bool {
         self.truth.is_some() || self.rating.is_some()

@@ -1,25 +1,26 @@
 //! The local report on a model's traffic: accuracy and satisfaction over time and by slice, label coverage and drift.
 //!
-//! It is computed in one pass over predictions or totals in any order, in memory that grows only with the number of persons.
+//! It is computed in one pass over predictions or totals in any order, in memory that grows only with the requests that name a person.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_api::feedback::CalibrationDrift;
 use fieldmark_api::traffic::{
-    ModelTraffic, TrafficComment, TrafficDrift, TrafficDrop, TrafficEstimate, TrafficPeriod, TrafficPersons,
-    TrafficScores, TrafficSlice,
+    ModelTraffic, TrafficComment, TrafficDrift, TrafficDrop, TrafficPeriod, TrafficPersons, TrafficScores,
+    TrafficSlice,
 };
 use fieldmark_fl::drift::comparison::{RECORDS_MIN, compare};
 use fieldmark_fl::drift::{Distribution, LEVEL};
-use fieldmark_fl::paired::Answers;
 use fieldmark_protocol::{PersonId, RecordId};
 use fieldmark_results::traffic::ServedModel;
 
 use super::Prediction;
-use super::totals::{self, HOUR_MS, SLICES_MAX, STEPS, Totals, adjust, step};
+use super::totals::{self, HOUR_MS, SLICES_MAX, Totals, adjust};
 
+mod histogram;
 mod storage;
 
+use histogram::Histogram;
 pub use storage::storage;
 
 /// The most periods, and the most slices, of a model's report.
@@ -41,72 +42,6 @@ pub fn is_named(model: &ServedModel, name: &str) -> bool {
 fn merge<K: Ord>(counts: &mut BTreeMap<K, u64>, more: BTreeMap<K, u64>) {
     for (key, count) in more {
         *counts.entry(key).or_default() += count;
-    }
-}
-
-/// How often each score occurred, by person.
-#[derive(Debug, Clone, Default)]
-struct Histogram(BTreeMap<(Option<PersonId>, u16), u64>);
-
-impl Histogram {
-    fn add(&mut self, person: Option<PersonId>, score: Option<f64>) {
-        if let Some(score) = score {
-            *self.0.entry((person, step(score))).or_default() += 1;
-        }
-    }
-
-    fn add_past(&mut self, steps: &BTreeMap<u16, u64>) {
-        merge(
-            &mut self.0,
-            steps
-                .iter()
-                .map(|(step, count)| ((None, *step), *count))
-                .collect(),
-        );
-    }
-
-    fn sum(parts: impl Iterator<Item = Self>) -> Self {
-        let mut sum = Self::default();
-        parts.for_each(|part| merge(&mut sum.0, part.0));
-        sum
-    }
-
-    fn count(&self) -> u64 {
-        self.0.values().sum()
-    }
-
-    fn answers(&self) -> Answers {
-        let mut answers = Answers::of_classes(1);
-        for ((person, step), count) in &self.0 {
-            for _ in 0..*count {
-                answers.begin_record_of(*person);
-                answers.scored(0, [f64::from(*step) / f64::from(STEPS)]);
-            }
-        }
-        answers
-    }
-
-    fn over_persons(&self) -> Option<TrafficEstimate> {
-        self.answers().score_over_persons(0).map(|score| TrafficEstimate {
-            value: score.value,
-            lo: score.low,
-            hi: score.high,
-        })
-    }
-
-    /// The mean, with the interval that `evaluate` gives it.
-    fn estimate(&self) -> Option<TrafficEstimate> {
-        let steps: u64 = self
-            .0
-            .iter()
-            .map(|((_, step), count)| u64::from(*step) * count)
-            .sum();
-        self.answers().score(0).map(|score| TrafficEstimate {
-            // One division, so that 9 of 10 is exactly 0.9.
-            value: steps as f64 / (self.count() * u64::from(STEPS)) as f64,
-            lo: score.low,
-            hi: score.high,
-        })
     }
 }
 
@@ -141,8 +76,8 @@ impl Counts {
         self.requests += other.requests;
         self.failed += other.failed;
         self.labelled += other.labelled;
-        merge(&mut self.correct.0, other.correct.0);
-        merge(&mut self.ratings.0, other.ratings.0);
+        self.correct.merge(other.correct);
+        self.ratings.merge(other.ratings);
     }
 
     fn scores(&self) -> TrafficScores {
@@ -178,7 +113,8 @@ pub struct Report {
     periods: BTreeMap<u64, Period>,
     slices: BTreeMap<String, Counts>,
     other_slices: Counts,
-    persons: BTreeSet<PersonId>,
+    /// With repetitions.
+    persons: Vec<PersonId>,
     requests_without_person: u64,
     /// The number of requests that remain only in totals; `None` if no totals were added.
     evicted: Option<u64>,
@@ -197,7 +133,7 @@ impl Default for Report {
             periods: BTreeMap::new(),
             slices: BTreeMap::new(),
             other_slices: Counts::default(),
-            persons: BTreeSet::new(),
+            persons: Vec::new(),
             requests_without_person: 0,
             evicted: None,
             past_labels: 0,
@@ -396,11 +332,14 @@ impl Report {
             .filter(|(_, period)| of(&period.counts).count() > 0);
         for (since_ms, _) in scored {
             let recent = Histogram::sum(self.periods.range(since_ms..).map(scores));
-            let (earlier, latest) = (
-                Histogram::sum(self.periods.range(..since_ms).map(scores)).estimate()?,
+            let (before, latest) = (
+                Histogram::sum(self.periods.range(..since_ms).map(scores)),
                 recent.estimate()?,
             );
-            if latest.hi < earlier.lo {
+            // The mean costs far less than its interval.
+            if latest.hi < before.mean()
+                && let Some(earlier) = before.estimate().filter(|earlier| latest.hi < earlier.lo)
+            {
                 let since_ms = *since_ms;
                 return Some(TrafficDrop {
                     since_ms,
@@ -417,11 +356,14 @@ impl Report {
 
     /// The report.
     #[must_use]
-    pub fn finish(self, release: RecordId, name: String, calibration: CalibrationDrift) -> ModelTraffic {
+    pub fn finish(mut self, release: RecordId, name: String, calibration: CalibrationDrift) -> ModelTraffic {
         let (prediction_drift, input_drift) = (
             self.drift(|period| &period.classes),
             self.drift(|period| &period.bins),
         );
+        self.persons
+            .sort_unstable_by_key(|person| u128::from_be_bytes(*person.as_bytes()));
+        self.persons.dedup();
         let notes = self.notes();
         let accuracy_drop = self.drop_of(|counts| &counts.correct);
         let satisfaction_drop = self.drop_of(|counts| &counts.ratings);

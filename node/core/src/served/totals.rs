@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::Prediction;
 use crate::kernel::table::Table;
 
+/// The period of one [`Totals`].
 pub const HOUR_MS: u64 = 3_600_000;
 /// The most slices that are counted separately.
 pub(super) const SLICES_MAX: usize = 1_024;

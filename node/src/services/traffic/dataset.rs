@@ -26,8 +26,8 @@ use fieldmark_tables::{ParquetWriter, Table, Values};
 use fieldmark_tensors::{Tensor, packed};
 use tempfile::NamedTempFile;
 
+use super::chat::{missing_context, strip};
 use super::{classes, columns};
-use crate::private_eval::chat::{missing_context, strip};
 use cells::Cell;
 
 /// What the name of such a dataset starts with.

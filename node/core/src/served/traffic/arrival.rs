@@ -2,9 +2,9 @@
 //!
 //! One added row moves the boundaries of all later batches, so windows must see the same thing however the rows are batched.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use fieldmark_protocol::machine::StoreError;
+use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::{RecordId, ServedId};
 use fieldmark_results::traffic::{
     Feedback, RecordOutcome, Recorded, Response, Sample, ServedModel, request_row,
@@ -17,6 +17,7 @@ use crate::served::draw::Rate;
 use crate::served::early::{self, Early};
 use crate::served::entry::Windows;
 use crate::served::labels::{Classes, Matcher};
+use crate::served::totals::HOUR_MS;
 use crate::served::{MODELS, Origin, Prediction, prediction};
 
 /// Stores what was recorded or logged, evicts what is beyond the limits, and replies with a [`RecordOutcome`]. `labels` are those in
@@ -41,11 +42,9 @@ pub(crate) fn record(
     }
     let labels = labels.iter().filter(|item| item.check().is_ok());
     let labels = BTreeMap::from_iter(labels.map(|item| ((item.predicted_at_ms, item.id.as_str()), item)));
-    let mut responses: BTreeMap<ServedId, Vec<Response>> = BTreeMap::new();
-    for response in recorded.responses.into_iter().rev() {
-        responses.entry(response.id).or_default().push(response);
-    }
+    let mut responses = by_id(recorded.responses);
     let most = eviction::AT_ONCE + 2 * recorded.samples.len();
+    let mut finder = Finder::new(&ctx.view, &models, upload_ms.is_some())?;
     for mut sample in recorded.samples {
         let Some(model) = models.get(&sample.model) else {
             continue;
@@ -55,7 +54,7 @@ pub(crate) fn record(
             .copied();
         let (draw, input) = (sample.draw, std::mem::take(&mut sample.input));
         let mut kept = unanswered(sample, model, upload_ms.map(|_| ctx.now));
-        let first = stored(&ctx.view, &kept.request_id)?;
+        let first = finder.stored(&ctx.view, &mut traffic, &kept)?;
         let own = responses
             .get_mut(&kept.request_id)
             .filter(|_| first.is_none() || kept.is_logged());
@@ -95,6 +94,68 @@ pub(crate) fn record(
     traffic.usage.dropped = traffic.usage.dropped.saturating_add(recorded.dropped);
     traffic.evict(ctx, most)?;
     Ok(Ok(Reply::of(outcome)))
+}
+
+/// The responses to each sample, the last one first.
+fn by_id(responses: Vec<Response>) -> BTreeMap<ServedId, Vec<Response>> {
+    let mut found: BTreeMap<ServedId, Vec<Response>> = BTreeMap::new();
+    for response in responses.into_iter().rev() {
+        found.entry(response.id).or_default().push(response);
+    }
+    found
+}
+
+/// Finds the predictions that are already stored. A logged one is identified by its time, so one outside the times that its hour had
+/// is new. That spares a log in chronological order nearly all lookups, which take half the time.
+struct Finder {
+    /// Whether the batch is a log, and no other description of its models gives the same ids.
+    uses_times: bool,
+    /// The first and last time of each hour before this batch.
+    spans: BTreeMap<(u64, RecordId), Option<(u64, u64)>>,
+    in_batch: BTreeSet<u128>,
+}
+
+impl Finder {
+    fn new(
+        store: &dyn Read,
+        models: &BTreeMap<RecordId, ServedModel>,
+        is_log: bool,
+    ) -> Result<Self, StoreError> {
+        let is_twin = |other: &ServedModel| {
+            models
+                .values()
+                .any(|model| model.id != other.id && model.title() == other.title())
+        };
+        Ok(Self {
+            uses_times: is_log && !MODELS.all(store)?.iter().any(is_twin),
+            spans: BTreeMap::new(),
+            in_batch: BTreeSet::new(),
+        })
+    }
+
+    fn stored(
+        &mut self,
+        store: &dyn Read,
+        traffic: &mut Traffic,
+        kept: &Prediction,
+    ) -> Result<Option<Prediction>, StoreError> {
+        if self.uses_times {
+            let span = traffic.hour(store, kept)?.span_ms;
+            let span = self
+                .spans
+                .entry((kept.at_ms / HOUR_MS, kept.release))
+                .or_insert(span);
+            let is_outside = span.is_none_or(|(first, last)| !(first..=last).contains(&kept.at_ms));
+            if is_outside
+                && self
+                    .in_batch
+                    .insert(u128::from_be_bytes(*kept.request_id.as_bytes()))
+            {
+                return Ok(None);
+            }
+        }
+        stored(store, &kept.request_id)
+    }
 }
 
 impl Traffic {

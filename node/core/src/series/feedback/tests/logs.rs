@@ -275,6 +275,7 @@ fn the_batches_of_a_log_do_not_change_its_report() {
         for rows in rows.chunks(batch) {
             log_labelled(&mut node, rows.to_vec(), vec![label.clone()]);
         }
+        assert_eq!(requests(&node), 2);
         pass(&mut node, 131_000);
         assert_eq!(
             report(&node, 0),
