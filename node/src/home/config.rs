@@ -128,7 +128,7 @@ pub struct Serving {
     /// Days for which the traffic of `serve --feedback` is kept. Default: 30.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub days: Option<u32>,
-    /// The most bytes of that traffic; the oldest requests are deleted first. Default: 1 GiB.
+    /// The most bytes of that traffic; unlabelled requests are evicted first. Default: 1 GiB.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes_max: Option<u64>,
 }

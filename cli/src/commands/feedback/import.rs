@@ -90,7 +90,9 @@ pub(super) fn import(global: &Global, args: &Import, out: &Output) -> anyhow::Re
         },
         || outcome_text(&outcome, empty),
     )?;
-    warn(&outcome, !args.mapping.label_map.is_empty(), out);
+    let has_label_map = !args.mapping.label_map.is_empty();
+    warn(&outcome, has_label_map, out);
+    warn_of_codes(&outcome, args.label.as_ref().filter(|_| !has_label_map), out);
     verdict(global, args, &outcome, out)
 }
 
@@ -111,6 +113,19 @@ pub(super) fn warn(outcome: &FeedbackOutcome, has_label_map: bool, out: &Output)
         .filter(|_| !has_label_map)
     {
         out.warning(&format!("the label {label} was read as '{class}'; if that is wrong, import the labels with --label-map VALUE=CLASS"));
+    }
+}
+
+/// Warns if 0 was read as the class that its column seems to be named after, such as `churn` in `churned`.
+pub(super) fn warn_of_codes(outcome: &FeedbackOutcome, column: Option<&String>, out: &Output) {
+    let Some(column) = column else { return };
+    for (label, class) in &outcome.mapped_labels {
+        if boolean(label) == Some(false)
+            && class.len() > 2
+            && column.to_lowercase().contains(&class.to_lowercase())
+        {
+            out.warning(&format!("the label {label} in the column '{column}' was read as '{class}', by its position; if that is wrong, repeat the command with --label-map VALUE=CLASS"));
+        }
     }
 }
 
@@ -156,7 +171,12 @@ fn prepare(global: &Global, args: &Import, items: &mut [Feedback], out: &Output)
         out.note("The node is not running, so requests that it has not stored yet count as unknown.");
     }
     let preview = super::stored(global).and_then(|(home, store)| {
-        for model in served::traffic::models(&store)? {
+        let preview = import::prepare(&home, &store, items, (args.dry_run, is_queued))?;
+        let mut models = served::traffic::models(&store)?;
+        models.retain(|model| {
+            preview.classes.is_empty() || model.labels.iter().all(|class| preview.classes.contains(class))
+        });
+        for model in models {
             let labels = items.iter().filter_map(|item| item.label.as_ref());
             if args
                 .model
@@ -167,7 +187,7 @@ fn prepare(global: &Global, args: &Import, items: &mut [Feedback], out: &Output)
                 out.warning(&warning);
             }
         }
-        Ok(import::prepare(&home, &store, items, (args.dry_run, is_queued))?)
+        Ok(preview)
     });
     let preview = match preview {
         // A node that has never run has no store.

@@ -190,6 +190,7 @@ impl Summary<'_> {
                 line(predictions.in_windows, " offered to a feedback series"),
             ),
             ("labels", line(labels.accepted + labels.queued, "")),
+            ("corrected", line(labels.corrected, " replaced a different label")),
             ("mapped labels", mapped_text(labels)),
             ("rejected", line(self.progress.rejected, "")),
         ])
@@ -222,6 +223,11 @@ impl Summary<'_> {
         for (count, what) in warnings.into_iter().filter(|(count, _)| *count > 0) {
             out.warning(&format!("{count} of {rows} rows {what}"));
         }
+        super::import::warn_of_codes(
+            labels,
+            args.label.as_ref().filter(|_| args.mapping.label_map.is_empty()),
+            out,
+        );
         if *rows == 0 {
             out.warning(&format!("{} has no rows", args.file.display()));
         }

@@ -34,6 +34,8 @@ const BOTH: [Early; 2] = [Early::ForStore, Early::ForWindows];
 struct Waiting {
     since_ms: u64,
     items: Vec<Feedback>,
+    /// The time of the prediction that took a label which stated none.
+    claimed_at_ms: Option<u64>,
 }
 
 impl Waiting {
@@ -79,20 +81,24 @@ pub(super) fn keep(
         row,
         &Waiting {
             since_ms: ctx.now,
+            claimed_at_ms: None,
             items,
         },
     )
 }
 
-/// Gives a new prediction the feedback that waited for it. It stays for the predictions of other models.
+/// Gives a new prediction the feedback that waited for it. It stays for the predictions of other models. Returns whether a label
+/// that another prediction took may have been meant for this one.
 pub(super) fn claim(
     ctx: &mut Context<'_>,
     table: Early,
     kept: &mut Prediction,
     classes: &mut Classes,
-) -> Result<(), StoreError> {
+) -> Result<bool, StoreError> {
     let row = request_row(&kept.request_id);
     let mut waiting = take(ctx, table, &row)?;
+    let is_ambiguous =
+        kept.at_ms <= waiting.since_ms && waiting.claimed_at_ms.is_some_and(|at_ms| at_ms != kept.at_ms);
     let mut left = Vec::new();
     for mut item in waiting.items {
         let is_in_time = (item.predicted_at_ms)
@@ -100,8 +106,10 @@ pub(super) fn claim(
                 at_ms == kept.at_ms
             });
         if is_in_time && classes.attach(&ctx.view, kept, &item)? {
-            if item.model.is_some() || item.label.is_none() {
+            if item.label.is_none() {
                 continue;
+            } else if item.predicted_at_ms.is_none() {
+                waiting.claimed_at_ms = Some(kept.at_ms);
             }
             // It must not reach a later prediction with the same id, nor a rating another model.
             (item.predicted_at_ms, item.satisfaction, item.comment) = (Some(kept.at_ms), None, None);
@@ -109,7 +117,7 @@ pub(super) fn claim(
         left.push(item);
     }
     waiting.items = left;
-    put(ctx, table, &row, &waiting)
+    put(ctx, table, &row, &waiting).map(|()| is_ambiguous)
 }
 
 /// Deletes the feedback on a request, and returns whether there was any.

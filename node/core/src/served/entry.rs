@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 
 pub use fieldmark_api::feedback::EntersWindow as Entry;
-use fieldmark_protocol::ServedId;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
+use fieldmark_protocol::{RecordId, ServedId};
 use fieldmark_results::traffic::{Feedback, ServedModel, is_sampled, request_row};
 use serde::{Deserialize, Serialize};
 
@@ -40,7 +40,7 @@ pub(super) const CLOSES: u8 = b't';
 const INPUT: u8 = b'x';
 const MARK: u8 = b'v';
 const FINAL: u8 = b'n';
-/// The tag of a window's entries for the requests that a model outside its series received.
+/// The tag of a window's entries request → a model outside its series that received it.
 const SHARED: u8 = b'o';
 /// A place for a chat has room for this many times its first call, because later calls under the same id are longer.
 const CHAT_GROWTH: u64 = 4;
@@ -194,10 +194,18 @@ impl<'a> Windows<'a> {
             && let Some(own) = place.candidates.iter_mut().find(|candidate| candidate.is_of(row))
         {
             let shared = pool::window_of(&place.key).key(SHARED, row);
-            let is_doubtful = item.satisfaction.is_some()
-                || item.label.is_some() && classes.spelled(&ctx.view, &own.first, item)?.is_none();
-            if is_doubtful && item.model.is_none() && ctx.view.get(Column::Served, &shared)?.is_some() {
-                return Ok(false);
+            if let Some(other) = ctx
+                .view
+                .get(Column::Served, &shared)?
+                .filter(|_| item.model.is_none())
+            {
+                let other = RecordId::from_slice(&other).unwrap_or(own.first.release);
+                if item.satisfaction.is_some()
+                    || item.label.is_some() && classes.spelled(&ctx.view, &own.first, item)?.is_none()
+                    || classes.is_contested(&ctx.view, [own.first.release, other], item)?
+                {
+                    return Ok(false);
+                }
             }
             let is_current = own.reused_at_ms.is_none_or(|reused| item.at_ms < reused);
             let is_meant = |kept: &Prediction| {
@@ -262,7 +270,7 @@ impl<'a> Windows<'a> {
                 ctx.put(
                     Column::Served,
                     window.key(SHARED, &request_row(&kept.request_id)),
-                    [],
+                    *model.id.as_bytes(),
                 );
             }
         }

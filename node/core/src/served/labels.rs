@@ -257,6 +257,14 @@ fn addressed(
     if found.iter().any(knows) {
         found.retain(knows);
     }
+    for (one, other) in found.iter().zip(found.iter().skip(1)) {
+        if classes.is_contested(store, [one.kept.release, other.kept.release], item)? {
+            return Ok(Err(
+                "models with different classes received this id; name the model that the label is for"
+                    .to_owned(),
+            ));
+        }
+    }
     Ok(Ok(found))
 }
 
@@ -274,7 +282,7 @@ fn apply(
     outcome.ambiguous += u64::from(found.iter().any(|one| one.is_ambiguous));
     let (mut is_corrected, mut is_late, mut changes) = (false, false, Vec::new());
     for Addressed { kept: old, label, .. } in found {
-        if let Some((given, matched)) = given.zip(label.as_ref()) {
+        if let Some((given, matched)) = given.zip(label.as_ref()).filter(|_| old.output.is_text()) {
             outcome.add_mapped_label(given, matched.class.trim());
         }
         let mut new = old.clone();
@@ -344,7 +352,7 @@ pub(crate) fn label(ctx: &mut Context<'_>, id: ServedId, matched: Matched, local
         label: if kept.output.is_text() {
             label
         } else {
-            label.trim().to_owned()
+            classes::number(&label).unwrap_or(label)
         },
         at_ms: ctx.now,
         local,

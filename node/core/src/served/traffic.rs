@@ -52,6 +52,8 @@ pub struct Usage {
     pub unmatched: u64,
     /// Predictions that no series took, because their id had been offered to one before.
     pub recurring: u64,
+    /// Predictions that an early label may have been meant for, although another with their id took it.
+    pub ambiguous: u64,
     /// The part of `bytes` that has a label or a rating.
     feedback_bytes: u64,
     /// The last serial number of the queue.
@@ -151,8 +153,8 @@ pub(super) fn input_key(kept: &Prediction) -> Vec<u8> {
 pub(super) struct Traffic {
     pub(super) usage: Usage,
     hours: BTreeMap<(u64, RecordId), Totals>,
-    /// The ids of new predictions, by the second of their storing.
-    queue: BTreeMap<u64, Vec<u8>>,
+    /// The times and ids of new predictions, by the second of their storing.
+    queue: BTreeMap<u64, Vec<(u64, ServedId)>>,
 }
 
 impl Traffic {
@@ -172,7 +174,9 @@ impl Traffic {
                 _ => TOTALS.put(&mut writes, &hour_id(hour_ms, &model), &totals),
             }
         }
-        for (second, ids) in std::mem::take(&mut self.queue) {
+        for (second, mut new) in std::mem::take(&mut self.queue) {
+            new.sort_by_key(|(at_ms, _)| *at_ms);
+            let ids = Vec::from_iter(new.iter().map(|(_, id)| *id.as_bytes())).into_flattened();
             for ids in ids.chunks(QUEUED_BYTES_MAX) {
                 self.usage.serial += 1;
                 let at = key(QUEUE, &[&second.to_be_bytes(), &self.usage.serial.to_be_bytes()]);
@@ -209,7 +213,7 @@ impl Traffic {
         let hour = self.hour(&ctx.view, &kept)?;
         hour.count(&kept, 1);
         hour.arrive(&kept);
-        (self.queue.entry(kept.stored_at_ms() / 1_000).or_default()).extend(kept.request_id.as_bytes());
+        (self.queue.entry(kept.stored_at_ms() / 1_000).or_default()).push((kept.at_ms, kept.request_id));
         self.put(ctx, &kept);
         Ok(())
     }

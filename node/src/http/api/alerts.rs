@@ -62,7 +62,9 @@ pub(crate) async fn check_traffic(
                 let (days, hours) = (age_ms / DAY_MS, age_ms % DAY_MS / HOUR_MS);
                 (CheckOutcome::StaleData, format!("the latest prediction is over {days}d {hours}h old; log newer ones, or raise --max-age"))
             }
-            (Some((info, metric)), _) => judge(info, metric, ask.min, ask.max)?,
+            (Some((info, metric, unknown)), _) => {
+                qualify(judge(info, metric, ask.min, ask.max)?, *unknown, metric.records)
+            }
             (None, Some(alert)) => (CheckOutcome::Alert, alert.message.clone()),
             _ if monitor.monitored.iter().all(|signal| *signal == AlertSignal::Failures) => (
                 CheckOutcome::InsufficientData,
@@ -77,7 +79,7 @@ pub(crate) async fn check_traffic(
             latest_ms: end_ms.saturating_sub(HOUR_MS),
             alerts: active,
             monitored: monitor.monitored,
-            metric: measured.map(|(_, metric)| metric),
+            metric: measured.map(|(_, metric, _)| metric),
         }))
     })
     .await
@@ -148,14 +150,14 @@ fn in_use(store: &dyn Read, name: &str, now: u64) -> Result<(History, Vec<Served
     ))
 }
 
-/// The requested metric as `feedback show` computes it, over the predictions since a time.
+/// The requested metric as `feedback show` computes it, over the predictions since a time, and the number of unknown labels.
 fn measure(
     node: &NodeHandle,
     store: &dyn Read,
     model: &ServedModel,
     ask: &CheckTraffic,
     since_ms: u64,
-) -> Result<(MetricInfo, CheckedMetric), Failure> {
+) -> Result<(MetricInfo, CheckedMetric, u64), Failure> {
     let (mut report, mut labels) = (Report::of(model), LabelCounts::new(model.clone()));
     view::each_with_feedback(store, &model.id, |kept| {
         // All labels choose the positive class, so that it does not change with the period.
@@ -212,6 +214,11 @@ fn measure(
         );
     }
     let label = info.label.clone();
+    let unknown = if label == SATISFACTION {
+        0
+    } else {
+        report.overall.labelled - records
+    };
     Ok((
         info,
         CheckedMetric {
@@ -220,7 +227,26 @@ fn measure(
             records,
             estimate,
         },
+        unknown,
     ))
+}
+
+/// Names the labels that a metric leaves out. They may be the very errors, so with more than 1% a check does not pass.
+fn qualify((outcome, message): (CheckOutcome, String), unknown: u64, records: u64) -> (CheckOutcome, String) {
+    if unknown == 0 {
+        return (outcome, message);
+    }
+    let is_doubtful = outcome == CheckOutcome::Ok && unknown * 100 > records;
+    (
+        if is_doubtful {
+            CheckOutcome::InsufficientData
+        } else {
+            outcome
+        },
+        format!(
+            "{message}; {unknown} labels are not among the model's classes and were left out, so import them again with --label-map"
+        ),
+    )
 }
 
 fn judge(
@@ -236,7 +262,9 @@ fn judge(
             "a limit of {label} must be at most 1; write 0.6 for 60%"
         )));
     }
-    let Some(MetricValue { value, lo, hi }) = metric.estimate.filter(|_| records >= RECORDS_MIN) else {
+    // A fraction of no records, such as recall without positives, has the whole range as its interval.
+    let is_defined = |found: &MetricValue| records >= RECORDS_MIN && (found.lo, found.hi) != (0.0, 1.0);
+    let Some(MetricValue { value, lo, hi }) = metric.estimate.filter(is_defined) else {
         let why = if records < RECORDS_MIN {
             format!("needs {RECORDS_MIN} records, found {records}")
         } else {

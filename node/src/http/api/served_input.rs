@@ -75,7 +75,7 @@ fn shortest(datatype: Datatype, value: f64) -> Value {
 fn tensors(store: &dyn Read, kept: &Prediction) -> Result<Option<Vec<Tensor>>, Failure> {
     let mut input = served::traffic::input(store, kept)?.and_then(|bytes| packed::decode(bytes.into()).ok());
     if let Some(tensors) = &mut input {
-        crate::services::traffic::chat::strip(tensors);
+        traffic::chat::strip(tensors);
     }
     Ok(input.filter(|tensors| {
         tensors

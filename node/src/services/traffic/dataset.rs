@@ -138,6 +138,8 @@ struct Selection {
     marks: usize,
     /// The input columns of logged predictions, in their order, and whether each holds only numbers.
     logged: Vec<(String, bool)>,
+    /// When the row that gives their order was logged. The first log decides.
+    ordered_at_ms: Option<u64>,
 }
 
 /// The stored inputs of a request, and the rest of it if it is a chat.
@@ -178,6 +180,14 @@ impl Selection {
             } else if self.logged.len() < COLUMNS_MAX {
                 self.logged.push((name, is_numeric));
             }
+        }
+        if let Some(at_ms) = kept.origin.as_ref().and_then(|origin| origin.logged_at_ms)
+            && self.ordered_at_ms.is_none_or(|first| at_ms < first)
+            && let Some(named) = tensors.as_deref().and_then(columns::of)
+        {
+            let order = BTreeMap::from_iter(named.into_iter().map(|(name, _)| name).zip(0..));
+            (self.logged).sort_by_key(|(name, _)| order.get(name).copied().unwrap_or(usize::MAX));
+            self.ordered_at_ms = Some(at_ms);
         }
         Ok(())
     }

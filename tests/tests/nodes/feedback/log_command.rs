@@ -76,3 +76,37 @@ fn a_partitioned_log_gets_early_and_late_labels() -> Result<()> {
     }
     node.stop()
 }
+
+#[test]
+fn labels_that_could_be_misread_are_refused_or_named() -> Result<()> {
+    let (programs, folder) = (Programs::beside_this_test()?, tempfile::tempdir()?);
+    let user = Participant::init(&programs, folder.path(), "bank", &["contributor"])?;
+    let (node, _) = Node::started(&user, folder.path(), &NodeOptions::default())?;
+    let ask = |line: &str| {
+        let mut command = user.command(&Vec::from_iter(["feedback"].into_iter().chain(line.split(' '))));
+        command.current_dir(folder.path());
+        answer(&programs, command, LIMIT)?.json()
+    };
+    let mut table = "id;t;p_fraud;p_churn;eta;outcome;churned;took\n".to_owned();
+    let kinds = [("0,9", "fraud"), ("0,1", "legit"), ("0,1", "chargeback")];
+    for (id, (score, outcome)) in (0..300).zip(kinds.iter().cycle()) {
+        table += &format!("c{id};2025-03-01;{score};0,9;7,5;{outcome};1;8,75\n");
+    }
+    fs::write(folder.path().join("t.csv"), table)?;
+    ask("log fraud t.csv --id id --time t --prediction p_fraud")?;
+    ask("import t.csv --id id --label outcome")?;
+    let checked = ask("check fraud --metric recall --min 0.9 --max-age 36500d")?;
+    assert_eq!(text(&checked, "/outcome")?, "insufficient-data");
+    ensure!(text(&checked, "/message")?.contains("100 labels"), "{checked}");
+
+    ask("log churn t.csv --id id --time t --prediction p_churn")?;
+    assert_eq!(
+        count(&ask("import t.csv --id id --label churned")?, "/rejected")?,
+        300
+    );
+
+    ask("log eta t.csv --id id --time t --prediction eta --target value")?;
+    ask("import t.csv --id id --label took --model eta")?;
+    assert_eq!(number(&ask("show eta")?, "/models/0/metrics/mae/value")?, 1.25);
+    node.stop()
+}

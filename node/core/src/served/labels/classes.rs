@@ -102,6 +102,25 @@ impl Classes {
         Ok(self.model(store, kept.release)?.map(|model| model.name.clone()))
     }
 
+    /// Whether a label, such as 1, means a class to each of two models that have no class in common.
+    pub(in crate::served) fn is_contested(
+        &mut self,
+        store: &dyn Read,
+        [one, other]: [RecordId; 2],
+        item: &Feedback,
+    ) -> Result<bool, StoreError> {
+        let matcher = self.matcher;
+        let mut classes = |id| {
+            self.model(store, id)
+                .map(|model| model.map(|model| model.labels.clone()).unwrap_or_default())
+        };
+        let (one, other) = (classes(one)?, classes(other)?);
+        let is_shared = |class: &String| other.iter().any(|theirs| theirs.eq_ignore_ascii_case(class));
+        Ok(item.model.is_none()
+            && !one.iter().any(is_shared)
+            && matcher(item, &one).and(matcher(item, &other)).is_some())
+    }
+
     /// An error message if no recorded model has this name.
     pub(super) fn misnamed(&mut self, store: &dyn Read, name: &str) -> Result<Option<String>, StoreError> {
         if !std::mem::replace(&mut self.is_complete, true) {
@@ -138,11 +157,24 @@ impl Classes {
     ) -> Result<Option<Matched>, StoreError> {
         let matcher = self.matcher;
         Ok(match self.model(store, kept.release)? {
-            _ if !kept.output.is_text() => item.label.as_deref().map(|label| label.trim().into()),
+            _ if !kept.output.is_text() => item
+                .label
+                .as_deref()
+                .and_then(number)
+                .map(|number| number.as_str().into()),
             Some(model) if !model.labels.is_empty() => matcher(item, &model.labels),
             _ => item.label.as_deref().map(Matched::from),
         })
     }
+}
+
+/// A finite number, written with a decimal point. A comma before three digits may separate thousands, and is not read.
+pub(super) fn number(label: &str) -> Option<String> {
+    let number = match label.trim().split_once(',') {
+        Some((whole, digits)) if digits.len() != 3 || whole == "0" => format!("{whole}.{digits}"),
+        _ => label.trim().to_owned(),
+    };
+    number.parse().is_ok_and(f64::is_finite).then_some(number)
 }
 
 /// Why a prediction cannot take an item, if it cannot.
@@ -158,7 +190,7 @@ pub(super) fn unsuitable(kept: &Prediction, item: &Feedback) -> Option<String> {
 /// Why a model cannot be scored against a label, if it cannot.
 pub(super) fn unusable(output: ServedOutput, label: &str) -> Option<String> {
     match output {
-        ServedOutput::Value if !label.trim().parse().is_ok_and(f64::is_finite) => {
+        ServedOutput::Value if number(label).is_none() => {
             let label: String = label.chars().take(40).collect();
             Some(format!(
                 "the model predicts numbers, but the label {label:?} is not a number such as 12.5"

@@ -35,6 +35,11 @@ pub fn storage(usage: &Usage, keeping: &Keeping, hours: &[&Totals]) -> TrafficSt
             "raise serving.bytes_max in config.toml to label or replay such requests",
         ),
         (
+            usage.ambiguous,
+            "early labels that went to the first of several predictions with their id",
+            "log predictions before their labels, or state their time",
+        ),
+        (
             usage.recurring,
             "predictions left out of feedback series, because their id had been offered to a window before",
             "give every request its own id",

@@ -80,8 +80,8 @@ pub(crate) fn record(
         {
             outcome.expired += 1;
         } else {
-            if has_early {
-                early::claim(ctx, Early::ForStore, &mut kept, &mut classes)?;
+            if has_early && early::claim(ctx, Early::ForStore, &mut kept, &mut classes)? {
+                traffic.usage.ambiguous += 1;
             }
             outcome.stored += 1;
             traffic.usage.recurring += u64::from(is_recurring);

@@ -119,6 +119,7 @@ fn a_label_waits_for_its_prediction_and_reaches_no_later_one() {
     log(&mut node, 0..1, 1, 0);
     log(&mut node, 0..1, 2, 0);
     assert_eq!(labels(&node), ["dog", "-"]);
+    assert_eq!(Usage::read(node.store()).unwrap().ambiguous, 1);
     label(&mut node, 0..1, "cat");
     pass(&mut node, 131_000);
     assert_eq!(
@@ -315,6 +316,17 @@ fn a_window_ignores_feedback_for_another_model_with_the_same_id() {
     assert_eq!(give(&mut node, 50, &items).rejected, 1);
     assert_eq!(labels(&node), ["-", "high"]);
     assert!(!entry::member(node.store(), &row(&node, "r0", 1, 0).id).unwrap()[0].has_feedback());
+}
+
+#[test]
+fn the_oldest_rows_of_a_log_are_evicted_first() {
+    let mut node = limited(Node::keeping(10, 1_000_000), 3_000);
+    let rows = (1..=100)
+        .map(|at_ms| row(&node, &format!("r{at_ms}"), at_ms, 0))
+        .collect();
+    log_rows(&mut node, rows);
+    let times = Vec::from_iter(node.predictions().iter().map(|kept| kept.at_ms));
+    assert_eq!(times, Vec::from_iter(57..=100));
 }
 
 /// Something that happens to a request: (its number, 0 = served, 1 = logged or else labelled, the claimed time, the size of its input).
