@@ -267,6 +267,10 @@ fn still_told(before: &Value, now: &Value, place: &str) -> Result<()> {
             let mut pairs = before.iter().zip(now).enumerate();
             pairs.try_for_each(|(at, (before, now))| still_told(before, now, &format!("{place}/{at}")))
         }
+        // Traffic is converted to a smaller encoding.
+        _ if place.ends_with("/storage/bytes") && (Some(1)..=before.as_u64()).contains(&now.as_u64()) => {
+            Ok(())
+        }
         _ if before == now || REWORDED.iter().any(|(old, new)| before == old && now == new) => Ok(()),
         _ => bail!("{place} was {before} and is {now}"),
     }

@@ -263,7 +263,9 @@ fn judge(
         )));
     }
     // A fraction of no records, such as recall without positives, has the whole range as its interval.
-    let is_defined = |found: &MetricValue| records >= RECORDS_MIN && (found.lo, found.hi) != (0.0, 1.0);
+    let is_defined = |found: &MetricValue| {
+        records >= RECORDS_MIN && !(info.percentage && found.value == 0.0 && found.hi > 0.999)
+    };
     let Some(MetricValue { value, lo, hi }) = metric.estimate.filter(is_defined) else {
         let why = if records < RECORDS_MIN {
             format!("needs {RECORDS_MIN} records, found {records}")
