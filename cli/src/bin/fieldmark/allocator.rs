@@ -24,13 +24,22 @@ static SETTINGS: Option<&'static u8> =
 #[cfg(test)]
 mod tests {
     use std::fs;
+    use std::time::{Duration, Instant};
 
     #[test]
     fn jemalloc_reads_its_settings() {
-        let own = fs::read_dir("/proc/self/task").unwrap().filter_map(|thread| {
-            let name = fs::read_to_string(thread.unwrap().path().join("comm")).ok()?;
-            name.starts_with("jemalloc_bg").then_some(())
-        });
-        assert!(own.count() > 0, "no thread gives pages back");
+        let is_jemalloc = |thread: fs::DirEntry| {
+            fs::read_to_string(thread.path().join("comm")).is_ok_and(|name| name.starts_with("jemalloc_bg"))
+        };
+        // The thread names itself once it is scheduled.
+        let deadline = Instant::now() + Duration::from_secs(30);
+        while !fs::read_dir("/proc/self/task")
+            .unwrap()
+            .flatten()
+            .any(is_jemalloc)
+        {
+            assert!(Instant::now() < deadline, "no thread gives pages back");
+            std::thread::yield_now();
+        }
     }
 }

@@ -43,7 +43,7 @@ fn logs_with_rare_positives_and_few_late_labels_give_the_auroc_of_scikit_learn()
     create(
         &network,
         "fraud",
-        "external:fraud-model --metric auroc --positive fraud --records-max 2000 --every 60s",
+        "external:fraud-model --metric auroc --positive fraud --records-max 2000 --every 80s",
     )?;
     refused(
         &network,
