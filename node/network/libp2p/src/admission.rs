@@ -1,5 +1,5 @@
 //! Who may connect: bounds on established connections in all, from outside, per peer, per IP address and per subnet,
-//! and Ed25519 keys only. Connections that are still being made are counted by libp2p's own limits.
+//! and Ed25519 keys only. Connections that are still being made are counted in all by libp2p's own limits, and per source here.
 //!
 //! The bounds per address concern inbound connections, for those are what an attacker with one machine or one prefix
 //! can open at will. Loopback is exempt from both, private ranges from the bound per subnet.
@@ -27,7 +27,10 @@ use libp2p::{Multiaddr, PeerId};
 
 use crate::config::{LOOKUPS_KEPT, Limits, RESERVE};
 use crate::identity::node_key_of;
-use crate::reach::{ip_of, is_private, is_reachable, is_relayed, own_address_towards, port_of, subnet};
+use crate::reach::{
+    ip_of, is_private, is_reachable, is_relayed, is_web, own_address_towards, peer_of, port_of, source_of,
+    subnet,
+};
 
 /// How long a connection above the bounds stays open when nobody closes it.
 pub(crate) const RESERVE_TIME: Duration = Duration::from_secs(20);
@@ -46,6 +49,8 @@ const RELAYED_IDLE: Duration = Duration::from_secs(60);
 const STRANGER_TIME: Duration = Duration::from_secs(600);
 /// Nodes of other networks that are remembered.
 const STRANGERS_MAX: usize = 1024;
+/// Addresses of relays that are remembered.
+const RELAY_ADDRESSES_MAX: usize = 64;
 
 /// Why a connection was refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -58,6 +63,8 @@ pub(crate) enum Denied {
     TooManyFromIp { ip: IpAddr, bound: u32 },
     #[error("the subnet of {ip} has reached the limit of {bound} connections")]
     TooManyFromSubnet { ip: IpAddr, bound: u32 },
+    #[error("the source has reached the limit of {bound} unfinished handshakes")]
+    TooManyHandshakes { bound: usize },
     #[error("the peer was seen at a different address")]
     Elsewhere,
     #[error("the node belongs to another network")]
@@ -92,7 +99,7 @@ impl Established {
     /// Whether the peer of another connection, which it answers at, opened this one to test whether it reaches this node.
     /// For that it takes a new port; otherwise nodes dial from the port that they listen on.
     fn is_dial_back(&self, other: &Self) -> bool {
-        self.inbound && !other.inbound && port_of(&self.addr) != port_of(&other.addr)
+        self.inbound && !other.inbound && !is_web(&self.addr) && port_of(&self.addr) != port_of(&other.addr)
     }
 
     /// How long no request has gone either way.
@@ -113,6 +120,10 @@ pub(crate) struct Admission {
     seen: Vec<Multiaddr>,
     /// Nodes of other networks, and until when they are kept out.
     strangers: BTreeMap<PeerId, Instant>,
+    /// The source of each unfinished inbound handshake.
+    handshakes: BTreeMap<ConnectionId, Multiaddr>,
+    /// From the latest dials through relays.
+    relay_addresses: VecDeque<Multiaddr>,
 }
 
 impl Admission {
@@ -123,6 +134,8 @@ impl Admission {
             dead: VecDeque::new(),
             seen: Vec::new(),
             strangers: BTreeMap::new(),
+            handshakes: BTreeMap::new(),
+            relay_addresses: VecDeque::new(),
         }
     }
 
@@ -266,6 +279,32 @@ impl Admission {
         ip_of(from).map_or(Ok(()), |ip| self.check_ip(ip.to_canonical()))
     }
 
+    fn begin_handshake(&mut self, connection: ConnectionId, source: Multiaddr) -> Result<(), Denied> {
+        let bound = usize::try_from(self.limits.pending_in_max.div_ceil(4)).unwrap_or(usize::MAX);
+        if self.handshakes.values().filter(|other| **other == source).count() >= bound {
+            return Err(Denied::TooManyHandshakes { bound });
+        }
+        self.handshakes.insert(connection, source);
+        Ok(())
+    }
+
+    /// Notes the addresses of the relays in a dial, and returns those of the dialled peer. libp2p dials a relay only at the
+    /// address of the first circuit, which is QUIC, and fails the other circuits meanwhile.
+    fn relay_fallback(&mut self, peer: Option<PeerId>, addrs: &[Multiaddr]) -> Vec<Multiaddr> {
+        for addr in addrs.iter().filter(|addr| is_relayed(addr)) {
+            let relay = addr
+                .iter()
+                .take_while(|part| *part != Protocol::P2pCircuit)
+                .collect();
+            if !self.relay_addresses.contains(&relay) {
+                self.relay_addresses.push_front(relay);
+                self.relay_addresses.truncate(RELAY_ADDRESSES_MAX);
+            }
+        }
+        let of_peer = self.relay_addresses.iter().filter(|addr| peer_of(addr) == peer);
+        of_peer.cloned().collect()
+    }
+
     fn check_ip(&self, ip: IpAddr) -> Result<(), Denied> {
         if ip.is_loopback() {
             return Ok(());
@@ -352,11 +391,15 @@ impl NetworkBehaviour for Admission {
 
     fn handle_pending_inbound_connection(
         &mut self,
-        _: ConnectionId,
-        _: &Multiaddr,
+        connection: ConnectionId,
+        local: &Multiaddr,
         remote: &Multiaddr,
     ) -> Result<(), ConnectionDenied> {
-        self.check_inbound(remote).map_err(ConnectionDenied::new)
+        // A relayed connection has no IP address, and its local address names the relay.
+        let source = ip_of(remote).map_or_else(|| local.clone(), |ip| source_of(ip).into());
+        self.check_inbound(remote)
+            .and_then(|()| self.begin_handshake(connection, source))
+            .map_err(ConnectionDenied::new)
     }
 
     fn handle_established_inbound_connection(
@@ -391,7 +434,7 @@ impl NetworkBehaviour for Admission {
         peer.map_or(Ok(()), |peer| self.check_peer(&peer, relayed, Instant::now()))
             .and_then(|()| self.check_outbound())
             .map_err(ConnectionDenied::new)?;
-        Ok(Vec::new())
+        Ok(self.relay_fallback(peer, addrs))
     }
 
     fn handle_established_outbound_connection(
@@ -410,7 +453,9 @@ impl NetworkBehaviour for Admission {
 
     fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
         match event {
+            FromSwarm::ListenFailure(failure) => drop(self.handshakes.remove(&failure.connection_id)),
             FromSwarm::ConnectionEstablished(established) => {
+                self.handshakes.remove(&established.connection_id);
                 let addr = established.endpoint.get_remote_address().clone();
                 let now = Instant::now();
                 let held = Established {

@@ -28,6 +28,7 @@ use crate::scoring;
 use crate::topic::{self, Topic, message_id};
 use crate::traffic::Traffic;
 use crate::transport;
+use crate::web::Web;
 
 /// How long a message's id is remembered, so that it is not handled twice.
 const DUPLICATE_CACHE_TIME: Duration = Duration::from_secs(15 * 60);
@@ -122,10 +123,14 @@ pub(crate) fn kad_protocol(network: &str) -> Result<StreamProtocol, NetError> {
 }
 
 /// Builds a swarm that listens nowhere yet.
-pub(crate) fn build(config: &NetConfig, traffic: &Traffic) -> Result<Swarm<Parts>, NetError> {
+pub(crate) fn build(config: &NetConfig, traffic: &Traffic, web: Web) -> Result<Swarm<Parts>, NetError> {
     let keypair = keypair_of(&config.node_key)?;
     let (transport, relayed) =
-        transport::transport(&keypair, traffic).map_err(|error| settings("noise", error))?;
+        transport::transport(&keypair, config, traffic, web).map_err(|error| settings("noise", error))?;
+    let transport = match config.gate.clone() {
+        Some(gate) => crate::gate::guard(transport, gate, crate::public_key_of(&config.node_key)?),
+        None => transport,
+    };
     let parts = parts(config, &keypair, relayed, traffic)?;
     // Dials of several addresses start one after the other, the best first, so that one connection comes of them.
     let swarm_config = libp2p::swarm::Config::with_tokio_executor()
@@ -195,12 +200,12 @@ fn relay(config: &NetConfig, local: PeerId, traffic: &Traffic) -> Relay {
     // The default allows one circuit in two minutes, and a dial that finds nobody counts.
     settings.circuit_src_rate_limiters.clear();
     let mut settings = settings.circuit_src_per_peer(CIRCUITS_AT_ONCE, CIRCUIT_PAUSE);
-    let traffic = traffic.clone();
-    let has_room = move |_, _: &Multiaddr, now| traffic.may_relay(now);
+    let quota = traffic.clone();
+    let has_room = move |_, _: &Multiaddr, now| quota.may_relay(now);
     settings.circuit_src_rate_limiters.push(Box::new(has_room));
     let mut relay = relay::Behaviour::new(local, settings);
     relay.set_status(Some(relay::Status::Disable));
-    Relay::new(relay)
+    Relay::new(relay, traffic.clone())
 }
 
 /// Kademlia for peer routing alone: it stores no records. A node asks, and answers once another has reached it.

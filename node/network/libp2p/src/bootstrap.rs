@@ -21,6 +21,11 @@ pub(crate) const BACKOFF_ALONE_MAX: Duration = Duration::from_secs(30);
 pub(crate) const BACKOFF_TURNED_AWAY: Duration = Duration::from_secs(6 * 3600);
 /// Shortest life of a connection that was not just an exchange of addresses.
 pub(crate) const LASTING: Duration = Duration::from_secs(60);
+/// How long pauses stay at [`BACKOFF_RESTART_MAX`] after a proxy or an ingress may have restarted.
+const RESTART_TIME: Duration = Duration::from_secs(120);
+const BACKOFF_RESTART_MAX: Duration = Duration::from_secs(3);
+/// Short connections in a row that are attributed to restarts rather than to a full node.
+const RESTARTS_MAX: u32 = 3;
 
 #[derive(Debug)]
 enum State {
@@ -42,6 +47,8 @@ struct Target {
     turned_away: u32,
     /// Whether it was said that it cannot be reached.
     told: bool,
+    /// Until when pauses are short.
+    restarts_until: Instant,
 }
 
 /// A target that is due: its number, who is to answer, and where.
@@ -71,6 +78,7 @@ impl Bootstrap {
                     pause: BACKOFF_MIN,
                     turned_away: 0,
                     told: false,
+                    restarts_until: now,
                 }),
             }
         }
@@ -102,7 +110,7 @@ impl Bootstrap {
     /// The target is connected or being dialled in another way: it is looked at again later.
     pub(crate) fn rest(&mut self, index: usize, now: Instant) {
         if let Some(target) = self.targets.get_mut(index) {
-            target.state = State::Waiting(now + BACKOFF_ALONE_MAX);
+            target.state = State::Waiting(now + target.longest(now, true));
         }
     }
 
@@ -123,6 +131,22 @@ impl Bootstrap {
             match target.state {
                 State::Connected(id, since) if id == connection => target.lost(since, now, alone),
                 _ => {}
+            }
+        }
+    }
+
+    /// The connection that was just lost may have passed through a proxy or an ingress, which restarts quickly.
+    pub(crate) fn interrupted(&mut self, peer: &PeerId, now: Instant) {
+        for target in self
+            .targets
+            .iter_mut()
+            .filter(|target| target.peer == Some(*peer))
+        {
+            if target.turned_away > RESTARTS_MAX {
+                target.restarts_until = now;
+            } else if let State::Waiting(at) = &mut target.state {
+                *at = now + BACKOFF_MIN;
+                target.restarts_until = now + RESTART_TIME;
             }
         }
     }
@@ -160,8 +184,16 @@ impl Target {
         }
     }
 
+    fn longest(&self, now: Instant, alone: bool) -> Duration {
+        match alone {
+            _ if now < self.restarts_until => BACKOFF_RESTART_MAX,
+            true => BACKOFF_ALONE_MAX,
+            false => BACKOFF_MAX,
+        }
+    }
+
     fn back_off(&mut self, now: Instant, alone: bool) {
-        let longest = if alone { BACKOFF_ALONE_MAX } else { BACKOFF_MAX };
+        let longest = self.longest(now, alone);
         let pause = self.pause.min(longest);
         self.state = State::Waiting(now + pause);
         self.pause = (pause * 2).min(longest);
@@ -277,6 +309,20 @@ mod tests {
                 wait(&mut bootstrap, &mut now)
             });
             assert_eq!(pauses, expected);
+        }
+    }
+
+    #[test]
+    fn pauses_stay_short_while_a_proxy_restarts() {
+        let mut now = Instant::now();
+        let mut bootstrap = one_target(now);
+        for expected in [[1, 2, 3, 3], [1, 3, 3, 3], [1, 3, 3, 3], [21_600, 3, 6, 12]] {
+            connect(&mut bootstrap, &mut now, SECOND, false);
+            bootstrap.interrupted(&bootstrap.targets[0].peer.unwrap(), now);
+            for pause in expected {
+                assert_eq!(wait(&mut bootstrap, &mut now), pause);
+                bootstrap.failed(0, now, false);
+            }
         }
     }
 

@@ -8,6 +8,8 @@ use libp2p::multiaddr::Protocol;
 
 use crate::error::NetError;
 use crate::reach;
+use crate::web::egress::Egress;
+use crate::web::listener::WebListener;
 
 /// Most bootstrap addresses.
 pub const BOOTSTRAP_MAX: usize = 256;
@@ -53,6 +55,14 @@ pub struct NetConfig {
     /// Most bytes that this node relays in a day between nodes that nobody can dial, if others can reach it; 0: it is no
     /// relay. Default: 8 GiB.
     pub relay_bytes_per_day: u64,
+    /// The listener for WebSocket connections. Its public address belongs in `announce`. Default: none.
+    pub web: Option<WebListener>,
+    /// The proxy and certificate authorities of outgoing connections. Default: no proxy.
+    pub egress: Egress,
+    /// If set, the only hosts that are contacted. It overrides all listeners, `announce`, `mdns` and `upnp`.
+    pub outbound_only: Option<Vec<String>>,
+    /// Decides who may connect, on a private network. Default: none, so anyone may.
+    pub gate: Option<std::sync::Arc<dyn crate::Gate>>,
     /// Bounds on connections, messages and queues.
     pub limits: Limits,
 }
@@ -71,8 +81,23 @@ impl NetConfig {
             mdns: false,
             upnp: false,
             relay_bytes_per_day: 8 << 30,
+            web: None,
+            egress: Egress::default(),
+            outbound_only: None,
+            gate: None,
             limits: Limits::default(),
         }
+    }
+
+    /// Removes what `outbound_only` rules out. The transport refuses dials to other hosts.
+    pub(crate) fn restrict(&mut self) {
+        let Some(hosts) = &self.outbound_only else { return };
+        self.bootstrap
+            .retain(|addr| reach::is_relayed(addr) || reach::is_listed(hosts, addr));
+        self.listen.clear();
+        self.listen_if_possible.clear();
+        self.announce.clear();
+        (self.web, self.mdns, self.upnp) = (None, false, false);
     }
 
     /// Checks every bound.
@@ -124,6 +149,8 @@ impl fmt::Debug for NetConfig {
             .field("mdns", &self.mdns)
             .field("upnp", &self.upnp)
             .field("relay_bytes_per_day", &self.relay_bytes_per_day)
+            .field("web", &self.web)
+            .field("outbound_only", &self.outbound_only)
             .field("limits", &self.limits)
             .finish_non_exhaustive()
     }
@@ -137,7 +164,7 @@ pub struct Limits {
     pub connections_max: u32,
     /// Connections per peer. Default 2: one each way when both dial at once.
     pub connections_per_peer_max: u32,
-    /// Connections being accepted. Default 16; each costs a handshake.
+    /// Connections being accepted. Default 64; each costs a handshake. One IPv4 address, IPv6 /64 or relay gets a quarter.
     pub pending_in_max: u32,
     /// Connections being dialled. Default 24. Half are left to Kademlia's lookups: one makes 9 dials at once, and takes a peer
     /// that it may not dial for a dead one.
@@ -165,7 +192,7 @@ impl Default for Limits {
         Self {
             connections_max: 110,
             connections_per_peer_max: 2,
-            pending_in_max: 16,
+            pending_in_max: 64,
             pending_out_max: 24,
             connections_per_ip_max: 32,
             connections_per_subnet_max: 64,

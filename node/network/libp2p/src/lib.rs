@@ -7,7 +7,7 @@
 //!
 //! Rooms: [`mod@identity`] names peers by their Ed25519 keys, `topic` lists the gossip topics, `codec` is
 //! the byte layout of requests, `blobs` the requests for parts of blobs, `scoring` the gossip score, `admission` who may
-//! connect, `reach` which addresses can be dialled from here, `dialler` dials them, `bootstrap` says when to dial again,
+//! connect, `reach` which addresses can be dialled from here, `dialler` dials them, `web` passes proxies, `bootstrap` says when to dial again,
 //! `finds` whom to look up, `places` which relays to ask for a place, `probe` whether the internet reaches this node, `traffic` counts what is relayed, `behaviour` puts libp2p's parts together and `shell` runs them.
 //!
 //! ```no_run
@@ -42,6 +42,7 @@ pub mod decoders;
 mod dialler;
 mod error;
 mod finds;
+mod gate;
 pub mod identity;
 mod listen;
 mod message;
@@ -55,15 +56,24 @@ mod topic;
 mod traffic;
 mod transport;
 mod unnamed;
+mod web;
 mod whereabouts;
 
 pub use blobs::{BLOB_ANSWER_BYTES_MAX, BLOB_REQUEST_BYTES_MAX};
 pub use config::{ANNOUNCE_MAX, BOOTSTRAP_MAX, LISTEN_MAX, Limits, NetConfig, RESERVE};
 pub use error::NetError;
+pub use gate::Gate;
 pub use identity::{KeyError, NodeKey, keypair_of, node_key_of, peer_id_of, public_key_of};
+pub use ipnet::IpNet;
 pub use libp2p::multiaddr::Protocol;
 pub use libp2p::{Multiaddr, PeerId};
 pub use message::{Command, Event, PublishFailure, RequestFailure, Verdict};
-pub use reach::{Scope, ip_of, is_reachable, is_relayed, own_address_towards, scope_of};
+pub use reach::{
+    Scope, host_of, ip_of, is_listed, is_reachable, is_relayed, is_web, own_address_towards, scope_of,
+};
 pub use shell::{COMMAND_EVENTS_MAX, Handle, start};
 pub use topic::{GossipId, Topic};
+pub use web::address::{WebAddress, WebAddressError};
+pub use web::egress::Egress;
+pub use web::failure::{ConnectError, Step};
+pub use web::listener::{WebListener, WebTls};

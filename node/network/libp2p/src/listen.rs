@@ -65,7 +65,7 @@ fn bind(kind: Type, addr: SocketAddr) -> io::Result<()> {
     socket.listen(1)
 }
 
-fn failure(addr: &Multiaddr, source: io::Error) -> NetError {
+pub(crate) fn failure(addr: &Multiaddr, source: io::Error) -> NetError {
     let addr = addr.clone();
     match source.kind() {
         io::ErrorKind::AddrInUse => NetError::AddressInUse { addr },

@@ -120,7 +120,7 @@ pub enum Event {
     Elsewhere {
         /// Addresses on the internet that its router passes on.
         forwarded: Vec<Multiaddr>,
-        /// Addresses through relays; none where the internet reaches it directly, or it has no place yet.
+        /// Addresses through relays; only through their web addresses where the internet reaches it directly.
         relayed: Vec<Multiaddr>,
     },
     /// This node's addresses have changed, so earlier inbound connections no longer show that others reach it.

@@ -3,6 +3,8 @@
 //! Pure: time is passed in, the shell asks and reports back. A node keeps places at [`PLACES_MAX`] of the connected nodes
 //! that offer them, those whose keys are nearest to its own, so that not all nodes ask the same relay. A place lasts as long
 //! as the connection to its relay; libp2p renews it.
+//!
+//! Nodes behind a proxy reach only relays with a web address. Every node, even a public one, therefore keeps places at those.
 
 use std::time::{Duration, Instant};
 
@@ -11,11 +13,15 @@ use libp2p::kad::KBucketKey;
 use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
 
+use crate::reach::{has_websocket, is_web};
+
 /// Places that a node keeps.
 const PLACES_MAX: usize = 2;
 /// How long a relay that refused is not asked again: it may be full.
 const REFUSED_PAUSE: Duration = Duration::from_secs(600);
-/// Addresses of one relay that others are told: one for QUIC and one for TCP.
+/// Pause before a place is requested again that was held and lost, as when one of two connections to its relay closes.
+const LOST_PAUSE: Duration = Duration::from_secs(2);
+/// Addresses of one relay that others are told beside its web address: one for QUIC and one for TCP.
 const ADDRESSES_MAX: usize = 2;
 
 #[derive(Debug)]
@@ -30,7 +36,7 @@ enum State {
 #[derive(Debug)]
 struct Relay {
     peer: PeerId,
-    /// Where it was dialled.
+    /// Its web address, or else where it was dialled.
     addr: Multiaddr,
     state: State,
     /// Where this node is reached through it.
@@ -40,7 +46,7 @@ struct Relay {
 /// The relays that this node is connected to.
 #[derive(Debug)]
 pub(crate) struct Places {
-    /// The nearest first.
+    /// Those with a web address first, then the nearest.
     relays: Vec<Relay>,
     local: PeerId,
 }
@@ -64,7 +70,7 @@ impl Places {
             });
             let own = KBucketKey::from(self.local);
             self.relays
-                .sort_by_key(|relay| own.distance(&KBucketKey::from(relay.peer)));
+                .sort_by_key(|relay| (!is_web(&relay.addr), own.distance(&KBucketKey::from(relay.peer))));
         }
     }
 
@@ -74,13 +80,15 @@ impl Places {
     }
 
     /// The next relay to ask and its address. The caller reports with [`Self::asked`] or [`Self::refused`].
-    pub(crate) fn due(&self, now: Instant) -> Option<(PeerId, Multiaddr)> {
-        let is_held = |relay: &&Relay| matches!(relay.state, State::Held(_));
-        if self.relays.iter().filter(is_held).count() >= PLACES_MAX {
-            return None;
-        }
+    pub(crate) fn due(&self, now: Instant, is_public: bool) -> Option<(PeerId, Multiaddr)> {
         let is_due = |relay: &&Relay| matches!(relay.state, State::Free(at) if at <= now);
         let due = self.relays.iter().find(is_due)?;
+        let has_web = is_web(&due.addr);
+        let counts =
+            |relay: &&Relay| matches!(relay.state, State::Held(_)) && (!has_web || is_web(&relay.addr));
+        if self.relays.iter().filter(counts).count() >= PLACES_MAX || (is_public && !has_web) {
+            return None;
+        }
         Some((due.peer, due.addr.clone()))
     }
 
@@ -118,17 +126,18 @@ impl Places {
     /// A place was refused or is lost.
     pub(crate) fn lost(&mut self, listener: ListenerId, now: Instant) {
         if let Some(relay) = self.of(listener) {
-            relay.through.clear();
-            relay.state = State::Free(now + REFUSED_PAUSE);
+            let was_held = !std::mem::take(&mut relay.through).is_empty();
+            relay.state = State::Free(now + if was_held { LOST_PAUSE } else { REFUSED_PAUSE });
         }
     }
 
-    /// Where this node is reached through relays; of each at most [`ADDRESSES_MAX`].
+    /// Where this node is reached through relays.
     pub(crate) fn addresses(&self) -> Vec<Multiaddr> {
-        let through = self
-            .relays
-            .iter()
-            .flat_map(|relay| relay.through.iter().take(ADDRESSES_MAX));
+        let through = self.relays.iter().flat_map(|relay| {
+            let web = relay.through.iter().filter(|addr| has_websocket(addr));
+            let others = relay.through.iter().filter(|addr| !has_websocket(addr));
+            web.take(1).chain(others.take(ADDRESSES_MAX))
+        });
         through.cloned().collect()
     }
 }
@@ -152,7 +161,7 @@ mod tests {
     }
 
     fn ask(places: &mut Places, now: Instant) -> Option<(PeerId, ListenerId)> {
-        let (relay, at) = places.due(now)?;
+        let (relay, at) = places.due(now, false)?;
         assert_eq!(at, addr());
         let listener = ListenerId::next();
         places.asked(&relay, listener);
@@ -175,6 +184,26 @@ mod tests {
         assert_eq!(ask(&mut places, now), None, "the first one may still be full");
         let later = now + REFUSED_PAUSE;
         assert_eq!(ask(&mut places, later).map(|(peer, _)| peer), Some(first));
+    }
+
+    #[test]
+    fn a_public_node_keeps_a_place_only_at_a_web_relay_and_renews_it_soon() {
+        let now = Instant::now();
+        let (mut places, _) = connected_to(3, now);
+        assert_eq!(places.due(now, true), None);
+        while ask(&mut places, now).is_some() {}
+        let (relay, listener) = (PeerId::random(), ListenerId::next());
+        let web: Multiaddr = "/dns/pilot.example/tcp/443/tls/ws".parse().unwrap();
+        places.offered(relay, web.clone(), now);
+        assert_eq!(places.due(now, true), Some((relay, web.clone())));
+        places.asked(&relay, listener);
+        for port in 1..=3 {
+            places.reached(listener, format!("/ip4/192.0.2.1/tcp/{port}").parse().unwrap());
+        }
+        places.reached(listener, web.clone());
+        assert_eq!(places.addresses()[0], web);
+        places.lost(listener, now);
+        assert_eq!(places.due(now + LOST_PAUSE, true), Some((relay, web)));
     }
 
     #[test]

@@ -23,7 +23,7 @@ pub enum Scope {
 /// The scope of an address; `None` if no node could dial it: without a host, a port or a transport that is spoken here.
 #[must_use]
 pub fn scope_of(addr: &Multiaddr) -> Option<Scope> {
-    let mut parts = addr.iter();
+    let mut parts = addr.iter().peekable();
     let scope = match parts.next()? {
         Protocol::Ip4(ip) => scope_of_ip(IpAddr::V4(ip))?,
         Protocol::Ip6(ip) => scope_of_ip(IpAddr::V6(ip))?,
@@ -31,7 +31,11 @@ pub fn scope_of(addr: &Multiaddr) -> Option<Scope> {
         _ => return None,
     };
     match parts.next()? {
-        Protocol::Tcp(port) if port != 0 => {}
+        Protocol::Tcp(port) if port != 0 => {
+            if parts.next_if_eq(&Protocol::Tls).is_some() {
+                parts.next_if(|part| matches!(part, Protocol::Ws(_)))?;
+            }
+        }
         Protocol::Udp(port) if port != 0 && parts.next() == Some(Protocol::QuicV1) => {}
         _ => return None,
     }
@@ -44,8 +48,9 @@ pub fn scope_of(addr: &Multiaddr) -> Option<Scope> {
 /// Whether an address that a node tells can be dialled from here, given the address at which that node was met.
 #[must_use]
 pub fn is_reachable(told: &Multiaddr, met: &Multiaddr) -> bool {
-    // An address that is not understood, as of a relay, says nothing about where the node is.
-    let met = ip_of(met).and_then(scope_of_ip).unwrap_or(Scope::World);
+    // The address of an ingress, or one that is not understood, says nothing about where the node is.
+    let ip = ip_of(met).filter(|_| !has_websocket(met));
+    let met = ip.and_then(scope_of_ip).unwrap_or(Scope::World);
     scope_of(told).is_some_and(|told| told >= met)
 }
 
@@ -53,6 +58,51 @@ pub fn is_reachable(told: &Multiaddr, met: &Multiaddr) -> bool {
 #[must_use]
 pub fn is_relayed(addr: &Multiaddr) -> bool {
     addr.iter().any(|part| part == Protocol::P2pCircuit)
+}
+
+/// Whether this is a web address, or the `/ip4/CLIENT/ws` of a peer that came through the web listener.
+#[must_use]
+pub fn is_web(addr: &Multiaddr) -> bool {
+    has_websocket(addr) && !is_relayed(addr)
+}
+
+/// Like [`is_web`], but also true for a circuit through a relay's web address.
+pub(crate) fn has_websocket(addr: &Multiaddr) -> bool {
+    addr.iter().any(|part| matches!(part, Protocol::Ws(_)))
+}
+
+/// The host name or IP address at the front of a multiaddress.
+#[must_use]
+pub fn host_of(addr: &Multiaddr) -> Option<String> {
+    match addr.iter().next()? {
+        Protocol::Dns(name) | Protocol::Dns4(name) | Protocol::Dns6(name) => Some(name.into_owned()),
+        _ => ip_of(addr).map(|ip| ip.to_string()),
+    }
+}
+
+/// Whether an address leads directly to one of these host names or IP addresses.
+#[must_use]
+pub fn is_listed(hosts: &[String], addr: &Multiaddr) -> bool {
+    // libp2p's TCP dials the last host of an address that names several. Such an address has no scope.
+    let Some(host) = scope_of(addr).and_then(|_| host_of(addr)) else {
+        return false;
+    };
+    hosts
+        .iter()
+        .any(|listed| match listed.trim_matches(['[', ']']).parse() {
+            Ok(ip) => ip_of(addr) == Some(ip),
+            Err(_) => listed
+                .trim_end_matches('.')
+                .eq_ignore_ascii_case(host.trim_end_matches('.')),
+        })
+}
+
+/// What counts as one source of handshakes: an IPv4 address or an IPv6 /64.
+pub(crate) fn source_of(ip: IpAddr) -> IpAddr {
+    match ip.to_canonical() {
+        IpAddr::V6(ip) => IpAddr::V6(Ipv6Addr::from_bits(ip.to_bits() & (u128::MAX << 64))),
+        ip => ip,
+    }
 }
 
 /// The IP address at the front of a multiaddress.
@@ -154,6 +204,8 @@ mod tests {
             );
         }
         assert!(reachable("/dns4/node.example/tcp/4600", PUBLIC));
+        assert!(reachable("/dns/node.example/tcp/443/tls/ws", PUBLIC));
+        assert!(!reachable(LAN, "/ip4/127.0.0.1/ws"));
         assert!(!reachable("/ip4/100.64.0.9/tcp/4600", PUBLIC));
         assert!(reachable(
             "/ip4/100.64.0.9/tcp/4600",

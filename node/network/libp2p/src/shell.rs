@@ -7,6 +7,7 @@
 //! The task ends with [`Command::Leave`], or when every sender of commands, or the receiver of events, is dropped.
 
 use std::collections::VecDeque;
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use futures::StreamExt as _;
@@ -28,9 +29,11 @@ use crate::identity::{NodeKey, node_key_of, public_key_of};
 use crate::listen::listen;
 use crate::message::{Command, Event};
 use crate::pending::{PendingGossip, PendingInbound, PendingOutbound};
-use crate::reach::{Scope, is_relayed, scope_of};
+use crate::reach::{Scope, is_relayed, is_web, port_of, scope_of};
 use crate::scoring::RateMeter;
 use crate::traffic::Traffic;
+use crate::web::Web;
+use crate::web::address::HTTPS_PORT;
 use crate::whereabouts::Whereabouts;
 
 mod commands;
@@ -60,6 +63,8 @@ pub struct Handle {
     /// What is listened on, as it was asked for: all of `listen`, and of `listen_if_possible` what the machine can. An
     /// [`Event::Listening`] follows for each address behind one of these.
     pub listens: Vec<Multiaddr>,
+    /// Where the web listener is bound.
+    pub web: Option<SocketAddr>,
 }
 
 /// Starts the network: listens on every address, then spawns the task on the current tokio runtime.
@@ -68,13 +73,16 @@ pub struct Handle {
 /// A [`NetError`] names the setting or address at fault; nothing runs then.
 ///
 /// It is `async` to say that it needs a running tokio runtime.
-pub async fn start(config: NetConfig) -> Result<(Handle, mpsc::Receiver<Event>), NetError> {
+pub async fn start(mut config: NetConfig) -> Result<(Handle, mpsc::Receiver<Event>), NetError> {
     config.check()?;
+    config.restrict();
     if std::env::var_os("SSLKEYLOGFILE").is_some() {
         return Err(NetError::KeyLog);
     }
     let traffic = Traffic::new(config.relay_bytes_per_day);
-    let mut swarm = behaviour::build(&config, &traffic)?;
+    let web = Web::new(&config)?;
+    let web_addr = web.listener.as_ref().map(|listener| listener.addr);
+    let mut swarm = behaviour::build(&config, &traffic, web)?;
     let listens = listen(&mut swarm, &config)?;
     for addr in &config.announce {
         swarm.add_external_address(addr.clone());
@@ -88,6 +96,7 @@ pub async fn start(config: NetConfig) -> Result<(Handle, mpsc::Receiver<Event>),
         commands,
         local,
         listens,
+        web: web_addr,
     };
     Ok((handle, events))
 }
@@ -142,6 +151,10 @@ impl Shell {
     }
 
     async fn run(mut self, mut commands: mpsc::Receiver<Command>, events: mpsc::Sender<Event>) {
+        // Nobody may ever dial a node behind an ingress directly.
+        if self.swarm.external_addresses().any(is_web) {
+            self.offer_places();
+        }
         let mut tick = interval(TICK);
         let mut window = interval(RateMeter::WINDOW);
         while self.leaves.is_none() || !self.is_alone() {
@@ -273,10 +286,18 @@ impl Shell {
             SwarmEvent::ConnectionClosed {
                 peer_id,
                 connection_id,
+                endpoint,
                 num_established,
                 ..
             } => {
                 self.closed(peer_id, connection_id, num_established == 0);
+                let addr = endpoint.get_remote_address();
+                if endpoint.is_dialer()
+                    && (is_web(addr) || port_of(addr) == Some(HTTPS_PORT))
+                    && !endpoint.is_relayed()
+                {
+                    self.bootstrap.interrupted(&peer_id, Instant::now());
+                }
             }
             SwarmEvent::OutgoingConnectionError {
                 peer_id,

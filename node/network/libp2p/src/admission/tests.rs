@@ -268,3 +268,25 @@ fn what_lookups_leave_behind_is_closed_where_there_are_enough_others() {
         [id(1), id(2), id(3)]
     );
 }
+
+#[test]
+fn one_source_gets_a_quarter_of_the_unfinished_handshakes() {
+    let mut admission = Admission::new(Limits::default());
+    let mut ids = (0..).map(id);
+    let relayed = Multiaddr::from(Protocol::P2p(peer(1)));
+    for (remote, expected) in [
+        (addr("192.0.2.1"), 16),
+        (addr("::ffff:192.0.2.1"), 0),
+        (addr("2001:db8::1"), 16),
+        (addr("2001:db8::2"), 0),
+        (relayed, 16),
+    ] {
+        let local = addr("192.0.2.9");
+        let begins = |id: &ConnectionId| {
+            admission
+                .handle_pending_inbound_connection(*id, &local, &remote)
+                .is_ok()
+        };
+        assert_eq!(ids.by_ref().take(20).filter(begins).count(), expected, "{remote}");
+    }
+}

@@ -21,8 +21,13 @@ const PATIENCE: Duration = Duration::from_secs(40);
 
 fn swarm(seed: u8) -> Swarm<Parts> {
     let mut config = NetConfig::new([seed; 32], "test");
-    config.limits.pending_in_max = BURST.into();
-    behaviour::build(&config, &Traffic::new(config.relay_bytes_per_day)).unwrap()
+    config.limits.pending_in_max = 4 * u32::from(BURST);
+    behaviour::build(
+        &config,
+        &Traffic::new(config.relay_bytes_per_day),
+        crate::web::Web::new(&config).unwrap(),
+    )
+    .unwrap()
 }
 
 fn keep_running(mut swarm: Swarm<Parts>) {

@@ -11,7 +11,7 @@ use super::Shell;
 use crate::config::NetConfig;
 use crate::message::Event;
 use crate::places::Places;
-use crate::reach::{Scope, scope_of};
+use crate::reach::{Scope, has_websocket, is_web, scope_of};
 use crate::traffic::Traffic;
 use crate::whereabouts::PATIENCE;
 
@@ -114,7 +114,7 @@ impl Shell {
     }
 
     /// Offers places, if this node knows where others reach it and may relay more today.
-    fn offer_places(&mut self) {
+    pub(super) fn offer_places(&mut self) {
         let is_known = |addr| scope_of(addr) == Some(Scope::World);
         let offers = self.relays.may_offer && self.relays.has_room;
         let status = if offers && self.swarm.external_addresses().any(is_known) {
@@ -125,11 +125,14 @@ impl Shell {
         self.swarm.behaviour_mut().relay.set_status(Some(status));
     }
 
-    /// A peer offers places. Only one that this node dialled on the internet can be dialled by others.
-    pub(super) fn offered(&mut self, peer: PeerId) {
+    /// A peer offers places. Others can dial it where this node dialled it on the internet, or at its web address, which is
+    /// believed only of a peer that this node chose.
+    pub(super) fn offered(&mut self, peer: PeerId, told: &[Multiaddr]) {
         let dialled = self.admission().dialled(&peer);
-        let open = dialled
-            .into_iter()
+        let is_chosen = !dialled.is_empty() || self.bootstrap.contains(&peer);
+        let web = told.iter().filter(|addr| is_chosen && is_web(addr)).cloned();
+        let open = web
+            .chain(dialled)
             .find(|addr| scope_of(addr) == Some(Scope::World));
         if let Some(addr) = open {
             self.relays.places.offered(peer, addr, Instant::now());
@@ -157,10 +160,8 @@ impl Shell {
         };
         let has_waited = |since: Instant| now.saturating_duration_since(since) >= patience;
         self.tell_elsewhere();
-        if self.whereabouts.is_reached(now) || !self.peers_since.is_some_and(has_waited) {
-            return;
-        }
-        while let Some((relay, addr)) = self.relays.places.due(now) {
+        let is_public = self.whereabouts.is_reached(now) || !self.peers_since.is_some_and(has_waited);
+        while let Some((relay, addr)) = self.relays.places.due(now, is_public) {
             let addr = addr.with_p2p(relay).unwrap_or_else(|addr| addr);
             match self.swarm.listen_on(addr.with(Protocol::P2pCircuit)) {
                 Ok(listener) => self.relays.places.asked(&relay, listener),
@@ -181,11 +182,10 @@ impl Shell {
 
     /// Tells where else others reach this node, if that changed.
     pub(super) fn tell_elsewhere(&mut self) {
-        let relayed = if self.whereabouts.is_reached(Instant::now()) {
-            Vec::new()
-        } else {
-            self.relays.places.addresses()
-        };
+        let mut relayed = self.relays.places.addresses();
+        if self.whereabouts.is_reached(Instant::now()) {
+            relayed.retain(has_websocket);
+        }
         let now = (self.relays.forwarded.clone(), relayed);
         if now != self.relays.told {
             self.relays.told.clone_from(&now);

@@ -11,7 +11,7 @@ use super::Shell;
 use crate::behaviour::{kad_protocol, network_protocol};
 use crate::identity::node_key_of;
 use crate::message::Event;
-use crate::reach::{Scope, is_reachable, scope_of};
+use crate::reach::{Scope, is_reachable, is_web, scope_of};
 
 /// Addresses of one peer that Kademlia is told.
 const PEER_ADDRESSES_MAX: usize = 8;
@@ -35,7 +35,7 @@ impl Shell {
     }
 
     /// A peer described itself, at first or because something changed.
-    pub(super) fn identified(&mut self, peer: PeerId, info: identify::Info) {
+    pub(super) fn identified(&mut self, peer: PeerId, mut info: identify::Info) {
         if info.protocol_version != network_protocol(&self.network) {
             self.turn_away(peer);
             return;
@@ -43,8 +43,10 @@ impl Shell {
         self.observed(peer, &info.observed_addr);
         let admission = &mut self.swarm.behaviour_mut().admission;
         admission.seen(&peer, info.observed_addr);
+        // Only the first few are kept, and some nodes can use no other.
+        info.listen_addrs.sort_by_key(|addr| !is_web(addr));
         if info.protocols.contains(&relay::HOP_PROTOCOL_NAME) {
-            self.offered(peer);
+            self.offered(peer, &info.listen_addrs);
         } else {
             self.relays.places.gone(&peer);
             self.tell_elsewhere();

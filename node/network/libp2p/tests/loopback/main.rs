@@ -5,7 +5,9 @@
 mod blobs;
 mod connecting;
 mod finding;
+mod gate;
 mod gossip;
 mod listening;
 mod node;
 mod requests;
+mod web;
