@@ -2,8 +2,8 @@
 //! pages.
 //!
 //! The API listens on loopback only, wants the data folder's token or a [`api::scope`]'s with every request, and refuses
-//! requests whose `Host` or `Origin` is not this machine (see [`api::guard`]). The pages need no token, change
-//! nothing and may be bound elsewhere. Handlers translate between JSON, commands and views, and decide
+//! requests whose `Host` or `Origin` is not this machine (see [`api::guard`]). The pages change nothing, may be bound
+//! elsewhere, and need a token only on a private network. Handlers translate between JSON, commands and views, and decide
 //! nothing. What they read from the store they read on a blocking thread.
 
 pub mod api;
@@ -14,6 +14,7 @@ pub mod intake;
 mod extract;
 mod health;
 mod pages;
+mod readers;
 #[cfg(test)]
 pub(crate) mod testing;
 
@@ -40,7 +41,7 @@ const LOCAL_IDLE_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// The public pages.
 pub fn pages(handle: NodeHandle) -> Router {
-    Router::new()
+    let router = Router::new()
         .route("/", get(pages::catalogue))
         .route("/models/{id}", get(pages::model))
         .route("/models/{id}/{name}", get(pages::model_of_author))
@@ -71,8 +72,8 @@ pub fn pages(handle: NodeHandle) -> Router {
         .layer(middleware::map_response_with_state(
             handle.clone(),
             pages::finished,
-        ))
-        .with_state(handle)
+        ));
+    readers::restrict(router, &handle.home, api::scope::Scope::PAGES).with_state(handle)
 }
 
 /// A board of the public pages in a format.

@@ -9,7 +9,7 @@ pub(crate) struct Site {
     /// Output directory; it is created, or updated in place
     #[arg(value_name = "DIR")]
     pub(crate) directory: PathBuf,
-    /// Publish this challenge's series (repeatable) [default: all that you operate]
+    /// Publish this challenge's series (repeatable) [default: all that you operate; required on a private network]
     #[arg(long = "challenge", value_name = "NAME")]
     pub(crate) challenges: Vec<String>,
     /// URL at which the site is published, for link previews and feeds

@@ -86,11 +86,14 @@ pub(crate) fn leaderboard(global: &Global, args: &Leaderboard, out: &Output) -> 
         return trend_of(&reader, args, out);
     }
     let query = query_of(args.weights.as_deref(), args.speed);
-    let board = wait(&reader, &format!("board{query}"), args.wait, out)?;
-    for (file, end) in [(&args.html, "html"), (&args.proof, "proof")] {
-        if let Some(file) = file {
-            write(file, &reader.bytes(&format!("board.{end}{query}"))?, out)?;
-        }
+    let mut board = wait(&reader, &format!("board{query}"), args.wait, out)?;
+    if let Some(file) = &args.html {
+        write(file, &reader.bytes(&format!("board.html{query}"))?, out)?;
+    }
+    if let Some(file) = &args.proof {
+        let proof = reader.bytes(&format!("board.proof{query}"))?;
+        write(file, &proof, out)?;
+        report_exposure(global, args, &proof, &mut board)?;
     }
     let path = match args.format {
         Some(BoardFormat::Csv) => "board.csv",
@@ -114,6 +117,27 @@ pub(crate) fn leaderboard(global: &Global, args: &Leaderboard, out: &Output) -> 
         None => return show(&reader, is_latest, args, out),
     };
     export(&reader, &format!("{path}{query}"), args, out)
+}
+
+/// On a private network, reports the names in a proof: in the leaderboard's JSON if that is printed, or else on standard error.
+fn report_exposure(
+    global: &Global,
+    args: &Leaderboard,
+    proof: &[u8],
+    board: &mut String,
+) -> anyhow::Result<()> {
+    let Some(mut exposure) = super::site::Exposure::if_private(global)? else {
+        return Ok(());
+    };
+    exposure.add(proof)?;
+    if global.json && args.format.is_none() {
+        let mut fields: serde_json::Map<_, _> = serde_json::from_str(board)?;
+        fields.insert("reveals".to_owned(), serde_json::to_value(exposure)?);
+        *board = serde_json::to_string_pretty(&fields)? + "\n";
+    } else {
+        Output::new(false, global.quiet).note(&exposure.describe());
+    }
+    Ok(())
 }
 
 /// Prints the leaderboard for people, with this node's timings and the disclosures.

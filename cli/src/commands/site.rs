@@ -17,8 +17,10 @@ use crate::failure::Failure;
 use crate::output::{Output, causes};
 
 mod directory;
+mod exposure;
 
 use directory::{Changes, SiteDirectory};
+pub(super) use exposure::Exposure;
 
 /// How often `--watch` asks the node for changes.
 const POLL: Duration = Duration::from_secs(2);
@@ -30,7 +32,12 @@ pub(crate) fn site(global: &Global, args: &Site, out: &Output) -> anyhow::Result
     let client = Client::connect(global)?;
     let mut written = layout(&client, args)?;
     let directory = SiteDirectory::open(&args.directory)?;
-    report(args, &written, write(&client, args, &written, &directory)?, out)?;
+    report(
+        args,
+        &written,
+        write(global, &client, args, &written, &directory)?,
+        out,
+    )?;
     if !args.watch {
         return Ok(());
     }
@@ -44,17 +51,17 @@ pub(crate) fn site(global: &Global, args: &Site, out: &Output) -> anyhow::Result
             if current == written && written_at.elapsed() < REFRESH {
                 return Ok(None);
             }
-            let changes = write(&client, args, &current, &directory)?;
+            let update = write(global, &client, args, &current, &directory)?;
             (written, written_at) = (current, Instant::now());
-            Ok(Some(changes).filter(|changes| changes.written + changes.removed > 0))
+            Ok(Some(update).filter(|(changes, _)| changes.written + changes.removed > 0))
         });
         let error = updated.as_ref().err().map(causes).unwrap_or_default();
         if !error.is_empty() && error != last_error {
             out.warning(&format!("cannot update the site, retrying: {error}"));
         }
         last_error = error;
-        if let Ok(Some(changes)) = updated {
-            report(args, &written, changes, out)?;
+        if let Ok(Some(update)) = updated {
+            report(args, &written, update, out)?;
         }
     }
 }
@@ -64,30 +71,56 @@ fn layout(client: &Client, args: &Site) -> anyhow::Result<SiteLayout> {
     Ok(client.get::<SiteLayout>(&path)?.into_read())
 }
 
+/// The files that changed and, on a private network, the names that the site reveals.
+type Update = (Changes, Option<Exposure>);
+
 fn write(
+    global: &Global,
     client: &Client,
     args: &Site,
     layout: &SiteLayout,
     directory: &SiteDirectory,
-) -> anyhow::Result<Changes> {
+) -> anyhow::Result<Update> {
+    let fetch = |source: &str| client.get_bytes(&format!("site/file?source={}", encoded(source)));
+    let mut exposure = Exposure::if_private(global)?;
+    if let Some(exposure) = &mut exposure {
+        // A series without a result has no proof yet, but its pages already show names that the proof will have.
+        for series in &layout.leaderboards {
+            let file = |name| {
+                layout
+                    .files
+                    .iter()
+                    .find(|file| file.path == format!("{series}/{name}"))
+            };
+            if let (None, Some(page)) = (file("board.proof"), file("index.html")) {
+                exposure.add(&fetch(&format!("{}/board.proof", page.source))?)?;
+            }
+        }
+    }
     let links = Links::new(&layout.files, args.base_url.as_deref());
     let render = |file: &fieldmark_api::marketplace::SiteFile| {
-        let content = client.get_bytes(&format!("site/file?source={}", encoded(&file.source)));
-        let content = content.with_context(|| format!("cannot render {}", file.path))?;
+        let content = fetch(&file.source).with_context(|| format!("cannot render {}", file.path))?;
+        if let Some(exposure) = exposure.as_mut().filter(|_| file.path.ends_with("/board.proof")) {
+            exposure.add(&content)?;
+        }
         Ok(links.rewrite(&file.path, content))
     };
-    directory.update(&layout.files, render)
+    Ok((directory.update(&layout.files, render)?, exposure))
 }
 
-fn report(args: &Site, layout: &SiteLayout, changes: Changes, out: &Output) -> anyhow::Result<()> {
+fn report(args: &Site, layout: &SiteLayout, (changes, exposure): Update, out: &Output) -> anyhow::Result<()> {
     let (Changes { written, removed }, files) = (changes, layout.files.len());
     let root = args.directory.display().to_string();
-    let value = json!({
+    let mut value = json!({
         "directory": root, "leaderboards": layout.leaderboards, "files": files, "written": written, "removed": removed,
     });
+    if let (Some(fields), Some(exposure)) = (value.as_object_mut(), &exposure) {
+        fields.insert("reveals".to_owned(), serde_json::to_value(exposure)?);
+    }
+    let names = exposure.map_or_else(String::new, |names| format!("\n\n{}", names.describe()));
     let summary = format!("{root}: {files} files, {written} written, {removed} removed");
     if args.watch {
-        return out.event(&value, || summary);
+        return out.event(&value, || summary + &names);
     }
     let page = |name: &String| format!("\n  {}", args.directory.join(name).join("index.html").display());
     out.result(&value, || {
@@ -96,6 +129,7 @@ fn report(args: &Site, layout: &SiteLayout, changes: Changes, out: &Output) -> a
             .iter()
             .map(page)
             .fold(summary, |text, page| text + &page)
+            + &names
     })
 }
 

@@ -155,7 +155,7 @@ fn terms(overview: &ModelOverview) -> Markup {
 
 fn download(overview: &ModelOverview) -> Markup {
     Region::new("use", "Download").around(html! {
-        @if overview.fetch.invite.is_none() {
+        @if overview.fetch.steps.iter().all(|step| step.kind != "join") {
             p.note { (on_node("This node has no address that other machines can reach. ")) "Ask a member of the network for an invite." }
         }
         @for step in &overview.fetch.steps {

@@ -18,7 +18,9 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::{Request, State};
-use axum::http::header::{AUTHORIZATION, CONTENT_SECURITY_POLICY, USER_AGENT, X_CONTENT_TYPE_OPTIONS};
+use axum::http::header::{
+    AUTHORIZATION, CACHE_CONTROL, CONTENT_SECURITY_POLICY, USER_AGENT, X_CONTENT_TYPE_OPTIONS,
+};
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::Response;
@@ -26,6 +28,8 @@ use fieldmark_http::guard::{Denial, Guard};
 use fieldmark_protocol::text;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
+use super::api::scope::Scope;
+use crate::home::Home;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 
@@ -101,10 +105,19 @@ struct Hub {
     downloads: files::Downloads,
 }
 
+/// The token that the hub of a private network requires unless its owner sets another; `None` on a public network.
+#[must_use]
+pub fn default_token(home: &Home) -> Option<String> {
+    // 160 bits, which leave room for a fingerprint in an Ollama namespace.
+    let token = || format!("{TOKEN_PREFIX}{:.40}", Scope::HUB.token(home.token()));
+    home.config.is_private().then(token)
+}
+
 /// The hub's routes.
 pub fn router(node: NodeHandle, options: &HubOptions) -> Router {
+    let token = options.token.clone().or_else(|| default_token(&node.home));
     // A token already stops DNS rebinding, and lets the hub be reached under any host name.
-    let guard = Guard::new(options.token.as_deref(), options.token.is_none()).allowing_tls_proxy();
+    let guard = Guard::new(token.as_deref(), token.is_none()).allowing_tls_proxy();
     let hub = Hub {
         node,
         guard,
@@ -143,6 +156,9 @@ async fn respond(State(hub): State<Arc<Hub>>, request: Request) -> Response {
     let headers = response.headers_mut();
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox"));
+    if hub.node.home.config.is_private() {
+        headers.insert(CACHE_CONTROL, super::readers::NO_STORE);
+    }
     response
 }
 
@@ -176,6 +192,11 @@ fn admit(hub: &Hub, request: &Parts) -> Result<(), Failure> {
             "the Host header does not refer to this machine; use 127.0.0.1 or localhost, or start the hub with a token",
         ),
         Denial::Origin => forbidden("origin", "requests from web pages are not allowed"),
+        Denial::Token if hub.node.home.config.is_private() => forbidden(
+            "unauthorized",
+            "the hub's token is missing or wrong; `fieldmark node token hub` prints it on the node's machine, unless the node \
+             runs with --hub-token. Set HF_TOKEN to it, or with Ollama use HOST:PORT/TOKEN-AUTHOR/NAME",
+        ),
         Denial::Token => forbidden(
             "unauthorized",
             "the hub's token is missing or wrong; set HF_TOKEN to it, or with Ollama use HOST:PORT/TOKEN-AUTHOR/NAME",

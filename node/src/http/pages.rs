@@ -269,6 +269,11 @@ pub(super) async fn challenge_page(
         let eligible = disclosures.eligible.iter();
         let parties = eligible.chain(disclosures.witnesses.iter().map(|witness| &witness.party));
         let keys = named_on(&board).chain(parties.map(|party| party.identity));
+        // Submissions name members and models that are neither on the leaderboard nor in its proof.
+        let submissions = match site.is_static && node.home.config.is_private() {
+            true => Vec::new(),
+            false => submissions::list(store, &id)?.submissions,
+        };
         let page = ChallengePage {
             board: &board,
             stage: challenges::row(&found).stage,
@@ -276,7 +281,7 @@ pub(super) async fn challenge_page(
             speeds: &boards::speeds(node, store, &board, Audience::Public)?,
             slices: &found.challenge.challenge.slices,
             disclosures: &disclosures,
-            submissions: &submissions::list(store, &id)?.submissions,
+            submissions: &submissions,
             identities: &identities(node, store, keys.chain([found.challenge.author]))?,
             reports: found.batch.transcript().map(|t| t.count),
         };

@@ -7,6 +7,8 @@ use anyhow::{Context as _, Result, ensure};
 use fieldmark_tests::{Participant, Programs};
 use serde_json::{Value, json};
 
+mod private;
+
 /// Checks every page and feed, and returns the paths of all files.
 fn check_links(root: &Path) -> Result<Vec<String>> {
     let root = root.canonicalize()?;

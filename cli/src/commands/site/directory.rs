@@ -48,7 +48,7 @@ impl SiteDirectory {
     pub(super) fn update(
         &self,
         files: &[SiteFile],
-        render: impl Fn(&SiteFile) -> anyhow::Result<Vec<u8>>,
+        mut render: impl FnMut(&SiteFile) -> anyhow::Result<Vec<u8>>,
     ) -> anyhow::Result<Changes> {
         let before = self.manifest()?;
         let after: BTreeSet<String> = files.iter().map(|file| file.path.clone()).collect();

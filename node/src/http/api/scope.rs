@@ -1,4 +1,4 @@
-//! Scoped tokens of the private API and the feedback listener. A scope is a name and the only routes that its token may call.
+//! Scoped tokens of a node's listeners. A scope is a name and the only routes that its token may call.
 //!
 //! A scoped token is a one-way function of the node's API token, so it needs no storage and changes when that token does.
 
@@ -37,7 +37,20 @@ impl Scope {
         routes: &[("POST", "/v1/predictions"), ("POST", "/v1/spool")],
     };
 
+    /// A reader of a private network's pages.
+    pub const PAGES: Self = Self::reader("pages");
+    /// A client of a private network's hub.
+    pub(crate) const HUB: Self = Self::reader("hub");
+    /// A scraper of `/metrics` on the API's port, on a private network.
+    pub const METRICS: Self = Self::reader("metrics");
+
+    /// The scopes that the API and the feedback listener recognise.
     const ALL: [Self; 3] = [Self::LABELLING, Self::LOGGING, Self::FORWARDING];
+
+    /// A scope whose token opens one read-only router, and is unknown everywhere else.
+    const fn reader(name: &'static str) -> Self {
+        Self { name, routes: &[] }
+    }
 
     /// The token of this scope on the node that has `api_token`.
     #[must_use]

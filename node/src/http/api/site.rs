@@ -24,12 +24,20 @@ const WINDOWS_MAX: usize = 50;
 const RESERVED: [&str; 3] = ["index.html", "models", "publishers"];
 
 /// Lists the files of a static site with leaderboards, proofs, models, feeds and publishers.
+///
+/// On a private network `challenges` is required, and the site has only those leaderboards and their proofs.
 #[utoipa::path(get, path = "/site", params(SiteSelection), responses((status = OK, body = SiteLayout), Failure))]
 pub(crate) async fn files(
     handle: NodeHandle,
     Query(selection): Query<SiteSelection>,
 ) -> JsonResult<SiteLayout> {
-    let trust = handle.trust()?;
+    let (trust, is_private) = (handle.trust()?, handle.home.config.is_private());
+    if is_private && selection.challenges.split(',').all(str::is_empty) {
+        return Err(Failure::invalid(
+            "this network is private, so no leaderboard is published by default; choose each one from \
+             `fieldmark challenge list` with --challenge NAME",
+        ));
+    }
     super::read_with(&handle, move |node, store| {
         let records = node.status().map_or(0, |status| status.records);
         let reader = Reader {
@@ -43,8 +51,10 @@ pub(crate) async fn files(
         for windows in selected(store, &reader.identity, &selection.challenges)? {
             layout.add_series(store, &reader, &windows)?;
         }
-        layout.add_models(store)?;
-        layout.add_publishers(store, &reader)?;
+        if !is_private {
+            layout.add_models(store)?;
+            layout.add_publishers(store, &reader)?;
+        }
         // The front page comes last, so that it is written after everything that it links to.
         layout.files.push(SiteFile {
             path: "index.html".to_owned(),

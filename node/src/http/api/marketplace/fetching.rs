@@ -15,6 +15,8 @@ const HUB: &str = "127.0.0.1:8090";
 pub(super) struct Options {
     /// An invite to the network.
     pub(super) invite: Option<String>,
+    /// Whether the network is private, so that invites are secrets and every hub requires a token.
+    pub(super) is_private: bool,
     /// Whether the reader has yet to request access.
     pub(super) needs_request: bool,
     /// Whether the weights are a GGUF file in several parts, which Ollama cannot pull.
@@ -50,6 +52,13 @@ fn steps(view: &ReleaseView, is_unique: bool, options: Options) -> FetchInstruct
         lines: vec![line],
     };
     let (repository, revision) = hub_name(view, is_unique);
+    let (variable, prefix) = match options.is_private {
+        true => (
+            "HF_TOKEN=$(fieldmark node token hub) ",
+            "$(fieldmark node token hub)-",
+        ),
+        false => ("", ""),
+    };
     let client = match view.release.runtime {
         // Other clients would run the backbone without its head.
         _ if view.release.has_head() => None,
@@ -57,13 +66,13 @@ fn steps(view: &ReleaseView, is_unique: bool, options: Options) -> FetchInstruct
             "transformers",
             "Or load it with transformers",
             format!(
-                "HF_ENDPOINT=http://{HUB} python3 -c 'from transformers import pipeline; \
+                "{variable}HF_ENDPOINT=http://{HUB} python3 -c 'from transformers import pipeline; \
                  pipeline(model=\"{repository}\", revision=\"{revision}\")'"
             ),
         )),
         Runtime::Gguf if !options.is_split => {
             let line = format!(
-                "ollama pull --insecure {HUB}/{repository}:{}",
+                "ollama pull --insecure {HUB}/{prefix}{repository}:{}",
                 revision.replace('+', "_")
             );
             Some(step("ollama", "Or pull it with Ollama", line))
@@ -72,6 +81,10 @@ fn steps(view: &ReleaseView, is_unique: bool, options: Options) -> FetchInstruct
     };
     let join = |invite| step("join", "Join the network", format!("fieldmark join {invite}"));
     let mut steps = Vec::from_iter(options.invite.as_ref().map(join));
+    if options.is_private {
+        let title = "Join the network, with an invite from one of its administrators";
+        steps.push(step("join", title, "fieldmark join".to_owned()));
+    }
     let run = format!(
         "fieldmark node run{}",
         if client.is_some() { " --hub" } else { "" }

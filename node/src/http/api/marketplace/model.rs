@@ -80,8 +80,10 @@ fn build(
         }
         Audience::Public => (release.row.held_bytes, release.row.whole) = (0, false),
     }
+    let is_private = node.home.config.is_private();
     let options = fetching::Options {
-        invite: invites::line(node),
+        invite: if is_private { None } else { invites::line(node) },
+        is_private,
         needs_request: terms.access != Access::Public && !terms.standing.is_some_and(Standing::allows_fetch),
         is_split: gguf::parts(&view.release.entry).len() > 1,
     };
