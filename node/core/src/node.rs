@@ -37,6 +37,7 @@ use crate::registry::announce::Introduction;
 use crate::registry::blobs::Blobs;
 use crate::registry::{announce, inventory};
 use crate::replication::addresses::Addresses;
+use crate::replication::membership::Membership;
 use crate::replication::own_log::OwnLog;
 use crate::replication::peers::{self, Peers};
 use crate::replication::sync::Sync;
@@ -79,6 +80,7 @@ struct Machines {
     own_log: OwnLog,
     addresses: Addresses,
     peers: Peers,
+    membership: Membership,
     sync: Sync,
     blobs: Blobs,
     contributor: Contributor,
@@ -190,7 +192,8 @@ impl Machines {
     /// The state machines that receive every event in this order. The others are called one by one, because they need
     /// another state machine or must run first or last.
     fn each(&mut self) -> impl Iterator<Item = &mut dyn Machine> {
-        let machines: [&mut dyn Machine; 8] = [
+        let machines: [&mut dyn Machine; 9] = [
+            &mut self.membership,
             &mut self.sync,
             &mut self.grants,
             &mut self.blobs,
@@ -240,6 +243,10 @@ impl Machines {
                 Ok(())
             }
             Input::Connected { peer } => {
+                self.membership.connected(peer);
+                if !self.membership.serves(ctx, &peer) {
+                    return Ok(());
+                }
                 ctx.shared.connected.insert(peer);
                 self.peers.connected(ctx, peer);
                 self.grants.connected(peer);
@@ -260,8 +267,14 @@ impl Machines {
                 ctx.shared.digests.remove(&peer);
                 ctx.shared.clocks.left(&peer);
                 self.peers.disconnected(ctx, &peer);
+                self.membership.disconnected(&peer);
                 self.shares.disconnected(&peer);
                 self.sync.disconnected(&peer);
+                self.blobs.disconnected(ctx, &peer)
+            }
+            Input::Request { peer, .. } | Input::Gossip { from: peer, .. }
+                if !self.membership.serves(ctx, &peer) =>
+            {
                 Ok(())
             }
             Input::Gossip {
@@ -309,6 +322,9 @@ impl Machines {
             rpc_request::Body::FetchShare(request) => shares::serve(ctx, inbound, &request),
             rpc_request::Body::Holds(question) => self.blobs.asked(ctx, peer, inbound, &question),
             rpc_request::Body::Access(statements) => self.grants.received(ctx, (peer, inbound), statements),
+            rpc_request::Body::Members(_) | rpc_request::Body::Claim(_) => {
+                self.membership.request(ctx, inbound, body)
+            }
             _ => self.sync.request(ctx, peer, inbound, body),
         }
     }
@@ -343,6 +359,7 @@ impl Machines {
                 Ok(())
             }
             Purpose::Access(serial) => self.grants.responded(ctx, (peer, serial), body),
+            Purpose::Roster | Purpose::Claim(_) => self.membership.response(ctx, peer, purpose, body),
             _ => self.sync.response(ctx, peer, purpose, body),
         }
     }
@@ -442,6 +459,7 @@ impl Machines {
             Command::Consent(request) => self.consents.request(ctx, &mut self.contributor, request)?,
             Command::Endorse(endorsement) => author::endorse(ctx, &endorsement)?,
             Command::Revoke { node_key, records, reason } => author::revoke(ctx, node_key, records, &reason)?,
+            Command::Membership(request) => return self.membership.command(ctx, id, request),
             Command::Access(command) => access::command(ctx, command)?,
             Command::Campaign(request) => campaigns::request(ctx, request)?.inspect(|_| self.consents.changed()),
             // Handled as if this step had found it; once that is done, the command comes again.

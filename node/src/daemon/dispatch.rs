@@ -147,7 +147,7 @@ async fn work_on(
     // A receiver that is slow to answer holds up no evaluation.
     if let Job::Post(post) = job {
         return Some(JobResult::Posted(
-            webhook::post(post, Arc::clone(&handle.authorities)).await,
+            webhook::post(post, Arc::clone(&handle.authorities), handle.route()).await,
         ));
     }
     if let Job::Model(ModelJob::Learn { batch, .. }) | Job::Model(ModelJob::Evaluate { batch, .. }) = &job {
@@ -179,6 +179,7 @@ async fn work_on(
             providers,
             later,
             route,
+            may_relay,
         }) => {
             let fetch = downloads::Fetch {
                 endpoint,
@@ -186,6 +187,7 @@ async fn work_on(
                 providers,
                 added,
                 release: route.release,
+                may_relay,
             };
             JobResult::Fetched(match route.from_scratch {
                 true => Box::pin(fetch.run_from_scratch((blob, size), &handle.home)).await,

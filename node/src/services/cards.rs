@@ -230,6 +230,7 @@ async fn download(
         providers,
         added: watch::channel(Vec::new()).1,
         release: None,
+        may_relay: true,
     };
     let fetched = timeout(
         patience,

@@ -10,8 +10,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use fieldmark_blobs::{BlobEndpoint, FetchError, Unfinished, Wanted};
-use fieldmark_libp2p::{Multiaddr, NodeKey, Protocol, is_reachable, scope_of};
-use fieldmark_node_core::registry::blobs::{FetchFailure, Provider};
+use fieldmark_libp2p::{Multiaddr, NodeKey, Protocol, is_reachable, is_relayed, is_web};
+use fieldmark_node_core::registry::blobs::{FetchFailure, Provider, RELAYED_AT_ONCE_BYTES_MAX};
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::{PublicKey, RecordId};
 use fieldmark_store::{BlobHash, BlobStore};
@@ -35,11 +35,11 @@ const BEHIND_ROUTER: &str =
     "it is behind NAT, reachable only from its own network, and not connected to this node";
 /// The same for a large file of a node that is connected through a relay alone, whose owner pays for what it carries.
 const THROUGH_RELAY: &str =
-    "it is behind NAT and connected only through a relay, which does not transfer files larger than 16 MB";
-/// The largest file that is fetched through a relay.
-const RELAYED_BYTES_MAX: u64 = 16_000_000;
+    "it is connected only through a relay, so a public node is asked to fetch this large file first";
 /// Longest wait for a host name.
 const NAME_TIMEOUT: Duration = Duration::from_secs(3);
+/// The same for a node that is connected over TCP, perhaps through a proxy and without any name server.
+const NAME_TIMEOUT_BESIDE_TCP: Duration = Duration::from_millis(250);
 /// Time between two looks for new providers, and for readers of other blobs.
 const LOOK: Duration = Duration::from_millis(50);
 /// Time until a provider that cannot be dialled is looked at again, and until a blob for a reader is tried again.
@@ -59,6 +59,8 @@ pub(crate) struct Fetch<'a> {
     pub(crate) added: watch::Receiver<Vec<Provider>>,
     /// The restricted release that the requests name.
     pub(crate) release: Option<RecordId>,
+    /// Whether large files may come through a relay.
+    pub(crate) may_relay: bool,
 }
 
 /// Turns the providers of a job into addresses that may be dialled, for one blob.
@@ -214,7 +216,7 @@ impl<'a> Locator<'a> {
     /// Resolves new providers, and looks again at refused ones: they may have connected, or left their relay.
     fn look(&mut self) {
         let added = self.fetch.added.borrow();
-        for Provider { node, addresses } in self
+        for Provider { node, mut addresses } in self
             .fetch
             .providers
             .iter()
@@ -223,8 +225,12 @@ impl<'a> Locator<'a> {
             .cloned()
         {
             self.seen += 1;
+            let patience = name_timeout(self.met(&node).as_ref());
+            let has_socket = self.fetch.endpoint.local_addr().is_some();
+            addresses
+                .retain(|text| has_socket && (!patience.is_zero() || text.parse::<SocketAddr>().is_ok()));
             self.resolving
-                .push(async move { (node, resolve(&addresses).await) }.boxed());
+                .push(async move { (node, resolve(&addresses, patience).await) }.boxed());
         }
         drop(added);
         let due = self
@@ -235,17 +241,21 @@ impl<'a> Locator<'a> {
         }
     }
 
+    fn met(&self, node: &PublicKey) -> Option<Multiaddr> {
+        lock(&self.fetch.counters.peers)
+            .get(node)
+            .map(|met| met.addr.clone())
+    }
+
     fn locate(&mut self, resolved: Resolved) {
         let (node, (found, unknown)) = &resolved;
-        let peers = lock(&self.fetch.counters.peers);
-        let met = peers.get(node).map(|met| met.addr.clone());
-        drop(peers);
-        // Where a relay leads says nothing about where the node is.
-        let is_relayed = met.as_ref().map(|addr| scope_of(addr).is_none());
+        let met = self.met(node);
+        let is_relayed = met.as_ref().map(is_through_relay);
         let addrs = leading_there(found, met);
+        let may_relay = self.fetch.may_relay || self.size <= RELAYED_AT_ONCE_BYTES_MAX;
         let refusal = match is_relayed {
             None if addrs.is_empty() && !found.is_empty() => BEHIND_ROUTER,
-            Some(true) if addrs.is_empty() && self.size > RELAYED_BYTES_MAX => THROUGH_RELAY,
+            Some(true) if addrs.is_empty() && !may_relay => THROUGH_RELAY,
             _ => {
                 self.unknown.insert(*node, unknown.clone());
                 let node_key = *node.as_bytes();
@@ -277,13 +287,29 @@ impl<'a> Locator<'a> {
     }
 }
 
+/// Whether a node was met through a relay. The address of an inbound circuit is only the peer's id.
+fn is_through_relay(met: &Multiaddr) -> bool {
+    is_relayed(met) || matches!(met.iter().next(), Some(Protocol::P2p(_)))
+}
+
+/// How long a node's host names are waited for. Not at all if libp2p, which prefers QUIC, had to use a WebSocket or a relay.
+fn name_timeout(met: Option<&Multiaddr>) -> Duration {
+    match met {
+        Some(met) if is_web(met) || is_through_relay(met) => Duration::ZERO,
+        Some(met) if met.iter().all(|part| part != Protocol::QuicV1) => NAME_TIMEOUT_BESIDE_TCP,
+        _ => NAME_TIMEOUT,
+    }
+}
+
 /// Those of a node's addresses that lead to it from here, given where it was met if it is connected.
 fn leading_there(addrs: &[SocketAddr], met: Option<Multiaddr>) -> Vec<SocketAddr> {
     let is_here = addrs.iter().all(|addr| addr.ip().is_loopback());
-    let met = met.unwrap_or_else(|| match is_here {
-        true => Multiaddr::from(Ipv4Addr::LOCALHOST),
-        false => Multiaddr::empty(),
-    });
+    // A web address may be that of an ingress or a proxy, which says nothing about the node's network.
+    let met = match met {
+        Some(met) if !is_web(&met) => met,
+        None if is_here => Multiaddr::from(Ipv4Addr::LOCALHOST),
+        _ => Multiaddr::empty(),
+    };
     let leads = |addr: &&SocketAddr| {
         let told = Multiaddr::from(addr.ip()).with(Protocol::Udp(addr.port()));
         is_reachable(&told.with(Protocol::QuicV1), &met)
@@ -292,11 +318,11 @@ fn leading_there(addrs: &[SocketAddr], met: Option<Multiaddr>) -> Vec<SocketAddr
 }
 
 /// The addresses behind the texts, in their order, and the texts that lead to none.
-async fn resolve(addresses: &[String]) -> (Vec<SocketAddr>, Vec<String>) {
+async fn resolve(addresses: &[String], patience: Duration) -> (Vec<SocketAddr>, Vec<String>) {
     let found = addresses
         .iter()
         .take(ADDRESSES_MAX)
-        .map(|address| look_up(address));
+        .map(|address| look_up(address, patience));
     let (mut addrs, mut unknown) = (Vec::new(), Vec::new());
     for (address, found) in addresses.iter().zip(join_all(found).await) {
         if found.is_empty() {
@@ -307,8 +333,8 @@ async fn resolve(addresses: &[String]) -> (Vec<SocketAddr>, Vec<String>) {
     (addrs, unknown)
 }
 
-async fn look_up(address: &str) -> Vec<SocketAddr> {
-    match timeout(NAME_TIMEOUT, tokio::net::lookup_host(address)).await {
+async fn look_up(address: &str, patience: Duration) -> Vec<SocketAddr> {
+    match timeout(patience, tokio::net::lookup_host(address)).await {
         Ok(Ok(found)) => found.take(ADDRESSES_PER_NAME_MAX).collect(),
         _ => Vec::new(),
     }
@@ -369,6 +395,7 @@ mod tests {
             providers: vec![Provider { node, addresses }],
             added: watch::channel(Vec::new()).1,
             release: None,
+            may_relay: false,
         }
     }
 
@@ -441,7 +468,7 @@ mod tests {
     #[tokio::test]
     async fn host_names_are_resolved_and_wrong_texts_passed_over() {
         let (server, client) = (node(1, None), node(2, None));
-        let port = server.endpoint.local_addr().port();
+        let port = server.endpoint.local_addr().unwrap().port();
         let addresses = ["nonsense".to_owned(), format!("localhost:{port}")];
         assert_eq!(fetched(&client, &server, &addresses).await, Ok(7));
     }
@@ -479,6 +506,9 @@ mod tests {
             [lan, world]
         );
         assert_eq!(leading_there(&places, met("/ip4/127.0.0.1/tcp/9")), places);
+        let ingress = met("/ip4/127.0.0.1/ws");
+        assert_eq!(name_timeout(ingress.as_ref()), Duration::ZERO);
+        assert_eq!(leading_there(&places, ingress), [world]);
     }
 
     /// What a user is told of a node that names a private address alone.
@@ -500,13 +530,20 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn strangers_private_addresses_are_not_dialled_and_relays_carry_small_files_alone() {
+    async fn strangers_private_addresses_are_not_dialled_and_large_public_files_wait_for_a_public_node() {
         assert_eq!(told_of(7, None).await, BEHIND_ROUTER);
         let relayed =
             "/ip4/198.51.100.1/tcp/9/p2p/12D3KooWDpJ7As7BWAwRMfu1VU2WCqNjvq387JEYKDBj4kx6nXTN/p2p-circuit";
-        assert_eq!(told_of(RELAYED_BYTES_MAX + 1, Some(relayed)).await, THROUGH_RELAY);
+        assert_eq!(
+            told_of(RELAYED_AT_ONCE_BYTES_MAX + 1, Some(relayed)).await,
+            THROUGH_RELAY
+        );
         assert!(told_of(7, Some(relayed)).await.contains("carried"));
         let direct = Some("/ip4/198.51.100.7/tcp/9");
-        assert!(told_of(RELAYED_BYTES_MAX + 1, direct).await.contains("carried"));
+        assert!(
+            told_of(RELAYED_AT_ONCE_BYTES_MAX + 1, direct)
+                .await
+                .contains("carried")
+        );
     }
 }

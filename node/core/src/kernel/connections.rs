@@ -108,6 +108,11 @@ impl Calls {
         }
     }
 
+    /// A node was useful, however short its connections were: the next dial does not wait.
+    pub(crate) fn forget(&mut self, peer: &PublicKey) {
+        self.calls.remove(peer);
+    }
+
     /// Nodes that may still answer.
     pub(crate) fn open(&self, now: u64, connected: &BTreeSet<PublicKey>) -> usize {
         let is_open = |(peer, call): &(&PublicKey, &Call)| {

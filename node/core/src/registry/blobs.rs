@@ -4,7 +4,7 @@
 //!
 //! A download goes on until it is complete or its user ends it, over restarts too. Whoever waits for it is told when it
 //! does not get on. Where nobody who has a release can be reached, a node that everybody can dial is asked to fetch it
-//! first ([`help`]); [`lending`] is that node's side.
+//! first ([`help`]); [`lending`] is that node's side. If none does, the release comes through a relay.
 //!
 //! None of this sharing applies to a [`restricted`] release. [`provenance`] decides which blob is served to whom.
 
@@ -54,6 +54,12 @@ pub const PATIENCE_MS: u64 = 20_000;
 pub const ROUNDS_BEFORE_REPLY: u32 = 2;
 /// See [`ROUNDS_BEFORE_REPLY`].
 pub const PATIENCE_MS_MIN: u64 = 5_000;
+/// How long a provider that disconnected is waited for, in milliseconds. A proxy may be restarting, and both ends must reconnect.
+const INTERRUPTED_MS: u64 = 90_000;
+/// Shortest time between two immediate redials for one download, in milliseconds.
+const REDIAL_MS: u64 = 250;
+/// A larger public file comes through a relay only if no public node fetches it: that node's copy serves every downloader.
+pub const RELAYED_AT_ONCE_BYTES_MAX: u64 = 16_000_000;
 
 /// Behind it: nothing, or [`FOR_OTHERS`].
 pub(super) const WANTED: u8 = b'w';
@@ -104,6 +110,9 @@ struct Download {
     /// Who is being asked for a blob.
     asking: Option<Vec<Provider>>,
     retry_at: u64,
+    redialled_at: u64,
+    /// Whether large files may come through a relay.
+    may_relay: bool,
     /// When something came last, or the download began.
     moved_at: u64,
     /// Who waits, and since when.
@@ -127,7 +136,12 @@ impl Download {
             _ => PATIENCE_MS,
         };
         let tried = self.asking.is_none() && self.ways.rounds >= ROUNDS_BEFORE_REPLY;
-        tried && now.abs_diff(since) >= patience
+        tried && now.abs_diff(since) >= patience && !self.is_interrupted(now)
+    }
+
+    /// Whether a provider has disconnected and may be back soon.
+    fn is_interrupted(&self, now: u64) -> bool {
+        self.ways.has_lost_holder && now.abs_diff(self.moved_at) < INTERRUPTED_MS
     }
 
     /// Since when a user who began to wait then has seen no progress, here or at the node that helps.
@@ -162,7 +176,7 @@ impl Machine for Blobs {
     /// Tells users that wait in vain, and gives out fetches whose time has come.
     fn tick(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
         self.ask_for_help(ctx);
-        self.tell_waiting(ctx);
+        self.tell_waiting(ctx)?;
         self.end_unasked(ctx);
         self.ask_holders(ctx)?;
         self.add_providers(ctx)?;
@@ -178,7 +192,7 @@ impl Machine for Blobs {
     }
 
     /// When [`Blobs::tick`] has something to do next.
-    fn deadline(&self, _ctx: &Context<'_>) -> u64 {
+    fn deadline(&self, ctx: &Context<'_>) -> u64 {
         let idle = self
             .downloads
             .values()
@@ -187,6 +201,7 @@ impl Machine for Blobs {
             let told = download
                 .waiting
                 .values()
+                .filter(|_| !download.is_interrupted(ctx.now))
                 .map(|since| download.idle_since(*since).saturating_add(PATIENCE_MS));
             told.chain([download.retry_at, download.help.deadline()])
         });
@@ -236,6 +251,8 @@ impl Blobs {
             ways: Ways::default(),
             asking: None,
             retry_at: ctx.now,
+            redialled_at: 0,
+            may_relay: view.release.restriction.is_some(),
             moved_at: ctx.now,
             waiting: BTreeMap::new(),
             help: Help::default(),
@@ -303,6 +320,24 @@ impl Blobs {
         asking.flatten().map(|provider| provider.node).collect()
     }
 
+    /// A peer's last connection ended. Relays end a circuit after 64 MiB, so a running fetch gets a new one at once.
+    pub(crate) fn disconnected(&mut self, ctx: &mut Context<'_>, peer: &PublicKey) -> Result<(), StoreError> {
+        for download in self
+            .downloads
+            .values_mut()
+            .filter(|it| it.ways.holders().any(|node| node == peer))
+        {
+            download.ways.has_lost_holder = true;
+            let is_due = download.asking.is_some() && ctx.now.abs_diff(download.redialled_at) >= REDIAL_MS;
+            if is_due && !ctx.shared.open.is_empty() && ways::needs_relay(ctx, peer)? {
+                download.redialled_at = ctx.now;
+                ctx.shared.calls.forget(peer);
+                ctx.reach(peer)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Passes providers that have become known to the fetches that are running.
     fn add_providers(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
         for (release, download) in &mut self.downloads {
@@ -352,9 +387,13 @@ impl Blobs {
                 providers,
                 later,
                 route: download.route,
+                may_relay: download.may_relay,
             };
             ctx.compute(job, Work::Fetch { release, blob });
             return Ok(());
+        }
+        if download.is_interrupted(ctx.now) {
+            download.ways.limit_rounds(ROUNDS_BEFORE_REPLY);
         }
         let wait = wait(download.ways.rounds);
         download.retry_at = ctx.now.saturating_add(wait);
@@ -424,7 +463,7 @@ impl Blobs {
         }
     }
 
-    fn tell_waiting(&mut self, ctx: &mut Context<'_>) {
+    fn tell_waiting(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
         let now = ctx.now;
         for (release, download) in &mut self.downloads {
             let hopeless = download
@@ -441,12 +480,13 @@ impl Blobs {
                 let message = format!(
                     "release {} could not be fetched yet: {}{}{only}; the node keeps retrying",
                     release.short(),
-                    download.ways.describe(),
+                    download.ways.describe(ctx)?,
                     download.help.describe()
                 );
                 ctx.reply(command, Err(CommandError::new("unreachable", message)));
             }
         }
+        Ok(())
     }
 }
 
@@ -481,6 +521,8 @@ pub struct FetchJob {
     pub later: Vec<(ContentHash, u64)>,
     /// How all of them are asked for; the default for a public file.
     pub route: Route,
+    /// Whether files above [`RELAYED_AT_ONCE_BYTES_MAX`] may come through a relay.
+    pub may_relay: bool,
 }
 
 impl Computation for FetchJob {}

@@ -49,6 +49,9 @@ pub enum FetchError {
     /// The provider does not have the blob, or does not give it to this node.
     #[error("{} does not offer blob {hash}", Peer(peer))]
     NotOffered { peer: NodeKey, hash: BlobHash },
+    /// The provider is not admitted, and was not asked.
+    #[error("{} is not a known member of this private network", Peer(peer))]
+    NotAdmitted { peer: NodeKey },
     /// The provider is downloading the blob too, and has none of the missing groups.
     #[error("{} has only a part of blob {hash}", Peer(peer))]
     Incomplete { peer: NodeKey, hash: BlobHash },
@@ -150,7 +153,11 @@ impl FetchError {
 
     /// Whether the same provider may do better later in the same fetch.
     pub(crate) fn may_pass(&self) -> bool {
-        self.is_of_the_line() || matches!(self, Self::Unavailable { .. } | Self::NotOffered { .. })
+        self.is_of_the_line()
+            || matches!(
+                self,
+                Self::Unavailable { .. } | Self::NotOffered { .. } | Self::NotAdmitted { .. }
+            )
     }
 
     /// One error for two ways that failed.

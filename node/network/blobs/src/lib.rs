@@ -16,5 +16,7 @@ mod wire;
 pub use error::{FetchError, PlaneError, Tried, Unfinished};
 #[doc(hidden)]
 pub use plane::endpoint;
-pub use plane::{Access, BlobEndpoint, BlobServer, FetchReport, PlaneLimits, Progress, Wanted};
+pub use plane::{
+    Access, Admits, BlobEndpoint, BlobServer, FetchReport, PlaneConfig, PlaneLimits, Progress, Wanted,
+};
 pub use provider::{Carrier, Provider};

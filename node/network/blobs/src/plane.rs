@@ -55,6 +55,30 @@ pub struct Wanted {
 /// the answer is sent. It may read from disk.
 pub type Access = Arc<dyn Fn(&NodeKey, &Wanted) -> bool + Send + Sync>;
 
+/// Whether a node is a member of the private network. It is called often and must not block.
+pub type Admits = Arc<dyn Fn(&NodeKey) -> bool + Send + Sync>;
+
+/// How the plane is connected, and to whom.
+#[derive(Default)]
+pub struct PlaneConfig {
+    /// The UDP address; port 0 takes a free one. With `None` there is no socket, and only the carrier is used.
+    pub bind: Option<SocketAddr>,
+    /// The fallback where QUIC does not connect.
+    pub carrier: Option<Carrier>,
+    /// The only nodes that are served and asked; `None` admits all.
+    pub admits: Option<Admits>,
+    /// Limits on connections, memory and time.
+    pub limits: PlaneLimits,
+}
+
+impl fmt::Debug for PlaneConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PlaneConfig")
+            .field("bind", &self.bind)
+            .finish_non_exhaustive()
+    }
+}
+
 /// Starts the plane.
 #[derive(Debug)]
 pub struct BlobServer;
@@ -79,40 +103,52 @@ impl BlobServer {
         access: Access,
         carrier: Option<Carrier>,
     ) -> Result<(BlobEndpoint, SocketAddr), PlaneError> {
-        Self::start_with(store, node_key, bind, access, carrier, PlaneLimits::default())
+        let config = PlaneConfig {
+            bind: Some(bind),
+            carrier,
+            ..PlaneConfig::default()
+        };
+        let endpoint = Self::start_with(store, node_key, access, config)?;
+        let addr = endpoint.local_addr().unwrap_or(bind);
+        Ok((endpoint, addr))
     }
 
-    /// [`Self::start`] with bounds of one's own.
+    /// [`Self::start`] with every setting.
     ///
     /// # Errors
     /// As [`Self::start`].
     pub fn start_with(
         store: BlobStore,
         node_key: &[u8; 32],
-        bind: SocketAddr,
         access: Access,
-        carrier: Option<Carrier>,
-        limits: PlaneLimits,
-    ) -> Result<(BlobEndpoint, SocketAddr), PlaneError> {
-        let (endpoint, client) = endpoint(node_key, bind, &limits)?;
-        let addr = endpoint
-            .local_addr()
-            .map_err(|source| PlaneError::Bind { addr: bind, source })?;
-        let server = Arc::new(Server::new(store.clone(), access, limits.clone()));
-        tokio::spawn(Arc::clone(&server).run(endpoint.clone()));
+        config: PlaneConfig,
+    ) -> Result<BlobEndpoint, PlaneError> {
+        let limits = config.limits;
+        let server = Arc::new(Server::new(store.clone(), access, config.admits, limits.clone()));
+        let mut quic = None;
+        if let Some(bind) = config.bind {
+            let (endpoint, client) = endpoint(node_key, bind, &limits)?;
+            let addr = endpoint
+                .local_addr()
+                .map_err(|source| PlaneError::Bind { addr: bind, source })?;
+            tokio::spawn(Arc::clone(&server).run(endpoint.clone()));
+            quic = Some(Quic {
+                endpoint,
+                client,
+                addr,
+            });
+        }
         let inner = Inner {
-            endpoint,
-            client,
+            quic,
             server,
             store,
-            carrier,
-            addr,
+            carrier: config.carrier,
             fetches: Semaphore::new(limits.fetches_max.max(1)),
             limits,
             deaf: Deaf::default(),
         };
         let inner = Arc::new(inner);
-        Ok((BlobEndpoint { inner }, addr))
+        Ok(BlobEndpoint { inner })
     }
 }
 
@@ -122,23 +158,27 @@ pub struct BlobEndpoint {
     inner: Arc<Inner>,
 }
 
-struct Inner {
+struct Quic {
     endpoint: quinn::Endpoint,
     client: quinn::ClientConfig,
+    addr: SocketAddr,
+}
+
+struct Inner {
+    quic: Option<Quic>,
     server: Arc<Server>,
     store: BlobStore,
     carrier: Option<Carrier>,
     limits: PlaneLimits,
-    addr: SocketAddr,
     fetches: Semaphore,
     deaf: Deaf,
 }
 
 impl BlobEndpoint {
-    /// The address in use.
+    /// The address in use; `None` without a UDP socket.
     #[must_use]
-    pub fn local_addr(&self) -> SocketAddr {
-        self.inner.addr
+    pub fn local_addr(&self) -> Option<SocketAddr> {
+        self.inner.quic.as_ref().map(|quic| quic.addr)
     }
 
     /// The store that is served and fetched into.
@@ -155,20 +195,22 @@ impl BlobEndpoint {
 
     /// Ends all transfers and waits until the other sides were told.
     pub async fn close(&self) {
-        self.inner.endpoint.close(VarInt::from_u32(0), b"shutting down");
-        self.inner.endpoint.wait_idle().await;
+        if let Some(quic) = &self.inner.quic {
+            quic.endpoint.close(VarInt::from_u32(0), b"shutting down");
+            quic.endpoint.wait_idle().await;
+        }
     }
 }
 
 impl fmt::Debug for BlobEndpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("BlobEndpoint")
-            .field("addr", &self.inner.addr)
+            .field("addr", &self.local_addr())
             .finish_non_exhaustive()
     }
 }
 
-impl Drop for Inner {
+impl Drop for Quic {
     fn drop(&mut self) {
         self.endpoint.close(VarInt::from_u32(0), b"shutting down");
     }

@@ -23,10 +23,14 @@ use libp2p::swarm::{
 use libp2p::{Multiaddr, PeerId, Transport};
 use tokio::sync::Semaphore;
 
+use crate::traffic::Traffic;
 use crate::unnamed::Left;
 
 /// Circuits that are opened at a time on one connection. A relay counts requests for reservations towards the ten.
 const OPENING_MAX: usize = 8;
+
+/// How libp2p describes a circuit that reached its limit in bytes; the error has no type of its own.
+const FILLED: &str = "Max circuit bytes reached.";
 
 type DialError = <client::Transport as Transport>::Error;
 
@@ -113,15 +117,17 @@ struct Destination {
     waiting: VecDeque<(ConnectionId, Action)>,
 }
 
-/// libp2p's relay, whose circuits wait for their turn at each destination.
+/// libp2p's relay, whose circuits wait for their turn at each destination, and whose bulk transfers leave a reserve.
 pub(crate) struct Relay {
     inner: relay::Behaviour,
+    traffic: Traffic,
     destinations: BTreeMap<ConnectionId, Destination>,
 }
 
 impl Relay {
-    pub(crate) const fn new(inner: relay::Behaviour) -> Self {
+    pub(crate) const fn new(inner: relay::Behaviour, traffic: Traffic) -> Self {
         Self {
+            traffic,
             inner,
             destinations: BTreeMap::new(),
         }
@@ -194,6 +200,18 @@ impl NetworkBehaviour for Relay {
         connection: ConnectionId,
         event: THandlerOutEvent<Self>,
     ) {
+        match &event {
+            // libp2p's rate limiters do not see the destination. Dropping the request fails the source's dial.
+            Either::Left(HandlerEvent::CircuitReqReceived {
+                inbound_circuit_req, ..
+            }) if self.traffic.is_barred(peer, inbound_circuit_req.dst()) => return,
+            Either::Left(HandlerEvent::CircuitClosed {
+                dst_peer_id,
+                error: Some(error),
+                ..
+            }) if error.to_string() == FILLED => self.traffic.filled(peer, *dst_peer_id),
+            _ => {}
+        }
         if let Either::Left(
             HandlerEvent::OutboundConnectNegotiated { .. }
             | HandlerEvent::OutboundConnectNegotiationFailed { .. },

@@ -1,27 +1,34 @@
-//! Counts what is sent, so that a relay keeps within its owner's quota.
+//! Counts traffic, so that a relay keeps within its owner's quota.
 //!
-//! libp2p does not tell what a circuit carried. All that a node sends over libp2p while circuits are open is an upper
-//! bound, and a close one: a relay at rest sends little of its own.
+//! libp2p does not report what a circuit carried. A relayed byte is both received and sent, so the lesser of the two totals while
+//! circuits are open is an upper bound. It leaves out the models that the node serves itself.
 
+use std::collections::BTreeSet;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use futures::{AsyncRead, AsyncWrite, ready};
+use libp2p::PeerId;
 use libp2p::core::muxing::{StreamMuxer, StreamMuxerBox, StreamMuxerEvent, SubstreamBox};
 
 const DAY: Duration = Duration::from_secs(86_400);
+/// The last eighth of the quota is reserved for reports, shares and other short exchanges.
+const RESERVE_DIVISOR: u64 = 8;
+/// Most pairs of peers that are barred from the reserve.
+const BARRED_MAX: usize = 4096;
 
-/// What this node sent, and how much of it counts as relayed.
+/// What this node sent and received, and how much of it counts as relayed.
 #[derive(Debug, Clone)]
 pub(crate) struct Traffic(Arc<Counts>);
 
 #[derive(Debug)]
 struct Counts {
     sent: AtomicU64,
+    received: AtomicU64,
     /// Most bytes that are relayed in a day.
     relayed_max: u64,
     relayed: Mutex<Relayed>,
@@ -31,39 +38,67 @@ struct Counts {
 struct Relayed {
     /// When the day began; `None` before the first circuit.
     since: Option<Instant>,
-    bytes: u64,
-    /// How much was sent when this was last brought up to date.
-    counted: u64,
+    sent: u64,
+    received: u64,
+    /// The totals sent and received when this was last brought up to date.
+    counted: (u64, u64),
+    /// Sources and destinations of bulk transfers that get no further circuit today.
+    barred: BTreeSet<(PeerId, PeerId)>,
 }
 
 impl Traffic {
     pub(crate) fn new(relayed_max: u64) -> Self {
         Self(Arc::new(Counts {
             sent: AtomicU64::new(0),
+            received: AtomicU64::new(0),
             relayed_max,
             relayed: Mutex::default(),
         }))
     }
 
-    /// Takes what was sent since the last call for relayed if circuits are open.
+    fn relayed(&self) -> MutexGuard<'_, Relayed> {
+        self.0.relayed.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A circuit reached its limit in bytes. If only the reserve is left, it was the last one of that pair today.
+    pub(crate) fn filled(&self, source: PeerId, destination: PeerId) {
+        self.count(true);
+        let (mut relayed, quota) = (self.relayed(), self.0.relayed_max);
+        let is_scarce = relayed.sent.min(relayed.received) >= quota - quota / RESERVE_DIVISOR;
+        if is_scarce && relayed.barred.len() < BARRED_MAX && relayed.barred.insert((source, destination)) {
+            tracing::warn!(
+                %source, %destination,
+                "stopped relaying a bulk transfer: the rest of the daily quota is reserved for reports (`relay_bytes_per_day` in network.toml)"
+            );
+        }
+    }
+
+    pub(crate) fn is_barred(&self, source: PeerId, destination: PeerId) -> bool {
+        self.relayed().barred.contains(&(source, destination))
+    }
+
+    /// Takes the traffic since the last call for relayed if circuits are open.
     pub(crate) fn count(&self, circuits_are_open: bool) {
         let sent = self.0.sent.load(Ordering::Relaxed);
-        let mut relayed = self.0.relayed.lock().unwrap_or_else(PoisonError::into_inner);
+        let received = self.0.received.load(Ordering::Relaxed);
+        let mut relayed = self.relayed();
         if circuits_are_open {
-            relayed.bytes = relayed.bytes.saturating_add(sent - relayed.counted);
+            relayed.sent += sent - relayed.counted.0;
+            relayed.received += received - relayed.counted.1;
         }
-        relayed.counted = sent;
+        relayed.counted = (sent, received);
     }
 
     /// Whether one more circuit is within the quota of the day.
     pub(crate) fn may_relay(&self, now: Instant) -> bool {
-        let mut relayed = self.0.relayed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut relayed = self.relayed();
         let since = *relayed.since.get_or_insert(now);
         if now.saturating_duration_since(since) >= DAY {
             relayed.since = Some(now);
-            relayed.bytes = 0;
+            (relayed.sent, relayed.received) = (0, 0);
+            relayed.barred.clear();
         }
-        relayed.bytes < self.0.relayed_max
+        relayed.sent.min(relayed.received) < self.0.relayed_max
     }
 }
 
@@ -123,7 +158,9 @@ impl AsyncRead for CountedStream {
         cx: &mut Context<'_>,
         buffer: &mut [u8],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.inner).poll_read(cx, buffer)
+        let read = ready!(Pin::new(&mut self.inner).poll_read(cx, buffer))?;
+        self.traffic.0.received.fetch_add(read as u64, Ordering::Relaxed);
+        Poll::Ready(Ok(read))
     }
 }
 
@@ -158,10 +195,25 @@ mod tests {
     use super::*;
 
     #[test]
+    fn own_models_do_not_count_and_bulk_transfers_leave_the_reserve() {
+        let (traffic, now) = (Traffic::new(800), Instant::now());
+        let [customer, vendor, leader] = [(); 3].map(|()| PeerId::random());
+        traffic.0.sent.fetch_add(10_000, Ordering::Relaxed);
+        for (bytes, is_barred) in [(699, false), (1, true)] {
+            traffic.0.received.fetch_add(bytes, Ordering::Relaxed);
+            traffic.filled(customer, vendor);
+            assert_eq!(traffic.is_barred(customer, vendor), is_barred);
+        }
+        assert!(traffic.may_relay(now) && !traffic.is_barred(customer, leader));
+        assert!(traffic.may_relay(now + DAY) && !traffic.is_barred(customer, vendor));
+    }
+
+    #[test]
     fn what_is_sent_while_circuits_are_open_counts_for_a_day() {
         let (traffic, now) = (Traffic::new(100), Instant::now());
         let send = |bytes, open| {
             traffic.0.sent.fetch_add(bytes, Ordering::Relaxed);
+            traffic.0.received.fetch_add(bytes, Ordering::Relaxed);
             traffic.count(open);
             traffic.may_relay(now)
         };

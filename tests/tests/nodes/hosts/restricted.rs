@@ -32,7 +32,10 @@ fn a_relay_carries_restricted_weights_to_a_customer_and_not_to_a_stranger() -> R
     let (vendor, _vendor_node) = newcomer(first, "vendor", &["provider"], &line)?;
     let (customer, _customer_node) = newcomer(second, "customer", &["contributor"], &line)?;
     let closed = package(first.folder(), "closed", ("weights.bin", "closed"))?;
+    // More than one circuit carries.
+    fs::File::create(first.folder().join("closed/shard.bin"))?.set_len(70 << 20)?;
     vendor.ask(&["publish", &closed, "--access", "feedback"])?;
+    fs::remove_file(first.folder().join("closed/shard.bin"))?;
     vendor.ask(&[
         "publish",
         &package(first.folder(), "open", ("weights.bin", "open"))?,

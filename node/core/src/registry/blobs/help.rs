@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use fieldmark_protocol::wire::rpc_response;
 use fieldmark_protocol::{PublicKey, RecordId};
 
-use super::{Blobs, ROUNDS_BEFORE_REPLY, holders};
+use super::{Blobs, RELAYED_AT_ONCE_BYTES_MAX, ROUNDS_BEFORE_REPLY, holders};
 use crate::kernel::context::{Context, Purpose};
 use crate::kernel::output::Event;
 
@@ -148,6 +148,16 @@ impl Blobs {
             }
             if let Some(node) = help.next(ctx, release) {
                 holders::ask(ctx, node, &[*release], true, Purpose::Help(*release));
+            } else if !download.may_relay
+                && download
+                    .missing
+                    .values()
+                    .any(|size| *size > RELAYED_AT_ONCE_BYTES_MAX)
+                && download.ways.holders().any(|node| ctx.connected(node))
+            {
+                // Nobody helps, which leaves the relay. The user waits for that attempt.
+                download.may_relay = true;
+                (download.retry_at, download.moved_at) = (ctx.now, ctx.now);
             }
         }
     }

@@ -1,6 +1,7 @@
 //! Tests of `blobs`: a node that wants a release of somebody else, as time goes by.
 
 mod helping;
+mod interruptions;
 mod restrictions;
 mod sharing;
 

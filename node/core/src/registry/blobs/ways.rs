@@ -13,6 +13,7 @@ use fieldmark_protocol::address::{NodeAddress, Roles};
 use fieldmark_protocol::machine::StoreError;
 
 use super::FetchFailure;
+use crate::kernel::connections::is_relayed;
 use crate::kernel::context::Context;
 use crate::kernel::output::Provider;
 
@@ -30,6 +31,9 @@ const DRAWN: usize = 64;
 const FAILURE_CHARS_MAX: usize = 200;
 /// Most failures that a user is told.
 const TOLD_MAX: usize = 6;
+/// Said of a provider that needs a relay and is not connected, although a public node is.
+const NO_CIRCUIT: &str = "needs a relay, and none connects to it: if it is online, the relay's daily quota is probably used up \
+    (try tomorrow, or ask the relay's owner to raise `relay_bytes_per_day` in network.toml)";
 
 /// Why a node may have a release, best first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -63,9 +67,25 @@ pub(super) struct Ways {
     pub(super) introduced: BTreeSet<PublicKey>,
     /// Whether a running fetch may lack a provider.
     pub(super) has_news: bool,
+    /// Whether one of the [`Self::holders`] has disconnected.
+    pub(super) has_lost_holder: bool,
 }
 
 impl Ways {
+    /// The nodes that should have the whole release.
+    pub(super) fn holders(&self) -> impl Iterator<Item = &PublicKey> {
+        let likely = self.nodes.iter().filter(|(_, way)| way.reason <= Reason::Holder);
+        likely.map(|(node, _)| node)
+    }
+
+    /// Keeps the wait between rounds from growing.
+    pub(super) fn limit_rounds(&mut self, most: u32) {
+        self.rounds = self.rounds.min(most);
+        for way in self.nodes.values_mut() {
+            way.again_after = way.again_after.min(most);
+        }
+    }
+
     pub(super) fn add(&mut self, node: PublicKey, reason: Reason) {
         if self.nodes.len() >= WAYS_MAX && !self.nodes.contains_key(&node) {
             let worst = self
@@ -124,6 +144,9 @@ impl Ways {
                     ctx.reach(&node)?;
                 }
             }
+        }
+        for node in self.holders().filter(|_| self.has_lost_holder) {
+            ctx.reach(node)?;
         }
         let mut providers = self.open(ctx, &[])?;
         if providers.is_empty() && only.is_none() && !std::mem::replace(&mut self.has_drawn, true) {
@@ -238,7 +261,7 @@ impl Ways {
     }
 
     /// What was tried, for people. Nodes that were asked on the off chance are only counted.
-    pub(super) fn describe(&self) -> String {
+    pub(super) fn describe(&self, ctx: &Context<'_>) -> Result<String, StoreError> {
         let mut nodes: Vec<(&PublicKey, &Way)> = self.nodes.iter().collect();
         nodes.retain(|(_, way)| !way.failure.is_empty());
         nodes.sort_by_key(|(_, way)| way.reason);
@@ -261,8 +284,25 @@ impl Ways {
         if others > 0 {
             told.push(format!("other nodes tried without success: {others}"));
         }
-        told.join("; ")
+        for node in self.holders() {
+            if !ctx.connected(node) && !ctx.shared.open.is_empty() && needs_relay(ctx, node)? {
+                told.push(format!("node {} {NO_CIRCUIT}", node.short()));
+                break;
+            }
+        }
+        Ok(told.join("; "))
     }
+}
+
+/// Whether a node announces a relay, or only private addresses: a relay whose quota is used up is no longer announced.
+pub(super) fn needs_relay(ctx: &Context<'_>, node: &PublicKey) -> Result<bool, StoreError> {
+    let is_private = |addr: &String| match host_of(addr).and_then(|host| host.parse().ok()) {
+        Some(IpAddr::V4(ip)) => ip.is_private() || ip.is_loopback(),
+        Some(IpAddr::V6(ip)) => ip.is_unique_local() || ip.is_loopback(),
+        None => false,
+    };
+    let addrs = addresses::of(&ctx.view, node)?.map(|address| address.multiaddrs);
+    Ok(addrs.is_some_and(|addrs| addrs.iter().any(|addr| is_relayed(addr)) || addrs.iter().all(is_private)))
 }
 
 /// Where a node's blob plane may be reached, best first: the announced address, then its port at every other host that
@@ -299,12 +339,12 @@ fn names_a_machine(ip: IpAddr) -> bool {
     !ip.is_unspecified() && !ip.is_multicast() && !is_link_local
 }
 
-/// The host of a multiaddress; none of one that leads through a relay.
+/// The host of a multiaddress; none of one that leads through a relay, or of a web address, whose host may be an ingress.
 fn host_of(multiaddr: &str) -> Option<&str> {
     let mut parts = multiaddr.strip_prefix('/')?.split('/');
     let is_host = matches!(parts.next()?, "ip4" | "ip6" | "dns" | "dns4" | "dns6");
     let host = parts.next().filter(|host| is_host && !host.is_empty())?;
-    (!parts.any(|part| part == "p2p-circuit")).then_some(host)
+    (!parts.any(|part| matches!(part, "p2p-circuit" | "tls"))).then_some(host)
 }
 
 #[cfg(test)]
@@ -331,6 +371,7 @@ mod tests {
             "/ip4/192.0.2.7/tcp/4600",
             "/ip6/2001:db8::7/tcp/4600/p2p/12D3",
             "/ip6/fe80::1/tcp/4600",
+            "/dns/ingress.example/tcp/443/tls/ws",
             "/dns4/lab.example/udp/4600/quic-v1",
             "/ip4/198.51.100.9/tcp/1/p2p/12D3/p2p-circuit",
         ];

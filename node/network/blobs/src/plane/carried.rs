@@ -1,7 +1,7 @@
 //! Groups over a carrier: whole answers in one message each, where the provider cannot be reached directly.
 //!
 //! A message has a time in which it must arrive, so that a slow line needs small ones. The schedule sizes requests by
-//! the provider's speed, and after a failure one group is requested at a time.
+//! the provider's speed, and after a timeout one group is requested at a time.
 
 use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -22,7 +22,11 @@ const REQUESTS: u32 = 4;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 /// Failures in a row after which the carrier leads nowhere.
 const FAILURES_MAX: u32 = 4;
-/// Wait after a failure.
+/// The same once it has worked. The pauses add up to 5 s, in which a relay circuit that ended is replaced.
+const INTERRUPTED_FAILURES_MAX: u32 = 7;
+/// A request that fails after this long may have been too large for the link.
+const SLOW: Duration = Duration::from_secs(10);
+/// Wait after a failure, multiplied by their number.
 const FAILURE_PAUSE: Duration = Duration::from_millis(250);
 
 /// A carrier that portions are asked for over.
@@ -33,10 +37,11 @@ pub(super) struct Carried<'a> {
     failures: Mutex<Failures>,
 }
 
-/// Failures since the last answer; those of requests that were under way together count once.
+/// Failures since the last answer; those of requests that were under way or paused together count once.
 #[derive(Debug, Clone, Copy, Default)]
 struct Failures {
     count: u32,
+    has_worked: bool,
     last_at: Option<Instant>,
 }
 
@@ -88,14 +93,23 @@ impl<'a> Carried<'a> {
         let started = Instant::now();
         let cause = match timeout(ANSWER_TIMEOUT, (self.carrier)(self.order.peer, request)).await {
             Ok(Ok(answer)) => {
-                self.failures().count = 0;
+                *self.failures() = Failures {
+                    has_worked: true,
+                    ..Failures::default()
+                };
                 return Ok(Some(answer));
             }
             Ok(Err(cause)) => cause,
             Err(_) => "no response".to_owned(),
         };
         let failures = self.failures().add(started);
-        if failures >= FAILURES_MAX {
+        let has_worked = self.failures().has_worked;
+        let most = if has_worked {
+            INTERRUPTED_FAILURES_MAX
+        } else {
+            FAILURES_MAX
+        };
+        if failures >= most {
             return Err(FetchError::Unreachable {
                 peer: self.order.peer,
                 tried: vec![Tried { at: None, cause }],
@@ -127,9 +141,11 @@ impl Way for Carried<'_> {
         let mut most = CARRIED_GROUPS_MAX;
         while !groups.is_empty() {
             let asked = groups.start..groups.end.min(groups.start + most);
+            let started = Instant::now();
             match self.send(self.order.request(&asked)).await? {
                 Some(answer) => groups.start += self.take(&asked, answer).await?,
-                None => most = 1,
+                None if started.elapsed() >= SLOW => most = 1,
+                None => {}
             }
         }
         Ok(())
@@ -138,7 +154,10 @@ impl Way for Carried<'_> {
 
 impl Failures {
     fn add(&mut self, started: Instant) -> u32 {
-        if self.last_at.is_none_or(|before| before < started) {
+        if self
+            .last_at
+            .is_none_or(|before| before + FAILURE_PAUSE * self.count <= started)
+        {
             self.count += 1;
             self.last_at = Some(Instant::now());
         }

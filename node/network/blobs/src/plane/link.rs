@@ -1,22 +1,26 @@
-//! The ways to one provider of a fetch, one after the other.
+//! The ways to one provider of a fetch: QUIC, and the carrier while QUIC does not connect.
 //!
 //! A way that fails leaves what it brought, and the next one goes on there. Only the line is a reason to take
 //! another way: a provider that lacks the blob, or sends wrong bytes, does so on every one.
 
+use std::future::pending;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use fieldmark_store::AcceptError;
 use fieldmark_swarm::ProviderId;
+use futures::FutureExt as _;
 use quinn::{Connection, VarInt};
+use tokio::time::timeout;
 
+use super::Inner;
 use super::carried::Carried;
 use super::direct::Direct;
 use super::intake::{Inlet, Intake};
 use super::order::{Order, Way};
+use super::reach::{self, HEAD_START, Reached};
 use super::transfer::Transfer;
-use super::{Inner, reach};
 use crate::error::FetchError;
 use crate::provider::{Carrier, Provider};
 
@@ -44,27 +48,49 @@ impl Drop for Open {
 }
 
 impl Link<'_> {
-    /// Takes the ways in turn, the carrier first where the addresses were silent a moment ago, until all have failed.
+    /// Fetches until every way has failed, or the provider is not admitted.
     pub(super) async fn run(&self) -> FetchError {
         let peer = self.provider.node_key;
+        tokio::select! {
+            biased;
+            () = self.inner.server.until_excluded(&peer) => FetchError::NotAdmitted { peer },
+            error = self.ways().boxed() => error,
+        }
+    }
+
+    async fn ways(&self) -> FetchError {
+        let (peer, addrs) = (self.provider.node_key, self.addrs());
+        let connecting = reach::connect(self.inner, &peer, &addrs, self.patience())
+            .boxed()
+            .shared();
         let Some(carrier) = &self.inner.carrier else {
-            return self.direct(self.inner.limits.connect_timeout).await;
+            return self.direct(connecting.await).await;
         };
-        let patience = self.inner.limits.reach_timeout;
-        let carried_first = self.provider.addrs.is_empty() || self.inner.deaf.contains(&peer);
-        let first = if carried_first {
-            self.carried(carrier).await
-        } else {
-            self.direct(patience).await
-        };
+        // A firewall may drop UDP silently, so the carrier does not wait for the handshake to time out.
+        let is_prompt = !self.inner.deaf.contains(&peer)
+            && matches!(timeout(HEAD_START, connecting.clone()).await, Ok(Ok(_)));
+        if !is_prompt {
+            if !addrs.is_empty() {
+                self.inner.deaf.insert(peer);
+            }
+            let connected = async {
+                if connecting.clone().await.is_err() {
+                    pending().await
+                }
+            };
+            let error = self.carried(carrier, connected).await;
+            if !error.is_of_the_line() {
+                return error;
+            }
+            if let Err(tried) = connecting.clone().await {
+                return FetchError::Unreachable { peer, tried }.and(error, peer);
+            }
+        }
+        let first = self.direct(connecting.await).await;
         if !first.is_of_the_line() {
             return first;
         }
-        let second = if carried_first {
-            self.direct(patience).await
-        } else {
-            self.carried(carrier).await
-        };
+        let second = self.carried(carrier, pending()).await;
         if second.is_of_the_line() {
             first.and(second, peer)
         } else {
@@ -72,13 +98,21 @@ impl Link<'_> {
         }
     }
 
-    /// Connects to the provider's addresses, again and again as long as that brings groups.
-    async fn direct(&self, patience: Duration) -> FetchError {
+    /// Time for all of the provider's addresses.
+    fn patience(&self) -> Duration {
+        match self.inner.carrier {
+            Some(_) => self.inner.limits.reach_timeout,
+            None => self.inner.limits.connect_timeout,
+        }
+    }
+
+    /// Uses a QUIC connection, and connects again as long as that brings groups.
+    async fn direct(&self, mut reached: Reached) -> FetchError {
         let peer = self.provider.node_key;
         let mut addrs = self.addrs();
         let mut lost: Option<FetchError> = None;
         loop {
-            let (connection, at) = match reach::connect(self.inner, &peer, &addrs, patience).await {
+            let (connection, at) = match reached {
                 Ok(reached) => reached,
                 Err(tried) => {
                     self.inner.deaf.insert(peer);
@@ -98,6 +132,7 @@ impl Link<'_> {
                 return error;
             }
             lost = Some(error);
+            reached = reach::connect(self.inner, &peer, &addrs, self.patience()).await;
         }
     }
 
@@ -124,14 +159,14 @@ impl Link<'_> {
             limits.no_progress_timeout,
             streams,
         );
-        self.fetch(&order, way, intake, inlet).await
+        self.fetch(&order, way, (intake, inlet), pending()).await
     }
 
-    async fn carried(&self, carrier: &Carrier) -> FetchError {
+    async fn carried(&self, carrier: &Carrier, replaced: impl Future<Output = ()>) -> FetchError {
         let order = self.order(None);
         let (intake, inlet) = Intake::start(Arc::clone(self.transfer), self.id);
         let way = Carried::new(carrier, &order, inlet.clone());
-        self.fetch(&order, way, intake, inlet).await.1
+        self.fetch(&order, way, (intake, inlet), replaced).await.1
     }
 
     fn order(&self, at: Option<SocketAddr>) -> Order {
@@ -144,12 +179,19 @@ impl Link<'_> {
         }
     }
 
-    /// Uses a way until it fails, and returns how many new groups it brought. What was wrong with them says more than how the
-    /// way ended.
-    async fn fetch(&self, order: &Order, way: impl Way, intake: Intake, inlet: Inlet) -> (u32, FetchError) {
+    /// Uses a way until it fails or is `replaced`, and returns how many new groups it brought. What was wrong with them says more
+    /// than how the way ended.
+    async fn fetch(
+        &self,
+        order: &Order,
+        way: impl Way,
+        (intake, inlet): (Intake, Inlet),
+        replaced: impl Future<Output = ()>,
+    ) -> (u32, FetchError) {
         let error = tokio::select! {
             error = self.transfer.drive(self.id, order, &way) => error,
             () = inlet.closed() => FetchError::Stopped,
+            () = replaced => order.lost(&"replaced by a direct connection"),
         };
         drop((way, inlet));
         let written = intake.end().await;

@@ -16,13 +16,16 @@ use super::tls::proved_key;
 use super::{Inner, socket};
 use crate::error::Tried;
 
-/// Head start of an address before the next one.
-const HEAD_START: Duration = Duration::from_millis(250);
-/// How long a node that could not be reached directly is asked over the carrier first. A release has many blobs, and
+/// Head start of an address before the next one, and of QUIC before the carrier.
+pub(super) const HEAD_START: Duration = Duration::from_millis(250);
+/// How long a node that could not be reached directly is asked over the carrier at once. A release has many blobs, and
 /// each would wait in vain again.
 const DEAF_FOR: Duration = Duration::from_secs(120);
 /// Most nodes that are remembered so.
 const DEAF_MAX: usize = 1024;
+
+/// A connection with its address, or what came of each address.
+pub(super) type Reached = Result<(Connection, SocketAddr), Vec<Tried>>;
 
 /// Connects to a node, or says what came of each address.
 pub(super) async fn connect(
@@ -30,7 +33,7 @@ pub(super) async fn connect(
     peer: &NodeKey,
     addrs: &[SocketAddr],
     patience: Duration,
-) -> Result<(Connection, SocketAddr), Vec<Tried>> {
+) -> Reached {
     let mut tried = Vec::new();
     let mut waiting = addrs.iter().copied();
     let mut attempts = FuturesUnordered::new();
@@ -61,13 +64,14 @@ pub(super) async fn connect(
 }
 
 async fn attempt(inner: &Inner, peer: &NodeKey, addr: SocketAddr) -> Result<Connection, String> {
-    if let Some(obstacle) = socket::obstacle(inner.addr, addr) {
+    let quic = inner.quic.as_ref().ok_or("this node has no UDP socket")?;
+    if let Some(obstacle) = socket::obstacle(quic.addr, addr) {
         return Err(obstacle.to_owned());
     }
     // The name is not checked: the certificate names a key, not a host.
-    let connecting = inner
+    let connecting = quic
         .endpoint
-        .connect_with(inner.client.clone(), addr, "fieldmark")
+        .connect_with(quic.client.clone(), addr, "fieldmark")
         .map_err(|error| error.to_string())?;
     let connection = connecting.await.map_err(|error| error.to_string())?;
     match proved_key(&connection) {

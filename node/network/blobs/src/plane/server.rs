@@ -10,11 +10,11 @@ use fieldmark_libp2p::NodeKey;
 use fieldmark_store::{BlobError, BlobStore};
 use quinn::{Connection, Incoming, RecvStream, SendStream, VarInt};
 use tokio::sync::Semaphore;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::answer::{Admitted, Answers, log, read_ahead};
 use super::tls::proved_key;
-use super::{Access, PlaneLimits};
+use super::{Access, Admits, PlaneLimits};
 use crate::wire::{Request, SCOPED_BYTES_MAX, Status};
 
 /// Time for a request's few bytes.
@@ -23,9 +23,13 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a connection may ask for nothing.
 const IDLE_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Time between two checks that a connected peer is still admitted.
+const ADMISSION_RECHECK: Duration = Duration::from_millis(250);
+
 /// Serves the connections of an endpoint.
 pub(super) struct Server {
     answers: Answers,
+    admits: Option<Admits>,
     limits: PlaneLimits,
 }
 
@@ -44,15 +48,29 @@ enum ServeError {
 }
 
 impl Server {
-    pub(super) fn new(store: BlobStore, access: Access, limits: PlaneLimits) -> Self {
+    pub(super) fn new(store: BlobStore, access: Access, admits: Option<Admits>, limits: PlaneLimits) -> Self {
         Self {
             answers: Answers::new(store, access, limits.answers_max),
+            admits,
             limits,
+        }
+    }
+
+    /// Returns as soon as a peer is not admitted, on the first poll if it is not now.
+    pub(super) async fn until_excluded(&self, peer: &NodeKey) {
+        let Some(admits) = &self.admits else {
+            return std::future::pending().await;
+        };
+        while admits(peer) {
+            sleep(ADMISSION_RECHECK).await;
         }
     }
 
     /// The answer to a request that came as a message.
     pub(super) async fn answer(&self, peer: &NodeKey, request: &[u8]) -> Vec<u8> {
+        if self.admits.as_ref().is_some_and(|admits| !admits(peer)) {
+            return vec![Status::NotOffered.byte()];
+        }
         self.answers.message(peer, request).await
     }
 
@@ -101,7 +119,16 @@ impl Server {
         let Some(peer) = proved_key(&connection) else {
             return connection.close(VarInt::from_u32(1), b"no Ed25519 key");
         };
-        let _place = Newest::enter(&per_peer, peer, &connection, self.limits.connections_per_peer_max);
+        tokio::select! {
+            biased;
+            () = self.until_excluded(&peer) => connection.close(VarInt::from_u32(6), b"not a known member"),
+            () = self.requests(&connection, peer, &per_peer) => {}
+        }
+    }
+
+    async fn requests(self: &Arc<Self>, connection: &Connection, peer: NodeKey, per_peer: &PerPeer) {
+        let from = connection.remote_address();
+        let _place = Newest::enter(per_peer, peer, connection, self.limits.connections_per_peer_max);
         let serving = Arc::new(());
         loop {
             // The transport bounds how many streams can be open, hence how many tasks there are.
@@ -111,7 +138,7 @@ impl Server {
                 Err(_) if Arc::strong_count(&serving) > 1 => continue,
                 Err(_) => return connection.close(VarInt::from_u32(5), b"idle"),
             };
-            let (server, serving) = (Arc::clone(&self), Arc::clone(&serving));
+            let (server, serving) = (Arc::clone(self), Arc::clone(&serving));
             tokio::spawn(async move {
                 if let Err(error) = server.stream(&peer, send, receive).await {
                     tracing::debug!(%from, %error, "a response was truncated");

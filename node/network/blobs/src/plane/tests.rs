@@ -1,6 +1,8 @@
 //! Two endpoints on loopback, one of them at times an adversary.
 
 mod access;
+mod fallback;
+mod membership;
 mod several;
 
 use std::net::{Ipv4Addr, UdpSocket};
@@ -33,20 +35,45 @@ fn node(key: [u8; 32], access: Access) -> Node {
 }
 
 fn node_at(key: [u8; 32], bind: SocketAddr, access: Access, carrier: Option<Carrier>) -> Node {
-    let dir = tempfile::tempdir().unwrap();
-    let store = BlobStore::open(dir.path()).unwrap();
     let limits = PlaneLimits {
         no_progress_timeout: Duration::from_secs(3),
         reach_timeout: Duration::from_millis(600),
         ..PlaneLimits::default()
     };
-    let started = BlobServer::start_with(store.clone(), &key, bind, access, carrier, limits);
-    let (endpoint, addr) = started.unwrap();
+    node_with(
+        key,
+        access,
+        PlaneConfig {
+            bind: Some(bind),
+            carrier,
+            admits: None,
+            limits,
+        },
+    )
+}
+
+/// The configuration of a node on loopback.
+fn limited(limits: PlaneLimits) -> PlaneConfig {
+    PlaneConfig {
+        bind: Some(LOOPBACK),
+        limits,
+        ..PlaneConfig::default()
+    }
+}
+
+fn node_with(key: [u8; 32], access: Access, config: PlaneConfig) -> Node {
+    let dir = tempfile::tempdir().unwrap();
+    let store = BlobStore::open(dir.path()).unwrap();
+    let endpoint = BlobServer::start_with(store.clone(), &key, access, config).unwrap();
+    let provider = Provider {
+        node_key: public_key_of(&key).unwrap(),
+        addrs: Vec::from_iter(endpoint.local_addr()),
+    };
     Node {
         _dir: dir,
         store,
         endpoint,
-        provider: provider(&key, addr),
+        provider,
     }
 }
 
@@ -516,10 +543,10 @@ async fn an_endpoint_everywhere_takes_and_makes_connections_of_both_kinds() {
     let everywhere = BlobServer::everywhere(0);
     let server = node_at(SERVER_KEY, everywhere, open_to_all(), None);
     let client = node_at(CLIENT_KEY, everywhere, open_to_all(), None);
-    let port = server.endpoint.local_addr().port();
+    let port = server.endpoint.local_addr().unwrap().port();
     let mut addrs: Vec<SocketAddr> = vec![(Ipv4Addr::LOCALHOST, port).into()];
     // A machine without IPv6 has the first alone.
-    if server.endpoint.local_addr().is_ipv6() && UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok() {
+    if server.endpoint.local_addr().unwrap().is_ipv6() && UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok() {
         addrs.push((Ipv6Addr::LOCALHOST, port).into());
         let only = node_at([3; 32], (Ipv6Addr::LOCALHOST, 0).into(), open_to_all(), None);
         let hash = only.store.import_bytes(b"from IPv6 alone").unwrap().hash;
@@ -721,8 +748,9 @@ async fn nobody_at_the_address_and_a_port_in_use_are_named() {
         connect_timeout: Duration::from_millis(300),
         ..PlaneLimits::default()
     };
-    let started = BlobServer::start_with(store.clone(), &CLIENT_KEY, LOOPBACK, open_to_all(), None, limits);
-    let (endpoint, addr) = started.unwrap();
+    let started = BlobServer::start_with(store.clone(), &CLIENT_KEY, open_to_all(), limited(limits));
+    let endpoint = started.unwrap();
+    let addr = endpoint.local_addr().unwrap();
     let (_socket, silent) = silence();
     let error = endpoint
         .fetch(&provider(&SERVER_KEY, silent), BlobHash::of(b"x"), 1, None)

@@ -74,8 +74,8 @@ async fn misbehaving_providers_do_not_hold_up_an_honest_one() {
         no_progress_timeout: Duration::from_secs(3600),
         ..PlaneLimits::default()
     };
-    let started = BlobServer::start_with(store.clone(), &CLIENT_KEY, LOOPBACK, open_to_all(), None, limits);
-    let (client, _) = started.unwrap();
+    let started = BlobServer::start_with(store.clone(), &CLIENT_KEY, open_to_all(), limited(limits));
+    let client = started.unwrap();
     let providers = adversaries.iter().map(|adversary| adversary.provider.clone());
     let (_, providers) = watch::channel(providers.chain([author.provider.clone()]).collect());
     let fetching = client.fetch_from(providers, hash, SIZE, None);
