@@ -2,8 +2,10 @@
 
 pub mod core_thread;
 pub(crate) mod dispatch;
+mod membership;
 pub(crate) mod network;
 mod reach;
 pub(crate) mod run;
+pub mod settings;
 mod transitions;
 pub(crate) mod trust;

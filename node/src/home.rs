@@ -15,6 +15,7 @@
 //! features/     cached features of private datasets, mode 0700 (see `features/cache.rs`)
 //! heads/        fingerprints of the rows that base heads were fitted on (see `fingerprint.rs`)
 //! network.toml, peers.toml, ports.toml   how it is reached (see `home/network.rs`)
+//! network.key, invite.claim              on a private network (see `home/membership.rs`)
 //! ```
 //!
 //! The folder has mode 0700. Modes are checked whenever a secret is read, and a file that others can
@@ -26,6 +27,7 @@ mod config;
 mod error;
 mod files;
 mod identity;
+mod membership;
 mod network;
 mod policy;
 
@@ -44,7 +46,8 @@ pub use audit::now_ms;
 pub use config::{Config, FORMAT, MachinePolicy, Role};
 pub use error::HomeError;
 pub use identity::{Backup, BackupError, PASSPHRASE_CHARS_MIN, RestoreError, StateKey};
-pub use network::{Network, Ports};
+pub use network::{Network, Ports, parse_address};
+pub(crate) use network::{is_announceable, is_host};
 pub use policy::{PolicyGate, read_policy, supervisor};
 
 const CONFIG: &str = "config.toml";
@@ -64,6 +67,8 @@ pub struct InitOptions {
     pub name: Option<String>,
     /// Network to join; `None`: `main`.
     pub network: Option<String>,
+    /// Whether the new identity founds that network as a private one.
+    pub private: bool,
     /// What the node does for others; empty: [`Role::Contributor`] and [`Role::Provider`].
     pub roles: Vec<Role>,
     /// Whom it trusts as aggregators.
@@ -120,6 +125,10 @@ impl Home {
         files::create_secret(&dir.join(SECRET))?;
         files::create_secret(&dir.join(TOKEN))?;
         files::replace(&dir.join(TRUST), trust_text(&options.trust).as_bytes())?;
+        if options.private {
+            files::create_secret(&dir.join(membership::NETWORK_KEY))?;
+            config.founder = Some(SecretKey::from_seed(&identity).public());
+        }
         if options.name.is_none() {
             config.name = format!("node-{}", SecretKey::from_seed(&identity).public().short());
         }

@@ -17,12 +17,29 @@ pub(crate) struct Node {
 pub(crate) enum NodeAction {
     /// Run a node until it receives SIGINT or SIGTERM
     #[command(
-        after_help = "Examples:\n  fieldmark node run\n  fieldmark node run --announce models.example.org --pages 127.0.0.1:8080\n  fieldmark node run --hub 127.0.0.1:8090"
+        after_help = "Examples:\n  fieldmark node run\n  fieldmark node run --announce models.example.org --pages 127.0.0.1:8080\n  fieldmark node run --hub 127.0.0.1:8090\n  fieldmark node run --web 127.0.0.1:4680 --announce https://pilot.example.org"
     )]
     Run(Box<Run>),
+    /// Print the token that the pages, the hub or the metrics require on a private network
+    #[command(after_help = "Examples:\n  fieldmark node token pages\n  fieldmark node token hub")]
+    Token {
+        /// What the token opens
+        #[arg(value_enum, default_value = "pages")]
+        scope: TokenScope,
+    },
     /// Commands that monitor a node.
     #[command(flatten)]
     View(NodeView),
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+pub(crate) enum TokenScope {
+    /// Everything on --pages; in a browser, enter it as the password
+    Pages,
+    /// Downloads from --hub, unless the node runs with --hub-token
+    Hub,
+    /// /metrics on the port of the private API
+    Metrics,
 }
 
 /// What there is to see of a running node.
@@ -44,8 +61,8 @@ pub(crate) struct Run {
     /// libp2p address to listen on (repeatable) [default: a persistent port on all interfaces]
     #[arg(long, value_name = "MULTIADDR")]
     pub(crate) listen: Vec<String>,
-    /// libp2p address of a bootstrap node (repeatable)
-    #[arg(long, value_name = "MULTIADDR")]
+    /// https:// URL or libp2p address of a bootstrap node (repeatable)
+    #[arg(long, value_name = "ADDRESS")]
     pub(crate) bootstrap: Vec<String>,
     /// Listen address of the private API, loopback only [default: from the configuration, 127.0.0.1:0]
     #[arg(long, value_name = "ADDR")]
@@ -60,6 +77,8 @@ pub(crate) struct Run {
     #[arg(long, value_name = "ADDR", num_args = 0..=1, default_missing_value = "127.0.0.1:8090")]
     pub(crate) hub: Option<SocketAddr>,
     /// Token that hub clients must send: `hf_` and 34 to 64 letters or digits; required unless --hub is a loopback address
+    ///
+    /// On a private network the hub always requires a token, by default the one that `fieldmark node token hub` prints.
     #[arg(
         long,
         value_name = "TOKEN",
@@ -78,7 +97,13 @@ pub(crate) struct Run {
     /// Listen address for model transfers to other nodes [default: the UDP port after libp2p's, on all interfaces]
     #[arg(long, value_name = "ADDR", hide_short_help = true)]
     pub(crate) blobs: Option<SocketAddr>,
-    /// External IP address, host name or libp2p address of this node, for port forwarding and containers (repeatable)
+    /// Accept peers over WebSocket at this address, behind an HTTPS ingress; use with --announce https://HOST
+    ///
+    /// Nodes behind a firewall or an HTTP proxy then connect on port 443. To terminate TLS in the node itself, set `web_certificate`
+    /// and `web_key` in network.toml.
+    #[arg(long, value_name = "ADDR")]
+    pub(crate) web: Option<SocketAddr>,
+    /// External IP address, host name or libp2p address of this node, or the https:// URL that leads to --web (repeatable)
     #[arg(long, value_name = "HOST")]
     pub(crate) announce: Vec<String>,
     /// Discover nodes on the local network even when listening only on loopback

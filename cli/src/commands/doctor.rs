@@ -2,6 +2,7 @@
 //! something required is missing.
 
 mod gpus;
+mod network;
 
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
@@ -74,10 +75,11 @@ pub(crate) fn doctor(global: &Global, out: &Output) -> anyhow::Result<()> {
     let dir = data_dir(global)?;
     let mut checks = Vec::new();
     let home = data_folder(&dir, &mut checks);
-    let running = running_node(&dir, &mut checks);
+    let running = running_node(&dir, &mut checks)?;
     if let Some(home) = home.as_ref().filter(|_| !running) {
         ports(home, &mut checks);
         kept_ports(home, &mut checks);
+        checks.extend(network::stopped(home)?);
         stored(home, &mut checks);
     }
     disk(&dir, &mut checks);
@@ -164,40 +166,44 @@ fn data_folder(dir: &Path, checks: &mut Vec<Check>) -> Option<Home> {
 }
 
 /// Whether a node answers; a file left by one that was killed is told.
-fn running_node(dir: &Path, checks: &mut Vec<Check>) -> bool {
+fn running_node(dir: &Path, checks: &mut Vec<Check>) -> anyhow::Result<bool> {
     let Ok(endpoint) = Endpoint::find(dir) else {
-        return false;
+        return Ok(false);
     };
-    match Client::new(endpoint.clone(), dir).get::<Status>("status") {
-        Ok(status) => {
-            let peers = text::plural(status.peers.len(), "peer");
-            checks.push(Check::good(
-                "node",
-                format!("running, API at {}, {peers}", endpoint.address),
-            ));
-            checks.extend(reach::unanswered(&status).map(|why| advised("peers", why)));
-            checks.push(reached(&status));
-            checks.extend(
-                status
-                    .isolation
-                    .map(|level| level_check("isolation: node", level)),
-            );
-            checks.extend(reach::clock(&status).map(|wrong| advised("clock", wrong)));
-            unreadable_values(&status.unreadable, checks);
-            true
-        }
-        Err(error) if classify(&error).0 != Exit::NoNode => {
-            let detail = format!("unexpected response from {}: {error:#}", endpoint.address);
-            let fix = "run the node with the same version as this command";
-            checks.push(Check::bad("node", detail, Some(fix)).optional());
-            true
-        }
-        Err(_) => {
-            let detail = format!("not responding at its last known address {}", endpoint.address);
-            checks.push(Check::bad("node", detail, Some("restart it with `fieldmark node run`")).optional());
-            false
-        }
-    }
+    Ok(
+        match network::settled_status(&Client::new(endpoint.clone(), dir)) {
+            Ok(status) => {
+                let peers = text::plural(status.peers.len(), "peer");
+                checks.push(Check::good(
+                    "node",
+                    format!("running, API at {}, {peers}", endpoint.address),
+                ));
+                checks.extend(network::running(&status)?);
+                checks.push(reached(&status));
+                checks.extend(
+                    status
+                        .isolation
+                        .map(|level| level_check("isolation: node", level)),
+                );
+                checks.extend(reach::clock(&status).map(|wrong| advised("clock", wrong)));
+                unreadable_values(&status.unreadable, checks);
+                true
+            }
+            Err(error) if classify(&error).0 != Exit::NoNode => {
+                let detail = format!("unexpected response from {}: {error:#}", endpoint.address);
+                let fix = "run the node with the same version as this command";
+                checks.push(Check::bad("node", detail, Some(fix)).optional());
+                true
+            }
+            Err(_) => {
+                let detail = format!("not responding at its last known address {}", endpoint.address);
+                checks.push(
+                    Check::bad("node", detail, Some("restart it with `fieldmark node run`")).optional(),
+                );
+                false
+            }
+        },
+    )
 }
 
 /// A warning that says what to do.
@@ -208,11 +214,16 @@ fn advised(name: &str, advice: Advice) -> Check {
 /// How other machines connect, as far as this one can tell. A node that nobody can connect to works all the same.
 fn reached(status: &Status) -> Check {
     let name = "reached by others";
-    let address = reach::best(status);
+    let address = reach::url_or_address(reach::best(status));
     let (way, ports) = (Way::of(status), udp_ports(status));
     let how = match (way, status.reachable_from.as_str()) {
         (Way::Directly | Way::Nearby, _) => {
             format!("another machine has connected; this node's address is {address}")
+        }
+        (Way::OutboundOnly, _) => "this node has no listener, and peers reach it over its own connections".to_owned(),
+        (Way::None, _) if address.starts_with("https://") => format!("peers can connect at {address}"),
+        (Way::Relayed | Way::None, _) if status.proxy.is_some() => {
+            "this node connects through a proxy, and peers reach it over those connections; no open port is needed".to_owned()
         }
         (Way::Relayed, _) => {
             "this machine is behind a router or firewall, and other nodes relay connections to it; no configuration is needed"
@@ -279,14 +290,21 @@ fn ports(home: &Home, checks: &mut Vec<Check>) {
     let mut port = |name: &str, address: SocketAddr, bound: std::io::Result<()>| match bound {
         Ok(()) => checks.push(Check::good(name, format!("{address} is free"))),
         Err(error) => {
-            let fix = "stop the process that uses the port, or choose another port in config.toml";
+            let fix =
+                "stop the process that uses the port, or choose another port in config.toml or network.toml";
             checks.push(Check::bad(name, format!("{address}: {error}"), Some(fix)));
         }
     };
     port("API port", config.api, tcp(config.api));
-    port("blob port", config.blobs, udp(config.blobs));
     if let Some(pages) = config.pages {
         port("pages port", pages, tcp(pages));
+    }
+    if home.network.outbound_only.is_some() {
+        return;
+    }
+    port("blob port", config.blobs, udp(config.blobs));
+    if let Some(web) = home.network.web {
+        port("web port", web, tcp(web));
     }
     for listen in &config.listen {
         if let Some((address, is_tcp)) = socket_of(listen) {
@@ -304,7 +322,7 @@ fn kept_ports(home: &Home, checks: &mut Vec<Check>) {
     // Damage is told where the folder is looked at.
     let kept = home.ports().unwrap_or_default();
     for (name, port) in [("libp2p port", kept.libp2p), ("port of models", kept.blobs)] {
-        if port == 0 {
+        if port == 0 || home.network.outbound_only.is_some() {
             continue;
         }
         checks.push(match UdpSocket::bind(SocketAddr::from(([0, 0, 0, 0], port))) {

@@ -1,10 +1,11 @@
-//! `node run`, `status` and `events`.
+//! `node run`, `node token`, `status` and `events`.
 
 use std::io::IsTerminal as _;
 
 use fieldmark_api::node::{RunnerView, Status};
 use fieldmark_node::home::{Endpoint, Home};
-use fieldmark_node::http::hub::HubOptions;
+use fieldmark_node::http::api::scope::Scope;
+use fieldmark_node::http::hub::{HubOptions, default_token};
 use fieldmark_node::{Ready, RunOptions};
 use serde_json::Value;
 use tracing_subscriber::layer::SubscriberExt as _;
@@ -13,13 +14,13 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer};
 
 use super::reach::{self, Way};
-use crate::args::{Global, Run};
+use crate::args::{Global, Run, TokenScope};
 use crate::client::{Client, data_dir};
 use crate::output::Output;
 use crate::text;
 
-/// What is logged by default: a node that starts alone is no reason for libp2p to warn.
-const LOGGED: &str = "warn,libp2p_kad=error,libp2p_gossipsub=error";
+/// What is logged by default: a node that starts alone, or has no route for UDP, is no reason for libp2p to warn.
+const LOGGED: &str = "warn,libp2p_kad=error,libp2p_gossipsub=error,quinn_udp=error";
 
 /// `node run`
 pub(crate) fn run(global: &Global, args: &Run, out: &Output) -> anyhow::Result<()> {
@@ -32,9 +33,10 @@ pub(crate) fn run(global: &Global, args: &Run, out: &Output) -> anyhow::Result<(
         bootstrap: args.bootstrap.clone(),
         api: loopback(args)?,
         pages: args.pages,
-        hub: hub(args)?,
+        hub: hub(args, &home)?,
         intake: super::feedback::intake::listener(args, &home)?,
         blobs: args.blobs,
+        web: args.web,
         announce: args.announce.clone(),
         mdns: args.mdns,
         no_mdns: args.no_mdns,
@@ -47,6 +49,11 @@ pub(crate) fn run(global: &Global, args: &Run, out: &Output) -> anyhow::Result<(
         out.succeeded();
         // A reader of the output that is gone does not stop the node.
         let _ = out.event(ready, || ready_text(ready));
+        if endpoint_of.config.is_private() && ready.pages.is_some() {
+            out.note(
+                "the pages ask for a password, with any user name; `fieldmark node token pages` prints it",
+            );
+        }
         if out.is_json() {
             let endpoint = Endpoint {
                 address: ready.api,
@@ -58,6 +65,23 @@ pub(crate) fn run(global: &Global, args: &Run, out: &Output) -> anyhow::Result<(
     super::block_on(Box::pin(fieldmark_node::run(home, options, on_ready)))??;
     out.note("the node has stopped");
     Ok(())
+}
+
+/// `node token`
+pub(crate) fn token(global: &Global, scope: TokenScope, out: &Output) -> anyhow::Result<()> {
+    let home = Home::open(&data_dir(global)?)?;
+    let Some(hub_token) = default_token(&home) else {
+        let message = "this network is public, so its pages and metrics need no token; set one for the hub with --hub-token";
+        return Err(crate::failure::Failure::usage(message).into());
+    };
+    let (scope, token) = match scope {
+        TokenScope::Pages => ("pages", Scope::PAGES.token(home.token())),
+        TokenScope::Hub => ("hub", hub_token),
+        TokenScope::Metrics => ("metrics", Scope::METRICS.token(home.token())),
+    };
+    out.result(&serde_json::json!({ "scope": scope, "token": token }), || {
+        token.clone()
+    })
 }
 
 /// Warnings go to standard error; `FIELDMARK_LOG` chooses others, such as `info` or `fieldmark=debug`.
@@ -91,10 +115,9 @@ fn loopback(args: &Run) -> anyhow::Result<Option<std::net::SocketAddr>> {
     Ok(args.api)
 }
 
-fn hub(args: &Run) -> anyhow::Result<Option<HubOptions>> {
-    let options = args
-        .hub
-        .map(|address| HubOptions::new(address, args.hub_token.clone()));
+fn hub(args: &Run, home: &Home) -> anyhow::Result<Option<HubOptions>> {
+    let token = args.hub_token.clone().or_else(|| default_token(home));
+    let options = args.hub.map(|address| HubOptions::new(address, token));
     let usage = |error| crate::failure::Failure::usage(format!("{error}")).into();
     options.transpose().map_err(usage)
 }
@@ -102,6 +125,13 @@ fn hub(args: &Run) -> anyhow::Result<Option<HubOptions>> {
 /// The hub's endpoint; empty if it is off.
 fn hub_url(ready: &Ready) -> String {
     ready.hub.map(|hub| format!("http://{hub}")).unwrap_or_default()
+}
+
+/// A listener's address; empty if it is off.
+fn socket(address: Option<std::net::SocketAddr>) -> String {
+    address
+        .filter(|address| address.port() != 0)
+        .map_or_else(String::new, |address| address.to_string())
 }
 
 /// Prints the node's events beside it, until it ends.
@@ -126,7 +156,8 @@ fn ready_text(ready: &Ready) -> String {
         ("pages", pages),
         ("hub", hub_url(ready)),
         ("feedback", ready.feedback.clone().unwrap_or_default()),
-        ("blobs", ready.blobs.to_string()),
+        ("web", socket(ready.web)),
+        ("blobs", socket(Some(ready.blobs))),
         ("listening", ready.multiaddrs.join(" ")),
     ])
 }
@@ -141,7 +172,7 @@ fn status_text(status: &Status) -> String {
     let ready = &status.ready;
     let pages = ready.pages.map(|pages| pages.to_string());
     let clock = reach::clock(status).map(|wrong| wrong.describe());
-    let silent = reach::unanswered(status).map(|unanswered| unanswered.describe());
+    let silent = reach::failed_dials(status).map(|unanswered| unanswered.describe());
     let mut lines = text::fields(&[
         ("name", status.name.clone()),
         ("identity", ready.identity.to_string()),
@@ -150,11 +181,18 @@ fn status_text(status: &Status) -> String {
         ("pages", pages.unwrap_or_default()),
         ("hub", hub_url(ready)),
         ("feedback", ready.feedback.clone().unwrap_or_default()),
-        ("blobs", ready.blobs.to_string()),
-        ("reachable at", reach::best(status).to_owned()),
+        ("web", socket(ready.web)),
+        ("blobs", socket(Some(ready.blobs))),
+        ("reachable at", reach::url_or_address(reach::best(status))),
         ("reachable from", status.reachable_from.clone()),
         ("inbound connections", Way::of(status).name().to_owned()),
         ("peers", status.peers.len().to_string()),
+        ("connections", reach::connections(status)),
+        ("proxy", status.proxy.clone().unwrap_or_default()),
+        (
+            "outbound only",
+            status.outbound_only.as_deref().unwrap_or_default().join(", "),
+        ),
         ("unreachable", silent.unwrap_or_default()),
         ("clock", clock.unwrap_or_default()),
         ("ledger logs", status.logs.to_string()),

@@ -1,7 +1,10 @@
 //! How a running node is reached, and whom it does not reach, in words for people.
 
+use std::collections::BTreeMap;
+
 use fieldmark_api::node::{Status, Unreached};
-use fieldmark_libp2p::{Multiaddr, Scope, is_relayed, scope_of};
+use fieldmark_libp2p::{Multiaddr, Scope, WebAddress, is_relayed, scope_of};
+use fieldmark_node::daemon::settings::unlisted_bootstrap;
 use fieldmark_node::home::Home;
 
 use crate::args::Global;
@@ -9,7 +12,7 @@ use crate::client::{Client, data_dir};
 use crate::text;
 
 /// Addresses that are named to people.
-const NAMED_MAX: usize = 4;
+const NAMED_MAX: usize = 6;
 /// How far a clock may be from the peers' clocks before people are told, in milliseconds.
 const CLOCK_MS_MAX: u64 = 60_000;
 
@@ -25,6 +28,8 @@ pub(super) enum Way {
     Nearby,
     /// Other nodes pass connections on to it.
     Relayed,
+    /// It has no listener.
+    OutboundOnly,
     /// Nobody has connected to it so far.
     None,
 }
@@ -33,7 +38,9 @@ impl Way {
     pub(super) fn of(status: &Status) -> Self {
         let is_open = |addr: &Multiaddr| scope_of(addr) == Some(Scope::World);
         let addresses = parsed(&status.reachable);
-        if status.reached && addresses.iter().any(is_open) {
+        if status.outbound_only.is_some() {
+            Self::OutboundOnly
+        } else if status.reached && addresses.iter().any(is_open) {
             Self::Directly
         } else if addresses.iter().any(is_relayed) {
             Self::Relayed
@@ -49,6 +56,7 @@ impl Way {
             Self::Directly => "directly",
             Self::Nearby => "directly, from the local network",
             Self::Relayed => "through relays",
+            Self::OutboundOnly => "none (outbound only)",
             Self::None => "not yet",
         }
     }
@@ -94,31 +102,96 @@ pub(super) fn why_alone(global: &Global, client: &Client) -> Option<Advice> {
 
 /// Whom a node without peers tried in vain, and why.
 pub(super) fn unanswered(status: &Status) -> Option<Advice> {
-    if !status.peers.is_empty() || status.unreached.is_empty() {
+    failed_dials(status).filter(|_| status.peers.is_empty())
+}
+
+/// Why the last dials failed, unless the node is connected to a public peer. Peers on its LAN may be just as cut off.
+pub(super) fn failed_dials(status: &Status) -> Option<Advice> {
+    if !status.through.is_empty() {
         return None;
     }
-    let one = |one: &Unreached| format!("{} ({})", short(&one.address), text::plain(cause(one)));
-    let named: Vec<String> = status.unreached.iter().take(NAMED_MAX).map(one).collect();
-    let mut addresses = status.unreached.iter().filter_map(|one| one.address.parse().ok());
+    if let Some((detail, fix)) =
+        unlisted_bootstrap(status.outbound_only.as_deref(), &parsed(&status.bootstrap))
+    {
+        return Some(Advice { detail, fix });
+    }
+    let failures: BTreeMap<&str, &str> = status.unreached.iter().flat_map(causes).collect();
+    let mut failures = Vec::from_iter(failures);
+    failures.sort_by_key(|(address, _)| web(address).is_none());
+    let (first, _) = failures.first()?;
+    // The node answered, so failures at its other addresses do not matter.
+    if let Some((address, cause)) = failures.iter().find(|(_, cause)| is_refusal(cause)) {
+        let (cause, fix) = cause
+            .split_once("; ")
+            .unwrap_or((cause, "ask an administrator of the network"));
+        return Some(Advice {
+            detail: format!("Not admitted by {} ({})", short(address), text::plain(cause)),
+            fix: text::plain(fix),
+        });
+    }
+    let mut addresses = failures.iter().filter_map(|(address, _)| address.parse().ok());
     let is_private = |addr: Multiaddr| scope_of(&addr).is_some_and(|scope| scope < Scope::World);
-    let fix = if addresses.all(is_private) {
+    let fix = if failures
+        .iter()
+        .any(|(_, cause)| cause.ends_with("another network"))
+    {
+        "join with an invite from that network (`fieldmark join LINE`), in a separate data directory"
+    } else if web(first).is_some() {
+        "the node keeps retrying; restart it if you change HTTPS_PROXY, NO_PROXY or SSL_CERT_FILE"
+    } else if status.proxy.is_some() {
+        "most proxies allow only HTTPS to port 443: ask the operator for an invite with an https:// address \
+         (docs/guides/network.md)"
+    } else if addresses.all(is_private) {
         "these private addresses are reachable only from the same local network. From elsewhere, ask for a new invite \
          (`fieldmark invite`), created while that node is connected to peers"
     } else {
-        "check that the remote node is running and that this network allows outbound UDP, or ask for a new invite \
-         (`fieldmark invite`)"
+        "check that the remote node is running and that this network allows outbound UDP or TCP to it. If only a proxy is \
+         allowed, set HTTPS_PROXY and ask for a new invite with an https:// address (docs/guides/network.md)"
     };
+    if web(first).is_some() && status.proxy.is_some() {
+        // Behind a proxy, the other ports are expected to be closed.
+        failures.retain(|(address, _)| web(address).is_some());
+    }
+    let one = |(address, cause): &(&str, &str)| format!("{} ({})", short(address), text::plain(cause));
+    let named: Vec<String> = failures.iter().take(NAMED_MAX).map(one).collect();
     Some(Advice {
-        detail: format!("No response from {}", named.join(", ")),
+        detail: format!("Cannot connect to {}", named.join(", ")),
         fix: fix.to_owned(),
     })
 }
 
-/// Why an address does not answer. A dial that tried several tells the causes of all, each behind its address.
-fn cause(one: &Unreached) -> &str {
-    let mut parts = one.cause.split("; ");
-    let own = parts.find_map(|part| part.strip_prefix(one.address.as_str())?.strip_prefix(": "));
-    own.unwrap_or(&one.cause).trim_end_matches('.')
+/// Whether a dial failed at the membership check. Whole words are compared, because a host name can contain anything.
+fn is_refusal(cause: &str) -> bool {
+    cause
+        .split([' ', ',', ';'])
+        .any(|word| ["invite", "identity", "member", "membership"].contains(&word))
+}
+
+/// Each address of a failed dial with its cause. A dial of several reports `ADDRESS: CAUSE; ADDRESS: CAUSE`.
+fn causes(one: &Unreached) -> Vec<(&str, &str)> {
+    let (mut causes, mut rest) = (Vec::new(), one.cause.as_str());
+    while !rest.is_empty() {
+        let (part, following) = rest.split_at(rest.find("; /").unwrap_or(rest.len()));
+        let named = part.split_once(": ").filter(|_| part.starts_with('/'));
+        let (address, cause) = named.unwrap_or((&one.address, part));
+        causes.push((address, cause.trim_end_matches('.')));
+        rest = following.trim_start_matches("; ");
+    }
+    causes
+}
+
+/// The number of peers on each transport, such as `1 HTTPS through the proxy, 2 relayed`.
+pub(super) fn connections(status: &Status) -> String {
+    let mut counts = BTreeMap::<String, usize>::new();
+    for connection in &status.connections {
+        let name = match connection.transport.as_str() {
+            "relay" => "relayed".to_owned(),
+            other if connection.proxy.is_some() => format!("{} through the proxy", other.to_uppercase()),
+            other => other.to_uppercase(),
+        };
+        *counts.entry(name).or_default() += 1;
+    }
+    Vec::from_iter(counts.iter().map(|(name, count)| format!("{count} {name}"))).join(", ")
 }
 
 /// That this machine's clock is wrong, if it is.
@@ -160,14 +233,23 @@ pub(super) fn widest(addresses: &[String]) -> Scope {
 }
 
 /// An address without the name of its node.
-fn short(address: &str) -> &str {
-    match address.rsplit_once("/p2p/") {
+pub(super) fn short(address: &str) -> String {
+    url_or_address(match address.rsplit_once("/p2p/") {
         Some((rest, _)) if !rest.contains("/p2p/") => rest,
         _ => address,
-    }
+    })
 }
 
-fn parsed(addresses: &[String]) -> Vec<Multiaddr> {
+/// A web address as its URL, and any other address unchanged.
+pub(super) fn url_or_address(address: &str) -> String {
+    web(address).map_or_else(|| address.to_owned(), |url| url.to_string())
+}
+
+fn web(address: &str) -> Option<WebAddress> {
+    WebAddress::of(&address.parse().ok()?)
+}
+
+pub(super) fn parsed(addresses: &[String]) -> Vec<Multiaddr> {
     addresses.iter().filter_map(|text| text.parse().ok()).collect()
 }
 
@@ -229,7 +311,10 @@ mod tests {
             cause: format!("/ip4/10.0.0.1/tcp/1: no route; {}: timed out.", joined[0]),
         }];
         let private = alone(&lone, &joined).unwrap();
-        assert_eq!(private.detail, format!("No response from {PRIVATE} (timed out)"));
+        assert_eq!(
+            private.detail,
+            format!("Cannot connect to /ip4/10.0.0.1/tcp/1 (no route), {PRIVATE} (timed out)")
+        );
         assert!(private.fix.contains("private") && private.fix.contains("new invite"));
         lone.unreached[0].address = PUBLIC.into();
         lone.unreached[0].cause = "refused".into();
@@ -237,6 +322,29 @@ mod tests {
         assert!(alone(&lone, &joined).unwrap().fix.contains("UDP"));
         lone.peers = vec![lone.ready.node_key];
         assert_eq!(alone(&lone, &joined), None);
+    }
+
+    #[test]
+    fn behind_a_proxy_the_cause_is_that_of_the_web_address() {
+        let advice = |cause: &str| {
+            let mut lone = status(&[PRIVATE], false);
+            lone.proxy = Some("proxy:3128".into());
+            lone.unreached = vec![Unreached {
+                address: PUBLIC.into(),
+                cause: format!("{PUBLIC}: timed out; /dns/member.example/tcp/443/tls/ws/p2p/{PEER}: {cause}"),
+            }];
+            let advice = unanswered(&lone).unwrap();
+            assert!(!advice.fix.contains("UDP"));
+            advice.detail
+        };
+        assert_eq!(
+            advice("proxy: 407; set a password"),
+            "Cannot connect to https://member.example (proxy: 407; set a password)"
+        );
+        assert_eq!(
+            advice("this invite was already used"),
+            "Not admitted by https://member.example (this invite was already used)"
+        );
     }
 
     #[test]

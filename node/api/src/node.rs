@@ -32,7 +32,11 @@ pub struct Ready {
     /// URL at which the node accepts predictions and labels, if enabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub feedback: Option<String>,
-    /// Address of the blob transfer service.
+    /// Address of the listener for peers that connect over HTTPS, if enabled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    pub web: Option<SocketAddr>,
+    /// Address of the blob transfer service; `0.0.0.0:0` with `outbound_only`.
     #[schema(value_type = String)]
     pub blobs: SocketAddr,
     /// libp2p addresses.
@@ -56,6 +60,21 @@ pub struct Status {
     /// Public addresses of connected peers, through which nodes that cannot reach this one can join.
     #[serde(default)]
     pub through: Vec<String>,
+    /// Bootstrap addresses, from the settings, the command line and invites.
+    #[serde(default)]
+    pub bootstrap: Vec<String>,
+    /// Whether the node has bootstrap addresses, but has not reached any peer since it started.
+    #[serde(default)]
+    pub awaiting_first_peer: bool,
+    /// Host and port of the HTTP proxy through which the node dials its bootstrap addresses.
+    #[serde(default)]
+    pub proxy: Option<String>,
+    /// The only hosts that the node contacts, if it is restricted.
+    #[serde(default)]
+    pub outbound_only: Option<Vec<String>>,
+    /// How each peer is connected.
+    #[serde(default)]
+    pub connections: Vec<PeerConnection>,
     /// Configured bootstrap addresses that do not respond.
     #[serde(default)]
     pub unreached: Vec<Unreached>,
@@ -90,6 +109,19 @@ pub struct Status {
     pub drift: Vec<Drifted>,
     /// Unreadable stored values, which the node ignores.
     pub unreadable: Vec<SetAside>,
+}
+
+/// The connection to a peer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PeerConnection {
+    /// The peer's node key.
+    pub peer: PublicKey,
+    /// `quic`, `tcp`, `https` or `relay`.
+    pub transport: String,
+    /// Whether the peer opened the connection.
+    pub inbound: bool,
+    /// Host and port of the HTTP proxy through which this node opened it.
+    pub proxy: Option<String>,
 }
 
 /// An unreachable address.

@@ -85,12 +85,22 @@ pub(crate) fn command(output: Output, counters: &Counters) -> Result<Option<NetC
 fn is_elsewhere(addr: &Multiaddr) -> bool {
     // A node of the same machine comes from one of its addresses, which the system reaches by the same one.
     let is_here = || ip_of(addr).is_some_and(|ip| own_address_towards(ip) == Some(ip));
-    scope_of(addr).is_some_and(|scope| scope > Scope::Machine) && !is_here()
+    // Behind an ingress on this machine, peers can seem to come from loopback.
+    fieldmark_libp2p::is_web(addr)
+        || (scope_of(addr).is_some_and(|scope| scope > Scope::Machine) && !is_here())
+}
+
+/// A connection alone proves nothing: a node of another network is connected until it has identified itself.
+fn note_first_peer(event: &NetEvent, counters: &Counters) {
+    if let NetEvent::Request { .. } | NetEvent::Response { result: Ok(_), .. } = event {
+        counters.has_met_peer.store(true, Ordering::Relaxed);
+    }
 }
 
 /// What a net event is to the machines, if anything.
 fn input(event: NetEvent, counters: &Counters) -> Option<Input> {
     let peers = || lock(&counters.peers);
+    note_first_peer(&event, counters);
     Some(match event {
         NetEvent::Connected { peer, addr, inbound } => {
             if inbound && is_elsewhere(&addr) {
@@ -216,13 +226,17 @@ pub(crate) struct Reached {
     pub(crate) forwarded: Vec<Multiaddr>,
     /// Addresses through relays, where the internet cannot reach this node directly.
     pub(crate) relayed: Vec<Multiaddr>,
-    /// Where the blob plane is bound.
-    pub(crate) blobs: SocketAddr,
+    /// Where the blob plane is bound, if it has a socket.
+    pub(crate) blobs: Option<SocketAddr>,
 }
 
 impl Reached {
     /// What is known when a node starts.
-    pub(crate) const fn new(announce: Vec<Multiaddr>, listening: Vec<Multiaddr>, blobs: SocketAddr) -> Self {
+    pub(crate) const fn new(
+        announce: Vec<Multiaddr>,
+        listening: Vec<Multiaddr>,
+        blobs: Option<SocketAddr>,
+    ) -> Self {
         Self {
             announce,
             listening,
@@ -260,17 +274,19 @@ impl Reached {
     pub(crate) fn tell(&self, counters: &Counters, node: &NodeKey) -> Input {
         let told = self.describe();
         // Routers pass on libp2p's ports alone.
-        let blobs = reach::blobs(&reach::told(&self.announce, &self.listening), self.blobs);
+        let blobs = self
+            .blobs
+            .map(|bound| reach::blobs(&reach::told(&self.announce, &self.listening), bound));
         let multiaddrs: Vec<_> = told.iter().map(ToString::to_string).collect();
         *lock(&counters.reachable) = Reachable {
             addresses: told.iter().map(|addr| handle::named(addr, node)).collect(),
             from: reach::from_where(&told),
             multiaddrs: multiaddrs.clone(),
-            blobs: Some(blobs),
+            blobs,
         };
         Input::Listening {
             multiaddrs,
-            blobs: Some(blobs.to_string()),
+            blobs: blobs.map(|blobs| blobs.to_string()),
         }
     }
 }

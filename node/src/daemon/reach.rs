@@ -6,10 +6,12 @@
 use std::cmp::Reverse;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
 
-use fieldmark_libp2p::{Multiaddr, Protocol, Scope, ip_of, is_relayed, own_address_towards, scope_of};
+use fieldmark_libp2p::{
+    Multiaddr, Protocol, Scope, ip_of, is_relayed, is_web, own_address_towards, scope_of,
+};
 
 use crate::daemon::run::{NodeError, RunOptions};
-use crate::home::{Home, Ports};
+use crate::home::{Home, Ports, is_announceable, is_host, parse_address};
 
 /// The port that a machine's first node takes.
 const PORT: u16 = 4600;
@@ -31,9 +33,9 @@ pub(crate) struct Places {
     pub(crate) listen: Vec<Multiaddr>,
     /// libp2p addresses that not every machine has.
     pub(crate) listen_if_possible: Vec<Multiaddr>,
-    /// The blob plane; an unspecified address means every IPv4 and IPv6 address.
-    pub(crate) blobs: SocketAddr,
-    /// Whether other machines cannot reach it because it listens on loopback alone.
+    /// The blob plane; an unspecified address means every IPv4 and IPv6 address. None with `outbound_only`.
+    pub(crate) blobs: Option<SocketAddr>,
+    /// Whether other machines cannot reach it because it listens on loopback alone, or nowhere.
     pub(crate) is_local: bool,
 }
 
@@ -48,6 +50,26 @@ impl Places {
         let blobs = options
             .blobs
             .or_else(|| Some(home.config.blobs).filter(|blobs| *blobs != UNCHOSEN_BLOBS));
+        if home.network.outbound_only.is_some() {
+            let mdns = options.mdns || home.config.mdns;
+            for (name, is_set) in [
+                ("listen", chosen.is_some()),
+                ("blobs", blobs.is_some()),
+                ("mdns", mdns),
+            ] {
+                if is_set {
+                    tracing::warn!(
+                        "--{name} (`{name}` in config.toml) has no effect, because network.toml sets `outbound_only`"
+                    );
+                }
+            }
+            return Ok(Self {
+                listen: Vec::new(),
+                listen_if_possible: Vec::new(),
+                blobs: None,
+                is_local: true,
+            });
+        }
         let Some(chosen) = chosen else {
             let ports = lasting_ports(home)?;
             return Ok(Self::everywhere(ports, blobs));
@@ -68,7 +90,7 @@ impl Places {
         Ok(Self {
             listen,
             listen_if_possible: Vec::new(),
-            blobs,
+            blobs: Some(blobs),
             is_local,
         })
     }
@@ -82,7 +104,7 @@ impl Places {
         Self {
             listen: vec![quic(v4, port)],
             listen_if_possible: vec![quic(v6, port), tcp(v4, port), tcp(v6, port)],
-            blobs: blobs.unwrap_or_else(|| SocketAddr::new(v6, ports.blobs)),
+            blobs: blobs.or(Some(SocketAddr::new(v6, ports.blobs))),
             is_local: false,
         }
     }
@@ -161,6 +183,19 @@ fn tcp(ip: IpAddr, port: u16) -> Multiaddr {
 
 /// What `announce` means for a node that listens at these addresses: a host stands for the same ports there.
 pub(crate) fn announced(host: &str, listen: &[Multiaddr]) -> Result<Vec<Multiaddr>, NodeError> {
+    if host.contains("://") {
+        let invalid = |detail: &str| NodeError::Settings(format!("cannot announce the URL: {detail}"));
+        let addr = parse_address(host).map_err(|detail| invalid(&detail))?;
+        return match scope_of(&addr) {
+            None => Err(invalid(
+                "no node can connect to it; use the host name that other nodes know",
+            )),
+            Some(_) if !is_announceable(&addr) => Err(invalid(
+                "it is too long; shorten its host and path to about 90 characters",
+            )),
+            Some(_) => Ok(vec![addr]),
+        };
+    }
     if host.starts_with('/') {
         let addr = parse(host)?;
         let is_place = scope_of(&addr).is_some();
@@ -186,23 +221,6 @@ pub(crate) fn announced(host: &str, listen: &[Multiaddr]) -> Result<Vec<Multiadd
     Ok(found)
 }
 
-fn is_host(text: &str) -> bool {
-    let label = |label: &str| {
-        (1..=63).contains(&label.len())
-            && label
-                .chars()
-                .all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_')
-            && !label.starts_with('-')
-    };
-    let labels = text.trim_end_matches('.');
-    // A name that ends in a number is an address with a mistake.
-    let ends_in_number = labels
-        .rsplit('.')
-        .next()
-        .is_some_and(|last| last.parse::<u64>().is_ok());
-    text.len() <= 253 && labels.split('.').all(label) && !ends_in_number
-}
-
 /// What a node tells others: where it was told that it is reached, then its own addresses. Addresses that mean nothing
 /// elsewhere are left out, unless there are no others.
 ///
@@ -211,7 +229,7 @@ fn is_host(text: &str) -> bool {
 pub(crate) fn told(announce: &[Multiaddr], listening: &[Multiaddr]) -> Vec<Multiaddr> {
     let outward = OUTSIDE.map(own_address_towards);
     let widest = listening.iter().filter_map(scope_of).max();
-    let is_told = |scope| scope > Scope::Machine || (widest == Some(scope) && announce.is_empty());
+    let is_told = |scope| scope > Scope::Machine || (widest == Some(scope) && announce.iter().all(is_web));
     let mut own: Vec<(_, &Multiaddr)> = Vec::new();
     for addr in listening {
         let (Some(scope), Some(ip)) = (scope_of(addr).filter(|scope| is_told(*scope)), ip_of(addr)) else {
@@ -242,6 +260,8 @@ pub(crate) fn told(announce: &[Multiaddr], listening: &[Multiaddr]) -> Vec<Multi
             told.push(addr.clone());
         }
     }
+    // Some nodes can use no other address, so it must survive every truncation.
+    told.sort_by_key(|addr| !is_web(addr));
     told
 }
 
@@ -262,6 +282,7 @@ pub(crate) fn blobs(told: &[Multiaddr], bound: SocketAddr) -> SocketAddr {
     }
     let ip = told
         .iter()
+        .filter(|addr| !is_web(addr))
         .find_map(ip_of)
         .unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
     SocketAddr::new(ip, bound.port())
@@ -287,7 +308,7 @@ mod tests {
         let (_dir, home) = home();
         assert_eq!(home.config.blobs, UNCHOSEN_BLOBS);
         let places = Places::find(&home, &RunOptions::default()).unwrap();
-        assert!(!places.is_local && places.blobs.ip().is_unspecified());
+        assert!(!places.is_local && places.blobs.unwrap().ip().is_unspecified());
         assert_eq!(places.listen.len() + places.listen_if_possible.len(), 4);
         assert_eq!(
             Places::find(&home, &RunOptions::default()).unwrap(),
@@ -308,7 +329,7 @@ mod tests {
         .unwrap();
         let places = Places::find(&home, &RunOptions::default()).unwrap();
         assert_ne!(home.ports().unwrap().libp2p, port);
-        assert_eq!(places.blobs.port(), home.ports().unwrap().blobs);
+        assert_eq!(places.blobs.unwrap().port(), home.ports().unwrap().blobs);
     }
 
     #[test]
@@ -319,7 +340,7 @@ mod tests {
             ..RunOptions::default()
         };
         let places = Places::find(&home, &options).unwrap();
-        assert!(places.is_local && places.blobs == UNCHOSEN_BLOBS);
+        assert!(places.is_local && places.blobs == Some(UNCHOSEN_BLOBS));
         assert_eq!(home.ports().unwrap(), Ports::default());
     }
 

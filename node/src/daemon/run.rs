@@ -24,7 +24,8 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::reach::Places;
-use super::{core_thread, dispatch, network, reach, trust};
+use super::settings::{NetworkSettings, unlisted_bootstrap};
+use super::{core_thread, dispatch, membership, network, reach, trust};
 use crate::daemon::network::{Pump, Reached};
 use crate::home::{Home, Role};
 use crate::http;
@@ -63,6 +64,8 @@ pub struct RunOptions {
     pub blobs: Option<SocketAddr>,
     /// Where others reach this node beside its own addresses; added to `network.toml`'s.
     pub announce: Vec<String>,
+    /// Where peers connect over WebSocket; replaces `network.toml`'s.
+    pub web: Option<SocketAddr>,
     /// Find peers on the local network, even where this node listens on loopback alone.
     pub mdns: bool,
     /// Do not look for peers on the local network.
@@ -102,6 +105,9 @@ pub enum NodeError {
         "'{0}' is not an IP address, host name or libp2p address; announce the address at which other nodes can reach this one"
     )]
     Announce(String),
+    /// Network settings are invalid, or contradict each other.
+    #[error("{0}")]
+    Settings(String),
     /// A port cannot be bound.
     #[error(
         "cannot listen on {address} for {what}: {source}; choose another port, or stop the process that is using it"
@@ -160,10 +166,8 @@ pub async fn run(home: Home, options: RunOptions, on_ready: impl FnOnce(&Ready))
     let handle = handle(&home, &options, &store, inputs.clone())?;
     crate::services::sharing::prepare(&home, &mut store, &handle.blobs)?;
     let places = Places::find(&home, &options)?;
-    let config = net_config(&home, &options, &places)?;
-    if !config.bootstrap.is_empty() {
-        handle.counters.looks_for_news();
-    }
+    let config = net_config(&handle, &options, &places)?;
+    handle.counters.add_bootstrap(config.bootstrap.iter().cloned());
     let (net, mut net_events) = fieldmark_libp2p::start(config).await?;
     // Set once, here.
     let _ = handle.net.set(net.commands.clone());
@@ -179,7 +183,7 @@ pub async fn run(home: Home, options: RunOptions, on_ready: impl FnOnce(&Ready))
         let _ = ended.send(core_thread::run(core, store, input_queue, &outputs));
     };
     let join = thread.spawn(run).map_err(system("start a thread"))?;
-    let ready = bound.ready(&home, &reached);
+    let ready = bound.ready(&home, &reached, net.web);
     // The queue is empty and its reader alive: this cannot fail, and if it did the node ends below.
     let _ = inputs
         .send(reached.tell(&handle.counters, home.node_key.public().as_bytes()))
@@ -226,6 +230,7 @@ pub async fn run(home: Home, options: RunOptions, on_ready: impl FnOnce(&Ready))
 /// Starts the tasks that keep the node's settings, index and caches up to date.
 fn spawn_background_tasks(tasks: &mut JoinSet<()>, handle: &NodeHandle, endpoint: &BlobEndpoint) {
     tasks.spawn(trust::follow(handle.clone()));
+    tasks.spawn(membership::use_up_invites(handle.clone()));
     tasks.spawn(crate::training::features::prune(handle.clone()));
     tasks.spawn(crate::services::search::follow(handle.clone()));
     tasks.spawn(crate::services::traffic::follow(handle.clone()));
@@ -309,6 +314,7 @@ fn builder(home: &Home, supervisor: SupervisorConfig) -> RunnerBuilder {
     if let Some(python) = &home.config.python {
         builder.python.clone_from(python);
     }
+    builder.index_hosts.clone_from(&home.network.outbound_only);
     builder.allowed.clone_from(&home.config.limits);
     builder.progress = Progress::new(|line| tracing::info!(line, "building a Python environment"));
     builder
@@ -317,7 +323,7 @@ fn builder(home: &Home, supervisor: SupervisorConfig) -> RunnerBuilder {
 /// The sockets that are not libp2p's, bound before anything is announced.
 struct Bound {
     endpoint: BlobEndpoint,
-    blobs: SocketAddr,
+    blobs: Option<SocketAddr>,
     api: (TcpListener, SocketAddr),
     pages: Option<(TcpListener, SocketAddr)>,
     hub: Option<((TcpListener, SocketAddr), HubOptions)>,
@@ -328,14 +334,20 @@ impl Bound {
     async fn new(
         handle: &NodeHandle,
         options: &RunOptions,
-        address: SocketAddr,
+        address: Option<SocketAddr>,
         carrier: Carrier,
     ) -> Result<Self, NodeError> {
         let config = &handle.home.config;
         let access = crate::services::sharing::access(handle.store.clone(), handle.home.identity.public());
         let key = handle.home.node_key.seed();
-        let (endpoint, blobs) =
-            BlobServer::start(handle.blobs.clone(), &key, address, access, Some(carrier))?;
+        let plane = fieldmark_blobs::PlaneConfig {
+            bind: address,
+            carrier: Some(carrier),
+            admits: membership::blob_peers(handle),
+            ..Default::default()
+        };
+        let endpoint = BlobServer::start_with(handle.blobs.clone(), &key, access, plane)?;
+        let blobs = endpoint.local_addr();
         let api = bind("the API", options.api.unwrap_or(config.api)).await?;
         let pages = match options.pages.or(config.pages) {
             Some(address) => Some(bind("the pages", address).await?),
@@ -359,7 +371,7 @@ impl Bound {
         })
     }
 
-    fn ready(&self, home: &Home, reached: &Reached) -> Ready {
+    fn ready(&self, home: &Home, reached: &Reached, web: Option<SocketAddr>) -> Ready {
         let told = reached.describe();
         Ready {
             event: "ready".to_owned(),
@@ -372,7 +384,10 @@ impl Bound {
                 .intake
                 .as_ref()
                 .map(|((_, address), options)| options.url(*address)),
-            blobs: reach::blobs(&told, self.blobs),
+            web,
+            blobs: self.blobs.map_or(SocketAddr::from(([0, 0, 0, 0], 0)), |bound| {
+                reach::blobs(&told, bound)
+            }),
             multiaddrs: told.iter().map(ToString::to_string).collect(),
         }
     }
@@ -421,30 +436,34 @@ async fn bind(what: &'static str, address: SocketAddr) -> Result<(TcpListener, S
     Ok((listener, bound))
 }
 
-fn net_config(home: &Home, options: &RunOptions, places: &Places) -> Result<NetConfig, NodeError> {
-    let parse = |text: &String| {
-        text.parse::<Multiaddr>()
-            .map_err(|_| NodeError::Multiaddr(text.clone()))
-    };
+fn net_config(handle: &NodeHandle, options: &RunOptions, places: &Places) -> Result<NetConfig, NodeError> {
+    let home = &handle.home;
+    let settings = NetworkSettings::read(home, options)?;
+    for warning in &settings.warnings {
+        tracing::warn!("{warning}");
+    }
+    if let Some((problem, fix)) =
+        unlisted_bootstrap(home.network.outbound_only.as_deref(), &settings.bootstrap)
+    {
+        tracing::warn!("{problem}; {fix}");
+    }
     let mut config = NetConfig::new(*home.node_key.seed(), home.config.network.clone());
     config.listen.clone_from(&places.listen);
     config.listen_if_possible.clone_from(&places.listen_if_possible);
     let announce = announced(home, options, &places.listen)?.into_iter();
     // A port that is not chosen yet cannot be announced before it is.
     config.announce = announce.filter(|addr| scope_of(addr).is_some()).collect();
-    let joined = home.joined()?;
-    let bootstrap = options
-        .bootstrap
-        .iter()
-        .chain(&home.config.bootstrap)
-        .chain(&joined);
-    config.bootstrap = bootstrap.map(parse).collect::<Result<_, _>>()?;
+    config.bootstrap = settings.bootstrap;
+    config.web = settings.web;
+    config.egress = handle.egress.clone();
+    config.outbound_only.clone_from(&home.network.outbound_only);
     let found_on_lan = home.network.mdns && !places.is_local;
     config.mdns = !options.no_mdns && (options.mdns || home.config.mdns || found_on_lan);
-    let network = &home.network;
-    for name in network.unknown.keys() {
-        tracing::warn!("network.toml: ignoring unknown setting `{name}`");
+    config.gate = membership::gate(handle)?;
+    if home.config.is_private() && std::mem::take(&mut config.mdns) && (options.mdns || home.config.mdns) {
+        tracing::warn!("mDNS is off on a private network, because it shows the node to everyone on the LAN");
     }
+    let network = &home.network;
     // Whoever wants no multicast on the LAN gets none.
     config.upnp = network.upnp && !options.no_mdns && !places.is_local;
     config.relay_bytes_per_day = network.relay_bytes_per_day;
@@ -484,7 +503,7 @@ async fn reached(
     events: &mut mpsc::Receiver<fieldmark_libp2p::Event>,
     handle: &NodeHandle,
     options: &RunOptions,
-    (places, blobs): (&Places, SocketAddr),
+    (places, blobs): (&Places, Option<SocketAddr>),
 ) -> Result<Reached, NodeError> {
     let (mut found, mut changes) = (Vec::new(), Vec::new());
     loop {

@@ -10,8 +10,10 @@
 //! keys are skipped, and a node that starts names them.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::net::{IpAddr, SocketAddr};
+use std::path::{Path, PathBuf};
 
+use fieldmark_libp2p::{IpNet, Multiaddr, WebAddress};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
@@ -24,6 +26,8 @@ const PORTS: &str = "ports.toml";
 const ADDRESSES_MAX: usize = 64;
 /// Longest address, in bytes.
 const ADDRESS_BYTES_MAX: usize = 256;
+/// Longest web address, in bytes. An address that is relayed through it also holds two peer ids.
+const WEB_ADDRESS_BYTES_MAX: usize = ADDRESS_BYTES_MAX / 2;
 /// Most connections that can be set.
 const CONNECTIONS_CEILING: u32 = 10_000;
 
@@ -31,9 +35,20 @@ const CONNECTIONS_CEILING: u32 = 10_000;
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(default)]
 pub struct Network {
-    /// Where others reach this node beside the addresses of its own interfaces: an IP address, a host name or a whole
-    /// libp2p address. For port forwards and containers. Default: none.
+    /// Where others reach this node beside the addresses of its own interfaces: an IP address, a host name, a whole
+    /// libp2p address, or the `https://` URL of `web`. For port forwards and containers. Default: none.
     pub announce: Vec<String>,
+    /// Where the node accepts peers over WebSocket. Default: nowhere.
+    pub web: Option<SocketAddr>,
+    /// PEM certificate chain of `web`, relative to the data directory. Default: none; an ingress terminates TLS.
+    pub web_certificate: Option<PathBuf>,
+    /// PEM private key of `web_certificate`.
+    pub web_key: Option<PathBuf>,
+    /// IP addresses and CIDR ranges of the reverse proxies whose forwarded client address is believed. Default: none.
+    #[serde(deserialize_with = "ranges")]
+    pub trusted_proxies: Vec<IpNet>,
+    /// The only hosts that the node contacts; it then accepts no connections. Default: no restriction.
+    pub outbound_only: Option<Vec<String>>,
     /// Whether nodes on the same LAN find each other by multicast DNS. Default: true. A node that listens on loopback
     /// alone never asks.
     pub mdns: bool,
@@ -62,6 +77,11 @@ impl Default for Network {
     fn default() -> Self {
         Self {
             announce: Vec::new(),
+            web: None,
+            web_certificate: None,
+            web_key: None,
+            trusted_proxies: Vec::new(),
+            outbound_only: None,
             mdns: true,
             upnp: true,
             connections_max: 110,
@@ -109,6 +129,18 @@ impl Network {
             detail,
         };
         addresses("announce", &self.announce).map_err(invalid)?;
+        if self.web_certificate.is_some() != self.web_key.is_some() {
+            return Err(invalid("set both web_certificate and web_key, or neither".into()));
+        }
+        if let Some(hosts) = &self.outbound_only {
+            let is_valid = |host: &String| is_host(host) || host.parse::<IpAddr>().is_ok();
+            if !(1..=ADDRESSES_MAX).contains(&hosts.len()) || !hosts.iter().all(is_valid) {
+                return Err(invalid(format!(
+                    "outbound_only must list 1 to {ADDRESSES_MAX} host names or IP addresses without scheme, port or wildcard, \
+                     such as [\"pilot.example.org\"]"
+                )));
+            }
+        }
         for (name, value) in [
             ("connections_max", self.connections_max),
             ("connections_per_address_max", self.connections_per_address_max),
@@ -165,6 +197,59 @@ impl Home {
     pub fn keep_ports(&self, ports: Ports) -> Result<(), HomeError> {
         write(&self.path().join(PORTS), &ports)
     }
+}
+
+/// Parses a node's address: a libp2p address or an `https://` URL.
+///
+/// # Errors
+/// A message with the expected form. It never repeats a URL, which could hold a password.
+pub fn parse_address(text: &str) -> Result<Multiaddr, String> {
+    if text.contains("://") {
+        let url = text.parse::<WebAddress>();
+        return url
+            .map(|url| url.to_multiaddr())
+            .map_err(|error| error.to_string());
+    }
+    text.parse().map_err(|_| {
+        format!(
+            "'{text}' is not a libp2p address such as /ip4/127.0.0.1/udp/4001/quic-v1, or an https:// URL"
+        )
+    })
+}
+
+/// Whether an address is short enough for invites and relayed addresses.
+pub(crate) fn is_announceable(addr: &Multiaddr) -> bool {
+    addr.to_string().len() <= WEB_ADDRESS_BYTES_MAX
+}
+
+/// Whether a text is a DNS name.
+pub(crate) fn is_host(text: &str) -> bool {
+    let label = |label: &str| {
+        (1..=63).contains(&label.len())
+            && label
+                .chars()
+                .all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_')
+            && !label.starts_with('-')
+    };
+    let labels = text.trim_end_matches('.');
+    // A name that ends in a number is an address with a mistake.
+    let ends_in_number = labels
+        .rsplit('.')
+        .next()
+        .is_some_and(|last| last.parse::<u64>().is_ok());
+    text.len() <= 253 && labels.split('.').all(label) && !ends_in_number
+}
+
+fn ranges<'de, D: serde::Deserializer<'de>>(list: D) -> Result<Vec<IpNet>, D::Error> {
+    let range = |text: &String| {
+        let range = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
+        range.map_err(|_| {
+            serde::de::Error::custom(format!(
+                "trusted_proxies contains '{text}', which is not an IP address or a range such as 10.0.0.0/8"
+            ))
+        })
+    };
+    Vec::<String>::deserialize(list)?.iter().map(range).collect()
 }
 
 fn addresses(name: &str, list: &[String]) -> Result<(), String> {

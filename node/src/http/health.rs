@@ -29,6 +29,10 @@ pub(super) fn routes(is_private: bool) -> Router<NodeHandle> {
 async fn ready(handle: NodeHandle) -> Result<(StatusCode, &'static str), Failure> {
     let status = super::blocking(move || Ok(handle.status())).await?;
     Ok(match status {
+        Some(status) if status.awaiting_first_peer => (
+            StatusCode::SERVICE_UNAVAILABLE,
+            "no peer has been reached yet; run `fieldmark doctor`\n",
+        ),
         Some(status) if !status.catching_up => (StatusCode::OK, "ready\n"),
         Some(_) => (StatusCode::SERVICE_UNAVAILABLE, "syncing from other nodes\n"),
         None => (StatusCode::SERVICE_UNAVAILABLE, "starting\n"),

@@ -8,9 +8,12 @@ use std::time::{Duration, Instant};
 
 use fieldmark_api::audit::AuditEvent;
 use fieldmark_api::consents::StoppedReport;
+use fieldmark_api::node::PeerConnection;
 pub use fieldmark_api::node::{Ready, RunnerView, Status, Unreached};
 use fieldmark_ledger_rocks::RocksReader;
-use fieldmark_libp2p::{Multiaddr, NodeKey, Protocol, Scope, peer_id_of, scope_of};
+use fieldmark_libp2p::{
+    BOOTSTRAP_MAX, Egress, Multiaddr, NodeKey, Protocol, Scope, is_relayed, peer_id_of, scope_of,
+};
 use fieldmark_node_core::io::{Command, CommandError, CommandId, Event, Holdings, Input, Reply};
 use fieldmark_node_core::kernel::audit::{External, Settings};
 use fieldmark_node_core::recovery;
@@ -25,7 +28,7 @@ use crate::home::Home;
 use crate::inference::runners::Runners;
 use crate::inference::speed::Speeds;
 use crate::services::progress::Evaluations;
-use crate::services::webhook::Authorities;
+use crate::services::webhook::{Authorities, Route};
 use crate::support::{invalid, lock};
 
 /// After a node has found others it soon knows what they know.
@@ -81,6 +84,23 @@ pub(crate) struct Met {
 }
 
 impl Met {
+    fn describe(&self, peer: PublicKey, egress: &Egress) -> PeerConnection {
+        let transport = self.addr.iter().fold("tcp", |outer, part| match part {
+            Protocol::QuicV1 => "quic",
+            Protocol::Ws(_) | Protocol::Wss(_) => "https",
+            Protocol::P2pCircuit => "relay",
+            _ => outer,
+        });
+        PeerConnection {
+            peer,
+            transport: transport.to_owned(),
+            inbound: self.inbound,
+            proxy: egress
+                .proxy_for(&self.addr)
+                .filter(|_| !self.inbound && !is_relayed(&self.addr)),
+        }
+    }
+
     /// Whether the whole world can dial this address.
     pub(crate) fn is_open(&self) -> bool {
         !self.inbound && scope_of(&self.addr) == Some(Scope::World)
@@ -94,6 +114,9 @@ pub struct Counters {
     pub(crate) message_bytes_sent: AtomicU64,
     /// Connected peers, each with the address at which it was met last.
     pub(crate) peers: Mutex<BTreeMap<PublicKey, Met>>,
+    bootstrap: Mutex<Vec<Multiaddr>>,
+    /// Whether a peer has sent a request or a response since the start.
+    pub(crate) has_met_peer: AtomicBool,
     /// Addresses to join through that do not answer, each with the cause.
     pub(crate) unreached: Mutex<BTreeMap<Multiaddr, String>>,
     pub(crate) clock_ahead_ms: Mutex<Option<i64>>,
@@ -106,6 +129,17 @@ pub struct Counters {
 }
 
 impl Counters {
+    /// Records addresses through which the node is joining its network.
+    pub(crate) fn add_bootstrap(&self, addresses: impl Iterator<Item = Multiaddr>) {
+        let mut bootstrap = lock(&self.bootstrap);
+        for addr in addresses {
+            self.looks_for_news();
+            if bootstrap.len() < BOOTSTRAP_MAX && !bootstrap.contains(&addr) {
+                bootstrap.push(addr);
+            }
+        }
+    }
+
     /// Others are being looked for, or one was found, who may have news.
     pub(crate) fn looks_for_news(&self) {
         *lock(&self.looked) = Some(Instant::now());
@@ -143,6 +177,8 @@ pub struct NodeHandle {
     pub runners: Arc<Runners>,
     /// Whose certificates webhooks may show.
     pub(crate) authorities: Arc<Authorities>,
+    /// The proxy settings of the node's environment.
+    pub(crate) egress: Egress,
     pub(crate) counters: Arc<Counters>,
     pub(crate) inputs: mpsc::Sender<Input>,
     pub(crate) events: broadcast::Sender<Event>,
@@ -183,6 +219,7 @@ impl NodeHandle {
             home,
             runners: Arc::new(runners),
             authorities: Arc::new(authorities),
+            egress: Egress::from_env(),
             counters: Arc::default(),
             inputs,
             events: broadcast::Sender::new(EVENTS_MAX),
@@ -209,7 +246,7 @@ impl NodeHandle {
         extensions.get_or_insert_default::<T>().clone()
     }
 
-    /// Connects to nodes at these libp2p addresses, without waiting for them.
+    /// Connects to nodes at these libp2p addresses or `https://` URLs, without waiting for them.
     ///
     /// # Errors
     /// `invalid` for what is no address, `stopping` when the node ends.
@@ -217,9 +254,7 @@ impl NodeHandle {
         let stopping = || CommandError::new("stopping", "the node is stopping");
         self.counters.looks_for_news();
         for text in addresses {
-            let addr: Multiaddr = text
-                .parse()
-                .map_err(|_| invalid(format!("'{text}' is not a valid libp2p address")))?;
+            let addr = crate::home::parse_address(&text).map_err(invalid)?;
             let net = self.net.get().ok_or_else(stopping)?;
             net.send(fieldmark_libp2p::Command::Dial { addr })
                 .await
@@ -301,6 +336,7 @@ impl NodeHandle {
         let counters = &self.counters;
         let reachable = lock(&counters.reachable).clone();
         let holdings = *lock(&counters.holdings);
+        let bootstrap = lock(&counters.bootstrap).clone();
         let peers = lock(&counters.peers);
         Some(Status {
             // Addresses change when a machine moves.
@@ -313,6 +349,14 @@ impl NodeHandle {
             isolation: Some(self.runners.config().sandbox.level()),
             peers: peers.keys().copied().collect(),
             through: through(&peers),
+            bootstrap: bootstrap.iter().map(ToString::to_string).collect(),
+            awaiting_first_peer: !bootstrap.is_empty() && !counters.has_met_peer.load(Ordering::Relaxed),
+            proxy: bootstrap.iter().find_map(|addr| self.egress.proxy_for(addr)),
+            outbound_only: self.home.network.outbound_only.clone(),
+            connections: peers
+                .iter()
+                .map(|(peer, met)| met.describe(*peer, &self.egress))
+                .collect(),
             unreached: self.unreached(),
             clock_ahead_ms: *lock(&counters.clock_ahead_ms),
             reachable: reachable.addresses,
@@ -330,6 +374,14 @@ impl NodeHandle {
             drift: self.runners.drift(),
             unreadable: recovery::unreadable(&self.store).unwrap_or_default(),
         })
+    }
+
+    /// The rules that this node's webhooks follow.
+    pub(crate) fn route(&self) -> Route {
+        Route {
+            egress: self.egress.clone(),
+            outbound_only: self.home.network.outbound_only.clone(),
+        }
     }
 
     /// Where a connected peer was met; nothing for others.

@@ -4,14 +4,15 @@
 //! name is resolved once, every address it resolves to is checked, and exactly those are connected to: a name
 //! that changes its mind between check and connection gains nothing. Unless the subscription allows private
 //! targets, addresses of this machine, of private and of other special networks are refused. Redirects are
-//! not followed, proxies of the environment not used, and of the answer only the status and the time that it asks to wait
-//! are looked at.
+//! not followed, and of the answer only the status and the time that it asks to wait are looked at.
+//! A public https webhook goes through `HTTPS_PROXY`. The proxy resolves the name again, so its rules have the last word.
 //! Whose certificates are accepted over https is in `webhook/authorities.rs`.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use fieldmark_libp2p::{Egress, Multiaddr, WebAddress, is_listed};
 use fieldmark_node_core::subscriptions::{Cause, Post, Unsent};
 use fieldmark_protocol::webhook::{HEADER_EVENT, HEADER_KEY, HEADER_SIGNATURE, HEADER_TIMESTAMP};
 use tokio::sync::Semaphore;
@@ -20,7 +21,7 @@ use ureq::http::header::{DATE, RETRY_AFTER};
 use ureq::http::{HeaderMap, StatusCode, Uri};
 use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver};
 use ureq::unversioned::transport::{DefaultConnector, NextTimeout};
-use ureq::{Agent, Error};
+use ureq::{Agent, Error, Proxy, Timeout};
 
 mod authorities;
 
@@ -28,6 +29,8 @@ pub use authorities::{Authorities, AuthoritiesError};
 
 /// Longest time for one message: name, connection, TLS, sending and the answer's head together.
 const MESSAGE_MAX: Duration = Duration::from_secs(15);
+/// Longest wait for a name that the proxy will resolve anyway: there may be no name server here.
+const RESOLVE_MAX: Duration = Duration::from_secs(2);
 /// Messages under way at a time; others wait.
 const MESSAGES_MAX: usize = 4;
 
@@ -52,6 +55,66 @@ pub enum AddressError {
     /// An address of this machine or of a private network, named as such.
     #[error("{0} is a local or private network address; use --allow-private to allow it")]
     Private(String),
+    /// A host that the node may not contact.
+    #[error("the webhook's host is not in `outbound_only`; add it in network.toml, and restart the node")]
+    Unlisted,
+}
+
+/// The node's rules for outgoing connections. By default they are direct, and to any host.
+#[derive(Debug, Default)]
+pub(crate) struct Route {
+    pub(crate) egress: Egress,
+    pub(crate) outbound_only: Option<Vec<String>>,
+}
+
+impl Route {
+    /// Refuses a URL that `outbound_only` rules out.
+    pub(crate) fn check(&self, url: &str) -> Result<(), AddressError> {
+        match (&self.outbound_only, target(url)) {
+            (None, _) => Ok(()),
+            (Some(hosts), Some(target)) if is_listed(hosts, &target) => Ok(()),
+            _ => Err(AddressError::Unlisted),
+        }
+    }
+
+    /// The proxy for a message. Receivers inside the company's network are contacted directly.
+    fn proxy(&self, post: &Post) -> Result<Option<Proxy>, Unsent> {
+        let uri: Uri = post.url.parse().map_err(away)?;
+        let is_proxied = target(&post.url).is_some_and(|target| self.egress.proxy_for(&target).is_some());
+        if !is_proxied || post.allow_private || uri.scheme_str() != Some("https") {
+            return Ok(None);
+        }
+        let timeout = NextTimeout {
+            after: RESOLVE_MAX.into(),
+            reason: Timeout::Resolve,
+            ..NextTimeout::default()
+        };
+        let config = fieldmark_http::client::config().build();
+        if let Err(Error::Other(private)) = Public::default().resolve(&uri, &config, timeout) {
+            return Err(away(private));
+        }
+        let mut urls = ["HTTPS_PROXY", "https_proxy"].into_iter().flat_map(std::env::var);
+        let url = urls.find(|url| !url.is_empty()).unwrap_or_default();
+        Proxy::new(&url).map(Some).map_err(away)
+    }
+}
+
+/// A URL's host, in the form that the rules for peers take.
+fn target(url: &str) -> Option<Multiaddr> {
+    let host = url
+        .parse::<Uri>()
+        .ok()?
+        .host()?
+        .trim_matches(['[', ']'])
+        .to_owned();
+    Some(
+        WebAddress {
+            host,
+            port: 443,
+            path: "/".to_owned(),
+        }
+        .to_multiaddr(),
+    )
 }
 
 /// Checks what can be known of a webhook's address without resolving its name.
@@ -151,9 +214,9 @@ impl Resolver for Public {
 }
 
 /// Posts a message; acknowledged by any status from 200 to 299.
-pub(crate) async fn post(post: Post, authorities: Arc<Authorities>) -> Result<(), Unsent> {
+pub(crate) async fn post(post: Post, authorities: Arc<Authorities>, route: Route) -> Result<(), Unsent> {
     let _slot = SLOTS.acquire().await.map_err(|_| away("the node is stopping"))?;
-    let sent = tokio::task::spawn_blocking(move || send(&post, &authorities)).await;
+    let sent = tokio::task::spawn_blocking(move || send(&post, &authorities, &route)).await;
     sent.unwrap_or_else(|_| Err(away("sending was interrupted")))
 }
 
@@ -165,15 +228,18 @@ fn away(detail: impl ToString) -> Unsent {
     }
 }
 
-fn send(post: &Post, authorities: &Authorities) -> Result<(), Unsent> {
+fn send(post: &Post, authorities: &Authorities, route: &Route) -> Result<(), Unsent> {
     check_address(&post.url, post.allow_private).map_err(away)?;
+    route.check(&post.url).map_err(away)?;
     let config = fieldmark_http::client::config()
+        .proxy(route.proxy(post)?)
         .timeout_global(Some(MESSAGE_MAX))
         .max_idle_connections(0)
         .tls_config(authorities.tls())
         .build();
     let connector = DefaultConnector::default();
-    let agent = if post.allow_private {
+    // With a proxy, only its own name is resolved, and its address is usually private.
+    let agent = if post.allow_private || config.proxy().is_some() {
         Agent::with_parts(config, connector, DefaultResolver::default())
     } else {
         Agent::with_parts(config, connector, Public::default())

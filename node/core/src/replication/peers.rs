@@ -7,7 +7,8 @@
 //! A node with more connections than it can use for itself passes newcomers on: they stay until they have learned of
 //! others, and the last that came leaves first. Whoever is needed stays, and so does a peer that cannot be told of
 //! others by digests: it knows nobody else. Peers that can be dialled are passed on much sooner than the rest, for they have
-//! each other; a node behind a router may have no other public node.
+//! each other; a node behind a router may have no other public node. A peer behind a firewall is never passed on, because
+//! this node may be the only one that it is allowed to reach.
 //!
 //! `Column::Meta` keeps when each of the last [`MET_MAX`] known nodes was connected: `connected/` ‖ node key → time in
 //! milliseconds, 8 bytes big endian, right to an hour.
@@ -116,7 +117,8 @@ impl Peers {
             self.call_known(ctx, missing.min(CALLS_AT_ONCE))?;
         }
         if connected > full {
-            let needed = needed(ctx)?;
+            let mut needed = needed(ctx)?;
+            needed.extend(self.firewalled(ctx)?);
             self.pass_on(ctx, connected - full, |peer| !needed.contains(peer));
         } else if connected > enough {
             let (needed, dialable) = (needed(ctx)?, self.dialable(ctx)?);
@@ -134,11 +136,29 @@ impl Peers {
         for (peer, at) in self.at.iter().filter(|(peer, _)| !self.leaving.contains(peer)) {
             let told = addresses::of(&ctx.view, peer)?.map_or_else(Vec::new, |address| address.multiaddrs);
             let is_where_told = told.iter().any(|told| place(told) == place(at));
-            if is_where_told && !told.iter().any(|told| is_relayed(told)) {
+            // Public nodes also have an address at a relay's web address, for the peers behind firewalls.
+            if is_where_told
+                && !told
+                    .iter()
+                    .any(|told| is_relayed(told) && !told.contains("/tls/"))
+            {
                 dialable.insert(*peer);
             }
         }
         Ok(dialable)
+    }
+
+    /// Peers that listen nowhere (`outbound_only`), or that cannot be dialled and had to fall back from QUIC to TCP or HTTPS.
+    fn firewalled(&self, ctx: &Context<'_>) -> Result<Vec<PublicKey>, StoreError> {
+        let (dialable, mut firewalled) = (self.dialable(ctx)?, Vec::new());
+        for (peer, at) in self.at.iter().filter(|(_, at)| !is_relayed(at)) {
+            let has_no_listener = addresses::of(&ctx.view, peer)?
+                .is_some_and(|address| address.multiaddrs.iter().all(|told| is_relayed(told)));
+            if has_no_listener || at.ends_with("/ws") || (at.contains("/tcp/") && !dialable.contains(peer)) {
+                firewalled.push(*peer);
+            }
+        }
+        Ok(firewalled)
     }
 
     /// Dials known nodes: one half those that were connected last, the other drawn from all. A single one is drawn, for many

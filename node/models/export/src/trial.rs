@@ -46,6 +46,10 @@ pub fn run(draft: &Draft, scripts: &str) -> Result<Option<Tried>, ExportError> {
     let create = |path: &Path| File::create(path).map_err(ExportError::io(path));
     let mut node = Command::new("node");
     node.arg(&script).arg(draft.folder()).arg(scripts);
+    // This process runs the model, and proxy variables can hold a password.
+    for name in ["HTTPS_PROXY", "HTTP_PROXY", "ALL_PROXY"] {
+        node.env_remove(name).env_remove(name.to_lowercase());
+    }
     node.stdin(Stdio::null())
         .stdout(create(&said)?)
         .stderr(create(&errors)?);

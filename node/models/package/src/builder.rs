@@ -38,6 +38,8 @@ pub struct RunnerBuilder {
     pub asked: Allowance,
     /// Who hears about environments being built.
     pub progress: Progress,
+    /// The only hosts that pip may use as package indexes. Default: any.
+    pub index_hosts: Option<Vec<String>>,
 }
 
 impl RunnerBuilder {
@@ -52,6 +54,7 @@ impl RunnerBuilder {
             allowed: Allowances::new(),
             asked: Allowance::default(),
             progress: Progress::default(),
+            index_hosts: None,
         }
     }
 
@@ -138,7 +141,8 @@ impl RunnerBuilder {
         let lock = lock(&package)?;
         let environment = match lock {
             Some(lock) => {
-                let environments = Environments::in_folder(self.home.join("environments"));
+                let environments = Environments::in_folder(self.home.join("environments"))
+                    .limited_to(self.index_hosts.clone());
                 let ready = environments.ready(&lock, &interpreter, &self.config, &self.progress);
                 Some(Box::pin(ready).await?)
             }

@@ -42,7 +42,7 @@ impl Tls {
     }
 
     /// An acceptor that offers one application protocol (ALPN).
-    pub(crate) fn acceptor(&self, protocol: &str) -> TlsAcceptor {
+    pub fn acceptor(&self, protocol: &str) -> TlsAcceptor {
         let times = modified(&self.files);
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
         if std::mem::replace(&mut current.0, times) != times {

@@ -53,7 +53,9 @@ pub(crate) async fn create(handle: NodeHandle, Json(wish): Json<Subscribe>) -> J
     let channel = match wish.webhook {
         None => Channel::Reader,
         Some(url) => {
-            webhook::check_address(&url, wish.allow_private).map_err(|e| Failure::refused(e.to_string()))?;
+            webhook::check_address(&url, wish.allow_private)
+                .and_then(|()| handle.route().check(&url))
+                .map_err(|e| Failure::refused(e.to_string()))?;
             Channel::Webhook {
                 url,
                 allow_private: wish.allow_private,

@@ -104,7 +104,10 @@ fn receiver(answer: &str) -> (String, std::thread::JoinHandle<String>) {
 #[tokio::test]
 async fn a_message_arrives_as_it_was_signed() {
     let (url, served) = receiver("HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n");
-    assert_eq!(post(message(url, true), Arc::default()).await, Ok(()));
+    assert_eq!(
+        post(message(url, true), Arc::default(), Default::default()).await,
+        Ok(())
+    );
     let text = served.join().unwrap();
     let (head, body) = text.split_once("\r\n\r\n").unwrap();
     let header = |name: &str| {
@@ -128,7 +131,9 @@ async fn a_redirect_is_no_acknowledgement_and_not_followed() {
     let (url, served) = receiver(
         "HTTP/1.1 302 Found\r\nLocation: http://127.0.0.1:1/\r\nContent-Length: 0\r\nConnection: close\r\n\r\n",
     );
-    let error = post(message(url, true), Arc::default()).await.unwrap_err();
+    let error = post(message(url, true), Arc::default(), Default::default())
+        .await
+        .unwrap_err();
     assert_eq!(error.cause, Cause::Away { wait_ms: None });
     let detail = error.detail;
     assert!(
@@ -154,7 +159,9 @@ async fn a_name_that_resolves_to_this_machine_is_refused_before_it_is_connected_
         .flatten()
     {
         let url = format!("http://{host}:{port}/");
-        let error = post(message(url, false), Arc::default()).await.unwrap_err();
+        let error = post(message(url, false), Arc::default(), Default::default())
+            .await
+            .unwrap_err();
         assert!(!error.detail.is_empty(), "{host}");
         assert!(listener.accept().is_err(), "{host} was connected to");
     }
@@ -179,7 +186,9 @@ async fn an_answer_tells_whether_to_wait_to_set_aside_or_to_end() {
         let (url, served) = receiver(&format!(
             "HTTP/1.1 {answer}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
         ));
-        let error = post(message(url, true), Arc::default()).await.unwrap_err();
+        let error = post(message(url, true), Arc::default(), Default::default())
+            .await
+            .unwrap_err();
         assert_eq!(error.cause, cause, "{answer}");
         served.join().unwrap();
     }

@@ -288,3 +288,31 @@ fn a_needed_node_is_dialled_at_once_and_looked_for_seldom() {
         "{found:?}"
     );
 }
+
+#[test]
+fn a_full_node_keeps_peers_behind_firewalls() {
+    let mut node = Node::knowing(0);
+    node.shared.connections.full = 1;
+    let quic = "/ip4/203.0.113.7/udp/9/quic-v1";
+    for (number, at, told) in [
+        (1, quic, "/memory/1"),
+        (2, quic, "/memory/9/p2p-circuit"),
+        (3, "/ip4/203.0.113.7/ws", "/memory/3"),
+        (4, "/ip4/203.0.113.7/tcp/9", "/memory/4"),
+    ] {
+        let address = NodeAddress::sign(&key(number), vec![told.into()], None, 5);
+        let mut batch = Batch::new();
+        let bytes = address.to_wire().encode_to_vec();
+        batch.put(Column::Addresses, peer(number).to_vec(), bytes);
+        node.store.commit(&batch).unwrap();
+        node.now += 1;
+        node.connect(peer(number));
+        node.peers.met_at(peer(number), at.into());
+    }
+    node.now += STAY_MS;
+    let left = node.look();
+    assert!(
+        matches!(left[..], [Output::Disconnect { peer: left }] if left == peer(1)),
+        "{left:?}"
+    );
+}

@@ -82,6 +82,12 @@ pub enum EnvironmentError {
     /// Python may not run at this isolation level.
     #[error("the environment was not built: {0}")]
     Isolation(String),
+    /// The node may not contact the package index.
+    #[error(
+        "the environment was not built: the package index {0} is not in `outbound_only`; add it in network.toml, or set \
+         PIP_INDEX_URL to a listed mirror"
+    )]
+    Unlisted(String),
     /// The sandbox did not start.
     #[error("cannot build the environment: {}: {cause}", program.display())]
     Start {
@@ -113,6 +119,7 @@ pub struct Environments {
     is_partial: bool,
     /// Whether pip resolves the requirements itself, without hashes.
     is_unlocked: bool,
+    index_hosts: Option<Vec<String>>,
 }
 
 impl Environments {
@@ -123,7 +130,13 @@ impl Environments {
             folder,
             is_partial: false,
             is_unlocked: false,
+            index_hosts: None,
         }
+    }
+
+    /// Builds nothing unless every package index that pip would use is on one of these hosts.
+    pub(crate) fn limited_to(self, index_hosts: Option<Vec<String>>) -> Self {
+        Self { index_hosts, ..self }
     }
 
     /// The same for locks of Fieldmark's own, which leave out the dependencies that its scripts never import.
@@ -201,8 +214,15 @@ impl Environments {
         if is_folder(&done) {
             return Ok(done);
         }
-        let mut site = Site::new(self.folder.join(format!(".{id}")), held, requirements)?;
         let mut order = order(interpreter).await;
+        if let Some(host) = self
+            .index_hosts
+            .as_ref()
+            .and_then(|hosts| unlisted_index(&order.variables, hosts))
+        {
+            return Err(EnvironmentError::Unlisted(host.to_owned()).into());
+        }
+        let mut site = Site::new(self.folder.join(format!(".{id}")), held, requirements)?;
         if self.is_partial {
             order.variables.insert("PIP_NO_DEPS".to_owned(), "1".to_owned());
         }
@@ -363,6 +383,29 @@ async fn order(interpreter: &Interpreter) -> Order {
     Order { variables, readable }
 }
 
+/// The host of a package index that pip would contact with these variables, and that is not among `hosts`.
+fn unlisted_index<'v>(variables: &'v BTreeMap<String, String>, hosts: &[String]) -> Option<&'v str> {
+    let value = |name: &str, default| variables.get(name).map_or(default, String::as_str);
+    let mut lists = vec![value("PIP_FIND_LINKS", "")];
+    if !["1", "true", "yes", "on"].contains(&value("PIP_NO_INDEX", "").to_lowercase().as_str()) {
+        lists.extend([
+            value("PIP_INDEX_URL", "https://pypi.org"),
+            value("PIP_EXTRA_INDEX_URL", ""),
+        ]);
+    }
+    let mut contacted = lists
+        .into_iter()
+        .flat_map(str::split_whitespace)
+        .filter_map(|url| {
+            let socket = url.split_once("://")?.1.split('/').next()?.rsplit('@').next()?;
+            match socket.strip_prefix('[') {
+                Some(ipv6) => ipv6.split(']').next(),
+                None => socket.split(':').next(),
+            }
+        });
+    contacted.find(|host| !host.is_empty() && !hosts.iter().any(|listed| listed.eq_ignore_ascii_case(host)))
+}
+
 /// Variables out of the lines of `pip config list`, such as `global.index-url='https://…'`. Later lines, which are
 /// more specific, win.
 fn pip_variables(listed: &str) -> BTreeMap<String, String> {
@@ -392,6 +435,28 @@ mod tests {
             abi: "cpython-311-x86_64-linux-gnu".into(),
             platform: "linux-x86_64".into(),
             executable: "/usr/bin/python3".into(),
+        }
+    }
+
+    #[test]
+    fn an_unlisted_package_index_is_named_without_its_credentials() {
+        for (listed, unlisted) in [
+            ("", Some("pypi.org")),
+            ("global.index-url='https://a:b@Mirror.example:8443/simple'", None),
+            (
+                "global.index-url='https://a:b@other.example/simple'",
+                Some("other.example"),
+            ),
+            (
+                "global.no-index='true'\nglobal.find-links='file:///wheels /more'",
+                None,
+            ),
+            ("global.no-index='0'", Some("pypi.org")),
+        ] {
+            assert_eq!(
+                unlisted_index(&pip_variables(listed), &["mirror.example".into()]),
+                unlisted
+            );
         }
     }
 

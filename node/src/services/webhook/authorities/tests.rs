@@ -79,7 +79,10 @@ impl Authority {
 async fn a_company_s_own_authority_is_trusted_when_it_is_named() {
     let company = Authority::new();
     let (url, served) = company.receiver("127.0.0.1", 4000);
-    assert_eq!(post(message(url, true), company.trusted()).await, Ok(()));
+    assert_eq!(
+        post(message(url, true), company.trusted(), Default::default()).await,
+        Ok(())
+    );
     let text = served.join().unwrap().unwrap();
     assert!(text.starts_with("POST /hook") && text.ends_with(r#"{"kind":"issue"}"#));
 }
@@ -99,7 +102,9 @@ async fn certificates_that_are_not_right_end_the_connection_before_anything_is_s
         (company.trusted(), "127.0.0.1", 2001, "has expired"),
     ] {
         let (url, served) = company.receiver(name, year);
-        let error = post(message(url, true), authorities).await.unwrap_err();
+        let error = post(message(url, true), authorities, Default::default())
+            .await
+            .unwrap_err();
         assert!(
             error.detail.contains("certificate was rejected") && error.detail.contains(words),
             "{error:?}"
