@@ -32,6 +32,15 @@ impl Participant {
     /// # Errors
     /// When `fieldmark init` fails.
     pub fn init(programs: &Programs, folder: &Path, name: &str, roles: &[&str]) -> Result<Self> {
+        let options: Vec<&str> = roles.iter().flat_map(|role| ["--role", role]).collect();
+        Self::init_with(programs, folder, name, &options)
+    }
+
+    /// The same with any options of `fieldmark init`.
+    ///
+    /// # Errors
+    /// When `fieldmark init` fails.
+    pub fn init_with(programs: &Programs, folder: &Path, name: &str, options: &[&str]) -> Result<Self> {
         fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
         let mut participant = Self {
             name: name.to_owned(),
@@ -39,9 +48,7 @@ impl Participant {
             data: folder.join(name),
             programs: programs.clone(),
         };
-        let mut words = vec!["init", "--name", name];
-        words.extend(roles.iter().flat_map(|role| ["--role", role]));
-        let made = participant.ask(&words)?;
+        let made = participant.ask(&[&["init", "--name", name], options].concat())?;
         participant.identity = text(&made, "identity")?.to_owned();
         Ok(participant)
     }

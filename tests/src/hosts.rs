@@ -5,7 +5,7 @@
 //! that holds it, which ends with the test however that ends, so nothing remains to be removed.
 //!
 //! Each host is in a subnet of its own, as on the internet, or all are on one LAN, where what is sent to everybody, such
-//! as multicast DNS, reaches them. Or they are in homes, behind routers that translate addresses.
+//! as multicast DNS, reaches them. Or they are in homes, behind routers that translate addresses, or behind a proxy.
 //!
 //! Needs `ip` and `tc` (iproute2), `unshare` and `nsenter` (util-linux), and a kernel that lets this user make
 //! namespaces.
@@ -22,12 +22,14 @@ mod home;
 mod line;
 mod namespace;
 mod place;
+mod proxied;
 mod running;
 
 pub use home::Home;
 pub use line::Line;
 use namespace::Namespace;
 use place::{Place, Subnet};
+pub use proxied::{Pilot, Policy};
 pub use running::Running;
 
 /// Most hosts of one network.
@@ -323,6 +325,23 @@ impl Host {
         self.namespace.run(&format!(
             "tc qdisc replace dev eth0 root tbf rate {megabits}mbit burst 128kb latency 100ms\n"
         ))
+    }
+
+    /// The TCP and UDP sockets that `ss` lists with these arguments, each as protocol and local address: `tcp 127.0.0.1:4680`.
+    ///
+    /// # Errors
+    /// When `ss` fails.
+    pub fn sockets(&self, filter: &str) -> Result<Vec<String>> {
+        let output = self.command("ss").arg("-Hntu").args(filter.split(' ')).output()?;
+        ensure!(output.status.success(), "`ss` failed: {output:?}");
+        let socket = |line: &str| {
+            let mut columns = line.split_whitespace();
+            Some(format!("{} {}", columns.next()?, columns.nth(3)?))
+        };
+        Ok(String::from_utf8(output.stdout)?
+            .lines()
+            .filter_map(socket)
+            .collect())
     }
 
     /// What went over its interface so far.

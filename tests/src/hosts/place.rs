@@ -58,6 +58,11 @@ impl Place {
         lines
     }
 
+    /// The IPv4 address of its router.
+    pub(super) fn router_ipv4(self) -> String {
+        format!("{}.1", self.prefixes().0)
+    }
+
     fn take(self, last: usize, interface: &str) -> String {
         let (ipv4, ipv6) = self.prefixes();
         let mut lines = format!("ip address add {ipv4}.{last}/24 dev {interface}\n");

@@ -20,7 +20,7 @@ use crate::modes::{at, refused, row};
 mod persons;
 mod planning;
 mod private_base;
-mod relayed;
+pub(crate) mod relayed;
 mod released;
 
 const PROJECT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");

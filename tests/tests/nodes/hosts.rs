@@ -18,6 +18,7 @@ mod challenge;
 mod hub;
 mod language;
 mod marketplace;
+mod proxied;
 mod reach;
 pub(crate) mod released;
 mod replicas;

@@ -1,10 +1,10 @@
 //! The suite of blobs: how fast one moves from node to node, beside a bare QUIC stream with the same settings; over a
-//! long line that loses packets, beside `curl`; from several providers and to several downloaders on limited links; and of a
-//! restricted release beside a public one.
+//! long line that loses packets, beside `curl`; from several providers and to several downloaders on limited links; of a
+//! restricted release beside a public one; and through a proxy, beside `curl`.
 //!
 //! The first bench program belongs to the blobs' package (`node/network/blobs/benches/blobs.rs`), the others to the tests
-//! (`tests/benches/line.rs`, `swarm.rs`, `restricted.rs`), for they need hosts or the programs. They are built with the features of
-//! the whole workspace, so that nothing is compiled for them alone.
+//! (`tests/benches/line.rs`, `swarm.rs`, `restricted.rs`, `proxy.rs`), for they need hosts or the programs. They are built with the
+//! features of the whole workspace, so that nothing is compiled for them alone.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -52,10 +52,10 @@ pub(super) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
         near.arg("--dir").arg(dir);
     }
     workspace.build(PROGRAMS)?;
-    let [line, swarm] = ["line", "swarm"].map(|name| bench(workspace, name));
+    let [line, swarm, proxy] = ["line", "swarm", "proxy"].map(|name| bench(workspace, name));
     let commands = match options.restricted {
         true => vec![restricted],
-        false => vec![near, restricted, line, swarm],
+        false => vec![near, restricted, line, swarm, proxy],
     };
     for mut command in commands {
         if !process::status(command.args(options.json.then_some("--json")))?.success() {

@@ -33,22 +33,33 @@ fn the_largest_reports_and_shares_pass_through_a_relay() -> Result<()> {
     let (acme, _acme_node) = newcomer(c, "acme", &["contributor"], &line)?;
     let (globex, _globex_node) = newcomer(d, "globex", &["contributor"], &line)?;
 
-    create(a, [&lab, &two], [&acme, &globex])?;
-    let line = invite(&lab, &[CAMPAIGN])?;
-    together(&[(c, &acme), (d, &globex)], |(host, company)| {
-        join(host, company, &line)
-    })?;
+    train((a, &lab), &two, [(c, &acme), (d, &globex)], WIDE)?;
+    // Each company's two reports have several megabytes.
+    let relayed = office.traffic()?.received;
+    ensure!(relayed > 8 << 20, "the relay received only {relayed} bytes");
+    Ok(())
+}
+
+/// Trains a head with `width` classes for two rounds, and has a company verify the result. The invite is that of `other`.
+pub(crate) fn train(
+    (host, leader): (&Host, &Participant),
+    other: &Participant,
+    companies: [(&Host, &Participant); 2],
+    width: usize,
+) -> Result<()> {
+    let [(_, first), (_, second)] = companies;
+    create(host, [leader, other], [first, second], width)?;
+    other.ask_until_found(&["campaign", "show", CAMPAIGN], LIMIT, || Ok(()))?;
+    let line = invite(other, &[CAMPAIGN])?;
+    together(&companies, |(host, company)| join(host, company, &line))?;
     let wait = ["campaign", "show", CAMPAIGN, "--wait"];
-    let shown = globex.run_within(&wait, LIMIT)?.success()?.json()?;
+    let shown = second.run_within(&wait, LIMIT)?.success()?.json()?;
     ensure!(at(&shown, "/stage")? == "finished", "{shown}");
-    let verified = globex.ask(&["campaign", "verify", CAMPAIGN])?;
+    let verified = second.ask(&["campaign", "verify", CAMPAIGN])?;
     ensure!(
         at(&verified, "/computed")? == at(&verified, "/published")? && at(&verified, "/rounds")? == 2,
         "{verified}"
     );
-    // Each company's two reports have several megabytes.
-    let relayed = office.traffic()?.received;
-    ensure!(relayed > 8 << 20, "the relay received only {relayed} bytes");
     Ok(())
 }
 
@@ -57,7 +68,12 @@ fn ask(who: &Participant, line: &str) -> Result<Value> {
     who.ask(&line.split_whitespace().collect::<Vec<_>>())
 }
 
-fn create(host: &Host, committee: [&Participant; 2], eligible: [&Participant; 2]) -> Result<()> {
+fn create(
+    host: &Host,
+    committee: [&Participant; 2],
+    eligible: [&Participant; 2],
+    width: usize,
+) -> Result<()> {
     let ([author, _], folder) = (committee, host.folder());
     let (rows, file) = (folder.join("public.csv"), folder.join(format!("{CAMPAIGN}.toml")));
     fs::write(&rows, csv(&images(&author.name, 2 * CLASSES), false)?)?;
@@ -66,13 +82,13 @@ fn create(host: &Host, committee: [&Participant; 2], eligible: [&Participant; 2]
         "campaign plan {PROJECT}/demo/assets/cnn --dataset {} --classes {} --dimension 30 --companies 2 --records {WIDE} \
          --epsilon 8 --committee {} --eligible {} --out {}",
         rows.display(),
-        classes(WIDE),
+        classes(width),
         ids(committee),
         ids(eligible),
         file.display()
     );
     let plan = ask(author, &line)?;
-    ensure!(at(&plan, "/parameters")? == 9_920, "{plan}");
+    ensure!(at(&plan, "/parameters")? == 31 * width, "{plan}");
     set_keys(&file, &["rounds = 2", "sums_share = 0.7", "bounds = [0.4, 0.1]"])?;
     let create = ["campaign", "create", &file.to_string_lossy()];
     author.ask_until_found(&create, LIMIT, || Ok(())).map(drop)

@@ -93,6 +93,11 @@ fn blame(status: u16, head: &str) -> (Step, &'static str) {
         _ if head.contains("ERR_DNS_FAIL") || head.contains("error=dns_") => {
             (Step::Name, "check the host name, which the proxy cannot resolve")
         }
+        // Squid 5 responds like this to CONNECT for an unknown name.
+        500 if head.contains("ERR_CANNOT_FORWARD") => (
+            Step::Name,
+            "check the host name, for which the proxy found no address",
+        ),
         _ if head.contains("ERR_SECURE_CONNECT_FAIL") => (
             Step::Certificate,
             "the server needs a certificate that the proxy trusts",
