@@ -36,7 +36,7 @@ pub(crate) mod privacy;
 
 pub(crate) use feedback::{Feedback, FeedbackAction, Label};
 pub(crate) use models::{Infer, Model, ModelAction, Publish, Search, Show};
-pub(crate) use node::{IsolationArg, Node, NodeAction, NodeView, Run};
+pub(crate) use node::{IsolationArg, Node, NodeAction, NodeView, Run, TokenScope};
 
 /// Evaluate, serve and share models, and compare them on private real-world data
 #[derive(Debug, Parser)]
@@ -125,6 +125,9 @@ pub(crate) enum Command {
     /// Print an invite to this network or to one of its challenges
     #[command(after_help = "Examples:\n  fieldmark invite\n  fieldmark invite digits-in-the-field")]
     Invite(network::Invite),
+    /// List, remove or promote the members of a private network
+    #[command(after_help = "Examples:\n  fieldmark members\n  fieldmark members remove acme")]
+    Members(network::Members),
     /// Manage trusted aggregators and trusted authors of models
     Trust(Trust),
     /// Show which licences, publishers, runtimes and modes your company allows
@@ -262,6 +265,9 @@ pub(crate) struct Init {
     /// Name of the network to join
     #[arg(long, default_value = "main")]
     pub(crate) network: String,
+    /// Found the network as a private one, which only invited members can connect to
+    #[arg(long, requires = "network")]
+    pub(crate) private: bool,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]

@@ -28,6 +28,7 @@ pub(crate) mod invite;
 pub(crate) mod isolation;
 pub(crate) mod issues;
 pub(crate) mod leaderboard;
+pub(crate) mod members;
 pub(crate) mod models;
 pub(crate) mod node;
 pub(crate) mod packages;

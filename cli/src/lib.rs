@@ -82,6 +82,7 @@ fn dispatch(cli: &Cli, out: &Output) -> anyhow::Result<()> {
         Command::Demo(args) => commands::demo::demo(args),
         Command::Init(args) => commands::home::init(global, args, out),
         Command::Join(args) => commands::invite::join(global, args, out),
+        Command::Members(args) => commands::members::members(global, args, out),
         Command::Invite(args) => commands::invite::invite(global, args, out),
         Command::Trust(args) => commands::home::trust(global, args, out),
         Command::Policy(args) => commands::policy::policy(global, args, out),
@@ -91,6 +92,7 @@ fn dispatch(cli: &Cli, out: &Output) -> anyhow::Result<()> {
         Command::Identity(args) => commands::identity::identity(global, args, out),
         Command::Node(node) => match &node.action {
             NodeAction::Run(args) => commands::node::run(global, args, out),
+            NodeAction::Token { scope } => commands::node::token(global, *scope, out),
             NodeAction::View(view) => look(global, view, out),
         },
         Command::OfNode(view) => look(global, view, out),

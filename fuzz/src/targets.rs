@@ -6,6 +6,7 @@ mod files;
 mod frames;
 mod local;
 mod machine;
+mod membership;
 mod packages;
 mod proofs;
 mod samples;
@@ -95,6 +96,12 @@ pub const TARGETS: &[Target] = &[
         "an invite, as a message and as a line",
         wire::invite,
         samples::invites,
+    ),
+    named(
+        "handshake",
+        "the membership handshake of a private network",
+        membership::handshake,
+        membership::samples,
     ),
     named("release", "a release", wire::release, samples::releases),
     named("task", "a task", wire::task, samples::tasks),

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! fieldmark://join/ and then in base32:
-//!   version    1 byte: 1
+//!   version    1 byte: 1, or 2 with a ticket, which earlier programs would skip and so create a public node
 //!   message    protobuf (`Message`); fields of later versions are skipped
 //!   signature  64 bytes, by the inviter's identity, over version and message
 //!   checksum   4 bytes, the first of BLAKE3 of all before: it tells a line that was cut from one that was forged
@@ -22,7 +22,7 @@ use crate::{PublicKey, RecordId, SecretKey};
 /// What every invite begins with.
 pub const PREFIX: &str = "fieldmark://join/";
 /// Most addresses that [`Invite::line`] writes, so that the line stays short enough for a chat.
-pub const ADDRESSES_MAX: usize = 4;
+pub const ADDRESSES_MAX: usize = 6;
 /// Most addresses and aggregators that are read: later versions may write more.
 const LISTED_MAX: usize = 16;
 /// Longest address, in bytes.
@@ -36,6 +36,7 @@ const BYTES_MAX: usize = 8 * 1024;
 /// Most bytes of a text that is looked through for an invite.
 const TEXT_BYTES_MAX: usize = 64 * 1024;
 const VERSION: u8 = 1;
+const TICKET_VERSION: u8 = 2;
 const CHECKSUM_BYTES: usize = 4;
 const ALPHABET: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
 
@@ -86,6 +87,58 @@ pub struct ChallengeInvite {
     pub aggregators: Vec<Named>,
 }
 
+/// The secret part of an invite to a private network. It is never printed.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Ticket {
+    /// The identity from which all membership derives.
+    pub founder: PublicKey,
+    /// Opens the membership handshake.
+    pub network_key: [u8; 32],
+    /// The seed of the key that signs a [`Claim`](crate::membership::Claim).
+    pub secret: [u8; 32],
+    /// The node that redeems it.
+    pub node: PublicKey,
+    /// By that node's clock, in milliseconds since 1970.
+    pub expires_at_ms: u64,
+}
+
+impl Ticket {
+    /// The public key by which the inviter knows it.
+    #[must_use]
+    pub fn id(&self) -> PublicKey {
+        SecretKey::from_seed(&self.secret).public()
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let keys = [
+            *self.founder.as_bytes(),
+            self.network_key,
+            self.secret,
+            *self.node.as_bytes(),
+        ];
+        [keys.as_flattened(), &self.expires_at_ms.to_be_bytes()].concat()
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let (&[founder, network_key, secret, node], expiry) = bytes.as_chunks() else {
+            return None;
+        };
+        Some(Self {
+            founder: PublicKey::new(founder),
+            network_key,
+            secret,
+            node: PublicKey::new(node),
+            expires_at_ms: u64::from_be_bytes(expiry.try_into().ok()?),
+        })
+    }
+}
+
+impl std::fmt::Debug for Ticket {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Ticket({})", self.id().short())
+    }
+}
+
 /// What an invite says. Only that the inviter said so is proven.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Invite {
@@ -97,6 +150,8 @@ pub struct Invite {
     pub addresses: Vec<String>,
     /// What it is to, beside the network.
     pub challenge: Option<ChallengeInvite>,
+    /// Present if the network is private.
+    pub ticket: Option<Ticket>,
 }
 
 /// The signed message.
@@ -120,6 +175,9 @@ struct Message {
     /// Whether the record is a Campaign.
     #[prost(bool, tag = "7")]
     is_campaign: bool,
+    /// The fields of a [`Ticket`], concatenated.
+    #[prost(bytes = "vec", optional, tag = "8")]
+    ticket: Option<Vec<u8>>,
 }
 
 /// An id with its name.
@@ -146,7 +204,12 @@ impl Invite {
             let key = self.inviter.identity;
             return Err(BadSignature { key }.into());
         }
-        Ok(signed(&kept.encode(), inviter))
+        let version = if self.ticket.is_some() {
+            TICKET_VERSION
+        } else {
+            VERSION
+        };
+        Ok(signed_as(version, &kept.encode(), inviter))
     }
 
     /// Reads a line, with whatever chats, mails and shells put around or into it.
@@ -167,7 +230,7 @@ impl Invite {
         let bytes = from_base32(spelled).ok_or(InviteError::Damaged)?;
         let (signed, signature) = opened(&bytes).ok_or(InviteError::Damaged)?;
         let (version, message) = signed.split_first().ok_or(InviteError::Damaged)?;
-        if *version != VERSION {
+        if ![VERSION, TICKET_VERSION].contains(version) {
             return Err(InviteError::Newer(*version));
         }
         let invite = Self::from_message(decode::bounded("an invite", message, BYTES_MAX)?)?;
@@ -200,6 +263,7 @@ impl Invite {
                 .map(Signpost::of)
                 .collect(),
             is_campaign: challenge.is_some_and(|challenge| challenge.is_campaign),
+            ticket: self.ticket.as_ref().map(Ticket::encode),
         }
         .encode_to_vec()
     }
@@ -226,6 +290,10 @@ impl Invite {
                 .map(|address| address + &peer)
                 .collect(),
             challenge: message.challenge.map(challenge).transpose()?,
+            ticket: message
+                .ticket
+                .map(|bytes| Ticket::decode(&bytes).ok_or(InviteError::Field("ticket")))
+                .transpose()?,
         })
     }
 
@@ -297,7 +365,11 @@ fn common_peer(addresses: &[String]) -> &str {
 /// The line around a message, whatever it says.
 #[must_use]
 pub fn signed(message: &[u8], inviter: &SecretKey) -> String {
-    let mut bytes = [&[VERSION], message].concat();
+    signed_as(VERSION, message, inviter)
+}
+
+fn signed_as(version: u8, message: &[u8], inviter: &SecretKey) -> String {
+    let mut bytes = [&[version], message].concat();
     bytes.extend(inviter.sign(Domain::Invite, &bytes));
     bytes.extend(checksum(&bytes));
     format!("{PREFIX}{}", to_base32(&bytes))

@@ -28,6 +28,12 @@ pub enum Domain {
     Invite,
     /// A licence acceptance, an access request or a decision on it.
     Access,
+    /// A decision about a member of a private network.
+    Member,
+    /// An identity's statement that a connection is its node's.
+    Hello,
+    /// The use of an invite for an identity.
+    Claim,
 }
 
 impl Domain {
@@ -41,6 +47,9 @@ impl Domain {
             Self::Webhook => b"fieldmark/v1/webhook\0",
             Self::Invite => b"fieldmark/v1/invite\0",
             Self::Access => b"fieldmark/v1/access\0",
+            Self::Member => b"fieldmark/v1/member\0",
+            Self::Hello => b"fieldmark/v1/hello\0",
+            Self::Claim => b"fieldmark/v1/claim\0",
         }
     }
 

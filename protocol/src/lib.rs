@@ -21,6 +21,7 @@ pub mod issue;
 pub mod key;
 pub mod machine;
 pub mod manifest;
+pub mod membership;
 pub mod merkle;
 pub mod proof;
 pub mod record;

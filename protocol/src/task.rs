@@ -191,16 +191,18 @@ pub enum Eligibility {
     /// Whom one of these identities endorsed as a contributor, in effect until the window closes. Which
     /// endorsements there are is the ledger's knowledge.
     EndorsedBy(BTreeSet<PublicKey>),
+    /// The members of the private network at the time of their report.
+    Members,
 }
 
 impl Eligibility {
-    /// Whether the task alone admits `identity`; `None` when that is for endorsements to say.
+    /// Whether the task alone admits `identity`; `None` when that is for endorsements or the roster to say.
     #[must_use]
     pub fn admits(&self, identity: &PublicKey) -> Option<bool> {
         match self {
             Self::Open => Some(true),
             Self::List(list) => Some(list.contains(identity)),
-            Self::EndorsedBy(_) => None,
+            Self::EndorsedBy(_) | Self::Members => None,
         }
     }
 
@@ -211,6 +213,7 @@ impl Eligibility {
             Self::Open => "open",
             Self::List(_) => "list",
             Self::EndorsedBy(_) => "endorsed-by",
+            Self::Members => "members",
         }
     }
 }

@@ -291,7 +291,7 @@ fn range(ends: &str) -> Result<[f64; 2], String> {
     Ok([text::finite(low.trim())?, text::finite(high.trim())?])
 }
 
-fn seconds(text: &str) -> Result<u64, String> {
+pub(super) fn seconds(text: &str) -> Result<u64, String> {
     let seconds = Span::Text(text.to_owned())
         .seconds()
         .filter(|seconds| *seconds > 0);

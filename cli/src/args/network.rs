@@ -9,6 +9,54 @@ pub(crate) struct Invite {
     /// Name or ID prefix of a challenge or campaign [default: invite to the network only]
     #[arg(value_name = "CHALLENGE")]
     pub(crate) challenge: Option<String>,
+    /// How long an invite to a private network is valid, up to 90d [default: 7d]
+    #[arg(long, value_name = "DURATION", value_parser = super::feedback::seconds)]
+    pub(crate) expires: Option<u64>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Members {
+    #[command(subcommand)]
+    pub(crate) action: Option<MembersAction>,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum MembersAction {
+    /// List the members and this node's invites (the default)
+    #[command(after_help = "Example:\n  fieldmark members list")]
+    List,
+    /// Disconnect a member from every node; it keeps what it already has
+    #[command(after_help = "Example:\n  fieldmark members remove acme")]
+    Remove {
+        #[command(flatten)]
+        member: Member,
+        /// Allow removing an administrator together with the members that it admitted
+        #[arg(long)]
+        with_members: bool,
+    },
+    /// Undo a removal
+    #[command(after_help = "Example:\n  fieldmark members readmit acme")]
+    Readmit(Member),
+    /// Make a member an administrator, who can invite and remove members (founder only)
+    #[command(after_help = "Example:\n  fieldmark members promote acme")]
+    Promote(Member),
+    /// Make an administrator an ordinary member (founder only)
+    #[command(after_help = "Example:\n  fieldmark members demote acme")]
+    Demote(Member),
+    /// Cancel an unused invite that this node created
+    #[command(after_help = "Example:\n  fieldmark members cancel 3b6a27bc")]
+    Cancel {
+        /// ID of the invite, as listed by `fieldmark members`
+        #[arg(value_name = "ID")]
+        id: String,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Member {
+    /// Name, fingerprint or key of the member
+    #[arg(value_name = "MEMBER")]
+    pub(crate) member: String,
 }
 
 #[derive(Debug, Args)]

@@ -43,8 +43,8 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
     (
         "Node and network",
         &[
-            "init", "node", "join", "invite", "trust", "policy", "audit", "endorse", "identity", "backup",
-            "restore",
+            "init", "node", "join", "invite", "members", "trust", "policy", "audit", "endorse", "identity",
+            "backup", "restore",
         ],
     ),
     ("Other", &["demo", "doctor", "privacy", "completions"]),

@@ -38,6 +38,7 @@ pub(crate) fn backup(global: &Global, args: &BackupFile, out: &Output) -> anyhow
         identity: home.identity.clone(),
         name: home.config.name.clone(),
         network: home.config.network.clone(),
+        private: home.config.founder.zip(home.network_key()?),
         roles: home.config.roles.clone(),
         trust: home.trust.clone(),
         join,

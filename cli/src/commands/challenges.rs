@@ -257,6 +257,9 @@ fn eligible(challenge: &ChallengeDetail) -> String {
             let named: Vec<String> = endorsers.iter().map(PublicKey::short).collect();
             format!("contributors endorsed by {}", named.join(" or "))
         }
+        (None, None) if challenge.eligibility == "members" => {
+            "all members of this private network".to_owned()
+        }
         (None, None) => "anyone".to_owned(),
     }
 }

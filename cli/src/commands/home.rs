@@ -36,6 +36,7 @@ pub(crate) fn init(global: &Global, args: &Init, out: &Output) -> anyhow::Result
     let options = InitOptions {
         name: args.name.clone(),
         network: Some(args.network.clone()),
+        private: args.private,
         roles: args.role.iter().map(role).collect(),
         trust: TrustPolicy::default(),
     };
@@ -65,6 +66,9 @@ pub(crate) fn init(global: &Global, args: &Init, out: &Output) -> anyhow::Result
         "Back up your identity with `fieldmark backup FILE`. Anyone who has its key can sign as you. Start the \
          node with `fieldmark node run`.",
     );
+    if args.private {
+        out.note("This identity is the founder of a new private network. Once the node runs, admit each member with `fieldmark invite`.");
+    }
     Ok(())
 }
 

@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use fieldmark_api::datasets::Datasets;
-use fieldmark_api::network::{ConnectTo, Connecting, InviteContents, MadeInvite};
+use fieldmark_api::network::{ConnectTo, Connecting, InviteContents, MadeInvite, NewInvite};
 use fieldmark_api::node::Status;
 use fieldmark_libp2p::Scope;
-use fieldmark_node::home::{Home, HomeError, InitOptions};
+use fieldmark_node::home::{Home, HomeError, InitOptions, now_ms};
 use fieldmark_node::http::api::invites;
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::invite::{ChallengeInvite, Invite, Named};
@@ -42,8 +42,24 @@ pub(crate) fn invite(global: &Global, args: &network::Invite, out: &Output) -> a
         Some(challenge) => format!("invite?challenge={}", encoded(challenge)),
         None => "invite".to_owned(),
     };
-    let made = Client::connect(global)?.get::<MadeInvite>(&path)?;
+    let client = Client::connect(global)?;
+    let made = if args.expires.is_some() || Home::config_of(&data_dir(global)?)?.is_private() {
+        client.post::<MadeInvite>(
+            "invite",
+            &NewInvite {
+                challenge: args.challenge.clone(),
+                expires_in_seconds: args.expires,
+            },
+        )?
+    } else {
+        client.get(&path)?
+    };
     out.result(&made, || made.invite.clone())?;
+    if let Some(terms) = &made.contents.private {
+        out.note(&format!(
+            "Invite {} is a secret: it admits the first identity that uses it, and expires {}. This node must be online when it is used.",
+            terms.id.short(), text::when(terms.expires_at_ms)));
+    }
     out.note(match reach::widest(&made.contents.addresses) {
         Scope::Machine => {
             "This invite works only on this machine: it has no network address, or the node listens only on loopback. \
@@ -71,7 +87,21 @@ pub(crate) fn join(global: &Global, args: &JoinNetwork, out: &Output) -> anyhow:
         let message = "this version supports none of the address types in the invite; update fieldmark";
         return Err(Failure::new("refused", message).into());
     }
+    if let Some(ticket) = invite
+        .ticket
+        .as_ref()
+        .filter(|ticket| ticket.expires_at_ms <= now_ms())
+    {
+        let message = format!(
+            "the invite expired {}; ask for a new one",
+            text::when(ticket.expires_at_ms)
+        );
+        return Err(Failure::new("refused", message).into());
+    }
     let (mut home, made) = folder(global, args, &invite)?;
+    if let Some(ticket) = &invite.ticket {
+        home.keep_ticket(ticket)?;
+    }
     home.join_through(&invite.addresses)?;
     let offered = offered(&invite);
     if args.trust {
@@ -182,6 +212,17 @@ fn folder(global: &Global, args: &JoinNetwork, invite: &Invite) -> anyhow::Resul
             dir.display(),
             quoted(&format!("{}-{there}", dir.display()))
         )
+    } else if !home.accepts(invite.ticket.as_ref()) {
+        let kind = if home.config.is_private() {
+            "private"
+        } else {
+            "public"
+        };
+        format!(
+            "{}: this data directory belongs to a {kind} network that is also named '{here}', but is not the invite's; choose a \
+             separate directory with --home",
+            dir.display()
+        )
     } else if home.identity.public() == invite.inviter.identity {
         "this is your own invite; send it to someone else".to_owned()
     } else if let Some(name) = args.name.as_ref().filter(|name| **name != home.config.name) {
@@ -287,11 +328,18 @@ fn told(invite: &Invite, home: &Home, done: &Done) -> String {
         Some(advice) => advice.describe(),
         None if done.connected => "connected".to_owned(),
         None if done.connecting => "connecting".to_owned(),
+        None if invite.ticket.is_some() => {
+            "not running; start it to redeem the invite before that expires".to_owned()
+        }
         None => "not running; it will connect when started".to_owned(),
     };
     let made = if done.made { " (created)" } else { "" };
     let fields = text::fields(&[
         ("identity", invite.inviter.identity.to_string()),
+        (
+            "founder",
+            text::optional(invite.ticket.as_ref().map(|ticket| ticket.founder)),
+        ),
         ("addresses", invite.addresses.join(" ")),
         (
             "challenge",
@@ -307,8 +355,9 @@ fn told(invite: &Invite, home: &Home, done: &Done) -> String {
         }
         None => String::new(),
     };
+    let private = if invite.ticket.is_some() { "private " } else { "" };
     format!(
-        "{} invites you to {to}the network '{}'.\n\n{fields}{trust}\n\nNext:\n  {}",
+        "{} invites you to {to}the {private}network '{}'.\n\n{fields}{trust}\n\nNext:\n  {}",
         named(&invite.inviter),
         invite.network,
         done.next.join("\n  ")

@@ -82,6 +82,7 @@ pub(super) fn eligible(eligibility: &str, listed: &[Participant]) -> String {
     };
     match eligibility {
         "open" => "anyone; one party can join under many identities".to_owned(),
+        "members" => "all members of this private network".to_owned(),
         "endorsed-by" => format!("companies endorsed by {named}"),
         _ => named,
     }

@@ -154,7 +154,7 @@ pub struct CampaignSummary {
     /// Bound and noise of each round of a head campaign; empty otherwise, because all rounds are then equal.
     #[serde(default)]
     pub schedule: Vec<ScheduledRound>,
-    /// Who may participate: `open` (anyone), `list` or `endorsed-by`.
+    /// Who may participate: `open` (anyone), `list`, `members` or `endorsed-by`.
     #[serde(default)]
     pub eligibility: String,
     /// The listed participants, or the identities whose endorsement is required.

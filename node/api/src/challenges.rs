@@ -140,7 +140,7 @@ pub struct ChallengeDetail {
     pub entries: Vec<ChallengeEntry>,
     /// The aggregators, leader first.
     pub committee: Vec<ChallengeSeat>,
-    /// `open`, `list` or `endorsed-by`.
+    /// `open`, `list`, `members` or `endorsed-by`.
     pub eligibility: String,
     /// Eligible contributors, if the challenge lists them.
     pub eligible: Option<Vec<PublicKey>>,

@@ -22,6 +22,7 @@ pub mod identities;
 pub mod issues;
 pub mod keys;
 pub mod marketplace;
+pub mod members;
 pub mod network;
 pub mod node;
 pub mod per_person;

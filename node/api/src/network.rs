@@ -11,6 +11,16 @@ pub struct InviteTo {
     pub challenge: Option<String>,
 }
 
+/// Request to create an invite to a private network.
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewInvite {
+    /// A challenge or campaign. If absent, the invite is to the network only.
+    pub challenge: Option<String>,
+    /// How long it is valid: 7 days by default, and at most 90.
+    pub expires_in_seconds: Option<u64>,
+}
+
 /// A signed invite.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MadeInvite {
@@ -34,6 +44,20 @@ pub struct InviteContents {
     pub addresses: Vec<String>,
     /// The challenge or campaign that the invite is for, if any.
     pub challenge: Option<InvitedTo>,
+    /// Present if the network is private.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub private: Option<PrivateInvite>,
+}
+
+/// The terms of an invite to a private network.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PrivateInvite {
+    /// Identifies the invite without revealing its secret.
+    pub id: PublicKey,
+    /// The network's founder.
+    pub founder: PublicKey,
+    /// When the invite expires, in milliseconds since 1970.
+    pub expires_at_ms: u64,
 }
 
 /// The challenge or campaign in an invite.

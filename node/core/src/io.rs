@@ -131,6 +131,8 @@ pub enum Command {
     },
     /// Request, grant, deny or revoke access to a restricted model.
     Access(crate::registry::access::Command),
+    /// About the members of a private network.
+    Membership(crate::replication::membership::Request),
     /// About a campaign.
     Campaign(campaigns::Request),
     /// Fetch the share blobs of a campaign's released rounds. Replies when all are here, or names the aggregators whose

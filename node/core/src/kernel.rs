@@ -12,5 +12,6 @@ pub(crate) mod machine;
 pub mod output;
 pub mod own_log;
 pub mod retention;
+pub mod roster;
 pub mod rpc;
 pub(crate) mod table;

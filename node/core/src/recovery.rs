@@ -141,6 +141,9 @@ fn own_state(ctx: &Context<'_>, damage: &Damage) -> Result<(Batch, &'static str)
         _ if consent::lost(damage).is_some() => {
             "a consent to a series has ended; to renew it, join the series again"
         }
+        _ if damage.key.starts_with(b"members/") => {
+            "an invite was lost, or a membership decision that peers will send again; restart the node"
+        }
         _ if damage.key.starts_with(b"access/") => {
             "a customer's requests and grants were lost, and return when the other party connects; repeat any revocation that \
              the access list no longer shows"

@@ -7,7 +7,7 @@ use fieldmark_node_core::served::Keeping;
 use fieldmark_node_core::served::draw::Rate;
 use fieldmark_package::Allowances;
 use fieldmark_protocol::task::RECORDS_MAX;
-use fieldmark_protocol::text;
+use fieldmark_protocol::{PublicKey, text};
 use serde::{Deserialize, Serialize};
 
 use super::HomeError;
@@ -56,6 +56,9 @@ pub struct Config {
     pub name: String,
     /// Network to join: 1 to 32 of `a-z 0-9 -`. Nodes of different networks never talk.
     pub network: String,
+    /// The network's founder, if it is private.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub founder: Option<PublicKey>,
     /// What the node does for others. Default: contributor and provider.
     #[serde(default = "default_roles")]
     pub roles: Vec<Role>,
@@ -208,6 +211,7 @@ impl Config {
             format: FORMAT,
             name,
             network,
+            founder: None,
             roles,
             listen: default_listen(),
             bootstrap: Vec::new(),
@@ -225,6 +229,12 @@ impl Config {
             serving: Serving::default(),
             policy: MachinePolicy::default(),
         }
+    }
+
+    /// Whether only members may connect to this node.
+    #[must_use]
+    pub const fn is_private(&self) -> bool {
+        self.founder.is_some()
     }
 
     /// Parses and checks `config.toml`. The format is looked at first, so that a newer file is told

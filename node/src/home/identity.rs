@@ -28,7 +28,7 @@ use fieldmark_api::identities::Spent;
 use fieldmark_ledger_rocks::{OpenError, RocksStore};
 use fieldmark_node_core::kernel::audit::{self, Action, Cause, Entry};
 use fieldmark_node_core::kernel::company_policy::POLICY_FILE;
-use fieldmark_node_core::kernel::own_log;
+use fieldmark_node_core::kernel::{own_log, roster};
 use fieldmark_node_core::series::restore;
 use fieldmark_protocol::machine::{Batch, Store as _, StoreError};
 use fieldmark_protocol::trust::TrustPolicy;
@@ -45,8 +45,8 @@ use super::{
 
 pub use state::StateKey;
 
-/// Format of the file that this version writes.
-const FORMAT: u32 = 1;
+/// The newest format. Only the backup of a private network's member has it, which earlier versions would restore as a public node.
+const FORMAT: u32 = 2;
 /// Most memory that a file may ask for, in KiB: 1 GiB.
 const MEMORY_KIB_MAX: u32 = 1 << 20;
 /// Most passes over it.
@@ -115,6 +115,8 @@ pub struct Backup {
     /// Name that others see.
     pub name: String,
     pub network: String,
+    /// The founder and the key of that network, if it is private.
+    pub private: Option<(PublicKey, Zeroizing<[u8; 32]>)>,
     /// What its node did for others.
     pub roles: Vec<Role>,
     /// Whom it trusts as aggregators.
@@ -148,6 +150,8 @@ struct Inside {
     seed: String,
     name: String,
     network: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    private: Option<(PublicKey, [u8; 32])>,
     roles: Vec<Role>,
     #[serde(default)]
     aggregators: Vec<PublicKey>,
@@ -183,7 +187,7 @@ impl Backup {
             return Err(BackupError::Short);
         }
         let mut file = Sealed {
-            format: FORMAT,
+            format: if self.private.is_some() { FORMAT } else { 1 },
             identity: self.identity.public(),
             memory_kib: 1 << 16,
             passes: 3,
@@ -262,6 +266,7 @@ impl Backup {
             seed: hex::encode(*self.identity.seed()),
             name: self.name.clone(),
             network: self.network.clone(),
+            private: self.private.as_ref().map(|(founder, key)| (*founder, **key)),
             roles: self.roles.clone(),
             aggregators: self.trust.aggregators.iter().copied().collect(),
             authors: self.trust.authors.iter().copied().collect(),
@@ -292,6 +297,9 @@ impl Backup {
             state: state.transpose()?.map(StateKey),
             name: inside.name,
             network: inside.network,
+            private: inside
+                .private
+                .map(|(founder, key)| (founder, Zeroizing::new(key))),
             roles: inside.roles,
             trust: TrustPolicy {
                 aggregators: inside.aggregators.into_iter().collect(),
@@ -348,7 +356,7 @@ impl Home {
         if files::is_there(&dir.join(CONFIG))? {
             return Err(HomeError::Exists { path: dir.to_owned() }.into());
         }
-        let config = Config::new(backup.name.clone(), backup.network.clone(), backup.roles.clone());
+        let mut config = Config::new(backup.name.clone(), backup.network.clone(), backup.roles.clone());
         config.check(&dir.join(CONFIG))?;
         check_trust(&backup.trust, &dir.join(TRUST))?;
         make_folder(dir)?;
@@ -369,6 +377,10 @@ impl Home {
             let digits = Zeroizing::new(format!("{}\n", hex::encode(*secret)));
             files::replace(&dir.join(SECRET), digits.as_bytes())?;
         }
+        if let Some((founder, key)) = &backup.private {
+            super::membership::write_network_key(dir, key)?;
+            config.founder = Some(*founder);
+        }
         files::replace(&dir.join(TRUST), trust_text(&backup.trust).as_bytes())?;
         files::replace(&dir.join(CONFIG), config.to_toml().as_bytes())?;
         let home = Self::open(dir)?;
@@ -387,6 +399,9 @@ impl Home {
         let mut store = RocksStore::open(&self.ledger_dir())?;
         if lost {
             mark(&mut store, 0)?;
+        }
+        if let Some(founder) = &self.config.founder {
+            store.commit(&roster::mark_private(founder))?;
         }
         Ok(store)
     }

@@ -23,6 +23,7 @@ pub mod issues;
 pub(super) mod joining;
 mod logging;
 pub(super) mod marketplace;
+mod members;
 pub mod models;
 pub(super) mod next;
 pub(super) mod node;
@@ -83,7 +84,9 @@ fn routes() -> OpenApiRouter<NodeHandle> {
         .routes(routes!(identities::revoke))
         .routes(routes!(endorsements::endorse))
         .routes(routes!(endorsements::list))
-        .routes(routes!(invites::invite))
+        .routes(routes!(invites::invite, invites::create))
+        .routes(routes!(members::list, members::change))
+        .routes(routes!(members::cancel))
         .routes(routes!(invites::dial))
 }
 
@@ -201,10 +204,11 @@ pub fn router(handle: NodeHandle) -> Router {
         .layer(middleware::from_fn_with_state(handle.clone(), boards::bind_name))
         .layer(middleware::from_fn(audit::attribute))
         .layer(middleware::from_fn_with_state(handle.clone(), guard::authorize));
+    let health = super::readers::restrict(health::routes(true), &handle.home, scope::Scope::METRICS);
     // The page holds no data: it calls the API with the labelling token in its URL.
     let page = Router::new()
         .route("/label", get(served::page))
-        .merge(health::routes(true))
+        .merge(health)
         .layer(middleware::from_fn_with_state(
             Guard::new(None, true),
             guard::check,

@@ -28,6 +28,7 @@ fn to_a_network() -> Invite {
             format!("/ip4/203.0.113.5/tcp/4600{PEER}"),
         ],
         challenge: None,
+        ticket: None,
     }
 }
 
@@ -110,8 +111,8 @@ fn a_line_that_is_cut_changed_or_newer_says_so() {
     };
     let bytes = from_base32(&line[PREFIX.len()..]).unwrap();
     let mut newer = bytes.clone();
-    newer[0] = 2;
-    assert_eq!(with_checksum(newer), Err(InviteError::Newer(2)));
+    newer[0] = 3;
+    assert_eq!(with_checksum(newer), Err(InviteError::Newer(3)));
     // Whoever changes it can make the checksum right, and not the signature.
     let mut forged = bytes;
     let address = forged
@@ -173,6 +174,7 @@ proptest! {
     ) {
         let seats = names.iter().zip(2..).map(|(name, seed)| named(seed, name));
         let invite = Invite {
+            ticket: None,
             network,
             inviter: named(1, &names[0]),
             addresses,

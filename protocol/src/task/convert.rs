@@ -86,6 +86,7 @@ fn eligibility_from(wire: &wire::Eligibility) -> Result<Eligibility, TaskError> 
         wire::EligibilityKind::EligibilityOpen => Ok(Eligibility::Open),
         wire::EligibilityKind::EligibilityList => Ok(Eligibility::List(identities(wire)?)),
         wire::EligibilityKind::EligibilityEndorsedBy => Ok(Eligibility::EndorsedBy(identities(wire)?)),
+        wire::EligibilityKind::EligibilityMembers => Ok(Eligibility::Members),
         wire::EligibilityKind::EligibilityUnspecified => Err(TaskError::Unknown {
             what: "eligibility",
             found: u64::from(wire.kind.unsigned_abs()),
@@ -115,6 +116,7 @@ pub(super) fn to_wire(task: &Task) -> wire::Task {
     let bytes = |list: &BTreeSet<PublicKey>| list.iter().map(|k| k.to_vec()).collect();
     let (kind, identities) = match &task.eligibility {
         Eligibility::Open => (wire::EligibilityKind::EligibilityOpen, Vec::new()),
+        Eligibility::Members => (wire::EligibilityKind::EligibilityMembers, Vec::new()),
         Eligibility::List(list) => (wire::EligibilityKind::EligibilityList, bytes(list)),
         Eligibility::EndorsedBy(list) => (wire::EligibilityKind::EligibilityEndorsedBy, bytes(list)),
     };

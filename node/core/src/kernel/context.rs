@@ -29,7 +29,7 @@ use crate::kernel::output::{
     Transition,
 };
 use crate::kernel::retention::Keeping;
-use crate::kernel::rpc;
+use crate::kernel::{roster, rpc};
 
 /// The node's keys.
 #[derive(Debug, Clone)]
@@ -125,6 +125,10 @@ pub(crate) enum Purpose {
     },
     /// To store statements about access to restricted releases; the message's serial number.
     Access(u64),
+    /// To store this node's roster of a private network.
+    Roster,
+    /// To redeem the invite of a newcomer, whose handshake waits for the reply.
+    Claim(CommandId),
     /// Which of the wanted releases the peer holds.
     Holds,
     /// Whether the peer holds the release that a user asks about.
@@ -454,6 +458,9 @@ impl<'a> Context<'a> {
     /// that is needed: relays have little room, and idle connections would take it.
     pub(crate) fn call(&mut self, peer: &PublicKey, is_needed: bool) -> Result<bool, StoreError> {
         self.shared.calls.called(self.now, *peer);
+        if roster::is_members_node(&self.view, peer)? == Some(false) {
+            return Ok(false);
+        }
         let mut multiaddrs =
             addresses::of(&self.view, peer)?.map_or_else(Vec::new, |address| address.multiaddrs);
         multiaddrs.retain(|multiaddr| is_needed || !is_relayed(multiaddr));

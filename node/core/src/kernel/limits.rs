@@ -48,7 +48,7 @@ pub enum Traffic {
     /// and each costs more to verify than to send. Verification itself is bounded by
     /// [`crate::aggregation::helper::PENDING_MAX`].
     Committee,
-    /// Statements about access to restricted releases. Default 5 messages a second, 50 at once; a peer has one under way.
+    /// Access statements and rosters. Default 5 messages a second, 50 at once; a peer has one under way.
     /// Each costs up to [`crate::registry::access::STATEMENTS_MAX`] signature checks and a synced write.
     Access,
     /// Blobs of aggregate shares. Default 50 a second, 500 at once: all shares of 100 rounds with five aggregators. Each
@@ -80,11 +80,13 @@ impl Traffic {
             Body::Digest(_) | Body::Holds(_) => Self::Digest,
             Body::Part(_) => Self::Part,
             Body::Frontier(_) => Self::Frontier,
-            Body::FetchRange(_) | Body::FetchIds(_) | Body::FetchProofs(_) | Body::Inclusion(_) => {
-                Self::Fetch
-            }
+            Body::FetchRange(_)
+            | Body::FetchIds(_)
+            | Body::FetchProofs(_)
+            | Body::Inclusion(_)
+            | Body::Claim(_) => Self::Fetch,
             Body::Upload(_) => Self::Upload,
-            Body::Access(_) => Self::Access,
+            Body::Access(_) | Body::Members(_) => Self::Access,
             Body::FetchShare(_) => Self::Share,
             Body::VerifyKeyShare(_) | Body::VerifyInit(_) | Body::VerifyFinish(_) | Body::Conclude(_) => {
                 Self::Committee

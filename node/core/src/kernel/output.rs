@@ -149,7 +149,7 @@ pub type AnyJob = Box<dyn Any + Send + Sync>;
 /// A change of state, for the log. No field may be derived from a dataset.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Transition {
-    /// `window`, `report`, `grant` or `download`.
+    /// `window`, `report`, `grant`, `download` or `member`.
     pub subject: &'static str,
     /// The task, model or release.
     pub id: String,

@@ -15,7 +15,7 @@ pub(crate) const RECEIPT: u8 = b'r';
 pub(crate) const INCLUSION: u8 = b'i';
 pub(crate) const OPENING: u8 = b'n';
 
-/// Whether an identity may contribute to a task; `None` when an endorsement could still arrive.
+/// Whether an identity may contribute to a task; `None` when an endorsement or its admission could still arrive.
 pub(crate) fn eligible(
     store: &dyn Read,
     task: &Task,
@@ -24,6 +24,7 @@ pub(crate) fn eligible(
     let endorsers = match (&task.eligibility, task.eligibility.admits(contributor)) {
         (_, Some(admitted)) => return Ok(Some(admitted)),
         (Eligibility::EndorsedBy(endorsers), None) => endorsers,
+        (Eligibility::Members, None) => return crate::kernel::roster::is_member(store, contributor),
         _ => return Ok(Some(false)),
     };
     let until = task.closes_at_ms;

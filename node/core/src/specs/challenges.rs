@@ -334,7 +334,24 @@ fn release_version(release: &Release, classes: &[String]) -> u32 {
     release.task_version()
 }
 
-/// Who may contribute: those on a list, whom endorsers endorsed, or anybody.
+/// As the only entry of `eligible`: every member of the private network.
+const MEMBERS: &str = "@members";
+
+/// The identities that `eligible` lists; `None` if it is absent or means all members.
+pub(crate) fn listed(eligible: Option<&[String]>) -> Option<&[String]> {
+    eligible.filter(|list| *list != [MEMBERS])
+}
+
+/// The entries of `eligible` that must each name an identity.
+pub(crate) fn to_resolve<'a>(
+    store: &dyn Read,
+    eligible: Option<&'a [String]>,
+) -> Result<&'a [String], StoreError> {
+    let is_private = crate::kernel::roster::founder(store)?.is_some();
+    Ok(if is_private { listed(eligible) } else { eligible }.unwrap_or_default())
+}
+
+/// Who may contribute: those on a list, the network's members, whom endorsers endorsed, or anybody.
 ///
 /// # Errors
 /// [`SpecError`] for somebody who is not known here.
@@ -346,6 +363,9 @@ pub fn eligibility(
         list.iter().map(|text| identity_of(store, text)).collect()
     };
     Ok(match (listed, endorsers) {
+        (Some(list), _) if list == [MEMBERS] && crate::kernel::roster::founder(store)?.is_some() => {
+            Eligibility::Members
+        }
         (Some(list), _) => Eligibility::List(keys(list)?),
         (None, Some(list)) => Eligibility::EndorsedBy(keys(list)?),
         (None, None) => Eligibility::Open,
@@ -354,6 +374,12 @@ pub fn eligibility(
 
 /// The identity that a key, fingerprint or published name means.
 pub(crate) fn identity_of(store: &dyn Read, text: &str) -> Result<PublicKey, SpecError> {
+    if text == MEMBERS {
+        return scoring::invalid(
+            "eligible",
+            "'@members' applies only on a private network, as the only entry of `eligible`",
+        );
+    }
     identity::resolve(store, text).or_else(|error| match error {
         ResolveError::NoIdentity { text } => Err(SpecError::NoNode { text }),
         ResolveError::SeveralIdentities { text, identities } => ambiguous(&text, identities.iter()),

@@ -68,7 +68,9 @@ fn data(board: &Board, disclosures: &Disclosures) -> Markup {
             @if board.in_use.is_some() { " Scores hold for the requests that received feedback." }
         }
         dd {
-            @if board.eligibility == "open" { "Open to anyone." } @else if !eligible.is_empty() {
+            @if board.eligibility == "open" { "Open to anyone." }
+            @else if board.eligibility == "members" { "Eligible: the members of a private network." }
+            @else if !eligible.is_empty() {
                 @if board.eligibility == "list" { "Eligible: " } @else { "Eligible if endorsed by: " }
                 @for (at, party) in named.enumerate() { @if at > 0 { ", " } bdi { (party) } }
                 @if eligible.len() > NAMED_MAX { " and " (eligible.len() - NAMED_MAX) " more" }

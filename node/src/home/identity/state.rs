@@ -11,7 +11,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use chacha20poly1305::aead::{Aead as _, KeyInit as _};
 use chacha20poly1305::{XChaCha20Poly1305, XNonce};
-use fieldmark_node_core::kernel::audit;
+use fieldmark_node_core::kernel::{audit, roster};
 use fieldmark_node_core::privacy::persons;
 use fieldmark_node_core::series::{consent, contributor, restore};
 use fieldmark_protocol::machine::{Batch, Column, Read, Store};
@@ -23,7 +23,8 @@ use super::{BackupError, Home, RestoreError};
 pub(super) const MARKER: &str = "#state ";
 /// The keys that are carried. Other keys under `access/` are caches of one node. In the stream, a key outside `Column::Meta` follows
 /// the name of its column and a colon; earlier versions skip what they do not know.
-const CARRIED: [(Column, &[u8]); 8] = [
+const CARRIED: [(Column, &[u8]); 9] = [
+    (Column::Meta, roster::PREFIX),
     (Column::Meta, audit::PREFIX),
     (Column::Meta, b"access/case/"),
     (Column::Meta, consent::PREFIX),

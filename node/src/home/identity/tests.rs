@@ -21,6 +21,7 @@ fn backup() -> Backup {
         identity,
         name: "Ada's Lab".into(),
         network: "main".into(),
+        private: None,
         roles: vec![Role::Provider],
         join: vec!["/ip4/203.0.113.5/udp/4600/quic-v1".into()],
         records: 12,
@@ -64,8 +65,8 @@ fn only_the_passphrase_opens_it_and_only_as_it_was_written() {
     let renamed = text.replace(&backup().identity.public().to_string(), &other);
     assert!(matches!(refused(&renamed, PASSPHRASE), BackupError::Passphrase));
     assert!(matches!(
-        refused(&text.replace("format = 1", "format = 2\nnew = 1"), PASSPHRASE),
-        BackupError::Newer { found: 2 }
+        refused(&text.replace("format = 1", "format = 3\nnew = 1"), PASSPHRASE),
+        BackupError::Newer { found: 3 }
     ));
     // A file that would take the machine's memory is refused before it does.
     let greedy = text.replace("memory_kib = 65536", "memory_kib = 4000000000");

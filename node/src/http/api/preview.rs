@@ -271,6 +271,9 @@ fn disclosures(eligibility: &Eligibility, min_batch: u32, is_campaign: bool) -> 
         Eligibility::List(_) => {
             "The eligible identities are public. Check that they are independent parties."
         }
+        Eligibility::Members => {
+            "Every member may take part, including later ones. An administrator can admit identities of its own."
+        }
         Eligibility::EndorsedBy(_) => {
             "The endorsed identities are public. An endorser can admit identities of its own."
         }

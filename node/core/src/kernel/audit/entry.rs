@@ -45,6 +45,8 @@ pub enum Action {
     AccessEnd,
     /// The proof of a report, sent to renew a grant.
     ReportProof,
+    /// A change to the members of a private network, or to an invite.
+    Membership,
     /// A change to the trust policy.
     Trust,
     /// A change to the policy file.
@@ -80,6 +82,7 @@ impl Action {
             Self::AccessGrant => "access-grant",
             Self::AccessEnd => "access-end",
             Self::ReportProof => "report-proof",
+            Self::Membership => "membership",
             Self::Trust => "trust",
             Self::Policy => "policy",
             Self::Budget => "budget",

@@ -25,6 +25,7 @@ pub(super) enum Shape {
     Proofs,
     Outcomes,
     Access,
+    Members,
     /// Nothing in it repeats.
     Plain,
 }
@@ -56,6 +57,8 @@ fn field(shape: Shape, number: u32) -> Option<FieldSize<Shape>> {
         (S::Request, 9) => holds::<()>(S::Conclusion),
         (S::Request, 24) => holds::<()>(S::Access),
         (S::Access, 1) => holds::<wire::SignedAccessStatement>(S::Plain),
+        (S::Request, 26) | (S::Response, 27) => holds::<()>(S::Members),
+        (S::Members, 1) => holds::<wire::MemberStatement>(S::Plain),
         (S::Response, 2) => holds::<()>(S::Records),
         (S::Response, 3) => holds::<()>(S::Proofs),
         (S::Response, 6) => holds::<()>(S::Outcomes),

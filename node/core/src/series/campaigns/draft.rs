@@ -20,7 +20,9 @@ use super::compose::{compose_for, holds};
 use super::{ComposeError, HeadWishes, Wishes, compose, under_way};
 use crate::kernel::context::or_refuse;
 use crate::specs::challenges::ranking::{self, Keys};
-use crate::specs::challenges::{SpecError, aggregator, eligibility, identity_of, target_range, text_limit};
+use crate::specs::challenges::{
+    SpecError, aggregator, eligibility, identity_of, target_range, text_limit, to_resolve,
+};
 use crate::specs::spec_file::{Checks, ContractSections, Refused, Spec, told};
 
 /// Training records among five: the others are kept for comparisons.
@@ -292,7 +294,7 @@ fn known(spec: &CampaignSpec, store: &dyn Read, author: &PublicKey) -> Result<Ch
     checks.known_committee(store, &spec.committee)?;
     let (key, people) = match (&spec.eligible, &spec.endorsed_by) {
         (None, Some(endorsers)) => ("endorsed_by", endorsers.as_slice()),
-        (listed, _) => ("eligible", listed.as_deref().unwrap_or_default()),
+        (listed, _) => ("eligible", to_resolve(store, listed.as_deref())?),
     };
     // Whoever is named twice takes part once.
     checks.known(key, people, |text| identity_of(store, text).map(|_| Vec::new()))?;

@@ -407,6 +407,7 @@ fn eligible(ctx: &Context<'_>, task: &Task) -> Checked<()> {
                 "the task only accepts reports from identities that its endorsers have endorsed; {why}"
             ))
         }
+        (Eligibility::Members, _) => no("the task only accepts reports from members of the private network"),
         _ => no("this identity is not on the task's list of eligible contributors"),
     })
 }

@@ -182,7 +182,7 @@ impl Draft<'_> {
             0 | 1 => String::new(),
             groups => format!(" ({groups} replicate groups of {} each)", self.min_batch),
         };
-        if let Some(listed) = self.eligible.as_ref().map(Vec::len) {
+        if let Some(listed) = super::listed(self.eligible.as_deref()).map(<[_]>::len) {
             let is_enough = listed == 0 || listed as u64 >= u64::from(least);
             checks.need(is_enough, "eligible", || {
                 format!("the number of listed contributors is {listed}, but a result needs at least {least} reports{of_groups}")
@@ -238,6 +238,7 @@ impl Draft<'_> {
         let people =
             |list: &[String]| -> BTreeSet<PublicKey> { (0..list.len()).map(|at| stand_in(4, at)).collect() };
         match (&self.eligible, &self.endorsed_by) {
+            (Some(list), _) if super::listed(Some(list)).is_none() => Eligibility::Members,
             (Some(list), _) => Eligibility::List(people(list)),
             (None, Some(list)) => Eligibility::EndorsedBy(people(list)),
             (None, None) => Eligibility::Open,
@@ -277,9 +278,13 @@ impl Draft<'_> {
         self.check_free_text(store, &mut checks)?;
         checks.known_committee(store, &self.committee)?;
         let identity = |text: &str| identity_of(store, text).map(|key| vec![key.to_vec()]);
-        for (key, people) in [("eligible", &self.eligible), ("endorsed_by", &self.endorsed_by)] {
-            checks.known(key, people.as_deref().unwrap_or_default(), identity)?;
-        }
+        let eligible = super::to_resolve(store, self.eligible.as_deref())?;
+        checks.known("eligible", eligible, identity)?;
+        checks.known(
+            "endorsed_by",
+            self.endorsed_by.as_deref().unwrap_or_default(),
+            identity,
+        )?;
         checks.known("witnesses", &self.witnesses, identity)?;
         checks.0.extend(self.taken(store, operator, now_ms)?);
         Ok(checks.0)

@@ -239,7 +239,7 @@ impl Draft<'_> {
                 "expected 1 to {REPLICATE_GROUPS_MAX} groups, found {groups}"
             ));
         }
-        let listed = self.eligible.as_ref().map(|list| list.len() as u64);
+        let listed = super::listed(self.eligible.as_deref()).map(|list| list.len() as u64);
         let expected = (self.reports_expected != 0).then_some(u64::from(self.reports_expected));
         let bounds = [
             ("contributors are eligible", listed),

@@ -1,0 +1,141 @@
+//! `members`: who belongs to a private network.
+
+use fieldmark_api::members::{ChangeMember, IssuedInvite, MemberChange, Members, NetworkMember};
+use fieldmark_api::node::Status;
+
+use crate::args::Global;
+use crate::args::network::{self, MembersAction};
+use crate::client::{Client, encoded};
+use crate::output::Output;
+use crate::text;
+
+/// `members`
+pub(crate) fn members(global: &Global, args: &network::Members, out: &Output) -> anyhow::Result<()> {
+    let client = Client::connect(global)?;
+    let known = client.get::<Members>("members")?;
+    let (member, change) = match &args.action {
+        None | Some(MembersAction::List) => {
+            if !client.get::<Status>("status")?.unreached.is_empty() && !has_peers(&client)? {
+                out.warning(
+                    "this node has no peers, so the list may be out of date; `fieldmark doctor` shows why",
+                );
+            }
+            return out.result(&known, || tables(&known));
+        }
+        Some(MembersAction::Cancel { id }) => {
+            let invite = client.delete::<IssuedInvite>(&format!("invites/{}", encoded(id)))?;
+            return out.result(&invite, || format!("cancelled invite {}", invite.id.short()));
+        }
+        Some(MembersAction::Remove { member, .. }) => (member, MemberChange::Remove),
+        Some(MembersAction::Readmit(one)) => (one, MemberChange::Readmit),
+        Some(MembersAction::Promote(one)) => (one, MemberChange::Promote),
+        Some(MembersAction::Demote(one)) => (one, MemberChange::Demote),
+    };
+    if !has_peers(&client)? {
+        out.warning("this node has no peers; other nodes learn of a change only when it connects");
+    }
+    let changed = client.post::<NetworkMember>(
+        "members",
+        &ChangeMember {
+            member: member.member.clone(),
+            change,
+            with_members: matches!(
+                args.action,
+                Some(MembersAction::Remove {
+                    with_members: true,
+                    ..
+                })
+            ),
+        },
+    )?;
+    out.result(&changed, || {
+        format!(
+            "{} ({}): {}",
+            name(&changed),
+            changed.identity.fingerprint(),
+            changed.role
+        )
+    })?;
+    report_consequences(&known, &changed, change, out);
+    Ok(())
+}
+
+/// `known` is the network before the change.
+fn report_consequences(known: &Members, changed: &NetworkMember, change: MemberChange, out: &Output) {
+    let is_its_member = |one: &&NetworkMember| {
+        one.role == "member"
+            && one
+                .decided_by
+                .as_ref()
+                .is_some_and(|by| by.identity == changed.identity)
+    };
+    let admitted = Vec::from_iter(known.members.iter().filter(is_its_member).map(name));
+    if !admitted.is_empty() {
+        let outcome = if change == MemberChange::Remove {
+            "need a new invite"
+        } else {
+            "remain"
+        };
+        out.warning(&format!(
+            "the members that it admitted {outcome}: {}",
+            admitted.join(", ")
+        ));
+    }
+    if change == MemberChange::Remove {
+        out.note(
+            "Every node disconnects it on learning of the removal. It keeps the records, results and models that it already has.\n\
+             Series in which it is an aggregator cannot finish: create them again with another committee.",
+        );
+        if known.invites.iter().any(|invite| invite.used_by.is_none()) {
+            out.warning("this node has unused invites; cancel any that the member has seen with `fieldmark members cancel ID`");
+        }
+    }
+}
+
+fn has_peers(client: &Client) -> anyhow::Result<bool> {
+    Ok(!client.get::<Status>("status")?.peers.is_empty())
+}
+
+fn name(member: &NetworkMember) -> String {
+    member
+        .name
+        .as_deref()
+        .map_or_else(|| member.identity.short(), text::plain)
+}
+
+fn tables(known: &Members) -> String {
+    let member = |one: &NetworkMember| {
+        let by = one
+            .decided_by
+            .as_ref()
+            .map(|by| text::named(by.name.as_deref(), &by.identity));
+        let since = one.decided_at_ms.map(text::when);
+        vec![
+            name(one),
+            one.identity.fingerprint(),
+            one.role.clone(),
+            by.unwrap_or_default(),
+            since.unwrap_or_default(),
+        ]
+    };
+    let invite = |one: &IssuedInvite| {
+        let user = known
+            .members
+            .iter()
+            .find(|member| Some(member.identity) == one.used_by);
+        vec![
+            one.id.short(),
+            text::when(one.expires_at_ms),
+            user.map_or_else(|| "(unused)".to_owned(), name),
+        ]
+    };
+    let rows = Vec::from_iter(known.members.iter().map(member));
+    let members = text::table(&["name", "fingerprint", "role", "decided by", "since"], &rows);
+    match Vec::from_iter(known.invites.iter().map(invite)).as_slice() {
+        [] => members,
+        rows => format!(
+            "{members}\n\n{}",
+            text::table(&["invite", "expires", "used by"], rows)
+        ),
+    }
+}

@@ -1,0 +1,126 @@
+//! The members of a private network.
+
+use fieldmark_api::campaigns::Participant;
+use fieldmark_api::members::{ChangeMember, IssuedInvite, MemberChange, Members, NetworkMember};
+use fieldmark_ledger::identity;
+use fieldmark_node_core::io::Command;
+use fieldmark_node_core::kernel::roster;
+use fieldmark_node_core::replication::membership::{PUBLIC, Request, invites};
+use fieldmark_protocol::PublicKey;
+use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_protocol::membership::{Roster, Standing};
+
+use super::extract::{Json, JsonResult, Path};
+use crate::home::now_ms;
+use crate::services::failure::Failure;
+use crate::services::handle::NodeHandle;
+
+/// Lists the current and removed members of this private network, and this node's invites.
+#[utoipa::path(get, path = "/members", responses((status = OK, body = Members), Failure))]
+pub(crate) async fn list(handle: NodeHandle) -> JsonResult<Members> {
+    super::read_with(&handle, |handle, store| {
+        let (network, members) = (handle.home.config.network.clone(), members(store, &load(store)?)?);
+        Ok(Json(Members {
+            network,
+            members,
+            invites: invites::issued(store, now_ms())?,
+        }))
+    })
+    .await
+}
+
+/// Removes, readmits, promotes or demotes a member, and returns it with its new role.
+#[utoipa::path(post, path = "/members", responses((status = OK, body = NetworkMember), Failure))]
+pub(crate) async fn change(
+    handle: NodeHandle,
+    Json(wanted): Json<ChangeMember>,
+) -> JsonResult<NetworkMember> {
+    let (subject, standing) = super::read(&handle, move |store| {
+        let roster = load(store)?;
+        let found = find(members(store, &roster)?, &wanted.member)?;
+let admitted = roster.decisions().filter(|one| one.issuer == found.identity && one.standing == Standing::Member).count();
+        let standing = match (wanted.change, roster.standing(&found.identity)) {
+(MemberChange::Remove, _) if admitted > 0 && !wanted.with_members && found.decided_by.is_some() => {
+return Err(Failure::refused(format!("this administrator admitted {admitted} of the members; to keep them, demote it first, or to end their membership too, add --with-members")));
+}
+            (MemberChange::Remove, _) => Standing::Removed,
+            (MemberChange::Promote, Some(Standing::Member)) => Standing::Administrator,
+            (MemberChange::Readmit, Some(Standing::Removed | Standing::Member))
+            | (MemberChange::Demote, Some(Standing::Administrator)) => Standing::Member,
+            _ => {
+                return Err(Failure::refused(format!(
+                    "this does not apply to '{}', whose role is '{}'",
+                    wanted.member, found.role
+                )));
+            }
+        };
+        Ok((found.identity, standing))
+    })
+    .await?;
+    handle
+        .command(Command::Membership(Request::Decide { subject, standing }))
+        .await?;
+    super::read(&handle, move |store| {
+        Ok(Json(member(store, &load(store)?, subject)?))
+    })
+    .await
+}
+
+/// Cancels an unused invite of this node, named by its id or the start of it.
+#[utoipa::path(delete, path = "/invites/{id}", params(("id" = String, Path)), responses((status = OK, body = IssuedInvite), Failure))]
+pub(crate) async fn cancel(handle: NodeHandle, Path(id): Path<String>) -> JsonResult<IssuedInvite> {
+    let Json(Members { mut invites, .. }) = list(handle.clone()).await?;
+    invites.retain(|invite| invite.id.to_string().starts_with(&id));
+    let Ok([invite]) = <[IssuedInvite; 1]>::try_from(invites) else {
+        return Err(Failure::not_found(
+            "the id does not identify one of this node's invites; `fieldmark members` lists them",
+        ));
+    };
+    handle
+        .command(Command::Membership(Request::Cancel(invite.id)))
+        .await?;
+    Ok(Json(invite))
+}
+
+fn load(store: &dyn Read) -> Result<Roster, Failure> {
+    roster::load(store)?.ok_or_else(|| Failure::refused(PUBLIC))
+}
+
+fn members(store: &dyn Read, roster: &Roster) -> Result<Vec<NetworkMember>, StoreError> {
+    let mut decisions: Vec<_> = roster.decisions().collect();
+    decisions.sort_by_key(|one| (one.standing, one.serial));
+    let identities = std::iter::once(roster.founder).chain(decisions.iter().map(|one| one.subject));
+    identities
+        .map(|identity| member(store, roster, identity))
+        .collect()
+}
+
+fn member(store: &dyn Read, roster: &Roster, identity: PublicKey) -> Result<NetworkMember, StoreError> {
+    let decision = roster.decision(&identity);
+    let named = |identity| identity::name(store, &identity).map(|name| Participant { identity, name });
+    Ok(NetworkMember {
+        identity,
+        name: identity::name(store, &identity)?,
+        role: decision.map_or("founder", |one| one.standing.name()).to_owned(),
+        decided_by: decision.map(|one| named(one.issuer)).transpose()?,
+        decided_at_ms: decision.map(|one| one.serial),
+    })
+}
+
+/// Searches the roster instead of the ledger, because a member need not have published anything.
+fn find(mut members: Vec<NetworkMember>, text: &str) -> Result<NetworkMember, Failure> {
+    members.retain(|one| identity::matches(text, &one.identity, one.name.as_deref()));
+    match <[NetworkMember; 1]>::try_from(members) {
+        Ok([one]) => Ok(one),
+        Err(none) if none.is_empty() => Err(Failure::not_found(format!(
+            "no member has the name or fingerprint '{text}'; `fieldmark members` lists them"
+        ))),
+        Err(several) => {
+            let fingerprints =
+                Vec::from_iter(several.iter().map(|one| one.identity.fingerprint())).join(", ");
+            Err(Failure::invalid(format!(
+                "several members are named '{text}'; use a fingerprint: {fingerprints}"
+            )))
+        }
+    }
+}
