@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use fieldmark_api::node::{Status, Unreached};
-use fieldmark_libp2p::{Multiaddr, Scope, WebAddress, is_relayed, scope_of};
+use fieldmark_libp2p::{Multiaddr, Scope, WebAddress, is_membership_failure, is_relayed, scope_of};
 use fieldmark_node::daemon::settings::unlisted_bootstrap;
 use fieldmark_node::home::Home;
 
@@ -120,7 +120,7 @@ pub(super) fn failed_dials(status: &Status) -> Option<Advice> {
     failures.sort_by_key(|(address, _)| web(address).is_none());
     let (first, _) = failures.first()?;
     // The node answered, so failures at its other addresses do not matter.
-    if let Some((address, cause)) = failures.iter().find(|(_, cause)| is_refusal(cause)) {
+    if let Some((address, cause)) = failures.iter().find(|(_, cause)| is_membership_failure(cause)) {
         let (cause, fix) = cause
             .split_once("; ")
             .unwrap_or((cause, "ask an administrator of the network"));
@@ -158,13 +158,6 @@ pub(super) fn failed_dials(status: &Status) -> Option<Advice> {
         detail: format!("Cannot connect to {}", named.join(", ")),
         fix: fix.to_owned(),
     })
-}
-
-/// Whether a dial failed at the membership check. Whole words are compared, because a host name can contain anything.
-fn is_refusal(cause: &str) -> bool {
-    cause
-        .split([' ', ',', ';'])
-        .any(|word| ["invite", "identity", "member", "membership"].contains(&word))
 }
 
 /// Each address of a failed dial with its cause. A dial of several reports `ADDRESS: CAUSE; ADDRESS: CAUSE`.
@@ -342,8 +335,12 @@ mod tests {
             "Cannot connect to https://member.example (proxy: 407; set a password)"
         );
         assert_eq!(
-            advice("this invite was already used"),
-            "Not admitted by https://member.example (this invite was already used)"
+            advice("upgrade: sign in at the identity provider"),
+            "Cannot connect to https://member.example (upgrade: sign in at the identity provider)"
+        );
+        assert_eq!(
+            advice(&fieldmark_protocol::membership::Rejection::InviteUsed.to_string()),
+            "Not admitted by https://member.example (the invite was already used by another identity)"
         );
     }
 

@@ -1,5 +1,5 @@
 //! Who may connect: bounds on established connections in all, from outside, per peer, per IP address and per subnet,
-//! and Ed25519 keys only. Connections that are still being made are counted in all by libp2p's own limits, and per source here.
+//! and Ed25519 keys only. Connections that are still being made are counted by [`Handshakes`].
 //!
 //! The bounds per address concern inbound connections, for those are what an attacker with one machine or one prefix
 //! can open at will. Loopback is exempt from both, private ranges from the bound per subnet.
@@ -26,10 +26,10 @@ use libp2p::swarm::{
 use libp2p::{Multiaddr, PeerId};
 
 use crate::config::{LOOKUPS_KEPT, Limits, RESERVE};
+use crate::handshakes::{Handshakes, Source};
 use crate::identity::node_key_of;
 use crate::reach::{
-    ip_of, is_private, is_reachable, is_relayed, is_web, own_address_towards, peer_of, port_of, source_of,
-    subnet,
+    ip_of, is_private, is_reachable, is_relayed, is_web, own_address_towards, peer_of, port_of, subnet,
 };
 
 /// How long a connection above the bounds stays open when nobody closes it.
@@ -63,8 +63,6 @@ pub(crate) enum Denied {
     TooManyFromIp { ip: IpAddr, bound: u32 },
     #[error("the subnet of {ip} has reached the limit of {bound} connections")]
     TooManyFromSubnet { ip: IpAddr, bound: u32 },
-    #[error("the source has reached the limit of {bound} unfinished handshakes")]
-    TooManyHandshakes { bound: usize },
     #[error("the peer was seen at a different address")]
     Elsewhere,
     #[error("the node belongs to another network")]
@@ -120,8 +118,7 @@ pub(crate) struct Admission {
     seen: Vec<Multiaddr>,
     /// Nodes of other networks, and until when they are kept out.
     strangers: BTreeMap<PeerId, Instant>,
-    /// The source of each unfinished inbound handshake.
-    handshakes: BTreeMap<ConnectionId, Multiaddr>,
+    handshakes: Handshakes,
     /// From the latest dials through relays.
     relay_addresses: VecDeque<Multiaddr>,
 }
@@ -129,12 +126,12 @@ pub(crate) struct Admission {
 impl Admission {
     pub(crate) fn new(limits: Limits) -> Self {
         Self {
+            handshakes: Handshakes::new(limits.pending_in_max),
             limits,
             connections: BTreeMap::new(),
             dead: VecDeque::new(),
             seen: Vec::new(),
             strangers: BTreeMap::new(),
-            handshakes: BTreeMap::new(),
             relay_addresses: VecDeque::new(),
         }
     }
@@ -279,15 +276,6 @@ impl Admission {
         ip_of(from).map_or(Ok(()), |ip| self.check_ip(ip.to_canonical()))
     }
 
-    fn begin_handshake(&mut self, connection: ConnectionId, source: Multiaddr) -> Result<(), Denied> {
-        let bound = usize::try_from(self.limits.pending_in_max.div_ceil(4)).unwrap_or(usize::MAX);
-        if self.handshakes.values().filter(|other| **other == source).count() >= bound {
-            return Err(Denied::TooManyHandshakes { bound });
-        }
-        self.handshakes.insert(connection, source);
-        Ok(())
-    }
-
     /// Notes the addresses of the relays in a dial, and returns those of the dialled peer. libp2p dials a relay only at the
     /// address of the first circuit, which is QUIC, and fails the other circuits meanwhile.
     fn relay_fallback(&mut self, peer: Option<PeerId>, addrs: &[Multiaddr]) -> Vec<Multiaddr> {
@@ -395,10 +383,9 @@ impl NetworkBehaviour for Admission {
         local: &Multiaddr,
         remote: &Multiaddr,
     ) -> Result<(), ConnectionDenied> {
-        // A relayed connection has no IP address, and its local address names the relay.
-        let source = ip_of(remote).map_or_else(|| local.clone(), |ip| source_of(ip).into());
-        self.check_inbound(remote)
-            .and_then(|()| self.begin_handshake(connection, source))
+        self.check_inbound(remote).map_err(ConnectionDenied::new)?;
+        self.handshakes
+            .begin(connection, Source::of(local, remote))
             .map_err(ConnectionDenied::new)
     }
 
@@ -453,9 +440,9 @@ impl NetworkBehaviour for Admission {
 
     fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
         match event {
-            FromSwarm::ListenFailure(failure) => drop(self.handshakes.remove(&failure.connection_id)),
+            FromSwarm::ListenFailure(failure) => self.handshakes.end(failure.connection_id),
             FromSwarm::ConnectionEstablished(established) => {
-                self.handshakes.remove(&established.connection_id);
+                self.handshakes.end(established.connection_id);
                 let addr = established.endpoint.get_remote_address().clone();
                 let now = Instant::now();
                 let held = Established {

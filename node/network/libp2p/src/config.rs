@@ -165,6 +165,7 @@ pub struct Limits {
     /// Connections per peer. Default 2: one each way when both dial at once.
     pub connections_per_peer_max: u32,
     /// Connections being accepted. Default 64; each costs a handshake. One IPv4 address, IPv6 /64 or relay gets a quarter.
+    /// QUIC is counted separately for each source, and gets half in all.
     pub pending_in_max: u32,
     /// Connections being dialled. Default 24. Half are left to Kademlia's lookups: one makes 9 dials at once, and takes a peer
     /// that it may not dial for a dead one.

@@ -13,6 +13,8 @@
 //!
 //! The tags keep identities from strangers, including one that a member dials by mistake. Only the hellos prove membership.
 
+mod rate_limit;
+
 use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
@@ -31,11 +33,15 @@ use libp2p::{PeerId, Transport as _};
 use tokio::time::timeout;
 
 use crate::identity::{NodeKey, node_key_of};
+use rate_limit::RateLimit;
 
 /// Time for the whole handshake. Until it ends, the connection counts as pending.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for a rejected peer to read the reason and close the connection.
 const LINGER: Duration = Duration::from_secs(2);
+
+const TIMED_OUT: &str = "the membership handshake timed out";
+const NOT_PROVED: &str = "the peer did not prove that it is a member of this private network";
 
 /// Decides who belongs to a private network.
 pub trait Gate: Send + Sync {
@@ -47,14 +53,24 @@ pub trait Gate: Send + Sync {
     fn verify(&self, peer: NodeKey, hello: Vec<u8>) -> BoxFuture<'_, Result<(), Rejection>>;
 }
 
+/// Whether the cause of a failed dial at one address is exactly a message of the membership handshake.
+#[must_use]
+pub fn is_membership_failure(cause: &str) -> bool {
+    // A rejection is sent as one byte, so this includes any that is added later.
+    let mut rejections = (1..=u8::MAX).map(|code| Rejection::from_code(code.into()));
+    [TIMED_OUT, NOT_PROVED].contains(&cause) || rejections.any(|rejection| rejection.to_string() == cause)
+}
+
 /// A transport that yields only connections to members.
 pub(crate) fn guard(
     transport: Boxed<(PeerId, StreamMuxerBox)>,
     gate: Arc<dyn Gate>,
     local: NodeKey,
 ) -> Boxed<(PeerId, StreamMuxerBox)> {
+    let limit = RateLimit::default();
     let guarded = transport.and_then(move |(id, mut muxer), endpoint| async move {
         let peer = node_key_of(&id).ok_or_else(not_a_member)?;
+        let gate = limit.apply(gate, &endpoint);
         let handshake = Handshake {
             gate: &*gate,
             local,
@@ -64,7 +80,7 @@ pub(crate) fn guard(
             true => timeout(HANDSHAKE_TIMEOUT, handshake.dial(&mut muxer)).await,
             false => timeout(HANDSHAKE_TIMEOUT, handshake.listen(&mut muxer)).await,
         };
-        outcome.map_err(|_| io::Error::other("the membership handshake timed out"))??;
+        outcome.map_err(|_| io::Error::other(TIMED_OUT))??;
         io::Result::Ok((id, muxer))
     });
     guarded.boxed()
@@ -220,5 +236,5 @@ async fn write(output: &mut (impl AsyncWrite + Unpin), frame: &[u8]) -> io::Resu
 }
 
 fn not_a_member() -> io::Error {
-    io::Error::other("the peer did not prove that it is a member of this private network")
+    io::Error::other(NOT_PROVED)
 }

@@ -3,7 +3,7 @@
 use std::future::poll_fn;
 use std::sync::Arc;
 
-use fieldmark_libp2p::{Command, Gate, Multiaddr, NetConfig, NodeKey, public_key_of};
+use fieldmark_libp2p::{Command, Gate, Multiaddr, NetConfig, NodeKey, is_membership_failure, public_key_of};
 use fieldmark_protocol::membership::Rejection;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, join_all};
@@ -80,6 +80,10 @@ async fn both_ends_must_accept_the_other() {
                 Some(expected) => {
                     let (_, _, cause) = node.dial_failed().await;
                     assert!(cause.contains(expected), "{cause}");
+                    assert!(
+                        is_membership_failure(cause.split_once(": ").unwrap().1),
+                        "{cause}"
+                    );
                 }
             }
         }
