@@ -284,7 +284,7 @@ fn outsiders_get_nothing_on_any_protocol_or_port() -> Result<()> {
 }
 
 #[test]
-#[ignore = "slow: four nodes"]
+#[ignore = "slow: five nodes"]
 fn members_meet_admit_and_remove_while_the_founder_is_offline() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let folder = folder.path();
@@ -337,7 +337,17 @@ fn members_meet_admit_and_remove_while_the_founder_is_offline() -> Result<()> {
     north.ask(&["members", "remove", "globex"])?;
     has_peers(&restored, 0)?;
     sees(&acme, "globex", "removed")?;
+    let (initech, _initech_node) = join(folder, "initech", &invite(&north, &[])?)?;
+    sees(&acme, "initech", "member")?;
     north_node.kill();
     let _lab_node = start(&lab, &[])?;
-    sees(&lab, "globex", "removed")
+    sees(&lab, "globex", "removed")?;
+
+    sees(&lab, "initech", "member")?;
+    refused(&lab, &["members", "remove", "north"], "--with-members")?;
+    lab.ask(&["members", "remove", "north", "--with-members"])?;
+    sees(&acme, "north", "removed")?;
+    let members = acme.ask(&["members"])?.to_string();
+    ensure!(!members.contains(&initech.identity), "{members}");
+    has_peers(&acme, 1)
 }

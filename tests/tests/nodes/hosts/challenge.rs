@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::fs;
 
 use anyhow::{Result, ensure};
-use fieldmark_tests::{Home, Host, Hosts, Participant, Programs, Running, or_skip, together};
+use fieldmark_tests::{Home, Host, Hosts, Participant, Programs, Running, or_skip, together, until};
 use serde_json::Value;
 
 use super::{FOUND_MAX, invite, newcomer, publish, pull_and_ask};
@@ -57,17 +57,26 @@ pub(crate) fn released(
     other: &Participant,
     companies: [(&Host, &Participant); 2],
 ) -> Result<()> {
-    let ((host, leader), [(_, first), (_, second)]) = (leader, companies);
+    let spec = challenge([leader.1, other], companies.map(|(_, company)| company));
+    run_challenge(leader, &spec, companies)
+}
+
+fn run_challenge(
+    (host, leader): (&Host, &Participant),
+    spec: &str,
+    companies: [(&Host, &Participant); 2],
+) -> Result<()> {
+    let [_, (_, second)] = companies;
     let file = host.folder().join("challenge.toml");
-    fs::write(&file, challenge([leader, other], [first, second]))?;
+    fs::write(&file, spec)?;
     leader.ask_until_found(
         &["challenge", "create", &file.to_string_lossy()],
         FOUND_MAX,
         || Ok(()),
     )?;
-    let line = invite(leader, &["sides-in-use"])?;
     together(&companies, |(host, company)| {
         dataset(host, company)?;
+        let line = invite(leader, &["sides-in-use"])?;
         company.ask(&["join", &line, "--trust"])?;
         company.ask_until_found(&["challenge", "show", "sides-in-use"], FOUND_MAX, || Ok(()))?;
         company.ask(&["challenge", "join", "sides-in-use", "--dataset", "sides"])
@@ -113,4 +122,60 @@ fn a_challenge_works_where_nobody_can_dial_its_aggregators() -> Result<()> {
     let (globex, _globex_node) = newcomer(d, "globex", &["contributor"], &line)?;
     publish(a, &lab, "sides")?;
     released((a, &lab), &two, [(c, &acme), (d, &globex)])
+}
+
+#[test]
+#[ignore = "slow: several hosts"]
+fn members_of_a_private_network_punch_holes_and_are_eligible() -> Result<()> {
+    let home = Home {
+        silent: true,
+        ..Home::of(1)
+    };
+    let Some(hosts) = or_skip(Hosts::at_home(&Programs::beside_this_test()?, &[home; 2])) else {
+        return Ok(());
+    };
+    let [office, a, b] = hosts.first()?;
+    let options = [
+        "--network",
+        "pilot",
+        "--private",
+        "--role",
+        "aggregator",
+        "--role",
+        "provider",
+    ];
+    let lab = Participant::init_with(office.programs(), office.folder(), "lab", &options)?;
+    let _lab_node = Running::start(&lab)?;
+    let member = |host: &Host, name, role| -> Result<_> {
+        let options = ["--network", "pilot", "--role", role, "--role", "provider"];
+        let one = Participant::init_with(host.programs(), host.folder(), name, &options)?;
+        one.ask(&["join", &invite(&lab, &[])?])?;
+        let node = Running::start(&one)?;
+        Ok((one, node))
+    };
+    let (acme, _acme_node) = member(office, "acme", "contributor")?;
+    let (globex, _globex_node) = member(b, "globex", "contributor")?;
+    let (two, _two_node) = member(a, "two", "aggregator")?;
+    // The leader hands out the challenge's invites, which only an administrator can do.
+    until("the promotion", FOUND_MAX, || {
+        Ok(lab.ask(&["members", "promote", "two"]).ok())
+    })?;
+    until("the leader to learn of it", FOUND_MAX, || {
+        Ok(invite(&two, &[]).ok())
+    })?;
+    publish(a, &two, "sides")?;
+    let listed = format!("{:?}", [&acme.identity, &globex.identity]);
+    let spec = challenge([&two, &lab], [&acme, &globex]).replace(&listed, r#"["@members"]"#);
+    ensure!(spec.contains("@members"), "{spec}");
+    run_challenge((a, &two), &spec, [(office, &acme), (b, &globex)])?;
+
+    // The report went to the leader through a relay. Only hole punching connects the two homes directly.
+    let leader = two.ask(&["status"])?;
+    until("a direct connection between the homes", FOUND_MAX, || {
+        let status = globex.ask(&["status"])?;
+        let mut connections = status["connections"].as_array().into_iter().flatten();
+        Ok(connections
+            .any(|one| one["peer"] == leader["node_key"] && one["transport"] != "relay")
+            .then_some(()))
+    })
 }
