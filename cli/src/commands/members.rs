@@ -15,9 +15,10 @@ pub(crate) fn members(global: &Global, args: &network::Members, out: &Output) ->
     let known = client.get::<Members>("members")?;
     let (member, change) = match &args.action {
         None | Some(MembersAction::List) => {
-            if !client.get::<Status>("status")?.unreached.is_empty() && !has_peers(&client)? {
+            let status = client.get::<Status>("status")?;
+            if super::reach::is_rejected(&status) || !status.unreached.is_empty() && status.peers.is_empty() {
                 out.warning(
-                    "this node has no peers, so the list may be out of date; `fieldmark doctor` shows why",
+                    "this node is cut off from the network, so the list may be out of date; `fieldmark doctor` shows why",
                 );
             }
             return out.result(&known, || tables(&known));
@@ -34,18 +35,19 @@ pub(crate) fn members(global: &Global, args: &network::Members, out: &Output) ->
     if !has_peers(&client)? {
         out.warning("this node has no peers; other nodes learn of a change only when it connects");
     }
+    let with_members = matches!(
+        args.action,
+        Some(MembersAction::Remove {
+            with_members: true,
+            ..
+        })
+    );
     let changed = client.post::<NetworkMember>(
         "members",
         &ChangeMember {
             member: member.member.clone(),
             change,
-            with_members: matches!(
-                args.action,
-                Some(MembersAction::Remove {
-                    with_members: true,
-                    ..
-                })
-            ),
+            with_members,
         },
     )?;
     out.result(&changed, || {
@@ -56,12 +58,17 @@ pub(crate) fn members(global: &Global, args: &network::Members, out: &Output) ->
             changed.role
         )
     })?;
-    report_consequences(&known, &changed, change, out);
+    report_consequences(&known, &changed, (change, with_members), out);
     Ok(())
 }
 
 /// `known` is the network before the change.
-fn report_consequences(known: &Members, changed: &NetworkMember, change: MemberChange, out: &Output) {
+fn report_consequences(
+    known: &Members,
+    changed: &NetworkMember,
+    (change, with_members): (MemberChange, bool),
+    out: &Output,
+) {
     let is_its_member = |one: &&NetworkMember| {
         one.role == "member"
             && one
@@ -80,6 +87,8 @@ fn report_consequences(known: &Members, changed: &NetworkMember, change: MemberC
             "the members that it admitted {outcome}: {}",
             admitted.join(", ")
         ));
+    } else if with_members {
+        out.warning("--with-members had no effect, because it had admitted none of the members");
     }
     if change == MemberChange::Remove {
         out.note(

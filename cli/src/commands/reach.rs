@@ -107,7 +107,7 @@ pub(super) fn unanswered(status: &Status) -> Option<Advice> {
 
 /// Why the last dials failed, unless the node is connected to a public peer. Peers on its LAN may be just as cut off.
 pub(super) fn failed_dials(status: &Status) -> Option<Advice> {
-    if !status.through.is_empty() {
+    if !status.through.is_empty() && !is_rejected(status) {
         return None;
     }
     if let Some((detail, fix)) =
@@ -158,6 +158,14 @@ pub(super) fn failed_dials(status: &Status) -> Option<Advice> {
         detail: format!("Cannot connect to {}", named.join(", ")),
         fix: fix.to_owned(),
     })
+}
+
+/// Whether a peer has rejected this node's membership. Its remaining peers may have been removed with it.
+pub(super) fn is_rejected(status: &Status) -> bool {
+    status
+        .unreached
+        .iter()
+        .any(|one| fieldmark_libp2p::is_rejected(&one.cause))
 }
 
 /// Each address of a failed dial with its cause. A dial of several reports `ADDRESS: CAUSE; ADDRESS: CAUSE`.

@@ -27,8 +27,22 @@ pub(super) fn routes(is_private: bool) -> Router<NodeHandle> {
 
 /// `GET readyz`
 async fn ready(handle: NodeHandle) -> Result<(StatusCode, &'static str), Failure> {
+    // The founder cannot be removed, so no member can make it unready.
+    let is_founder = handle.home.config.founder == Some(handle.home.identity.public());
     let status = super::blocking(move || Ok(handle.status())).await?;
     Ok(match status {
+        Some(status)
+            if !is_founder
+                && status
+                    .unreached
+                    .iter()
+                    .any(|one| fieldmark_libp2p::is_rejected(&one.cause)) =>
+        {
+            (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "the private network rejects this node; run `fieldmark doctor`\n",
+            )
+        }
         Some(status) if status.awaiting_first_peer => (
             StatusCode::SERVICE_UNAVAILABLE,
             "no peer has been reached yet; run `fieldmark doctor`\n",

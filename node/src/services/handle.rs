@@ -158,6 +158,8 @@ impl Counters {
         let mut unreached = lock(&self.unreached);
         let peer = peer_id_of(node).ok().map(Protocol::P2p);
         unreached.retain(|known, _| known != addr && (peer.is_none() || known.iter().last() != peer));
+        // The node may have been readmitted. If not, the next dial is rejected again.
+        unreached.retain(|_, cause| !fieldmark_libp2p::is_rejected(cause));
     }
 
     pub(crate) fn is_catching_up(&self) -> bool {

@@ -66,7 +66,7 @@ pub(super) fn running(status: &Status) -> anyhow::Result<Vec<Check>> {
         None => Some(Check::good("peers", reach::connections(status))),
     };
     let mut checks = Vec::from_iter(peers.map(|check| Check {
-        required: check.ok || status.awaiting_first_peer,
+        required: check.ok || status.awaiting_first_peer || reach::is_rejected(status),
         ..check
     }));
     if status.peers.is_empty() {

@@ -29,7 +29,8 @@ use crate::config::{LOOKUPS_KEPT, Limits, RESERVE};
 use crate::handshakes::{Handshakes, Source};
 use crate::identity::node_key_of;
 use crate::reach::{
-    ip_of, is_private, is_reachable, is_relayed, is_web, own_address_towards, peer_of, port_of, subnet,
+    ip_of, is_private, is_reachable, is_relayed, is_web, own_address_towards, peer_of, place_of, port_of,
+    subnet,
 };
 
 /// How long a connection above the bounds stays open when nobody closes it.
@@ -65,6 +66,8 @@ pub(crate) enum Denied {
     TooManyFromSubnet { ip: IpAddr, bound: u32 },
     #[error("the peer was seen at a different address")]
     Elsewhere,
+    #[error("a different node is connected at this address")]
+    Replaced,
     #[error("the node belongs to another network")]
     OtherNetwork,
     #[error("the peer's identity is not an Ed25519 key")]
@@ -417,6 +420,16 @@ impl NetworkBehaviour for Admission {
             .map(|held| &held.addr);
         if met.is_some_and(|met| !addrs.iter().any(|addr| is_reachable(addr, met))) {
             return Err(ConnectionDenied::new(Denied::Elsewhere));
+        }
+        // The dial would reach the connected node, which would take its existing connection for dead.
+        let mut others = (self.connections.values())
+            .filter(|held| !held.relayed && is_web(&held.addr) && peer.is_some_and(|peer| peer != held.peer));
+        if others.any(|held| {
+            addrs
+                .iter()
+                .any(|addr| !is_relayed(addr) && place_of(addr) == place_of(&held.addr))
+        }) {
+            return Err(ConnectionDenied::new(Denied::Replaced));
         }
         peer.map_or(Ok(()), |peer| self.check_peer(&peer, relayed, Instant::now()))
             .and_then(|()| self.check_outbound())

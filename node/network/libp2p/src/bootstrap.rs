@@ -10,10 +10,11 @@
 
 use std::time::{Duration, Instant};
 
+use libp2p::multiaddr::Protocol;
 use libp2p::swarm::ConnectionId;
 use libp2p::{Multiaddr, PeerId};
 
-use crate::reach::peer_of;
+use crate::reach::{is_relayed, peer_of, place_of};
 
 pub(crate) const BACKOFF_MIN: Duration = Duration::from_secs(1);
 pub(crate) const BACKOFF_MAX: Duration = Duration::from_secs(600);
@@ -104,6 +105,18 @@ impl Bootstrap {
             target.peer = Some(peer);
             target.state = State::Connected(connection, now);
             target.told = false;
+        }
+    }
+
+    /// Another node has taken over the target's addresses.
+    pub(crate) fn replaced(&mut self, index: usize, peer: PeerId) {
+        let addrs = self
+            .targets
+            .get_mut(index)
+            .into_iter()
+            .flat_map(|target| &mut target.addrs);
+        for addr in addrs.filter(|addr| !is_relayed(addr)) {
+            *addr = place_of(addr).with(Protocol::P2p(peer));
         }
     }
 

@@ -10,6 +10,8 @@ use std::time::{Duration, Instant};
 use libp2p::swarm::ConnectionId;
 use libp2p::{Multiaddr, PeerId};
 
+use crate::reach::place_of;
+
 /// How long an order waits for further addresses of its peer.
 pub(crate) const GATHER: Duration = Duration::from_millis(20);
 /// How long an order waits while Kademlia dials the same peer.
@@ -135,20 +137,11 @@ impl Order {
 
     /// Leaves an address out at which somebody else answered. Returns whether others remain.
     pub(crate) fn leave_out(&mut self, wrong: &Multiaddr) -> bool {
-        let bare = |addr: &Multiaddr| {
-            addr.iter()
-                .take_while(|part| !is_peer(part))
-                .collect::<Multiaddr>()
-        };
-        let wrong = bare(wrong);
+        let wrong = place_of(wrong);
         let before = self.addrs.len();
-        self.addrs.retain(|addr| bare(addr) != wrong);
+        self.addrs.retain(|addr| place_of(addr) != wrong);
         !self.addrs.is_empty() && self.addrs.len() < before
     }
-}
-
-fn is_peer(part: &libp2p::multiaddr::Protocol<'_>) -> bool {
-    matches!(part, libp2p::multiaddr::Protocol::P2p(_))
 }
 
 #[cfg(test)]

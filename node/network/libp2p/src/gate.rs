@@ -56,9 +56,20 @@ pub trait Gate: Send + Sync {
 /// Whether the cause of a failed dial at one address is exactly a message of the membership handshake.
 #[must_use]
 pub fn is_membership_failure(cause: &str) -> bool {
-    // A rejection is sent as one byte, so this includes any that is added later.
-    let mut rejections = (1..=u8::MAX).map(|code| Rejection::from_code(code.into()));
-    [TIMED_OUT, NOT_PROVED].contains(&cause) || rejections.any(|rejection| rejection.to_string() == cause)
+    [TIMED_OUT, NOT_PROVED].contains(&cause) || rejections().any(|rejection| rejection.to_string() == cause)
+}
+
+/// Whether the cause of a failed dial, at any of its addresses, is that the peer does not count this node as a member.
+#[must_use]
+pub fn is_rejected(cause: &str) -> bool {
+    rejections().any(|rejection| !rejection.is_temporary() && cause.contains(&rejection.to_string()))
+}
+
+/// A rejection is sent as one byte, so this includes any that is added later.
+fn rejections() -> impl Iterator<Item = Rejection> {
+    (1..=u8::MAX)
+        .map(Into::into)
+        .filter_map(|code| Some(Rejection::from_code(code)).filter(|known| *known as u32 == code))
 }
 
 /// A transport that yields only connections to members.

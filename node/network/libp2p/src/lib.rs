@@ -63,7 +63,7 @@ mod whereabouts;
 pub use blobs::{BLOB_ANSWER_BYTES_MAX, BLOB_REQUEST_BYTES_MAX};
 pub use config::{ANNOUNCE_MAX, BOOTSTRAP_MAX, LISTEN_MAX, Limits, NetConfig, RESERVE};
 pub use error::NetError;
-pub use gate::{Gate, is_membership_failure};
+pub use gate::{Gate, is_membership_failure, is_rejected};
 pub use identity::{KeyError, NodeKey, keypair_of, node_key_of, peer_id_of, public_key_of};
 pub use ipnet::IpNet;
 pub use libp2p::multiaddr::Protocol;

@@ -179,6 +179,13 @@ pub(crate) fn subnet(ip: IpAddr) -> IpAddr {
     }
 }
 
+/// An address up to its first peer id.
+pub(crate) fn place_of(addr: &Multiaddr) -> Multiaddr {
+    addr.iter()
+        .take_while(|part| !matches!(part, Protocol::P2p(_)))
+        .collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -120,6 +120,7 @@ struct Shell {
     relays: Relays,
     whereabouts: Whereabouts,
     rates: RateMeter,
+    is_private: bool,
     /// Since when this node has had peers; `None` while it has none.
     peers_since: Option<Instant>,
     /// Who waits until this node has no peers, to end.
@@ -132,6 +133,7 @@ impl Shell {
             relays: Relays::new(*swarm.local_peer_id(), traffic, &config),
             whereabouts: Whereabouts::new(Instant::now()),
             swarm,
+            is_private: config.gate.is_some(),
             network: config.network,
             dialler: Dialler::new(config.limits.pending_out_max),
             limits: config.limits,

@@ -38,10 +38,11 @@ pub(crate) async fn change(
     let (subject, standing) = super::read(&handle, move |store| {
         let roster = load(store)?;
         let found = find(members(store, &roster)?, &wanted.member)?;
-let admitted = roster.decisions().filter(|one| one.issuer == found.identity && one.standing == Standing::Member).count();
+let decided = roster.decisions().any(|one| one.issuer == found.identity);
         let standing = match (wanted.change, roster.standing(&found.identity)) {
-(MemberChange::Remove, _) if admitted > 0 && !wanted.with_members && found.decided_by.is_some() => {
-return Err(Failure::refused(format!("this administrator admitted {admitted} of the members; to keep them, demote it first, or to end their membership too, add --with-members")));
+(MemberChange::Remove, Some(Standing::Administrator)) if decided && !wanted.with_members && found.decided_by.is_some() => {
+return Err(Failure::refused("this administrator has admitted or removed members; to keep its decisions, demote it first, \
+                     or to forget everyone whom it admitted, add --with-members"));
 }
             (MemberChange::Remove, _) => Standing::Removed,
             (MemberChange::Promote, Some(Standing::Member)) => Standing::Administrator,

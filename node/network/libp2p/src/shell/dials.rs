@@ -13,6 +13,7 @@ use super::Shell;
 use crate::dialler::Order;
 use crate::identity::node_key_of;
 use crate::message::Event;
+use crate::reach::is_web;
 
 impl Shell {
     /// Dials a peer soon, together with what else is ordered for it until then. Each report is one event if that fails.
@@ -94,11 +95,16 @@ impl Shell {
             return;
         };
         // Whoever answers first ends a dial, even if it is somebody else: another machine has the same private address.
-        if wrong.is_some_and(|addr| order.leave_out(addr)) {
-            self.begin(order);
-        } else {
-            self.fail(order, &cause_of(error));
+        if wrong.is_some_and(|addr| !(self.is_private && is_web(addr)) && order.leave_out(addr)) {
+            return self.begin(order);
         }
+        // A restored node has a new key. On a private network it has just proved its membership, so it can take the old one's place.
+        if let (true, Some(index), DialError::WrongPeerId { obtained, .. }) =
+            (self.is_private, order.bootstrap, error)
+        {
+            self.bootstrap.replaced(index, *obtained);
+        }
+        self.fail(order, &cause_of(error));
     }
 
     fn fail(&mut self, order: Order, cause: &str) {

@@ -115,3 +115,17 @@ async fn unproved_connections_are_limited_in_number_and_time() {
     .connected_to(lab.key())
     .await;
 }
+
+#[tokio::test]
+async fn a_member_with_a_new_key_replaces_the_bootstrap_node_at_its_address() {
+    let restored = Node::start_with(private(1, TCP, &[2])).await;
+    let old_key = fieldmark_libp2p::peer_id_of(&public_key_of(&[9; 32]).unwrap()).unwrap();
+    let place: Multiaddr = restored.addr.iter().take(2).collect();
+    let bootstrap = vec![place.with_p2p(old_key).unwrap()];
+    let mut member = Node::start_with(NetConfig {
+        bootstrap,
+        ..private(2, TCP, &[1])
+    })
+    .await;
+    assert!(!member.connected_to(restored.key()).await);
+}
