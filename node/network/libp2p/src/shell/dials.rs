@@ -126,10 +126,12 @@ impl Shell {
             return;
         }
         let peer = order.peer.as_ref().and_then(node_key_of);
+        // A rejection matters whoever was dialled: the bootstrap node may have been removed too.
+        let rejected_at = order.addrs.first().filter(|_| crate::is_rejected(cause));
         for addr in order.reports {
             self.emit(Event::DialFailed {
                 peer,
-                addr,
+                addr: addr.or_else(|| rejected_at.cloned()),
                 cause: cause.to_owned(),
             });
         }
