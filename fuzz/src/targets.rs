@@ -2,6 +2,7 @@
 
 use crate::memory::BYTES_MAX;
 
+mod annotated;
 mod files;
 mod frames;
 mod local;
@@ -315,6 +316,18 @@ pub const TARGETS: &[Target] = &[
         "a batch that a replica forwards to its node",
         spool::batch,
         spool::batches,
+    ),
+    named(
+        "annotations",
+        "a dataset with judgements, entities or boxes",
+        annotated::dataset,
+        annotated::datasets,
+    ),
+    named(
+        "audio",
+        "a WAV, FLAC or MP3 file",
+        annotated::recording,
+        annotated::recordings,
     ),
     named("csv", "a CSV dataset", files::csv, files::csvs),
     named(

@@ -67,6 +67,17 @@ pub(crate) struct PopulationArgs {
     pub(crate) period: Option<Period>,
 }
 
+/// How the corpus of a retrieval dataset is used.
+#[derive(Debug, Args)]
+pub(crate) struct CorpusArgs {
+    /// Give each query the top N passages of the corpus by BM25 as its candidates, for rerankers
+    #[arg(long, value_name = "N", hide_short_help = true)]
+    pub(crate) candidates: Option<u32>,
+    /// Declare that the corpus needs no protection: private tasks then protect only queries and judgements
+    #[arg(long, hide_short_help = true)]
+    pub(crate) public_corpus: bool,
+}
+
 /// How the owner's column names and label values are translated.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct MappingArgs {
@@ -87,9 +98,10 @@ pub(crate) struct MappingArgs {
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Data options")]
 pub(crate) struct Reading {
-    /// Label type: class, value, preference, text or none
+    /// Label type: class, value, preference, text, none, retrieval, entities, speech or detection
     ///
-    /// value is for regression, preference is a, b or tie, and text is an expected answer.
+    /// value is for regression, preference is a, b or tie, and text is an expected answer. BEIR, CoNLL, AudioFolder and COCO
+    /// datasets are recognised without it.
     #[arg(long, value_name = "KIND", default_value = "class")]
     pub(crate) target: String,
     /// Source record ID column [default: record_id or id]
@@ -189,6 +201,8 @@ pub(crate) struct DatasetAdd {
     #[arg(long, value_name = "N", hide_short_help = true)]
     pub(crate) rows_max: Option<u64>,
     #[command(flatten)]
+    pub(crate) corpus: CorpusArgs,
+    #[command(flatten)]
     pub(crate) reading: Reading,
 }
 
@@ -199,6 +213,8 @@ pub(crate) struct DatasetCheck {
     /// Also list every mismatch with this challenge, series or campaign (needs a running node)
     #[arg(long = "for", value_name = "NAME")]
     pub(crate) task: Option<String>,
+    #[command(flatten)]
+    pub(crate) corpus: CorpusArgs,
     #[command(flatten)]
     pub(crate) reading: Reading,
 }

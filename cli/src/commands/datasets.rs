@@ -37,7 +37,7 @@ pub(crate) fn dataset(global: &Global, args: &Dataset, out: &Output) -> anyhow::
 }
 
 fn add(global: &Global, args: &DatasetAdd, out: &Output) -> anyhow::Result<()> {
-    let options = reading::options(&args.reading)?;
+    let options = args.corpus.options(&args.reading)?;
     let client = Client::connect(global)?;
     let kept = data_dir(global)?.join(piped::KEPT);
     let piped = Piped::read(&args.file, &kept)?;
@@ -60,8 +60,7 @@ fn add(global: &Global, args: &DatasetAdd, out: &Output) -> anyhow::Result<()> {
     };
     let added = client.post::<AddedDataset>("datasets", &body)?;
     spinner.finish_and_clear();
-    let kinds = [DataKind::Table, DataKind::Texts, DataKind::Pictures];
-    if let Some(kind) = kinds.into_iter().find(|kind| kind.name() == added.views.kind) {
+    if let Some(kind) = DataKind::named(&added.views.kind) {
         out.observe(&Fact::of_data(kind));
     }
     if let Some(piped) = piped {
@@ -167,7 +166,7 @@ fn added_text(args: &DatasetAdd, added: &AddedDataset) -> String {
 }
 
 fn check(global: &Global, args: &DatasetCheck, out: &Output) -> anyhow::Result<()> {
-    let mut options = reading::options(&args.reading)?;
+    let mut options = args.corpus.options(&args.reading)?;
     let task = args
         .task
         .as_ref()

@@ -62,7 +62,7 @@ pub(crate) fn read(
             Ok(vec![whole(values::read(&value, &specs)?)])
         }
         _ if is_picture => picture(path, signature, range, note),
-        "wav" => Ok(vec![whole(audio::read(path, signature)?)]),
+        "wav" | "flac" | "mp3" => Ok(vec![whole(audio::read(path, signature)?)]),
         "npy" => Ok(vec![whole(vec![array(path, signature)?])]),
         "jsonl" | "ndjson" if compares_texts => {
             let (pair, rows) = texts::pairs(path, &text()?, note)?;
@@ -86,7 +86,7 @@ pub(crate) fn read(
         }
         _ => {
             let message = format!(
-                "{}: unsupported input format; expected .json, .csv, .npy, .wav, an image, or one text per line for text models",
+                "{}: unsupported input format; expected .json, .csv, .npy, .wav, .flac, .mp3, an image, or one text per line for text models",
                 path.display()
             );
             Err(Failure::usage(message).into())

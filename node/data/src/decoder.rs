@@ -1,4 +1,4 @@
-//! Decoding in a child process, `fieldmark-decoder`, which is killed when an image exceeds its time limit.
+//! Decoding in a child process, `fieldmark-decoder`, which is killed when an image or a recording exceeds its time limit.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::OwnedFd;
@@ -10,7 +10,9 @@ use std::time::{Duration, Instant};
 use fieldmark_images::{Picture, Shaping, frames};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
+use crate::audio::isolated;
 use crate::error::{DataError, io_error};
+use crate::{Audio, DataKind};
 
 const PROGRAM: &str = "fieldmark-decoder";
 /// Longest wait for the decoder's greeting.
@@ -18,14 +20,16 @@ const START_TIME: Duration = Duration::from_secs(30);
 /// Shortest interval between two readings of the decoder's CPU time.
 const CHECK_INTERVAL: Duration = Duration::from_millis(1);
 
-/// Limits on each image of a dataset.
+/// Limits on each image or recording of a dataset.
 #[derive(Debug, Clone)]
 pub struct ImageLimits {
     /// The `fieldmark-decoder` binary, see [`find_decoder`].
     pub decoder: PathBuf,
     /// An image with more pixels is scaled down, keeping its aspect ratio.
     pub pixels_max: u64,
-    /// CPU time for decoding and scaling one image. The wall-clock limit is 4 times this plus 2 s.
+    /// A longer recording is not decoded.
+    pub seconds_max: u32,
+    /// CPU time for decoding one file. The wall-clock limit is 4 times this plus 2 s.
     pub time: Duration,
 }
 
@@ -56,42 +60,67 @@ pub fn find_decoder() -> Result<PathBuf, DataError> {
 
 pub(crate) fn cannot_run(decoder: &Path, error: &io::Error) -> DataError {
     let detail = format!(
-        "{error}; private tasks on images require {PROGRAM}, installed next to fieldmark in the same version"
+        "{error}; private tasks on images and audio require {PROGRAM}, installed next to fieldmark in the same version"
     );
     io_error(decoder, "run", io::Error::new(error.kind(), detail))
 }
 
-/// Decodes one image at a time within limits.
+/// Decodes one file at a time within limits.
 pub(crate) struct Decoder {
     limits: ImageLimits,
+    data: DataKind,
     /// `None` after it was killed.
     process: Option<Process>,
 }
 
 impl Decoder {
-    pub(crate) fn start(limits: &ImageLimits) -> Result<Self, DataError> {
+    pub(crate) fn start(limits: &ImageLimits, data: DataKind) -> Result<Self, DataError> {
         Ok(Self {
-            process: Some(Process::start(&limits.decoder)?),
+            process: Some(Process::start(&limits.decoder, data)?),
+            data,
             limits: limits.clone(),
         })
     }
 
     /// The image in `file`; an empty one if it exceeds the time limit, crashes the decoder or cannot be decoded.
     pub(crate) fn decode(&mut self, file: &[u8], shaping: Shaping) -> Result<Picture, DataError> {
+        let shaping = self.limiting(shaping);
+        Ok(self
+            .request(|stream| frames::request(stream, file, shaping))?
+            .unwrap_or(Picture::EMPTY))
+    }
+
+    /// The same for a recording, which is also empty if it is too long.
+    pub(crate) fn decode_audio(&mut self, file: &[u8]) -> Result<Audio, DataError> {
+        let seconds_max = self.limits.seconds_max;
+        Ok(self
+            .request(|stream| isolated::request(stream, file, seconds_max))?
+            .unwrap_or_default())
+    }
+
+    /// `shaping` with the pixel limit.
+    pub(crate) fn limiting(&self, shaping: Shaping) -> Shaping {
+        self.limits.limiting(shaping)
+    }
+
+    fn request<T>(
+        &mut self,
+        exchange: impl FnOnce(&mut Limited<'_>) -> io::Result<T>,
+    ) -> Result<Option<T>, DataError> {
         self.process
             .take_if(|process| !matches!(process.child.try_wait(), Ok(None)));
         let process = match &mut self.process {
             Some(process) => process,
-            none => none.insert(Process::start(&self.limits.decoder)?),
+            none => none.insert(Process::start(&self.limits.decoder, self.data)?),
         };
-        let (time, shaping) = (self.limits.time, self.limits.limiting(shaping));
+        let time = self.limits.time;
         let wall_time = time.saturating_mul(4).saturating_add(Duration::from_secs(2));
         let stream = process.limited(time, wall_time);
-        let response = stream.and_then(|mut stream| frames::request(&mut stream, file, shaping));
+        let response = stream.and_then(|mut stream| exchange(&mut stream));
         if response.is_err() {
             self.process = None;
         }
-        Ok(response.unwrap_or(Picture::EMPTY))
+        Ok(response.ok())
     }
 }
 
@@ -104,11 +133,17 @@ struct Process {
 
 impl Process {
     /// Returns once the decoder is ready, so that its start does not count towards an image's time.
-    fn start(decoder: &Path) -> Result<Self, DataError> {
+    fn start(decoder: &Path, data: DataKind) -> Result<Self, DataError> {
+        let greeting = if data == DataKind::Audio {
+            isolated::GREETING
+        } else {
+            frames::GREETING
+        };
         let start = || {
             let (socket, theirs) = UnixStream::pair()?;
             socket.set_nonblocking(true)?;
             let child = Command::new(decoder)
+                .arg(data.name())
                 // glibc otherwise adapts this to earlier allocations, so that one image would change the time of the next.
                 .env("MALLOC_MMAP_THRESHOLD_", "131072")
                 .stdin(OwnedFd::from(theirs.try_clone()?))
@@ -116,7 +151,7 @@ impl Process {
                 .stderr(Stdio::null())
                 .spawn()?;
             let process = Self { child, socket };
-            frames::greeted(&mut process.limited(START_TIME, START_TIME)?)?;
+            frames::greeted(&mut process.limited(START_TIME, START_TIME)?, greeting)?;
             Ok(process)
         };
         start().map_err(|error| cannot_run(decoder, &error))

@@ -315,6 +315,10 @@ impl Derive {
                 let text = corrupt::text::apply(operator, text, severity, &key).map_err(failed)?;
                 Ok(View::Text(text))
             }
+            (Corruption::Text(operator), View::Query(query)) => Ok(View::Query(crate::Query {
+                text: corrupt::text::apply(operator, &query.text, severity, &key).map_err(failed)?,
+                passages: query.passages.clone(),
+            })),
             (Corruption::Table(operator), View::Numbers(numbers)) => {
                 let mut numbers = numbers.clone();
                 corrupt::table::apply(operator, &mut numbers, self.fill, severity, &key).map_err(failed)?;
@@ -425,6 +429,8 @@ pub(crate) fn corruptions(
     options: &ReadOptions,
     text: bool,
 ) -> Result<Vec<(String, Corruption, u8)>, DataError> {
+    let annotated = options.target.kind().and_then(crate::annotated::data_kind);
+    let text = annotated.map_or(text, |data| data != DataKind::Pictures);
     let parse = |rule: &crate::CorruptionRule| {
         let wrong = |detail: String| DataError::options(path, format!("slice '{}': {detail}", rule.slice));
         let operator = Corruption::parse(&rule.operator).map_err(|e| wrong(e.to_string()))?;

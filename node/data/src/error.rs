@@ -224,6 +224,14 @@ pub enum DataError {
         /// What to do.
         fix: &'static str,
     },
+    /// An annotated record that cannot be used.
+    #[error("{}: {location}: {detail}", path.display())]
+    Annotation {
+        path: PathBuf,
+        location: Location,
+        /// What is wrong and what to do.
+        detail: Box<str>,
+    },
     /// Two rows are the same view of the same record.
     #[error("{}: {location}: record '{record}' is a duplicate: the same id appears in slice '{slice}' at {first}; \
      remove one of the rows, distinguish a \
@@ -401,6 +409,7 @@ impl DataError {
     pub(crate) fn location(&self) -> Option<Location> {
         match self {
             Self::Value { location, .. }
+            | Self::Annotation { location, .. }
             | Self::Width { location, .. }
             | Self::OutOfRange { location, .. }
             | Self::Duplicate { location, .. }
@@ -428,6 +437,7 @@ impl DataError {
             ) => (column, expected, fix) == (c, e, f),
             (Self::OutOfRange { column, .. }, Self::OutOfRange { column: c, .. }) => column == c,
             (Self::Width { found, .. }, Self::Width { found: f, .. }) => found == f,
+            (Self::Annotation { detail, .. }, Self::Annotation { detail: d, .. }) => detail == d,
             (Self::Duplicate { .. }, Self::Duplicate { .. }) => true,
             (Self::Label { column, .. }, Self::Label { column: c, .. }) => column == c,
             (Self::Repeated { first, .. }, other) => first.is_like(other),
@@ -496,7 +506,11 @@ impl DataError {
     pub fn is_of_row(&self) -> bool {
         matches!(
             self,
-            Self::Value { .. } | Self::Width { .. } | Self::OutOfRange { .. } | Self::ImageFile { .. }
+            Self::Value { .. }
+                | Self::Width { .. }
+                | Self::OutOfRange { .. }
+                | Self::ImageFile { .. }
+                | Self::Annotation { .. }
         )
     }
 }

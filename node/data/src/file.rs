@@ -11,6 +11,7 @@ use std::time::SystemTime;
 
 use litemap::LiteMap;
 
+use crate::annotated::{self, Corpus};
 use crate::decoder::ImageLimits;
 use crate::derive::Derive;
 use crate::error::{DataError, io_error};
@@ -41,6 +42,10 @@ fn examine_decoding(
     options: &ReadOptions,
     decoding: Decoding<&ImageLimits>,
 ) -> Result<(Scanned, ReadOptions), DataError> {
+    if let Some(kind) = annotated::detect_kind(path, options) {
+        return annotated::examine(path, kind, options, decoding);
+    }
+    annotated::check_corpus_options(path, options, None)?;
     let explained = |error| several::proposed(path, options, truth::headerless(path, options, error));
     let keeps_rows = options.ignores_copies;
     let outcome = match read(path, options, keeps_rows, decoding) {
@@ -138,7 +143,7 @@ impl DatasetFile {
         Ok(Self::checked(path, options, Decoding::Skipped)?.with_image_limits(limits))
     }
 
-    /// Makes [`Self::records`] and [`Self::records_with`] decode images in a child process, within these limits. An image
+    /// Makes [`Self::records`] and [`Self::records_with`] decode images and audio in a child process, within these limits. An image
     /// that exceeds its time, crashes the decoder or cannot be decoded is empty, as are its corrupted views.
     #[must_use]
     pub fn with_image_limits(mut self, limits: ImageLimits) -> Self {
@@ -259,6 +264,30 @@ impl DatasetFile {
         self.options.declared_classes()
     }
 
+    /// The corpus that its queries search, or from which their candidates come.
+    #[must_use]
+    pub fn corpus(&self) -> Option<Corpus> {
+        self.scanned.findings.corpus.clone()
+    }
+
+    /// See [`ReadOptions::declared_types`].
+    #[must_use]
+    pub fn declared_types(&self) -> &[String] {
+        self.options.declared_types()
+    }
+
+    /// The types that occur in its annotations. They depend on every record, so private tasks must not use them.
+    #[must_use]
+    pub fn annotated_types(&self) -> &[String] {
+        &self.scanned.findings.types
+    }
+
+    /// The choices made in reading its annotations, and the records left out. The profile's notes include them.
+    #[must_use]
+    pub fn annotation_notes(&self) -> &[String] {
+        &self.scanned.findings.notes
+    }
+
     /// Where the dataset is.
     #[must_use]
     pub fn path(&self) -> &Path {
@@ -286,7 +315,7 @@ impl DatasetFile {
     /// # Errors
     /// As [`crate::open`], when the dataset can no longer be read.
     pub fn attributes(&self) -> Result<Vec<String>, DataError> {
-        let rows = format::open(&self.path, &self.options)?;
+        let rows = format::open_decoding(&self.path, &self.options, Decoding::Skipped)?;
         Ok(rows.columns().attribute_names())
     }
 

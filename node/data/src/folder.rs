@@ -177,21 +177,21 @@ fn unlabelled(file: &str) -> String {
 }
 
 /// The set that a file or folder belongs to by its name, such as `test-00000-of-00002.parquet`.
-fn set_of(name: &str) -> Option<&'static str> {
+pub(crate) fn set_of(name: &str) -> Option<&'static str> {
     let name = name.to_lowercase();
     let word = name.split(|c: char| !c.is_ascii_alphabetic()).next()?;
     SETS.into_iter().find(|set| *set == word)
 }
 
 /// The set that is read, if names say which they belong to.
-fn chosen(names: &[String]) -> Option<&'static str> {
+pub(crate) fn chosen(names: &[String]) -> Option<&'static str> {
     let sets: Option<Vec<&str>> = names.iter().map(|name| set_of(name)).collect();
     let sets = sets?;
     SETS.into_iter().find(|set| sets.contains(set))
 }
 
 /// What is told of sets of which one is read.
-fn told(folder: &Path, names: &[String], chosen: &str) -> String {
+pub(crate) fn told(folder: &Path, names: &[String], chosen: &str) -> String {
     let other = names.iter().find(|name| set_of(name) != Some(chosen));
     let other = folder.join(other.map_or("", String::as_str));
     format!(
@@ -246,7 +246,7 @@ fn form(name: &str) -> (&str, &str) {
     )
 }
 
-fn listed(names: &[String]) -> String {
+pub(crate) fn listed(names: &[String]) -> String {
     let more = if names.len() > NAMED_MAX { ", …" } else { "" };
     let names: Vec<String> = names.iter().take(NAMED_MAX).map(|name| shortened(name)).collect();
     names.join(", ") + more

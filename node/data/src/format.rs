@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use crate::annotated::{self, AnnotatedRows};
 use crate::columns::Columns;
 use crate::content::{self, Content};
 use crate::csv_file::CsvTable;
@@ -68,6 +69,9 @@ pub(crate) fn open_decoding(
     options: &ReadOptions,
     decoding: Decoding<&ImageLimits>,
 ) -> Result<Box<dyn Rows>, DataError> {
+    if options.target.kind().is_some() {
+        return Ok(Box::new(AnnotatedRows::open(path, options, decoding)?));
+    }
     rows(path, options, None, decoding)
 }
 
@@ -75,6 +79,9 @@ pub(crate) fn open_decoding(
 /// directory listings and a Parquet file's schema, but no record. `false` for a dataset that cannot be opened.
 #[must_use]
 pub fn has_encoded_images(path: &Path, options: &ReadOptions) -> bool {
+    if let Some(kind) = annotated::detect_kind(path, options) {
+        return annotated::data_kind(kind) == Some(crate::DataKind::Pictures);
+    }
     let has_image_column = |path: &Path| {
         let extension = path.extension().unwrap_or_default();
         ["parquet", "pq"]

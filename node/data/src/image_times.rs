@@ -20,7 +20,7 @@ use crate::options::ReadOptions;
 /// No image with more pixels is decoded.
 const DECODED_PIXELS_MAX: usize = 64 << 20;
 /// CPU time limit for one generated image.
-const SAMPLE_TIME: Duration = Duration::from_secs(60);
+pub(crate) const SAMPLE_TIME: Duration = Duration::from_secs(60);
 /// A measurement is not repeated after it has taken this long in total.
 const REPEAT_TIME: Duration = Duration::from_millis(300);
 
@@ -49,6 +49,7 @@ pub fn image_times(decoder: &Path, pixels_max: u64, options: &ReadOptions) -> Re
     let limits = ImageLimits {
         decoder: decoder.to_owned(),
         pixels_max,
+        seconds_max: 0,
         time: SAMPLE_TIME,
     };
     let shaping = limits.limiting(shaping(options.image));
@@ -85,7 +86,10 @@ pub fn image_times(decoder: &Path, pixels_max: u64, options: &ReadOptions) -> Re
 }
 
 /// The lock is held while measuring, so that measurements do not slow each other down.
-fn cached(key: String, measure: impl FnOnce() -> Result<Duration, DataError>) -> Result<Duration, DataError> {
+pub(crate) fn cached(
+    key: String,
+    measure: impl FnOnce() -> Result<Duration, DataError>,
+) -> Result<Duration, DataError> {
     let mut measured = MEASURED.lock().unwrap_or_else(PoisonError::into_inner);
     Ok(match measured.get(&key) {
         Some(time) => *time,
@@ -93,7 +97,10 @@ fn cached(key: String, measure: impl FnOnce() -> Result<Duration, DataError>) ->
     })
 }
 
-fn quickest(runs: usize, mut run: impl FnMut() -> Result<(), DataError>) -> Result<Duration, DataError> {
+pub(crate) fn quickest(
+    runs: usize,
+    mut run: impl FnMut() -> Result<(), DataError>,
+) -> Result<Duration, DataError> {
     let (first, mut quickest) = (Instant::now(), Duration::MAX);
     for _ in 0..runs {
         let started = Instant::now();
@@ -116,7 +123,7 @@ fn decoding(
     let failed = |detail: String| cannot_run(&limits.decoder, &io::Error::other(detail));
     let encoded =
         |picture, format| sample::encode(picture, format).map_err(|error| failed(error.to_string()));
-    let mut decoder = Decoder::start(limits)?;
+    let mut decoder = Decoder::start(limits, crate::DataKind::Pictures)?;
     let mut time = |file: &[u8], shaping: Shaping, runs: usize| {
         quickest(runs, || {
             if decoder.decode(file, shaping)?.is_empty() {

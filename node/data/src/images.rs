@@ -27,7 +27,7 @@ use crate::survey;
 use crate::table::{Cell, Cells};
 
 /// Most bytes of an image as stored.
-const FILE_BYTES_MAX: u64 = 64 << 20;
+pub(crate) const FILE_BYTES_MAX: u64 = 64 << 20;
 /// Longest side that an image is scaled to, in pixels.
 const SCALED_SIDE_MAX: usize = 4096;
 /// Most images of one label.
@@ -189,7 +189,9 @@ impl ImageRows {
     pub(crate) fn decoding(mut self, decoding: Decoding<&ImageLimits>) -> Result<Self, DataError> {
         self.decoding = match decoding {
             Decoding::InProcess => Decoding::InProcess,
-            Decoding::Limited(limits) => Decoding::Limited(Decoder::start(limits)?),
+            Decoding::Limited(limits) => {
+                Decoding::Limited(Decoder::start(limits, crate::DataKind::Pictures)?)
+            }
             Decoding::Skipped => Decoding::Skipped,
         };
         Ok(self)

@@ -65,6 +65,9 @@ pub struct Layout {
     pub(crate) signs: bool,
     /// The classes whose numbers the labels are, where the file names them.
     pub(crate) classes: Vec<String>,
+    /// The types of entities or objects, where the file declares them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) types: Vec<String>,
     /// Columns that were named as attributes.
     pub(crate) attributes: Vec<String>,
     /// Kinds by column.

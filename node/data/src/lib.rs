@@ -1,5 +1,5 @@
-//! Readers of private datasets: Parquet, CSV, JSON and NPZ files and workbooks with one row per view of a source record, and
-//! folders of images.
+//! Readers of private datasets: Parquet, CSV, JSON and NPZ files and workbooks with one row per view of a source record,
+//! folders of images, and the annotations of structured kinds (`annotated.rs`).
 //!
 //! [`open`] reads a dataset once and checks every value; [`check`] does the same and tells everything
 //! that is wrong with its rows; [`DatasetFile::records`] then gives the source records in the order of
@@ -26,6 +26,9 @@
 //! # Ok::<(), fieldmark_node_data::DataError>(())
 //! ```
 
+mod annotated;
+mod annotations;
+mod audio;
 mod columns;
 mod content;
 mod csv_file;
@@ -78,6 +81,12 @@ mod value;
 pub mod views;
 mod workbook;
 
+pub use annotated::{
+    CANDIDATES_MAX, Corpus, Passage, Passages, annotation, detect_kind, has_encoded_audio, has_layout,
+};
+pub use annotations::{Audio, Entities, Entity, Query, Relevance};
+pub use audio::isolated::{audio_time, serve_audio};
+pub use audio::{AUDIO_SAMPLES_MAX, AudioError, decode_audio, decode_audio_within, sample_wav};
 pub use content::detect_extension;
 pub use date::in_utc;
 pub use decoder::{ImageLimits, find_decoder};

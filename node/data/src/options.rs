@@ -113,6 +113,15 @@ pub struct ReadOptions {
     pub slices: Vec<SliceRule>,
     /// Slices of corrupted views, at most [`RULES_MAX`].
     pub corruptions: Vec<CorruptionRule>,
+    /// How many passages of the corpus each query gets as its candidates, by BM25; `None`: it searches the corpus.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub candidates: Option<u32>,
+    /// The owner's declaration that the corpus needs no protection.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub public_corpus: bool,
+    /// Whether the queries depend on one corpus. It is set when the dataset is opened.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub shared_corpus: bool,
     /// What was found out about the file; `None`: it is found when the file is opened.
     #[serde(default = "Layout::released")]
     pub layout: Option<Layout>,
@@ -165,6 +174,12 @@ impl ReadOptions {
     #[must_use]
     pub fn declared_classes(&self) -> &[String] {
         self.layout.as_ref().map_or(&[], |layout| &layout.classes)
+    }
+
+    /// The types of entities or objects that the file declares, after `--label-map`; empty until it has been opened.
+    #[must_use]
+    pub fn declared_types(&self) -> &[String] {
+        self.layout.as_ref().map_or(&[], |layout| &layout.types)
     }
 
     /// These options without what notes of old releases imply: the file is looked at anew.

@@ -198,6 +198,12 @@ fn of_table(path: &Path, options: &ReadOptions, keep: Keep) -> Result<Located, D
         .names
         .iter()
         .enumerate()
+        .filter(|(at, _)| {
+            !found
+                .rows
+                .iter()
+                .any(|row| row.get(*at).is_some_and(Value::is_array))
+        })
         .map(|(at, name)| (name.clone(), table.classes(at).to_vec()));
     found.classes = classes.filter(|(_, classes)| !classes.is_empty()).collect();
     found.remove_blank_columns();

@@ -134,6 +134,11 @@ impl Row {
             self.hash_target(hasher);
             match &self.view {
                 View::Text(text) => hasher.write(text.as_bytes()),
+                View::Query(query) => hasher.write(query.text.as_bytes()),
+                View::Audio(audio) => {
+                    let spaced = audio.samples.iter().step_by(1 + audio.samples.len() / 4096);
+                    spaced.for_each(|sample| hasher.write_u32(sample.to_bits()));
+                }
                 View::Numbers(numbers) => numbers
                     .iter()
                     .for_each(|number| hasher.write_u64(number.to_bits())),

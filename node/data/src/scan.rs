@@ -7,8 +7,10 @@ use std::fs::File;
 use std::io;
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
 
+use crate::annotated::Findings;
 use crate::derive::{self, Rules};
 use crate::error::{DataError, Location, io_error};
 use crate::limits::{GROUPS_MAX, LABELS_MAX, ROWS_MAX};
@@ -55,6 +57,7 @@ pub(crate) struct Scanned {
     pub(crate) copy: Option<File>,
     /// See [`Rows::unlabelled`].
     pub(crate) unlabelled: Option<String>,
+    pub(crate) findings: Arc<Findings>,
 }
 
 impl Scanned {
@@ -68,6 +71,7 @@ impl Scanned {
             sort_bytes: self.sort_bytes,
             copy: None,
             unlabelled: self.unlabelled.clone(),
+            findings: Arc::clone(&self.findings),
         })
     }
 
@@ -248,7 +252,7 @@ impl Scan {
         let slice = self.slices.number(&row.slice, SLICES_MAX);
         let slice = slice.ok_or_else(|| self.too_many("slices", SLICES_MAX))?;
         let label = match self.target {
-            TargetKind::Value | TargetKind::Text | TargetKind::None => 0,
+            TargetKind::Value | TargetKind::Text | TargetKind::None | TargetKind::Structured(_) => 0,
             _ => {
                 let label = match &row.target {
                     Target::Preference(preference) => preference.name(),
@@ -379,6 +383,7 @@ impl Scan {
         Ok(Scanned {
             copy: recorder.and_then(Recorder::finish),
             unlabelled: rows.unlabelled(),
+            findings: Arc::default(),
             summary,
             profile,
             errors,

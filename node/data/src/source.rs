@@ -4,14 +4,17 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 
+use fieldmark_fl::registry::{Kind, STRUCTURED};
 use fieldmark_images::Picture;
 use fieldmark_protocol::PersonId;
 use litemap::LiteMap;
 use serde::{Deserialize, Serialize};
 
+use crate::annotations::{Audio, Query};
+
 /// What the column `label` of a dataset holds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[serde(try_from = "String", into = "String")]
 pub enum TargetKind {
     /// The name of a class.
     #[default]
@@ -24,16 +27,54 @@ pub enum TargetKind {
     Text,
     /// Nothing: the table needs no label column. The target is an empty [`Target::Class`].
     None,
+    /// The annotations of a structured kind, as text in a [`Target::Class`].
+    Structured(Kind),
+}
+
+impl From<TargetKind> for String {
+    fn from(kind: TargetKind) -> Self {
+        kind.name().to_owned()
+    }
+}
+
+impl TryFrom<String> for TargetKind {
+    type Error = String;
+
+    fn try_from(name: String) -> Result<Self, String> {
+        Self::parse(&name).ok_or_else(|| {
+            format!(
+                "'{name}': expected one of {}",
+                Vec::from_iter(Self::all().map(Self::name)).join(", ")
+            )
+        })
+    }
 }
 
 impl TargetKind {
+    /// Every kind of target.
+    pub fn all() -> impl Iterator<Item = Self> {
+        let plain = [Self::Class, Self::Value, Self::Preference, Self::Text, Self::None];
+        plain
+            .into_iter()
+            .chain(STRUCTURED.iter().map(|info| Self::Structured(info.kind)))
+    }
+
+    /// The structured kind, if it is one.
+    #[must_use]
+    pub fn kind(self) -> Option<Kind> {
+        match self {
+            Self::Structured(kind) => Some(kind),
+            _ => None,
+        }
+    }
+
     /// Whether the dataset is any table with record ids that [`crate::raw_table`] reads, and has no set of labels.
     #[must_use]
     pub fn is_free_form(self) -> bool {
         matches!(self, Self::Text | Self::None)
     }
 
-    /// Its name: `class`, `value`, `preference`, `text` or `none`.
+    /// Its name: `class`, `value`, `preference`, `text`, `none`, or that of a structured kind.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -42,15 +83,14 @@ impl TargetKind {
             Self::Preference => "preference",
             Self::Text => "text",
             Self::None => "none",
+            Self::Structured(kind) => kind.structured().map_or("", |info| info.name),
         }
     }
 
     /// The kind of a name; `None` when there is none.
     #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
-        [Self::Class, Self::Value, Self::Preference, Self::Text, Self::None]
-            .into_iter()
-            .find(|kind| kind.name() == name)
+        Self::all().find(|kind| kind.name() == name)
     }
 }
 
@@ -126,6 +166,8 @@ pub enum View {
     Numbers(Vec<f64>),
     Picture(Picture),
     Text(String),
+    Query(Query),
+    Audio(Audio),
 }
 
 impl View {
@@ -156,13 +198,23 @@ impl View {
         }
     }
 
-    /// Bytes of its features, pixels or text.
+    /// The text, or that of a query.
+    pub(crate) fn words(&self) -> Option<&str> {
+        match self {
+            Self::Query(query) => Some(&query.text),
+            other => other.text(),
+        }
+    }
+
+    /// Bytes of its features, pixels, samples or text.
     #[must_use]
     pub fn bytes(&self) -> usize {
         match self {
             Self::Numbers(numbers) => size_of_val(numbers.as_slice()),
             Self::Picture(picture) => picture.bytes.len(),
             Self::Text(text) => text.len(),
+            Self::Query(query) => query.text.len() + query.passages.iter().map(String::len).sum::<usize>(),
+            Self::Audio(audio) => size_of_val(audio.samples.as_slice()),
         }
     }
 }

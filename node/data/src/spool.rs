@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use fieldmark_images::Picture;
 
+use crate::annotations::{Audio, Query};
 use crate::columns::Columns;
 use crate::error::{DataError, Location, io_error};
 use crate::options::ReadOptions;
@@ -182,6 +183,20 @@ pub(crate) fn encode(row: &Row, out: &mut Vec<u8>) {
                 out.extend_from_slice(&number.to_le_bytes());
             }
         }
+        View::Query(query) => {
+            out.push(3);
+            length(out, query.passages.len());
+            query
+                .passages
+                .iter()
+                .chain([&query.text])
+                .for_each(|words| text(out, Some(words)));
+        }
+        View::Audio(audio) => {
+            out.push(4);
+            out.extend(audio.rate.to_le_bytes());
+            out.extend(audio.samples.iter().flat_map(|sample| sample.to_le_bytes()));
+        }
         View::Picture(picture) => {
             out.push(2);
             let sizes = [picture.width, picture.height, picture.channels];
@@ -248,6 +263,16 @@ pub(crate) fn decode(bytes: &[u8], mut buffers: Buffers) -> io::Result<Row> {
                 .extend(words.iter().map(|word| f64::from_le_bytes(*word)));
             View::Numbers(buffers.numbers)
         }
+        3 => View::Query(Query {
+            passages: (0..left.length()?.ok_or_else(broken)?)
+                .map(|_| left.needed(String::new()))
+                .collect::<Result<_, _>>()?,
+            text: left.needed(String::new())?,
+        }),
+        4 => View::Audio(Audio {
+            rate: u32::from_le_bytes(left.take()?),
+            samples: crate::audio::isolated::floats(left.0),
+        }),
         _ => {
             let mut size = || usize::try_from(u64::from_le_bytes(left.take()?)).map_err(|_| broken());
             View::Picture(Picture {

@@ -12,6 +12,8 @@ pub enum DataKind {
     Table,
     Texts,
     Pictures,
+    Queries,
+    Audio,
 }
 
 impl DataKind {
@@ -22,15 +24,23 @@ impl DataKind {
             Self::Table => "table",
             Self::Texts => "texts",
             Self::Pictures => "pictures",
+            Self::Queries => "queries",
+            Self::Audio => "audio",
         }
     }
 
     /// The kind of a name.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
-        [Self::Table, Self::Texts, Self::Pictures]
-            .into_iter()
-            .find(|kind| kind.name() == name)
+        [
+            Self::Table,
+            Self::Texts,
+            Self::Pictures,
+            Self::Queries,
+            Self::Audio,
+        ]
+        .into_iter()
+        .find(|kind| kind.name() == name)
     }
 }
 

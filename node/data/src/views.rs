@@ -87,7 +87,11 @@ pub fn write(
 /// The columns of a view: those of a table by their names, those of pictures by number.
 fn columns(input: &Path, summary: &Summary) -> Result<String, DataError> {
     match summary.kind {
-        DataKind::Texts => Ok("text".to_owned()),
+        _ if summary.target.kind().is_some() => {
+            let detail = "a views file cannot hold annotations; pass --slice and --severity-of to the command that reads the dataset";
+            Err(DataError::options(input, detail.to_owned()))
+        }
+        DataKind::Texts | DataKind::Queries | DataKind::Audio => Ok("text".to_owned()),
         DataKind::Table => {
             let names: Vec<String> = summary.columns.iter().map(|name| quoted(name)).collect();
             Ok(names.join(","))
@@ -133,7 +137,7 @@ fn write_row(
         Some(View::Text(text)) => quoted(text),
         Some(View::Numbers(numbers)) => joined(numbers.iter().zip(features).map(number).collect()),
         Some(View::Picture(picture)) => joined(planes(picture, range).iter().map(f32::to_string).collect()),
-        None => String::new(),
+        Some(View::Query(_) | View::Audio(_)) | None => String::new(),
     };
     let text = |value: Option<&String>| value.map(|v| quoted(v)).unwrap_or_default();
     let extra = attributes

@@ -6,7 +6,7 @@
 
 use fieldmark_fl::budget::{Cell, CellSketcher, RecordSketch};
 use fieldmark_node_core::io::DatasetSketch;
-use fieldmark_node_data::{DataError, DatasetFile, Picture, Range, Source, Target, View, in_utc};
+use fieldmark_node_data::{DataError, DatasetFile, Picture, Query, Range, Source, Target, View, in_utc};
 
 /// The slice whose values are compared by id, where there is one.
 const CLEAN: &str = "clean";
@@ -37,6 +37,7 @@ pub(crate) fn visiting(
     let (mut records, mut persons) = (RecordSketch::default(), RecordSketch::default());
     let mut cells = CellSketcher::new(secret);
     let range = file.reading().range.unwrap_or(Range { low: 0.0, high: 1.0 });
+    let is_annotated = file.summary().target.kind().is_some();
     for source in file.records_with(secret)? {
         let source = source?;
         visit(&source);
@@ -48,7 +49,12 @@ pub(crate) fn visiting(
             match view {
                 View::Numbers(numbers) => insert(&mut records, numbers.iter().copied()),
                 View::Picture(picture) => insert(&mut records, pixels(picture, range)),
-                View::Text(text) => records.insert(text.as_bytes()),
+                View::Text(text) | View::Query(Query { text, .. }) => records.insert(text.as_bytes()),
+                View::Audio(audio) => insert(&mut records, audio.samples.iter().copied().map(f64::from)),
+            }
+            // Another file may split the same text into other tokens.
+            if let Some(text) = view.text().filter(|_| is_annotated) {
+                records.insert(String::from_iter(text.split_whitespace()).as_bytes());
             }
         }
         cells.insert(&source.record_id, || self::cells(&source));
@@ -104,7 +110,11 @@ fn features(view: &View) -> Vec<(String, Cell)> {
             let all = || pixels(picture, Range { low: 0.0, high: 1.0 });
             numbered(condensed(picture.bytes.len(), all))
         }
-        View::Text(text) => {
+        View::Audio(audio) => {
+            let all = || audio.samples.iter().map(|sample| f64::from(sample.abs()));
+            numbered(condensed(audio.samples.len(), all))
+        }
+        View::Text(text) | View::Query(Query { text, .. }) => {
             let start = text
                 .chars()
                 .filter(|c| c.is_alphanumeric())

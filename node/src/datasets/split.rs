@@ -40,7 +40,8 @@ pub(crate) fn is_held_out(source: &Source, columns: &[String]) -> bool {
         Some(View::Text(text)) => {
             hasher.update(text.as_bytes());
         }
-        None => {}
+        // No campaign trains on these.
+        Some(View::Query(_) | View::Audio(_)) | None => {}
     }
     is_chosen(&hasher)
 }

@@ -8,19 +8,14 @@ use fieldmark_node_data::{
 };
 use serde_json::{Map, Value};
 
-use crate::args::datasets::{MappingArgs, Reading};
+use crate::args::datasets::{CorpusArgs, MappingArgs, Reading};
 use crate::args::models;
 use crate::failure::Failure;
 
 /// The reader's options.
 pub(in crate::commands) fn options(args: &Reading) -> Result<ReadOptions, Failure> {
-    let target = TargetKind::parse(&args.target).ok_or_else(|| {
-        let message = format!(
-            "invalid --target '{}': expected class, value, preference, text or none",
-            args.target
-        );
-        Failure::usage(message)
-    })?;
+    let target = TargetKind::try_from(args.target.clone())
+        .map_err(|detail| Failure::usage(format!("invalid --target {detail}")))?;
     let decimal = |sign: &String| {
         let wrong = || Failure::usage(format!("invalid --decimal '{sign}': expected point or comma"));
         Decimal::parse(sign).ok_or_else(wrong)
@@ -59,6 +54,17 @@ pub(in crate::commands) fn options(args: &Reading) -> Result<ReadOptions, Failur
             .collect::<Result<_, _>>()?,
         ..ReadOptions::default()
     })
+}
+
+impl CorpusArgs {
+    /// The reader's options, with these.
+    pub(super) fn options(&self, args: &Reading) -> Result<ReadOptions, Failure> {
+        Ok(ReadOptions {
+            candidates: self.candidates,
+            public_corpus: self.public_corpus,
+            ..options(args)?
+        })
+    }
 }
 
 impl MappingArgs {

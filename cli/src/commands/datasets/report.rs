@@ -54,6 +54,7 @@ pub(super) fn views(kind: &str, image: Option<[usize; 3]>, features: u64) -> Str
         ("pictures", Some([width, height, _])) => format!("images of {width} × {height}"),
         ("pictures", None) => "images of varying size".to_owned(),
         ("texts", _) => "text".to_owned(),
+        ("queries" | "audio", _) => kind.to_owned(),
         _ => features.to_string(),
     }
 }

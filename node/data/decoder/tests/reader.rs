@@ -27,6 +27,7 @@ fn limits(pixels_max: u64) -> ImageLimits {
     ImageLimits {
         decoder: DECODER.into(),
         pixels_max,
+        seconds_max: 2,
         time: Duration::from_secs(20),
     }
 }
@@ -216,4 +217,48 @@ fn tables_need_no_decoder() {
     };
     let file = DatasetFile::open_with_image_limits(&table, &options, limits).unwrap();
     assert_eq!(sources(file).unwrap().len(), 2);
+}
+
+#[test]
+fn a_bad_or_long_or_slow_recording_costs_only_its_own_record() {
+    use fieldmark_node_data::{View, audio_time, decode_audio, sample_wav};
+
+    let _alone = alone();
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(
+        folder.path().join("metadata.csv"),
+        "file_name,text\n0.wav,a\n1.wav,b\n2.wav,c\nabsent.wav,d\n3.wav,e\n",
+    )
+    .unwrap();
+    for (at, file) in [
+        sample_wav(1),
+        sample_wav(3),
+        sample_wav(1)[..999].to_vec(),
+        sample_wav(2),
+    ]
+    .iter()
+    .enumerate()
+    {
+        fs::write(folder.path().join(format!("{at}.wav")), file).unwrap();
+    }
+    let options = ReadOptions::default();
+    let views = |limits| {
+        let found =
+            sources(DatasetFile::open_with_image_limits(folder.path(), &options, limits).unwrap()).unwrap();
+        Vec::from_iter(
+            found
+                .iter()
+                .map(|source| source.views.get("clean").unwrap().clone()),
+        )
+    };
+    let audio = |seconds| View::Audio(decode_audio(&sample_wav(seconds)).unwrap_or_default());
+    assert!(views(limits(0)) == [1, 0, 0, 0, 2].map(audio));
+    assert!(
+        views(ImageLimits {
+            time: Duration::ZERO,
+            ..limits(0)
+        }) == [0; 5].map(audio)
+    );
+    let time = |seconds| audio_time(DECODER.as_ref(), seconds, &options).unwrap();
+    assert_eq!(time(40), 10 * time(4));
 }

@@ -14,7 +14,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use crate::{Picture, Shaping, decode};
 
 /// Changes with the protocol.
-const GREETING: &[u8] = b"fieldmark-decoder 1";
+pub const GREETING: &[u8] = b"fieldmark-decoder 1";
 /// Largest encoded image of a request.
 const FILE_BYTES_MAX: usize = 1 << 30;
 
@@ -48,9 +48,9 @@ pub fn serve(input: &mut dyn Read, output: &mut dyn Write) -> io::Result<()> {
 ///
 /// # Errors
 /// When the stream fails, or the other side is not a decoder of this version.
-pub fn greeted(stream: &mut dyn Read) -> io::Result<()> {
-    let ([], greeting) = read(stream, GREETING.len())?;
-    if greeting == GREETING {
+pub fn greeted(stream: &mut dyn Read, expected: &[u8]) -> io::Result<()> {
+    let ([], greeting) = read(stream, expected.len())?;
+    if greeting == expected {
         Ok(())
     } else {
         Err(malformed())
@@ -82,7 +82,11 @@ pub fn request(stream: &mut (impl Read + Write), file: &[u8], shaping: Shaping) 
     })
 }
 
-fn write(stream: &mut dyn Write, numbers: &[usize], bytes: &[u8]) -> io::Result<()> {
+/// Sends a frame.
+///
+/// # Errors
+/// When the stream fails.
+pub fn write(stream: &mut dyn Write, numbers: &[usize], bytes: &[u8]) -> io::Result<()> {
     let length = 8 * numbers.len() + bytes.len();
     let head = std::iter::once(&length).chain(numbers);
     let head: Vec<u8> = head.flat_map(|number| (*number as u64).to_le_bytes()).collect();
@@ -92,7 +96,10 @@ fn write(stream: &mut dyn Write, numbers: &[usize], bytes: &[u8]) -> io::Result<
 }
 
 /// A frame of `N` numbers and at most `bytes_max` further bytes.
-fn read<const N: usize>(stream: &mut dyn Read, bytes_max: usize) -> io::Result<([usize; N], Vec<u8>)> {
+///
+/// # Errors
+/// When the stream fails, or the frame has another size.
+pub fn read<const N: usize>(stream: &mut dyn Read, bytes_max: usize) -> io::Result<([usize; N], Vec<u8>)> {
     let mut number = || {
         let mut word = [0; 8];
         stream.read_exact(&mut word)?;

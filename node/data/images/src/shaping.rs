@@ -14,6 +14,13 @@ pub struct Shaping {
 }
 
 impl Shaping {
+    /// The width and height that an image of this size gets.
+    #[must_use]
+    pub fn size_of(&self, own: (usize, usize)) -> (usize, usize) {
+        let size = self.size.unwrap_or(own);
+        self.pixels_max.map_or(size, |limit| within(size, limit.max(1)))
+    }
+
     /// The converted image.
     #[must_use]
     pub fn apply(&self, mut picture: Picture) -> Picture {
@@ -23,8 +30,7 @@ impl Shaping {
             _ => {}
         }
         let own = (picture.width, picture.height);
-        let size = self.size.unwrap_or(own);
-        let (width, height) = self.pixels_max.map_or(size, |limit| within(size, limit.max(1)));
+        let (width, height) = self.size_of(own);
         if (width, height) == own {
             return picture;
         }

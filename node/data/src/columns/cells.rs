@@ -368,7 +368,7 @@ impl Columns {
         let wrong = |text: &str, expected, fix| self.value(location, column, text, expected, fix);
         match self.options.target {
             // Conditions can use a label column that `None` ignores; `Derive` removes it from the record.
-            TargetKind::Text | TargetKind::None => Ok(Target::Class(cell.text())),
+            TargetKind::Text | TargetKind::None | TargetKind::Structured(_) => Ok(Target::Class(cell.text())),
             TargetKind::Class => {
                 if self.whole_labels
                     && let Some(whole) = without_zeros(&text)

@@ -58,6 +58,8 @@ fn index(pandas: &Value) -> Option<BTreeSet<String>> {
 fn classes(datasets: &Value) -> Option<BTreeMap<String, Vec<String>>> {
     let features = datasets.pointer("/info/features")?.as_object()?.iter();
     let named = features.filter_map(|(column, feature)| {
+        // A list of classes, such as the tags of tokens.
+        let feature = feature.get("feature").or(feature.get(0)).unwrap_or(feature);
         let is_class = feature.get("_type")?.as_str()? == "ClassLabel";
         let names = serde_json::from_value(feature.get("names")?.clone()).ok()?;
         is_class.then(|| (column.clone(), names))

@@ -1,0 +1,405 @@
+//! The items of any kind as the rows of a dataset: their ids, their other columns, their files and the version.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use super::{
+    Annotations, Decode, Findings, Header, Item, Items, Origin, bounded, check_count, digest, reader,
+};
+use crate::columns::Columns;
+use crate::content::Content;
+use crate::decoder::{Decoder, ImageLimits};
+use crate::error::{DataError, Location, io_error, shortened};
+use crate::folder::Folder;
+use crate::images::Decoding;
+use crate::layout::Layout;
+use crate::options::ReadOptions;
+use crate::persons::RecordSet;
+use crate::roles::{LABEL, alike, position};
+use crate::row::{Buffers, Row};
+use crate::rows::Rows;
+use crate::source::{Target, TargetKind};
+use crate::summary::DataKind;
+use crate::table::{Cell, Cells, Declared, Table};
+use crate::{audio, images, json_file, survey};
+
+/// Most distinct types that are listed.
+const TYPES_MAX: usize = 4096;
+
+/// The records of an annotated dataset.
+pub(crate) struct AnnotatedRows {
+    table: Metadata,
+    columns: Columns,
+    missing: Vec<u64>,
+    decoding: Decoding<Decoder>,
+    /// The records whose files are decoded, if not all.
+    only: Option<RecordSet>,
+    /// Of the records' files.
+    hasher: blake3::Hasher,
+    types: BTreeSet<String>,
+}
+
+impl AnnotatedRows {
+    pub(crate) fn open(
+        path: &Path,
+        options: &ReadOptions,
+        decoding: Decoding<&ImageLimits>,
+    ) -> Result<Self, DataError> {
+        let candidates = options
+            .candidates
+            .filter(|_| !matches!(decoding, Decoding::Skipped));
+        let table = Metadata::open(
+            path,
+            &ReadOptions {
+                candidates,
+                ..options.clone()
+            },
+        )?;
+        Ok(Self {
+            columns: Columns::new(&table.header.path, table.names().to_vec(), &table.options, false)?,
+            missing: vec![0; table.names().len()],
+            decoding: match decoding {
+                Decoding::Limited(limits) if table.header.media.is_some() => {
+                    Decoding::Limited(Decoder::start(limits, table.data)?)
+                }
+                Decoding::InProcess => Decoding::InProcess,
+                _ => Decoding::Skipped,
+            },
+            table,
+            only: None,
+            hasher: blake3::Hasher::new(),
+            types: BTreeSet::new(),
+        })
+    }
+
+    pub(super) fn data(&self) -> DataKind {
+        self.table.data
+    }
+
+    /// After the last row.
+    pub(super) fn findings(self) -> Result<Findings, DataError> {
+        let notes = [self.table.header.notes.clone(), self.table.remarks()].concat();
+        let mut findings = Findings {
+            corpus: None,
+            types: Vec::from_iter(self.types),
+            notes,
+        };
+        self.table
+            .header
+            .inspect
+            .map_or(Ok(()), |inspect| inspect(&mut findings))?;
+        Ok(findings)
+    }
+
+    fn row(&mut self, item: Item) -> Result<Row, DataError> {
+        let mut row = self.columns.row(
+            item.origin.location,
+            &self.table,
+            &mut self.missing,
+            Buffers::default(),
+        )?;
+        let target = bounded("the annotation", item.target.unwrap_or_default());
+        (row.view, row.target) = (
+            item.view,
+            Target::Class(target.map_err(|detail| item.origin.error(detail))?),
+        );
+        if self.types.len() < TYPES_MAX {
+            self.types.extend(item.types);
+        }
+        if let Some((name, decode)) = item.file {
+            self.load(&item.origin, &name, decode, &mut row)?;
+        }
+        Ok(row)
+    }
+
+    /// Hashes and decodes the file of a row. Within a private task's limits, a file that cannot be read leaves the view empty.
+    fn load(&mut self, origin: &Origin, name: &str, decode: Decode, row: &mut Row) -> Result<(), DataError> {
+        let limit = if self.data() == DataKind::Audio {
+            audio::FILE_BYTES_MAX as u64
+        } else {
+            images::FILE_BYTES_MAX
+        };
+        let bytes = read_inside(
+            self.table.header.media.as_deref().unwrap_or(Path::new("")),
+            name,
+            limit,
+        );
+        self.hasher
+            .update(blake3::hash(bytes.as_deref().unwrap_or_default()).as_bytes());
+        match (&mut self.decoding, bytes) {
+            _ if self
+                .only
+                .as_ref()
+                .is_some_and(|only| !only.contains(&row.record_id)) =>
+            {
+                Ok(())
+            }
+            (Decoding::InProcess, Err(error)) => Err(origin.error(format!(
+                "cannot read '{}': {error}; correct or remove the record",
+                shortened(name)
+            ))),
+            (Decoding::InProcess, Ok(bytes)) => decode(&bytes, None, row),
+            (Decoding::Limited(decoder), Ok(bytes)) => decode(&bytes, Some(decoder), row),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Rows for AnnotatedRows {
+    fn next_row(&mut self) -> Option<Result<Row, DataError>> {
+        Some(
+            self.table
+                .next_item()
+                .transpose()?
+                .and_then(|item| self.row(item)),
+        )
+    }
+
+    fn restrict(&mut self, records: &RecordSet) {
+        self.only = Some(records.clone());
+    }
+
+    fn columns(&self) -> &Columns {
+        &self.columns
+    }
+
+    fn missing(&self) -> &[u64] {
+        &self.missing
+    }
+
+    fn version(&mut self) -> Result<String, DataError> {
+        Ok(self
+            .hasher
+            .clone()
+            .update(self.table.version()?.as_bytes())
+            .finalize()
+            .to_hex()
+            .to_string())
+    }
+
+    fn notes(&self) -> Vec<String> {
+        self.columns.roles.told.clone()
+    }
+}
+
+/// Surveys the columns that are neither input nor target.
+pub(super) fn layout(path: &Path, options: &ReadOptions) -> Result<Option<Layout>, DataError> {
+    let mut table = Metadata::open(path, options)?;
+    let (path, options) = (table.header.path.clone(), table.options.clone());
+    let layout = survey::completed(&path, &mut table, &options, false)?.layout;
+    Ok(layout.map(|layout| Layout {
+        prose: None,
+        pair: None,
+        textual: false,
+        types: table.header.declared_types,
+        ..layout
+    }))
+}
+
+/// The cells of the items, as a table without labels. Its empty column `text` makes all others attributes.
+struct Metadata {
+    header: Header,
+    items: Items,
+    data: DataKind,
+    options: ReadOptions,
+    cells: Vec<Value>,
+    adds_ids: bool,
+    /// How often each record without an id has occurred, by its hash.
+    copies: BTreeMap<u128, u32>,
+    /// How many items have each remark, and the first of them.
+    remarks: BTreeMap<&'static str, (u64, Location)>,
+    count: u64,
+    left_out: u64,
+}
+
+impl Metadata {
+    fn open(path: &Path, options: &ReadOptions) -> Result<Self, DataError> {
+        path.metadata().map_err(|error| io_error(path, "open", error))?;
+        let reader = options
+            .target
+            .kind()
+            .and_then(reader)
+            .ok_or_else(|| DataError::Format {
+                path: path.to_owned(),
+            })?;
+        let Annotations { mut header, items } = (reader.open)(path, options)?;
+        let names = &mut header.names;
+        let adds_ids =
+            options.id.is_none() && ["record_id", "id"].iter().all(|id| position(names, id).is_none());
+        names
+            .iter_mut()
+            .filter(|name| *name == "text")
+            .for_each(|name| name.insert_str(0, "attr."));
+        names.extend(
+            adds_ids
+                .then_some("record_id")
+                .into_iter()
+                .chain(["text"])
+                .map(str::to_owned),
+        );
+        let options = ReadOptions {
+            target: TargetKind::None,
+            // Naming them keeps them from being taken for the label.
+            features: names
+                .iter()
+                .filter(|name| LABEL.iter().any(|label| alike(name, label)))
+                .cloned()
+                .collect(),
+            label: None,
+            text: None,
+            text_pair: None,
+            mapping: crate::Mapping::default(),
+            ..options.clone()
+        };
+        Ok(Self {
+            header,
+            items,
+            data: reader.data,
+            options,
+            cells: Vec::new(),
+            adds_ids,
+            copies: BTreeMap::new(),
+            remarks: BTreeMap::new(),
+            count: 0,
+            left_out: 0,
+        })
+    }
+
+    /// The next item with a target, whose cells become the current row.
+    fn next_item(&mut self) -> Result<Option<Item>, DataError> {
+        while let Some(item) = self.items.next() {
+            self.count += 1;
+            let mut item = item?;
+            if let Some(remark) = item.remark {
+                self.remarks.entry(remark).or_insert((0, item.origin.location)).0 += 1;
+            }
+            if item.target.is_none() {
+                self.left_out += 1;
+                continue;
+            }
+            let id = self.adds_ids.then(|| self.id(&item)).transpose()?;
+            self.cells = item.cells.drain(..).chain(id.map(Value::from)).collect();
+            return Ok(Some(item));
+        }
+        if self.count > 0 && std::mem::take(&mut self.left_out) == self.count {
+            return Err(DataError::options(
+                &self.header.path,
+                format!("no record is annotated; {}", self.remarks().join("; ")),
+            ));
+        }
+        Ok(None)
+    }
+
+    /// Private tasks sample by id, so there a generated id follows from the record's content, and not from its position.
+    fn id(&mut self, item: &Item) -> Result<String, DataError> {
+        if let Some(id) = item
+            .id
+            .clone()
+            .or_else(|| self.options.by_row.then(|| item.origin.location.record_id()))
+        {
+            return Ok(id);
+        }
+        let cells = Vec::from_iter(
+            self.header
+                .names
+                .iter()
+                .zip(&item.cells)
+                .filter(|(_, cell)| !cell.is_null()),
+        );
+        let hash = digest(&json!([item.view.words(), item.target, cells]).to_string());
+        check_count(&self.header.path, "records without an id", self.copies.len())?;
+        Ok(format!(
+            "h{hash:024x}-{}",
+            self.copies
+                .entry(hash)
+                .and_modify(|copies| *copies += 1)
+                .or_insert(1)
+        ))
+    }
+
+    fn remarks(&self) -> Vec<String> {
+        let file = self.header.path.file_name().unwrap_or_default().display();
+        self.remarks
+            .iter()
+            .map(|(remark, (count, first))| {
+                format!("{remark}: {count} of {} (first: {file}, {first})", self.count)
+            })
+            .collect()
+    }
+}
+
+impl Cells for Metadata {
+    fn cell(&self, column: usize) -> Cell<'_> {
+        self.cells.get(column).map_or(Cell::Missing, json_file::cell)
+    }
+}
+
+impl Table for Metadata {
+    fn names(&self) -> &[String] {
+        &self.header.names
+    }
+
+    fn declared(&self, _column: usize) -> Declared {
+        Declared::Texts
+    }
+
+    fn advance(&mut self) -> Option<Result<Location, DataError>> {
+        Some(self.next_item().transpose()?.map(|item| item.origin.location))
+    }
+
+    fn version(&mut self) -> Result<String, DataError> {
+        let mut hasher = blake3::Hasher::new();
+        for table in std::iter::once(&self.header.path).chain(&self.header.others) {
+            let files = if table.is_dir() {
+                Folder::find(table)?.parts
+            } else {
+                vec![table.clone()]
+            };
+            for file in files {
+                let version = Content::open(&file).and_then(|mut content| content.version());
+                // The directories of partitions are values.
+                hasher.update(
+                    file.strip_prefix(table)
+                        .unwrap_or(&file)
+                        .as_os_str()
+                        .as_encoded_bytes(),
+                );
+                hasher.update(
+                    version
+                        .map_err(|error| io_error(&file, "read", error))?
+                        .as_bytes(),
+                );
+            }
+        }
+        Ok(hasher.finalize().to_hex().to_string())
+    }
+
+    fn written(&self) -> Option<(&'static str, char)> {
+        self.header.written
+    }
+}
+
+/// A regular file that is inside a directory, also after links are resolved.
+fn read_inside(directory: &Path, name: &str, bytes_max: u64) -> io::Result<Vec<u8>> {
+    let directory = Path::new(".").join(directory).canonicalize()?;
+    let path = directory.join(name).canonicalize()?;
+    if !path.starts_with(&directory) || !path.is_file() {
+        return Err(io::Error::other(
+            "it is not a file inside the dataset's directory",
+        ));
+    }
+    let length = path.metadata()?.len();
+    if length > bytes_max {
+        return Err(io::Error::other(format!(
+            "it exceeds the limit of {} MiB",
+            bytes_max >> 20
+        )));
+    }
+    let mut bytes = Vec::with_capacity(usize::try_from(length).unwrap_or(0));
+    File::open(path)?.take(length).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
