@@ -227,14 +227,29 @@ pub(crate) struct Question {
     /// Input file [default: the package's sample input]
     ///
     /// Accepts .json with arrays keyed by input name, .npy, .csv with one row per line, an image (.png, .jpg, .bmp, .webp),
-    /// .wav for speech models or, for text models, a file with one text per line.
+    /// .wav, .flac or .mp3 for speech models or, for text models, a file with one text per line.
     #[arg(long, value_name = "FILE")]
     pub(crate) input: Option<PathBuf>,
     /// Scale image pixels to this range, such as 0..16 [default: 0..1, or 0..255 for integer inputs]
     #[arg(long, value_name = "LOW..HIGH", value_parser = range, allow_hyphen_values = true, requires = "input")]
     pub(crate) range: Option<Range>,
+    /// Set language, threshold, prompt_name or aggregation_strategy, such as language=de
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parameter, hide_short_help = true)]
+    pub(crate) parameter: Vec<(String, serde_json::Value)>,
     #[command(flatten)]
     pub(crate) runner: RunnerArgs,
+}
+
+fn parameter(text: &str) -> Result<(String, serde_json::Value), &'static str> {
+    let (name, value) = text
+        .split_once('=')
+        .ok_or("expected NAME=VALUE, such as language=de")?;
+    Ok((
+        name.to_owned(),
+        value
+            .parse()
+            .map_or_else(|_| value.into(), serde_json::Value::Number),
+    ))
 }
 
 /// With what a package is run.
@@ -337,7 +352,7 @@ pub(crate) struct Import {
     /// GGUF only: LoRA adapter to apply (repeatable)
     #[arg(long, value_name = "FILE.gguf")]
     pub(crate) lora: Vec<PathBuf>,
-    /// Names of the classes 0, 1, … of a converted model, or the allowed responses of a GGUF model
+    /// Names of the classes 0, 1, … of a converted model, or the allowed responses of a language model
     #[arg(long, value_name = "A,B,…", value_delimiter = ',')]
     pub(crate) labels: Vec<String>,
     /// Positive class of a classifier, such as fraud
@@ -346,9 +361,18 @@ pub(crate) struct Import {
     /// Probability from which the positive class is predicted [default: the model's own rule]
     #[arg(long, value_name = "P")]
     pub(crate) threshold: Option<fieldmark_protocol::release::Threshold>,
-    /// GGUF only: instruction that precedes each plain-text input
+    /// Language models: instruction that precedes each plain-text input
     #[arg(long, value_name = "TEXT")]
     pub(crate) instruction: Option<String>,
+    /// The model takes two texts, as a reranker does [default: detected]
+    #[arg(long)]
+    pub(crate) text_pair: bool,
+    /// Text before each query of an embedding model [default: its own]
+    #[arg(long, value_name = "TEXT", hide_short_help = true)]
+    pub(crate) query_prompt: Option<String>,
+    /// Text before each document of an embedding model [default: its own]
+    #[arg(long, value_name = "TEXT", hide_short_help = true)]
+    pub(crate) document_prompt: Option<String>,
     /// Only read the model file; do not run it to infer shapes
     #[arg(long)]
     pub(crate) no_run: bool,

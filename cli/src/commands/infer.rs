@@ -13,7 +13,7 @@ use fieldmark_package::{Package, Source};
 use fieldmark_prediction::{Request, Signature, output_tensors, predictions};
 use fieldmark_protocol::manifest::Manifest;
 use fieldmark_results::{LabelProbability, OutputTensor, Prediction};
-use fieldmark_serving::Model;
+use fieldmark_serving::{Fields, Model, Pipeline as _};
 use fieldmark_tensors::{packed, values};
 use serde_json::{Value, json};
 
@@ -23,7 +23,7 @@ use crate::args::models::{Question, RunPackage};
 use crate::args::scopes::Fact;
 use crate::args::{Global, Infer};
 use crate::client::Client;
-use crate::failure::{Exit, classify};
+use crate::failure::{Exit, Failure, classify};
 use crate::output::Output;
 use crate::text;
 
@@ -131,6 +131,12 @@ fn on_node(
     args: &Infer,
     out: &Output,
 ) -> anyhow::Result<Option<Inferred>> {
+    if !asked.question.parameter.is_empty() {
+        return Err(Failure::usage(
+            "--parameter does not apply to a release on the node; use `fieldmark run MODEL`",
+        )
+        .into());
+    }
     // The node honours the defaults, and `--isolation full` is checked below.
     out.observe(&[(Fact::Runner, asked.question.runner.is_default())]);
     out.warn_unused();
@@ -206,6 +212,13 @@ fn in_folder(
         Some(requests) => requests,
         None => vec![inputs::whole(package.sample()?)],
     };
+    let pipeline = fieldmark_pipeline::ServedPipeline::new(signature.clone());
+    for request in &mut requests {
+        let mut fields = Fields(asked.question.parameter.iter().cloned().collect());
+        let inputs = pipeline.configure(std::mem::take(&mut request.inputs), &mut fields);
+        let inputs = inputs.and_then(|inputs| fields.finish(&release.name).map(|()| inputs));
+        request.inputs = inputs.map_err(|error| Failure::usage(format!("--parameter: {error}")))?;
+    }
     let answered = super::block_on(Box::pin(async {
         let model = Model::load(builder.servable(&release, Source::Folder(folder)).await?).await?;
         let answered = if asked.streams(&signature, out)

@@ -127,6 +127,7 @@ impl Servables {
             },
             observer: watch.map(|watch| Arc::new(watch) as _),
             recorder,
+            pipeline: Some(Arc::new(fieldmark_pipeline::ServedPipeline::new(signature))),
             ..self.builder.answered_by(spec, &release)
         })
     }

@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use fieldmark_serving::{
-    Catalog, Face, Lease, PoolOptions, Repository, ServerOptions, Snapshot, Stop, grpc, rest, serve as listen,
+    Catalog, Face, Lease, PoolOptions, Repository, ServerOptions, Snapshot, Stop, Task, grpc, rest,
+    serve as listen,
 };
 use fieldmark_supervisor::{Device, SupervisorConfig};
 use serde::Serialize;
@@ -101,6 +102,7 @@ fn find(
     limit(args, &mut builder.config);
     builder.config.limits.device = Device::Auto;
     builder.asked.request_seconds = args.timeout;
+    builder.expects_edits = true;
     let servables = Servables {
         global: global.clone(),
         runner: args.runner.clone(),
@@ -400,8 +402,15 @@ fn ready_text(ready: &Ready, repository: &Repository) -> String {
     let base = format!("{}://{}", if ready.tls { "https" } else { "http" }, ready.http);
     let leased = |model: &Value| repository.lease(&text::string(model, "name"), None).ok();
     let leases: Vec<Lease> = ready.models.iter().filter_map(leased).collect();
-    let has_language =
-        ready.upstream.is_some() || leases.iter().any(|lease| lease.model().is_language_model());
+    let serves = |task| {
+        leases
+            .iter()
+            .filter_map(|lease| lease.model().servable().pipeline.as_ref())
+            .any(|pipeline| pipeline.serves(task))
+    };
+    let has_language = Task::V1.into_iter().any(serves)
+        || ready.upstream.is_some()
+        || leases.iter().any(|lease| lease.model().is_language_model());
     let mut places = Vec::from_iter(has_language.then(|| ("OpenAI", format!("{base}/v1"))));
     places.extend(
         ready
@@ -411,6 +420,7 @@ fn ready_text(ready: &Ready, repository: &Repository) -> String {
     );
     if has_models {
         places.extend([("REST", format!("{base}/v2")), ("gRPC", grpc)]);
+        places.extend(serves(Task::Inference).then(|| ("HF API", format!("{base}/models/NAME"))));
     }
     places.extend(
         ready

@@ -57,3 +57,16 @@ fn public_clients_get_what_the_original_frameworks_answer() -> Result<()> {
     );
     server.stop()
 }
+
+#[test]
+#[ignore = "slow: downloads Python packages"]
+fn openai_and_hugging_face_clients_send_texts_images_and_audio() -> Result<()> {
+    let [Some(transformers), Some(clients)] =
+        ["FIELDMARK_TRANSFORMERS", CLIENTS].map(fieldmark_tests::prepared)
+    else {
+        return Ok(());
+    };
+    let programs =
+        Programs::beside_this_test()?.with_env("PYTHONPATH", std::env::join_paths([transformers, clients])?);
+    fieldmark_tests::transformers_script(&programs, "clients/tasks.py", &[])
+}

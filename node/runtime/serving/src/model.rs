@@ -9,7 +9,7 @@ use fieldmark_tensors::{Arena, Parameters, Tensor};
 use tokio::sync::mpsc;
 
 use crate::pool::Pool;
-use crate::request::{InferResponse, Request, arrange, check_wanted, select};
+use crate::request::{InferResponse, Request, check_wanted, configure, select};
 use crate::statistics::{Counts, Statistics};
 use crate::{Failure, Kind, Servable, Tag, recording};
 
@@ -46,7 +46,8 @@ impl Model {
     }
 
     /// Runs the model once. Inputs come in any order and must be what it declares, fixed sizes included; outputs come in
-    /// the order declared, compared with what it declares, in memory that no runner can change.
+    /// the order declared, compared with what it declares, in memory that no runner can change. The runtime `transformers` also
+    /// takes the input [`fieldmark_tensors::PARAMETERS`].
     ///
     /// # Errors
     /// [`Failure`] of any kind.
@@ -110,10 +111,24 @@ impl Model {
         arrived: Instant,
         tag: Option<&Tag>,
     ) -> Result<InferResponse, Failure> {
+        if request
+            .inputs
+            .iter()
+            .any(|input| self.servable.is_parameters(input))
+        {
+            let message = "unknown input 'parameters'; send them as the parameters of the request";
+            return Err(self.refused(Failure::invalid(message), arrived));
+        }
         self.counted(request, arrived, None, tag).await
     }
 
-    async fn counted(
+    /// Counts a request that fails before it is queued.
+    pub(crate) fn refused(&self, failure: Failure, arrived: Instant) -> Failure {
+        self.statistics.failed(failure.kind, arrived.elapsed());
+        failure
+    }
+
+    pub(crate) async fn counted(
         &self,
         request: Request,
         arrived: Instant,
@@ -141,15 +156,18 @@ impl Model {
     ) -> Result<InferResponse, Failure> {
         let servable = &self.servable;
         check_wanted(servable, &request.outputs)?;
-        let inputs = arrange(servable, request.inputs)?;
+        let (mut inputs, parameters) = configure(servable, request.inputs, &request.parameters)?;
         let seen = servable.observer.as_ref().map(|_| inputs.clone());
+        let declared = inputs.len();
+        inputs.extend(parameters);
         let limit = time_left(servable, &request.parameters, arrived)?;
         // Before the model runs, so that it has no influence on which requests are stored.
         let respond = match servable.recorder.as_ref().zip(tag) {
             Some((recorder, tag)) => recording::sample(recorder, tag, &inputs).await?,
             None => None,
         };
-        let waiting = self.pool.submit(inputs, listener)?;
+        let parameters = inputs.split_off(declared).pop();
+        let waiting = self.pool.submit(inputs, parameters, listener)?;
         let mut ran = match tokio::time::timeout(limit, waiting).await {
             Ok(Ok(reply)) => reply?,
             Ok(Err(_)) => return Err(Failure::unavailable("the model was unloaded", UNLOADED_PAUSE)),

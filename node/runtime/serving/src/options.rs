@@ -11,6 +11,8 @@ use crate::{Failure, FeedbackStore, Page, Repository, Tls, Upstream};
 
 /// Uploads of labels or predictions that are stored at once. Each occupies a thread, of which inference needs some too.
 const LABELLING_MAX: usize = 16;
+/// Images and recordings that are decoded at once. Their memory can be counted only afterwards.
+const DECODING_MAX: usize = 2;
 
 /// What a server allows, and whom.
 #[derive(Debug, Clone)]
@@ -76,6 +78,7 @@ pub(crate) struct Shared {
     pub(crate) repository: Repository,
     pub(crate) options: Arc<ServerOptions>,
     pub(crate) memory: Memory,
+    pub(crate) decoding: Arc<Semaphore>,
     pub(crate) labelling: Arc<Semaphore>,
 }
 
@@ -84,6 +87,7 @@ impl Shared {
         Self {
             repository,
             memory: Memory::new(options.bodies_bytes_max),
+            decoding: Arc::new(Semaphore::new(DECODING_MAX)),
             labelling: Arc::new(Semaphore::new(LABELLING_MAX)),
             options: Arc::new(options),
         }

@@ -89,6 +89,7 @@ impl Pool {
     pub(crate) fn submit(
         &self,
         inputs: Vec<Tensor>,
+        parameters: Option<Tensor>,
         listener: Option<Listener>,
     ) -> Result<oneshot::Receiver<Reply>, Failure> {
         let (reply, answer) = oneshot::channel();
@@ -99,7 +100,10 @@ impl Pool {
                 None => input,
             })
             .collect();
-        let pending = Pending::new(inputs, self.by_record && listener.is_none(), reply);
+        let mut pending = Pending::new(inputs, self.by_record && listener.is_none(), reply);
+        // Parameters apply to a whole call of the model.
+        pending.joinable &= parameters.is_none();
+        pending.inputs.extend(parameters);
         self.queue.push(Pending { listener, ..pending })?;
         Ok(answer)
     }

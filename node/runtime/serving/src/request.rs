@@ -2,9 +2,9 @@
 //! are written twice, the weaker is found.
 
 use fieldmark_tensors::binary::TEXTS_MAX;
-use fieldmark_tensors::{Datatype, Elements, Parameters, Tensor, TensorSpec, fits};
+use fieldmark_tensors::{Datatype, Elements, Parameter, Parameters, Tensor, TensorSpec, fits};
 
-use crate::{Failure, Servable};
+use crate::{Failure, Fields, MODEL_PARAMETERS, Servable};
 
 /// A request for an inference.
 #[derive(Debug, Clone, Default)]
@@ -79,6 +79,39 @@ pub(crate) fn arrange(servable: &Servable, given: Vec<Tensor>) -> Result<Vec<Ten
         inputs.push(slot.ok_or_else(missing)?);
     }
     Ok(inputs)
+}
+
+/// The declared inputs as [`arrange`] returns them, and the optional input with parameters. The caller may have made that one, or
+/// the model's pipeline makes it from the request's [`MODEL_PARAMETERS`].
+pub(crate) fn configure(
+    servable: &Servable,
+    mut inputs: Vec<Tensor>,
+    parameters: &Parameters,
+) -> Result<(Vec<Tensor>, Option<Tensor>), Failure> {
+    let given = parameters
+        .iter()
+        .filter(|(name, _)| MODEL_PARAMETERS.contains(&name.as_str()));
+    let mut fields = Fields(
+        given
+            .map(|(name, value)| (name.clone(), value_of(value)))
+            .collect(),
+    );
+    if let Some(pipeline) = servable.pipeline.as_ref().filter(|_| !fields.0.is_empty()) {
+        inputs = pipeline.configure(arrange(servable, inputs)?, &mut fields)?;
+    }
+    fields.finish(&servable.name)?;
+    let optional = inputs
+        .extract_if(.., |input| servable.is_parameters(input))
+        .next();
+    Ok((arrange(servable, inputs)?, optional))
+}
+
+/// NaN becomes a string, which is refused: as `null` it would be ignored.
+fn value_of(parameter: &Parameter) -> serde_json::Value {
+    match parameter {
+        Parameter::Double(number) if !number.is_finite() => number.to_string().into(),
+        other => serde_json::json!(other),
+    }
 }
 
 fn check(spec: &TensorSpec, tensor: &Tensor) -> Result<(), String> {
@@ -232,6 +265,6 @@ fn classes(scores: &Tensor, count: u64, labels: &[String]) -> Result<Tensor, Fai
 }
 
 /// A name as it may stand in a message.
-fn shown(name: &str) -> String {
+pub(crate) fn shown(name: &str) -> String {
     name.chars().filter(|c| !c.is_control()).take(80).collect()
 }

@@ -3,10 +3,12 @@
 mod answer;
 mod body;
 mod completion;
+mod destination;
 mod feedback;
 mod infer;
 mod meta;
 pub(crate) mod openai;
+mod tasks;
 mod upstream;
 
 use axum::extract::{FromRequestParts, Path, State};
@@ -78,6 +80,9 @@ fn routes() -> Router<Shared> {
         .route("/v1/chat/completions", post(openai::infer))
         .route("/v1/completions", post(openai::infer))
         .route("/v1/embeddings", post(openai::infer))
+        .route("/v1/rerank", post(openai::infer))
+        .route("/v1/audio/transcriptions", post(tasks::transcribe))
+        .route("/models/{model}", post(tasks::infer))
         .route("/v1/feedback", post(feedback::feedback))
         .route("/v1/predictions", post(feedback::predictions))
         .route("/v2/openapi.json", get(openapi))

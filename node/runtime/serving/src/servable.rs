@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fieldmark_tensors::{Tensor, TensorSpec};
+use fieldmark_tensors::{PARAMETERS, Tensor, TensorSpec};
 
-use crate::{Backend, Observer, Recorder};
+use crate::{Backend, Observer, Pipeline, Recorder};
 
 /// A model in one version, ready to be started.
 #[derive(Debug, Clone)]
@@ -29,6 +29,8 @@ pub struct Servable {
     pub observer: Option<Arc<dyn Observer>>,
     /// Records its requests, on a server with [`ServerOptions::feedback`](crate::ServerOptions::feedback).
     pub recorder: Option<Arc<dyn Recorder>>,
+    /// Without it, the model takes only tensors, and none of the [`MODEL_PARAMETERS`](crate::MODEL_PARAMETERS).
+    pub pipeline: Option<Arc<dyn Pipeline>>,
 }
 
 /// How requests to one model are queued, put together and spread.
@@ -81,6 +83,13 @@ impl Servable {
     #[must_use]
     pub fn title(&self) -> String {
         format!("{}@{}", self.name, self.version)
+    }
+
+    /// Whether an input is the optional [`PARAMETERS`], and not one that the model declares.
+    pub(crate) fn is_parameters(&self, input: &Tensor) -> bool {
+        input.name == PARAMETERS
+            && self.platform == "transformers"
+            && self.inputs.iter().all(|spec| spec.name != PARAMETERS)
     }
 
     /// Most records that run at once: 1 where requests cannot be put together.

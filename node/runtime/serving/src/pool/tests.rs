@@ -64,13 +64,14 @@ async fn load(echo: Echo, options: PoolOptions) -> Model {
     let servable = Servable {
         name: "echo".into(),
         version: "1".into(),
-        platform: "server".into(),
+        platform: "transformers".into(),
         inputs: vec![spec("x")],
         outputs: vec![spec("y")],
         labels: Vec::new(),
         backend: Arc::new(echo),
         options,
         observer: None,
+        pipeline: None,
         recorder: None,
     };
     Model::load(servable).await.unwrap()
@@ -97,6 +98,30 @@ async fn requests_to_a_server_are_put_together_as_those_to_a_process() {
     tokio::join!(echoed(&model, 1.0), echoed(&model, 2.0), echoed(&model, 3.0));
     assert_eq!(*asked.lock().unwrap(), [3]);
     model.close().await;
+}
+
+#[tokio::test]
+async fn a_request_with_parameters_runs_alone_and_its_rows_are_counted() {
+    let echo = Echo::default();
+    let asked = Arc::clone(&echo.asked);
+    let model = load(
+        echo,
+        PoolOptions {
+            batch_max: 8,
+            ..PoolOptions::default()
+        },
+    )
+    .await;
+    let infer = |rows: u8| {
+        let parameters = Tensor::texts(fieldmark_tensors::PARAMETERS, [1], ["{}"]);
+        model.infer(vec![
+            parameters,
+            Tensor::fp32("x", [rows.into(), 1], &vec![0.0; rows.into()]),
+        ])
+    };
+    futures::future::try_join_all([1, 1, 3].map(infer)).await.unwrap();
+    assert_eq!(*asked.lock().unwrap(), [1, 1, 3]);
+    assert_eq!(model.counts().inferences, 5);
 }
 
 #[tokio::test]

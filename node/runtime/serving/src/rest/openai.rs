@@ -2,8 +2,10 @@
 //!
 //! A request goes through the queue, limits and statistics of its model, and then to `llama-server` as it came but for its `person`,
 //! so that it has whatever the installed version has. Only `model` and `stream` are read here, and the prompt for an observer or a
-//! recorder. A request for a model that is not loaded here goes to the upstream server, if there is one.
+//! recorder. A request for a model that is not loaded here goes to the upstream server, if there is one. Reranking, and the embeddings
+//! of other runtimes, continue in `tasks.rs`.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Instant;
@@ -21,6 +23,7 @@ use futures::future::{self, BoxFuture};
 use futures::{FutureExt as _, StreamExt as _, stream};
 use http_body_util::BodyExt as _;
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tracing::field::Empty;
@@ -28,16 +31,16 @@ use tracing::field::Empty;
 use super::answer::Pieces;
 use super::body::{Reader, check_type};
 use super::completion::Completion;
-use super::{Target, off_thread, traceparent, upstream};
+use super::destination::{Destination, destination, names};
+use super::{Target, off_thread, tasks, traceparent, upstream};
 use crate::memory::Reservation;
 use crate::options::Shared;
+use crate::request::shown;
 use crate::upstream::routes::{Api, Route, deployment};
-use crate::{Failure, Kind, Lease, Model, Parameter, Recorder, Repository, Tag, Tensor, Upstream, persons};
+use crate::{Failure, Kind, Lease, Model, Parameter, Recorder, Tag, Task, Tensor, Upstream, persons};
 
 /// Events that wait for a client that reads slowly; then the model waits.
 const EVENTS_MAX: usize = 256;
-/// Longest part of a model's name that is repeated, in characters.
-const NAME_SHOWN_MAX: usize = 80;
 
 /// What is read of a request.
 #[derive(Deserialize)]
@@ -48,6 +51,9 @@ struct Asked {
     n: Option<Value>,
     slice: Option<Value>,
     person: Option<Value>,
+    dimensions: Option<IgnoredAny>,
+    prompt_name: Option<IgnoredAny>,
+    input_type: Option<IgnoredAny>,
 }
 
 /// The same for an observer or a recorder.
@@ -60,11 +66,11 @@ struct Question {
 }
 
 /// One request, until its response has been sent or abandoned. Its span ends with it.
-struct Exchange {
+pub(super) struct Exchange {
     route: Route,
-    span: tracing::Span,
+    pub(super) span: tracing::Span,
     arrived: Instant,
-    tag: Option<Tag>,
+    pub(super) tag: Option<Tag>,
     upstream: Option<Arc<Upstream>>,
     status: Option<StatusCode>,
 }
@@ -90,7 +96,8 @@ pub struct Refused(Failure);
 
 /// `GET /v1/models`
 pub(super) async fn models(State(shared): State<Shared>) -> Result<Response, Refused> {
-    let models: Vec<Value> = names(&shared.repository)
+    let served = Task::V1.map(|task| names(&shared.repository, Some(task)));
+    let models: Vec<Value> = BTreeSet::from_iter(served.concat())
         .iter()
         .map(|name| described(name))
         .collect();
@@ -102,7 +109,7 @@ pub(super) async fn models(State(shared): State<Shared>) -> Result<Response, Ref
 
 /// `GET /v1/models/{model}`
 pub(super) async fn model(State(shared): State<Shared>, target: Target) -> Result<Json<Value>, Refused> {
-    Ok(Json(match destination(&shared, Some(&target.model))? {
+    Ok(Json(match destination(&shared, Some(&target.model), None)? {
         Destination::Local(_) => described(&target.model),
         Destination::Upstream(server) => upstream::model(&shared, server, &target.model).await?,
     }))
@@ -112,7 +119,7 @@ pub(super) async fn model(State(shared): State<Shared>, target: Target) -> Resul
 pub(super) async fn infer(State(shared): State<Shared>, request: Request) -> Response {
     let (path, has_upstream) = (request.uri().path(), shared.options.upstream.is_some());
     match Route::find(request.method(), path) {
-        Some(route) if has_upstream || matches!(route.api, Api::Common(_)) => {
+        Some(route) if has_upstream || matches!(route.api, Api::Common(_) | Api::Rerank) => {
             traced(shared, route, request).await
         }
         _ if has_upstream => refusal_at(
@@ -134,7 +141,7 @@ pub(crate) fn refusal_at(path: &str, failure: Failure) -> Response {
 }
 
 /// The response, with the id of the request if it has one.
-async fn traced(shared: Shared, route: Route, request: Request) -> Response {
+pub(super) async fn traced(shared: Shared, route: Route, request: Request) -> Response {
     let (head, body) = request.into_parts();
     let mut exchange = Exchange {
         span: tracing::info_span!(
@@ -163,6 +170,7 @@ async fn traced(shared: Shared, route: Route, request: Request) -> Response {
             ))
             .await
         }
+        (Api::Upload(task), _) => Box::pin(tasks::uploaded(&shared, task, &head, body, &mut exchange)).await,
         _ => Box::pin(answer(&shared, &head, body, &mut exchange)).await,
     };
     let mut response = answered.unwrap_or_else(|failure| refusal_at(head.uri.path(), failure));
@@ -195,15 +203,33 @@ async fn answer(
     let json = body.clone();
     let asked = off_thread(json.len(), move || serde_json::from_slice::<Asked>(&json)).await?;
     let asked = asked.map_err(|error| Failure::invalid(format_args!("invalid request: {error}")))?;
-    let body = match asked.person {
-        Some(_) => off_thread(body.len(), move || persons::without_field(&body)).await??,
-        None => body,
-    };
     let name = deployment(head.uri.path())
         .or(asked.model.as_deref())
         .unwrap_or_default();
     exchange.span.record("model", shown(name));
-    let destination = destination(shared, Some(name))?;
+    let task = match route.api {
+        Api::Common(Endpoint::Embeddings) => Some(Task::Embedding),
+        Api::Rerank => Some(Task::Reranking),
+        _ => None,
+    };
+    let destination = destination(shared, Some(name), task)?;
+    if let (Destination::Local(lease), Some(task)) = (&destination, task)
+        && asked.needs_pipeline(lease.model(), task)
+    {
+        let upload = tasks::Upload::json(shared, body, reader.lend()).await?;
+        return Box::pin(tasks::respond(
+            shared,
+            (lease.model(), task),
+            &head.headers,
+            upload,
+            exchange,
+        ))
+        .await;
+    }
+    let body = match asked.person {
+        Some(_) => off_thread(body.len(), move || persons::without_field(&body)).await??,
+        None => body,
+    };
     // The result of a background Response is fetched later, so it would be stored as a failure.
     if route.is_recorded() && asked.background != Some(Value::Bool(true)) {
         exchange.tag = asked.tag(shared, &head.headers)?;
@@ -254,6 +280,12 @@ impl Model {
 }
 
 impl Asked {
+    /// `llama-server` computes embeddings itself, but would ignore these options.
+    fn needs_pipeline(&self, model: &Model, task: Task) -> bool {
+        let has_options = self.dimensions.or(self.prompt_name).or(self.input_type).is_some();
+        has_options || task != Task::Embedding || !model.is_language_model()
+    }
+
     fn tag(&self, shared: &Shared, headers: &HeaderMap) -> Result<Option<Tag>, Failure> {
         // An array or an object is no more a name than `true` is.
         let parameter = |value: &Value| Parameter::deserialize(value).unwrap_or(Parameter::Bool(true));
@@ -365,75 +397,6 @@ async fn streamed(
         ("x-accel-buffering", "no"),
     ];
     Ok((headers, Body::from_stream(events.map(Ok::<_, Infallible>))).into_response())
-}
-
-/// Where a request goes.
-enum Destination<'a> {
-    Local(Lease),
-    Upstream(&'a Arc<Upstream>),
-}
-
-/// A model that this server was started with hides the upstream's model of the same name, also while it is not loaded.
-fn destination<'a>(shared: &'a Shared, named: Option<&str>) -> Result<Destination<'a>, Failure> {
-    let repository = &shared.repository;
-    let is_local = || match named.and_then(|named| named.split('@').next()) {
-        None | Some("") => !names(repository).is_empty(),
-        Some(name) => repository.index().iter().any(|listed| listed.name == name),
-    };
-    match &shared.options.upstream {
-        Some(server) if !is_local() => Ok(Destination::Upstream(server)),
-        _ => lease(repository, named).map(Destination::Local),
-    }
-}
-
-/// The language model that a client means: `NAME`, `NAME@VERSION`, or the only one if it names none.
-fn lease(repository: &Repository, named: Option<&str>) -> Result<Lease, Failure> {
-    let named = match named.filter(|named| !named.is_empty()) {
-        Some(named) => named.to_owned(),
-        None => match <[String; 1]>::try_from(names(repository)) {
-            Ok([only]) => only,
-            Err(all) if all.is_empty() => return Err(Failure::not_found(known(repository))),
-            Err(_) => {
-                return Err(Failure::invalid(format_args!(
-                    "specify a model in \"model\"; {}",
-                    known(repository)
-                )));
-            }
-        },
-    };
-    let (name, version) = named.split_once('@').unwrap_or((&named, ""));
-    repository
-        .lease(name, Some(version))
-        .map_err(|failure| match failure.kind {
-            Kind::NotFound => {
-                let shown = shown(&named);
-                Failure::not_found(format!("model '{shown}' is not loaded; {}", known(repository)))
-            }
-            _ => failure,
-        })
-}
-
-fn shown(name: &str) -> String {
-    name.chars()
-        .filter(|c| !c.is_control())
-        .take(NAME_SHOWN_MAX)
-        .collect()
-}
-
-/// The language models that are loaded.
-fn names(repository: &Repository) -> Vec<String> {
-    let mut names: Vec<String> = repository.index().into_iter().map(|listed| listed.name).collect();
-    names.dedup();
-    let is_one = |lease: Lease| lease.model().is_language_model();
-    names.retain(|name| repository.lease(name, None).is_ok_and(is_one));
-    names
-}
-
-fn known(repository: &Repository) -> String {
-    match names(repository).as_slice() {
-        [] => "this server has no language model".to_owned(),
-        names => format!("available language models: {}", names.join(", ")),
-    }
 }
 
 fn described(name: &str) -> Value {

@@ -4,12 +4,17 @@
 use axum::http::{HeaderMap, Method};
 use fieldmark_supervisor::Endpoint;
 
+use crate::Task;
+
 /// What a route does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Api {
     /// An endpoint that models on this server have too.
     Common(Endpoint),
     Responses,
+    Rerank,
+    /// A route that takes files, and is never passed on.
+    Upload(Task),
     /// Other requests with a JSON body that names a model.
     Unrecorded,
     /// Requests without a body, with this method.
@@ -36,7 +41,7 @@ const ROUTES: &[(&str, Api)] = &[
     ("/v1/messages", Api::Unrecorded),
     ("/v1/messages/count_tokens", Api::Unrecorded),
     ("/v1/moderations", Api::Unrecorded),
-    ("/v1/rerank", Api::Unrecorded),
+    ("/v1/rerank", Api::Rerank),
     ("/v1/score", Api::Unrecorded),
     ("/v1/audio/speech", Api::Unrecorded),
     ("/v1/images/generations", Api::Unrecorded),

@@ -86,6 +86,7 @@ pub(crate) fn net(folder: &Path, version: &str, body: &str, options: PoolOptions
         backend: Arc::new(Processes { spec: runner, config }),
         options,
         observer: None,
+        pipeline: None,
         recorder: None,
     }
 }

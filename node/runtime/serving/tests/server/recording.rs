@@ -197,6 +197,7 @@ pub(crate) async fn parrot(log: &Arc<Log>) -> Repository {
             ..PoolOptions::default()
         },
         observer: None,
+        pipeline: None,
         recorder: Some(Arc::clone(log) as _),
     };
     let repository = Repository::new(None);

@@ -38,6 +38,7 @@ class Model:
     def __init__(self, settings, input_names, output_names, hidden_layer):
         self.input_names, self.output_names = input_names, output_names
         self.folder, self.entry = settings["package"], settings["entry"]
+        self.optional_names = ["parameters"] if settings.get("task") else []
         if settings.get("task"):
             self.what = "Transformers"
             self.model = self._guarded(ARTIFACT, self.what, lambda: load_transformers(settings, hidden_layer))
@@ -62,7 +63,7 @@ class Model:
         """Outputs as (name, datatype, shape, data, texts), and seconds within predict."""
         given = {}
         for name, datatype, shape, data, texts in tensors:
-            if self.input_names and name not in self.input_names:
+            if self.input_names and name not in self.input_names and name not in self.optional_names:
                 raise Failure(INPUT, f"input {name!r} is not one of {', '.join(self.input_names)}")
             if name in given:
                 raise Failure(INPUT, f"input {name!r} is given twice")
