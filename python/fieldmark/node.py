@@ -162,7 +162,7 @@ class Node:
         classes: Iterable[Any] = (),
         positive: Any = None,
         threshold: float | None = None,
-        target: Literal["class", "value", "text"] | None = None,
+        target: str | None = None,
         label: str | None = None,
         slice: str | None = None,
         person: str | None = None,
@@ -284,6 +284,13 @@ class Node:
         threshold: float | None = None,
         label_map: Mapping[Any, str] | None = None,
         columns: Mapping[str, str] | None = None,
+        text_pair: str | None = None,
+        query_prompt: str | None = None,
+        document_prompt: str | None = None,
+        candidates: int | None = None,
+        types: str | Iterable[str] = (),
+        normaliser: str | None = None,
+        language: str | None = None,
         isolation: Isolation | None = None,
     ) -> Evaluation:
         """Evaluates models on private data, without spending privacy budget.
@@ -300,6 +307,10 @@ class Node:
         `metric` ranks the models, such as "auroc" or "f1". `positive` is the positive class, and `threshold` the probability
         from which it is predicted. `label_map` maps your labels to classes, as in `{1: "fraud", 0: "legit"}`, and `columns`
         maps your column names to those of the models.
+
+        In retrieval, `query_prompt` and `document_prompt` replace the prompts of embedding models, and a reranker gets
+        `candidates` passages of a corpus. `types` selects the entities or objects that are scored; `normaliser` and `language`
+        apply to speech. `text_pair` is the column with the second text of a pair.
 
         For language models, `task` is a task file with the prompt, or a list of them: each model and prompt is then a row.
         `judge` is the model that grades responses for an LLM-judge score. `endpoint` lists server URLs, `send_data_to` lists
@@ -358,6 +369,13 @@ class Node:
             *_option("judge", judge),
             *(word for url in several(endpoint) for word in _option("endpoint", url)),
             *(word for host in several(send_data_to) for word in _option("send-data-to", host)),
+            *_option("text-pair", text_pair),
+            *_option("query-prompt", query_prompt),
+            *_option("document-prompt", document_prompt),
+            *_option("candidates", candidates),
+            *_option("normaliser", normaliser),
+            *_option("language", language),
+            *(word for name in several(types) for word in _option("types", name)),
             *_option("api-key-env", key_from),
             *_option("repeat", None if repeat == 1 else repeat),
             *_option("limit", limit),
@@ -694,6 +712,7 @@ def _scores(model: Row, scoring: Row) -> Row:
     overall = model.get("overall") or {}
     is_stated = scoring.get("positive") and not scoring.get("positive_reason")
     with_metrics = is_stated or any(scoring.get(key) for key in ("ranked_by", "threshold", "imbalanced"))
+    breakdown = model.get("breakdown", {"overall": {}, "types": {}})
     errors = ("mean_absolute_error", "root_mean_squared_error")
     return {
         "model": model["name"],
@@ -703,6 +722,8 @@ def _scores(model: Row, scoring: Row) -> Row:
         **{f"slice:{name}": score for name, score in model["slices"].items()},
         **{name: model[name] for name in errors if name in model},
         **{name: metric["value"] for name, metric in model.get("metrics", {}).items() if with_metrics},
+        **breakdown["overall"],
+        **{f"{title}:{name}": value for name, own in breakdown["types"].items() for title, value in own["metrics"].items()},
         **{name: value for name, value in model.get("answering", {}).items() if name in _ANSWERING},
     }
 

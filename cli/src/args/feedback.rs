@@ -194,6 +194,12 @@ pub(crate) struct Show {
     /// Also write the report, with plots, to a self-contained HTML file
     #[arg(long, value_name = "FILE")]
     pub(crate) html: Option<PathBuf>,
+    /// Types of entities or objects that count [default: all]
+    #[arg(long, value_name = "A,B", value_delimiter = ',')]
+    pub(crate) types: Vec<String>,
+    /// Normaliser of transcripts: basic, english or none [default: basic]
+    #[arg(long, value_name = "NAME")]
+    pub(crate) normaliser: Option<String>,
     #[command(flatten)]
     pub(crate) metrics: super::metrics::MetricArgs,
 }
@@ -260,6 +266,21 @@ pub(crate) struct RequestSeries {
         hide_short_help = true
     )]
     pub(crate) classes: Vec<String>,
+    /// Types of entities or objects that count [default: all]
+    #[arg(
+        long,
+        value_name = "A,B",
+        value_delimiter = ',',
+        conflicts_with = "ratings",
+        hide_short_help = true
+    )]
+    pub(crate) types: Vec<String>,
+    /// Normaliser of transcripts: basic, english or none [default: basic]
+    #[arg(long, value_name = "NAME", conflicts_with = "ratings", hide_short_help = true)]
+    pub(crate) normaliser: Option<String>,
+    /// Spoken language, for speech models that would otherwise detect it
+    #[arg(long, value_name = "CODE", conflicts_with = "ratings", hide_short_help = true)]
+    pub(crate) language: Option<String>,
     /// Range of a regression's target
     #[arg(long, value_name = "LOW,HIGH", value_parser = range, allow_hyphen_values = true)]
     #[arg(conflicts_with_all = ["ratings", "classes", "positive", "threshold"])]
@@ -303,13 +324,13 @@ pub(crate) struct Give {
     /// Your id of the request, or the one that was returned with the prediction
     #[arg(value_name = "REQUEST_ID")]
     pub(crate) request_id: String,
-    /// One of the model's labels, or the correct response for a free-text model
+    /// A class, number, response or transcript; or passages, entities or boxes as JSON
     #[arg(value_name = "LABEL", required_unless_present_any = ["right", "wrong", "rating", "withdraw"])]
     pub(crate) truth: Option<String>,
     /// Mark the served prediction as correct
     #[arg(long = "correct", alias = "right", conflicts_with_all = ["truth", "wrong"])]
     pub(crate) right: bool,
-    /// Mark the served free-text response as incorrect
+    /// Mark the served prediction as incorrect, unless it is a class or a number
     #[arg(long = "incorrect", alias = "wrong", conflicts_with = "truth")]
     pub(crate) wrong: bool,
     /// Rate the prediction: a thumb (1 or up; 0, -1 or down), unless --scale is given

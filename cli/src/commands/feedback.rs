@@ -21,7 +21,6 @@ use fieldmark_node::home::{Endpoint, Home};
 use fieldmark_node::http::api::scope::Scope;
 use fieldmark_node::services::traffic::dataset;
 use fieldmark_node_core::series::feedback::offers;
-use fieldmark_node_core::served::text::is_right;
 use fieldmark_protocol::ServedId;
 use fieldmark_results::traffic::satisfaction;
 use serde_json::json;
@@ -136,6 +135,7 @@ fn give(global: &Global, args: &Give, out: &Output) -> anyhow::Result<()> {
         row: args.row,
         model: args.model.clone(),
         label: args.truth.clone(),
+        is_nested: false,
         column: None,
         by_name: false,
         satisfaction: rating.transpose().map_err(Failure::usage)?,
@@ -221,14 +221,10 @@ fn prune(global: &Global, days: u32, out: &Output) -> anyhow::Result<()> {
 }
 
 fn given_text(kept: &ServedPrediction) -> String {
-    let right = kept
-        .truth
-        .as_ref()
-        .is_some_and(|truth| match kept.probabilities.is_empty() {
-            true => is_right(&kept.answer, &truth.label),
-            false => kept.answer == truth.label,
-        });
-    let verdict = if right { "correct" } else { "incorrect" };
+    let verdict = kept.correct.map_or(
+        "labelled",
+        |is_correct| if is_correct { "correct" } else { "incorrect" },
+    );
     let counted = if kept.counted {
         "it counts towards the field score"
     } else {
@@ -275,7 +271,8 @@ fn waiting_text(answer: &Served) -> String {
 
 /// The text that a prediction is about, while it is kept.
 fn asked(kept: &ServedPrediction) -> Option<&str> {
-    kept.input.as_ref()?.as_object()?.values().next()?.as_str()
+    let first = kept.input.as_ref()?.as_object()?.values().next()?;
+    first.get(0).unwrap_or(first).as_str()
 }
 
 /// Whether confidence still says how often it is right.

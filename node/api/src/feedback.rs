@@ -88,6 +88,9 @@ pub struct ServedPrediction {
     pub enters: Option<EntersWindow>,
     /// The ground truth, once provided.
     pub truth: Option<Truth>,
+    /// Whether the prediction is correct; absent without a label, and if only a metric can compare the two.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub correct: Option<bool>,
     /// The caller's id of the request, for traffic that a server recorded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,

@@ -22,6 +22,10 @@ pub struct AskTraffic {
     /// The probability from which the positive class is predicted.
     #[param(value_type = Option<f64>)]
     pub threshold: Option<fieldmark_protocol::release::Threshold>,
+    /// The types of entities or objects that count, separated by commas.
+    pub types: Option<String>,
+    /// The normaliser of transcripts.
+    pub normaliser: Option<String>,
     /// Whether to include curves.
     pub curves: Option<bool>,
 }

@@ -125,7 +125,7 @@ impl Node {
             ..Recorded::default()
         };
         self.now -= 1;
-        self.command(Command::Served(ServedCommand::Record(recorded, |_, _| None)))
+        self.command(Command::Served(ServedCommand::Record(recorded, |_, _| Ok(None))))
             .unwrap();
         ids[0]
     }

@@ -119,6 +119,8 @@ pub fn model(store: &dyn Read, id: &RecordId) -> Result<Option<ServedModel>, Sto
         labels: view.release.labels,
         manifest: None,
         output: ServedOutput::Text,
+        kind: None,
+        variant_of: None,
     }))
 }
 
@@ -161,7 +163,7 @@ pub(crate) fn serve(
             ctx,
             (&mut kept, &model),
             drawn,
-            &mut labels::Classes::new(|_, _| None),
+            &mut labels::Classes::new(|_, _| Ok(None)),
         )?;
         write(&mut writes, place(ctx.now, &id), &kept);
         write(&mut writes, key(PLACE, &[id.as_bytes()]), &ctx.now);

@@ -77,7 +77,7 @@
 
   // Asked for only while it is unfolded, and never waited for: the next prediction stops it.
   async function explain() {
-    const id = at("because").open && !at("card").hidden ? shown : null;
+    const id = at("because").open && !at("because").hidden && !at("card").hidden ? shown : null;
     if (id === explained.id) { return; }
     explained.stop.abort();
     explained = { id, stop: new AbortController() };
@@ -107,6 +107,9 @@
     at("request").textContent = next.name + ", request " + (next.id ?? next.request_id) + (next.row === undefined ? "" : ", row " + next.row);
     const isNumeric = next.output === "value";
     const isFree = next.labels.length === 0 && !isNumeric;
+    const isStructured = next.output === "structured";
+    at("marks-only").hidden = !isStructured;
+    at("typed").hidden = at("because").hidden = isStructured;
     at("numeric").hidden = !isNumeric;
     at("said").hidden = isFree;
     at("written").hidden = !isFree;

@@ -46,8 +46,14 @@ pub fn label() -> Markup {
                         div #written hidden {
                             p { "Model response:" }
                             pre #text {}
-                            label for="correction" { "If the response is wrong, enter the correct one (optional):" }
-                            textarea #correction rows="3" {}
+                            div #typed {
+                                label for="correction" { "If the response is wrong, enter the correct one (optional):" }
+                                textarea #correction rows="3" {}
+                            }
+                            p #marks-only hidden {
+                                "This page only marks such predictions, and does not play audio or draw boxes. For metrics, add labels with "
+                                code { "fieldmark feedback import" } "."
+                            }
                         }
                         p #numeric hidden {
                             label { "True value: " input #value type="number" step="any" required; }

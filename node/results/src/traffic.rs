@@ -22,6 +22,8 @@ pub const INPUT_BYTES_MAX: usize = 8 << 20;
 pub const PREFIX_BYTES: usize = 10;
 /// The most ids, labels or reasons that an outcome lists.
 pub const LISTED_MAX: usize = 1_000;
+/// The name of the recorded input of a request to rank passages: the query, and then the passages.
+pub const QUERY: &str = "fieldmark.query";
 
 /// A model whose traffic is recorded.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -40,6 +42,12 @@ pub struct ServedModel {
     /// What it predicts.
     #[serde(default, skip_serializing_if = "ServedOutput::is_text")]
     pub output: ServedOutput,
+    /// The kind of a structured output, such as `speech`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kind: Option<String>,
+    /// Present if these are some requests to another model, which are scored separately. The version then has a suffix such as `+rerank`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub variant_of: Option<RecordId>,
 }
 
 /// What a recorded model predicts.
@@ -51,8 +59,10 @@ pub enum ServedOutput {
     Text,
     /// A number. Predictions and labels are stored in decimal notation.
     Value,
-    /// Anything else, such as an embedding. It is not stored, and can be rated but not labelled.
+    /// Anything else, such as an embedding. It is not stored, and can be rated and marked but not labelled.
     Other,
+    /// A ranking, entities, a transcript or boxes. Only the model's kind can compare it with a label.
+    Structured,
 }
 
 impl ServedOutput {
@@ -82,7 +92,36 @@ impl ServedModel {
             labels,
             manifest,
             output,
+            kind: None,
+            variant_of: None,
         }
+    }
+
+    /// The same for a model of a structured kind.
+    #[must_use]
+    pub fn structured(
+        name: &str,
+        version: &str,
+        kind: &str,
+        manifest: Option<String>,
+        variant_of: Option<RecordId>,
+    ) -> Self {
+        let model = Self::described(name, version, Vec::new(), ServedOutput::Structured, manifest);
+        let description = serde_json::to_vec(&(model.id, kind, variant_of)).unwrap_or_default();
+        Self {
+            id: RecordId::new(*ContentHash::of(&description).as_bytes()),
+            kind: Some(kind.to_owned()),
+            variant_of,
+            ..model
+        }
+    }
+
+    /// Its title, without the suffix of a variant.
+    #[must_use]
+    pub fn base_title(&self) -> String {
+        let mut title = self.title();
+        title.truncate(self.variant_of.and(title.rfind('+')).unwrap_or(title.len()));
+        title
     }
 
     /// Whether it responds with free text.
@@ -196,6 +235,9 @@ pub struct Feedback {
     /// The correct label or response.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub label: Option<String>,
+    /// Whether the label was sent as a JSON list or object, which only structured kinds take.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_nested: bool,
     /// The name of the column that the label came from. In a column named after a class, 1 and true mean that class.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub column: Option<String>,
@@ -254,11 +296,15 @@ impl Feedback {
             parsed.map_err(|_| format!("\"{key}\" must be a whole number"))
         };
         let scale = whole("scale")?;
+        let nested = fields
+            .get("label")
+            .filter(|label| label.is_array() || label.is_object());
         let feedback = Self {
             id: text("id")?.ok_or("\"id\" is missing")?,
             row: whole("row")?,
             model: text("model")?,
-            label: text("label")?,
+            label: nested.map_or_else(|| text("label"), |label| Ok(Some(label.to_string())))?,
+            is_nested: nested.is_some(),
             satisfaction: text("rating")?
                 .map(|rating| satisfaction(&rating, scale))
                 .transpose()?,

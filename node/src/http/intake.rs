@@ -196,8 +196,13 @@ fn identify_models(recorded: &mut Recorded, is_release: impl Fn(&ServedModel) ->
             labels,
             manifest,
             output,
+            kind,
+            variant_of,
         } = model.clone();
-        let described = ServedModel::described(&name, &version, labels, output, manifest);
+        let described = match kind {
+            Some(kind) => ServedModel::structured(&name, &version, &kind, manifest, variant_of),
+            None => ServedModel::described(&name, &version, labels, output, manifest),
+        };
         if described.id != id && !is_release(model) {
             ids.insert(id, described.id);
             *model = described;

@@ -1,23 +1,29 @@
 //! From a model's tensors to what is recorded of a request: a sample for each row, and later its response.
 
-use fieldmark_prediction::{Decoder, Prediction, Signature};
+use std::sync::Arc;
+
+use fieldmark_fl::registry::Kind;
+use fieldmark_prediction::{Decoder, Prediction, Settings, Signature};
 use fieldmark_protocol::{RecordId, ServedId};
 use fieldmark_results::traffic::{
-    INPUT_BYTES_MAX, ROWS_MAX, Response, Sample, ServedModel, ServedOutput, is_sampled,
+    INPUT_BYTES_MAX, QUERY, ROWS_MAX, Response, Sample, ServedModel, ServedOutput, is_sampled,
 };
 use fieldmark_spool::{Keys, Occasion};
-use fieldmark_tensors::{Tensor, packed};
+use fieldmark_tensors::{PARAMETERS, Tensor, packed};
 
 use crate::inference::drift::InputBins;
+use crate::services::traffic::structured;
 
 /// A model whose requests are recorded.
 #[derive(Debug)]
 pub struct Recordable {
-    model: ServedModel,
+    model: Arc<ServedModel>,
     decoder: Decoder,
     /// The first sizes that its outputs declare for the rows of a batch.
     batch_sizes: Vec<i64>,
     bins: Option<InputBins>,
+    /// How the requests that have an input of this name are recorded instead.
+    variant: Option<(&'static str, Arc<Self>)>,
 }
 
 /// What is known of a request before its model is asked.
@@ -41,11 +47,18 @@ impl Recordable {
         manifest: Option<String>,
         bins: Option<InputBins>,
     ) -> Self {
-        let decoder = if signature.answers_in_words() {
-            Decoder::Text
-        } else {
-            Decoder::of(signature)
-        };
+        let kind = signature
+            .structured_kind()
+            .and_then(Kind::structured)
+            .filter(|_| !signature.is_language);
+        let decoder =
+            if let Some(decoder) = kind.and_then(|info| structured::scorer(info, Settings::default()).ok()) {
+                decoder
+            } else if signature.answers_in_words() {
+                Decoder::Text
+            } else {
+                Decoder::of(signature)
+            };
         let output = match decoder {
             Decoder::Class(_) | Decoder::Word(_) => ServedOutput::Text,
             Decoder::Text if signature.answers_in_words() => ServedOutput::Text,
@@ -62,17 +75,39 @@ impl Recordable {
             .outputs
             .iter()
             .filter(|output| output.shape.len() > 1 || output.shape == [-1]);
-        let model = ServedModel::described(name, version, labels.to_vec(), output, manifest);
+        let batch_sizes = Vec::from_iter(batched.filter_map(|output| output.shape.first().copied()));
+        let mut model = match kind {
+            Some(info) => ServedModel::structured(name, version, info.name, manifest, None),
+            None => ServedModel::described(name, version, labels.to_vec(), output, manifest),
+        };
+        model.id = release.unwrap_or(model.id);
+        let apart = |model, decoder, batch_sizes| {
+            Arc::new(Self {
+                model: Arc::new(model),
+                decoder,
+                batch_sizes,
+                bins: None,
+                variant: None,
+            })
+        };
+        let variant = match kind {
+            Some(info) => Some((
+                PARAMETERS,
+                apart(
+                    structured::variant(&model, info, PARAMETERS),
+                    decoder.clone(),
+                    batch_sizes.clone(),
+                ),
+            )),
+            None => structured::ranking_variant(&model, signature)
+                .map(|model| (QUERY, apart(model, Decoder::Text, Vec::new()))),
+        };
         Self {
-            model: ServedModel {
-                id: release.unwrap_or(model.id),
-                ..model
-            },
-            batch_sizes: batched
-                .filter_map(|output| output.shape.first().copied())
-                .collect(),
+            model: Arc::new(model),
             decoder,
+            batch_sizes,
             bins,
+            variant,
         }
     }
 
@@ -86,7 +121,9 @@ impl Recordable {
                 Vec::new(),
                 ServedOutput::Text,
                 None,
-            ),
+            )
+            .into(),
+            variant: None,
             decoder: Decoder::Text,
             batch_sizes: vec![-1],
             bins: None,
@@ -97,6 +134,22 @@ impl Recordable {
     #[must_use]
     pub fn model(&self) -> &ServedModel {
         &self.model
+    }
+
+    /// The same, for a writer to keep.
+    #[must_use]
+    pub fn shared_model(&self) -> &Arc<ServedModel> {
+        &self.model
+    }
+
+    /// How a request is recorded. Rankings, and structured predictions with request parameters, are kept apart from the others.
+    #[must_use]
+    pub fn for_request(self: &Arc<Self>, inputs: &[Tensor]) -> Arc<Self> {
+        let variant = self
+            .variant
+            .as_ref()
+            .filter(|(name, _)| inputs.iter().any(|input| input.name == *name));
+        Arc::clone(variant.map_or(self, |(_, variant)| variant))
     }
 
     /// The number of rows of a request, from its inputs alone.
@@ -173,6 +226,9 @@ impl Recordable {
                 }
                 (_, prediction) => (prediction?.text()?.into_owned(), None),
             };
+            if let Some(model) = self.decoder.structured() {
+                structured::check_prediction(model, &answer).ok()?;
+            }
             Some(Response {
                 id: *id,
                 answer,
@@ -180,5 +236,30 @@ impl Recordable {
             })
         };
         rows.iter().filter_map(response).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fieldmark_fl::registry::STRUCTURED;
+
+    use super::*;
+
+    #[test]
+    fn rankings_and_requests_with_parameters_are_recorded_apart() {
+        for info in STRUCTURED {
+            let release = Some(RecordId::new([1; 32]));
+            let model = Arc::new(Recordable::new(release, &Signature::stand_in(info), None, None));
+            let of = |input| {
+                model
+                    .for_request(&[Tensor::texts(input, [1], ["{}"])])
+                    .model()
+                    .clone()
+            };
+            let (plain, apart) = (of("text"), of(info.output.map_or(QUERY, |_| PARAMETERS)));
+            assert_eq!([Some(plain.id), apart.variant_of], [release; 2]);
+            assert_eq!(apart.kind.as_deref(), Some(info.name));
+            assert_ne!(apart.id, plain.id);
+        }
     }
 }

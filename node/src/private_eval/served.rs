@@ -11,27 +11,32 @@ use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::{series::feedback, served};
 use fieldmark_node_data::{Source, Target};
 use fieldmark_prediction::{Decoder, Request, Signature};
+use fieldmark_protocol::ServedId;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::manifest::{Input, Manifest};
 use fieldmark_protocol::task::{Statistic, Task};
-use fieldmark_protocol::{RecordId, ServedId};
 use fieldmark_results::traffic::ServedModel;
 use fieldmark_serving::Model;
-use fieldmark_tensors::{Elements, Tensor, element_count, fits, packed};
+use fieldmark_tensors::{Tensor, packed};
 
+use self::inputs::{adapted, truncate};
 use self::logs::{Column, Models};
 use super::chat::{self, Replay};
 use super::judge::Question;
-use super::private::empty_sums;
+use super::private::{ask_within, empty_sums};
+use super::structured::{Bounds, Limits};
 use super::sums::Sums;
 use super::{invalid, storage};
 use crate::inference::drift::InputBins;
 use crate::services::handle::NodeHandle;
 use crate::services::traffic::columns;
 
+mod annotated;
+mod inputs;
 mod logs;
 
+pub(crate) use inputs::replayable;
+pub(super) use inputs::{mismatch, replays_tensors};
 pub(crate) use logs::{LogSample, log_problems};
 
 /// How often trusted mode waits for a runner that is restarting.
@@ -90,6 +95,10 @@ struct Challenger<'a> {
     signature: Arc<Signature>,
     decoder: Decoder,
     bins: Option<InputBins>,
+    /// The largest record and prediction of a structured kind, which the time of isolated mode is planned for.
+    bounds: Option<Bounds>,
+    /// What its trial fixed, in isolated mode.
+    limits: Option<&'a Limits>,
 }
 
 impl Challenger<'_> {
@@ -108,7 +117,11 @@ impl Challenger<'_> {
                 records: 1,
                 rows: 1,
             };
-            match replay.ask(self.model, &self.decoder, request).await {
+            let said = match self.limits {
+                None => replay.ask(self.model, &self.decoder, request).await,
+                limits => ask_within(self.model, &self.decoder, request, limits).await,
+            };
+            match said {
                 Err(_) if waited < restarts => tokio::time::sleep(Duration::from_millis(500 << waited)).await,
                 said => break said?.into_iter().flatten().next(),
             }
@@ -137,6 +150,7 @@ pub(super) async fn trusted(
     {
         models.push(Box::pin(node.runners.on_gpu(*id)).await?);
     }
+    let models = Vec::from_iter(models.into_iter().map(|model| (model, None)));
     window(node, task, (&models, true), members).await
 }
 
@@ -144,29 +158,11 @@ pub(super) async fn trusted(
 pub(super) async fn window(
     node: &NodeHandle,
     task: &Task,
-    (models, is_trusted): (&[Model], bool),
+    (models, is_trusted): (&[(Model, Option<Limits>)], bool),
     members: &[ServedId],
 ) -> Result<Sums, CommandError> {
-    let statistics = &task.statistics;
-    let question = Question::new(&statistics.slices, &statistics.extra, task.version);
-    let mut challengers = Vec::new();
-    for (id, model) in statistics.releases.iter().zip(models) {
-        let (release, signature) = (node.runners.release(*id)?, node.runners.signature(*id)?);
-        let has_bins = statistics.extra.collected.contains(&Statistic::InputDrift);
-        challengers.push(Challenger {
-            model,
-            signature: Arc::clone(&signature),
-            decoder: question.decoder(&signature).map_err(invalid)?,
-            bins: has_bins.then(|| node.runners.input_bins(&release)).flatten(),
-        });
-    }
-    let scorer = Scorer {
-        question,
-        challengers,
-        columns: Column::all(node, task),
-        chats: chat::Mode::of(node, task, is_trusted),
-        is_trusted,
-    };
+    let scorer = Scorer::new(node, task, models, is_trusted)?;
+    let question = scorer.question;
     let (mut sums, mut known) = (empty_sums(node, task)?, Models::default());
     let (mut scored, mut logged, mut unscored) = (0, 0, 0);
     for id in members {
@@ -177,11 +173,16 @@ pub(super) async fn window(
         let (mut source, mut found) = (None, Scored::default());
         let predictions = known.of(&node.store, &predictions);
         let own = predictions.first().map_or(&[][..], |(_, model)| &model.labels);
+        let is_foreign = predictions
+            .first()
+            .is_some_and(|(_, model)| !annotated::is_same_kind(&question, model));
         if task.reports_ratings() {
             found.views.extend(
                 kept.rating
                     .map(|rating| ViewOutcome::of_score(rating.satisfaction)),
             );
+        } else if is_foreign || question.kind().is_some() && kept.reported_truth().is_none() {
+            unscored += u64::from(kept.label().is_some());
         } else if let Some(labelled) = labelled(&question, kept, own) {
             match scorer.score(node, id, &predictions, &labelled).await? {
                 Some(all) => (source, found) = (Some(labelled), all),
@@ -227,7 +228,38 @@ struct Scored {
     is_truncated: bool,
 }
 
-impl Scorer<'_> {
+impl<'a> Scorer<'a> {
+    fn new(
+        node: &NodeHandle,
+        task: &'a Task,
+        models: &'a [(Model, Option<Limits>)],
+        is_trusted: bool,
+    ) -> Result<Self, CommandError> {
+        let statistics = &task.statistics;
+        let question = Question::new(&statistics.slices, &statistics.extra, task.version);
+        let mut challengers = Vec::new();
+        for (id, (model, limits)) in statistics.releases.iter().zip(models) {
+            let (release, signature) = (node.runners.release(*id)?, node.runners.signature(*id)?);
+            let has_bins = statistics.extra.collected.contains(&Statistic::InputDrift);
+            let decoder = question.decoder(&signature).map_err(invalid)?;
+            challengers.push(Challenger {
+                model,
+                signature: Arc::clone(&signature),
+                limits: limits.as_ref(),
+                bounds: Bounds::of(question.extra, &decoder),
+                decoder,
+                bins: has_bins.then(|| node.runners.input_bins(&release)).flatten(),
+            });
+        }
+        Ok(Self {
+            question,
+            challengers,
+            columns: Column::all(node, task),
+            chats: chat::Mode::of(node, task, is_trusted),
+            is_trusted,
+        })
+    }
+
     /// `None` if some model can be neither replayed nor read from a log.
     async fn score(
         &self,
@@ -241,6 +273,12 @@ impl Scorer<'_> {
             return Ok(None);
         };
         let stored = served::entry::input(&node.store, id).map_err(storage)?;
+        if question.kind().is_some() {
+            let stored = stored
+                .and_then(|bytes| packed::decode(bytes.into()).ok())
+                .unwrap_or_default();
+            return Box::pin(self.score_structured(stored, predictions, source)).await;
+        }
         let stored = stored.filter(|bytes| !bytes.is_empty()).and_then(|bytes| {
             let mut inputs = packed::decode(bytes.into()).ok()?;
             Replay::of(&node.store, kept, &mut inputs, self.chats).map(|replay| (inputs, replay))
@@ -271,18 +309,27 @@ impl Scorer<'_> {
                     continue;
                 }
             }
-            let mut logged = predictions.iter().filter(|(kept, model)| {
-                self.is_trusted && extra.scores_logs() && kept.is_logged() && column.is(model)
-            });
-            let Some(view) = logged
-                .find_map(|(kept, model)| logs::view(question, (kept, model), &spelled_for(&model.labels)))
-            else {
+            let Some(view) = self.logged(column, predictions, spelled_for) else {
                 return Ok(None);
             };
             scored.views.push(view);
             scored.is_logged = true;
         }
         Ok(Some(scored))
+    }
+
+    /// The outcome of a model's logged prediction, if the series and the mode allow one. `source` spells the label for its classes.
+    fn logged(
+        &self,
+        column: &Column,
+        predictions: &[(&served::Prediction, Arc<ServedModel>)],
+        source: impl Fn(&[String]) -> Source,
+    ) -> Option<ViewOutcome> {
+        let is_allowed = self.is_trusted && self.question.extra.scores_logs();
+        let mut logged = predictions
+            .iter()
+            .filter(|(kept, model)| is_allowed && kept.is_logged() && column.is(model));
+        logged.find_map(|(kept, model)| logs::view(&self.question, (kept, model), &source(&model.labels)))
     }
 }
 
@@ -333,118 +380,6 @@ fn outcome(
             ..Details::default()
         })
     })
-}
-
-/// Cuts texts to a number of bytes, between characters, and says whether any was longer.
-fn truncate(inputs: &mut [Tensor], most: usize) -> bool {
-    let mut is_cut = false;
-    for input in inputs {
-        let Elements::Texts(texts) = &mut input.elements else {
-            continue;
-        };
-        for text in texts.iter_mut().filter(|text| text.len() > most) {
-            let starts = |at: &usize| text.get(*at).is_none_or(|byte| byte & 0xC0 != 0x80);
-            text.truncate((0..=most).rfind(starts).unwrap_or(0));
-            is_cut = true;
-        }
-    }
-    is_cut
-}
-
-/// The input of another model that stands for one of these: that of the same name, or the only one.
-fn counterpart<'t, T>(of: &Input, all: usize, others: &'t [T], name: impl Fn(&T) -> &str) -> Option<&'t T> {
-    match others {
-        [only] if all == 1 => Some(only),
-        _ => others.iter().find(|other| name(other) == of.name),
-    }
-}
-
-/// A stored row as another model takes it: under that model's names, and in its shapes. Values are never converted.
-fn adapted(stored: &[Tensor], inputs: &[Input]) -> Option<Vec<Tensor>> {
-    let adapt = |input: &Input| {
-        let mut tensor = counterpart(input, inputs.len(), stored, |tensor| &tensor.name)?.clone();
-        if !fits(&input.shape, &tensor.shape) {
-            let shape: Vec<i64> = input.shape.iter().map(|size| (*size).max(1)).collect();
-            (element_count(&shape).ok() == element_count(&tensor.shape).ok()).then_some(())?;
-            tensor.shape = shape;
-        }
-        tensor.name.clone_from(&input.name);
-        Some(tensor)
-    };
-    inputs.iter().map(adapt).collect()
-}
-
-/// Why requests to one model cannot be replayed on another, if they cannot.
-pub(super) fn mismatch(served: &Signature, other: &Signature) -> Option<String> {
-    let differs = |input: &Input| {
-        let Some(stored) = counterpart(input, other.inputs.len(), &served.inputs, |input| &input.name) else {
-            return Some(format!(
-                "takes an input '{}' that the requests do not have",
-                input.name
-            ));
-        };
-        let sizes = |input: &Input| Vec::from_iter(input.shape.iter().copied().filter(|size| *size > 1));
-        let is_free = |input: &Input| input.shape.iter().skip(1).any(|size| *size < 0);
-        let is_flat = sizes(input).len() <= 1 || sizes(stored).len() <= 1;
-        let is_reshaped =
-            is_flat && sizes(input).iter().product::<i64>() == sizes(stored).iter().product::<i64>();
-        let is_shaped = sizes(input) == sizes(stored)
-            || is_reshaped
-            || is_free(input) && input.shape.len() == stored.shape.len();
-        let are_named = !input.columns.is_empty() && !stored.columns.is_empty();
-        if input.datatype != stored.datatype || !is_shaped {
-            let (ours, theirs) = ((&input.datatype, &input.shape), (&stored.datatype, &stored.shape));
-            Some(format!(
-                "takes {} {:?}, but the requests are {} {:?}",
-                ours.0, ours.1, theirs.0, theirs.1
-            ))
-        } else if are_named
-            && input.datatype != "BYTES"
-            && (&input.columns, &input.categories) != (&stored.columns, &stored.categories)
-        {
-            Some("takes other columns or categories".to_owned())
-        } else {
-            let pictures = input.picture.as_ref().zip(stored.picture.as_ref());
-            pictures
-                .filter(|(ours, theirs)| ours != theirs)
-                .map(|_| "preprocesses images differently".to_owned())
-        }
-    };
-    let why = other.inputs.iter().find_map(differs)?;
-    Some(format!(
-        "requests to {} cannot be replayed on {}, which {why}",
-        served.title, other.title
-    ))
-}
-
-/// Checks that the traffic of these models can be replayed on the releases of a series, as far as this node knows both.
-pub(crate) fn replayable(node: &NodeHandle, task: &Task, traffic: &[String]) -> Result<(), CommandError> {
-    super::check_outputs(node, task)?;
-    let known = |id: &RecordId| node.runners.signature(*id).ok();
-    let releases = task
-        .statistics
-        .releases
-        .iter()
-        .filter(|_| !task.reports_ratings());
-    let releases: Vec<_> = releases.filter_map(known).collect();
-    let models = served::traffic::models(&node.store).map_err(storage)?;
-    for name in traffic {
-        let manifests = models
-            .iter()
-            .filter(|model| model.name == *name)
-            .filter_map(|model| model.manifest.as_ref());
-        let versions = manifests.filter_map(|text| Manifest::parse(text).ok());
-        let why = |manifest: Manifest| {
-            releases
-                .iter()
-                .find_map(|other| mismatch(&Signature::of(&manifest), other))
-        };
-        // Earlier versions may have had other inputs.
-        if let Some(Some(why)) = versions.map(why).min() {
-            return Err(invalid(why));
-        }
-    }
-    Ok(())
 }
 
 #[cfg(test)]

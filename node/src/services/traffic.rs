@@ -10,6 +10,7 @@ pub mod dataset;
 pub mod import;
 pub mod log;
 pub(crate) mod metrics;
+pub(crate) mod structured;
 
 use std::time::{Duration, Instant};
 
@@ -18,7 +19,7 @@ use fieldmark_node_core::io::{Command, CommandError, Reply, SeriesCommand, Serve
 use fieldmark_node_core::served::labels::{Given, Matched};
 use fieldmark_node_core::served::migration;
 use fieldmark_prediction::LabelRules;
-use fieldmark_results::traffic::{Feedback, FeedbackOutcome, RecordOutcome, Recorded};
+use fieldmark_results::traffic::{Feedback, FeedbackOutcome, RecordOutcome, Recorded, ServedModel};
 use fieldmark_spool::{Content, Keys, Spool};
 
 pub use crate::inference::recordable::{Recordable, Request};
@@ -110,7 +111,7 @@ async fn read(node: &NodeHandle, may_rest: bool) -> Result<(), CommandError> {
 /// Stores samples and responses.
 pub(crate) async fn record(node: &NodeHandle, recorded: Recorded) -> Result<RecordOutcome, CommandError> {
     let reply = node
-        .command(ServedCommand::Record(recorded, class_of_item))
+        .command(ServedCommand::Record(recorded, label_of_item))
         .await?;
     reply.value().ok_or_else(unexpected)
 }
@@ -136,7 +137,7 @@ async fn store_content(
     was_queued: bool,
 ) -> Result<(RecordOutcome, FeedbackOutcome), CommandError> {
     let outcome = if recorded.logged_at_ms.is_some() {
-        let command = ServedCommand::Log(recorded, feedback.clone(), class_of_item);
+        let command = ServedCommand::Log(recorded, feedback.clone(), label_of_item);
         node.command(command).await?.value().ok_or_else(unexpected)?
     } else if recorded == Recorded::default() {
         RecordOutcome::default()
@@ -156,6 +157,14 @@ pub(crate) fn matching_class(label: &str, classes: &[String], rules: LabelRules<
         by_position: rules.is_by_position(label, classes),
         is_mark: false,
     })
+}
+
+/// The class or the structured target that a label means to a model, or why it is malformed.
+pub(crate) fn label_of_item(item: &Feedback, model: &ServedModel) -> Result<Option<Matched>, String> {
+    match structured::kind(model).zip(item.label.as_ref()) {
+        Some((info, label)) => Ok(Some(structured::target(info, label)?.as_str().into())),
+        None => Ok(class_of_item(item, &model.labels)),
+    }
 }
 
 fn class_of_item(item: &Feedback, classes: &[String]) -> Option<Matched> {
@@ -186,7 +195,7 @@ async fn store(
     while items.peek().is_some() {
         let given = Given {
             items: items.by_ref().take(LABELS_AT_ONCE).collect(),
-            matcher: class_of_item,
+            matcher: label_of_item,
             was_queued,
         };
         match node.command(ServedCommand::Feedback(given)).await? {

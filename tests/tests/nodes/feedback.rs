@@ -21,6 +21,7 @@ mod companies;
 mod identifiers;
 mod joining;
 mod kills;
+mod kinds;
 mod local;
 mod log_command;
 mod metrics;

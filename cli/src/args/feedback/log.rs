@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use clap::builder::PossibleValuesParser;
+use fieldmark_node::services::traffic::log::Target;
 use fieldmark_protocol::release::Threshold;
 
 #[derive(Debug, Args)]
@@ -33,7 +35,7 @@ pub(crate) struct Log {
     #[arg(long, value_name = "P")]
     pub(crate) threshold: Option<Threshold>,
     /// What a new model predicts; value is for regression [default: class]
-    #[arg(long, value_name = "KIND", value_parser = ["class", "value", "text"])]
+    #[arg(long, value_name = "KIND", value_parser = PossibleValuesParser::new(Target::all().map(|(name, _)| name)))]
     pub(crate) target: Option<String>,
     /// Column with the labels that are already known
     #[arg(long, value_name = "COLUMN")]

@@ -108,11 +108,7 @@ fn open(home: &Home, args: &Log) -> anyhow::Result<LogReader> {
     };
     let options = ModelOptions {
         name: args.model.clone(),
-        target: args.target.as_deref().map(|target| match target {
-            "value" => Target::Value,
-            "text" => Target::Text,
-            _ => Target::Class,
-        }),
+        target: args.target.clone().and_then(|name| Target::try_from(name).ok()),
         classes: args.classes.iter().map(|class| class.trim().to_owned()).collect(),
         positive: args.positive.clone(),
         threshold: args.threshold,

@@ -29,6 +29,8 @@ pub(super) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result
             "threshold",
             options.threshold.map(|threshold| threshold.to_string()),
         ),
+        ("types", (!args.types.is_empty()).then(|| args.types.join(","))),
+        ("normaliser", args.normaliser.clone()),
         ("curves", args.html.as_ref().map(|_| true.to_string())),
     ];
     let stated = parameters

@@ -25,9 +25,10 @@ pub(super) fn file(args: &RequestSeries, public_rows: Option<&str>) -> String {
         true => (Some("rating"), "User ratings"),
         false => (
             args.metric.as_deref(),
-            ranking.map_or(args.target_range.map_or("Accuracy", |_| "Closeness"), |metric| {
-                metric.title
-            }),
+            ranking.map_or(
+                args.target_range.map_or("Performance", |_| "Closeness"),
+                |metric| metric.title,
+            ),
         ),
     };
     let opens_in = args.every.saturating_add(args.label_delay.unwrap_or(0));
@@ -53,6 +54,9 @@ pub(super) fn file(args: &RequestSeries, public_rows: Option<&str>) -> String {
         ("classes", json!(classes(args))),
         ("target_range", json!(args.target_range)),
         ("public_rows", json!(public_rows)),
+        ("types", json!((!args.types.is_empty()).then_some(&args.types))),
+        ("normaliser", json!(args.normaliser)),
+        ("language", json!(args.language)),
         ("threshold", json!(args.threshold)),
     ]);
     file += "\n[feedback]\n";

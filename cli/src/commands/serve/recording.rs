@@ -19,7 +19,7 @@ use fieldmark_node::services::traffic::{Recordable, Request};
 use fieldmark_node_data::{Mapping, PersonKey};
 use fieldmark_prompts::Labels;
 use fieldmark_protocol::ServedId;
-use fieldmark_results::traffic::{Feedback, FeedbackOutcome, ROWS_MAX, ServedModel};
+use fieldmark_results::traffic::{Feedback, FeedbackOutcome, ROWS_MAX};
 use fieldmark_serving::{
     Failure as Refused, FeedbackStore, Kind, Recorder, RecordingCounts, Repository, Respond, RespondChat,
     Tag, Tensor,
@@ -145,17 +145,15 @@ impl Recording {
         recordable: Recordable,
         generates_text: bool,
     ) -> Arc<dyn Recorder> {
-        let model = Arc::new(recordable.model().clone());
-        if let Some(warning) =
-            crate::commands::contract::unnamed_classes(&model, self.mapping.labels.values())
+        let model = recordable.model();
+        if let Some(warning) = crate::commands::contract::unnamed_classes(model, self.mapping.labels.values())
         {
             tracing::warn!("{warning}");
         }
         Arc::new(ModelRecorder {
             recording: Arc::clone(self),
             labels: (generates_text && !model.labels.is_empty()).then(|| Labels::new(model.labels.clone())),
-            model,
-            recordable,
+            recordable: Arc::new(recordable),
         })
     }
 
@@ -386,29 +384,41 @@ impl Summary {
 #[derive(Debug)]
 struct ModelRecorder {
     recording: Arc<Recording>,
-    recordable: Recordable,
-    model: Arc<ServedModel>,
+    recordable: Arc<Recordable>,
     /// The labels of a language model. On the OpenAI routes, nothing constrains its response to them.
     labels: Option<Labels>,
 }
 
 impl Recorder for ModelRecorder {
     fn record(self: Arc<Self>, tag: &Tag, inputs: &[Tensor]) -> Option<Respond> {
-        let sampled = self.sample(tag, inputs, None)?;
-        Some(Box::new(move |outputs| self.respond(&sampled, outputs)))
+        let recordable = self.recordable.for_request(inputs);
+        let sampled = self.sample(&recordable, tag, inputs, None)?;
+        Some(Box::new(move |outputs| {
+            self.respond(&recordable, &sampled, outputs)
+        }))
     }
 
     fn record_chat(self: Arc<Self>, tag: &Tag, prompts: Tensor, body: &str) -> Option<RespondChat> {
-        let sampled = self.sample(tag, &[prompts], Some(body))?;
+        let sampled = self.sample(&self.recordable, tag, &[prompts], Some(body))?;
         Some(Box::new(move |messages| {
-            self.respond(&sampled, &[self.recording.chats.predictions(messages)])
+            self.respond(
+                &self.recordable,
+                &sampled,
+                &[self.recording.chats.predictions(messages)],
+            )
         }))
     }
 }
 
 impl ModelRecorder {
     /// Writes the sampled rows of a request, and returns their ids. `chat` is the body of a request to an OpenAI route.
-    fn sample(&self, tag: &Tag, inputs: &[Tensor], chat: Option<&str>) -> Option<Vec<(u16, ServedId)>> {
+    fn sample(
+        &self,
+        recordable: &Recordable,
+        tag: &Tag,
+        inputs: &[Tensor],
+        chat: Option<&str>,
+    ) -> Option<Vec<(u16, ServedId)>> {
         let Recording {
             keys,
             person_key,
@@ -417,7 +427,7 @@ impl ModelRecorder {
             ..
         } = &*self.recording;
         // An input without a part for each row is copied into every sample.
-        let rows = self.recordable.rows(inputs);
+        let rows = recordable.rows(inputs);
         let is_common = |input: &&Tensor| input.shape.first().copied() != i64::try_from(rows).ok();
         let common: usize = inputs
             .iter()
@@ -436,7 +446,7 @@ impl ModelRecorder {
             at_ms: u64::try_from(now.as_millis()).unwrap_or(u64::MAX),
             rate_ppm: *rate_ppm,
         };
-        let mut samples = self.recordable.samples(keys, request, inputs);
+        let mut samples = recordable.samples(keys, request, inputs);
         if samples.is_empty() {
             return None;
         }
@@ -447,12 +457,12 @@ impl ModelRecorder {
         if let Some(body) = chat {
             self.recording.chats.attach(&mut samples, body);
         }
-        writer.samples(&self.model, &samples);
+        writer.samples(recordable.shared_model(), &samples);
         Some(samples.iter().map(|sample| (sample.row, sample.id)).collect())
     }
 
-    fn respond(&self, sampled: &[(u16, ServedId)], outputs: &[Tensor]) {
-        let mut responses = self.recordable.responses(sampled, outputs);
+    fn respond(&self, recordable: &Recordable, sampled: &[(u16, ServedId)], outputs: &[Tensor]) {
+        let mut responses = recordable.responses(sampled, outputs);
         if let Some(labels) = &self.labels {
             for response in responses
                 .iter_mut()

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 pub use fieldmark_api::feedback::EntersWindow as Entry;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_protocol::{RecordId, ServedId};
-use fieldmark_results::traffic::{Feedback, ServedModel, is_sampled, request_row};
+use fieldmark_results::traffic::{Feedback, ServedModel, ServedOutput, is_sampled, request_row};
 use serde::{Deserialize, Serialize};
 
 use self::persons::Gates;
@@ -201,8 +201,10 @@ impl<'a> Windows<'a> {
             {
                 let other = RecordId::from_slice(&other).unwrap_or(own.first.release);
                 if item.satisfaction.is_some()
-                    || item.label.is_some() && classes.spelled(&ctx.view, &own.first, item)?.is_none()
-                    || classes.is_contested(&ctx.view, [own.first.release, other], item)?
+                    || item.label.is_some() && !matches!(classes.spelled(&ctx.view, &own.first, item)?, Ok(Some(_)))
+// Any text is a transcript, including a label for the other model.
+|| own.first.output == ServedOutput::Structured && classes.is_class(&ctx.view, other, item)?
+|| classes.is_contested(&ctx.view, [own.first.release, other], item)?
                 {
                     return Ok(false);
                 }

@@ -2,6 +2,7 @@
 //! until it closes.
 
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
+use fieldmark_results::traffic::ServedOutput;
 use serde::{Deserialize, Serialize};
 
 use super::{COUNTS, Keeping, PLACE, PREDICTION, Prediction, decode, key, read, traffic, write};
@@ -49,7 +50,7 @@ pub(super) fn prune(ctx: &mut Context<'_>, mut counts: Counts, keeping: &Keeping
     let waits = |kept: &Prediction| kept.enters.as_ref().is_some_and(|entry| entry.closes_at_ms > now);
     look(ctx, INPUTS, inputs, |writes, at, mut kept| {
         // Free text is as large as its input and may repeat it, so both go together.
-        if kept.is_free_text && !waits(&kept) {
+        if (kept.is_free_text || kept.output == ServedOutput::Structured) && !waits(&kept) {
             counts.remove(writes, at, &kept);
             return kept.input.is_some();
         }

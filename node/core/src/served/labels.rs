@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use fieldmark_api::feedback::ErasedRequests;
 use fieldmark_protocol::ServedId;
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_results::traffic::{Feedback, FeedbackOutcome, PREFIX_BYTES, request_row};
+use fieldmark_results::traffic::{Feedback, FeedbackOutcome, PREFIX_BYTES, ServedOutput, request_row};
 
 use super::early::{self, Early};
 use super::entry::{self, Windows};
@@ -154,7 +154,7 @@ pub fn find(
     prefix: &Prefix,
     item: &Feedback,
 ) -> Result<Result<Vec<ServedId>, String>, StoreError> {
-    let found = latest(store, (prefix, item), &mut Classes::new(|_, _| None))?;
+    let found = latest(store, (prefix, item), &mut Classes::new(|_, _| Ok(None)))?;
     let any = Feedback {
         label: None,
         ..item.clone()
@@ -182,6 +182,8 @@ struct Addressed {
     kept: Prediction,
     /// The label in the spelling of its model, if that has it.
     label: Option<Matched>,
+    /// Why the label is not a target of its model's kind.
+    malformed: Option<String>,
     /// Whether the feedback could also be for another prediction of the model.
     is_ambiguous: bool,
 }
@@ -219,7 +221,8 @@ fn latest(
                 let label = classes.spelled(store, &kept, item)?;
                 versions.push(Addressed {
                     kept,
-                    label,
+                    malformed: label.as_ref().err().cloned(),
+                    label: label.unwrap_or_default(),
                     is_ambiguous: false,
                 });
             }
@@ -241,6 +244,7 @@ fn addressed(
     let (mut found, mut reason) = (or_refuse!(latest(store, (prefix, item), classes)?), None);
     found.retain(|one| {
         classes::unsuitable(&one.kept, item)
+            .or_else(|| one.malformed.clone())
             .map(|why| reason = Some(why))
             .is_none()
     });
@@ -253,7 +257,9 @@ fn addressed(
         ));
     }
     // Models with different classes answer different questions about one request.
-    let knows = |one: &Addressed| one.label.is_some() && !one.kept.is_free_text;
+    let knows = |one: &Addressed| {
+        one.label.is_some() && !one.kept.is_free_text && one.kept.output != ServedOutput::Structured
+    };
     if found.iter().any(knows) {
         found.retain(knows);
     }
@@ -321,14 +327,14 @@ pub(crate) fn label(ctx: &mut Context<'_>, id: ServedId, matched: Matched, local
             format!("release {} is no longer known to this node", kept.release.short()),
         );
     };
-    if kept.is_free_text && label.len() > text::TEXT_BYTES_MAX {
+    if label.len() > text::TEXT_BYTES_MAX {
         let (found, most) = (label.len(), text::TEXT_BYTES_MAX);
         return refuse(
             "invalid",
             format!("the label is {found} bytes long; the limit is {most}"),
         );
     }
-    if let Some(reason) = classes::unusable(kept.output, &label) {
+    if let Some(reason) = classes::unusable(kept.output, &label).filter(|_| !matched.is_mark) {
         return refuse("invalid", reason);
     }
     if !kept.is_free_text && kept.output.is_text() && !model.labels.contains(&label) {
@@ -348,12 +354,10 @@ pub(crate) fn label(ctx: &mut Context<'_>, id: ServedId, matched: Matched, local
         return refuse("conflict", format!("prediction {id} already has a label"));
     }
     kept.truth = Some(Truth {
-        is_mark: kept.is_free_text && (matched.is_mark || label.is_empty()),
-        label: if kept.output.is_text() {
-            label
-        } else {
-            classes::number(&label).unwrap_or(label)
-        },
+        is_mark: model.labels.is_empty() && (matched.is_mark || label.is_empty()),
+        label: classes::number(&label)
+            .filter(|_| kept.output == ServedOutput::Value)
+            .unwrap_or(label),
         at_ms: ctx.now,
         local,
         by_position: matched.by_position,

@@ -78,6 +78,7 @@ pub(super) fn encode(kept: &Prediction) -> Vec<u8> {
         truth.is_some_and(|truth| truth.local),
         truth.is_some_and(|truth| truth.by_position),
         truth.is_some_and(|truth| truth.is_mark),
+        kept.output == ServedOutput::Structured,
     ];
     let packed = Packed {
         model: kept.release.as_bytes().to_vec(),
@@ -127,6 +128,7 @@ fn unpack(id: &[u8], value: &[u8]) -> Option<Prediction> {
         local,
         by_position,
         is_mark,
+        is_structured,
     ] = std::array::from_fn(|bit| packed.flags >> bit & 1 == 1);
     Some(Prediction {
         request_id: ServedId::from_slice(id).ok()?,
@@ -137,6 +139,7 @@ fn unpack(id: &[u8], value: &[u8]) -> Option<Prediction> {
         output: match (is_value, is_other) {
             (true, _) => ServedOutput::Value,
             (_, true) => ServedOutput::Other,
+            _ if is_structured => ServedOutput::Structured,
             _ => ServedOutput::Text,
         },
         probabilities: packed.probabilities,

@@ -36,7 +36,7 @@ pub struct Truth {
     /// Whether it was given as a class index. It then counts as unlabelled under a data contract.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub by_position: bool,
-    /// Whether it only marks a free-text response as correct or incorrect. It then says nothing about other models.
+    /// Whether it only marks a response as correct or incorrect. It then says nothing about other models.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_mark: bool,
 }
@@ -260,13 +260,14 @@ impl Prediction {
         self.probabilities.iter().copied().fold(0.0, f32::max)
     }
 
-    /// Whether the answer is the truth; `None` without one, and for numbers.
+    /// Whether the answer is the truth; `None` without one, and if only a metric can compare the two.
     #[must_use]
     pub fn correct(&self) -> Option<bool> {
         self.truth
             .as_ref()
-            .filter(|_| self.output.is_text())
+            .filter(|truth| self.output.is_text() || truth.is_mark)
             .map(|truth| match self.is_free_text {
+                _ if !self.output.is_text() => !truth.label.is_empty(),
                 true => text::is_right(&self.answer, &truth.label),
                 false => !self.is_unanswered && truth.label == self.answer,
             })

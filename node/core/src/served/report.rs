@@ -36,7 +36,7 @@ const PERIODS: [u64; 7] = [1, 10, 60, 360, 1_440, 10_080, 40_320];
 /// Whether `name` or `name@version` refers to a model.
 #[must_use]
 pub fn is_named(model: &ServedModel, name: &str) -> bool {
-    model.name == name.trim_end_matches(":latest") || model.title() == name
+    model.name == name.trim_end_matches(":latest") || model.title() == name || model.base_title() == name
 }
 
 fn merge<K: Ord>(counts: &mut BTreeMap<K, u64>, more: BTreeMap<K, u64>) {

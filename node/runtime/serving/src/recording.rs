@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
-use fieldmark_results::traffic::{Feedback, FeedbackOutcome, ID_BYTES_MAX};
+use fieldmark_results::traffic::{Feedback, FeedbackOutcome, ID_BYTES_MAX, QUERY};
 use fieldmark_tensors::{Parameter, Tensor};
 
 use crate::options::Shared;
@@ -18,6 +18,8 @@ const SLICE: HeaderName = HeaderName::from_static("x-fieldmark-slice");
 const PERSON: HeaderName = HeaderName::from_static("x-fieldmark-person");
 /// Recording a row takes about as long as recording this many bytes.
 const ROW_BYTES: usize = 1024;
+/// The most passages of a ranking that are stored, which is more than any metric reads.
+const RANKED_MAX: usize = 1_000;
 
 /// How a request is identified. All texts have 1 to 256 bytes and no control characters.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -201,4 +203,31 @@ pub(crate) async fn respond(respond: Respond, outputs: Vec<Tensor>) -> Result<Ve
         outputs
     };
     off_thread(work(&outputs), move || record(outputs)).await
+}
+
+/// Samples a request to rank documents, as one record.
+pub(crate) async fn sample_query(
+    recorder: &Arc<dyn Recorder>,
+    tag: &Tag,
+    query: &str,
+    documents: &[impl AsRef<str> + Sync],
+) -> Result<Option<Respond>, Failure> {
+    let texts = Vec::from_iter(std::iter::once(query).chain(documents.iter().map(AsRef::as_ref)));
+    let input = Tensor::texts(QUERY, [i64::try_from(texts.len()).unwrap_or(i64::MAX)], texts);
+    sample(recorder, tag, &[input]).await
+}
+
+/// Records its ranking, from the score of each document.
+pub(crate) fn respond_ranking(respond: Respond, scores: &[f64]) {
+    let mut ranked = Vec::from_iter(scores.iter().enumerate());
+    ranked.sort_by(|one, other| other.1.total_cmp(one.1));
+    let hits = ranked
+        .iter()
+        .take(RANKED_MAX)
+        .map(|(index, score)| serde_json::json!({ "index": index, "score": score }));
+    respond(&[Tensor::texts(
+        "ranking",
+        [1],
+        [serde_json::Value::from_iter(hits).to_string()],
+    )]);
 }

@@ -20,6 +20,8 @@ fn model() -> Arc<ServedModel> {
         labels: vec!["refund".into(), "other".into()],
         manifest: Some("[model]".into()),
         output: Default::default(),
+        kind: None,
+        variant_of: None,
     })
 }
 

@@ -153,6 +153,7 @@ fn check_each<T>(
 
 fn check_model(model: &ServedModel) -> Result<(), String> {
     check_name("the name", &model.name)?;
+    check_name("the kind", model.kind.as_deref().unwrap_or_default())?;
     check_name("the version", &model.version)?;
     check_size(
         "the manifest",

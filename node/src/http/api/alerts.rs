@@ -63,7 +63,7 @@ pub(crate) async fn check_traffic(
                 (CheckOutcome::StaleData, format!("the latest prediction is over {days}d {hours}h old; log newer ones, or raise --max-age"))
             }
             (Some((info, metric, unknown)), _) => {
-                qualify(judge(info, metric, ask.min, ask.max)?, *unknown, metric.records)
+                qualify(judge(info, metric, ask.min, ask.max)?, &latest.model, *unknown, metric.records)
             }
             (None, Some(alert)) => (CheckOutcome::Alert, alert.message.clone()),
             _ if monitor.monitored.iter().all(|signal| *signal == AlertSignal::Failures) => (
@@ -194,48 +194,56 @@ fn measure(
             node.runners.signature(model.id).ok().as_deref(),
             &report,
             &options,
+            Default::default(),
         )?
         .filter(|_| records > 0)
     {
         view::each_with_feedback(store, &model.id, |kept| {
             if kept.at_ms >= since_ms {
-                metrics.add(&kept, &report);
+                metrics.add(store, &kept, &report)?;
             }
             Ok(())
         })?;
+        let (marked, unscored) = metrics.left_out();
         metrics.finish(&mut report, false);
+        report.overall.labelled -= marked;
         info = report
             .scoring
             .and_then(|scoring| scoring.ranking().cloned())
             .unwrap_or(info);
         (records, estimate) = (
-            records.saturating_sub(report.unknown_labels),
+            records.saturating_sub(report.unknown_labels + marked + unscored),
             report.overall.metrics.remove(&info.name),
         );
     }
-    let label = info.label.clone();
-    let unknown = if label == SATISFACTION {
-        0
-    } else {
-        report.overall.labelled - records
+    let (label, unknown) = (
+        info.label.clone(),
+        report.overall.labelled.saturating_sub(records),
+    );
+    let unknown = if label == SATISFACTION { 0 } else { unknown };
+    let metric = CheckedMetric {
+        label,
+        since_ms,
+        records,
+        estimate,
     };
-    Ok((
-        info,
-        CheckedMetric {
-            label,
-            since_ms,
-            records,
-            estimate,
-        },
-        unknown,
-    ))
+    Ok((info, metric, unknown))
 }
 
 /// Names the labels that a metric leaves out. They may be the very errors, so with more than 1% a check does not pass.
-fn qualify((outcome, message): (CheckOutcome, String), unknown: u64, records: u64) -> (CheckOutcome, String) {
+fn qualify(
+    (outcome, message): (CheckOutcome, String),
+    model: &ServedModel,
+    unknown: u64,
+    records: u64,
+) -> (CheckOutcome, String) {
     if unknown == 0 {
         return (outcome, message);
     }
+    let why = match model.kind {
+        Some(_) => "could not be scored and were left out; `fieldmark feedback show` says why",
+        None => "are not among the model's classes and were left out, so import them again with --label-map",
+    };
     let is_doubtful = outcome == CheckOutcome::Ok && unknown * 100 > records;
     (
         if is_doubtful {
@@ -243,9 +251,7 @@ fn qualify((outcome, message): (CheckOutcome, String), unknown: u64, records: u6
         } else {
             outcome
         },
-        format!(
-            "{message}; {unknown} labels are not among the model's classes and were left out, so import them again with --label-map"
-        ),
+        format!("{message}; {unknown} labels {why}"),
     )
 }
 

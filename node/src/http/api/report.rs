@@ -11,6 +11,7 @@ use fieldmark_node_core::served::report::{self, Report};
 use fieldmark_node_core::served::totals::{self, Totals};
 use fieldmark_node_core::served::traffic::Usage;
 use fieldmark_node_core::served::{self, Prediction, view};
+use fieldmark_prediction::Settings;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_results::{CommandError, MetricOptions};
@@ -51,6 +52,16 @@ pub(crate) async fn traffic_report(
         positive: ask.positive,
         threshold: ask.threshold,
     };
+    let settings = Settings {
+        types: ask
+            .types
+            .iter()
+            .flat_map(|types| types.split(','))
+            .map(|name| name.trim().to_owned())
+            .collect(),
+        normaliser: ask.normaliser,
+        ..Settings::default()
+    };
     fieldmark_eval::ranking_metric(&options)?;
     traffic::catch_up(&handle).await?;
     super::read_with(&handle, move |node, store| {
@@ -73,7 +84,7 @@ pub(crate) async fn traffic_report(
             );
             let signature = runners.signature(release).ok();
             plans.push(of_model.labels.map_or(Ok(None), |labels| {
-                labels.plan(signature.as_deref(), &model, &options)
+                labels.plan(signature.as_deref(), &model, &options, settings.clone())
             }));
             models.push(model);
             tallies.push(tally);
@@ -219,10 +230,7 @@ fn add_metrics(
         match plan {
             Ok(None) => {}
             Ok(Some(mut metrics)) => {
-                view::each_with_feedback(store, &model.release, |kept| {
-                    metrics.add(&kept, model);
-                    Ok(())
-                })?;
+                view::each_with_feedback(store, &model.release, |kept| metrics.add(store, &kept, model))?;
                 metrics.finish(model, wants_curves);
             }
             Err(error) if applies => model.notes.push(error.message),

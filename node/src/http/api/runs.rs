@@ -106,7 +106,7 @@ impl Asked {
         let id = self.id;
         // Nothing is stored for a model that does not load.
         handle.runners.model(id).await?;
-        let recordable = handle.runners.recordable(id)?;
+        let recordable = std::sync::Arc::new(handle.runners.recordable(id)?).for_request(&self.inputs);
         let asked = (self.inputs.as_slice(), self.records);
         let rows = keep::keep(handle, &recordable, asked, self.callers).await?;
         let outputs = handle.runners.answer(id, self.inputs.clone(), pieces).await?;

@@ -12,6 +12,7 @@ use fieldmark_node_core::served::{self, Prediction, view};
 use fieldmark_pages as pages;
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::{RecordId, ServedId};
+use fieldmark_results::traffic::{Feedback, ServedOutput};
 
 use super::extract::{Json, JsonResult, Query};
 use super::served_input::{columns, shown_input};
@@ -49,10 +50,18 @@ pub(crate) async fn feedback(
 
 /// A label as the model of a prediction spells it.
 fn spelled(store: &dyn Read, id: &ServedId, label: String) -> Result<served::labels::Matched, Failure> {
-    let model = served::prediction(store, id)?.map(|kept| served::model(store, &kept.release));
-    let labels = model.transpose()?.flatten().map(|model| model.labels);
-    Ok(labels
-        .and_then(|labels| traffic::matching_class(&label, &labels, Default::default()))
+    let kept = served::prediction(store, id)?.or(served::entry::member(store, id)?.into_iter().next());
+    let model = kept
+        .map(|kept| served::model(store, &kept.release))
+        .transpose()?
+        .flatten();
+    let item = Feedback {
+        label: Some(label.clone()),
+        ..Feedback::default()
+    };
+    let matched = model.map_or(Ok(None), |model| traffic::label_of_item(&item, &model));
+    Ok(matched
+        .map_err(Failure::invalid)?
         .unwrap_or_else(|| label.as_str().into()))
 }
 
@@ -78,12 +87,13 @@ pub(crate) async fn erase(
 /// The truth that stands for an answer being right or wrong.
 fn judged(store: &dyn Read, id: &ServedId, is_right: bool) -> Result<String, Failure> {
     match served::prediction(store, id)? {
-        Some(kept) if !kept.output.is_text() => Err(Failure::invalid(format!(
+        Some(kept) if kept.output == ServedOutput::Value => Err(Failure::invalid(format!(
             "prediction {id} is not a class or a text; provide the correct value, or a rating"
         ))),
         Some(kept) if is_right && kept.is_unanswered => Err(Failure::invalid(format!(
             "the model did not respond to request {id}; provide the correct label"
         ))),
+        Some(kept) if !kept.output.is_text() => Ok(if is_right { "correct" } else { "" }.to_owned()),
         Some(kept) if is_right => Ok(kept.answer),
         Some(kept) if !kept.is_free_text => Err(Failure::invalid(format!(
             "the model of prediction {id} has class labels; provide the correct label"
@@ -96,6 +106,7 @@ fn judged(store: &dyn Read, id: &ServedId, is_right: bool) -> Result<String, Fai
 /// A prediction as it is kept, for whoever asks.
 fn shown(kept: Prediction) -> ServedPrediction {
     ServedPrediction {
+        correct: kept.correct(),
         request_id: kept.request_id,
         release: kept.release,
         at_ms: kept.at_ms,

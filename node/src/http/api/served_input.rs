@@ -4,7 +4,8 @@ use fieldmark_node_core::served::{self, INPUT_BYTES_MAX, Prediction};
 use fieldmark_prediction::Signature;
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::manifest::{Input, Manifest};
-use fieldmark_tensors::{Datatype, Tensor, packed};
+use fieldmark_results::traffic::ServedOutput;
+use fieldmark_tensors::{Datatype, PARAMETERS, Tensor, packed};
 use serde_json::{Value, json};
 
 use crate::inference::runners::Runners;
@@ -76,6 +77,7 @@ fn tensors(store: &dyn Read, kept: &Prediction) -> Result<Option<Vec<Tensor>>, F
     let mut input = served::traffic::input(store, kept)?.and_then(|bytes| packed::decode(bytes.into()).ok());
     if let Some(tensors) = &mut input {
         traffic::chat::strip(tensors);
+        tensors.pop_if(|last| last.name == PARAMETERS && kept.output == ServedOutput::Structured);
     }
     Ok(input.filter(|tensors| {
         tensors

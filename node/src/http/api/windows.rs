@@ -229,10 +229,15 @@ fn window(
     let unscored = counts.unscored.unwrap_or(0);
     if unscored > 0 {
         detail += if detail.is_empty() { "" } else { "; " };
-        detail += &format!(
-            "{unscored} labelled requests count as unlabelled, because a model could be neither replayed nor read from a log; \
-             to see why, repeat the join with --dry-run"
-        );
+        let why = match task.statistics.extra.structure() {
+            Some(_) => {
+                "an input or log is missing, an input exceeds the limits of the series or its windows, or a label does not fit its request"
+            }
+            None => {
+                "a model could be neither replayed nor read from a log; to see why, repeat the join with --dry-run"
+            }
+        };
+        detail += &format!("{unscored} labelled requests count as unlabelled, because {why}");
     }
     let members = feedback::members(store, batch)?.unwrap_or_default();
     let mut labelled = reported.unwrap_or(0);

@@ -114,7 +114,7 @@ impl Column {
     /// Whether a log is of this model.
     pub(super) fn is(&self, model: &ServedModel) -> bool {
         let is_any_version = self.is_unique && (self.version.is_empty() || model.version.is_empty());
-        self.id == model.id || self.title() == model.title() || self.name == model.name && is_any_version
+        self.id == model.id || self.title() == model.base_title() || self.name == model.name && is_any_version
     }
 
     fn title(&self) -> String {
@@ -159,6 +159,10 @@ pub(super) fn view(
     source: &Source,
 ) -> Option<ViewOutcome> {
     let (decoder, prediction) = restored(question, kept, model).ok()?;
+    if let Some(model) = decoder.structured() {
+        // The prediction was valid when it was logged, so this is a label that does not fit it.
+        model.measure(source.target.class()?, Some(&kept.answer)).ok()?;
+    }
     let prediction = prediction.filter(|_| !kept.is_unanswered);
     let view = prediction.and_then(|prediction| question.read(&decoder, &source.target, &prediction).ok());
     Some(view.unwrap_or_else(|| question.failed(&decoder, source)))
@@ -171,6 +175,9 @@ fn restored(
     model: &ServedModel,
 ) -> Result<(Decoder, Option<Prediction>), String> {
     let extra = question.extra;
+    if question.kind().is_some() {
+        return super::annotated::restored(question, kept, model);
+    }
     match (model.output, extra.target_range) {
         (ServedOutput::Value, Some(_)) => {
             return Ok((

@@ -3,6 +3,7 @@
 use fieldmark_fl::schema::{Measurement, Schema, SchemaParams, Statistics};
 use fieldmark_ledger::store::MemoryStore;
 use fieldmark_node_core::aggregation::params::extra_params;
+use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::{Batch, Column, Store as _};
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::{Contract, ContractClass, Extra, METRIC_VERSION, Statistic, TargetRange};

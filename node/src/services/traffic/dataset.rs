@@ -198,7 +198,11 @@ impl Selection {
             BTreeMap::<String, u64>::new(),
             view::models(store)?,
         );
-        for model in known.iter().filter(|model| is_named(model, name)) {
+        let (structured, plain): (Vec<_>, Vec<_>) = known
+            .iter()
+            .filter(|model| is_named(model, name))
+            .partition(|model| model.kind.is_some());
+        for model in plain {
             found.models.insert(model.id, model.clone());
             view::each_with_feedback(store, &model.id, |kept| {
                 match kept.truth.as_ref().filter(|truth| !truth.local) {
@@ -213,6 +217,13 @@ impl Selection {
                 }
                 Ok(())
             })?;
+        }
+        if let Some(kind) = structured
+            .first()
+            .and_then(|model| model.kind.as_ref())
+            .filter(|_| found.requests.is_empty())
+        {
+            return Err(CommandError::usage(format!("{kind} requests cannot be used as a dataset; score the served predictions with `fieldmark feedback show {name}`, and compare rivals in a series")).into());
         }
         if has_queued && found.requests.is_empty() {
             let message = format!("no labelled requests to '{name}' are stored yet: {QUEUED}");

@@ -106,17 +106,14 @@ pub fn restore_integer_id(item: &mut Feedback) {
 }
 
 /// A label as text; a class index becomes the name that the file gives it.
-fn label(value: &Value, classes: Option<&Vec<String>>) -> Result<Option<String>, String> {
-    if value.is_array() || value.is_object() {
-        return Err("the label is a list or an object; expected one value".to_owned());
-    }
-    Ok(match value.as_i64().zip(classes) {
+fn label(value: &Value, classes: Option<&Vec<String>>) -> Option<String> {
+    match value.as_i64().zip(classes) {
         Some((index, classes)) => usize::try_from(index)
             .ok()
             .and_then(|index| classes.get(index))
             .cloned(),
         None => Some(text(value).into_owned()).filter(|label| !label.is_empty()),
-    })
+    }
 }
 
 fn row_number(text: &str) -> Result<u16, String> {
@@ -158,7 +155,7 @@ pub fn read(
         let cell = |at: Option<usize>| at.and_then(|at| row.get(at)).unwrap_or(&Value::Null);
         let number = |at: Option<usize>| Some(text(cell(at))).filter(|text| !is_gap(text));
         let refused = |why: String| invalid(format!("{file}, {location}: {why}; nothing was imported"));
-        let label = label(cell(at_label), classes).map_err(refused)?;
+        let label = label(cell(at_label), classes);
         let label = match at_label.and(options.mapping.label(label.as_deref().unwrap_or_default())) {
             Some(class) => Some(class.to_owned()).filter(|class| !class.is_empty()),
             None => label.filter(|label| !is_gap(label) || is_class(label)),
@@ -183,6 +180,7 @@ pub fn read(
                 .map(|name| options.mapping.original(name).to_owned()),
             by_name: !options.mapping.labels.is_empty(),
             label,
+            is_nested: cell(at_label).is_array() || cell(at_label).is_object(),
             satisfaction: rating.transpose().map_err(refused)?,
             comment: comment.map(Cow::into_owned),
             withdraws_rating: columns.withdraws,
@@ -250,7 +248,7 @@ pub fn prepare(
     }
     let checked = items.iter().step_by(step);
     let keyed = checked.clone().map(|item| (keys.prefix(&item.id), item));
-    let mut preview = labels::preview(store, keyed, super::class_of_item)?;
+    let mut preview = labels::preview(store, keyed, super::label_of_item)?;
     if is_queued && preview.outcome.accepted == 0 {
         let (mut models, name) = (
             served::traffic::models(store)?,

@@ -2,6 +2,7 @@
 //!
 //! How a row is read follows from the options, the names of its columns and the model, never from other rows.
 
+mod annotated;
 pub mod json;
 mod known;
 mod outputs;
@@ -11,6 +12,7 @@ mod tests;
 
 use std::borrow::Cow;
 
+use fieldmark_fl::registry::{Kind, STRUCTURED};
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_data::{Mapping, PersonKey, cell_time_ms, is_gap, whole_number};
 use fieldmark_protocol::release::Threshold;
@@ -33,11 +35,39 @@ const AHEAD_MS_MAX: u64 = 24 * 3_600_000;
 
 /// What a model predicts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[serde(try_from = "String")]
 pub enum Target {
     Class,
     Value,
     Text,
+    Structured(Kind),
+}
+
+impl Target {
+    /// Each with its name.
+    pub fn all() -> impl Iterator<Item = (&'static str, Self)> {
+        let structured = STRUCTURED
+            .iter()
+            .map(|info| (info.name, Self::Structured(info.kind)));
+        [
+            ("class", Self::Class),
+            ("value", Self::Value),
+            ("text", Self::Text),
+        ]
+        .into_iter()
+        .chain(structured)
+    }
+}
+
+impl TryFrom<String> for Target {
+    type Error = String;
+
+    fn try_from(name: String) -> Result<Self, String> {
+        let names = || Vec::from_iter(Self::all().map(|(name, _)| name)).join(", ");
+        Self::all()
+            .find_map(|(own, target)| (own == name).then_some(target))
+            .ok_or_else(|| format!("unknown target '{name:.40}'; expected one of {}", names()))
+    }
 }
 
 /// What the owner of a log states about its model.

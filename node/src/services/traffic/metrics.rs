@@ -1,4 +1,4 @@
-//! The metrics of the registry on the labelled requests to a classifier or a regressor.
+//! The metrics of the registry on the labelled requests to a classifier, a regressor or a structured kind.
 //!
 //! The positive class, the periods and the slices depend on all requests, so the store is read twice: once for [`LabelCounts`] and
 //! the rest of the report, and once for the metrics.
@@ -7,13 +7,25 @@ use std::collections::BTreeMap;
 
 use fieldmark_api::traffic::ModelTraffic;
 use fieldmark_eval::{Capability, MetricPlan, Metrics, Targets};
-use fieldmark_fl::registry::{Kind, Needs, Observation};
-use fieldmark_node_core::served::Prediction;
-use fieldmark_prediction::{Decoder, Recorded, Signature};
+use fieldmark_fl::registry::{Kind, KindInfo, Needs, Observation};
+use fieldmark_node_core::served::{self, Prediction};
+use fieldmark_node_data::DataKind;
+use fieldmark_prediction::{Decoder, Recorded, Settings, Signature, Structured};
+use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::manifest::Manifest;
 use fieldmark_results::traffic::{ServedModel, ServedOutput};
 use fieldmark_results::{CommandError, MetricOptions};
 use fieldmark_scorers::Target;
+use fieldmark_tensors::packed;
+
+use super::structured;
+
+/// Why the feedback on a structured prediction counts towards no metric.
+const MARKED: &str =
+    "only marked as correct or incorrect. Accuracy covers only these, and the other metrics only the rest";
+const CUT: &str = "left out of the metrics, because the prediction reached the storage limit of 64 KiB";
+const UNFIT: &str =
+    "left out of the metrics, because the label names a passage or span that the request does not have";
 
 /// The labelled requests to one model, by class.
 #[derive(Debug)]
@@ -21,7 +33,7 @@ pub(crate) struct LabelCounts {
     pub(crate) model: ServedModel,
     counts: BTreeMap<String, u64>,
     has_probabilities: bool,
-    /// Whether a label is a class of the model, or a number for a regressor.
+    /// Whether a label is a class of the model, or is for a model of another kind.
     has_labels: bool,
 }
 
@@ -36,7 +48,7 @@ impl LabelCounts {
     }
 
     pub(crate) fn add(&mut self, kept: &Prediction) {
-        self.has_labels |= kept.output == ServedOutput::Value && kept.label().is_some();
+        self.has_labels |= !kept.output.is_text() && kept.label().is_some();
         if let Some(count) = kept.label().and_then(|label| self.counts.get_mut(label)) {
             *count += 1;
             self.has_labels = true;
@@ -51,7 +63,18 @@ impl LabelCounts {
         signature: Option<&Signature>,
         report: &ModelTraffic,
         options: &MetricOptions,
+        settings: Settings,
     ) -> Result<Option<TrafficMetrics>, CommandError> {
+        if let Some(info) = structured::kind(&self.model) {
+            return Ok(
+                TrafficMetrics::structured(info, report, options, settings)?.filter(|_| self.has_labels)
+            );
+        } else if !settings.types.is_empty() || settings.normaliser.is_some() {
+            return Err(CommandError::usage(format!(
+                "--types and --normaliser do not apply to {}",
+                report.name
+            )));
+        }
         let manifest = self.model.manifest.and_then(|text| Manifest::parse(&text).ok());
         let declared = manifest.as_ref().map(Signature::of);
         let (signature, classes) = (signature.or(declared.as_ref()), self.model.labels);
@@ -99,16 +122,7 @@ impl LabelCounts {
                 .set_threshold(plan.summary.positive.as_deref(), threshold);
             applied.map_err(|error| CommandError::usage(error.to_string()))?;
         }
-        let periods = report.periods.iter().map(|period| &period.scores);
-        let parts = periods
-            .chain(report.slices.iter().map(|slice| &slice.scores))
-            .chain(&report.other_slices);
-        Ok(Some(TrafficMetrics {
-            model,
-            classes: targets.classes,
-            positive: plan.setting.positive,
-            metrics: Metrics::new(plan, parts.map(|part| part.labelled == report.overall.labelled)),
-        }))
+        Ok(Some(TrafficMetrics::new(model, targets.classes, plan, report)))
     }
 }
 
@@ -118,12 +132,79 @@ pub(crate) struct TrafficMetrics {
     model: Recorded,
     classes: Vec<String>,
     positive: Option<u16>,
+    /// Whether a threshold applies to structured predictions.
+    has_threshold: bool,
     metrics: Metrics,
+    /// By reason, how many labelled requests are not scored, and the id of one.
+    left_out: BTreeMap<&'static str, (u64, String)>,
 }
 
 impl TrafficMetrics {
-    pub(crate) fn add(&mut self, kept: &Prediction, ModelTraffic { periods, slices, .. }: &ModelTraffic) {
-        let Some(label) = kept.label() else { return };
+    fn new(model: Recorded, classes: Vec<String>, plan: MetricPlan, report: &ModelTraffic) -> Self {
+        let periods = report.periods.iter().map(|period| &period.scores);
+        let parts = periods
+            .chain(report.slices.iter().map(|slice| &slice.scores))
+            .chain(&report.other_slices);
+        Self {
+            model,
+            classes,
+            positive: plan.setting.positive,
+            has_threshold: false,
+            metrics: Metrics::new(plan, parts.map(|part| part.labelled == report.overall.labelled)),
+            left_out: BTreeMap::new(),
+        }
+    }
+
+    fn structured(
+        info: &KindInfo,
+        report: &ModelTraffic,
+        options: &MetricOptions,
+        mut settings: Settings,
+    ) -> Result<Option<Self>, CommandError> {
+        let (mut options, mut model) = (options.clone(), Recorded::new(Vec::new(), false));
+        settings.threshold = options.threshold.take();
+        let has_threshold = settings.threshold.is_some();
+        model.decoder = structured::scorer(info, settings).map_err(CommandError::usage)?;
+        let capability = Capability {
+            name: report.name.clone(),
+            provides: Needs::Prediction,
+            limitation: String::new(),
+            classes: Vec::new(),
+            positive: None,
+        };
+        let plan = MetricPlan::new(
+            &options,
+            Some(&Targets {
+                kind: info.kind,
+                ..Targets::default()
+            }),
+            vec![capability],
+        )?;
+        Ok(plan.map(|plan| Self {
+            has_threshold,
+            ..Self::new(model, Vec::new(), plan, report)
+        }))
+    }
+
+    pub(crate) fn add(
+        &mut self,
+        store: &dyn Read,
+        kept: &Prediction,
+        report: &ModelTraffic,
+    ) -> Result<(), StoreError> {
+        let Some(label) = kept.label() else { return Ok(()) };
+        if let Some(model) = self.model.decoder.structured() {
+            let id = || {
+                kept.origin
+                    .as_ref()
+                    .map_or_else(|| kept.request_id.to_string(), |origin| origin.id.clone())
+            };
+            match observe(store, model, kept, label)? {
+                Ok(observation) => self.count(kept, observation, report),
+                Err(why) => self.left_out.entry(why).or_insert_with(|| (0, id())).0 += 1,
+            }
+            return Ok(());
+        }
         let prediction = self.model.prediction(
             (!kept.is_unanswered).then_some(kept.answer.as_str()),
             &kept.probabilities,
@@ -140,9 +221,24 @@ impl TrafficMetrics {
                 self.positive,
             ),
         };
-        if observation == Observation::Unlabelled {
-            return;
+        if observation != Observation::Unlabelled {
+            self.count(kept, observation, report);
         }
+        Ok(())
+    }
+
+    /// The number of requests that are only marked, and of other labelled ones that are not scored.
+    pub(crate) fn left_out(&self) -> (u64, u64) {
+        let count = |why: &str| self.left_out.get(why).map_or(0, |(count, _)| *count);
+        (count(MARKED), count(CUT) + count(UNFIT))
+    }
+
+    fn count(
+        &mut self,
+        kept: &Prediction,
+        observation: Observation,
+        ModelTraffic { periods, slices, .. }: &ModelTraffic,
+    ) {
         let period = periods
             .partition_point(|period| period.from_ms <= kept.at_ms)
             .saturating_sub(1);
@@ -171,6 +267,10 @@ impl TrafficMetrics {
         }
         let caveats = [
             (
+                self.has_threshold,
+                "--threshold filters the stored predictions, so it cannot add what was below the threshold when they were made",
+            ),
+            (
                 report.unknown_labels > 0,
                 "unknown labels count only towards the accuracy as served",
             ),
@@ -180,6 +280,18 @@ impl TrafficMetrics {
             ),
         ];
         report.notes.extend(results.notes);
+        report.notes.extend(
+            self.model
+                .decoder
+                .structured()
+                .into_iter()
+                .flat_map(Structured::notes),
+        );
+        report.notes.extend(
+            self.left_out
+                .iter()
+                .map(|(why, (count, id))| format!("{count} of the labelled requests, such as '{id}': {why}")),
+        );
         report.notes.extend(
             caveats
                 .into_iter()
@@ -194,4 +306,29 @@ impl TrafficMetrics {
         report.curves = own.curves.filter(|_| wants_curves);
         report.scoring = Some(results.summary);
     }
+}
+
+/// What the metrics read of a structured prediction, or why they leave it out. A failed request counts as an empty prediction.
+fn observe(
+    store: &dyn Read,
+    model: &dyn Structured,
+    kept: &Prediction,
+    label: &str,
+) -> Result<Result<Observation, &'static str>, StoreError> {
+    // Recordings and images are too large to read for every report.
+    let input = match model.data() {
+        DataKind::Texts | DataKind::Queries => served::traffic::input(store, kept)?,
+        _ => None,
+    };
+    let view = input.and_then(|bytes| structured::view(model.data(), &packed::decode(bytes.into()).ok()?));
+    Ok(if kept.correct().is_some() {
+        Err(MARKED)
+    } else if structured::is_cut(&kept.answer) {
+        Err(CUT)
+    } else if view.is_some_and(|view| !model.fits(&view, label)) {
+        Err(UNFIT)
+    } else {
+        let measured = model.measure(label, (!kept.is_unanswered).then_some(kept.answer.as_str()));
+        measured.map(|measured| measured.observation).map_err(|_| UNFIT)
+    })
 }

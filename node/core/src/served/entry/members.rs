@@ -60,9 +60,10 @@ pub(crate) fn finalise(
     if is_final(&ctx.view, window)? {
         return Ok(None);
     }
-    // A mark says nothing about the response of another model.
+    // A mark says nothing about the response of another model, and is a target only if it is of a text.
     let is_void = |kept: &Prediction| {
-        kept.truth.as_ref().is_some_and(|truth| truth.is_mark) && task.statistics.releases != [kept.release]
+        kept.truth.as_ref().is_some_and(|truth| truth.is_mark)
+            && (task.statistics.releases != [kept.release] || !kept.output.is_text())
     };
     let is_unlabelled = |kept: &Prediction| match task.reports_ratings() {
         true => kept.rating.is_none(),

@@ -34,7 +34,7 @@ impl Series {
     /// Whether it takes the traffic of a model.
     pub(super) fn takes(&self, model: &ServedModel) -> bool {
         match self.traffic.as_slice() {
-            [] => model.id == self.release,
+            [] => model.variant_of.unwrap_or(model.id) == self.release,
             names => names.contains(&model.name),
         }
     }

@@ -33,8 +33,8 @@ impl From<&str> for Matched {
     }
 }
 
-/// Finds the class that an item's label means. The shell passes the pipeline's rule.
-pub type Matcher = fn(&Feedback, &[String]) -> Option<Matched>;
+/// Finds the class or the structured target that an item's label means, or why it is malformed. The shell passes the pipeline's rule.
+pub type Matcher = fn(&Feedback, &ServedModel) -> Result<Option<Matched>, String>;
 
 /// The models of predictions, and the classes that labels mean for them.
 pub(in crate::served) struct Classes {
@@ -42,6 +42,8 @@ pub(in crate::served) struct Classes {
     models: BTreeMap<RecordId, Option<ServedModel>>,
     /// Whether `models` has all that servers have recorded.
     is_complete: bool,
+    /// The number of malformed labels that [`Self::attach`] has left out.
+    pub(in crate::served) malformed: u64,
 }
 
 impl Classes {
@@ -50,6 +52,7 @@ impl Classes {
             matcher,
             models: BTreeMap::new(),
             is_complete: false,
+            malformed: 0,
         }
     }
 
@@ -63,7 +66,10 @@ impl Classes {
         if !self.is_for(store, kept, item)? || unsuitable(kept, item).is_some() {
             return Ok(false);
         }
-        let label = self.spelled(store, kept, item)?;
+        let Ok(label) = self.spelled(store, kept, item)? else {
+            self.malformed += 1;
+            return Ok(false);
+        };
         // A label that is none of the classes may be for another model that received the same id.
         let is_class = |model: &ServedModel| {
             kept.label()
@@ -102,6 +108,19 @@ impl Classes {
         Ok(self.model(store, kept.release)?.map(|model| model.name.clone()))
     }
 
+    /// Whether a label means one of a model's classes.
+    pub(in crate::served) fn is_class(
+        &mut self,
+        store: &dyn Read,
+        model: RecordId,
+        item: &Feedback,
+    ) -> Result<bool, StoreError> {
+        let matcher = self.matcher;
+        Ok(self
+            .model(store, model)?
+            .is_some_and(|model| model.output.is_text() && matches!(matcher(item, model), Ok(Some(_)))))
+    }
+
     /// Whether a label, such as 1, means a class to each of two models that have no class in common.
     pub(in crate::served) fn is_contested(
         &mut self,
@@ -109,16 +128,16 @@ impl Classes {
         [one, other]: [RecordId; 2],
         item: &Feedback,
     ) -> Result<bool, StoreError> {
-        let matcher = self.matcher;
+        if !self.is_class(store, one, item)? || !self.is_class(store, other, item)? {
+            return Ok(false);
+        }
         let mut classes = |id| {
             self.model(store, id)
                 .map(|model| model.map(|model| model.labels.clone()).unwrap_or_default())
         };
         let (one, other) = (classes(one)?, classes(other)?);
         let is_shared = |class: &String| other.iter().any(|theirs| theirs.eq_ignore_ascii_case(class));
-        Ok(item.model.is_none()
-            && !one.iter().any(is_shared)
-            && matcher(item, &one).and(matcher(item, &other)).is_some())
+        Ok(item.model.is_none() && !one.iter().any(is_shared))
     }
 
     /// An error message if no recorded model has this name.
@@ -148,22 +167,24 @@ impl Classes {
         })
     }
 
-    /// A label in the spelling of a prediction's model; `None` if it is none of its classes.
+    /// A label in the spelling of a prediction's model; `None` if it is none of its classes, and an error if it is malformed.
     pub(in crate::served) fn spelled(
         &mut self,
         store: &dyn Read,
         kept: &Prediction,
         item: &Feedback,
-    ) -> Result<Option<Matched>, StoreError> {
+    ) -> Result<Result<Option<Matched>, String>, StoreError> {
         let matcher = self.matcher;
         Ok(match self.model(store, kept.release)? {
-            _ if !kept.output.is_text() => item
+            _ if item.label.is_none() => Ok(None),
+            Some(model) if kept.output == ServedOutput::Structured => matcher(item, model),
+            _ if !kept.output.is_text() => Ok(item
                 .label
                 .as_deref()
                 .and_then(number)
-                .map(|number| number.as_str().into()),
-            Some(model) if !model.labels.is_empty() => matcher(item, &model.labels),
-            _ => item.label.as_deref().map(Matched::from),
+                .map(|number| number.as_str().into())),
+            Some(model) if !model.labels.is_empty() => matcher(item, model),
+            _ => Ok(item.label.as_deref().map(Matched::from)),
         })
     }
 }
@@ -183,6 +204,9 @@ pub(super) fn unsuitable(kept: &Prediction, item: &Feedback) -> Option<String> {
         Some(rows @ 2..) if item.row.is_none() => Some(format!(
             "the request had {rows} rows; give the row, counted from 0"
         )),
+        _ if item.is_nested && matches!(kept.output, ServedOutput::Text | ServedOutput::Value) => {
+            Some("the label is a list or an object; expected one value".to_owned())
+        }
         _ => unusable(kept.output, item.label.as_ref()?),
     }
 }

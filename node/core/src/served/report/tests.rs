@@ -16,6 +16,8 @@ fn model() -> ServedModel {
         labels: vec!["bug".into(), "refund".into()],
         manifest: None,
         output: Default::default(),
+        kind: None,
+        variant_of: None,
     }
 }
 

@@ -80,9 +80,11 @@ pub(crate) fn record(
         {
             outcome.expired += 1;
         } else {
+            classes.malformed = 0;
             if has_early && early::claim(ctx, Early::ForStore, &mut kept, &mut classes)? {
                 traffic.usage.ambiguous += 1;
             }
+            traffic.usage.unmatched += classes.malformed;
             outcome.stored += 1;
             traffic.usage.recurring += u64::from(is_recurring);
             traffic.insert(ctx, kept, input)?;

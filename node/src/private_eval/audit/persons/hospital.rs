@@ -357,7 +357,7 @@ impl Hospital {
                 input: vec![7],
             });
         }
-        self.command(Command::Served(ServedCommand::Record(recorded, |_, _| None)))
+        self.command(Command::Served(ServedCommand::Record(recorded, |_, _| Ok(None))))
             .unwrap();
     }
 

@@ -124,8 +124,12 @@ pub(super) fn envelope(body: &[u8]) -> Result<(ModelOptions, Vec<&RawValue>), St
 
 pub(super) fn content(upload: &Upload, rows: &[&RawValue]) -> Result<Content, String> {
     let (mut content, mut layouts, mut bytes) = (None, Vec::<Layout>::new(), 0);
+    let is_structured = matches!(
+        super::outputs::target(&upload.options, &upload.known),
+        Target::Structured(_)
+    );
     let mut add = |row: &RawValue| {
-        let (names, cells) = fields(row)?;
+        let (names, cells) = fields(row, is_structured)?;
         if layouts.len() < LAYOUTS_MAX && layouts.iter().all(|layout| layout.names != names) {
             layouts.push(upload.layout(names.clone())?);
         }
@@ -155,7 +159,10 @@ pub(super) fn content(upload: &Upload, rows: &[&RawValue]) -> Result<Content, St
 }
 
 /// The keys of a row as the names of columns, and its cells.
-fn fields(row: &RawValue) -> Result<(Fields<String>, Fields<Cow<'_, str>>), String> {
+fn fields<'a>(
+    row: &'a RawValue,
+    is_structured: bool,
+) -> Result<(Fields<String>, Fields<Cow<'a, str>>), String> {
     if !row.get().starts_with('{') {
         return Err(
             "expected an object with \"id\", \"time\", and \"prediction\" or \"probabilities\"".to_owned(),
@@ -183,12 +190,16 @@ fn fields(row: &RawValue) -> Result<(Fields<String>, Fields<Cow<'_, str>>), Stri
         inputs: columns,
         ..Fields::default()
     };
+    let output = |key: &str, value: Option<&'a RawValue>| match value.map(RawValue::get) {
+        Some(nested) if is_structured && nested.starts_with(['[', '{']) => Ok(Some(nested.into())),
+        _ => optional(key, value),
+    };
     let cells = Fields {
         id: scalar("id", row.id)?,
         time: scalar("time", row.time)?,
-        prediction: optional("prediction", row.prediction)?,
+        prediction: output("prediction", row.prediction)?,
         probabilities,
-        label: optional("label", row.label)?,
+        label: output("label", row.label)?,
         slice: optional("slice", row.slice)?,
         person: optional("person", row.person)?,
         inputs,

@@ -106,7 +106,7 @@ impl Known {
 fn stored(store: &dyn Read, name: &str) -> Result<Option<ServedModel>, CommandError> {
     let mut models = served::traffic::models(store).map_err(storage)?;
     let is_full = models.len() >= MODELS_MAX;
-    models.retain(|model| is_named(model, name));
+    models.retain(|model| is_named(model, name) && (model.variant_of.is_none() || model.title() == name));
     match models
         .iter()
         .find(|model| models.len() == 1 || model.title() == name)

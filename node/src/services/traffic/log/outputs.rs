@@ -4,14 +4,14 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use fieldmark_node_data::{Mapping, boolean, cell_number, is_gap};
-use fieldmark_prediction::LabelRules;
+use fieldmark_prediction::{Decoder, LabelRules};
 use fieldmark_protocol::release::Threshold;
 use fieldmark_results::traffic::{Feedback, ServedModel, ServedOutput, TEXT_BYTES_MAX};
 use serde_json::Value;
 
 use super::known::Known;
-use super::{Fields, ModelOptions, Target};
-use crate::services::traffic::{class_of_item, classes, matching_class};
+use super::{Fields, ModelOptions, Target, annotated};
+use crate::services::traffic::{classes, label_of_item, matching_class, structured};
 
 /// The most classes of a model that is not a release.
 const CLASSES_MAX: usize = 1_024;
@@ -24,6 +24,8 @@ const LISTED_MAX: usize = 10;
 #[derive(Debug)]
 pub(super) struct Outputs {
     pub(super) model: ServedModel,
+    /// Present for a structured kind.
+    scorer: Option<Decoder>,
     /// The name of the column with the prediction, unless that holds a probability.
     predicted: Option<String>,
     /// The class of each probability column; empty if they are not known.
@@ -76,6 +78,7 @@ impl Outputs {
         let is_declared = decision.positive.as_ref() == positive.and_then(|at| labels.get(at));
         let threshold = options.threshold.or(decision.threshold.filter(|_| is_declared));
         let mut outputs = Self {
+            scorer: annotated::scorer(&model, options, names)?,
             model,
             predicted,
             scored: Vec::new(),
@@ -201,7 +204,7 @@ impl Outputs {
             ([_, second], None) => self.order == [1, 0] || classes::is_negative(second),
             _ => false,
         };
-        let class = class_of_item(&item, labels).filter(|found| !(found.by_position && is_doubtful()));
+        let class = label_of_item(&item, &self.model)?.filter(|found| !(found.by_position && is_doubtful()));
         if class.is_none() && !labels.is_empty() {
             return Err(not_a_class("label", label, &self.model) + "; map it with --label-map VALUE=CLASS");
         }
@@ -210,9 +213,12 @@ impl Outputs {
 
     fn prediction(&self, column: &str, cell: &str, mapping: &Mapping) -> Result<String, String> {
         let labels = &self.model.labels;
+        if let Some(model) = self.scorer.as_ref().and_then(Decoder::structured) {
+            return annotated::prediction(model, cell);
+        }
         match self.model.output {
             ServedOutput::Value => return Ok(number("prediction", cell)?.to_string()),
-            ServedOutput::Other => return Ok(String::new()),
+            ServedOutput::Other | ServedOutput::Structured => return Ok(String::new()),
             ServedOutput::Text if cell.is_empty() => return Err("the prediction is missing".to_owned()),
             ServedOutput::Text if cell.len() > TEXT_BYTES_MAX => {
                 return Err(format!("the prediction exceeds {TEXT_BYTES_MAX} bytes"));
@@ -292,7 +298,7 @@ impl Outputs {
     }
 }
 
-fn target(options: &ModelOptions, known: &Known) -> Target {
+pub(super) fn target(options: &ModelOptions, known: &Known) -> Target {
     options
         .target
         .or(known.model.as_ref().map(target_of))
@@ -300,8 +306,9 @@ fn target(options: &ModelOptions, known: &Known) -> Target {
 }
 
 fn target_of(model: &ServedModel) -> Target {
-    match model.output {
-        ServedOutput::Value => Target::Value,
+    match structured::kind(model) {
+        Some(info) => Target::Structured(info.kind),
+        None if model.output == ServedOutput::Value => Target::Value,
         _ if model.labels.is_empty() => Target::Text,
         _ => Target::Class,
     }
@@ -312,6 +319,7 @@ fn kind(model: &ServedModel) -> String {
         Target::Class => format!("one of the classes {}", listed(&model.labels)),
         Target::Value => "a number".to_owned(),
         Target::Text => "free text".to_owned(),
+        Target::Structured(_) => format!("the kind '{}'", model.kind.as_deref().unwrap_or_default()),
     }
 }
 
@@ -320,7 +328,8 @@ fn describe(options: &ModelOptions, known: &Known, named: &[String]) -> Result<S
     let (target, stated) = (target(options, known), &options.classes);
     let is_mixed =
         target != Target::Class && !(stated.is_empty() && named.is_empty() && options.positive.is_none());
-    if let Some(model) = &known.model {
+    let annotated = annotated::model(options, known).filter(|_| !is_mixed);
+    if let Some(model) = annotated.as_ref().or(known.model.as_ref()) {
         let matched =
             || BTreeSet::from_iter(stated.iter().filter_map(|class| find(class, &model.labels))).len();
         let has_classes =
@@ -342,7 +351,7 @@ fn describe(options: &ModelOptions, known: &Known, named: &[String]) -> Result<S
         }
         Target::Class => (new_classes(options, named)?, ServedOutput::Text),
         Target::Value => (Vec::new(), ServedOutput::Value),
-        Target::Text => (Vec::new(), ServedOutput::Text),
+        Target::Text | Target::Structured(_) => (Vec::new(), ServedOutput::Text),
     };
     let (name, version) = options.name.split_once('@').unwrap_or((&options.name, ""));
     Ok(ServedModel::described(

@@ -59,10 +59,13 @@ pub(in crate::series) fn record(node: &mut Node, samples: Vec<Sample>, probabili
         .unwrap();
 }
 
-pub(super) fn matcher(item: &Feedback, classes: &[String]) -> Option<Matched> {
-    let label = item.label.as_ref()?.trim();
-    let class = classes.iter().find(|class| class.eq_ignore_ascii_case(label))?;
-    Some(class.as_str().into())
+pub(super) fn matcher(item: &Feedback, model: &ServedModel) -> Result<Option<Matched>, String> {
+    let label = item.label.as_ref().ok_or("no label")?.trim();
+    let class = model
+        .labels
+        .iter()
+        .find(|class| class.eq_ignore_ascii_case(label));
+    Ok(class.map(|class| class.as_str().into()))
 }
 
 pub(super) fn give(node: &mut Node, at_ms: u64, items: &[Value]) -> FeedbackOutcome {
@@ -331,7 +334,7 @@ fn a_wrong_row_or_model_is_rejected_and_a_preview_stores_nothing() {
     assert_eq!(give(&mut node, 1, &[unsampled]).unknown, 1);
     let item = Feedback::from_json(&json!({ "id": "a", "row": 0, "label": "Hello" }), 1).unwrap();
     let preview =
-        served::labels::preview(node.store(), [(prefix("a"), &item)].into_iter(), |_, _| None).unwrap();
+        served::labels::preview(node.store(), [(prefix("a"), &item)].into_iter(), |_, _| Ok(None)).unwrap();
     assert_eq!(
         (preview.outcome.accepted, preview.labels, preview.matched),
         (1, 1, 0)
