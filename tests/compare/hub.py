@@ -73,7 +73,9 @@ def reference(task, source):
     if task == "automatic-speech-recognition":
         return lambda audio: (pipeline(audio)["text"].strip(), [])
     if task == "token-classification":
-        return lambda text: split(pipeline(text, aggregation_strategy="simple"))
+        # The pipeline's `word` is decoded from tokens, and Fieldmark's is the text of the span.
+        spelled = lambda text, one: one | {"word": text[one["start"] : one["end"]]}  # noqa: E731
+        return lambda text: split([spelled(text, one) for one in pipeline(text, aggregation_strategy="first")])
     if task == "object-detection":
         return lambda image: split(pipeline(image))
     if task == "image-classification":

@@ -45,6 +45,25 @@ def pairs(folder):
     return "text-classification"
 
 
+def reranker(folder):
+    bert(tf.BertForSequenceClassification, folder, num_labels=1)
+    return "text-ranking"
+
+
+def encoder(folder):
+    """It has no pooler, and names remote code that transformers does not need."""
+    bert(tf.BertForMaskedLM, folder, auto_map={"AutoModel": "own.Model", "AutoConfig": "own.Config"})
+    return "fill-mask"
+
+
+def bart(folder):
+    vocabulary = {token: at for at, token in enumerate(["<s>", "<pad>", "</s>", "<unk>", "<mask>", *LETTERS])}
+    tf.BartTokenizer(vocab=vocabulary, merges=[], model_max_length=64).save_pretrained(folder)
+    config = tf.BartConfig(vocab_size=len(vocabulary), **SEQ2SEQ, **labelled("no", "maybe", "yes"))
+    tf.BartForSequenceClassification(config).save_pretrained(folder)
+    return "text-classification"
+
+
 def ner(folder):
     bert(tf.BertForTokenClassification, folder, **labelled("B-PER", "I-PER", "B-LOC", "I-LOC", "O"))
     return "token-classification"
@@ -85,6 +104,12 @@ def image(folder):
     tf.ViTForImageClassification(config).save_pretrained(folder)
     tf.ViTImageProcessor(size={"height": 32, "width": 32}).save_pretrained(folder)
     return "image-classification"
+
+
+def dino(folder):
+    tf.Dinov2Model(tf.Dinov2Config(image_size=32, patch_size=8, **SIZES)).save_pretrained(folder)
+    tf.ViTImageProcessor(size={"height": 32, "width": 32}).save_pretrained(folder)
+    return "image-feature-extraction"
 
 
 def timm(folder):
@@ -129,7 +154,17 @@ def speech(folder):
     return "automatic-speech-recognition"
 
 
+def ctc(folder):
+    tokens = ["<pad>", "<s>", "</s>", "<unk>", "|", *"ABCD"]
+    write(folder / "vocab.json", {token: at for at, token in enumerate(tokens)})
+    tf.Wav2Vec2CTCTokenizer(str(folder / "vocab.json")).save_pretrained(folder)
+    tf.Wav2Vec2FeatureExtractor().save_pretrained(folder)
+    tf.Wav2Vec2ForCTC(tf.Wav2Vec2Config(vocab_size=len(tokens), conv_dim=[4] * 7, **SIZES)).save_pretrained(folder)
+    return "automatic-speech-recognition"
+
+
 MODELS = {make.__name__: make for make in [text, pairs, sentences, image, timm, ner, detection, speech]}
+MODELS |= {make.__name__: make for make in [reranker, encoder, bart, dino, ctc]}
 
 
 def main(out, names=()):

@@ -20,7 +20,7 @@ use crate::layers;
 use crate::process::{self, Stages, seconds};
 use crate::setup;
 use crate::setup::language_models;
-use crate::setup::packages::{CLIENTS, MODULE, TRANSFORMERS, VERIFIER};
+use crate::setup::packages::{CLIENTS, MODULE, OLDEST_TRANSFORMERS, TRANSFORMERS, VERIFIER};
 use crate::workspace::{FEATURES, PROGRAMS, Workspace};
 
 /// How many tests nextest and `cargo test` run at a time.
@@ -124,7 +124,7 @@ fn command(workspace: &Workspace, options: &Options) -> Command {
 /// Downloads what slow tests run besides the workspace's binaries, and returns the variables by which they find it.
 fn prepare(workspace: &Workspace) -> Result<Vec<(&'static str, PathBuf)>> {
     let mut variables = language_models::variables()?;
-    for packages in [CLIENTS, MODULE, TRANSFORMERS, VERIFIER] {
+    for packages in [CLIENTS, MODULE, OLDEST_TRANSFORMERS, TRANSFORMERS, VERIFIER] {
         variables.push((packages.variable, packages.ensure(workspace)?));
     }
     Ok(variables)

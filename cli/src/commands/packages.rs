@@ -83,6 +83,9 @@ pub(crate) fn import(global: &Global, args: &Import, out: &Output) -> anyhow::Re
         threshold: args.threshold,
         instruction: args.instruction.clone(),
         python: Some(args.runner.python.clone()),
+        text_pair: args.text_pair,
+        query_prompt: args.query_prompt.clone(),
+        document_prompt: args.document_prompt.clone(),
         converter: None,
     };
     let started = if let Some(name) = source {

@@ -9,7 +9,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use fieldmark_tests::{COMPANIES, Consortium, Programs, transformers_script, until, with_transformers};
+use fieldmark_tests::{
+    COMPANIES, Consortium, Programs, prepared, transformers_script, until, with_transformers,
+};
 use serde_json::{Value, json};
 
 use crate::modes::relay::joined;
@@ -24,8 +26,28 @@ const SCORED_MAX: Duration = Duration::from_secs(600);
 fn every_task_gives_the_outputs_of_its_pipeline() -> Result<()> {
     let programs = with_transformers(&Programs::beside_this_test()?);
     programs.map_or(Ok(()), |programs| {
-        transformers_script(&programs, "compare/hub.py", &["--tiny"])
+        transformers_script(&programs, "compare/hub.py", &["--tiny"])?;
+        transformers_script(&programs, "transformers/adapter.py", &[])
     })
+}
+
+#[test]
+#[ignore = "slow: downloads Python packages"]
+fn the_oldest_supported_version_runs_every_task_and_merges_an_adapter() -> Result<()> {
+    let [Some(oldest), Some(others)] =
+        ["FIELDMARK_OLDEST_TRANSFORMERS", "FIELDMARK_TRANSFORMERS"].map(prepared)
+    else {
+        return Ok(());
+    };
+    let programs =
+        Programs::beside_this_test()?.with_env("PYTHONPATH", std::env::join_paths([oldest, others])?);
+    transformers_script(&programs, "transformers/adapter.py", &[])?;
+    transformers_script(
+        &programs,
+        "compare/hub.py",
+        &["--tiny", "pairs", "timm", "detection", "speech"],
+    )?;
+    transformers_script(&programs, "transformers/lora.py", &[])
 }
 
 #[test]

@@ -56,6 +56,14 @@ pub(crate) const TRANSFORMERS: Packages = Packages {
     prefix: "transformers",
 };
 
+/// The oldest supported transformers, which goes before [`TRANSFORMERS`] on the path, and PEFT.
+pub(crate) const OLDEST_TRANSFORMERS: Packages = Packages {
+    variable: "FIELDMARK_OLDEST_TRANSFORMERS",
+    title: "the oldest supported transformers for tests (16 MB)",
+    requirements: "tests/transformers/oldest.txt",
+    prefix: "oldest-transformers",
+};
+
 /// ONNX Runtime and what reads data for it, beside which `evaluate` is measured.
 pub(crate) const EVALUATION: Packages = Packages {
     variable: "FIELDMARK_EVALUATION",

@@ -28,6 +28,11 @@ const RUN_BY: &[(&str, &str, &str)] = &[
         "tests/tests/local/export.rs",
         "fn the_printed_command_previews_the_page",
     ),
+    (
+        "python3 -c \"import peft",
+        "tests/transformers/lora.py",
+        "shell=True",
+    ),
     ("curl ", ADVICE, "fn the_request_that_serve_suggests_succeeds"),
     (
         "chmod {expected:o}",

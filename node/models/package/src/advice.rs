@@ -1,6 +1,7 @@
 //! What a package that serves lacks to be scored as its author expects. Nothing of it is refused: a model may be made
 //! to serve alone.
 
+use fieldmark_fl::registry::STRUCTURED;
 use fieldmark_protocol::manifest::{Input, Output, Role};
 use fieldmark_protocol::{Runtime, card};
 
@@ -16,9 +17,13 @@ impl Package {
         let mut advice = Vec::new();
         let answers: Vec<&Output> = outputs.iter().filter(|output| is_answer(output)).collect();
         let unscored = outputs.iter().find(|output| output.role == Some(Role::Unscored));
-        if let Some(output) = unscored.filter(|_| answers.is_empty()) {
+        let is_scored = !answers.is_empty()
+            || outputs
+                .iter()
+                .any(|output| is_structured(output, &self.manifest.inputs));
+        if let Some(output) = unscored.filter(|_| !is_scored) {
             advice.push(output.unscored());
-        } else if answers.is_empty() {
+        } else if !is_scored {
             advice.push(
                 "the model can be served, but not scored: scoring needs an output with a label, a number, or one score per \
                  label for each record"
@@ -81,6 +86,13 @@ impl Package {
 /// Whether an output may be judged: one value a record, or one for each label.
 fn is_answer(output: &Output) -> bool {
     !matches!(output.role, Some(Role::Embedding | Role::Unscored)) && output.shape.len() <= 2
+}
+
+/// Whether a structured kind scores this output: by its name, or as the embedding of a text.
+fn is_structured(output: &Output, inputs: &[Input]) -> bool {
+    let takes_text = matches!(inputs, [input] if input.datatype == "BYTES" && input.shape == [-1]);
+    takes_text && output.role == Some(Role::Embedding) && output.shape.len() == 2
+        || output.datatype == "BYTES" && STRUCTURED.iter().any(|info| info.output == Some(&output.name))
 }
 
 fn is_scores(output: &Output) -> bool {

@@ -10,8 +10,11 @@ mod converted;
 mod describe;
 mod destination;
 mod files;
+mod generator;
 mod language;
+mod omitted;
 mod picture;
+mod retrieval;
 mod sentences;
 mod text;
 mod tokens;
@@ -21,12 +24,17 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use fieldmark_protocol::card::{Card, UNSTATED};
-use fieldmark_protocol::manifest::{CARD_FILE, Input, Language, MANIFEST_FILE, Manifest, Output, Tokenizer};
+use fieldmark_protocol::manifest::{
+    CARD_FILE, Input, Language, MANIFEST_FILE, Manifest, Output, Retrieval, Tokenizer,
+};
 use fieldmark_protocol::release::{TensorSpec, Threshold};
 use fieldmark_protocol::runtime::{PYTHON_ENTRY, Runtime};
 use fieldmark_supervisor::{Limits, Runner, RunnerSpec, SupervisorConfig};
 
 pub use files::fit as model_name;
+pub use generator::is_text_generator;
+pub use omitted::other_files;
+pub use text::with_task;
 
 use beside::Beside;
 use files::{Artifact, Placed};
@@ -52,15 +60,21 @@ pub struct Start {
     pub license: Option<String>,
     /// Of a GGUF model: `LoRA` adapters that are applied to it.
     pub adapters: Vec<PathBuf>,
-    /// Of a GGUF model: the answers that it may give, which make it a classifier. Of a converted model: the names of its
+    /// Of a language model: the answers that it may give, which make it a classifier. Of a converted model: the names of its
     /// classes 0, 1, …
     pub labels: Vec<String>,
     /// The positive class.
     pub positive: Option<String>,
     /// The probability from which it is predicted.
     pub threshold: Option<Threshold>,
-    /// Of a GGUF model: what it is told before each text.
+    /// Of a language model: what it is told before each text.
     pub instruction: Option<String>,
+    /// Whether a text model takes pairs, even if its files do not show that.
+    pub text_pair: bool,
+    /// Of an embedding model: what precedes a query, instead of its own prompt.
+    pub query_prompt: Option<String>,
+    /// The same for a document.
+    pub document_prompt: Option<String>,
     /// The interpreter whose timm provides ImageNet's class names. Default: `python3`.
     pub python: Option<PathBuf>,
     /// Converts saved scikit-learn, XGBoost and LightGBM models, which are refused without it.
@@ -79,6 +93,8 @@ pub struct Started {
     pub facts: Vec<String>,
     /// What was taken from files beside it.
     pub notes: Vec<String>,
+    /// The Hugging Face task that its configuration shows.
+    pub task: Option<&'static str>,
 }
 
 /// What is known of a model by the time its manifest is written.
@@ -98,6 +114,8 @@ struct Draft {
     threshold: Option<Threshold>,
     tokenizer: Option<Tokenizer>,
     language: Option<Language>,
+    retrieval: Retrieval,
+    task: Option<&'static str>,
     /// The licence that was asked for.
     license: Option<String>,
     /// The card, where the artifact says enough for a whole one.
@@ -134,6 +152,7 @@ pub async fn start(start: &Start, config: Option<&SupervisorConfig>) -> Result<S
     if let Some(path) = gguf {
         return language::start(start, &path);
     }
+    transformers::refuse_adapter(&artifact)?;
     if let Some(download) = transformers::find(&artifact) {
         return transformers::start(start, &download);
     }
@@ -156,6 +175,7 @@ pub async fn start(start: &Start, config: Option<&SupervisorConfig>) -> Result<S
             let mut draft = from_file(&placed, (found, beside), config, start).await?;
             draft.facts.extend(mend.facts());
             draft.notes.extend(artifact.helps());
+            draft.notes.extend(omitted::beside_graph(path, &draft));
             (draft, Some(placed))
         }
     };
@@ -163,6 +183,7 @@ pub async fn start(start: &Start, config: Option<&SupervisorConfig>) -> Result<S
         Some(into) => files::name_of_folder(into),
         None => artifact.name(),
     };
+    draft.take_text_options(start, &artifact)?;
     draft.license.clone_from(&start.license);
     let copies = artifact.files(&draft)?;
     let all: Vec<_> = copies
@@ -187,10 +208,13 @@ impl Start {
         let is_language =
             !self.adapters.is_empty() || !self.labels.is_empty() && !is_saved || self.instruction.is_some();
         let says_nothing = |name: &str| ["", "other", UNSTATED].contains(&name.trim());
-        let detail = if is_language && !is_gguf {
+        let detail = if is_language
+            && !is_gguf
+            && !(self.adapters.is_empty() && is_text_generator(&self.from))
+        {
             format!(
-                "--lora and --instruction apply only to GGUF files, and --labels also to saved scikit-learn, XGBoost and LightGBM \
-                 models; for other models, set the labels in {MANIFEST_FILE}"
+                "--lora applies only to GGUF files, --instruction also to text generators, and --labels also to saved scikit-learn, \
+                 XGBoost and LightGBM models; for other models, set the labels in {MANIFEST_FILE}"
             )
         } else if self.license.as_deref().is_some_and(says_nothing) {
             "--license expects a licence name, such as apache-2.0, mit or a custom one".to_owned()
@@ -275,6 +299,9 @@ fn finish(
     if card.exists() || downloaded.is_some() {
         open.retain(|line| !line.starts_with(CARD_FILE));
     }
+    draft
+        .notes
+        .extend(omitted::card(artifact, &folder, draft.task, downloaded.is_some()));
     if !card.exists() {
         let text = downloaded.or_else(|| draft.card.clone()).unwrap_or_else(|| {
             let license = if draft.license.is_none() {
@@ -285,6 +312,7 @@ fn finish(
             open.push(format!("{CARD_FILE}: {license}the model's intended use"));
             text::card(&draft)
         });
+        let text = draft.task.and_then(|task| with_task(&text, task)).unwrap_or(text);
         write(&card, &text, CARD_FILE, &mut written)?;
     }
     if let Some(sample) = draft.sample.clone().or_else(|| text::sample(&draft))
@@ -306,6 +334,7 @@ fn finish(
         open,
         facts: draft.facts,
         notes: draft.notes,
+        task: draft.task,
     })
 }
 
@@ -328,7 +357,9 @@ async fn from_file(
 }
 
 /// The draft with what lies beside the artifact.
-fn described(mut draft: Draft, start: &Start, beside: Beside) -> Result<Draft, PackageError> {
+fn described(mut draft: Draft, start: &Start, mut beside: Beside) -> Result<Draft, PackageError> {
+    beside.compares_two |= start.text_pair;
+    draft.task = beside.task;
     let table = start.columns_of.as_deref();
     let columns = table.map(columns::in_table).transpose()?.unwrap_or_default();
     let described = draft.describe(beside, &columns);

@@ -1,14 +1,17 @@
 //! The runtime `transformers`: Hugging Face models as they are, with safetensors weights.
 //!
-//! No code of the author runs, for three independent reasons:
+//! No code of the author runs, except a text generator's chat template in Jinja's sandbox, for three independent reasons:
 //! 1. The runner sees only the files that [`is_loaded`] accepts: JSON, vocabularies and safetensors.
 //! 2. [`Checkpoint::read`] rejects configuration that would import, run or download something (`keys`). It runs at import, in
 //!    `check`, and before every start of a runner, so it also covers releases that were not made by this program.
 //! 3. The adapter in `fieldmark-runner-python` never passes `trust_remote_code`, and implements the Sentence Transformers
-//!    modules itself instead of importing them by name.
+//!    modules itself instead of importing them by name. It hides optional packages, and denies unpickling and loading the
+//!    package's files as code. Like the first reason, this holds whichever keys a version of transformers acts on.
 
+mod encoder;
 mod installation;
-mod keys;
+pub(crate) mod keys;
+pub mod lora;
 mod modules;
 #[cfg(test)]
 mod tests;
@@ -18,9 +21,10 @@ use std::fs::File;
 use std::path::Path;
 
 use fieldmark_protocol::manifest::{CARD_FILE, MANIFEST_FILE, Manifest};
-use fieldmark_protocol::runtime::TRANSFORMERS_ENTRY;
+use fieldmark_protocol::runtime::{GENERATED_OUTPUT, TRANSFORMERS_ENTRY};
 use serde_json::Value;
 
+pub(crate) use encoder::pooling;
 pub use installation::Installation;
 
 use crate::inspect::safetensors;
@@ -42,8 +46,9 @@ const CONFIGS: [&str; 10] = [
     "config_sentence_transformers.json",
     INDEX,
 ];
-/// Files that hold only tokens.
-const VOCABULARIES: [&str; 11] = [
+/// The other files of a tokenizer.
+const VOCABULARIES: [&str; 12] = [
+    "chat_template.jinja",
     "tokenizer.json",
     "added_tokens.json",
     "vocab.json",
@@ -79,6 +84,10 @@ pub fn needed(paths: &[String]) -> Vec<String> {
     let is_needed = |path: &&String| {
         is_loaded(path) && !is_unused(path)
             || is_legal(path)
+            || *path == "chat_template.json"
+            || path
+                .strip_prefix("additional_chat_templates/")
+                .is_some_and(|name| !name.contains('/') && extension(name) == "jinja")
             || [CARD_FILE, PEFT_CONFIG].contains(&path.as_str())
     };
     paths.iter().filter(is_needed).cloned().collect()
@@ -124,12 +133,15 @@ fn extension(path: &str) -> &str {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Task {
     TextClassification,
-    /// A Sentence Transformers model, with the dimension of its embeddings.
+    /// A Sentence Transformers model or a bare text encoder, with the dimension of its embeddings.
     Embedding(i64),
+    /// A bare image encoder, likewise.
+    ImageEmbedding(i64),
     ImageClassification,
     TokenClassification,
     ObjectDetection,
     SpeechRecognition,
+    TextGeneration,
 }
 
 impl Task {
@@ -138,10 +150,12 @@ impl Task {
         match self {
             Self::TextClassification => "text-classification",
             Self::Embedding(_) => "feature-extraction",
+            Self::ImageEmbedding(_) => "image-feature-extraction",
             Self::ImageClassification => "image-classification",
             Self::TokenClassification => "token-classification",
             Self::ObjectDetection => "object-detection",
             Self::SpeechRecognition => "automatic-speech-recognition",
+            Self::TextGeneration => "text-generation",
         }
     }
 
@@ -150,15 +164,20 @@ impl Task {
         match self {
             Self::TextClassification => (&["text"], "logits"),
             Self::Embedding(_) => (&["text"], "embedding"),
+            Self::ImageEmbedding(_) => (&["image"], "embedding"),
             Self::ImageClassification => (&["image"], "logits"),
             Self::TokenClassification => (&["text"], "entities"),
             Self::ObjectDetection => (&["image"], "objects"),
             Self::SpeechRecognition => (&["audio", "sampling_rate"], "transcript"),
+            Self::TextGeneration => (&["text"], GENERATED_OUTPUT),
         }
     }
 
-    fn of(config: &Value) -> Result<Self, String> {
+    pub(crate) fn of(config: &Value) -> Result<Self, String> {
         const SPEECH: [&str; 4] = ["whisper", "moonshine", "speech_to_text", "speech-encoder-decoder"];
+        if let Some(task) = encoder::task(config) {
+            return Ok(task);
+        }
         let architecture = architecture(config);
         let model_type = config.get("model_type").and_then(Value::as_str);
         let generates =
@@ -166,7 +185,7 @@ impl Task {
         let is_timm_classifier = config.get("pretrained_cfg").is_some()
             && config.get("num_classes").and_then(Value::as_u64) > Some(0);
         Ok(match architecture.rsplit_once("For").map(|(_, head)| head) {
-            Some("SequenceClassification") if !architecture.contains("Wav") => Self::TextClassification,
+            Some("SequenceClassification") if !encoder::takes_audio(config) => Self::TextClassification,
             Some("ImageClassification" | "ImageClassificationWithTeacher") => Self::ImageClassification,
             Some("TokenClassification") => Self::TokenClassification,
             Some("ObjectDetection") => Self::ObjectDetection,
@@ -174,18 +193,29 @@ impl Task {
             _ if generates && model_type.is_some_and(|name| SPEECH.contains(&name)) => {
                 Self::SpeechRecognition
             }
+            _ if is_generator(config) => Self::TextGeneration,
             _ if is_timm_classifier => Self::ImageClassification,
-            head => {
-                let fix = match head {
-                    Some("CausalLM") => "import a GGUF file of this language model instead",
-                    _ => "for other tasks, write a predict.py",
-                };
+            _ => {
                 return Err(format!(
                     "the architecture '{architecture}' is not supported by the runtime 'transformers', which runs text, token and \
-                     image classification, Sentence Transformers, object detection and speech recognition; {fix}"
+                     image classification, text and image encoders, object detection, speech recognition and text generation; for other \
+                     tasks, write a predict.py"
                 ));
             }
         })
+    }
+}
+
+/// Whether the model is a causal language model, or a sequence-to-sequence model of texts that needs no language codes.
+pub(crate) fn is_generator(config: &Value) -> bool {
+    const SEQ2SEQ: &str = "T5 MT5 UMT5 LongT5 T5Gemma Bart Pegasus PegasusX Blenderbot BlenderbotSmall";
+    let name = architecture(config);
+    match name
+        .strip_suffix("ForConditionalGeneration")
+        .or(name.strip_suffix("WithLMHeadModel"))
+    {
+        Some(family) => SEQ2SEQ.split(' ').any(|known| known == family),
+        None => name.ends_with("ForCausalLM") || name.ends_with("LMHeadModel"),
     }
 }
 

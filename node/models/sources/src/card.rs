@@ -76,14 +76,6 @@ pub(crate) fn repaired(text: &str, license: &str) -> Option<String> {
     Some(repaired)
 }
 
-/// The card with this task, if it states none and stays valid. The hub infers a task for such cards, and search filters by it.
-pub(crate) fn with_task(text: &str, task: &str) -> Option<String> {
-    let (first, rest) = text.split_once('\n')?;
-    let added = format!("{first}\npipeline_tag: {task}\n{rest}");
-    let (before, after) = (Card::parse(text).ok()?, Card::parse(&added).ok()?);
-    (before.task.is_empty() && after.task == task && task.len() <= VALUE_BYTES_MAX).then_some(added)
-}
-
 /// The YAML header. It is empty if it is missing or malformed, or has anchors, which can expand without bound.
 fn header(text: &str) -> Mapping {
     if matches!(

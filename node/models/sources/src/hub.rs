@@ -6,8 +6,8 @@ mod download;
 mod select;
 
 use fieldmark_package::origin::{Access, is_weights};
-use fieldmark_package::starter::model_name;
-use serde_json::Value;
+use fieldmark_package::starter::{model_name, other_files};
+use fieldmark_package::transformers::lora;
 
 use self::cache::Cache;
 use self::client::Client;
@@ -34,6 +34,8 @@ pub(crate) struct Snapshot {
     /// Weights come last, so that an unsupported model is refused before they are downloaded.
     entries: Vec<Entry>,
     gguf: Option<String>,
+    /// A note on the files that are not selected.
+    omitted: Option<String>,
     license: Option<String>,
     task: Option<String>,
 }
@@ -68,7 +70,7 @@ pub(crate) fn locate(
         )
     } else {
         let client = Client::new(settings, reference)?;
-        match client.revision() {
+        match client.revision(progress) {
             Ok(revision) => (revision, Some(client)),
             Err(Error::Network(cause)) => {
                 let cached = cache.revision(&reference.revision);
@@ -103,6 +105,7 @@ pub(crate) fn locate(
             cache,
             entries,
             gguf,
+            omitted: other_files(&paths, |path| files.contains(path)),
             license: revision.license,
             task: revision.task,
         })),
@@ -121,6 +124,7 @@ impl Snapshot {
             gguf: self.gguf.clone(),
             license: self.license.clone(),
             task: self.task.clone(),
+            notes: Vec::from_iter(self.omitted.clone()),
             ..Files::default()
         };
         for entry in &self.entries {
@@ -150,6 +154,11 @@ impl Snapshot {
             // The cache may be read-only, and the reference matters only for later offline use.
             drop(self.cache.set_reference(&self.reference.revision, &self.commit));
         }
+        if self.paths().contains(&"adapter_config.json")
+            && let Some(advice) = lora::refusal(&self.cache.snapshot(&self.commit))
+        {
+            return Err(Error::Refused(format!("{}: {advice}", self.reference)));
+        }
         Ok(files)
     }
 
@@ -161,19 +170,6 @@ impl Snapshot {
         let Some(text) = text.filter(|_| find("modules.json").is_none()) else {
             return Ok(());
         };
-        let config: Option<Value> = serde_json::from_str(&text).ok();
-        let architecture = config
-            .as_ref()
-            .and_then(|config| config.pointer("/architectures/0")?.as_str());
-        let generates =
-            architecture.is_some_and(|name| name.ends_with("ForCausalLM") || name.ends_with("LMHeadModel"));
-        if generates {
-            return Err(Error::Refused(format!(
-                "{} is a text generation model in safetensors, and Fieldmark runs such models only as GGUF; use a \
-                 repository with a GGUF version of it, as hf:OWNER/NAME:QUANT",
-                self.reference
-            )));
-        }
         fieldmark_package::transformers::check_config(&text)
             .map_err(|detail| Error::Refused(format!("{}/config.json: {detail}", self.reference)))
     }

@@ -7,16 +7,17 @@ use std::fs::{self, File};
 use std::io::{ErrorKind, Read as _};
 use std::path::{Path, PathBuf};
 
+use fieldmark_package::PackageError;
 use fieldmark_package::origin::{ORIGIN_FILE, Origin, is_weights};
-use fieldmark_package::starter::{Start, Started};
-use fieldmark_package::{PackageError, place};
+use fieldmark_package::place::{self, STAGING};
+use fieldmark_package::starter::{Start, Started, with_task};
 use fieldmark_protocol::card::UNSTATED;
 use fieldmark_protocol::manifest::{CARD_FILE, MANIFEST_FILE};
 
 use crate::{Error, Files, Location, Model, Progress, card};
 
-/// The staging directory inside a package. It exists only while an import runs, or after one was interrupted.
-const STAGING: &str = ".fieldmark-import";
+/// Increased whenever the same files give another package, so that a cached one is not reused.
+const IMPORT_REVISION: u32 = 2;
 /// Maximum number of bytes that are read from a text file.
 const TEXT_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
@@ -67,7 +68,7 @@ impl Model {
             Location::Ollama(_) => Vec::new(),
         };
         let key = format!(
-            "{} {} {} {:?} {paths:?}",
+            "{IMPORT_REVISION} {} {} {} {:?} {paths:?}",
             env!("CARGO_PKG_VERSION"),
             self.source,
             self.commit,
@@ -124,7 +125,7 @@ impl Model {
         starter: Starter<'_>,
     ) -> Result<Started, Error> {
         let mut notes = files.notes.clone();
-        let hub_card = stage(files, staging, directory)?;
+        let hub_card = stage(files, staging)?;
         let stated = hub_card
             .as_deref()
             .and_then(card::license)
@@ -178,7 +179,7 @@ impl Model {
             origin.license = generated.unwrap_or(origin.license);
             write_origin(directory, &origin)?;
         }
-        notes.extend(add_task(directory, files)?);
+        notes.extend(add_task(directory, files.task.as_deref().or(started.task))?);
         started.written.extend(hub_card.map(|_| CARD_FILE));
         started.written.push(ORIGIN_FILE);
         let kind = match self.location {
@@ -198,9 +199,14 @@ impl Model {
 }
 
 /// Puts the files into the staging directory, and returns the text of the model card.
-fn stage(files: &Files, staging: &Path, directory: &Path) -> Result<Option<String>, Error> {
+fn stage(files: &Files, staging: &Path) -> Result<Option<String>, Error> {
     let mut card = None;
-    for (name, path) in &files.paths {
+    // Licences go into the package whatever the import uses.
+    for (name, path) in files
+        .paths
+        .iter()
+        .filter(|(name, _)| !card::is_license_file(name))
+    {
         let target = staging.join(name);
         let created = fs::create_dir_all(target.parent().unwrap_or(staging));
         let put = if is_weights(name) {
@@ -211,11 +217,6 @@ fn stage(files: &Files, staging: &Path, directory: &Path) -> Result<Option<Strin
         created
             .and_then(|()| put(path, &target))
             .map_err(Error::io(&target))?;
-        // The import would copy these, because it cannot know that they never change.
-        if name.ends_with(".safetensors") && !name.contains('/') {
-            let shared = directory.join(name);
-            place::share(&target, &shared).map_err(Error::io(&shared))?;
-        }
         if name == CARD_FILE {
             card = Some(read_text(path)?);
         }
@@ -243,14 +244,14 @@ fn write_origin(directory: &Path, origin: &Origin) -> Result<(), Error> {
     write(&directory.join(ORIGIN_FILE), &format!("{json}\n"))
 }
 
-/// Adds the source's task to the package's card if that states none, and returns a note about it.
-fn add_task(directory: &Path, files: &Files) -> Result<Option<String>, Error> {
+/// Adds a task to the package's card if that states none, and returns a note about it.
+fn add_task(directory: &Path, task: Option<&str>) -> Result<Option<String>, Error> {
     let path = directory.join(CARD_FILE);
-    if let Some(task) = &files.task
-        && let Some(text) = card::with_task(&read_text(&path)?, task)
+    if let Some(task) = task
+        && let Some(text) = with_task(&read_text(&path)?, task)
     {
         write(&path, &text)?;
-        return Ok(Some(format!("the hub's task, {task}, was added to {CARD_FILE}")));
+        return Ok(Some(format!("the task {task} was added to {CARD_FILE}")));
     }
     Ok(None)
 }

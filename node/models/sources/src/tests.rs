@@ -385,11 +385,11 @@ fn errors_name_the_model_and_leave_no_package() {
     hub.fails(CHAT, &[("HF_ENDPOINT", "hub")], "usage", "HF_ENDPOINT");
     hub.write(
         "hub/acme/big/config.json",
-        r#"{"architectures": ["LlamaForCausalLM"]}"#,
+        r#"{"architectures": ["LlavaForConditionalGeneration"]}"#,
     );
     hub.write("hub/acme/big/model.safetensors", "weights");
     hub.downloads();
-    hub.fails("hf:acme/big", &[], "refused", "GGUF");
+    hub.fails("hf:acme/big", &[], "refused", "not supported");
     assert_eq!(hub.downloads(), ["config.json"]);
 }
 
@@ -398,19 +398,34 @@ fn an_unsupported_architecture_is_refused_before_its_weights_unless_it_has_modul
     let hub = Fixture::new();
     hub.write(
         "hub/acme/base/config.json",
-        r#"{"architectures": ["BertForMaskedLM"]}"#,
+        r#"{"architectures": ["BertForMultipleChoice"]}"#,
     );
     hub.write("hub/acme/base/model.safetensors", "weights");
     hub.fails(
         "hf:acme/base",
         &[],
         "refused",
-        "'BertForMaskedLM' is not supported",
+        "'BertForMultipleChoice' is not supported",
     );
     assert_eq!(hub.downloads(), ["config.json"]);
     hub.write("hub/acme/base/modules.json", "[]");
     hub.locate("hf:acme/base", &[]).unwrap().fetch(&hub).unwrap();
     assert!(hub.downloads().contains(&"model.safetensors".to_owned()));
+}
+
+#[test]
+fn an_adapter_is_downloaded_for_the_command_that_merges_it() {
+    let hub = Fixture::new();
+    hub.write(
+        "hub/acme/tuned/adapter_config.json",
+        r#"{"task_type": "CAUSAL_LM"}"#,
+    );
+    hub.write("hub/acme/tuned/adapter_model.safetensors", "weights");
+    hub.fails("hf:acme/tuned", &[], "refused", "peft.AutoPeftModelForCausalLM");
+    assert_eq!(
+        hub.downloads(),
+        ["adapter_config.json", "adapter_model.safetensors"]
+    );
 }
 
 #[test]
@@ -504,4 +519,29 @@ fn a_model_is_taken_from_the_ollama_store() {
     store.fails("ollama:chat:cloud", &[], "refused", "cloud models");
     store.write(&format!("ollama/blobs/sha256-{}", sha256(&gguf())), "damaged");
     store.fails("ollama:chat:1b", &[], "refused", "does not match its hash");
+}
+
+#[test]
+fn a_rate_limit_is_waited_for_up_to_ten_minutes() {
+    let hub = Fixture::new();
+    hub.configure(&json!({"rate_limit": "\"api\";r=0;t=5, \"day\";r=0;t=900"}));
+    hub.fails(
+        CHAT,
+        &[],
+        "network",
+        "in 901 s, but Fieldmark waits at most 600 s",
+    );
+    hub.configure(&json!({"rate_limit": "\"day\";r=7;t=900, \"api\"; r=0; t=0, t=x"}));
+    hub.import(CHAT, &[]).unwrap();
+    assert!(hub.notes.borrow()[0].contains("429 Too Many Requests; waiting 1 s"));
+}
+
+#[test]
+fn a_file_from_a_fieldmark_hub_may_be_named_by_its_blake3_hash() {
+    let name = blake3::hash(b"weights").to_hex();
+    for (content, expected) in [(b"weights", Some(sha256(b"weights"))), (b"damaged", None)] {
+        let mut verifier = verify::Verifier::new(&name, 7);
+        verifier.update(content);
+        assert_eq!(verifier.finish().map(|hash| hash.to_string()), expected);
+    }
 }

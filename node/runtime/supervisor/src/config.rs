@@ -1,7 +1,7 @@
 //! Where the binaries are, what a runner may use, and which release it loads.
 
 use crate::error::ConfigError;
-use crate::{Device, IsolationPolicy, LanguageRelease, Limits, Sandbox, isolation};
+use crate::{Device, Generator, IsolationPolicy, LanguageRelease, Limits, Sandbox, isolation};
 use fieldmark_protocol::Runtime;
 use fieldmark_tensors::{Arena, Tensor};
 use std::collections::BTreeMap;
@@ -93,6 +93,10 @@ impl SupervisorConfig {
     pub(crate) fn fitted(&self, spec: &RunnerSpec) -> (Self, Limits) {
         let mut config = self.clone();
         let mut limits = spec.limits.clone().unwrap_or_else(|| self.limits.clone());
+        // An hour of audio at 48 kHz has 691 MB.
+        if spec.runtime == Runtime::Transformers {
+            config.frame_bytes_max = config.frame_bytes_max.max(RECORD_BYTES_MAX);
+        }
         if spec.private.is_some() {
             config.frame_bytes_max = RECORD_BYTES_MAX;
             if let Some(release) = &spec.language {
@@ -144,6 +148,8 @@ pub struct RunnerSpec {
     pub python: Option<PythonRelease>,
     /// What runs the files of a Transformers release, which also has [`Self::python`].
     pub adapter: Option<Adapter>,
+    /// The settings of a Transformers release that generates text.
+    pub generator: Option<Box<Generator>>,
     /// What a release in GGUF has in place of an artifact.
     pub language: Option<Arc<LanguageRelease>>,
     /// Names of the inputs in the order in which `forward` takes them; empty: in the order of each request.
@@ -173,6 +179,8 @@ pub struct RunnerSpec {
     pub hidden_layer: Option<String>,
     /// What is applied to the outputs of every request, in this process. Default: nothing.
     pub postprocessor: Option<Arc<dyn Postprocessor>>,
+    /// The owner of temporary files that runners read, which is dropped with the last clone of this. Default: none.
+    pub files: Option<Arc<dyn fmt::Debug + Send + Sync>>,
 }
 
 /// Turns what a runner returns into the outputs of its release, as a head does.
@@ -225,6 +233,7 @@ impl RunnerSpec {
             artifact: artifact.into(),
             python: None,
             adapter: None,
+            generator: None,
             language: None,
             inputs: Vec::new(),
             outputs: Vec::new(),
@@ -237,6 +246,7 @@ impl RunnerSpec {
             training: None,
             hidden_layer: None,
             postprocessor: None,
+            files: None,
         }
     }
 
@@ -284,6 +294,13 @@ impl RunnerSpec {
     #[must_use]
     pub fn training(mut self, training: Training) -> Self {
         self.training = Some(training);
+        self
+    }
+
+    /// Keeps temporary files for as long as a runner can be started from this.
+    #[must_use]
+    pub fn keeping(mut self, files: impl fmt::Debug + Send + Sync + 'static) -> Self {
+        self.files = Some(Arc::new(files));
         self
     }
 

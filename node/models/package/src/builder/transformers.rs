@@ -8,7 +8,7 @@ use fieldmark_supervisor::{Adapter, Limits, PythonRelease, RunnerSpec};
 
 use super::RunnerBuilder;
 use crate::folder::Source;
-use crate::transformers::{Checkpoint, Installation, is_loaded};
+use crate::transformers::{Checkpoint, Installation, Task, is_loaded};
 use crate::{PackageError, blocking};
 
 /// Memory for the libraries and for activations.
@@ -17,6 +17,8 @@ const WORKING_BYTES: u64 = 4 << 30;
 const WEIGHT_COPIES: u64 = 3;
 /// The least time allowed for importing the libraries and loading, and for one request.
 const TIMEOUT: Duration = Duration::from_secs(300);
+/// The same for one recording: a large model on a CPU is slower than real time.
+const SPEECH_TIMEOUT: Duration = Duration::from_secs(4 * 3600);
 
 impl RunnerBuilder {
     /// Its limits do not yet include the owner's settings.
@@ -27,8 +29,12 @@ impl RunnerBuilder {
         source: Source<'_>,
     ) -> Result<RunnerSpec, PackageError> {
         let mut visible = release.clone();
-        visible.artifacts.retain(|artifact| is_loaded(&artifact.path));
-        let package = self.lay_out(&visible, source).await?;
+        // The adapter reads the prompts in the manifest.
+        visible
+            .artifacts
+            .retain(|artifact| is_loaded(&artifact.path) || artifact.path == MANIFEST_FILE);
+        let directory = self.lay_out(&visible, source).await?;
+        let package = directory.path();
         let listed: Vec<String> = release.artifacts.iter().map(|file| file.path.clone()).collect();
         let (folder, python) = (package.clone(), self.python.clone());
         let checkpoint = blocking(move || Checkpoint::read(&folder, &listed)).await?;
@@ -45,7 +51,13 @@ impl RunnerBuilder {
             .saturating_add(WORKING_BYTES);
         let limits = Limits {
             memory_bytes_max: usual.memory_bytes_max.max(needed >> 20 << 20),
-            request_timeout: usual.request_timeout.max(TIMEOUT),
+            request_timeout: usual
+                .request_timeout
+                .max(if checkpoint.task == Task::SpeechRecognition {
+                    SPEECH_TIMEOUT
+                } else {
+                    TIMEOUT
+                }),
             load_timeout: usual.load_timeout.max(TIMEOUT),
             ..usual.clone()
         };
@@ -60,7 +72,9 @@ impl RunnerBuilder {
             environment: None,
             interpreter: interpreter.executable,
         };
-        Ok(RunnerSpec::transformers(title, python, adapter).limits(limits))
+        Ok(RunnerSpec::transformers(title, python, adapter)
+            .keeping(directory)
+            .limits(limits))
     }
 }
 

@@ -10,16 +10,18 @@ use serde_json::Value;
 use super::columns::{self, Column};
 use super::{picture, sentences};
 use crate::inspect::{TextVector, in_order};
+use crate::transformers::{Task, keys};
 use crate::{PackageError, files};
 
 /// Beside models of Hugging Face: how they are given pictures.
-const PREPROCESSOR_FILE: &str = "preprocessor_config.json";
+pub(super) const PREPROCESSOR_FILE: &str = "preprocessor_config.json";
 /// The tokenizer's file, here and in the package.
 pub(super) const TOKENIZER_FILE: &str = "tokenizer.json";
 
 /// What was found.
 #[derive(Debug, Default)]
 pub(super) struct Beside {
+    pub(super) task: Option<&'static str>,
     pub(super) labels: Vec<String>,
     /// Whether labels exclude each other.
     pub(super) is_exclusive: bool,
@@ -51,6 +53,7 @@ impl Beside {
         let config = beside.json(folders, "config.json")?;
         if let Some(config) = &config {
             beside.read_config(config);
+            beside.task = Task::of(config).ok().map(Task::name);
             let card = find(folders, CARD_FILE).and_then(|path| files::read_text(&path).ok());
             beside.compares_two =
                 sentences::compares_two(config, &beside.labels, card.as_deref().unwrap_or_default());
@@ -91,9 +94,9 @@ impl Beside {
             self.vector = self.describe(&file, sentences::vector(modules.as_ref(), &pooling));
         }
         if let Some(config) = self.json(folders, "config_sentence_transformers.json")? {
-            let (prefix, open) = sentences::prompts(&config);
-            self.prefix = prefix;
-            self.unused.extend(open);
+            sentences::default_prompt(&config)
+                .unwrap_or_default()
+                .clone_into(&mut self.prefix);
         }
         Ok(())
     }
@@ -166,7 +169,14 @@ fn length(config: &Value, key: &str) -> Option<u32> {
     length.filter(|length| (1..=1 << 20).contains(length))
 }
 
-fn find(folders: &[PathBuf], name: &str) -> Option<PathBuf> {
+/// The nearest JSON file of this name; null if there is no valid one.
+pub(super) fn config(folders: &[PathBuf], name: &str) -> Value {
+    find(folders, name)
+        .and_then(|path| keys::parse(&files::read_text(&path).ok()?).ok())
+        .unwrap_or_default()
+}
+
+pub(super) fn find(folders: &[PathBuf], name: &str) -> Option<PathBuf> {
     folders
         .iter()
         .map(|folder| (folder, folder.join(name)))

@@ -55,6 +55,7 @@ pub(super) fn start(start: &Start, path: &Path) -> Result<Started, PackageError>
     draft.card = Some(card);
     let path = path.to_owned();
     let artifact = Artifact::File { path, within };
+    draft.take_text_options(start, &artifact)?;
     super::check_card(&folder, start.license.as_deref())?;
     draft.notes.extend(super::destination::check(
         &start.from,
@@ -189,7 +190,7 @@ fn draft(start: &Start, model: &Model, name: String, weights: &[(PathBuf, String
     })
 }
 
-fn labels(given: &[String]) -> Result<Vec<String>, String> {
+pub(super) fn labels(given: &[String]) -> Result<Vec<String>, String> {
     let labels: Vec<String> = given.iter().map(|label| label.trim().to_owned()).collect();
     let different: BTreeSet<&String> = labels.iter().filter(|label| !label.is_empty()).collect();
     if labels.len() == 1 || different.len() != labels.len() {

@@ -76,30 +76,12 @@ pub(super) fn vector(modules: Option<&Value>, pooling: &Value) -> Result<TextVec
     })
 }
 
-/// What stands before every text, and a word about prompts that are not always there.
-pub(super) fn prompts(config: &Value) -> (String, Option<String>) {
-    let prompts = config.get("prompts").and_then(Value::as_object);
-    let text = |name: &str| prompts?.get(name)?.as_str();
-    let usual = config
-        .get("default_prompt_name")
-        .and_then(Value::as_str)
-        .and_then(text);
-    if let Some(usual) = usual {
-        return (usual.to_owned(), None);
-    }
-    let others = prompts.into_iter().flatten();
-    let others =
-        others.filter_map(|(name, text)| Some((name, text.as_str().filter(|text| !text.is_empty())?)));
-    let others: Vec<String> = others
-        .map(|(name, text)| format!("{text:?} for {name}"))
-        .collect();
-    let told = (!others.is_empty()).then(|| {
-        format!(
-            "input texts may need a prefix: {}; set prefix in [tokenizer], or prepend it to the texts",
-            others.join(", ")
-        )
-    });
-    (String::new(), told)
+/// The prompt of a text for which none is chosen.
+pub(super) fn default_prompt(config: &Value) -> Option<&str> {
+    config
+        .get("prompts")?
+        .get(config.get("default_prompt_name")?.as_str()?)?
+        .as_str()
 }
 
 /// Whether a model reads two texts together, by its `config.json`, its labels and the header of its card.
@@ -160,11 +142,9 @@ mod tests {
     fn a_prompt_stands_before_texts_where_it_always_does() {
         let mut config =
             json!({ "prompts": { "query": "query: ", "document": "" }, "default_prompt_name": "query" });
-        assert_eq!(prompts(&config), ("query: ".to_owned(), None));
+        assert_eq!(default_prompt(&config), Some("query: "));
         config["default_prompt_name"] = Value::Null;
-        let (prefix, told) = prompts(&config);
-        assert!(prefix.is_empty() && told.unwrap().contains("\"query: \" for query"));
-        assert_eq!(prompts(&json!({})), (String::new(), None));
+        assert_eq!(default_prompt(&config), None);
     }
 
     #[test]

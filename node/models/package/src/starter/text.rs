@@ -1,8 +1,10 @@
 //! The texts of a started package: manifest, card and sample.
 
 use fieldmark_protocol::Runtime;
-use fieldmark_protocol::card::{PURPOSE, TRAINING, UNSTATED};
-use fieldmark_protocol::manifest::{Colour, Filter, Input, Language, Picture, Resize, Role, Rounding};
+use fieldmark_protocol::card::{Card, PURPOSE, TRAINING, UNSTATED};
+use fieldmark_protocol::manifest::{
+    Colour, Filter, Input, Language, Picture, Resize, Retrieval, Role, Rounding, Similarity,
+};
 use fieldmark_protocol::release::TensorSpec;
 use serde_json::json;
 
@@ -66,10 +68,14 @@ pub(super) fn manifest(draft: &Draft, with_sample: bool) -> String {
             text.push_str("pad_to_max = true\n");
         }
         if !tokenizer.prefix.is_empty() {
-            text.push_str(&format!("prefix = {}\n", quoted(&tokenizer.prefix)));
+            text.push_str(&format!(
+                "prefix = {}\n",
+                escaped(&tokenizer.prefix, char::is_control)
+            ));
         }
     }
     draft.language.iter().for_each(|one| language(one, &mut text));
+    retrieval(&draft.retrieval, &mut text);
     draft.inputs.iter().for_each(|one| input(one, &mut text));
     for one in &draft.outputs {
         tensor("output", &one.spec(), &mut text);
@@ -81,6 +87,25 @@ pub(super) fn manifest(draft: &Draft, with_sample: bool) -> String {
         text.push_str(&format!("\n[sample]\nfile = \"{SAMPLE_FILE}\"\n"));
     }
     text
+}
+
+fn retrieval(retrieval: &Retrieval, text: &mut String) {
+    if *retrieval != Retrieval::default() {
+        text.push_str("\n[retrieval]\n");
+    }
+    for (side, prompt) in [
+        ("query", &retrieval.query_prompt),
+        ("document", &retrieval.document_prompt),
+    ] {
+        text.extend(
+            prompt
+                .iter()
+                .map(|prompt| format!("{side}_prompt = {}\n", escaped(prompt, char::is_control))),
+        );
+    }
+    if retrieval.similarity == Similarity::Dot {
+        text.push_str("similarity = \"dot\"\n");
+    }
 }
 
 fn language(language: &Language, text: &mut String) {
@@ -177,10 +202,14 @@ pub(super) fn card(draft: &Draft) -> String {
     let license = license.map_or_else(|| format!("other\nlicense_name: {UNSTATED}"), yaml);
     let mut text = format!(
         "---\n# The model's licence, such as apache-2.0 or mit:\nlicense: {license}\nlibrary_name: {runtime}\ntags: []\n# A \
-         Hugging Face task:\n# pipeline_tag: image-classification\n# The base model, as AUTHOR/NAME:\n# base_model: \
+         Hugging Face task:\n{task}\n# The base model, as AUTHOR/NAME:\n# base_model: \
          author/name\n---\n\n# {name}\n\n{PURPOSE}\n\n## Input and output\n\n",
         runtime = draft.runtime,
         name = plain(&draft.name),
+        task = draft.task.map_or_else(
+            || "# pipeline_tag: image-classification".to_owned(),
+            |task| format!("pipeline_tag: {task}")
+        ),
     );
     let inputs = draft.inputs.iter().map(|input| ("Input", input.spec()));
     let outputs = draft.outputs.iter().map(|output| ("Output", output.spec()));
@@ -205,6 +234,16 @@ pub(super) fn card(draft: &Draft) -> String {
         "\n## Training\n\n{TRAINING}\n\n## Limits\n\nWhat it is not for.\n"
     ));
     text
+}
+
+/// The card with this task, if it states none and stays valid. Search filters by the task, and hub clients choose a pipeline by it.
+#[must_use]
+pub fn with_task(text: &str, task: &str) -> Option<String> {
+    const TASK_BYTES_MAX: usize = 128;
+    let (first, rest) = text.split_once('\n')?;
+    let added = format!("{first}\npipeline_tag: {task}\n{rest}");
+    let (before, after) = (Card::parse(text).ok()?, Card::parse(&added).ok()?);
+    (before.task.is_empty() && after.task == task && task.len() <= TASK_BYTES_MAX).then_some(added)
 }
 
 /// Zeros, or a text, for every input; nothing while shapes are open.

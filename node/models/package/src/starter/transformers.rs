@@ -1,6 +1,5 @@
 //! A package from a Hugging Face model directory with safetensors weights. Its files are taken unchanged, and nothing is run.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use fieldmark_protocol::manifest::{CARD_FILE, Input, MANIFEST_FILE, Output, Picture, Role, TEXT_PAIR};
@@ -8,12 +7,14 @@ use fieldmark_protocol::release::LABELS_MAX;
 use fieldmark_protocol::runtime::{PYTHON_ENTRY, Runtime, TRANSFORMERS_ENTRY};
 use serde_json::{Value, json};
 
-use super::beside::Beside;
+use super::beside::{self, Beside};
 use super::files::{Artifact, name_of_folder};
 use super::text::SAMPLE_TEXT;
-use super::{Draft, Start, Started, check_card, describe, finish, refuse_started, sentences};
-use crate::transformers::{Checkpoint, INDEX, Installation, Task, WEIGHTS, architecture, needed};
-use crate::{PackageError, files, place};
+use super::{Draft, Start, Started, check_card, describe, finish, omitted, refuse_started, sentences};
+use crate::transformers::{
+    Checkpoint, INDEX, Installation, Task, WEIGHTS, architecture, lora, needed, pooling,
+};
+use crate::{PackageError, files};
 
 /// The longest label that a release may have, in bytes.
 const LABEL_BYTES_MAX: usize = 128;
@@ -22,7 +23,7 @@ const IMAGENET_CLASSES: usize = 1000;
 
 /// A model directory, and the files in it that go into the package.
 pub(super) struct Download {
-    folder: PathBuf,
+    pub(super) folder: PathBuf,
     files: Vec<String>,
 }
 
@@ -38,25 +39,49 @@ pub(super) fn find(artifact: &Artifact) -> Option<Download> {
         Artifact::File { path, .. } if is_part(path) && path.is_file() => Path::new(".").join(path.parent()?),
         _ => return None,
     };
-    let names = |directory: &Path| -> Vec<String> {
-        let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-        entries
-            .filter_map(|entry| entry.file_name().into_string().ok())
-            .collect()
-    };
-    let mut listed = Vec::new();
-    for name in names(&folder) {
-        listed.extend(
-            names(&folder.join(&name))
-                .iter()
-                .map(|inner| format!("{name}/{inner}")),
-        );
-        listed.push(name);
-    }
-    listed.retain(|file| folder.join(file).is_file());
-    listed.sort();
-    let files = needed(&listed);
+    let files = needed(&omitted::listing(&folder));
     (!files.is_empty()).then_some(Download { folder, files })
+}
+
+/// Refuses the directory of a PEFT adapter, or its weights or configuration.
+pub(super) fn refuse_adapter(artifact: &Artifact) -> Result<(), PackageError> {
+    let path = match artifact {
+        Artifact::Folder(folder) if !folder.join(PYTHON_ENTRY).exists() => folder.clone(),
+        Artifact::File { path, .. }
+            if path
+                .file_stem()
+                .is_some_and(|stem| stem == "adapter_model" || stem == "adapter_config") =>
+        {
+            path.with_file_name(".")
+        }
+        _ => return Ok(()),
+    };
+    lora::refusal(&path).map_or(Ok(()), |detail| Err(PackageError::File { path, detail }))
+}
+
+/// A note on the `auto_map` of any configuration file. A model that needs that code is refused.
+fn remote_code(start: &Start, download: &Download, config: &Value) -> Result<Option<String>, PackageError> {
+    let has_map = |config: &Value| !config["auto_map"].is_null();
+    let (name, python) = (
+        architecture(config),
+        start.python.as_deref().unwrap_or(Path::new("python3")),
+    );
+    if has_map(config) && Installation::find(python).is_ok_and(|installed| installed.lacks(name)) {
+        return Err(PackageError::File {
+            path: download.folder.join(TRANSFORMERS_ENTRY),
+            detail: format!(
+                "the key 'auto_map' loads code from the repository, and the installed transformers has no {name} of its own; \
+                 upgrade transformers, or package the model with a predict.py"
+            ),
+        });
+    }
+    let folders = [download.folder.clone()];
+    let names = download.files.iter().map(String::as_str);
+    let mapped = Vec::from_iter(
+        names.filter(|file| file.ends_with("config.json") && has_map(&beside::config(&folders, file))),
+    );
+    let effect = "transformers' own classes run instead of the repository's code, whose outputs may differ";
+    Ok((!mapped.is_empty()).then(|| format!("{}: auto_map is ignored; {effect}", mapped.join(", "))))
 }
 
 /// Checks the model, and writes its package.
@@ -78,6 +103,16 @@ pub(super) fn start(start: &Start, download: &Download) -> Result<Started, Packa
     refuse_started(&folder)?;
     check_card(&folder, start.license.as_deref())?;
     let mut draft = draft(start, download, &checkpoint);
+    if checkpoint.task == Task::TextGeneration {
+        super::generator::describe(&mut draft, start, from)?;
+    }
+    draft.take_text_options(start, &artifact)?;
+    draft
+        .notes
+        .extend(remote_code(start, download, &checkpoint.config)?);
+    draft
+        .notes
+        .extend(omitted::in_checkpoint(from, &download.files, checkpoint.task));
     draft.name = start
         .into
         .as_deref()
@@ -88,28 +123,16 @@ pub(super) fn start(start: &Start, download: &Download) -> Result<Started, Packa
         .notes
         .extend(super::destination::check(from, &folder, &draft.runtime, &copies)?);
     for (source, name) in &copies {
-        let target = folder.join(name);
-        put(source, &target).map_err(PackageError::write(&target))?;
+        super::files::copy(source, &folder.join(name))?;
     }
     finish(start, &artifact, folder, draft)
-}
-
-/// Weights in the hub's cache never change, so they are linked. A training run may overwrite any others in place.
-fn put(source: &Path, target: &Path) -> std::io::Result<()> {
-    if target.exists() && !target.is_symlink() {
-        return Ok(());
-    }
-    target.parent().map_or(Ok(()), fs::create_dir_all)?;
-    match source.is_symlink() && source.extension().is_some_and(|ending| ending == "safetensors") {
-        true => place::share(source, target),
-        false => place::copy(source, target),
-    }
 }
 
 fn draft(start: &Start, download: &Download, checkpoint: &Checkpoint) -> Draft {
     let (task, config) = (checkpoint.task, &checkpoint.config);
     let mut draft = Draft {
         runtime: Runtime::Transformers,
+        task: Some(task.name()),
         entry: TRANSFORMERS_ENTRY.to_owned(),
         license: start.license.clone(),
         facts: vec![format!("{} ({})", architecture(config), task.name())],
@@ -121,7 +144,17 @@ fn draft(start: &Start, download: &Download, checkpoint: &Checkpoint) -> Draft {
             let (count, role) = classes(&mut draft, start, config);
             ("FP32", vec![-1, count], role)
         }
-        Task::Embedding(dimension) => ("FP32", vec![-1, dimension], Role::Embedding),
+        Task::Embedding(dimension) | Task::ImageEmbedding(dimension) => {
+            let is_bare = beside::config(std::slice::from_ref(&download.folder), "modules.json")
+                .get(1)
+                .is_none();
+            draft.facts.extend(
+                pooling(config)
+                    .filter(|_| is_bare)
+                    .map(|how| format!("pooling: {how}; a pretraining head is not used")),
+            );
+            ("FP32", vec![-1, dimension], Role::Embedding)
+        }
         _ => ("BYTES", vec![-1], Role::Unscored),
     };
     let (inputs, output) = task.tensors();
@@ -134,7 +167,7 @@ fn draft(start: &Start, download: &Download, checkpoint: &Checkpoint) -> Draft {
     let card = files::read_text(&download.folder.join(CARD_FILE)).unwrap_or_default();
     let is_cross_encoder = download.files.iter().any(|file| file == "modules.json");
     let is_pair = task == Task::TextClassification
-        && (is_cross_encoder || sentences::compares_two(config, &draft.labels, &card));
+        && (start.text_pair || is_cross_encoder || sentences::compares_two(config, &draft.labels, &card));
     if is_pair {
         let note = "the model takes a text pair: 'text', such as a question or premise, and 'text_pair'";
         draft.notes.push(note.to_owned());

@@ -9,8 +9,9 @@ use serde::Deserialize;
 use crate::python::Interpreter;
 use crate::{PackageError, files};
 
-/// The version of transformers whose loading code the checks were written for. Another may act on further keys.
-const VERSION: (u32, u32) = (5, 27);
+/// The oldest supported version of transformers. Later ones of the same major version are accepted. 5.0 cannot read the
+/// detection models that they save.
+const VERSION_MIN: (u32, u32) = (5, 1);
 
 /// An interpreter that has the packages.
 #[derive(Debug, Clone)]
@@ -79,6 +80,18 @@ impl Installation {
         &self.layout.version
     }
 
+    /// Whether transformers is known to have no model class of this name.
+    pub(crate) fn lacks(&self, architecture: &str) -> bool {
+        let table = self
+            .layout
+            .packages
+            .get("transformers")
+            .map(|package| package.join("models/auto/modeling_auto.py"));
+        table
+            .and_then(|path| files::read_text(&path).ok())
+            .is_some_and(|table| !table.contains(&format!("\"{architecture}\"")))
+    }
+
     /// The class names that transformers gives a timm model with 1000 classes and no names of its own.
     pub(crate) fn imagenet_labels(&self) -> Option<Vec<String>> {
         let info = self.layout.packages.get("timm")?.join("data/_info");
@@ -103,12 +116,12 @@ impl Layout {
                 "Transformers models need the package {missing}, which is not installed"
             ));
         }
-        let ((major, minor), mut numbers) = (VERSION, self.version.split('.').map(str::parse::<u32>));
-        if numbers.next() == Some(Ok(major)) && numbers.next() == Some(Ok(minor)) {
+        let ((major, minor), mut numbers) = (VERSION_MIN, self.version.split('.').map(str::parse::<u32>));
+        if numbers.next() == Some(Ok(major)) && numbers.next().and_then(Result::ok) >= Some(minor) {
             return Ok(());
         }
         Err(format!(
-            "transformers {} is installed, but Fieldmark needs {major}.{minor}.x",
+            "transformers {} is installed, but Fieldmark needs {major}.{minor} or a later {major}.x",
             self.version
         ))
     }

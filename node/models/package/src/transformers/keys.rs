@@ -1,7 +1,8 @@
 //! Configuration keys that make a loader import, run, read or download something.
 //!
 //! The lists come from the loading code of transformers 5.27, timm 1.0 and sentence-transformers 6.3. Keys are checked at
-//! every depth, because sub-configurations are passed to the same constructors.
+//! every depth, because sub-configurations are passed to the same constructors. `auto_map` is allowed: it has no effect without
+//! `trust_remote_code`, and the runner sees no code that it could name.
 
 use serde_json::Value;
 
@@ -11,12 +12,11 @@ const OTHER_FILE: &str = "makes the loader read another file";
 const RENAMES: &str = "changes what other keys mean";
 
 /// Keys that are rejected unless they are null, false or empty, with what they do.
-const REFUSED: [(&str, &str); 33] = [
+const REFUSED: [(&str, &str); 32] = [
     ("attribute_map", RENAMES),
     ("sub_configs", RENAMES),
     ("sub_configs_defaults", RENAMES),
     ("max_time", "makes the output depend on the clock"),
-    ("auto_map", REMOTE_CODE),
     ("custom_pipelines", REMOTE_CODE),
     ("custom_generate", REMOTE_CODE),
     ("trust_remote_code", REMOTE_CODE),
@@ -71,11 +71,14 @@ const CLASSES: [(&str, &[&str]); 5] = [
     ("feature_extractor_type", &["FeatureExtractor", "ImageProcessor"]),
     ("video_processor_type", &["VideoProcessor"]),
 ];
+/// Last words of keys that select code. Any such key, including one of a later version, may hold only a plain name.
+const SELECTORS: &str =
+    "backend callable class cls factory fn function hook impl implementation kernel loader module plugin";
 /// Objects whose keys are labels, tensor names or prompt names.
 const DATA: [&str; 3] = ["label2id", "weight_map", "prompts"];
 
 /// Parses JSON as Python writes it: `Infinity` and `NaN` become `0`.
-pub(super) fn parse(text: &str) -> Result<Value, String> {
+pub(crate) fn parse(text: &str) -> Result<Value, String> {
     let (mut plain, mut rest) = (String::with_capacity(text.len()), text);
     let (mut in_string, mut is_escaped) = (false, false);
     loop {
@@ -125,7 +128,7 @@ fn first_unsafe<'v>(value: &'v Value, file: &str) -> Option<(&'v str, &'static s
     }
 }
 
-pub(super) fn is_unset(value: &Value) -> bool {
+pub(crate) fn is_unset(value: &Value) -> bool {
     match value {
         Value::Null | Value::Bool(false) => true,
         Value::Array(items) => items.is_empty(),
@@ -181,6 +184,15 @@ fn effect(key: &str, value: &Value, file: &str) -> Option<&'static str> {
             }),
             "imports something other than a standard activation function of torch.nn",
         ),
+        name if SELECTORS
+            .split(' ')
+            .any(|word| name.rsplit('_').next() == Some(word)) =>
+        {
+            (
+                text.is_none_or(|name| name.is_empty() || is_plain(name, "_-+ ")),
+                "may select code by its path or repository",
+            )
+        }
         _ => return None,
     };
     (!is_safe).then_some(effect)

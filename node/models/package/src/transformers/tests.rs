@@ -1,5 +1,7 @@
 //! Model directories without real weights: what is imported, and what is rejected at import and before a runner starts.
 
+mod imports;
+
 use std::fs;
 
 use fieldmark_protocol::manifest::Role;
@@ -89,9 +91,9 @@ fn sentences(dense: Value) -> Vec<(&'static str, Value)> {
 #[test]
 fn only_what_a_package_needs_is_taken_from_a_repository() {
     let listing = |paths: &str| paths.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
-    let wanted = "config.json model.safetensors vocab.txt README.md LICENSE.txt 2_Dense/model.safetensors 1_Pooling/config.json";
+    let wanted = "config.json model.safetensors vocab.txt chat_template.jinja README.md LICENSE.txt 2_Dense/model.safetensors 1_Pooling/config.json";
     let others = "pytorch_model.bin train.py onnx/model.onnx onnx/config.json 2_Dense/pytorch_model.bin model.fp16.safetensors \
-        chat_template.jinja license.py model-00001-of-00002.safetensors ../config.json 1_Pooling/../../config.json";
+        license.py model-00001-of-00002.safetensors ../config.json 1_Pooling/../../config.json";
     assert_eq!(needed(&listing(&format!("{wanted} {others}"))), listing(wanted));
     let sharded = listing("config.json model.safetensors.index.json model-00001-of-00002.safetensors");
     assert_eq!(needed(&sharded), sharded);
@@ -137,8 +139,7 @@ async fn the_manifest_follows_from_the_configuration() {
             "{config}"
         );
         let advice = package.advice();
-        assert_eq!(advice.len(), usize::from(role == Role::Unscored), "{advice:?}");
-        assert!(advice.iter().all(|line| line.contains("--scores")), "{advice:?}");
+        assert!(advice.is_empty(), "{advice:?}");
     }
     let dense = json!({ "out_features": 3, "activation_function": "torch.nn.modules.activation.Tanh" });
     let package = imported(&download(&sentences(dense))).await.unwrap();
@@ -165,7 +166,8 @@ fn unsafe_downloads() -> Vec<(Vec<(&'static str, Value)>, &'static str)> {
         json!({ "model_args": { "revision": "other" } }),
     );
     vec![
-        config("auto_map", json!({ "AutoModel": "modeling.Model" })),
+        config("future_class", json!("modeling.Model")),
+        config("future_kernel", json!("someone/kernel")),
         config("attribute_map", json!({ "model_args": "prompts" })),
         config("__dict__", json!({ "_attn_implementation_internal": "eager" })),
         config("custom_pipelines", json!({ "task": { "impl": "pipeline.Own" } })),
@@ -183,13 +185,9 @@ fn unsafe_downloads() -> Vec<(Vec<(&'static str, Value)>, &'static str)> {
         config("architecture", json!("hf-hub:someone/model")),
         config("backbone_config", json!({ "backbone": "local-dir:/etc" })),
         config("model_args", json!({ "checkpoint_path": "vocab.txt" })),
-        config("prompts", json!({ "deeper": [{ "auto_map": ["a.B"] }] })),
+        config("prompts", json!({ "deeper": [{ "custom_pipelines": ["a.B"] }] })),
         config("sentence_transformers", json!({ "activation_fn": "os.abort" })),
-        other(
-            "tokenizer_config.json",
-            "auto_map",
-            json!(["tokenizer.Own", null]),
-        ),
+        other("tokenizer_config.json", "trust_remote_code", json!(true)),
         other(
             "tokenizer_config.json",
             "fast_tokenizer_files",
@@ -236,8 +234,8 @@ fn is_refusal(error: &PackageError, word: &str) -> bool {
 
 #[tokio::test]
 async fn configuration_that_runs_or_downloads_something_is_not_imported() {
-    let language = classifier(&json!({ "architectures": ["LlamaForCausalLM"] }));
-    let unsupported = (vec![(TRANSFORMERS_ENTRY, language)], "GGUF");
+    let language = classifier(&json!({ "architectures": ["LlavaForConditionalGeneration"] }));
+    let unsupported = (vec![(TRANSFORMERS_ENTRY, language)], "not supported");
     for (files, word) in unsafe_downloads().into_iter().chain([unsupported]) {
         let home = download(&files);
         let error = imported(&home).await.unwrap_err();

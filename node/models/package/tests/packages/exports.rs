@@ -192,6 +192,48 @@ async fn vectors_of(model: &Path, pooling: &str, modules: &str, texts: &[&str]) 
 }
 
 #[tokio::test]
+async fn the_prompts_of_a_graph_never_repeat_its_prefix() {
+    let home = tempfile::tempdir().unwrap();
+    let from = home.path().join("download");
+    std::fs::create_dir_all(from.join("1_Pooling")).unwrap();
+    for file in ["model.onnx", "tokenizer.json"] {
+        std::fs::copy(exports().join("sentences").join(file), from.join(file)).unwrap();
+    }
+    let settings = r#"{"prompts": {"any": "q: "}, "default_prompt_name": "any", "truncate_dim": 1}"#;
+    for (file, text) in [
+        ("config_sentence_transformers.json", settings),
+        ("1_Pooling/config.json", r#"{"pooling_mode": "mean"}"#),
+        ("extra.bin", ""),
+    ] {
+        std::fs::write(from.join(file), text).unwrap();
+    }
+    for (name, document, prefix, query) in [
+        ("same", None, "q: ", None),
+        ("other", Some("d: "), "", Some("q: ")),
+    ] {
+        let start = Start {
+            from: from.clone(),
+            into: Some(home.path().join(name)),
+            document_prompt: document.map(str::to_owned),
+            ..Start::default()
+        };
+        let started = starter::start(&start, None).await.unwrap();
+        let manifest = fieldmark_package::Package::read(&started.folder)
+            .unwrap()
+            .manifest()
+            .clone();
+        assert_eq!(manifest.tokenizer.unwrap().prefix, prefix);
+        assert_eq!(manifest.retrieval.query_prompt.as_deref(), query);
+        assert_eq!(manifest.retrieval.document_prompt.as_deref(), document);
+        let notes = started.notes.join("\n");
+        assert!(
+            notes.contains("truncate_dim\nfiles not used: extra.bin\n"),
+            "{notes}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn pooling_can_be_added_to_a_model_that_was_imported_without_it() {
     let home = tempfile::tempdir().unwrap();
     for file in ["model.onnx", "tokenizer.json"] {

@@ -50,7 +50,11 @@ pub(super) fn select(
         .filter(|path| is_graph(path))
         .collect();
     let name = file_name(&reference.repository);
-    let safetensors = transformers::needed(paths);
+    let mut safetensors = transformers::needed(paths);
+    // An adapter is downloaded for the command that merges it.
+    if !safetensors.is_empty() || ggufs.is_empty() && graphs.is_empty() {
+        safetensors.extend(transformers::lora::needed(paths));
+    }
     let mut selection = match reference.variant.as_deref() {
         Some(variant) if variant.eq_ignore_ascii_case("onnx") => {
             onnx(paths, default_graph(&graphs, reference)?, name)
@@ -285,7 +289,7 @@ mod tests {
     #[test]
     fn unsupported_repositories_say_why() {
         assert!(selected("config.json pytorch_model.bin", "").contains("pickles"));
-        assert!(selected("adapter_config.json adapter_model.safetensors", "").contains("adapter"));
+        assert!(selected("adapter_config.json adapter_model.bin", "").contains("merge it"));
         assert!(selected("README.md", "").contains("no weights"));
     }
 }

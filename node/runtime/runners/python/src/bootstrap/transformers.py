@@ -1,4 +1,4 @@
-# The adapter of the runtime `transformers`: one class for each task, with `predict(inputs)`.
+# The adapter of the runtime `transformers`: one class for each task, with `predict(inputs)`. More are in `structured.py`.
 #
 # The package holds only JSON, vocabularies and safetensors, whose keys `fieldmark-package` has checked. It is never on
 # `sys.path`. Preprocessing and postprocessing are those of transformers' pipelines.
@@ -10,13 +10,19 @@ import sys
 OFFLINE = {"local_files_only": True, "trust_remote_code": False}
 # Python's audit events for unpickling a class and for using the network, which is denied even with `--isolation=off`.
 DENIED_EVENTS = frozenset(["pickle.find_class", "socket.connect", "socket.getaddrinfo"])
-# Records of one forward pass on the CPU and on a GPU, which bounds the memory of a request.
+# The distributions that may be imported, with whatever they require. Optional backends, which a configuration key of any version
+# could select, look as if they were not installed. That also shortens the start.
+LIBRARIES = "transformers torch optree opt-einsum dill pillow sentencepiece protobuf tiktoken sacremoses rjieba emoji ftfy tomli"
+# Images and padded tokens of one forward pass on the CPU and on a GPU, which bound the memory of a request.
 BATCH_CPU, BATCH_GPU = 8, 64
+BATCH_TOKENS_CPU, BATCH_TOKENS_GPU = 1024, 32_768
+# Texts of one call to the tokenizer, which holds their tokens before truncation.
+TOKENIZED_MAX = 64
 # Tokens of a text, if neither the tokenizer nor the model has a limit.
 TOKENS_DEFAULT = 8192
-# Tokens that two consecutive windows of a long text share, in token classification.
-STRIDE_MAX = 64
-SAMPLING_RATES = range(1_000, 768_001)
+# Kinds of request parameters: a test, and what it expects.
+STRING = (lambda value: isinstance(value, str), "a string")
+COUNT = (lambda value: type(value) is int and value > 0, "a positive integer")
 # Keys of older Sentence Transformers, in the order in which their results are concatenated.
 POOLING_KEYS = {
     "pooling_mode_cls_token": "cls",
@@ -36,16 +42,18 @@ def load_transformers(settings, hidden_layer):
     import types
     import warnings
 
-    sys.addaudithook(_deny)
+    sys.addaudithook(_guard(settings["package"]))
     sys.path.extend(settings["import_paths"])
     # Libraries ask for a temporary directory when they are imported, and none is writable.
     tempfile.tempdir = settings["package"]
     warnings.simplefilter("ignore")
     gc.disable()
     try:
-        import huggingface_hub
         import numpy
         import torch
+
+        _restrict_imports(f"{LIBRARIES} {TASKS[settings['task']].LIBRARIES}".split(), settings["import_paths"])
+        import huggingface_hub
         import transformers
 
         # In older versions, importing this RPC module writes generated code to disk. Inference does not use it.
@@ -54,7 +62,7 @@ def load_transformers(settings, hidden_layer):
         # With `backbone_kwargs`, transformers asks the hub whether the name of a timm backbone is a repository.
         huggingface_hub.HfApi.repo_exists = lambda *arguments, **options: False
         # The restricted unpickler of torch raises no audit event.
-        torch.load = torch.serialization.load = torch.jit.load = lambda *arguments, **options: _deny("pickle.find_class", ())
+        torch.load = torch.serialization.load = torch.jit.load = lambda *arguments, **options: _deny("pickle.find_class")
         transformers.logging.set_verbosity_error()
         torch.set_grad_enabled(False)
         torch.set_num_threads(settings["threads"])
@@ -63,16 +71,49 @@ def load_transformers(settings, hidden_layer):
             task.expose_hidden_layer()
     except ImportError as error:
         cause = " ".join(str(error).split())[:300]
-        raise Failure(ARTIFACT, f"a package is missing ({cause}); run `pip install 'fieldmark[transformers]'`") from None
+        raise Failure(ARTIFACT, f"a package is missing or not allowed ({cause}); run `pip install 'fieldmark[transformers]'`") from None
     # A collection in a fork would copy every page that holds an object of the libraries.
     gc.freeze()
     gc.enable()
     return task
 
 
-def _deny(event, arguments):
-    if event in DENIED_EVENTS:
-        raise PermissionError(f"{event} is not allowed in the runtime 'transformers'")
+def _deny(event: str) -> None:
+    raise PermissionError(f"{event} is not allowed in the runtime 'transformers'")
+
+
+def _guard(package: str):
+    """An audit hook that also keeps any file of the package from being loaded as source code or as a library."""
+    path_arguments, inside = {"compile": 1, "import": 1, "ctypes.dlopen": 0}, os.path.join(package, "")
+
+    def hook(event: str, arguments: tuple) -> None:
+        if event in DENIED_EVENTS or event in path_arguments and str(arguments[path_arguments[event]]).startswith(inside):
+            _deny(event)
+
+    return hook
+
+
+def _restrict_imports(wanted: list[str], paths: list[str]) -> None:
+    """Hides the modules in `paths` that belong neither to the distributions `wanted` nor to their requirements."""
+    import re
+    from importlib import machinery, metadata
+
+    modules, installed = set(), tuple(os.path.join(path, "") for path in paths)
+    for name in wanted:
+        modules.add(name.replace("-", "_"))
+        for found in list(metadata.distributions(name=name))[:1]:
+            modules.update(re.findall(r"(?m)^\w+", found.read_text("RECORD") or found.read_text("top_level.txt") or ""))
+            required = {re.match(r"[\w.-]+", line)[0] for line in found.requires or [] if not re.search(r"extra *==", line)}
+            wanted.extend(required.difference(wanted))
+
+    class Finder(machinery.PathFinder):
+        @classmethod
+        def find_spec(cls, name: str, path=None, target=None):
+            if path is None and name not in modules:
+                path = [entry for entry in sys.path if os.path.join(entry, "") not in installed]
+            return super().find_spec(name, path, target)
+
+    sys.meta_path[sys.meta_path.index(machinery.PathFinder)] = Finder
 
 
 def _device(settings):
@@ -93,10 +134,28 @@ def _device(settings):
 class Task:
     """What all tasks share."""
 
+    # The request parameters that `run` takes, and further distributions that may be imported.
+    PARAMETERS, LIBRARIES = {}, ""
+
     def __init__(self, folder, device):
         self.folder, self.device = folder, device
         self.config = transformers.AutoConfig.from_pretrained(folder, **OFFLINE)
         self.load()
+
+    def predict(self, inputs: dict) -> dict:
+        try:
+            (text,) = inputs.get("parameters", ["{}"])
+            parameters = {key: value for key, value in json.loads(text).items() if value is not None}
+        except (AttributeError, RecursionError, TypeError, ValueError):
+            raise Failure(INPUT, "input 'parameters' must be one JSON object") from None
+        for key, value in parameters.items():
+            if key not in self.PARAMETERS:
+                known = ", ".join(self.PARAMETERS) or "none"
+                raise Failure(INPUT, f"the parameter {key!r} does not apply to this model, which takes {known}")
+            is_valid, expected = self.PARAMETERS[key]
+            if not is_valid(value):
+                raise Failure(INPUT, f"the parameter {key!r} must be {expected}")
+        return self.run(inputs, **parameters)
 
     def load_model(self, auto_class, unused=()):
         """Loads the weights. Parameters whose names start with one of `unused` may be missing."""
@@ -141,18 +200,34 @@ class Task:
         except FileNotFoundError:
             return {}
 
-    def batched(self, forward, records, length=len, can_pad=True):
-        """The rows of `forward` for all records, in their order. Records of similar length share a batch."""
-        if not records:
+    def batched(self, forward, columns: list[list[str]], can_pad: bool):
+        """The rows of `forward(tokens, indices)` for all texts or pairs, in their order."""
+        if not columns[0]:
             raise Failure(INPUT, "the request has no records")
-        size = 1 if not can_pad else BATCH_CPU if self.device.type == "cpu" else BATCH_GPU
-        order = sorted(range(len(records)), key=lambda index: length(records[index]))
-        rows = [forward([records[index] for index in order[at : at + size]]) for at in range(0, len(order), size)]
-        return torch.cat(rows).float().cpu().numpy()[numpy.argsort(order)]
+        encoded = {}
+        for at in range(0, len(columns[0]), TOKENIZED_MAX):
+            for name, rows in self.tokenizer(*(texts[at : at + TOKENIZED_MAX] for texts in columns), truncation=True).items():
+                encoded.setdefault(name, []).extend(rows)
+        batches, results = self.batches(encoded["input_ids"], can_pad), []
+        for batch in batches:
+            tokens = {name: [rows[index] for index in batch] for name, rows in encoded.items()}
+            tokens = self.tokenizer.pad(tokens) if len(batch) > 1 else tokens
+            tokens = {name: torch.from_numpy(numpy.array(rows, numpy.int64)).to(self.device) for name, rows in tokens.items()}
+            results.append(forward(tokens, batch))
+        return torch.cat(results).float().cpu().numpy()[numpy.argsort(numpy.concatenate(batches))]
 
-    def tokens(self, *texts):
-        padding = len(texts[0]) > 1
-        return self.tokenizer(*texts, padding=padding, truncation=True, return_tensors="pt").to(self.device)
+    def batches(self, rows: list[list[int]], can_pad: bool) -> list[list[int]]:
+        """Groups the indices of rows of similar length, within the token budget."""
+        budget = 0 if not can_pad else BATCH_TOKENS_CPU if self.device.type == "cpu" else BATCH_TOKENS_GPU
+        # BART and T5 need equally many end tokens in all rows, and a text may contain some: `</s>` is also HTML.
+        end = self.tokenizer.eos_token_id if self.config.is_encoder_decoder else None
+        batches, previous = [], None
+        for ends, length, index in sorted((row.count(end), len(row), index) for index, row in enumerate(rows)):
+            if ends != previous or length * (len(batches[-1]) + 1) > budget:
+                batches.append([])
+            batches[-1].append(index)
+            previous = ends
+        return batches
 
 
 def _strings(texts):
@@ -182,19 +257,22 @@ class TextClassification(Task):
         self.can_pad = padding is not None and "attention_mask" in self.tokenizer.model_input_names
         self.can_pad &= is_known or not is_decoder
 
-    def predict(self, inputs):
+    def run(self, inputs: dict) -> dict:
         columns = [_strings(inputs[name]) for name in ["text", "text_pair"] if name in inputs]
         if len(columns[0]) != len(columns[-1]):
             raise Failure(INPUT, "inputs 'text' and 'text_pair' must have the same number of texts")
-        length = lambda record: sum(map(len, record))
-        return {"logits": self.batched(self.forward, list(zip(*columns)), length, self.can_pad)}
+        forward = lambda tokens, _: self.model(**tokens, return_dict=True).logits
+        return {"logits": self.batched(forward, columns, self.can_pad)}
 
-    def forward(self, records):
-        return self.model(**self.tokens(*map(list, zip(*records))), return_dict=True).logits
+
+def _are_prompts(value: object) -> bool:
+    return isinstance(value, str) or isinstance(value, list) and all(one is None or isinstance(one, str) for one in value)
 
 
 class Embedding(Task):
-    """The modules of Sentence Transformers."""
+    """The modules of Sentence Transformers. A bare encoder has none, and gets mean pooling as in that library."""
+
+    PARAMETERS = {"prompt": (_are_prompts, "a string, or a list with a string or null for each text"), "prompt_name": STRING}
 
     def load(self):
         is_t5 = self.config.model_type in ["t5", "mt5", "umt5"]
@@ -202,16 +280,26 @@ class Embedding(Task):
         settings, model = self.json_file("sentence_bert_config.json"), self.json_file("config_sentence_transformers.json")
         self.load_tokenizer(settings.get("max_seq_length"))
         self.is_lowercased, self.dimension = settings.get("do_lower_case"), model.get("truncate_dim")
-        self.prompt = (model.get("prompts") or {}).get(model.get("default_prompt_name")) or ""
-        _, pooling, *layers = self.json_file("modules.json")
-        pooling = self.json_file(pooling["path"], "config.json")
+        self.prompts = model.get("prompts") or {}
+        self.prompt = self.prompts.get(model.get("default_prompt_name")) or ""
+        self.prompts |= self.retrieval_prompts()
+        modules = list(self.json_file("modules.json"))[1:]
+        pooling = self.json_file(modules[0]["path"], "config.json") if modules else {}
         modes = pooling.get("pooling_mode") or [mode for key, mode in POOLING_KEYS.items() if pooling.get(key)] or "mean"
         self.modes = [modes] if isinstance(modes, str) else modes
-        self.skipped = 0
-        if self.prompt and not pooling.get("include_prompt", True):
-            prompt = self.tokenizer(self.prompt.lower() if self.is_lowercased else self.prompt)["input_ids"]
-            self.skipped = len(prompt) - (prompt[-1] in self.tokenizer.all_special_ids)
-        self.layers = [self.layer(layer["type"].rpartition(".")[2], layer["path"]) for layer in layers]
+        self.pools_prompt = pooling.get("include_prompt", True)
+        self.layers = [self.layer(layer["type"].rpartition(".")[2], layer["path"]) for layer in modules[1:]]
+
+    def retrieval_prompts(self) -> dict[str, str]:
+        """The prompts for search, by name. Those of the manifest override the model's own."""
+        tomllib = __import__("tomllib" if sys.version_info >= (3, 11) else "tomli")
+        try:
+            with open(os.path.join(self.folder, "fieldmark.toml"), "rb") as file:
+                stated = tomllib.load(file).get("retrieval", {})
+        except FileNotFoundError:
+            stated = {}
+        keys = {"query": "query_prompt", "document": "document_prompt", "passage": "document_prompt"}
+        return {name: stated.get(key, self.prompts.get(name, self.prompt)) for name, key in keys.items()}
 
     def layer(self, kind, path):
         from safetensors.torch import load_file
@@ -235,24 +323,39 @@ class Embedding(Task):
 
         return dense
 
-    def predict(self, inputs):
-        texts = [self.prompt + text for text in _strings(inputs["text"])]
-        texts = [text.lower() for text in texts] if self.is_lowercased else texts
-        return {"embedding": self.batched(self.forward, texts, can_pad=self.tokenizer.pad_token_id is not None)}
+    def run(self, inputs: dict, prompt: str | list | None = None, prompt_name: str | None = None) -> dict:
+        texts = _strings(inputs["text"])
+        if prompt_name is not None:
+            if prompt is not None or prompt_name not in self.prompts:
+                raise Failure(INPUT, f"the parameter 'prompt_name' must be one of {', '.join(self.prompts)}, without 'prompt'")
+            prompt = self.prompts[prompt_name]
+        prompts = prompt if isinstance(prompt, list) else [prompt] * len(texts)
+        if len(prompts) != len(texts):
+            raise Failure(INPUT, f"the parameter 'prompt' has {len(prompts)} entries for {len(texts)} texts")
+        cased = str.lower if self.is_lowercased else str
+        prompts = [cased(self.prompt if one is None else one) for one in prompts]
+        skipped = {one: self.unpooled_tokens(one) for one in set(prompts)}
+        forward = lambda tokens, batch: self.forward(tokens, [skipped[prompts[index]] for index in batch])
+        texts = [one + cased(text) for one, text in zip(prompts, texts)]
+        can_pad = self.tokenizer.pad_token_id is not None and "attention_mask" in self.tokenizer.model_input_names
+        return {"embedding": self.batched(forward, [texts], can_pad)}
 
-    def forward(self, texts):
-        tokens = self.tokens(texts)
+    def unpooled_tokens(self, prompt: str) -> int:
+        tokens = self.tokenizer(prompt)["input_ids"] if prompt and not self.pools_prompt else []
+        return len(tokens) - (tokens[-1] in self.tokenizer.all_special_ids) if tokens else 0
+
+    def forward(self, tokens: dict, skipped: list[int]):
         states = self.model(**tokens, return_dict=True).last_hidden_state.float()
         # Positions count from 1 at a text's first token, on whichever side it is padded.
         mask = tokens.get("attention_mask", torch.ones_like(tokens["input_ids"]))
         positions = (mask.cumsum(1) * mask).unsqueeze(-1)
-        vectors = torch.cat([self.pool(mode, states, positions) for mode in self.modes], dim=-1)
+        pooled = positions > torch.tensor(skipped, device=self.device).view(-1, 1, 1)
+        vectors = torch.cat([self.pool(mode, states, positions, pooled) for mode in self.modes], dim=-1)
         for layer in self.layers:
             vectors = layer(vectors)
         return vectors[:, : self.dimension]
 
-    def pool(self, mode, states, positions):
-        mask = positions > self.skipped
+    def pool(self, mode, states, positions, mask):
         if mode in ["cls", "lasttoken"]:
             index = (mask.int() if mode == "cls" else positions).argmax(1, keepdim=True)
             return states.take_along_dim(index, dim=1).squeeze(1)
@@ -263,77 +366,46 @@ class Embedding(Task):
         return (states * weights).sum(1) / (total.sqrt() if mode == "mean_sqrt_len_tokens" else total)
 
 
-class ImageClassification(Task):
-    def load(self):
-        self.load_model(transformers.AutoModelForImageClassification)
+class ImageTask(Task):
+    LIBRARIES = "torchvision timm"
+
+    def load_model(self, auto_class, unused=()):
+        super().load_model(auto_class, unused)
         self.processor = transformers.AutoImageProcessor.from_pretrained(self.folder, **OFFLINE)
 
-    def predict(self, inputs):
-        return {"logits": self.batched(self.forward, _images(inputs["image"]), length=lambda image: 0)}
-
-    def forward(self, images):
+    def forward(self, images: list):
         pixels = self.processor(images=images, return_tensors="pt").to(self.model.dtype).to(self.device)
-        return self.model(**pixels, return_dict=True).logits
+        return self.model(**pixels, return_dict=True)
+
+    def rows(self, inputs: dict, select):
+        """What `select` takes from the model's outputs, for all images."""
+        images, size = _images(inputs["image"]), BATCH_CPU if self.device.type == "cpu" else BATCH_GPU
+        rows = [select(self.forward(images[at : at + size])).clone() for at in range(0, len(images), size)]
+        return torch.cat(rows).float().cpu().numpy()
 
 
-class TokenClassification(Task):
+class ImageClassification(ImageTask):
     def load(self):
-        self.load_model(transformers.AutoModelForTokenClassification)
-        self.load_tokenizer()
-        # With a stride, a long text is read in overlapping windows instead of being truncated.
-        can_slide = self.tokenizer.is_fast and self.tokenizer.pad_token_id is not None
-        stride = min(STRIDE_MAX, self.tokenizer.model_max_length // 4) if can_slide else None
-        self.pipeline = transformers.TokenClassificationPipeline(
-            model=self.model, tokenizer=self.tokenizer, device=self.device, aggregation_strategy="simple", stride=stride
-        )
+        self.load_model(transformers.AutoModelForImageClassification)
 
-    def predict(self, inputs):
-        return {"entities": [_json(self.pipeline(text) if text else []) for text in _strings(inputs["text"])]}
+    def run(self, inputs: dict) -> dict:
+        return {"logits": self.rows(inputs, lambda outputs: outputs.logits)}
 
 
-class ObjectDetection(Task):
-    def load(self):
-        self.load_model(transformers.AutoModelForObjectDetection)
-        processor = transformers.AutoImageProcessor.from_pretrained(self.folder, **OFFLINE)
-        self.pipeline = transformers.ObjectDetectionPipeline(model=self.model, image_processor=processor, device=self.device)
+class ImageEmbedding(ImageTask):
+    def load(self) -> None:
+        # The pooler of these is a layer that their classifiers skip, and that many checkpoints lack.
+        self.skips_pooler = self.config.model_type in ["vit", "deit"]
+        self.load_model(transformers.AutoModel, unused=("pooler.",) if self.skips_pooler else ())
 
-    def predict(self, inputs):
-        return {"objects": [_json(self.pipeline(image)) for image in _images(inputs["image"])]}
-
-
-class SpeechRecognition(Task):
-    def load(self):
-        generates = self.config.is_encoder_decoder
-        self.load_model(transformers.AutoModelForSpeechSeq2Seq if generates else transformers.AutoModelForCTC)
-        self.load_tokenizer()
-        self.extractor = transformers.AutoFeatureExtractor.from_pretrained(self.folder, **OFFLINE)
-        self.pipeline = transformers.AutomaticSpeechRecognitionPipeline(
-            model=self.model, tokenizer=self.tokenizer, feature_extractor=self.extractor, device=self.device
-        )
-
-    def predict(self, inputs):
-        audio, rates = inputs["audio"], inputs["sampling_rate"].tolist()
-        if len(audio) != len(rates) or 0 in audio.shape or any(rate not in SAMPLING_RATES for rate in rates):
-            limits = f"{SAMPLING_RATES[0]} to {SAMPLING_RATES[-1]} Hz"
-            raise Failure(INPUT, f"each row of 'audio' needs samples and one 'sampling_rate' of {limits}")
-        return {"transcript": [self.transcribe(samples, rate) for samples, rate in zip(audio, rates)]}
-
-    def transcribe(self, samples, rate):
-        if rate != self.extractor.sampling_rate:
-            # Band-limited resampling, by truncating or padding the spectrum.
-            length = max(1, round(len(samples) * self.extractor.sampling_rate / rate))
-            samples = numpy.fft.irfft(numpy.fft.rfft(samples), length) * (length / len(samples))
-        # Whisper continues after 30 seconds from its last timestamp.
-        is_long = self.config.model_type == "whisper" and len(samples) > self.extractor.n_samples
-        options = {"return_timestamps": True} if is_long else {}
-        return self.pipeline(samples.astype(numpy.float32), **options)["text"].strip()
+    def run(self, inputs: dict) -> dict:
+        select = lambda outputs: outputs.last_hidden_state[:, 0] if self.skips_pooler else outputs.pooler_output.flatten(1)
+        return {"embedding": self.rows(inputs, select)}
 
 
 TASKS = {
     "text-classification": TextClassification,
     "feature-extraction": Embedding,
     "image-classification": ImageClassification,
-    "token-classification": TokenClassification,
-    "object-detection": ObjectDetection,
-    "automatic-speech-recognition": SpeechRecognition,
+    "image-feature-extraction": ImageEmbedding,
 }
