@@ -9,6 +9,7 @@ pub(crate) mod datasets;
 pub(crate) mod explain;
 pub(crate) mod export;
 pub(crate) mod issues;
+pub(crate) mod kinds;
 pub(crate) mod language;
 pub(crate) mod leaderboard;
 pub(crate) mod metrics;
@@ -366,6 +367,8 @@ pub(crate) struct Evaluate {
     pub(crate) runner: models::RunnerArgs,
     #[command(flatten)]
     pub(crate) language: language::Language,
+    #[command(flatten)]
+    pub(crate) kinds: kinds::KindArgs,
 }
 
 impl Evaluate {

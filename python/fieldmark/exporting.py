@@ -28,13 +28,37 @@ def table(data: Any, folder: Path, name: str = "data") -> str:
     elif hasattr(data, "to_csv") and hasattr(data, "columns"):
         # An index with a name is a column; one without only counts rows, and twice where tables were put together.
         names = [name for name in data.index.names if name is not None and name not in data.columns]
-        (data.reset_index(names) if names else data).to_csv(file, index=False)
+        _lists_as_json(data.reset_index(names) if names else data).to_csv(file, index=False)
     elif hasattr(data, "to_pandas"):
         return table(data.to_pandas(), folder, name)
     else:
         kinds = "a pandas or Polars DataFrame, an Arrow table, a file, or the name of a dataset"
         raise FieldmarkError(f"{name} must be {kinds}, not {type(data).__name__}", "usage")
     return str(file)
+
+
+def _lists_as_json(frame: Any) -> Any:
+    """Encodes the lists of tokens, tags, spans and passages, which pandas would write in Python's or NumPy's notation."""
+
+    def encoded(cell: Any) -> Any:
+        is_list = isinstance(cell, list | tuple) or getattr(cell, "ndim", 0) > 0
+        return json.dumps(cell, ensure_ascii=False, default=lambda value: value.tolist()) if is_list else cell
+
+    marks = {
+        "tokens",
+        "words",
+        "spans",
+        "entities",
+        "positive",
+        "positives",
+        "pos",
+        "positive_passages",
+        "negative",
+        "negatives",
+    }
+    if marks.isdisjoint(frame.columns):
+        return frame
+    return frame.apply(lambda column: column.map(encoded) if column.dtype == object else column)
 
 
 def tables(data: Any, folder: Path, name: str) -> list[str]:

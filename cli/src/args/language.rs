@@ -57,13 +57,13 @@ pub(crate) struct Language {
     /// Price per million input and output tokens, used to report the cost
     #[arg(long, value_name = "[MODEL=]IN/OUT", hide_short_help = true)]
     pub(crate) price: Vec<String>,
-    /// Ignore cached responses and the checkpoints of interrupted runs
+    /// Ignore cached responses, corpus embeddings and checkpoints
     #[arg(long = "no-cache", alias = "fresh")]
     pub(crate) fresh: bool,
     /// Write tickets.csv, an example dataset of 120 labelled texts
     #[arg(long, hide_short_help = true)]
     pub(crate) example: bool,
-    /// Delete the response cache and all checkpoints
+    /// Delete the response cache, corpus embeddings and all checkpoints
     #[arg(long = "clear-cache", alias = "forget", hide_short_help = true)]
     pub(crate) forget: bool,
     /// Compare scores saved by other tools instead of running models

@@ -1,7 +1,7 @@
 //! The options that `evaluate`, `model compress` and `feedback show` share.
 
 use clap::Args;
-use fieldmark_fl::registry::{self, Kind};
+use fieldmark_fl::registry;
 use fieldmark_protocol::release::Threshold;
 use fieldmark_results::MetricOptions;
 
@@ -15,7 +15,8 @@ pub(crate) struct MetricArgs {
     positive: Option<String>,
     /// Probability from which the positive class is predicted [default: the model's own rule]
     ///
-    /// Below it, the likeliest other class is predicted. A multi-label model applies it to every label.
+    /// Below it, the likeliest other class is predicted. A multi-label model applies it to every label, and
+    /// a detector to every box.
     #[arg(long, value_name = "P", hide_short_help = true)]
     threshold: Option<Threshold>,
 }
@@ -31,12 +32,9 @@ impl MetricArgs {
 }
 
 fn metric_help() -> String {
-    let usable = registry::ALL
-        .iter()
-        .filter(|metric| metric.kinds != [Kind::Ratio]);
     format!(
-        "Metric by which models are judged [default: accuracy or R²]\n\nOne of {}. For result files, it can also name one of \
+        "Metric by which models are judged [default: accuracy, R², or that of the model's kind]\n\nOne of {}. For result files, it can also name one of \
          their per-record scores.",
-        Vec::from_iter(usable.map(|metric| metric.name)).join(", ")
+        Vec::from_iter(registry::ALL.iter().map(|metric| metric.name)).join(", ")
     )
 }

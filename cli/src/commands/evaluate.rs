@@ -70,7 +70,7 @@ pub(crate) fn evaluate(global: &Global, args: &Evaluate, out: &Output) -> anyhow
     }
     let needs_records = request.limit.is_some() || request.predictions.is_some() || request.wants_samples;
     let of_node = (is_packaged && !needs_records && traffic.is_none() && piped.is_none())
-        .then(|| node::asked(global, args, out))
+        .then(|| node::asked(global, &*host, args, out))
         .transpose()?;
     let Outcome {
         mut found,
@@ -111,6 +111,8 @@ fn request(args: &Evaluate) -> Result<Request, Failure> {
         is_free_text: false,
         replays_chats: false,
         metrics: args.metrics.options(),
+        kinds: args.kinds.options(),
+        wants_worst: options.html.is_some(),
         limit: args.limit,
         ignores_cache: options.fresh,
         predictions: options.predictions.clone(),

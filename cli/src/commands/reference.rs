@@ -113,6 +113,7 @@ impl Records {
             .is_some_and(|ending| ending.eq_ignore_ascii_case("txt"));
         if !is_text || !Signature::of(package.manifest()).is_language {
             let file = fieldmark_node_data::open_with(data, &datasets::reading::options(&args.reading)?)?;
+            fieldmark_pipeline::refuse_structured(&data.to_string_lossy(), file.summary().target.kind())?;
             let columns = Signature::of(package.manifest()).table_columns().into_iter();
             let strings =
                 columns.filter(|column| column.datatype == "BYTES" || !column.categories.is_empty());

@@ -15,5 +15,5 @@ mod verdict;
 pub use compared::compared;
 pub use metrics::{MetricResults, Metrics, ModelMetrics};
 pub use plan::{Capability, MetricPlan, Targets, ranking_metric};
-pub use samples::{Answer, Probabilities, Samples, Scored};
+pub use samples::{Answer, Probabilities, Samples, Scored, WorstRecord};
 pub use verdict::{Row, Scope, Verdict};

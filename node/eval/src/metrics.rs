@@ -131,10 +131,7 @@ impl Metrics {
             ranks = comparison.ranks();
             drop(comparison);
             if values.contains(&None) {
-                notes.push(format!(
-                    "warning: {} is undefined if the ground truth does not vary, the positive class is absent, or a predicted number is missing",
-                    metric.title
-                ));
+                notes.push(undefined(&plan, metric.title));
             }
             for slice in slices.drain(..) {
                 let slice = slice.map(|mut tally| tally.compare(metric));
@@ -159,6 +156,16 @@ impl Metrics {
             ranks,
         }
     }
+}
+
+fn undefined(plan: &MetricPlan, metric: &str) -> String {
+    let cause = match plan.setting.kind.structured() {
+        Some(_) => "nothing is annotated or predicted",
+        None => {
+            "the ground truth does not vary, the positive class is absent, or a predicted number is missing"
+        }
+    };
+    format!("warning: {metric} is undefined if {cause}")
 }
 
 fn curves(tally: &mut Tally, model: usize, has_probabilities: bool) -> Option<Curves> {

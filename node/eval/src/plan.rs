@@ -43,7 +43,7 @@ pub struct Capability {
 #[derive(Debug, Clone)]
 pub struct MetricPlan {
     pub setting: Setting,
-    /// The requested metric.
+    /// The requested metric, or the default of a structured kind.
     pub ranking: Option<&'static Definition>,
     /// The metrics that are shown beside it.
     pub shown: Vec<&'static Definition>,
@@ -59,10 +59,7 @@ pub struct MetricPlan {
 pub fn ranking_metric(options: &MetricOptions) -> Result<Option<&'static Definition>, CommandError> {
     let find = |name: &str| {
         Definition::named(name).ok_or_else(|| {
-            let usable = registry::ALL
-                .iter()
-                .filter(|metric| metric.kinds != [Kind::Ratio]);
-            let names = Vec::from_iter(usable.map(|metric| metric.name)).join(", ");
+            let names = Vec::from_iter(registry::ALL.iter().map(|metric| metric.name)).join(", ");
             CommandError::usage(format!("unknown metric '{name}'; expected one of {names}"))
         })
     };
@@ -88,6 +85,8 @@ impl MetricPlan {
                 )
             });
         };
+        let default = targets.kind.structured().map(|info| info.metric);
+        let ranking = ranking.or(default);
         let (positive, source) = targets.positive(options, &models)?.unzip();
         if options.threshold.is_some()
             && targets.kind == Kind::Class
@@ -109,7 +108,7 @@ impl MetricPlan {
                 positive: positive.and_then(|class| targets.classes.get(class).cloned()),
                 positive_reason: source.and_then(Source::reason).map(str::to_owned),
                 threshold: options.threshold.map(|threshold| threshold.value()),
-                imbalanced: targets.is_imbalanced(),
+                imbalanced: default.is_none() && targets.is_imbalanced(),
                 metrics: Vec::new(),
             },
             models,
@@ -118,13 +117,18 @@ impl MetricPlan {
         let is_stated = options.threshold.is_some() || matches!(source, Some(Source::Flag | Source::Release));
         let shown: &[&'static Definition] = match targets.kind {
             Kind::Value => registry::ALL,
+            _ if default.is_some() => registry::ALL,
             _ if is_stated || plan.summary.imbalanced => &RARE_CLASS_METRICS,
             _ => &[],
         };
+        // Of metrics with several cut-offs, such as recall@k, only that of the default metric is shown.
+        let cutoff = |metric: &Definition| metric.title.split('@').nth(1);
         plan.shown = shown
             .iter()
             .copied()
-            .filter(|metric| metric.check(&plan.setting).is_ok())
+            .filter(|metric| {
+                metric.check(&plan.setting).is_ok() && cutoff(metric) == default.and_then(cutoff)
+            })
             .collect();
         Ok(Some(plan))
     }
@@ -158,6 +162,7 @@ impl MetricPlan {
         }
         self.summary
             .threshold
+            .filter(|_| targets.kind.structured().is_none())
             .map_or(Ok(()), |_| require("--threshold", Needs::Probabilities))
     }
 
@@ -248,6 +253,12 @@ impl Targets {
             return Err(CommandError::usage(
                 "--positive and --threshold apply to classes, but the target is a number; remove the option",
             ));
+        }
+        if let Some(info) = self.kind.structured().filter(|_| options.positive.is_some()) {
+            return Err(CommandError::usage(format!(
+                "--positive applies to classes, but the target is '{}'; remove the option",
+                info.name
+            )));
         }
         if let Some(name) = &options.positive {
             let find = |matches: &dyn Fn(&String) -> bool| {

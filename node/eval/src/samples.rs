@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use fieldmark_node_data::View;
 use fieldmark_protocol::PersonId;
+use fieldmark_results::RecordDisplay;
 
 /// What several models answered about the same records.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -16,6 +18,20 @@ pub struct Samples {
     pub records: Vec<Scored>,
     /// What was decided or left out, to be told.
     pub notes: Vec<String>,
+    /// The records of a structured kind with the lowest scores, worst first.
+    pub worst: Vec<WorstRecord>,
+}
+
+/// A record of a structured kind, for display.
+#[derive(Debug, Clone, PartialEq)]
+pub struct WorstRecord {
+    pub id: String,
+    /// What the models got. A recording is kept without its samples.
+    pub view: View,
+    /// By model, from 0 to 1.
+    pub scores: Vec<f64>,
+    /// By model.
+    pub displays: Vec<Option<RecordDisplay>>,
 }
 
 /// A record that every model was asked about.

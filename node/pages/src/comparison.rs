@@ -13,6 +13,7 @@ use crate::{leaderboard, metrics, text};
 mod answering;
 mod classes;
 mod records;
+mod structured;
 #[cfg(test)]
 mod tests;
 mod verdicts;
@@ -39,6 +40,8 @@ pub fn comparison(found: &Evaluated, samples: &Samples) -> String {
         }
         (classes::slices(&models, &metric))
         (classes::section(found, &models))
+        (structured::breakdown(found))
+        (structured::worst(samples))
         (answering::section(&models))
         (records::section(found, samples))
     };

@@ -1,6 +1,7 @@
 //! The wording of local metrics, which the terminal and the HTML reports share.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_results::{
     Compared, Curves, Evaluated, IMBALANCED_MAJORITY, LocalScores, MetricInfo, MetricSummary, MetricValue,
@@ -199,6 +200,75 @@ pub(crate) fn comparisons(found: &Evaluated, metric: &MetricInfo) -> Vec<String>
     );
     pairs.sort_by(|a, b| a.difference.total_cmp(&b.difference));
     pairs.into_iter().map(sentence).collect()
+}
+
+/// A table of metrics without confidence intervals.
+#[derive(Debug)]
+pub struct BreakdownTable {
+    pub title: String,
+    pub header: Vec<String>,
+    pub rows: Vec<Vec<String>>,
+}
+
+/// The tables of the models' breakdowns: over all types, and for at most `types_max` of the most frequent.
+#[must_use]
+pub fn breakdown(found: &Evaluated, types_max: usize) -> Vec<BreakdownTable> {
+    let (mut overall, mut types) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+    for model in ranked(found) {
+        let Some(own) = &model.breakdown else { continue };
+        overall.push((vec![model.name.clone()], &own.overall));
+        for (name, one) in &own.types {
+            let cells = vec![
+                name.clone(),
+                model.name.clone(),
+                one.support.to_string(),
+                one.predicted.to_string(),
+            ];
+            types
+                .entry((Reverse(one.support), name))
+                .or_default()
+                .push((cells, &one.metrics));
+        }
+    }
+    let title = match types.len() {
+        all if all > types_max => {
+            format!("The {types_max} most frequent of {all} types (--json and --html have all)")
+        }
+        _ => "By type".to_owned(),
+    };
+    let tables = [
+        ("Over all types".to_owned(), &["model"][..], overall),
+        (
+            title,
+            &["type", "model", "annotated", "predicted"][..],
+            types.into_values().take(types_max).flatten().collect(),
+        ),
+    ];
+    let tables = tables.into_iter().filter_map(|(title, first, rows)| {
+        let names = BTreeSet::from_iter(
+            rows.iter()
+                .flat_map(|&(_, values)| values.keys().map(String::as_str)),
+        );
+        let rows = rows.into_iter().map(|(mut cells, values)| {
+            cells.extend(names.iter().map(|name| {
+                values
+                    .get(*name)
+                    .map_or_else(|| "–".to_owned(), |value| text::percent(*value))
+            }));
+            cells
+        });
+        let header = first
+            .iter()
+            .chain(&names)
+            .map(|name| (*name).to_owned())
+            .collect();
+        (!names.is_empty()).then(|| BreakdownTable {
+            title,
+            header,
+            rows: rows.collect(),
+        })
+    });
+    tables.collect()
 }
 
 /// Rounded up to two significant digits.

@@ -7,7 +7,7 @@ use fieldmark_protocol::RecordId;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::{Curves, MetricSummary, MetricValue};
+use crate::{Breakdown, Curves, MetricSummary, MetricValue};
 
 /// Scores of models on the same private records.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -37,7 +37,7 @@ pub struct Evaluated {
     /// Majority-class baseline.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub baseline: Option<Baseline>,
-    /// The metrics of classes, labels or numbers; absent for other kinds of predictions.
+    /// The metrics that were computed; absent for free text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scoring: Option<MetricSummary>,
     /// Results per model, in the order given.
@@ -90,7 +90,7 @@ pub struct Compared {
 /// A result over all unmodified records.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Overall {
-    /// Metric of `value`: the requested one, by default `accuracy` or `r2`.
+    /// Metric of `value`: the requested one, by default `accuracy`, `r2` or that of a structured kind.
     pub metric: String,
     /// Its value.
     pub value: f64,
@@ -158,6 +158,9 @@ pub struct LocalScores {
     /// Every metric that is defined for this model and these records, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub metrics: BTreeMap<String, MetricValue>,
+    /// Metrics by the type of an entity or object, and those without a confidence interval.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub breakdown: Option<Breakdown>,
     /// Curves for the positive class. The command line has them only in its HTML report.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub curves: Option<Curves>,

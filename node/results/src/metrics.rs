@@ -31,7 +31,7 @@ pub struct MetricOptions {
 /// The metrics that were computed, and their settings.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct MetricSummary {
-    /// Name of the requested metric; absent for the default.
+    /// Name of the ranking metric; absent if it is accuracy or R² by default.
     pub ranked_by: Option<String>,
     /// The positive class. Without one, precision, recall, specificity and F1 are macro averages.
     pub positive: Option<String>,

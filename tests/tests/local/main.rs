@@ -4,6 +4,7 @@ mod advice;
 mod clients;
 mod compress;
 mod evaluate;
+mod evaluate_kinds;
 mod evaluate_language_models;
 mod explain;
 mod export;

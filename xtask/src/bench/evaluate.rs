@@ -2,18 +2,20 @@
 //! Python do the same with ONNX Runtime.
 //!
 //! How fast servers of language models are asked, and scores from elsewhere compared, is measured by another
-//! (`tests/benches/language.rs`).
+//! (`tests/benches/language.rs`), and retrieval by `tests/benches/evaluate/retrieval.py`.
 
+use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
 use fieldmark_tests::LANGUAGE_MODELS;
 
+use super::Line;
 use super::programs::bench;
 use crate::process;
 use crate::setup::language_models;
-use crate::setup::packages::EVALUATION;
+use crate::setup::packages::{EVALUATION, TRANSFORMERS};
 use crate::workspace::{PROGRAMS, Workspace};
 
 /// What can be measured by itself.
@@ -25,6 +27,8 @@ enum Part {
     TableFile,
     /// Peak memory on a table of `--rows` rows, and of ten times as many; measured only on request
     Memory,
+    /// MiniLM beside sentence-transformers, and peak memory on `--passages` passages
+    Retrieval,
     /// Servers of language models
     Servers,
     /// Scores from elsewhere
@@ -49,6 +53,12 @@ pub(crate) struct Options {
     /// Short texts
     #[arg(long, value_name = "N", default_value_t = 10_000)]
     texts: u64,
+    /// Generated passages, for the peak memory of retrieval
+    #[arg(long, value_name = "N", default_value_t = 1_000_000)]
+    passages: u64,
+    /// BEIR directory on which retrieval is timed, from the workspace's root
+    #[arg(long, value_name = "DIR", default_value = "../shared/data/retrieval-xquad")]
+    beir: PathBuf,
 }
 
 /// Builds the programs and measures them.
@@ -56,7 +66,7 @@ pub(crate) struct Options {
 /// # Errors
 /// When the build or the installation of the Python packages fails.
 pub(super) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> {
-    workspace.build(PROGRAMS)?;
+    let binaries = workspace.build(PROGRAMS)?;
     let mut is_good = true;
     if matches!(
         options.only,
@@ -84,11 +94,51 @@ pub(super) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
         });
         is_good &= ends_well(&mut command, options)?;
     }
+    if matches!(options.only, None | Some(Part::Retrieval)) {
+        retrieval(workspace, binaries.path("fieldmark")?, options)?;
+    }
     Ok(if is_good {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE
     })
+}
+
+fn retrieval(workspace: &Workspace, program: &Path, options: &Options) -> Result<()> {
+    let beir = workspace.root().join(&options.beir);
+    ensure!(
+        beir.is_dir(),
+        "{} not found; pass a dataset with --beir",
+        beir.display()
+    );
+    let packages = TRANSFORMERS.ensure(workspace)?;
+    let speed = [
+        ("retrieval/time", "s"),
+        ("retrieval/ndcg-10", "%"),
+        ("retrieval/embedded", "passages"),
+    ];
+    for (part, subject, lines) in [
+        ("speed", beir.display().to_string(), &speed[..]),
+        (
+            "memory",
+            options.passages.to_string(),
+            &[("retrieval/memory", "MB")][..],
+        ),
+    ] {
+        let mut command = Command::new("python3");
+        command
+            .arg(workspace.root().join("tests/benches/evaluate/retrieval.py"))
+            .arg(program)
+            .args([part, &subject]);
+        command
+            .env("PYTHONPATH", &packages)
+            .env_remove("PYTHONDONTWRITEBYTECODE");
+        let measured: Vec<(f64, f64)> = serde_json::from_str(&process::capture(&mut command)?)?;
+        for ((name, unit), (value, baseline)) in lines.iter().zip(measured) {
+            Line::new(name, unit, baseline, Ok(value)).print(options.json)?;
+        }
+    }
+    Ok(())
 }
 
 fn ends_well(command: &mut Command, options: &Options) -> Result<bool> {

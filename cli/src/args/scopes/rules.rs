@@ -55,7 +55,12 @@ pub(super) const RULES: &[Rule] = &[
     rule("serve", &[RUNNER, POOL, "--python --grpc --batch-delay-ms --queue-max"],
         "to models that Fieldmark runs, not to --upstream", |run| run.has("MODEL")),
     // The kind of model.
-    rule("evaluate, explain, challenge join", &[SERVER, "--repeat --price --save-task"],
+    rule("evaluate", &["--types --normaliser --language"], "to entities, speech or detection", |run| may_run(run, Fact::Structured)),
+    rule("evaluate", &["--query-prompt --document-prompt"], "to embedding models in retrieval", |run| may_run(run, Fact::Embeds)),
+    rule("evaluate", &["--candidates"], "to rerankers on a corpus", |run| may_run(run, Fact::Reranks)),
+    rule("evaluate, explain, challenge join", &[SERVER],
+        "to language models that are prompted", |run| run.may(Fact::Prompted) || run.is(Fact::Server)),
+    rule("evaluate, explain, challenge join", &["--concurrency --repeat --price --save-task"],
         "to language models that are prompted", |run| run.may(Fact::Prompted) || run.command == "evaluate" && !run.has("MODEL")),
     rule("explain, challenge join", &["--no-cache"], "to language models that are prompted", |run| run.may(Fact::Prompted)),
     rule("evaluate, explain, challenge join", &["--endpoint --send-data-to"],
@@ -63,7 +68,8 @@ pub(super) const RULES: &[Rule] = &[
     rule("evaluate, explain, challenge join", &["--api-key-env"], "with --endpoint", |run| run.has("--endpoint")),
     rule(ANY, &[RUNNER, "--python"],
         "to models that this command runs, not to those on a server or the node", |run| run.may(Fact::Runner)),
-    rule(ANY, &["--context --slots"], "when a GGUF model is run", |run| run.may(Fact::Gguf) && run.command != "import"),
+    rule(ANY, &["--context"], "when a GGUF model or a text generator is run", |run| run.may(Fact::LanguageModel) && run.command != "import"),
+    rule(ANY, &["--slots"], "when a GGUF model is run", |run| run.may(Fact::Gguf) && run.command != "import"),
     rule("evaluate, explain, import, check, run, infer, serve, bench, reference, challenge join", &["--python"],
         "to models that are run or converted with Python", |run| run.may(Fact::Python) || may_convert(run)),
     rule(ANY, &["--gpu-memory"], "on a GPU", |run| !run.has_value("--device", &["cpu"])),
@@ -97,7 +103,7 @@ pub(super) const RULES: &[Rule] = &[
     rule("run, infer", &["--range"], "to an image in --input", |run| run.has("--input")),
     rule("evaluate, compress, reference, data views", &["--base"],
         "with --slice or --severity-of", |run| run.has("--slice --severity-of")),
-    rule(ANY, &["--labels"], "to class labels", |run| !run.has_value("--target", &["value", "none"])),
+    rule(ANY, &["--labels"], "to class labels", |run| !run.has_value("--target", &["value", "none", "retrieval", "entities", "speech", "detection"])),
     rule(ANY, &["--label-map"], "to data with labels", |run| !run.has_value("--target", &["none"])),
     rule("challenge new", &["--threshold"], "with --positive", |run| run.has("--positive")),
     rule("data views", &["--width"], "with --severity-of", |run| run.has("--severity-of")),
@@ -116,9 +122,7 @@ pub(super) const RULES: &[Rule] = &[
     rule("serve", &["--feedback-ca"],
         "with an https URL in --feedback-to", |run| run.values("--feedback-to").any(|url| url.starts_with("https"))),
     rule("serve", &["--feedback-context --feedback-field"],
-        "to language models", |run| run.has("--upstream") || run.may(Fact::Gguf)),
-    rule("serve", &["--allow-origin"],
-        "to the /v1 routes of language models and --feedback", |run| run.has("--upstream --feedback --feedback-to") || run.may(Fact::Gguf)),
+        "to language models", |run| run.has("--upstream") || run.may(Fact::LanguageModel)),
     rule("bench", &["--token"], "with --url", |run| run.has("--url")),
     rule("bench", &["--seed --rate --latency-ms"],
         "to --scenario server",
@@ -192,6 +196,11 @@ const fn rule(
         only,
         applies,
     }
+}
+
+/// Whether models are run without prompts, and the fact may hold for them.
+fn may_run(run: &Invocation, fact: Fact) -> bool {
+    run.has("MODEL") && !run.is(Fact::Prompted) && run.may(fact)
 }
 
 /// Whether the data is read for prompts, and for no other model.

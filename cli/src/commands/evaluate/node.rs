@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use fieldmark_api::datasets::Datasets;
 use fieldmark_api::runs::{Evaluate as Ask, Progress};
+use fieldmark_pipeline::{Host, KindOptions};
 use fieldmark_results::{Evaluated, MetricOptions};
 use fieldmark_sources::is_hub;
 use indicatif::ProgressBar;
@@ -20,8 +21,14 @@ use crate::output::Output;
 const LOOK: Duration = Duration::from_millis(200);
 
 /// What the node says; nothing where none runs, or it does not know the data or a model.
-pub(super) fn asked(global: &Global, args: &Evaluate, out: &Output) -> anyhow::Result<Option<Evaluated>> {
+pub(super) fn asked(
+    global: &Global,
+    host: &dyn Host,
+    args: &Evaluate,
+    out: &Output,
+) -> anyhow::Result<Option<Evaluated>> {
     if !args.runner.is_default()
+        || args.kinds.options() != KindOptions::default()
         || !reading::is_default(&args.reading)?
         || args
             .references
@@ -34,7 +41,11 @@ pub(super) fn asked(global: &Global, args: &Evaluate, out: &Output) -> anyhow::R
         return Ok(None);
     };
     let known = client.get::<Datasets>("datasets")?.into_read().datasets;
-    if !known.iter().any(|dataset| dataset.name == args.data()) {
+    // The node caches no embeddings, reaches no servers and keeps no records for the report.
+    let is_structured = host
+        .dataset(args.data())?
+        .is_some_and(|dataset| dataset.options.target.kind().is_some());
+    if is_structured || !known.iter().any(|dataset| dataset.name == args.data()) {
         return Ok(None);
     }
     crate::commands::isolation::check_node(&client, args.runner.isolation)?;

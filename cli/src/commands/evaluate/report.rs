@@ -11,6 +11,8 @@ mod asked;
 
 /// Classes that are counted in the first line.
 const CLASSES_MAX: usize = 6;
+/// Types of entities or objects that get rows.
+const TYPES_MAX: usize = 20;
 /// The heading of the mean score over classes.
 const BALANCED: &str = "balanced accuracy";
 
@@ -31,6 +33,14 @@ pub(super) fn text(found: &Evaluated) -> String {
     }
     parts.extend([String::new(), table(found, &metric)]);
     parts.extend(others.map(|table| format!("\n{table}")));
+    for table in metrics::breakdown(found, TYPES_MAX) {
+        let header = Vec::from_iter(table.header.iter().map(String::as_str));
+        parts.push(format!(
+            "\n{}\n{}",
+            table.title,
+            text::table(&header, &table.rows)
+        ));
+    }
     let lines = metrics::verdicts(found).unwrap_or_else(|| verdicts(found));
     parts.extend(lines.iter().map(|line| text::plain(line)));
     parts.extend(asked::worst(found));

@@ -1,4 +1,5 @@
-//! Stores the outputs of slow requests until a run completes, so that an interrupted run resumes.
+//! Stores the outputs of slow requests until a run completes, so that an interrupted run resumes. The embeddings of a corpus
+//! outlast their run.
 //!
 //! An entry is named by the hash of its request, in a directory named by the hashes of the model and the dataset. It can therefore
 //! only ever stand in for the same request to the same model. A checkpoint that cannot be written or read is computed again.
@@ -8,7 +9,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use fieldmark_tensors::{Tensor, packed};
 use tempfile::NamedTempFile;
@@ -17,7 +18,7 @@ use tempfile::NamedTempFile;
 const SLOW: Duration = Duration::from_millis(50);
 /// Larger outputs, such as hidden states, would fill the disk.
 const BYTES_MAX: usize = 1 << 20;
-/// How long the checkpoints of an interrupted run are kept.
+/// How long checkpoints are kept after their last use.
 const ABANDONED: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// The checkpoints of one model on one dataset.
@@ -40,6 +41,7 @@ impl Checkpoints {
             }
         }
         let directory = root.join(blake3::hash(format!("{model} {dataset}").as_bytes()).to_hex());
+        let _ = fs::File::open(&directory).and_then(|file| file.set_modified(SystemTime::now()));
         Self {
             is_resuming: may_resume && directory.is_dir(),
             directory,
@@ -72,6 +74,13 @@ impl Checkpoints {
 
     /// Stores the outputs of a request if it was slow.
     pub(crate) fn store(&self, inputs: &[Tensor], outputs: &[Tensor], took: Duration) {
+        if took >= SLOW {
+            self.write(inputs, outputs, BYTES_MAX);
+        }
+    }
+
+    /// Stores the outputs of a request unless they are too large.
+    pub(crate) fn write(&self, inputs: &[Tensor], outputs: &[Tensor], bytes_max: usize) {
         let write = |packed: Vec<u8>| -> io::Result<()> {
             DirBuilder::new()
                 .recursive(true)
@@ -83,8 +92,7 @@ impl Checkpoints {
             file.persist(self.path(inputs))?;
             Ok(())
         };
-        let packed = (took >= SLOW).then(|| packed::encode(outputs)).flatten();
-        if let Some(packed) = packed.filter(|packed| packed.len() <= BYTES_MAX) {
+        if let Some(packed) = packed::encode(outputs).filter(|packed| packed.len() <= bytes_max) {
             let _ = write(packed);
         }
     }

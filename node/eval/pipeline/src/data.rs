@@ -36,10 +36,13 @@ pub fn open(
         ))
         .into());
     }
-    Ok((
-        dataset.open(|options| open_with(&dataset.path, options))?,
+    let file = dataset.open(|options| open_with(&dataset.path, options))?;
+    let notes = [
         dataset.options.mapping.describe(),
-    ))
+        file.annotation_notes().to_vec(),
+        pair_warnings(&file, models),
+    ];
+    Ok((file, notes.concat()))
 }
 
 /// As [`open`], for a file that is not registered.
@@ -62,6 +65,7 @@ pub fn found(
         models.iter().try_for_each(|model| check_indices(&file, model))?;
     }
     notes.extend(read_together(&file, models));
+    notes.extend(pair_warnings(&file, models));
     Ok((file, notes))
 }
 
@@ -144,6 +148,31 @@ fn read_together(file: &DatasetFile, models: &[&Signature]) -> Option<String> {
             ("text", other) | (other, "text") => format!("each text is paired with the text in '{other}'"),
             (first, second) => format!("using '{first}' and '{second}' as a text pair"),
         })
+}
+
+/// Names the models that get only one text of a pair, and those that may be rerankers but are scored as regressors.
+fn pair_warnings(file: &DatasetFile, models: &[&Signature]) -> Vec<String> {
+    let (reading, target) = (file.reading(), file.summary().target);
+    let has_pair = reading
+        .layout
+        .as_ref()
+        .is_some_and(|layout| layout.pair().is_some());
+    let warning = |model: &&Signature| {
+        let name = &model.title;
+        if model.inputs.iter().any(|input| input.name == TEXT_PAIR) {
+            return (target == TargetKind::Value)
+                .then(|| format!("{name} is scored as a regressor; for a reranker, use --target retrieval"));
+        }
+        (reading.text_pair.is_some() || has_pair && model.requests.takes_parameters).then(|| format!(
+"warning: the data has text pairs, but {name} gets only one text; a Transformers classifier gets both if it is \
+                 imported or evaluated with --text-pair"
+))
+    };
+    models
+        .iter()
+        .filter(|_| target.kind().is_none())
+        .filter_map(warning)
+        .collect()
 }
 
 /// Any file: each row is a record where no column names records, and the truth is found by what the models answer.
@@ -290,6 +319,7 @@ mod tests {
 
     fn text_model(columns: &[&str]) -> Signature {
         Signature {
+            requests: Default::default(),
             strings: Default::default(),
             title: "triage@1.0.0".into(),
             inputs: vec![Input {

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use fieldmark_eval::{Samples, Scored, ranking_metric};
+use fieldmark_eval::{Samples, Scored, WorstRecord, ranking_metric};
 use fieldmark_fl::registry::{Definition, Kind, Needs};
 use fieldmark_imports::{PredictionsWriter, ScoresError, TableProblem};
 use fieldmark_node_data::{DatasetFile, ReadOptions, TargetKind};
@@ -13,11 +13,12 @@ use fieldmark_scorers::{ABSOLUTE_ERROR, ACCURACY};
 
 use crate::Fact;
 use crate::host::{Context, Host, invalid};
-use crate::language::{self, Data};
+use crate::language::{self, Data, ServerModel};
 use crate::models::Models;
-use crate::packaged::{Run, Sink, compare};
+use crate::packaged::{Run, Sink, compare_in_detail};
 use crate::reading::Selection;
 use crate::samples::{SampleObserver, compared, targets};
+use crate::structured::{self, KindOptions, embeds};
 
 /// The directories of cached responses and of checkpoints, in the host's cache.
 pub(crate) const RESPONSES: &str = "answers";
@@ -40,6 +41,10 @@ pub struct Request {
     pub replays_chats: bool,
     /// The ranking metric, the positive class and the threshold.
     pub metrics: MetricOptions,
+    /// The options of structured kinds.
+    pub kinds: KindOptions,
+    /// Whether [`Samples::worst`] is wanted.
+    pub wants_worst: bool,
     /// Most records to evaluate.
     pub limit: Option<u32>,
     /// Whether responses and checkpoints of earlier runs are ignored.
@@ -93,7 +98,7 @@ pub struct Outcome {
     pub failed: Option<anyhow::Error>,
 }
 
-/// Whether all models run in Fieldmark's runners without prompts.
+/// Whether no model is prompted: all run in Fieldmark's runners, or embed texts on a server.
 ///
 /// # Errors
 /// `usage` for an option that applies to none of them.
@@ -151,6 +156,7 @@ fn imported(
     let spinner = host.spinner("reading scores");
     let mut metrics = request.metrics.clone();
     let mut samples = read_scores(files, options, &mut metrics)?;
+    structured::check_mean(&samples.metric)?;
     spinner.finish_and_clear();
     let selection = Selection::limited(request.limit, samples.records.len());
     let mut places = 0..;
@@ -177,7 +183,9 @@ fn read_scores(
     metrics: &mut MetricOptions,
 ) -> anyhow::Result<Samples> {
     let stated = fieldmark_imports::read(files, options);
-    let Some(metric) = metrics.metric.as_deref().and_then(Definition::named) else {
+    let named = metrics.metric.as_deref().and_then(Definition::named);
+    let Some(metric) = named.filter(|metric| metric.kinds.iter().all(|kind| kind.structured().is_none()))
+    else {
         metrics.metric = None;
         return Ok(stated?);
     };
@@ -237,8 +245,20 @@ fn open(
     request: &Request,
     (names, reading): (&[String], &ReadOptions),
 ) -> anyhow::Result<(Models, DatasetFile, Vec<String>)> {
+    let servers = ServerModel::find(host, request, names)?;
     let spinner = host.spinner("loading the models");
-    let models = Models::find(host, names, &spinner)?.on_gpus();
+    let mut models = Models::beside(servers, host, names, &spinner)?.on_gpus();
+    if reading.text_pair.is_some() {
+        models.add_text_pair();
+    }
+    let mut reading = reading.clone();
+    let kind = structured::kind_of(&**host, (request.data(), &reading), &models.signatures());
+    if let Some(kind) = kind {
+        models = models.for_structured(&request.kinds);
+        if host.dataset(request.data())?.is_none() {
+            reading.target = TargetKind::Structured(kind);
+        }
+    }
     if let Some(served) = &request.preprocessed_for {
         models
             .signatures()
@@ -246,8 +266,15 @@ fn open(
             .try_for_each(|model| crate::data::check_preprocessing(served, model))?;
     }
     spinner.set_message(format!("reading {}", request.data()));
-    let (file, notes) = crate::data::open(&**host, (request.data(), reading), &models.signatures())?;
+    let (file, notes) = crate::data::open(&**host, (request.data(), &reading), &models.signatures())?;
     host.observe(&Fact::of_data(file.summary().kind));
+    for model in models.signatures() {
+        host.observe(&[
+            (Fact::Structured, kind.is_some()),
+            (Fact::Embeds, kind.is_some() && embeds(model)),
+            (Fact::Reranks, file.corpus().is_some() && !embeds(model)),
+        ]);
+    }
     spinner.finish_and_clear();
     Ok((models, file, notes))
 }
@@ -258,21 +285,22 @@ fn run(
     (models, file): (&Models, DatasetFile),
     selection: Selection,
     sink: Option<Sink<'_>>,
-) -> anyhow::Result<Evaluated> {
+) -> anyhow::Result<(Evaluated, Vec<WorstRecord>)> {
     let bar = host.records_bar(&format!("evaluating on {}", request.data()));
     bar.set_length(selection.count(usize::try_from(file.summary().records)?) as u64);
     let run = Run {
         secret: host.secret(),
         metrics: request.metrics.clone(),
         selection,
-        checkpoints: host
-            .cache()
-            .ok()
-            .map(|cache| (cache.join(CHECKPOINTS), !request.ignores_cache)),
+        kinds: request.kinds.clone(),
+        wants_worst: request.wants_worst,
+        bar: Some(bar.clone()),
+        cache: host.cache().ok().map(|cache| (cache, !request.ignores_cache)),
     };
     let advance = |done| bar.inc(done as u64);
-    let found =
-        models.ask(async |entrants| compare(entrants, (request.data(), file), &run, &advance, sink).await);
+    let found = models.ask(async |entrants| {
+        compare_in_detail(entrants, (request.data(), file), &run, &advance, sink).await
+    });
     bar.finish_and_clear();
     found
 }
@@ -286,31 +314,36 @@ fn only_packaged(host: &Context, request: &Request) -> anyhow::Result<Outcome> {
     } else {
         &ACCURACY
     };
+    let own = file
+        .summary()
+        .target
+        .kind()
+        .and_then(|kind| structured::score_name(kind, models.signatures().first()?));
     let mut samples = Samples {
         models: models
             .signatures()
             .iter()
             .map(|model| model.title.clone())
             .collect(),
-        metric: scorer.name.to_owned(),
+        metric: own.unwrap_or_else(|| scorer.name.to_owned()),
         ..Samples::default()
     };
     let writer = request.predictions.as_ref();
     let mut writer = writer
-        .map(|path| PredictionsWriter::create(path, scorer.name, &samples.models).map_err(invalid))
+        .map(|path| PredictionsWriter::create(path, &samples.metric, &samples.models).map_err(invalid))
         .transpose()?;
     let wants_records = writer.is_some() || request.wants_samples;
     let mut sink = |record: Scored| {
         if let Some(writer) = &mut writer {
             writer.push(&record).map_err(invalid)?;
         }
-        if request.wants_samples && *scorer == ACCURACY && record.is_disputed() {
+        if request.wants_samples && *scorer != ABSOLUTE_ERROR && record.is_disputed() {
             samples.records.push(record);
         }
         Ok(())
     };
     let selection = Selection::limited(request.limit, usize::try_from(file.summary().records)?);
-    let mut found = run(
+    let (mut found, worst) = run(
         &**host,
         request,
         (&models, file),
@@ -319,6 +352,11 @@ fn only_packaged(host: &Context, request: &Request) -> anyhow::Result<Outcome> {
     )?;
     writer.map(PredictionsWriter::finish).transpose()?;
     found.notes.splice(0..0, notes);
+    models
+        .servers
+        .iter()
+        .for_each(|server| server.describe(&mut found));
+    samples.worst = worst;
     Ok(Outcome {
         found,
         samples,
@@ -364,7 +402,7 @@ fn classified(
         records.push(record);
         Ok(())
     };
-    let found = run(
+    let (found, _) = run(
         &**host,
         request,
         (&models, file),

@@ -14,12 +14,20 @@ pub enum Fact {
     /// The command starts runners.
     Runner,
     Gguf,
+    /// The command runs a GGUF model or a text generator.
+    LanguageModel,
     /// A model runs in a Python interpreter.
     Python,
     /// Requests to a model can be batched.
     Batches,
     /// A model has an input without image preprocessing in its manifest.
     RawPixels,
+    /// The target is of a structured kind.
+    Structured,
+    /// An embedding model ranks passages.
+    Embeds,
+    /// A reranker is evaluated on a corpus.
+    Reranks,
     Table,
     Texts,
     Images,
@@ -44,11 +52,12 @@ pub enum Fact {
 impl Fact {
     /// What holds for a model that the command runs.
     #[must_use]
-    pub fn of_model(manifest: &Manifest) -> [(Self, bool); 4] {
+    pub fn of_model(manifest: &Manifest) -> [(Self, bool); 5] {
         let runtime = &manifest.model.runtime;
         [
             (Self::Runner, true),
             (Self::Gguf, *runtime == Runtime::Gguf),
+            (Self::LanguageModel, manifest.is_language()),
             (
                 Self::Python,
                 matches!(runtime, Runtime::Python | Runtime::Transformers),
@@ -65,7 +74,7 @@ impl Fact {
     pub fn of_data(kind: DataKind) -> [(Self, bool); 3] {
         [
             (Self::Table, kind == DataKind::Table),
-            (Self::Texts, kind == DataKind::Texts),
+            (Self::Texts, matches!(kind, DataKind::Texts | DataKind::Queries)),
             (Self::Images, kind == DataKind::Pictures),
         ]
     }

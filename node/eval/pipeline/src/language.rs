@@ -3,6 +3,7 @@
 
 mod cost;
 mod data;
+mod embedding;
 mod external;
 mod judged;
 mod models;
@@ -20,6 +21,7 @@ use fieldmark_results::{Answering, CommandError, LocalScores};
 
 pub use self::cost::shown as cost_text;
 pub(crate) use self::data::Data;
+pub(crate) use self::embedding::ServerModel;
 pub use self::external::pinned;
 use self::models::Asked;
 pub(crate) use self::models::{Models, partition};

@@ -8,16 +8,20 @@
 //! | `reading` | reads a dataset in chunks while models work |
 //! | `runner`, `checkpoints`, `packaged` | models in sandboxed runners: predicting, resuming, scoring |
 //! | `observer`, `samples` | what the metrics of the registry read of running models, and of stored results |
+//! | `structured`, `corpus`, `details` | structured kinds: selecting one, embedding a corpus, metrics by type and the worst records |
 //! | `categories` | the categories that a model knows, and those in the data that it does not |
 //! | `guarded` | the same models for private reports in trusted mode |
 //! | `language` | language models behind servers: tasks, prompts, judges |
+//! | `served` | the same preprocessing and decoding for the requests of `serve` |
 //! | [`explain`] | puts either kind of predictor behind `fieldmark_explain` |
 //!
 //! Isolated private tasks have their own loop in the node, with a fork for each record, but use the same [`Fit`] and scorers.
 
 mod categories;
 mod checkpoints;
+mod corpus;
 pub mod data;
+mod details;
 mod evaluate;
 pub mod explain;
 mod facts;
@@ -30,9 +34,12 @@ mod packaged;
 mod reading;
 mod runner;
 mod samples;
+mod served;
+mod structured;
 pub mod unlabelled;
 
 pub use categories::{inferred_roles, input_warnings, signature, string_inputs, unknown_categories};
+pub use corpus::Indexed;
 pub use evaluate::{Outcome, Prompting, Request, clear_caches, evaluate, is_packaged};
 pub use facts::Fact;
 pub use guarded::SCORE_AGAIN;
@@ -43,3 +50,5 @@ pub use packaged::{Entrant, Run, Sink, compare};
 pub use reading::{Predicted, Reading, Selection};
 pub use runner::{Bins, Candidate, Fit, Inputs, Output};
 pub use samples::SampleObserver;
+pub use served::ServedPipeline;
+pub use structured::{KindOptions, refuse_structured};

@@ -2,16 +2,17 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Context as _;
 use fieldmark_fl::drift::Reference;
 use fieldmark_package::starter::{self, Start};
 use fieldmark_package::{Package, RunnerBuilder, Source};
 use fieldmark_prediction::Signature;
-use fieldmark_protocol::RecordId;
-use fieldmark_protocol::manifest::MANIFEST_FILE;
+use fieldmark_protocol::manifest::{Input, MANIFEST_FILE, TEXT_PAIR};
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::RELEASES_MAX;
+use fieldmark_protocol::{RecordId, Runtime};
 use fieldmark_results::CommandError;
 use fieldmark_serving::{Model, Servable};
 use fieldmark_supervisor::Device;
@@ -20,7 +21,12 @@ use tempfile::TempDir;
 
 use crate::Fact;
 use crate::host::{Context, absolute, block_on, is_path};
+use crate::language::ServerModel;
 use crate::packaged::Entrant;
+use crate::structured::KindOptions;
+
+/// The default time limit of a request of a structured kind.
+const STRUCTURED_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Models that are ready to be loaded.
 #[derive(Debug)]
@@ -28,6 +34,8 @@ pub struct Models {
     host: Context,
     builder: RunnerBuilder,
     found: Vec<Found>,
+    /// Embedding models on servers, in the order of their places.
+    pub(crate) servers: Vec<ServerModel>,
     /// Whether they output their backbone's vector instead of a prediction.
     has_vector_outputs: bool,
     /// Packages that were made of models' files; removed in the end.
@@ -49,6 +57,16 @@ impl Models {
     /// # Errors
     /// A model is not found, or is not a valid package.
     pub fn find(host: &Context, references: &[String], spinner: &ProgressBar) -> anyhow::Result<Self> {
+        Self::beside(Vec::new(), host, references, spinner)
+    }
+
+    /// As [`Self::find`], if some of the models have been found on servers.
+    pub(crate) fn beside(
+        servers: Vec<ServerModel>,
+        host: &Context,
+        references: &[String],
+        spinner: &ProgressBar,
+    ) -> anyhow::Result<Self> {
         let count = references.len();
         if !(1..=RELEASES_MAX).contains(&count) {
             let message = format!("expected 1 to {RELEASES_MAX} models, found {count}");
@@ -58,6 +76,9 @@ impl Models {
         let made = tempfile::tempdir().context("cannot create a temporary directory")?;
         let mut found = Vec::with_capacity(count);
         for (at, named) in references.iter().enumerate() {
+            if servers.iter().any(|server| server.at == at) {
+                continue;
+            }
             let (id, folder) = if let Some(folder) = spinner.suspend(|| host.hub_package(named))? {
                 (None, folder)
             } else if is_path(named) || is_model_file(named) {
@@ -87,6 +108,7 @@ impl Models {
         Ok(Self {
             builder,
             found,
+            servers,
             has_vector_outputs: false,
             host: Context::clone(host),
             _made: made,
@@ -106,6 +128,40 @@ impl Models {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         self.builder.config.limits.threads = u32::try_from(cores).unwrap_or(1);
         self
+    }
+
+    /// Prepares them for a structured kind, where one request may hold a whole recording or all passages of a query.
+    pub(crate) fn for_structured(mut self, options: &KindOptions) -> Self {
+        self.builder.config.limits.request_timeout = STRUCTURED_TIMEOUT;
+        let packaged = self.found.iter_mut().map(|found| &mut found.signature);
+        for signature in packaged.chain(self.servers.iter_mut().map(|server| &mut server.signature)) {
+            let own = &mut Arc::make_mut(signature).requests.retrieval;
+            own.query_prompt = options.query_prompt.clone().or(own.query_prompt.take());
+            own.document_prompt = options.document_prompt.clone().or(own.document_prompt.take());
+        }
+        self.on_all_cores()
+    }
+
+    /// Gives Transformers text classifiers a second text. Nothing in a checkpoint says whether it was trained on pairs.
+    pub(crate) fn add_text_pair(&mut self) {
+        for Found {
+            release, signature, ..
+        } in &mut self.found
+        {
+            if let ([text], [output]) = (signature.inputs.as_slice(), signature.outputs.as_slice())
+                && release.runtime == Runtime::Transformers
+                && !release.has_head()
+                && text.name == "text"
+                && output.name == "logits"
+            {
+                let second = Input {
+                    name: TEXT_PAIR.to_owned(),
+                    ..text.clone()
+                };
+                release.inputs.push(second.spec());
+                Arc::make_mut(signature).inputs.push(second);
+            }
+        }
     }
 
     /// Makes [`Self::ask`] load each as a model whose only output is its backbone's vector, which a head reads.
@@ -128,7 +184,11 @@ impl Models {
     /// What they take and return.
     #[must_use]
     pub fn signatures(&self) -> Vec<&Signature> {
-        self.found.iter().map(|found| &*found.signature).collect()
+        let mut all = Vec::from_iter(self.found.iter().map(|found| &*found.signature));
+        for server in &self.servers {
+            all.insert(server.at, &server.signature);
+        }
+        all
     }
 
     /// The releases that they are or would become.
@@ -198,6 +258,9 @@ impl Models {
                 reference: found.reference.clone(),
                 digest: Some(digest(&found.release)),
             });
+        }
+        for server in &self.servers {
+            entrants.insert(server.at, server.load().await?);
         }
         Ok(entrants)
     }

@@ -33,7 +33,16 @@ impl Observer {
         let fits = signatures
             .iter()
             .map(|signature| Fit::with_positive(signature, (name, file), options.positive.as_deref()));
-        let mut fits: Vec<Fit> = fits.collect::<Result<_, _>>()?;
+        Self::new(fits.collect::<Result<_, _>>()?, signatures, file, options)
+    }
+
+    /// The same for models that are already fitted. Those of a structured kind already have the threshold.
+    pub(crate) fn new(
+        mut fits: Vec<Fit>,
+        signatures: &[&Signature],
+        file: &DatasetFile,
+        options: &MetricOptions,
+    ) -> Result<(Vec<Fit>, Option<Self>), CommandError> {
         let options = &MetricOptions {
             positive: options
                 .positive
@@ -61,7 +70,7 @@ impl Observer {
         let mut spellings = Vec::new();
         for (fit, signature) in fits.iter_mut().zip(signatures) {
             let (classes, decision) = (shared(fit), &signature.rules.decision);
-            if let Some(threshold) = options.threshold {
+            if let Some(threshold) = options.threshold.filter(|_| fit.decoder.structured().is_none()) {
                 let positive = plan
                     .setting
                     .positive

@@ -4,21 +4,25 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use fieldmark_eval::{Answer, Metrics, Row, Scope, Scored, Verdict};
+use fieldmark_eval::{Answer, Metrics, Row, Scope, Scored, Verdict, WorstRecord};
 use fieldmark_fl::drift::Reference;
 use fieldmark_fl::interval::{Agreement, view_correlation};
-use fieldmark_node_data::{DataKind, DatasetFile, Source, Summary, TargetKind};
+use fieldmark_node_data::{DataKind, DatasetFile, Source, Summary, TargetKind, View};
 use fieldmark_prediction::{Prediction, Signature};
 use fieldmark_protocol::RecordId;
 use fieldmark_results::{CommandError, Evaluated, MetricOptions};
 use fieldmark_scorers::Target;
 use fieldmark_serving::Model;
+use indicatif::ProgressBar;
 
 use crate::checkpoints::Checkpoints;
+use crate::details::Details;
+use crate::evaluate::CHECKPOINTS;
 use crate::host::invalid;
 use crate::observer::Observer;
 use crate::reading::{Predicted, Reading, Selection};
 use crate::runner::{Candidate, Fit, Output};
+use crate::structured::{self, KindOptions};
 
 /// A loaded model that is compared with others.
 #[derive(Debug)]
@@ -47,8 +51,14 @@ pub struct Run {
     pub metrics: MetricOptions,
     /// The records.
     pub selection: Selection,
-    /// The directory of checkpoints, and whether those of earlier runs are used.
-    pub checkpoints: Option<(PathBuf, bool)>,
+    /// The host's cache, and whether checkpoints and embeddings of earlier runs are used.
+    pub cache: Option<(PathBuf, bool)>,
+    /// The options of structured kinds.
+    pub kinds: KindOptions,
+    /// Whether the worst records of a structured kind are kept.
+    pub wants_worst: bool,
+    /// The bar over the records, which first shows the progress on a corpus.
+    pub bar: Option<ProgressBar>,
 }
 
 /// Compares models on a dataset. `advance` receives the number of further records that are done.
@@ -57,24 +67,28 @@ pub struct Run {
 /// A model does not fit the data, a record is invalid, or a runner fails.
 pub async fn compare(
     entrants: &[Entrant],
+    data: (&str, DatasetFile),
+    run: &Run,
+    advance: &(dyn Fn(usize) + Sync),
+    sink: Option<Sink<'_>>,
+) -> Result<Evaluated, CommandError> {
+    Ok(Box::pin(compare_in_detail(entrants, data, run, advance, sink))
+        .await?
+        .0)
+}
+
+/// As [`compare`], with the worst records.
+pub(crate) async fn compare_in_detail(
+    entrants: &[Entrant],
     (name, file): (&str, DatasetFile),
     run: &Run,
     advance: &(dyn Fn(usize) + Sync),
     mut sink: Option<Sink<'_>>,
-) -> Result<Evaluated, CommandError> {
+) -> Result<(Evaluated, Vec<WorstRecord>), CommandError> {
+    let (file, fits, observer) = Box::pin(structured::fit(entrants, (name, file), run)).await?;
     let (summary, label) = (file.summary().clone(), file.label().map(str::to_owned));
-    // A run on fewer records must not remove the checkpoints of one on all.
-    let records = format!("{} {}", summary.version, run.selection.count(0));
-    let signatures = Vec::from_iter(entrants.iter().map(|entrant| &*entrant.signature));
-    let (fits, observer) = Observer::fit(&signatures, (name, &file), &run.metrics)?;
-    let candidate = |(entrant, fit): (&Entrant, Fit)| {
-        let mut candidate = Candidate::new(fit, entrant.model.clone());
-        let checkpoints = run.checkpoints.as_ref().zip(entrant.digest.as_ref());
-        candidate.checkpoints = checkpoints
-            .map(|((root, may_resume), model)| Checkpoints::new(root, model, &records, *may_resume));
-        candidate
-    };
-    let candidates: Vec<Candidate> = entrants.iter().zip(fits).map(candidate).collect();
+    let candidates = candidates(entrants, fits, &summary, run);
+    let mut details = Details::new(&candidates, &file, run);
     let mut scoring = Scoring::new(&candidates, &summary, observer.as_ref())?;
     let mut metrics = observer
         .as_ref()
@@ -101,7 +115,12 @@ pub async fn compare(
                 threads.spawn(|| metrics.add(predicted));
             }
             predicted.records().try_for_each(|(source, outputs)| {
-                scoring.add((source, numbers.next().flatten()), outputs, &mut sink)
+                scoring.add(
+                    (source, numbers.next().flatten()),
+                    outputs,
+                    &mut sink,
+                    &mut details,
+                )
             })
         })
     };
@@ -124,7 +143,22 @@ pub async fn compare(
     for (model, entrant) in found.models.iter_mut().zip(entrants) {
         model.release = entrant.release;
     }
-    Ok(found)
+    let worst = details.map(|details| details.finish(&mut found)).transpose()?;
+    Ok((found, worst.unwrap_or_default()))
+}
+
+fn candidates(entrants: &[Entrant], fits: Vec<Fit>, summary: &Summary, run: &Run) -> Vec<Candidate> {
+    // A run on fewer records must not remove the checkpoints of one on all.
+    let records = format!("{} {}", summary.version, run.selection.count(0));
+    let candidate = |(entrant, fit): (&Entrant, Fit)| {
+        let mut candidate = Candidate::new(fit, entrant.model.clone());
+        let cache = run.cache.as_ref().zip(entrant.digest.as_ref());
+        candidate.checkpoints = cache.map(|((root, may_resume), model)| {
+            Checkpoints::new(&root.join(CHECKPOINTS), model, &records, *may_resume)
+        });
+        candidate
+    };
+    entrants.iter().zip(fits).map(candidate).collect()
 }
 
 /// The warning for a person column without any identifier.
@@ -140,7 +174,10 @@ fn is_numbered(file: &DatasetFile) -> bool {
             .layout
             .as_ref()
             .is_some_and(|layout| layout.id().is_none());
-    lacks_ids && file.summary().kind != DataKind::Pictures && file.unlabelled().is_none()
+    lacks_ids
+        && file.summary().target.kind().is_none()
+        && file.summary().kind != DataKind::Pictures
+        && file.unlabelled().is_none()
 }
 
 /// Completes a run: removes its checkpoints, and returns what there is to know about it.
@@ -231,7 +268,7 @@ impl<'s> Scoring<'s> {
     ) -> Result<Self, CommandError> {
         let mut metrics = candidates
             .iter()
-            .map(|candidate| candidate.fit.decoder.scorer().name);
+            .map(|candidate| candidate.fit.decoder.score_name());
         let metric = metrics.next().unwrap_or_default();
         if let Some(other) = metrics.find(|other| *other != metric) {
             return Err(invalid(format!(
@@ -263,9 +300,14 @@ impl<'s> Scoring<'s> {
         (source, number): (&Source, Option<usize>),
         outputs: &[Option<Output>],
         sink: &mut Option<Sink<'_>>,
+        details: &mut Option<Details<'_>>,
     ) -> Result<(), CommandError> {
         let slices = self.summary.slices.len().max(1);
-        let label = source.target.class().map(Target::Text);
+        let label = source
+            .target
+            .class()
+            .filter(|_| details.is_none())
+            .map(Target::Text);
         self.verdict.begin_record_of(source.person);
         let (candidates, summary) = (self.candidates, self.summary);
         for (slice, name) in summary.slices.iter().enumerate() {
@@ -288,13 +330,8 @@ impl<'s> Scoring<'s> {
                 is_generated,
                 scores: &self.scores,
             });
-            for (correct, score) in self
-                .correct
-                .iter_mut()
-                .skip(slice)
-                .step_by(slices)
-                .zip(&self.scores)
-            {
+            let correct = self.correct.iter_mut().skip(slice).step_by(slices);
+            for (correct, score) in correct.zip(&self.scores) {
                 *correct = *score == 1.0;
             }
             if is_generated {
@@ -305,14 +342,18 @@ impl<'s> Scoring<'s> {
                 self.verdict
                     .predicted(model, class.as_deref().map(|class| candidate.fit.label(class)));
             }
+            let view = || source.views.get(name.as_str());
+            if let Some(details) = details
+                && let Some(view) = view()
+            {
+                let predictions = row().map(|(_, output)| output.prediction.text().unwrap_or_default());
+                details.add(source, view, &Vec::from_iter(predictions), &self.scores);
+            }
             if let Some(sink) = sink {
                 sink(Scored {
                     id: number.map_or_else(|| source.record_id.clone(), |number| number.to_string()),
                     person: source.person,
-                    text: source
-                        .views
-                        .get(name.as_str())
-                        .and_then(|view| view.text().map(Into::into)),
+                    text: view().and_then(text),
                     truth: Some(source.target.to_string().into()),
                     view: (self.summary.file_slices.len() > 1).then(|| name.as_str().into()),
                     slices: Vec::new(),
@@ -353,13 +394,20 @@ impl<'s> Scoring<'s> {
             metrics.finish().apply(&mut found, &self.summary.slices);
         }
         found.view_correlation =
-            view_correlation(&self.agreements).filter(|_| is_complete && *target != TargetKind::Value);
+            view_correlation(&self.agreements).filter(|_| is_complete && *target == TargetKind::Class);
         // As on a leaderboard, every slice has the same weight.
         for model in &mut found.models {
             let sum: Option<f64> = model.slices.values().copied().sum();
             model.score = sum.map(|sum| sum / model.slices.len().max(1) as f64);
         }
         found
+    }
+}
+
+fn text(view: &View) -> Option<Box<str>> {
+    match view {
+        View::Query(query) => Some(query.text.as_str().into()),
+        other => other.text().map(Into::into),
     }
 }
 

@@ -222,7 +222,12 @@ impl Reading {
         self.keep_spellings(candidates.iter().map(|candidate| &candidate.fit));
         let (mut working, mut is_read) = (FuturesOrdered::new(), false);
         let (started, mut allowed, mut at_once) = (Instant::now(), Duration::ZERO, AT_ONCE);
+        // Models of structured kinds use all cores, so only one may work at a time.
+        let is_serial = candidates
+            .iter()
+            .any(|candidate| candidate.fit.decoder.structured().is_some());
         loop {
+            at_once = if is_serial { 1 } else { at_once };
             let predicted = tokio::select! {
                 chunk = self.next(), if !is_read && working.len() < at_once => {
                     is_read = chunk.is_none();

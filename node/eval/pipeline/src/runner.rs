@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use fieldmark_fl::registry::Kind;
 use fieldmark_node_data::{DatasetFile, Source, TargetKind, boolean};
 use fieldmark_prediction::{
     DatasetSchema, Decoder, LabelRules, Prediction, Preparation, Record, RecordError, Regressor, Request,
-    Signature, Unfit, binary_names,
+    Settings, Signature, Unfit, binary_names,
 };
 use fieldmark_results::CommandError;
 use fieldmark_scorers::Target;
@@ -97,6 +98,9 @@ impl Fit {
         (dataset, file): (&str, &DatasetFile),
         positive: Option<&str>,
     ) -> Result<Self, CommandError> {
+        if let Some(kind) = file.summary().target.kind() {
+            return Self::structured(signature, (dataset, file), kind, Settings::default());
+        }
         let (decoder, spellings) = match for_targets(signature, file, positive) {
             Ok((decoder, spellings)) => (Ok(decoder), spellings),
             Err(error) => (Err(error), BTreeMap::new()),
@@ -108,6 +112,22 @@ impl Fit {
                 .extend(rules.describe(&fit.name, fit.decoder.classes(), &spellings));
         }
         Ok(Self { spellings, ..fit })
+    }
+
+    /// A model of a structured kind. Unless `settings` has types, those that the dataset declares count.
+    pub(crate) fn structured(
+        signature: &Signature,
+        (dataset, file): (&str, &DatasetFile),
+        kind: Kind,
+        mut settings: Settings,
+    ) -> Result<Self, CommandError> {
+        if settings.types.is_empty() {
+            settings.types = file.declared_types().to_vec();
+        }
+        let decoder = Decoder::of_kind(kind, signature, settings);
+        let decoder = decoder
+            .map_err(|error| invalid(format!("dataset '{dataset}' and {}: {error}", signature.title)))?;
+        Self::new(signature, Ok(decoder), None, (dataset, &DatasetSchema::of(file)))
     }
 
     /// The ground truth of a record, in the model's spelling; `None` for a preference.
@@ -135,10 +155,20 @@ impl Fit {
     /// Scores a prediction for a record.
     ///
     /// # Errors
-    /// `runner` if the prediction is NaN.
+    /// `runner` if the prediction is NaN or malformed.
     pub fn score(&self, source: &Source, prediction: &Prediction) -> Result<f64, CommandError> {
+        if let Some((model, target)) = self.decoder.structured().zip(source.target.class()) {
+            let measured = model.measure(target, prediction.text().as_deref());
+            return measured.map(|measured| measured.score).map_err(|error| {
+                let (name, id) = (&self.name, &source.record_id);
+                CommandError::new(
+                    "runner",
+                    format!("{name}: malformed prediction for record '{id}': {error}"),
+                )
+            });
+        }
         let target = self.target(source).filter(|_| !prediction.is_invalid());
-        let score = target.map(|target| self.decoder.scorer().score(target, prediction));
+        let score = target.map(|target| self.decoder.score(target, prediction));
         score.filter(|score| score.is_finite()).ok_or_else(|| {
             let message = format!(
                 "{}: the model returned NaN for record '{}'",
@@ -160,9 +190,14 @@ impl Fit {
     ) -> Result<Self, CommandError> {
         let name = signature.title.clone();
         let unfit = |error: Unfit| invalid(format!("dataset '{dataset}' and {name}: {error}"));
-        let preparation = Preparation::new(signature, given).map_err(unfit)?;
+        let preparation = match &decoder {
+            Ok(decoder) => Preparation::for_decoder(signature, given, decoder),
+            Err(_) => Preparation::new(signature, given),
+        };
+        let preparation = preparation.map_err(unfit)?;
         let decoder = decoder.map_err(unfit)?;
-        let mut notes = Vec::new();
+        let own = decoder.structured().into_iter().flat_map(|model| model.notes());
+        let mut notes = Vec::from_iter(own.map(|note| format!("{name}: {note}")));
         if let Decoder::Class(classifier) = &decoder
             && classifier.assumed
         {
@@ -225,7 +260,7 @@ fn for_targets(
         (TargetKind::Preference, _) => Err(Unfit::Answer(
             "preference data has no labels to compare predictions with; use labelled data".to_owned(),
         )),
-        (TargetKind::Text | TargetKind::None, _) => Err(Unfit::Answer(
+        (TargetKind::Text | TargetKind::None | TargetKind::Structured(_), _) => Err(Unfit::Answer(
             "data with --target text or none has no classes to compare predictions with; use --target class"
                 .to_owned(),
         )),

@@ -130,7 +130,7 @@ impl SampleObserver {
                 .map(String::as_str)
                 .filter(|class| *class != truth),
             Kind::Labels => read,
-            Kind::Value | Kind::Ratio => {
+            _ => {
                 let number = |text: &str| text.parse().unwrap_or(f64::NAN);
                 let prediction = read.map(number).map(Prediction::Value);
                 return model

@@ -14,6 +14,7 @@ use fieldmark_results::CommandError;
 use crate::Fact;
 use crate::data;
 use crate::host::{Host, is_image};
+use crate::structured::{kind_of, refuse_structured};
 
 /// The folder that pictures without labels are laid out in; their ids begin with it.
 pub(crate) const CLASS: &str = "0/";
@@ -34,8 +35,9 @@ pub struct Opened {
 /// A dataset that was added, or any file or folder.
 ///
 /// # Errors
-/// As [`data::open`].
+/// As [`data::open`], and for a structured target.
 pub fn open(host: &dyn Host, (name, how): (&str, &ReadOptions), model: &Signature) -> anyhow::Result<Opened> {
+    refuse_structured(name, kind_of(host, (name, how), &[]))?;
     let mut laid_out = None;
     let (file, notes) = match data::open(host, (name, how), &[model]) {
         Err(error) if is_invalid(&error) && host.dataset(name)?.is_none() => {

@@ -106,9 +106,14 @@ impl Served {
         seconds: f64,
         limit: Option<u32>,
     ) -> Result<Reply, AskError> {
+        self.check_status(response)?;
+        let reply = reply::read(&response.text, &self.model, limit)?;
+        Ok(Reply { seconds, ..reply })
+    }
+
+    pub(crate) fn check_status(&self, response: &Response) -> Result<(), AskError> {
         if (200..300).contains(&response.status) {
-            let reply = reply::read(&response.text, &self.model, limit)?;
-            return Ok(Reply { seconds, ..reply });
+            return Ok(());
         }
         let reason = response.reason();
         Err(match response.status {
@@ -141,7 +146,7 @@ impl Served {
 }
 
 /// A request that got no answer.
-fn broken(error: &ureq::Error, longest: Duration) -> AskError {
+pub(crate) fn broken(error: &ureq::Error, longest: Duration) -> AskError {
     use std::io::ErrorKind::{ConnectionRefused, NotFound};
     match error {
         ureq::Error::Timeout(ureq::Timeout::Global) => {

@@ -15,6 +15,7 @@
 //! | `request` | the body of a request, for each engine |
 //! | `refusal` | what a server objects to when it rejects a request |
 //! | `ask` | one request, repeated without what the server refuses |
+//! | `embeddings` | requests to an embedding model |
 //! | `ollama` | requests to Ollama, and the size of its context |
 //! | `reply` | what the answers of all engines have in common |
 //! | `pace` | how many questions a server gets at a time, and when it is left alone |
@@ -28,6 +29,7 @@
 mod address;
 mod ask;
 mod client;
+mod embeddings;
 mod kept;
 mod limits;
 mod listing;

@@ -29,15 +29,7 @@ pub(crate) fn read(body: &str, model: &Listed, limit: Option<u32>) -> Result<Rep
             "incomplete response"
         })
     })?;
-    let other = answer.get("model").and_then(Value::as_str);
-    let is_other =
-        |other: &&str| !is_same(other, &model.name) && !model.aliases.iter().any(|alias| alias == other);
-    if let Some(other) = other.filter(is_other) {
-        return Err(AskError::Useless(format!(
-            "the response came from '{other}' instead of '{}'",
-            model.name
-        )));
-    }
+    check_model(answer.get("model").and_then(Value::as_str), model)?;
     let choice = answer.pointer("/choices/0").unwrap_or(&answer);
     let Some(message) = choice.get("message").filter(|message| message.is_object()) else {
         // LM Studio tells errors with the status of a success.
@@ -116,6 +108,18 @@ fn is_same(other: &str, asked: &str) -> bool {
             None => true,
             Some(sign) => sign == '-' && rest.all(|c| c.is_ascii_digit() || c == '-'),
         }
+    })
+}
+
+/// Refuses a response that names another model.
+pub(crate) fn check_model(named: Option<&str>, model: &Listed) -> Result<(), AskError> {
+    let is_other =
+        |other: &&str| !is_same(other, &model.name) && !model.aliases.iter().any(|alias| alias == other);
+    named.filter(is_other).map_or(Ok(()), |other| {
+        Err(AskError::Useless(format!(
+            "the response came from '{other}' instead of '{}'",
+            model.name
+        )))
     })
 }
 

@@ -16,7 +16,7 @@ const BYTES_MAX: usize = 30 << 20;
 /// From this score on an answer is marked as right.
 const RIGHT: f32 = 0.5;
 
-/// The section; nothing where no two models were compared.
+/// The section; nothing where no two models were compared, or their disagreements were not kept.
 pub(super) fn section(found: &Evaluated, samples: &Samples) -> Markup {
     let disputed: Vec<&Scored> = samples
         .records
@@ -25,7 +25,7 @@ pub(super) fn section(found: &Evaluated, samples: &Samples) -> Markup {
         .collect();
     let (data, held) = data(samples, &disputed);
     html! {
-        @if samples.models.len() > 1 {
+        @if samples.models.len() > 1 && (!disputed.is_empty() || found.disagreements.unwrap_or(0) == 0) {
             section aria-labelledby="disputed" {
                 h2 #disputed { "Disagreements" }
                 p.note {

@@ -42,7 +42,9 @@ pub(super) fn explained(host: &Context, request: &Request, args: &Explain) -> an
     let form = match (file.summary().kind, pixels) {
         (DataKind::Pictures, _) => Form::Picture,
         (_, Some(shape)) => Form::Pixels(shape),
-        (DataKind::Texts, _) => Form::of_columns(fit.columns(), std::iter::empty()),
+        (DataKind::Texts | DataKind::Queries | DataKind::Audio, _) => {
+            Form::of_columns(fit.columns(), std::iter::empty())
+        }
         (DataKind::Table, None) => Form::Columns(fit.columns()),
     };
     // Absent words and regions need no other records.

@@ -166,6 +166,7 @@ impl Data {
             slices: self.slice_names(),
             records: self.records.iter().enumerate().map(row).collect(),
             notes: self.notes.clone(),
+            worst: Vec::new(),
         }
     }
 

@@ -3,9 +3,10 @@
 use std::path::Path;
 
 use fieldmark_protocol::task::ExternalModel;
-use fieldmark_providers::{Engine, NoModel, Served, Server, that_have};
+use fieldmark_providers::{NoModel, Served, Server, that_have};
 use fieldmark_results::{Answering, CommandError};
 
+use super::embedding::is_unprompted;
 use super::own::{self, Own};
 use crate::Fact;
 use crate::evaluate::{Prompting, Request};
@@ -32,14 +33,14 @@ pub(crate) struct Models {
 }
 
 /// Splits the models into those that get prompts and those that get tensors. The former generate text, or are behind a server, which is
-/// assumed of whatever is neither a path nor a known release.
+/// assumed of whatever is neither a path nor a known release. On queries with passages, a model on a server embeds instead.
 pub(crate) fn partition(host: &dyn Host, request: &Request) -> anyhow::Result<(Vec<String>, Vec<String>)> {
     // What kind of model an `hf:` name is shows only in its package.
     for named in request.models.iter().chain(&request.prompting.judge) {
         host.hub_package(named)?;
     }
     let is_prompted = |named: &String| !is_package(host, named) || own::writes(host, named);
-    let (prompted, packaged): (Vec<String>, Vec<String>) =
+    let (mut prompted, mut packaged): (Vec<String>, Vec<String>) =
         request.models.iter().cloned().partition(is_prompted);
     let Prompting {
         endpoints,
@@ -47,8 +48,14 @@ pub(crate) fn partition(host: &dyn Host, request: &Request) -> anyhow::Result<(V
         judge,
         ..
     } = &request.prompting;
+    let mut has_server = false;
+    if !prompted.is_empty() && tasks.is_empty() && is_unprompted(host, request, &packaged) {
+        has_server = prompted.iter().any(|named| !is_package(host, named));
+        host.observe(&[(Fact::Server, has_server)]);
+        packaged.append(&mut prompted);
+    }
     let stated = [
-        ("--endpoint", !endpoints.is_empty()),
+        ("--endpoint", !endpoints.is_empty() && !has_server),
         ("--task", !tasks.is_empty()),
         ("--judge", judge.is_some()),
     ];
@@ -67,7 +74,7 @@ pub(crate) fn partition(host: &dyn Host, request: &Request) -> anyhow::Result<(V
 }
 
 /// A name such as `hf.co/author/model` is a path only if something is there.
-fn is_package(host: &dyn Host, named: &str) -> bool {
+pub(super) fn is_package(host: &dyn Host, named: &str) -> bool {
     if let Ok(Some(_)) = host.hub_package(named) {
         return true;
     }
@@ -208,7 +215,7 @@ impl Asked {
 fn titled(server: &Server) -> String {
     let title = server.title();
     match &server.version {
-        Some(version) if server.engine == Engine::Own => format!("{title} {version}"),
+        Some(version) if server.engine.is_own() => format!("{title} {version}"),
         Some(version) => title.replacen(" at ", &format!(" {version} at "), 1),
         None => title,
     }

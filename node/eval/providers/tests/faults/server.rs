@@ -85,7 +85,7 @@ fn serve(
         let page = pages.iter().find(|(at, _)| *at == path);
         let answer = if let Some((_, text)) = page {
             Answer::Full(200, "", (*text).to_owned())
-        } else if path.ends_with("/chat/completions") || path == "/api/chat" {
+        } else if path.ends_with("/chat/completions") || path == "/api/chat" || path == "/v1/embeddings" {
             let body = serde_json::from_slice(&body).unwrap();
             let number = {
                 let mut asked = asked.lock().unwrap();

@@ -1,0 +1,151 @@
+//! What a run on structured targets reports besides the registry's metrics: metrics by type, and the worst records.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use fieldmark_eval::WorstRecord;
+use fieldmark_node_data::{Audio, Corpus, DataError, DatasetFile, Source, View};
+use fieldmark_prediction::{Accumulator, Structured};
+use fieldmark_results::{CommandError, Evaluated, MarkedPassage, RecordDisplay};
+
+use crate::host::invalid;
+use crate::packaged::Run;
+use crate::runner::Candidate;
+
+/// Most records that are kept, and most bytes of their views unless there is only one.
+const WORST_MAX: usize = 20;
+const WORST_BYTES_MAX: usize = 256 << 20;
+/// Most types that a warning lists.
+const LISTED_MAX: usize = 10;
+
+/// Collects the details, record by record.
+pub(crate) struct Details<'c> {
+    models: Vec<&'c dyn Structured>,
+    accumulators: Vec<Option<Box<dyn Accumulator>>>,
+    /// The types that the whole dataset has or declares, in lower case.
+    known: BTreeSet<String>,
+    run: &'c Run,
+    corpus: Option<Corpus>,
+    /// Worst first.
+    worst: Vec<WorstRecord>,
+}
+
+impl<'c> Details<'c> {
+    /// `None` unless the models are of a structured kind.
+    pub(crate) fn new(candidates: &'c [Candidate], file: &DatasetFile, run: &'c Run) -> Option<Self> {
+        let models: Vec<_> = candidates
+            .iter()
+            .map(|candidate| candidate.fit.decoder.structured())
+            .collect::<Option<_>>()?;
+        let known = file.annotated_types().iter().chain(file.declared_types());
+        Some(Self {
+            accumulators: models.iter().map(|model| model.accumulator()).collect(),
+            models,
+            known: known.map(|name| name.to_lowercase()).collect(),
+            run,
+            corpus: file.corpus(),
+            worst: Vec::new(),
+        })
+    }
+
+    /// Adds one view of a record, with each model's prediction and score.
+    pub(crate) fn add(
+        &mut self,
+        source: &Source,
+        view: &View,
+        predictions: &[impl AsRef<str>],
+        scores: &[f64],
+    ) {
+        let target = source.target.class().unwrap_or_default();
+        for (accumulator, prediction) in self.accumulators.iter_mut().flatten().zip(predictions) {
+            accumulator.add(target, prediction.as_ref());
+        }
+        let total: f64 = scores.iter().sum();
+        let place = self
+            .worst
+            .partition_point(|other| other.scores.iter().sum::<f64>() <= total);
+        if !self.run.wants_worst || place >= WORST_MAX || total >= scores.len() as f64 {
+            return;
+        }
+        let displays = (self.models.iter().zip(predictions))
+            .map(|(model, prediction)| model.display(view, target, prediction.as_ref()));
+        let record = WorstRecord {
+            id: source.record_id.clone(),
+            view: match view {
+                View::Audio(_) => View::Audio(Audio::default()),
+                other => other.clone(),
+            },
+            scores: scores.to_vec(),
+            displays: displays.collect(),
+        };
+        self.worst.insert(place, record);
+        let mut bytes = 0;
+        let fitting = self.worst.iter().take_while(|record| {
+            bytes += record.view.bytes();
+            bytes <= WORST_BYTES_MAX
+        });
+        let count = fitting.count().clamp(1, WORST_MAX);
+        self.worst.truncate(count);
+    }
+
+    /// Adds the metrics by type and their warnings to the result, and returns the worst records.
+    pub(crate) fn finish(mut self, found: &mut Evaluated) -> Result<Vec<WorstRecord>, CommandError> {
+        let is_unknown = |name: &&String| !self.known.contains(&name.to_lowercase());
+        let stated = listed(self.run.kinds.types.iter().filter(is_unknown));
+        found
+            .notes
+            .extend(stated.map(|types| format!("warning: --types names {types}, which the data never has")));
+        for (model, accumulator) in found
+            .models
+            .iter_mut()
+            .zip(self.accumulators.iter_mut().flatten())
+        {
+            let (name, types) = (&model.name, &model.breakdown.insert(accumulator.finish()).types);
+            let spurious = types
+                .iter()
+                .filter(|(_, own)| own.support == 0 && own.predicted > 0);
+            found.notes.extend(listed(spurious.map(|(name, _)| name).filter(is_unknown)).map(|types| format!(
+                "warning: {name} predicts {types}, which the data never has; these predictions count as errors, so select the \
+                 scored types with --types, or rename the data's with --label-map"
+            )));
+            let missed = types
+                .iter()
+                .filter(|(_, own)| own.support > 0 && own.predicted == 0);
+            found.notes.extend(listed(missed.map(|(name, _)| name)).map(|types| format!(
+                "warning: {name} never predicts {types}; if it lacks these types or names them differently, use --types or --label-map"
+            )));
+        }
+        if let Some(corpus) = &self.corpus {
+            look_up(&mut self.worst, corpus).map_err(invalid)?;
+        }
+        Ok(self.worst)
+    }
+}
+
+fn listed<'n>(mut names: impl Iterator<Item = &'n String>) -> Option<String> {
+    let first = Vec::from_iter(names.by_ref().take(LISTED_MAX).map(String::as_str)).join(", ");
+    match names.count() {
+        0 => Some(first).filter(|first| !first.is_empty()),
+        more => Some(format!("{first} and {more} more")),
+    }
+}
+
+/// Fills in the texts of ranked passages, in one pass over the corpus.
+fn look_up(records: &mut [WorstRecord], corpus: &Corpus) -> Result<(), DataError> {
+    let mut wanted: BTreeMap<String, Vec<&mut MarkedPassage>> = BTreeMap::new();
+    for display in records.iter_mut().flat_map(|record| &mut record.displays) {
+        if let Some(RecordDisplay::Ranking(passages)) = display {
+            for passage in passages.iter_mut().filter(|passage| passage.text.is_none()) {
+                wanted.entry(passage.id.clone()).or_default().push(passage);
+            }
+        }
+    }
+    let mut passages = corpus.passages()?;
+    while !wanted.is_empty()
+        && let Some(passage) = passages.next().transpose()?
+    {
+        for marked in wanted.remove(&passage.id).unwrap_or_default() {
+            marked.text = Some(passage.text.clone());
+        }
+    }
+    Ok(())
+}
