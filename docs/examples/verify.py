@@ -256,9 +256,16 @@ class Ranking:
             "mae": (0, inf),
             "rmse": (0, inf),
             "r2": (-inf, 1),
+            "wer": (0, inf),
+            "cer": (0, inf),
         }
         self.range = ranges.get(metric, (0, 1))
-        if metric in ("auroc", "average-precision"):
+        if ranking.repeated(4):
+            is_mean = metric.split("-")[0] in ("ndcg", "mrr", "recall")
+            is_known = is_mean or metric.split("-")[-1] in ("wer", "cer", "f1", "precision", "recall")
+            require(is_known, f"cannot compute the metric {metric!r}; use `fieldmark verify`")
+            shape = ("terms", 7, 1, 4096) if is_mean else ("terms", 14, 2, 4096)
+        elif metric in ("auroc", "average-precision"):
             require(ranking.repeated(3), "no bin edges")
             shape = "histogram", 2 * (len(varints(Message(ranking.repeated(3)[0]).data(1))) + 1), 1, 1
         elif metric in self.bounds:
@@ -278,6 +285,10 @@ class Ranking:
         """Returns the metric, or raises ZeroDivisionError if it divides by a count below `least`."""
         n = sum(sums) - sum(sums[2::3]) if self.shape == "classes" else sum(sums[: self.cells // self.tables])
         each = divide(1, n, least)
+        if self.shape == "terms":
+            terms = (sums[at : at + 7] for at in range(0, self.cells, 7))
+            a, *b = (sum(term[knot] * 4.0 ** (knot - 6) for knot in range(1, 7)) / sum(term) for term in terms)
+            return divide(a, b[0] if self.metric in ("wer", "cer") else a + b[0], 0) if b else a
         if self.shape == "histogram":
             return of_histogram(self.metric, sums, least)
         if self.shape == "calibration":

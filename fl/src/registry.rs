@@ -15,6 +15,7 @@ mod exact;
 mod layout;
 mod observation;
 pub mod released;
+mod structured;
 mod tally;
 #[cfg(test)]
 mod tests;
@@ -24,6 +25,7 @@ pub use crate::metrics::guide::Better;
 pub use curve::{BINS_DEFAULT, Curves, Histogram, default_edges, quantile_edges};
 pub use definitions::*;
 pub use observation::{ClassObservation, LABELS_MAX, LabelSet, Observation};
+pub use structured::*;
 pub use tally::{Comparison, Tally};
 
 pub(crate) use layout::Layout;
@@ -39,8 +41,12 @@ pub enum Kind {
     Labels,
     /// A number.
     Value,
-    /// Something that is scored by a numerator and a denominator, such as errors and words.
-    Ratio,
+    /// A ranking of passages for a query.
+    Retrieval,
+    /// Typed spans of a text.
+    Entities,
+    /// The transcript of a recording.
+    Speech,
 }
 
 /// What a metric needs to know besides the records.
@@ -53,7 +59,7 @@ pub struct Setting {
     pub positive: Option<u16>,
     /// In a private task, the number of bins of the positive class's score.
     pub bins: u16,
-    /// In a private task, the range to which targets, predictions and the terms of a ratio are clipped, in millionths.
+    /// In a private task, the range to which targets, predictions and the terms of a structured kind are clipped, in millionths.
     pub range_micro: Option<(i64, i64)>,
 }
 
@@ -135,9 +141,9 @@ impl PartialEq for Definition {
 impl Eq for Definition {}
 
 impl Definition {
-    /// The metric with this name or alias. Case does not matter, and `_` may stand for `-`.
+    /// The metric with this name or alias. Case does not matter, and `_` or `@` may stand for `-`.
     pub fn named(name: &str) -> Option<&'static Self> {
-        let name = name.to_lowercase().replace('_', "-");
+        let name = name.to_lowercase().replace(['_', '@'], "-");
         let matches = |metric: &&Self| metric.name == name || metric.aliases.contains(&name.as_str());
         ALL.iter().copied().find(matches)
     }
@@ -150,9 +156,11 @@ impl Definition {
         let what = if !self.kinds.contains(&setting.kind) {
             match self.kinds {
                 [Kind::Value] => "a regression model",
-                [Kind::Ratio] => "a numerator and a denominator for each record",
                 [Kind::Class] => "a classifier that predicts one class",
-                _ => "a classifier",
+                kinds => kinds
+                    .iter()
+                    .find_map(|kind| kind.structured())
+                    .map_or("a classifier", |info| info.needs),
             }
         } else if setting.kind == Kind::Labels && setting.classes > LABELS_MAX {
             "at most 256 labels"
@@ -203,6 +211,17 @@ impl Ranked {
     /// The ranking metric of a task; `None` if it ranks by its mean score.
     pub fn of(extra: &task::Extra) -> Option<Self> {
         let ranking = extra.ranking.as_ref()?;
+        if let Some((info, structure)) = KindInfo::of(extra).zip(extra.structure()) {
+            let range_micro = Some((0, i64::from(structure.bound) * 1_000_000));
+            return Some(Self::new(
+                &ranking.metric,
+                Setting {
+                    kind: info.kind,
+                    range_micro,
+                    ..Setting::default()
+                },
+            ));
+        }
         let narrow = |count: usize| u16::try_from(count).unwrap_or(u16::MAX);
         let setting = Setting {
             kind: match (extra.target_range, ranking.multi_label) {
@@ -233,7 +252,9 @@ impl Ranked {
         metric.check(setting)?;
         let what = match setting.kind {
             Kind::Class | Kind::Labels if setting.classes < 2 => "a list of classes",
-            Kind::Value | Kind::Ratio if setting.range_micro.is_none_or(|(low, high)| low >= high) => {
+            kind if !matches!(kind, Kind::Class | Kind::Labels)
+                && setting.range_micro.is_none_or(|(low, high)| low >= high) =>
+            {
                 "a range"
             }
             _ if metric.is_binned() && setting.bins < 2 => "bin edges",
@@ -243,6 +264,11 @@ impl Ranked {
             metric: metric.name,
             what,
         })
+    }
+
+    /// Whether a record's terms exceed the task's bound, so that they are scaled down.
+    pub fn scales_down(&self, seen: &Observation) -> bool {
+        matches!(seen, Observation::Terms(_)) && self.layout().is_some_and(|layout| layout.excess(seen) > 1.0)
     }
 
     pub(crate) fn layout(&self) -> Option<Layout> {

@@ -40,6 +40,7 @@ mod private;
 mod rounds;
 mod runnable;
 mod served;
+mod structured;
 mod sums;
 mod supplied;
 mod trial;
@@ -50,6 +51,7 @@ pub(crate) use edges::place_edges;
 pub use edges::{open_public_rows, public_edges};
 use heads::Step;
 use judge::Question;
+pub use runnable::kind_of;
 pub(crate) use runnable::{check_outputs, runnable};
 pub(crate) use served::{LogSample, log_problems, replayable};
 pub(crate) use trial::run_time;
@@ -113,6 +115,11 @@ pub(crate) fn is_open(node: &NodeHandle, batch: BatchId) -> bool {
 fn task_of(node: &NodeHandle, batch: BatchId) -> Result<Task, CommandError> {
     let view = tasks::task(&node.store, &batch.task).map_err(storage)?;
     Ok(view.ok_or_else(|| storage("the task is not in the store"))?.task)
+}
+
+/// Refuses a dataset whose queries get their passages in another way than the task states.
+pub(crate) fn check_corpus(task: &Task, data: &Dataset) -> Result<(), CommandError> {
+    structured::Passages::of(data).check(&data.name, &task.statistics.extra)
 }
 
 /// What the owner of a dataset should know before an isolated task is evaluated on it. This never changes the report.

@@ -19,6 +19,7 @@ mod ranking;
 mod recurrence;
 mod scoring;
 mod statistics;
+mod structure;
 mod training;
 
 pub use contract::{CONTRACT_BYTES_MAX, ColumnKind, Contract, ContractClass, ContractColumn};
@@ -30,6 +31,7 @@ pub use statistics::{
     BINS_MAX, CLASSES_MAX, Extra, GROUPS_MAX, PIXELS_DEFAULT, PIXELS_RANGE, Statistics, TARGET_MICRO_MAX,
     TEXT_BYTES_DEFAULT, TEXT_BYTES_RANGE, TargetRange,
 };
+pub use structure::{COUNT_MAX, PASSAGES_MAX, SECONDS_MAX, Structure};
 pub use training::{GRID_STEPS, HEAD_VERSION, ROUNDS_MAX, Round, Step, TRAINING_VERSION, Training};
 
 /// Version of the reports, proofs and seals that this package describes.
@@ -38,7 +40,7 @@ pub const PROTOCOL_VERSION: u32 = 1;
 /// [`crate::release::Release::task_version`]. For feedback windows of version 3 see [`EXCHANGE_VERSION`], for campaigns
 /// [`TRAINING_VERSION`] and [`HEAD_VERSION`], for models of pairs and of several labels [`crate::manifest::DESCRIPTION_VERSION`].
 pub const TASK_VERSION_MAX: u32 = 10;
-/// Version of tasks that require one contribution per person, and of series that score logged predictions.
+/// Version of tasks that require one contribution per person or score a structured kind, and of series that score logged predictions.
 pub const PERSON_VERSION: u32 = 10;
 /// Version of tasks with a ranking metric, a threshold or a data contract, and of those whose inputs, labels or outputs earlier
 /// nodes would read differently.
@@ -417,6 +419,7 @@ impl Task {
                 needs: "a feedback series",
             });
         }
+        self.check_structure()?;
         if let Some(training) = &self.training {
             training.check(self)?;
         }

@@ -24,7 +24,7 @@ pub(super) fn metrics(release: &Release, model: u16, context: &Context) -> Vec<M
     };
     let slices = release.schema().params().slices;
     let corrupted: Vec<u16> = (0..slices).filter(|slice| *slice != clean).collect();
-    if corrupted.is_empty() || clean >= slices {
+    if corrupted.is_empty() || clean >= slices || release.schema().params().statistics.extra.is_structured() {
         return Vec::new();
     }
     let mut found = vec![measured(

@@ -188,6 +188,16 @@ impl Layout {
         }
     }
 
+    /// The factor by which a record's largest term exceeds its bound; at least 1.
+    pub(super) fn excess(&self, seen: &Observation) -> f64 {
+        let (low, high) = self.range();
+        let factors = self.terms().iter().filter_map(|term| match term {
+            Term::Mean { of, bound } => Some(of(seen)? / bound(high - low)),
+            Term::TargetVariance => None,
+        });
+        factors.fold(1.0, f64::max)
+    }
+
     /// The first of three neighbouring knots that represent a record's term, and their masses.
     fn knots(&self, term: &Term, seen: &Observation) -> Option<(usize, [f64; 3])> {
         let (low, high) = self.range();
@@ -196,6 +206,11 @@ impl Layout {
                 target: target.clamp(low, high),
                 predicted: predicted.clamp(low, high),
             },
+            // A large record is scaled down as a whole, which keeps its own ratio.
+            Observation::Terms(terms) => {
+                let excess = self.excess(seen);
+                Observation::Terms(terms.map(|term| term / excess))
+            }
             other => other,
         };
         if let Term::Mean { of, bound } = term {

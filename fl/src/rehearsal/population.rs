@@ -2,7 +2,8 @@
 //!
 //! A model's assumed rate is its quality. For a classifier that is its AUROC: scores are normal in both classes, it predicts the
 //! positive class as often as that occurs, and it overstates the log-odds more the worse it is. Without a positive class, more than
-//! two classes are equally frequent, and each is confused with the next. For a regression it is R², with normal errors.
+//! two classes are equally frequent, and each is confused with the next. For a regression it is R², with normal errors. For a
+//! structured kind it is the fraction of annotations that are correct, in records of a quarter of the task's bound.
 //!
 //! The population is a weighted grid, so expected sums and drawn ones have exactly the same distribution.
 
@@ -10,7 +11,7 @@ use super::draw::uniform;
 use super::{RATE_MARGIN, Rehearsed, Site};
 use crate::cast::to_u64;
 use crate::normal::{cdf, quantile};
-use crate::registry::{Kind, Layout, Observation, Setting, default_edges, quantile_edges};
+use crate::registry::{Definition, Kind, Layout, Observation, Setting, default_edges, quantile_edges};
 use crate::schema::EntryKind;
 use libm::{exp, log, sqrt};
 use rand_chacha::ChaCha8Rng;
@@ -25,6 +26,7 @@ const TARGETS: (u16, f64) = (8, 0.15);
 
 pub(super) struct Population<'r> {
     rehearsed: &'r Rehearsed,
+    metric: &'static Definition,
     layout: Layout,
     setting: Setting,
     /// The fraction of records in each stratum, and the cumulative distribution over its points.
@@ -52,7 +54,7 @@ impl<'r> Population<'r> {
                 setting.positive.or((setting.classes == 2).then_some(1)),
             ),
             Kind::Labels => (2, Some(1)),
-            Kind::Value | Kind::Ratio => (TARGETS.0, None),
+            _ => (TARGETS.0, None),
         };
         let stratum = |own: u16| {
             let share = match rare {
@@ -69,6 +71,7 @@ impl<'r> Population<'r> {
         };
         let mut population = Self {
             rehearsed,
+            metric: ranked.metric().ok()?,
             layout: ranked.layout()?,
             setting,
             strata: (0..count).map(stratum).collect(),
@@ -116,6 +119,14 @@ impl<'r> Population<'r> {
         let strata = (0..).take(self.strata.len()).cycle();
         let points = strata.zip((0..POINTS).map(error));
         if let Some((low, high)) = range_micro.map(|(low, high)| (low as f64 / 1e6, high as f64 / 1e6)) {
+            if kind.structured().is_some() {
+                // Most records are all correct or all incorrect. The ramp between them is symmetric, so the mean is the quality.
+                let ramp = quality.min(1.0 - quality).max(f64::EPSILON);
+                let correct = |error| (0.5 + (quality - cdf(error)) / ramp).clamp(0.0, 1.0);
+                return points
+                    .map(|(_, error)| self.metric.assumed(correct(error), high / 4.0))
+                    .collect();
+            }
             let deviation = TARGETS.1 * (high - low);
             let observe = |(stratum, error): (u16, f64)| {
                 let place = (f64::from(stratum) + 0.5) / f64::from(TARGETS.0) - 0.5;

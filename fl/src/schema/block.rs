@@ -383,7 +383,11 @@ fn shapes(params: &SchemaParams) -> Vec<Shape> {
     let (statistics, extra) = (&params.statistics, &params.statistics.extra);
     let (steps, squares) = (score_steps(params), square_max(params));
     let preference = extra.score == ScoreKind::Preference;
-    let score_weight = (weights.score / u64::from(steps)).max(1);
+    let score_weight = if extra.is_structured() {
+        1
+    } else {
+        (weights.score / u64::from(steps)).max(1)
+    };
     let mut scores = Shape::sums(Family::Scores, models * slices, steps, score_weight);
     scores.touched = if preference {
         models.min(2) * slices

@@ -63,6 +63,12 @@ pub struct Extra {
 }
 
 impl Extra {
+    /// Whether it ranks by the metric of a structured kind. Mean scores then get no share of the budget, and are only noise.
+    pub(crate) fn is_structured(&self) -> bool {
+        self.ranked
+            .is_some_and(|ranked| ranked.setting.kind.structured().is_some())
+    }
+
     /// Nothing beyond right answers.
     pub const PLAIN: Self = Self {
         score: ScoreKind::Correct,

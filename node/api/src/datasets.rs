@@ -78,7 +78,11 @@ impl Dataset {
     /// near a boundary.
     #[must_use]
     pub fn rows_max(&self) -> u64 {
-        let least: u64 = if self.kind == "pictures" { 1 << 10 } else { 1 << 14 };
+        let least: u64 = if matches!(self.kind.as_str(), "pictures" | "audio") {
+            1 << 10
+        } else {
+            1 << 14
+        };
         let mut steps = std::iter::successors(Some(least), |rows| rows.checked_mul(4));
         let rounded = || steps.find(|rows| *rows >= self.rows).unwrap_or(u64::MAX);
         self.persons.map_or_else(rounded, |persons| persons.rows_max)

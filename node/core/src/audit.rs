@@ -170,7 +170,13 @@ fn report(store: &dyn Read, metadata: &wire::ReportMetadata) -> Result<Entry, St
         .iter()
         .flat_map(|task| &task.committee)
         .map(|seat| seat.identity);
-    let entry = Entry::new(action, format!("encrypted {content} for {name}"));
+    let scope = match task.and_then(|task| task.statistics.extra.structure()) {
+        Some(structure) if structure.public_corpus => {
+            "; its corpus is declared public, so only queries and judgements are protected"
+        }
+        _ => "",
+    };
+    let entry = Entry::new(action, format!("encrypted {content} for {name}{scope}"));
     let entry = entry.id(hex::encode(&metadata.report_id)).to(committee);
     Ok(match contribution {
         Some(contribution) => about(entry, &contribution, task).cause(origin(&contribution, task)),

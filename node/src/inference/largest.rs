@@ -67,6 +67,14 @@ impl Largest {
         (generated != sample).then_some(generated)
     }
 
+    /// The tokens on which a text generator is timed. With the margin of an allowance, they cover one token for each byte.
+    pub(crate) fn generator_tokens(&self) -> u32 {
+        match self.text_bytes {
+            0 => TOKENS,
+            bytes => bytes / 2,
+        }
+    }
+
     /// A text that takes the model as long as the longest of the task.
     fn text(&self, spec: &RunnerSpec) -> Option<String> {
         let stated = Some(self.text_bytes).filter(|bytes| *bytes > 0);
@@ -85,11 +93,16 @@ impl Largest {
             }
             (None, None) => {
                 let bytes = stated.unwrap_or(TEXT_BYTES_DEFAULT) as usize;
-                return Some(PROSE.chars().cycle().take(bytes).collect());
+                return Some(prose(bytes));
             }
         };
         Some("a ".repeat(tokens.max(1) as usize))
     }
+}
+
+/// A generated text of this length.
+pub(crate) fn prose(bytes: usize) -> String {
+    PROSE.chars().cycle().take(bytes).collect()
 }
 
 /// A sample with all the views of a record where the model takes several at once, and how many calls a record takes.

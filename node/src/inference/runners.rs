@@ -212,6 +212,18 @@ impl Runners {
             .await
     }
 
+    /// As [`Self::private`], timed on this request.
+    pub(crate) async fn private_on(
+        &self,
+        id: RecordId,
+        largest: Vec<Tensor>,
+        room: Duration,
+    ) -> Result<(Model, Duration, Vec<Tensor>), CommandError> {
+        let (release, mut spec) = (self.release(id)?, Box::pin(self.spec(id)).await?);
+        spec.is_sample_longest = true;
+        Box::pin(self.timed(&release, spec, (largest, 1), room)).await
+    }
+
     /// The release as a model that outputs the vector which its head reads.
     pub(crate) async fn vector_model(&self, id: RecordId) -> Result<VectorModel, CommandError> {
         let release = self.loadable(id)?;
@@ -245,6 +257,10 @@ impl Runners {
         sample: Vec<Tensor>,
         (largest, room): (&Largest, Duration),
     ) -> Result<(Model, Duration, Vec<Tensor>), CommandError> {
+        if let Some(generator) = &mut spec.generator {
+            generator.trial_tokens = largest.generator_tokens();
+            return Box::pin(self.timed(release, spec, (sample, largest.views), room)).await;
+        }
         let Some(generated) = largest.generated(&spec, signature, &sample) else {
             return Box::pin(self.timed(release, spec, (sample, largest.views), room)).await;
         };

@@ -4,7 +4,7 @@
 //! A contributor counts a failed answer as a wrong one. Here the failure is told with its record, so that it is known before others
 //! meet it.
 
-use fieldmark_fl::schema::{RecordOutcome, ViewOutcome};
+use fieldmark_fl::schema::{Details, RecordOutcome, ViewOutcome};
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::series::contributor;
 use fieldmark_node_data::{DatasetFile, Source, View, alike};
@@ -14,6 +14,7 @@ use fieldmark_protocol::task::{Extra, TASK_VERSION_MAX};
 
 use super::conformance::note;
 use super::judge::Question;
+use super::structured::{self, Bounds};
 use crate::inference::drift::{Features, InputBins};
 
 /// Most columns that an error lists.
@@ -62,27 +63,33 @@ pub async fn answers(
         .iter()
         .map(|model| model.signature.title.clone())
         .collect();
+    let indexes = structured::indexes(entrants, extra, &file, None).await?;
     let reading = Reading::ahead(file, secret, Selection::All);
-    let candidate = |entrant: &Entrant| {
-        let fit = fit(entrant, (name, &reading.given), &question)?;
-        let is_unknown = |label: &&String| {
-            extra.contract.is_none() && question.rules().class(label, fit.decoder.classes()).is_none()
-        };
-        if let (Decoder::Class(_), Some(label)) = (&fit.decoder, data.labels.iter().find(is_unknown)) {
-            let (model, classes) = (&fit.name, fit.decoder.classes());
-            return Err(super::invalid(format!(
-                "dataset '{name}' and {model}: the data has the label '{label}', but the model's labels are {classes:?}"
-            )));
-        }
+    let candidate = |(entrant, index): (&Entrant, &Option<_>)| {
+        let fit = fit(
+            entrant,
+            (name, &reading.given),
+            &question.searching(index.as_ref()),
+        )?;
+        check_labels(&question, &fit, (name, &data.labels))?;
         Ok(Candidate::new(fit, entrant.model.clone()))
     };
-    let asked = entrants.iter().filter(|_| question.needs_models());
-    let candidates: Vec<Candidate> = asked.map(candidate).collect::<Result<_, _>>()?;
+    let asked = entrants.iter().zip(&indexes).filter(|_| question.needs_models());
+    let candidates: Vec<Candidate> = asked.map(candidate).collect::<Result<_, CommandError>>()?;
     let (mut outcomes, mut values) = (Vec::new(), Vec::new());
+    let bounds = candidates
+        .first()
+        .and_then(|first| Bounds::of(extra, &first.fit.decoder));
     let take = |predicted: &Predicted| {
         for (source, outputs) in predicted.records() {
-            let views = views(&question, &candidates, source, outputs)?;
-            if let Some(outcome) = question.outcome(source, &views, &titles) {
+            let outcome = match bounds.is_none_or(|bounds| bounds.admits(source)) {
+                true => question.outcome(source, &views(&question, &candidates, source, outputs)?, &titles),
+                false => Some(RecordOutcome::detailed(Details::unlabelled(
+                    titles.len(),
+                    slices.len(),
+                ))),
+            };
+            if let Some(outcome) = outcome {
                 outcomes.push(outcome);
                 values.extend(place.as_ref().map(|place| place.value(source)));
             }
@@ -99,6 +106,24 @@ pub async fn answers(
     }
     let column = place.map(|_| values);
     Ok((Answers { outcomes, column }, notes))
+}
+
+/// Refuses a label that a classifier does not know, unless the task's contract leaves it out.
+fn check_labels(
+    question: &Question<'_>,
+    fit: &Fit,
+    (name, labels): (&str, &[String]),
+) -> Result<(), CommandError> {
+    let (model, classes) = (&fit.name, fit.decoder.classes());
+    let is_unknown = |label: &&String| {
+        question.extra.contract.is_none() && question.rules().class(label, classes).is_none()
+    };
+    match (&fit.decoder, labels.iter().find(is_unknown)) {
+        (Decoder::Class(_), Some(label)) => Err(super::invalid(format!(
+            "dataset '{name}' and {model}: the data has the label '{label}', but the model's labels are {classes:?}"
+        ))),
+        _ => Ok(()),
+    }
 }
 
 /// How a loaded model is asked about a dataset for a task.

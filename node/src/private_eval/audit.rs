@@ -295,6 +295,7 @@ async fn vector(curious: &Curious, world: World, way: Way) -> Option<Vec<i128>> 
             fit,
             model,
             pixels_max,
+            limits: None,
         };
         for source in &sources {
             let source = Arc::new(source.clone());

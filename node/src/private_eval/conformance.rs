@@ -15,6 +15,7 @@ use serde::Serialize;
 
 use super::declared::{Declared, label_notes, listed};
 use super::judge::Question;
+use super::structured::Bounds;
 
 /// Most values that are kept as examples of a mismatch.
 const EXAMPLES_MAX: usize = 6;
@@ -37,12 +38,14 @@ impl Findings {
         let (question, mut found) = (question(task), Self::default());
         // A series takes served requests, of which a file is only a sample.
         let unfit = contributor::fitting(task, data, mode)
+            .and_then(|()| super::check_corpus(task, data))
             .err()
             .filter(|_| task.recurrence.is_none());
         found.errors.extend(unfit.map(|error| error.message));
         let stated = DataContract::of(task).map(|contract| contract.columns);
         let taken = models
             .iter()
+            .filter(|_| question.kind().is_none())
             .flat_map(|model| ColumnSpec::of_inputs(&model.inputs));
         let missing: BTreeSet<String> = (stated.into_iter().flatten().chain(taken))
             .filter(|column| !contributor::has_column(data, &column.name, kind(column)))
@@ -89,6 +92,9 @@ impl Findings {
         if let Some(contract) = DataContract::of(task) {
             self.check_contract(task, &contract.columns, open()?)?;
         }
+        if let Some(bounds) = Bounds::of_inputs(&task.statistics.extra).filter(|_| self.errors.is_empty()) {
+            return self.check_structured(task, bounds, open()?);
+        }
         let schema = Declared::of(data).schema;
         let fit = |model: &&Signature| {
             question(task)
@@ -100,6 +106,44 @@ impl Findings {
             self.warnings
                 .extend(fieldmark_pipeline::input_warnings(&fits, open()?, &[0; 32]));
         }
+        Ok(())
+    }
+
+    /// Warns of the types that the data never has, and of the records that are too large.
+    fn check_structured(&mut self, task: &Task, bounds: Bounds, file: DatasetFile) -> Result<(), DataError> {
+        let (annotated, records) = (file.annotated_types(), file.summary().records);
+        let signed = task
+            .statistics
+            .extra
+            .structure()
+            .map_or(&[][..], |structure| &structure.types);
+        if !annotated.is_empty()
+            && (signed.is_empty()
+                || !signed
+                    .iter()
+                    .all(|name| annotated.iter().any(|own| alike(own, name))))
+        {
+            let scored = if signed.is_empty() {
+                "all types".to_owned()
+            } else {
+                listed(signed)
+            };
+            let lines = if signed.is_empty() {
+                &mut self.notes
+            } else {
+                &mut self.warnings
+            };
+            lines.push(format!(
+                "the task scores {scored}, and the data annotates {}; predictions of the other types count as false positives, and \
+                 --label-map VALUE=TYPE renames a type", listed(annotated)));
+        }
+        let mut oversized = 0_u64;
+        for source in file.records_with(&[0; 32])? {
+            oversized += u64::from(!bounds.admits(&source?));
+        }
+        self.warnings.extend((oversized > 0).then(|| {
+            format!("{oversized} of {records} records exceed the task's largest record, and are not scored")
+        }));
         Ok(())
     }
 

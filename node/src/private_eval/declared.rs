@@ -8,6 +8,7 @@ use fieldmark_node_data::{DataKind, ReadOptions, TargetKind};
 use fieldmark_prediction::{DatasetSchema, Decoder, PixelRange, Signature};
 
 use super::judge::Question;
+use super::structured::Passages;
 use crate::datasets::{encoded_images, without_sizes};
 
 /// Most labels that a warning lists.
@@ -22,6 +23,9 @@ pub(super) struct Declared {
     pub(super) images: Option<ReadOptions>,
     /// Whether its targets are free text of any length.
     pub(super) has_text_targets: bool,
+    pub(super) passages: Passages,
+    /// Where its public corpus is, and how that is read.
+    pub(super) corpus: Option<(String, ReadOptions)>,
 }
 
 impl Declared {
@@ -31,6 +35,11 @@ impl Declared {
             schema: schema(data),
             images: encoded_images(data),
             has_text_targets: data.target == TargetKind::Text.name(),
+            passages: Passages::of(data),
+            corpus: ReadOptions::of_note(&data.reading)
+                .ok()
+                .filter(|reading| reading.public_corpus)
+                .map(|reading| (data.path.clone(), reading)),
         }
     }
 }

@@ -8,6 +8,7 @@ mod contracts;
 mod datasets;
 mod formats;
 mod heads;
+mod kinds;
 mod scores;
 
 use std::path::{Path, PathBuf};
@@ -191,7 +192,13 @@ impl Lone {
             let without = self.report(&task, mode, usual).await;
             assert_eq!(without.first(), Some(&usual.records));
             for (with, alone) in unusual {
-                assert_eq!(Declared::of(with), declared);
+                assert_eq!(
+                    Declared::of(&Dataset {
+                        path: usual.path.clone(),
+                        ..with.clone()
+                    }),
+                    declared
+                );
                 let with = self.report(&task, mode, with).await;
                 let difference: Vec<u64> = with
                     .iter()
@@ -276,6 +283,7 @@ pub(super) fn ranked(base: &Extra, multi_label: bool, models: usize) -> Vec<Extr
         ranking: Some(Ranking {
             metric: metric.name.to_owned(),
             multi_label,
+            structure: None,
             edges: vec![default_edges(32); if metric.is_binned() { models } else { 0 }],
         }),
         ..base.clone()

@@ -5,6 +5,7 @@
 //! of `fieldmark_fl::schema`. No function here gets anything that is computed from a whole dataset, such as its labels.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use fieldmark_fl::schema::{Details, Preferred, RecordOutcome, ViewOutcome};
 use fieldmark_node_core::io::CommandError;
@@ -12,7 +13,7 @@ use fieldmark_node_core::served::text;
 use fieldmark_node_data::{Preference, Source, Target, whole_number};
 use fieldmark_pipeline::{Bins, Fit, Output};
 use fieldmark_prediction::{
-    Classification, DatasetSchema, Decoder, LabelRules, Named, Prediction, Regressor, Signature, Unfit,
+    Classification, DatasetSchema, Decoder, Index, LabelRules, Named, Prediction, Regressor, Signature, Unfit,
 };
 use fieldmark_protocol::task::{ExternalModel, Extra, METRIC_VERSION, SCORER_VERSION, ScoreKind};
 use fieldmark_scorers::{ACCURACY, EXACT_MATCH, EXACT_MATCH_V1, Scorer};
@@ -21,6 +22,7 @@ use crate::inference::drift::InputBins;
 
 mod labels;
 mod ranking;
+mod structured;
 
 /// What a task asks of a dataset and its models.
 #[derive(Debug, Clone, Copy)]
@@ -33,6 +35,8 @@ pub(super) struct Question<'a> {
     pub(super) version: u32,
     /// How the dataset's labels are matched with classes.
     rules: LabelRules<'a>,
+    /// One model's embeddings of a corpus that is declared public.
+    index: Option<&'a Arc<Index>>,
 }
 
 impl<'a> Question<'a> {
@@ -43,6 +47,7 @@ impl<'a> Question<'a> {
             extra,
             version,
             rules: LabelRules::default().under(extra),
+            index: None,
         }
     }
 
@@ -57,6 +62,9 @@ impl<'a> Question<'a> {
 
     /// How the outputs of a release are read.
     pub(super) fn decoder(&self, signature: &Signature) -> Result<Decoder, Unfit> {
+        if let Some(decoder) = self.structured(signature) {
+            return decoder;
+        }
         if self.version < METRIC_VERSION && signature.rules.decision.changes_results() {
             let message = "its threshold or kind of scores needs task version 9; the operator must update Fieldmark and create the task again";
             return Err(Unfit::Answer(message.to_owned()));
@@ -83,6 +91,10 @@ impl<'a> Question<'a> {
         bins: Option<InputBins>,
         dataset: (&str, &DatasetSchema),
     ) -> Result<Fit, CommandError> {
+        // The inputs of a structured kind are known only once the model is of that kind.
+        if let Some(Err(error)) = self.structured(signature) {
+            return Err(super::invalid(format!("{}: {error}", signature.title)));
+        }
         let bins = bins.map(|bins| Box::new(bins) as Box<dyn Bins>);
         let signature = &mut signature.clone();
         signature.strings.as_written &= self.version >= METRIC_VERSION;
@@ -149,6 +161,9 @@ impl<'a> Question<'a> {
         target: &Target,
         said: &Prediction,
     ) -> Result<ViewOutcome, String> {
+        if let Some(model) = decoder.structured() {
+            return structured::outcome(model, target, said);
+        }
         Ok(ViewOutcome {
             observation: self.observe(decoder, target, Some(said)),
             ..self.scored(decoder, target, said)?

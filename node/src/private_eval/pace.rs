@@ -3,8 +3,11 @@
 
 use std::time::Duration;
 
+use fieldmark_fl::registry::STRUCTURED;
 use fieldmark_node_core::io::{CommandError, Dataset};
-use fieldmark_node_data::{DataKind, ImageLimits, Picture, ReadOptions, find_decoder, image_times};
+use fieldmark_node_data::{
+    Corpus, DataKind, ImageLimits, Picture, ReadOptions, audio_time, find_decoder, image_times,
+};
 use fieldmark_protocol::task::{PIXELS_DEFAULT, Statistics, Task};
 
 use super::{interrupted, storage};
@@ -41,8 +44,14 @@ mod nanos {
     /// For each row of a dataset that is sampled, and for each of its features: checking it, reading it twice, and its person.
     pub(super) const ROW: u64 = 100_000;
     pub(super) const CELL: u64 = 2_000;
-    /// The same for an image, which is read and hashed but not decoded.
+    /// The same for an image or a recording, which is read and hashed but not decoded.
     pub(super) const IMAGE_ROW: u64 = 20_000_000;
+    /// The same for a query or an annotated text.
+    pub(super) const ANNOTATED_ROW: u64 = 1_000_000;
+    /// For each byte of such a record: checking it, hashing it and parsing it.
+    pub(super) const BYTE: u64 = 200;
+    /// For each query and each passage of a corpus: sorting its score. The trial's scores may be in an easier order.
+    pub(super) const SCORE: u64 = 2_000;
 }
 
 /// The part of a task's window that reports may wait for, so that models have more time for a record than their samples make
@@ -79,7 +88,12 @@ pub(super) fn with_margin(time: Duration) -> Duration {
     time.mul_f64(2.5) + Duration::from_millis(1)
 }
 
-/// How encoded images are decoded within a record's time.
+/// What a record of a structured kind takes besides the timed work: reading so many bytes, and ranking a corpus.
+pub(super) fn structured(bytes: usize, corpus: Option<&Corpus>) -> Duration {
+    Duration::from_nanos(bytes as u64 * nanos::BYTE + corpus.map_or(0, |corpus| corpus.count) * nanos::SCORE)
+}
+
+/// How encoded images or recordings are decoded within a record's time.
 #[derive(Debug)]
 pub(super) struct Images {
     pub(super) limits: ImageLimits,
@@ -91,6 +105,29 @@ pub(super) struct Images {
 }
 
 impl Images {
+    /// Times a generated recording of this length.
+    pub(super) async fn of_audio(seconds_max: u32, room: Duration) -> Result<Self, CommandError> {
+        let timed = tokio::task::spawn_blocking(move || {
+            let decoder = find_decoder().map_err(storage)?;
+            let least =
+                with_margin(audio_time(&decoder, seconds_max, &ReadOptions::default()).map_err(storage)?)
+                    + RECORD_TIME_MIN;
+            let limits = ImageLimits {
+                decoder,
+                pixels_max: 0,
+                seconds_max,
+                time: room.clamp(least, least * 4),
+            };
+            Ok(Self {
+                limits,
+                largest: Vec::new(),
+                corrupted: 0,
+                corrupting: Duration::ZERO,
+            })
+        });
+        timed.await.unwrap_or_else(|_| Err(interrupted()))
+    }
+
     /// Times generated images of the task's size. With `room`, larger images have more time to be scaled down. A task that states no
     /// size gets the default, or a smaller one if its window leaves no time for that.
     pub(super) async fn timed(
@@ -113,6 +150,7 @@ impl Images {
                 limits: ImageLimits {
                     decoder,
                     pixels_max,
+                    seconds_max: 0,
                     time,
                 },
                 largest: times.largest,
@@ -149,8 +187,10 @@ pub(super) fn report(
             (images.limits.time + DECODER_END) * views.saturating_sub(images.corrupted).max(1)
                 + images.corrupting
         }
-        Some((DataKind::Table | DataKind::Texts, None)) => Duration::from_micros(200) * views,
-        Some((DataKind::Pictures, None)) => ARRAY_IMAGE * views,
+        Some((DataKind::Table | DataKind::Texts | DataKind::Queries, None)) => {
+            Duration::from_micros(200) * views
+        }
+        Some((DataKind::Pictures | DataKind::Audio, None)) => ARRAY_IMAGE * views,
     };
     let record = reading + models.iter().sum::<Duration>();
     let start = if read.is_some() { START } else { Duration::ZERO };
@@ -165,7 +205,8 @@ pub(super) fn drawing(data: &Dataset, records_max: u32) -> u64 {
         return 0;
     }
     let row = match DataKind::named(&data.kind) {
-        Some(DataKind::Pictures) => nanos::IMAGE_ROW,
+        Some(DataKind::Pictures | DataKind::Audio) => nanos::IMAGE_ROW,
+        _ if STRUCTURED.iter().any(|info| info.name == data.target) => nanos::ANNOTATED_ROW,
         _ => nanos::ROW.saturating_add(data.features.saturating_mul(nanos::CELL)),
     };
     planned_ms(row.saturating_mul(data.rows_max()))

@@ -19,6 +19,7 @@ use fieldmark_protocol::task::{ExternalModel, Task};
 use fieldmark_serving::{Kind, Model};
 
 use super::judge::Question;
+use super::structured::Limits;
 use super::sums::Sums;
 use super::trial::{Prepared, Tried, prepare_batch};
 use super::{file_within, fit, joined, never_trains, served, task_of};
@@ -32,6 +33,8 @@ pub(super) struct Alone {
     pub(super) model: Model,
     /// The most pixels that preprocessing may make of an image.
     pub(super) pixels_max: usize,
+    /// Present for a structured kind.
+    pub(super) limits: Option<Limits>,
 }
 
 impl Alone {
@@ -46,6 +49,8 @@ impl Alone {
     ) -> Result<Vec<(Option<Prediction>, Option<u16>)>, CommandError> {
         let (inputs, record) = (Arc::clone(&self.fit.inputs), Arc::clone(source));
         let (names, pixels_max) = (slices.to_vec(), self.pixels_max);
+        // A structured kind is timed on one view.
+        let together = if self.limits.is_some() { 1 } else { usize::MAX };
         let made = tokio::task::spawn_blocking(move || {
             let mut pictures = record.views.values().filter_map(View::picture);
             let fits = pictures.all(|picture| inputs.preparation.pixels(picture) <= pixels_max);
@@ -61,12 +66,17 @@ impl Alone {
                 })
                 .as_slice(),
             );
-            fits.then(|| inputs.alone(&record, &present))?
+            fits.then(|| {
+                present
+                    .chunks(together)
+                    .map(|views| inputs.alone(&record, views))
+                    .collect::<Option<Vec<_>>>()
+            })?
         });
         let mut outputs = Vec::new();
         // Nothing that a record does to this ends more than its own answer.
-        for (request, bins) in made.await.ok().flatten().unwrap_or_default() {
-            let said = ask(&self.model, &self.fit.decoder, request).await?;
+        for (request, bins) in made.await.ok().flatten().into_iter().flatten().flatten() {
+            let said = ask_within(&self.model, &self.fit.decoder, request, self.limits.as_ref()).await?;
             let said = said
                 .into_iter()
                 .flatten()
@@ -126,7 +136,12 @@ pub(super) async fn measure(
         None => Box::pin(prepare_batch(node, (batch, &task), data.as_ref())).await?,
     };
     let Some(data) = data else {
-        let models: Vec<Model> = prepared.models.iter().map(|timed| timed.model.clone()).collect();
+        let models = Vec::from_iter(
+            prepared
+                .models
+                .into_iter()
+                .map(|timed| (timed.model, timed.limits)),
+        );
         return match prepared.scored {
             Some(sums) => sums.finish(),
             None => served::window(node, &task, (&models, false), &members.unwrap_or_default())
@@ -189,10 +204,12 @@ pub(super) async fn add_dataset(
     let question = Question::new(&statistics.slices, &statistics.extra, task.version).reading(&options);
     let mut models = Vec::new();
     for (id, timed) in statistics.releases.iter().zip(&prepared.models) {
+        let question = question.searching(timed.limits.as_ref().and_then(|limits| limits.index.as_ref()));
         models.push(Alone {
             fit: fit(node, *id, (&data.name, &given), &question)?,
             model: timed.model.clone(),
             pixels_max: timed.pixels_max,
+            limits: timed.limits.clone(),
         });
     }
     let columns: Vec<String> = models
@@ -207,8 +224,17 @@ pub(super) async fn add_dataset(
             if task.training.is_some() && !never_trains(&source) {
                 continue;
             }
-            sums.counts.truncated +=
-                u64::from(truncate(&mut source, &columns, statistics.extra.text_bytes_max));
+            match models.first().and_then(|model| model.limits.as_ref()) {
+                Some(limits) if !limits.bounds.admits(&source) => {
+                    sums.add_oversized(&question);
+                    continue;
+                }
+                Some(_) => {}
+                None => {
+                    sums.counts.truncated +=
+                        u64::from(truncate(&mut source, &columns, statistics.extra.text_bytes_max))
+                }
+            }
             let (source, mut views) = (Arc::new(source), Vec::new());
             for model in &models {
                 views.extend(model.judge(&source, &question).await?);
@@ -259,11 +285,27 @@ pub(super) fn truncate(source: &mut Source, columns: &[String], text_bytes_max: 
 pub(super) async fn ask(
     model: &Model,
     decoder: &Decoder,
+    request: Request,
+) -> Result<Option<Vec<Prediction>>, CommandError> {
+    ask_within(model, decoder, request, None).await
+}
+
+/// The same within what the trial of a structured kind has timed.
+pub(super) async fn ask_within(
+    model: &Model,
+    decoder: &Decoder,
     mut request: Request,
+    limits: Option<&Limits>,
 ) -> Result<Option<Vec<Prediction>>, CommandError> {
     match model.infer(std::mem::take(&mut request.inputs)).await {
+        Ok(outputs) if limits.is_some_and(|limits| !limits.accepts(&outputs)) => Ok(None),
         Ok(outputs) => {
-            let read = decoder.decode(&outputs, request.rows);
+            let mut read = decoder.decode(&outputs, request.rows);
+            if let Some(limits) = limits {
+                read.iter_mut()
+                    .flatten()
+                    .for_each(|prediction| limits.bounds.cut(prediction));
+            }
             Ok(read.and_then(|said| request.answers(said)).ok())
         }
         Err(failure) if failure.kind == Kind::Unavailable => {

@@ -2,13 +2,14 @@
 
 use fieldmark_api::challenges::{ChallengeSpec, Mistake};
 use fieldmark_api::contract::ColumnSpec;
+use fieldmark_fl::registry::{KindInfo, STRUCTURED};
 use fieldmark_ledger::catalogue;
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::specs::challenges::{Draft, collect_failures};
 use fieldmark_node_core::{registry::blobs, series::contributor};
 use fieldmark_node_data::alike;
 use fieldmark_pipeline::SignedPrompt;
-use fieldmark_prediction::{Decoder, class_of};
+use fieldmark_prediction::{Decoder, Settings, Signature, class_of};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::task::{ScoreKind, Statistic, TASK_VERSION_MAX, Task};
 
@@ -22,21 +23,7 @@ pub(crate) fn runnable(
     node: &NodeHandle,
     spec: &ChallengeSpec,
 ) -> Result<(ChallengeSpec, Vec<Mistake>), CommandError> {
-    let mut spec = Draft(spec).completed(&node.store).map_err(storage)?;
-    // Only the manifest says whether labels are independent, or how many unnamed classes there are.
-    let first = spec
-        .models
-        .first()
-        .and_then(|name| catalogue::resolve(&node.store, name).ok());
-    if Draft(&spec).is_ranked()
-        && let Some(Ok(signature)) = first.map(|id| node.runners.signature(id))
-    {
-        let decoder = Decoder::of(&signature);
-        spec.multi_label |= matches!(decoder, Decoder::Labels(_));
-        if Draft(&spec).lacks_classes() {
-            spec.classes = decoder.classes().to_vec();
-        }
-    }
+    let mut spec = completed(node, spec.clone())?;
     let is_run = |extra: &fieldmark_protocol::task::Extra| {
         !matches!(extra.score, ScoreKind::Preference | ScoreKind::Supplied)
     };
@@ -65,7 +52,7 @@ pub(crate) fn runnable(
             }),
         }
     }
-    if spec.feedback.is_some() {
+    if spec.feedback.is_some() && super::served::replays_tensors(&question) {
         let known = |name: &String| {
             node.runners
                 .signature(catalogue::resolve(&node.store, name).ok()?)
@@ -79,6 +66,40 @@ pub(crate) fn runnable(
         mistakes.extend(reasons.next().map(|why| Mistake::new("models", why)));
     }
     Ok((spec, mistakes))
+}
+
+/// The structured kind that a model is scored as by default.
+#[must_use]
+pub fn kind_of(signature: &Signature) -> Option<&'static KindInfo> {
+    let fits = |info: &&KindInfo| Decoder::of_kind(info.kind, signature, Settings::default()).is_ok();
+    let is_classifier = signature.structured_kind().is_none() && Decoder::of(signature).classes().len() > 1;
+    STRUCTURED.iter().find(fits).filter(|_| !is_classifier)
+}
+
+/// Adds the defaults that follow from the models. Only a manifest says whether labels are independent, or how many unnamed classes
+/// there are.
+fn completed(node: &NodeHandle, mut spec: ChallengeSpec) -> Result<ChallengeSpec, CommandError> {
+    let first = spec
+        .models
+        .first()
+        .and_then(|name| catalogue::resolve(&node.store, name).ok());
+    let first = first.and_then(|id| node.runners.signature(id).ok());
+    if spec.metric.is_none() && spec.task.is_none() && spec.target_range.is_none() && spec.classes.is_empty()
+    {
+        spec.metric = first
+            .as_deref()
+            .and_then(kind_of)
+            .map(|info| info.metric.name.to_owned());
+    }
+    let mut spec = Draft(&spec).completed(&node.store).map_err(storage)?;
+    if let Some(signature) = first.filter(|_| Draft(&spec).is_ranked() && Draft(&spec).kind().is_none()) {
+        let decoder = Decoder::of(&signature);
+        spec.multi_label |= matches!(decoder, Decoder::Labels(_));
+        if Draft(&spec).lacks_classes() {
+            spec.classes = decoder.classes().to_vec();
+        }
+    }
+    Ok(spec)
 }
 
 /// Checks that a task's models output what its ranking metric and its threshold need, as far as this node knows them.
@@ -108,6 +129,13 @@ fn decoder(
 ) -> Result<Option<Decoder>, CommandError> {
     let (release, signature) = (node.runners.release(id)?, node.runners.signature(id)?);
     contributor::counts(&release)?;
+    // The release shows an output that marks a kind, so no file is needed.
+    if question
+        .kind()
+        .is_some_and(|info| info.output.is_some() || signature.writes())
+    {
+        return question.decoder(&signature).map(Some).map_err(invalid);
+    }
     if signature.writes() {
         return Ok(None);
     }

@@ -1,7 +1,7 @@
 //! Adds up the outcomes of records to the values of a report. Both modes end here.
 
 use fieldmark_api::challenges::{LocalCounts, ModelFailures};
-use fieldmark_fl::schema::{Measurement, RecordOutcome, Schema, ViewOutcome};
+use fieldmark_fl::schema::{Details, Measurement, RecordOutcome, Schema, ViewOutcome};
 use fieldmark_node_core::aggregation::params::statistics_params;
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_data::Source;
@@ -46,6 +46,13 @@ impl Sums {
         }
     }
 
+    /// Adds a record that exceeds the task's largest. It counts as unlabelled, for all models alike.
+    pub(super) fn add_oversized(&mut self, question: &Question<'_>) {
+        let details = Details::unlabelled(self.schema.models(), question.slices.len());
+        self.add_outcome(&RecordOutcome::detailed(details), std::iter::empty());
+        *self.counts.oversized.get_or_insert(0) += 1;
+    }
+
     /// Adds an outcome, with its views by model. One that the schema does not take adds nothing, and ends nothing.
     pub(super) fn add_outcome<'v>(
         &mut self,
@@ -56,6 +63,22 @@ impl Sums {
         let has_room = self.counts.records < u64::from(self.schema.cap());
         if has_room && self.schema.add(0, outcome, &mut self.values).is_ok() {
             self.counts.records += 1;
+            let mut views = outcome
+                .details
+                .iter()
+                .flat_map(|details| &details.views)
+                .flatten()
+                .flatten();
+            if self
+                .schema
+                .params()
+                .statistics
+                .extra
+                .ranked
+                .is_some_and(|ranked| views.any(|view| ranked.scales_down(&view.observation)))
+            {
+                *self.counts.scaled.get_or_insert(0) += 1;
+            }
             for (model, views) in self.counts.models.iter_mut().zip(by_model) {
                 model.failed += u64::from(views.iter().flatten().any(|view| view.failed));
             }

@@ -10,7 +10,7 @@ use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_core::privacy::datasets::Pinned;
 use fieldmark_node_core::series::contributor::{self, available_ms};
 use fieldmark_node_core::series::feedback;
-use fieldmark_node_data::{DataKind, Picture, View};
+use fieldmark_node_data::{Corpus, DataKind, Picture, View};
 use fieldmark_prediction::{Decoder, Preparation, Record, Signature};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::aggregation::BatchId;
@@ -21,6 +21,7 @@ use fieldmark_tensors::Tensor;
 use super::declared::Declared;
 use super::judge::Question;
 use super::pace::{self, Images};
+use super::structured::{Limits, Trial};
 use super::sums::Sums;
 use super::{fit, invalid, joined, served, storage, task_of};
 use crate::home::now_ms;
@@ -59,7 +60,9 @@ pub(super) struct Timed {
     pub(super) signature: Arc<Signature>,
     /// The most pixels that preprocessing may make of an image.
     pub(super) pixels_max: usize,
-    allowance: Duration,
+    pub(super) allowance: Duration,
+    /// Present for a structured kind.
+    pub(super) limits: Option<Limits>,
 }
 
 /// What trials have prepared, by batch.
@@ -145,7 +148,11 @@ pub(crate) async fn run_time(
     Ok(RunTime {
         seconds: Duration::from_millis(prepared.work_ms).as_secs_f64(),
         available_seconds: Duration::from_millis(available).as_secs_f64(),
-        pixels_max: prepared.images.as_ref().map(|images| images.limits.pixels_max),
+        pixels_max: prepared
+            .images
+            .as_ref()
+            .map(|images| images.limits.pixels_max)
+            .filter(|pixels| *pixels > 0),
         fits: prepared.work_ms <= available,
         models: models.collect::<Result<_, CommandError>>()?,
     })
@@ -162,6 +169,9 @@ pub(super) async fn prepare(
     // A feedback window has served predictions in place of a file.
     let data = data.filter(|_| task.recurrence.is_none());
     let given = data.and_then(|data| data.schema.as_ref());
+    if let Some(data) = data {
+        data.passages.check(&data.name, &statistics.extra)?;
+    }
     let releases = statistics.releases.iter().filter(|_| question.needs_models());
     let mut preparations = Vec::new();
     for id in releases.clone() {
@@ -182,6 +192,17 @@ pub(super) async fn prepare(
     // A served request has one input, whatever its slices.
     let view_count = task.recurrence.map_or(statistics.slices.len(), |_| 1);
     let views = u32::try_from(view_count).unwrap_or(u32::MAX);
+    if question.kind().is_some() {
+        let trial = Trial {
+            question,
+            schema: given,
+            images: None,
+            corpus: None,
+            views,
+            room,
+        };
+        return Box::pin(prepare_structured(node, (task, data), trial, images)).await;
+    }
     let mut models = Vec::new();
     for (id, preparation) in releases.zip(preparations) {
         let signature = node.runners.signature(*id)?;
@@ -200,11 +221,54 @@ pub(super) async fn prepare(
             signature: Arc::clone(&signature),
             pixels_max,
             allowance: record + (preprocessing + scoring) * views,
+            limits: None,
         });
     }
     let allowances: Vec<Duration> = models.iter().map(|timed| timed.allowance).collect();
     let kind = given.map_or(DataKind::Table, |given| given.kind);
     let work_ms = pace::report(Some((kind, images.as_ref())), statistics, &allowances);
+    Ok(Prepared {
+        models,
+        images,
+        scored: None,
+        work_ms,
+    })
+}
+
+/// The rest of [`prepare`] for a structured kind, whose data may have recordings or a public corpus.
+async fn prepare_structured(
+    node: &NodeHandle,
+    (task, data): (&Task, Option<&Declared>),
+    trial: Trial<'_>,
+    mut images: Option<Images>,
+) -> Result<Prepared, CommandError> {
+    let (statistics, started) = (&task.statistics, Instant::now());
+    let corpus = data.and_then(|data| data.corpus.as_ref());
+    let corpus =
+        corpus.map(|(path, options)| tokio::task::block_in_place(|| Corpus::open(path.as_ref(), options)));
+    let corpus = corpus.transpose().map_err(invalid)?;
+    // The corpus is read again when the dataset is opened, and when its records are read.
+    let opening_ms = u64::try_from(pace::with_margin(2 * started.elapsed()).as_millis()).unwrap_or(u64::MAX);
+    let kind = trial.schema.map_or(DataKind::Table, |schema| schema.kind);
+    if let (DataKind::Audio, Some(structure)) = (kind, statistics.extra.structure()) {
+        images = Some(Images::of_audio(structure.seconds_max, trial.room).await?);
+    }
+    let (trial, mut models) = (
+        Trial {
+            images: images.as_ref(),
+            corpus: corpus.as_ref(),
+            ..trial
+        },
+        Vec::new(),
+    );
+    for id in &statistics.releases {
+        // Without its type erased, the future nests deeper than the compiler's recursion limit.
+        let timed: futures::future::BoxFuture<'_, _> = Box::pin(trial.run(node, *id));
+        models.push(timed.await?);
+    }
+    let allowances = Vec::from_iter(models.iter().map(|timed| timed.allowance));
+    let work_ms =
+        pace::report(Some((kind, images.as_ref())), statistics, &allowances).saturating_add(opening_ms);
     Ok(Prepared {
         models,
         images,
@@ -250,6 +314,7 @@ pub(super) async fn prepare_backbone(
             signature,
             pixels_max,
             allowance,
+            limits: None,
         }],
         images,
         scored: None,
@@ -281,7 +346,10 @@ fn scoring(task: &Task, data: Option<&Declared>, is_free_text: bool) -> Duration
 
 /// Times a model's preprocessing on the largest images. Returns the time allowed for one view, the most pixels that it may make of
 /// one, and the model's input for an ordinary image of that size.
-fn preprocess(images: &Images, preparation: &Preparation) -> (Duration, usize, Option<Vec<Tensor>>) {
+pub(super) fn preprocess(
+    images: &Images,
+    preparation: &Preparation,
+) -> (Duration, usize, Option<Vec<Tensor>>) {
     let ordinary = images
         .largest
         .first()

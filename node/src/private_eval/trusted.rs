@@ -17,6 +17,7 @@ use fieldmark_protocol::RecordId;
 use fieldmark_protocol::task::Task;
 
 use super::judge::Question;
+use super::structured::{self, Bounds};
 use super::sums::Sums;
 use super::{answers, declared, invalid, registered, supplied};
 use crate::datasets::sample::Drawn;
@@ -52,6 +53,7 @@ impl Trusted<'_> {
     /// # Errors
     /// The models, the servers or the scores do not fit the data, or fail. Nothing has been charged.
     pub fn score(&self, host: &Context) -> anyhow::Result<(ScoredSums, Vec<String>)> {
+        super::check_corpus(self.task, self.dataset)?;
         let spinner = host.spinner(&format!("reading {}", self.dataset.name));
         let file = self.open()?;
         spinner.finish_and_clear();
@@ -63,9 +65,17 @@ impl Trusted<'_> {
         // With persons, this would be a refusal that depends on who is admitted.
         if self.dataset.persons.is_none()
             && counts.records > 0
-            && counts.models.iter().all(|model| model.failed == counts.records)
+            && counts
+                .models
+                .iter()
+                .all(|model| model.failed + counts.oversized.unwrap_or(0) == counts.records)
         {
             let message = format!("no model has a score for any of the {} records", counts.records);
+            let notes = [
+                notes,
+                counts.oversized.map(|_| counts.warnings()).unwrap_or_default(),
+            ]
+            .concat();
             return Err(invalid([&[message], notes.as_slice()].concat().join("; ")).into());
         }
         let scored = ScoredSums {
@@ -225,7 +235,9 @@ impl Trusted<'_> {
             self.dataset.version,
             selection.count(0)
         );
-        let candidate = |entrant: &Entrant| {
+        let indexes = structured::indexes(entrants, question.extra, file, cache).await?;
+        let candidate = |(entrant, index): (&Entrant, &Option<_>)| {
+            let question = question.searching(index.as_ref());
             let fit = answers::fit(entrant, (&self.dataset.name, &given), &question)?;
             Ok(Candidate::guarded(
                 fit,
@@ -235,13 +247,20 @@ impl Trusted<'_> {
         };
         let candidates: Vec<Candidate> = entrants
             .iter()
+            .zip(&indexes)
             .map(candidate)
             .collect::<Result<_, CommandError>>()?;
+        let bounds = candidates
+            .first()
+            .and_then(|first| Bounds::of(question.extra, &first.fit.decoder));
         let sums = loop {
             let (mut sums, mut at) = (Sums::new(&self.task.statistics, self.titles)?, 0);
             let take = |predicted: &Predicted| {
                 for (source, outputs) in predicted.records() {
-                    if let Some(views) = prompted.views(at, &question, &candidates, (source, outputs)) {
+                    if bounds.is_some_and(|bounds| !bounds.admits(source)) {
+                        sums.add_oversized(&question);
+                    } else if let Some(views) = prompted.views(at, &question, &candidates, (source, outputs))
+                    {
                         sums.add(&question, source, &views);
                     }
                     at += 1;

@@ -24,7 +24,7 @@ pub enum ScoreKind {
     /// People's preference between the answers of two models: 1 for the preferred, ½ each for a
     /// tie, and ½, which moves nothing, for models that were not compared on the record.
     Preference,
-    /// A fractional score from the scorer of the task's prompt, such as F1.
+    /// A fractional score from the scorer of the task's prompt or structured kind, such as F1.
     Graded,
     /// A score that contributors compute themselves, as a fraction of its declared range.
     Supplied,

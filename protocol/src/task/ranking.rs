@@ -1,6 +1,6 @@
 //! The metric by which a task ranks, if that is not its mean score. `fieldmark_fl::registry` defines the metrics.
 
-use super::{BINS_MAX, Extra, TaskError, range};
+use super::{BINS_MAX, Extra, Structure, TaskError, range};
 use crate::{text, wire};
 
 /// A ranking metric and what it needs besides the task's classes or range.
@@ -13,6 +13,8 @@ pub struct Ranking {
     /// For each model, the ascending edges between the bins of its score, in millionths of the positive class's log-odds.
     /// Empty for a metric without bins.
     pub edges: Vec<Vec<i32>>,
+    /// Present if the metric is one of a structured kind.
+    pub structure: Option<Box<Structure>>,
 }
 
 impl Ranking {
@@ -50,6 +52,7 @@ impl Ranking {
         Self {
             metric: wire.metric.clone(),
             multi_label: wire.multi_label,
+            structure: wire.structure.clone().map(Structure::from_wire).map(Box::new),
             edges: wire.edges.iter().map(|edges| edges.micro.clone()).collect(),
         }
     }
@@ -58,6 +61,7 @@ impl Ranking {
         wire::Ranking {
             metric: self.metric.clone(),
             multi_label: self.multi_label,
+            structure: self.structure.as_deref().cloned().map(Structure::into_wire),
             edges: self
                 .edges
                 .iter()

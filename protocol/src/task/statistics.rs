@@ -241,7 +241,7 @@ impl Extra {
     /// The lowest task version that can express these choices.
     #[must_use]
     pub fn least_version(&self) -> u32 {
-        if self.per_person || self.scores_logs() {
+        if self.per_person || self.scores_logs() || self.structure().is_some() {
             return PERSON_VERSION;
         }
         if self.ranking.is_some()
@@ -299,7 +299,7 @@ impl Extra {
                     "supplied",
                     "`metric = \"supplied\"`, `score_range` and `scoring` together, and no `task`",
                 )
-            } else if self.score == ScoreKind::Graded && !is_prompted {
+            } else if self.score == ScoreKind::Graded && !is_prompted && self.structure().is_none() {
                 ("graded", "a `task` file, whose scorer sets the metric")
             } else if (is_prompted || is_supplied)
                 && !(self.needs_only_scores() && self.classes.is_empty() && self.target_range.is_none())
@@ -368,6 +368,8 @@ impl Extra {
             1_000_000,
             self.threshold_micro.into(),
         )?;
+        self.structure()
+            .map_or(Ok(()), |structure| structure.check(self))?;
         self.check_contract()?;
         self.check_scoring()?;
         self.needs()
@@ -391,7 +393,7 @@ impl Extra {
         )?;
         let is_multi_label = self.ranking.as_ref().is_some_and(|ranking| ranking.multi_label);
         need(
-            self.threshold_micro == 0 || positive || is_multi_label,
+            self.threshold_micro == 0 || positive || is_multi_label || self.structure().is_some(),
             "predictions at a threshold",
             "a positive class",
         )?;

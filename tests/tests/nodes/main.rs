@@ -6,6 +6,7 @@ mod browser;
 mod contracts;
 mod entering;
 mod feedback;
+mod generators;
 mod gguf_in_use;
 mod heads;
 mod health;
@@ -18,6 +19,7 @@ mod life_of_a_model;
 mod live_page_in_a_browser;
 mod many_labels;
 mod marketplace_in_a_browser;
+mod model_kinds;
 mod modes;
 mod overviews;
 mod pages_in_a_browser;
@@ -36,6 +38,7 @@ mod search;
 )]
 #[path = "../../../node/eval/providers/tests/faults/server.rs"]
 mod server;
+mod shards;
 mod site;
 mod sources;
 mod texts;

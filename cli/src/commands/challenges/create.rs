@@ -27,6 +27,20 @@ pub(in crate::commands) fn refusals(client: &Client, spec: &ChallengeSpec) -> an
     Ok(found.into_read().mistakes)
 }
 
+/// Sets the metric that follows from the kind of the models, if the file states none and a running node knows them.
+pub(in crate::commands) fn default_metric(global: &Global, spec: &mut ChallengeSpec, out: &Output) {
+    if spec.metric.is_none()
+        && let Ok(found) = Client::connect(global)
+            .and_then(|client| client.post::<ChallengeMistakes>("challenge-checks", &*spec))
+        && let Some(metric) = found.into_read().metric
+    {
+        out.note(&format!(
+            "using metric = \"{metric}\", the default for these models"
+        ));
+        spec.metric = Some(metric);
+    }
+}
+
 /// Downloads the models of a challenge with a ranking metric, so that the node can check their outputs and score public rows.
 pub(in crate::commands) fn fetch_ranked(global: &Global, spec: &ChallengeSpec, out: &Output) {
     let draft = Draft(spec);
@@ -92,6 +106,7 @@ pub(super) fn create(global: &Global, path: &Path, out: &Output) -> anyhow::Resu
         *rows = public_rows(&path.with_file_name(&*rows), out)?;
     }
     pin(file.spec_mut(), out);
+    default_metric(global, file.spec_mut(), out);
     fetch_ranked(global, file.spec(), out);
     tell_withdrawn(global, file.spec(), out);
     let spec = file.spec();

@@ -168,12 +168,12 @@ impl<'a> Joining<'a> {
         })
     }
 
-    /// Reports withdrawn models and mismatches with the data contract. Returns the lines about the data.
+    /// Reports withdrawn models and mismatches with the data contract or the largest record. Returns the lines about the data.
     fn review(&self, named: &Named) -> anyhow::Result<Vec<String>> {
         for release in &self.task.statistics.releases {
             releases::tell_withdrawn(self.global, &release.to_string(), self.out);
         }
-        if self.challenge.contract.is_none() {
+        if self.challenge.contract.is_none() && self.task.statistics.extra.structure().is_none() {
             return Ok(Vec::new());
         }
         let found = self.findings(&Check::new(&self.task, self.mode), named);

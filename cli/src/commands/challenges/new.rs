@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use anyhow::Context as _;
 use fieldmark_api::challenges::ChallengeSpec;
 use fieldmark_api::contract::ColumnSpec;
+use fieldmark_fl::registry::{Definition, KindInfo};
+use fieldmark_node::private_eval::kind_of;
 use fieldmark_node_core::specs::spec_file::{Spec as _, SpecFile};
 use fieldmark_node_data::boolean;
 use fieldmark_prediction::{Decoder, Signature, binary_names};
@@ -27,7 +29,8 @@ records_max = 5000               # most records in one report
 window_seconds = 604800          # one week
 min_batch = 2                    # fewest reports for a result
 # eligible = [\"acme\", \"globex\"]  # who may contribute; default: anyone
-
+";
+const CONTRACT: &str = "
 # The data contract. Describe the label, the classes and the columns, so that all contributors mean the same by them.
 # A numeric column can also have a `unit`, a `min` and a `max`.
 
@@ -41,6 +44,15 @@ const CATEGORIES_MAX: usize = 250;
 /// `challenge new`
 pub(super) fn new(global: &Global, args: &New, out: &Output) -> anyhow::Result<()> {
     let models = contract::signatures(global, &args.models, out)?;
+    let kind = match &args.metric {
+        Some(name) => Definition::named(name).and_then(Definition::structured),
+        None => models
+            .first()
+            .filter(|_| args.target_range.is_none())
+            .and_then(kind_of),
+    };
+    // A structured kind fixes its inputs and targets, so its models add nothing to a contract.
+    let models = if kind.is_some() { Vec::new() } else { models };
     let (mut columns, mut notes) = (contract::columns_of(&models), Vec::new());
     for column in columns
         .iter_mut()
@@ -52,14 +64,14 @@ pub(super) fn new(global: &Global, args: &New, out: &Output) -> anyhow::Result<(
             column.name
         ));
     }
-    if columns.is_empty() {
+    if columns.is_empty() && kind.is_none() {
         notes.push(
             "the models name no columns; for a table, add a [[column]] for each, in the order of their input"
                 .to_owned(),
         );
     }
     let classes = classes(args, &models, &mut notes)?;
-    let text = file(args, &classes, &columns)?;
+    let text = file(args, kind, &classes, &columns)?;
     check(&text)?;
     let path = args
         .out
@@ -69,15 +81,31 @@ pub(super) fn new(global: &Global, args: &New, out: &Output) -> anyhow::Result<(
         .and_then(|mut file| file.write_all(text.as_bytes()))
         .with_context(|| format!("cannot create {}; choose another file with --out", path.display()))?;
     super::tell(&notes, out);
-    out.result(&json!({ "file": path, "classes": classes, "columns": columns, "notes": notes }), || {
-        let (path, committee) = (path.display(), if args.committee.is_empty() { "the committee and " } else { "" });
-        format!(
-            "wrote {path}, with a data contract of {} and {} classes. Fill in {committee}the descriptions, then run:\n  \
-             fieldmark challenge plan {path}\n  fieldmark challenge create {path}",
-            crate::text::plural(columns.len(), "column"),
-            classes.len()
-        )
-    })
+    out.result(
+        &json!({ "file": path, "classes": classes, "columns": columns, "notes": notes }),
+        || {
+            let (path, committee) = (
+                path.display(),
+                if args.committee.is_empty() {
+                    "the committee and "
+                } else {
+                    ""
+                },
+            );
+            let content = match kind {
+                Some(info) => format!("for {}", info.name),
+                None => format!(
+                    "with a data contract of {} and {} classes",
+                    crate::text::plural(columns.len(), "column"),
+                    classes.len()
+                ),
+            };
+            format!(
+                "wrote {path}, {content}. Fill in {committee}the descriptions, then run:\n  \
+             fieldmark challenge plan {path}\n  fieldmark challenge create {path}"
+            )
+        },
+    )
 }
 
 /// The classes that all models predict.
@@ -136,7 +164,12 @@ fn classes(args: &New, models: &[Signature], notes: &mut Vec<String>) -> Result<
     Ok(classes)
 }
 
-fn file(args: &New, classes: &[String], columns: &[ColumnSpec]) -> anyhow::Result<String> {
+fn file(
+    args: &New,
+    kind: Option<&KindInfo>,
+    classes: &[String],
+    columns: &[ColumnSpec],
+) -> anyhow::Result<String> {
     let rows = args
         .public_rows
         .as_deref()
@@ -147,7 +180,13 @@ fn file(args: &New, classes: &[String], columns: &[ColumnSpec]) -> anyhow::Resul
         ("scenario", Some("".into())),
         ("models", Some(args.models.clone().into())),
         ("committee", Some(args.committee.clone().into())),
-        ("metric", args.metric.clone().map(Value::from)),
+        (
+            "metric",
+            args.metric
+                .as_deref()
+                .or(kind.map(|info| info.metric.name))
+                .map(Value::from),
+        ),
         ("positive", args.positive.clone().map(Value::from)),
         ("threshold", args.threshold.map(Value::from)),
         (
@@ -161,6 +200,15 @@ fn file(args: &New, classes: &[String], columns: &[ColumnSpec]) -> anyhow::Resul
         .filter_map(|(key, value)| Some(format!("{key} = {}\n", value?)))
         .collect();
     text += SETTINGS;
+    text += &kind.map_or_else(
+        || CONTRACT.to_owned(),
+        |info| {
+            format!(
+                "\n# Further keys (see docs/guides/model-kinds.md): {}\n",
+                info.keys.join(", ")
+            )
+        },
+    );
     for class in classes {
         text += &format!(
             "\n[[class]]\nname = {}\ndescription = \"\"\n",

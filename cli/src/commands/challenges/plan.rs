@@ -10,7 +10,7 @@ use fieldmark_node_core::series::feedback::offers;
 use fieldmark_node_core::specs::challenges::ranking::half_width_text;
 use fieldmark_node_core::specs::challenges::{Draft, PlanOptions};
 
-use super::create::{read, refusals, tell_withdrawn};
+use super::create::{default_metric, read, refusals, tell_withdrawn};
 use super::{run_time, sites};
 use crate::args::Global;
 use crate::args::challenges::{Assumptions, ChallengePlan};
@@ -71,7 +71,8 @@ impl Assumptions {
 /// `challenge plan`
 pub(super) fn plan(global: &Global, args: &ChallengePlan, out: &Output) -> anyhow::Result<()> {
     let path = &args.spec.spec;
-    let file = read(path)?;
+    let mut file = read(path)?;
+    default_metric(global, file.spec_mut(), out);
     let spec = file.spec();
     out.observe(&[
         (Fact::SeveralModels, spec.models.len() > 1),

@@ -158,11 +158,21 @@ fn estimate(
     Some((json!({ "seconds": seconds }), text))
 }
 
-/// The prompt and the data contract of a challenge, if it has them.
+/// The prompt, the settings of the metric and the data contract of a challenge, if it has them.
 pub(super) fn terms(challenge: &ChallengeDetail) -> impl Iterator<Item = String> {
     let prompt = challenge.prompt.iter().map(|prompt| {
         let prompt = indented(&text::lines(prompt));
         format!("Prompt and scorer for language models\n{prompt}")
     });
-    prompt.chain(challenge.contract.as_deref().map(contract::describe))
+    let settings = challenge
+        .ranking
+        .iter()
+        .filter(|metric| !metric.settings.is_empty())
+        .map(|metric| {
+            let lines = Vec::from_iter(metric.settings.iter().map(|line| text::plain(line)));
+            format!("Metric: {}\n  {}", text::plain(&metric.label), lines.join("\n  "))
+        });
+    prompt
+        .chain(settings)
+        .chain(challenge.contract.as_deref().map(contract::describe))
 }

@@ -86,6 +86,10 @@ fn read(
     }
     let stated = ReadOptions {
         target: TargetKind::parse(contributor::target(extra)).unwrap_or_default(),
+        candidates: extra
+            .structure()
+            .map(|structure| structure.candidates)
+            .filter(|count| *count > 0),
         ..ReadOptions::default()
     };
     source::found(data, stated, &models.signatures())

@@ -17,7 +17,7 @@ use super::own;
 use crate::args::Global;
 use crate::args::scopes::Fact;
 use crate::args::simulate::{Merge, Rehearse, Simulate};
-use crate::commands::challenges::sites;
+use crate::commands::challenges::{create, sites};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::text;
@@ -52,7 +52,8 @@ pub(super) fn is_challenge(path: &Path) -> bool {
 
 /// `simulate --from`
 pub(super) fn rehearse(global: &Global, args: &Simulate, from: &Path, out: &Output) -> anyhow::Result<()> {
-    let file = crate::commands::challenges::create::read(from)?;
+    let mut file = create::read(from)?;
+    create::default_metric(global, file.spec_mut(), out);
     let mistakes = Draft(file.spec()).mistakes();
     if mistakes.iter().any(|mistake| !mistake.is_unknown) {
         file.refused(&mistakes, "invalid")?;

@@ -22,6 +22,9 @@ pub struct RankingMetric {
     pub positive: Option<String>,
     /// The probability from which every model predicts the positive class.
     pub threshold: Option<Fixed>,
+    /// For a structured kind: how records are scored and limited, and what is protected, as sentences.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub settings: Vec<String>,
 }
 
 /// A model's curves, from noisy counts of binned scores.

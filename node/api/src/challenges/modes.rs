@@ -34,6 +34,12 @@ pub struct LocalCounts {
     pub records: u64,
     /// Number of records with a text that was truncated to the task's limit.
     pub truncated: u64,
+    /// Number of records that count as unlabelled, because they exceed the task's largest record; absent if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub oversized: Option<u64>,
+    /// Number of records whose counts were scaled down to the task's `count_max`; absent if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scaled: Option<u64>,
     /// Number of records with a label or rating; only for a feedback window.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub labelled: Option<u64>,
@@ -71,7 +77,11 @@ impl LocalCounts {
         let failed = self.models.iter().filter(|model| model.failed > 0).map(failed);
         let truncated = (*truncated > 0)
             .then(|| format!("{truncated} of {records} records were truncated to the task's text_bytes_max"));
-        failed.chain(truncated).collect()
+        let oversized = self.oversized.map(|count| {
+format!("{count} of {records} records are too large for the task or could not be decoded in time, and count as unlabelled")
+});
+        let scaled = self.scaled.map(|count| format!("{count} of {records} records exceed the task's count_max and were scaled down, so they weigh less"));
+        failed.chain(truncated).chain(oversized).chain(scaled).collect()
     }
 }
 

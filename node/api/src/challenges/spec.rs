@@ -78,6 +78,7 @@ section! {
         pub patience_seconds: u64,
         /// The metric that ranks: `accuracy` (default), any other ranking metric such as `auroc`, `f1` or `rmse`, or `brier-score`,
         /// `closeness`, `win-rate`, `preference`, `supplied` or, in a feedback series, `rating`. A `task` sets the metric itself.
+        /// Models of a structured kind default to its metric, such as `ndcg@10` or `wer`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub metric: Option<String>,
         /// The prompt, parameters and scorer for language models: the path of a task file, relative to this file. In the API, the
@@ -91,12 +92,37 @@ section! {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub scoring: Option<String>,
         /// In isolated mode, longer texts are truncated to this many bytes. Default: 2048 with a GGUF model, or else 4096 if a
-        /// Python model takes text.
+        /// Python model takes text. For entities and retrieval the default is 2048, and both modes leave longer records out.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub text_bytes_max: Option<u32>,
         /// In isolated mode, larger images are scaled down to this many pixels. Default: 2073600 (1920 × 1080).
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub pixels_max: Option<u32>,
+        /// Queries with more passages are left out. Default: 32.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub passages_max: Option<u32>,
+        /// Longer recordings are left out. Default: 30.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub seconds_max: Option<u32>,
+        /// The most that one record adds to each count of a metric such as `entity-f1` or `wer`; a record with more is scaled down.
+        /// Default: by the metric and the largest record.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub count_max: Option<u32>,
+        /// The types of entities or objects that count. Default: all.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        pub types: Vec<String>,
+        /// How transcripts are normalised: `basic` (default), `english` or `none`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub normaliser: Option<String>,
+        /// The spoken language. Default: multilingual models detect it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub language: Option<String>,
+        /// Whether each contributor's queries share a corpus, which is not protected. Default: each query has its own passages.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub public_corpus: bool,
+        /// With `public_corpus`: models rerank this many BM25 candidates, in trusted mode. Default: they search the whole corpus.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub candidates: Option<u32>,
         /// Names of additional statistics; see the metrics guide. Default: none.
         #[serde(default)]
         pub statistics: Vec<String>,
@@ -289,6 +315,9 @@ impl fmt::Display for Mistake {
 pub struct ChallengeMistakes {
     /// The errors; empty if the specification is valid.
     pub mistakes: Vec<Mistake>,
+    /// The metric, if it is stated or follows from the kind of the models.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub metric: Option<String>,
 }
 
 const fn one() -> u32 {

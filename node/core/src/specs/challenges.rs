@@ -39,6 +39,7 @@ mod persons;
 mod plan;
 pub mod ranking;
 mod scoring;
+mod structure;
 pub mod submissions;
 mod window;
 
@@ -50,6 +51,7 @@ pub use plan::PlanOptions;
 pub use plan::statistics;
 pub use scoring::collect_failures;
 pub(crate) use scoring::text_limit;
+pub use structure::protection;
 pub use window::to_join;
 
 /// A challenge that is planned and not signed.
@@ -124,13 +126,14 @@ impl SpecError {
             Self::Resolve(_) => "models",
             Self::NoNode { .. } => "committee",
             Self::Measures(TaskError::Contract(_)) => "class",
+            Self::Measures(TaskError::Range { what, .. }) if what.ends_with("passages") => "text_bytes_max",
             Self::Measures(TaskError::Range { what, .. } | TaskError::Order { what })
                 if what.contains("contract") || what.ends_with("columns") =>
             {
                 "column"
             }
             Self::Measures(TaskError::Range { what, .. } | TaskError::Order { what }) => {
-                let keys = ["classes", "groups", "bins"];
+                let keys = ["classes", "groups", "bins", "types", "candidates"];
                 keys.into_iter()
                     .find(|key| what.ends_with(key))
                     .unwrap_or("statistics")

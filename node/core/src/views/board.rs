@@ -483,6 +483,11 @@ fn notices(inputs: &ledger_board::BoardInputs, policy: &TrustPolicy, seats: &[Se
                 .to_owned(),
         );
     }
+    notices.extend(
+        ranking::describe(&task.statistics.extra)
+            .into_iter()
+            .flat_map(|metric| metric.settings),
+    );
     notices.extend(origin::notices(&task.statistics));
     notices.extend(seats::notices(seats, inputs));
     notices

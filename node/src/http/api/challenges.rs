@@ -120,7 +120,10 @@ pub(crate) async fn check(
         let (spec, unrunnable) = private_eval::runnable(node, &spec)?;
         let mut mistakes = Draft(&spec).mistakes_here(store, &operator, now_ms())?;
         mistakes.extend(unrunnable);
-        Ok(Json(ChallengeMistakes { mistakes }))
+        Ok(Json(ChallengeMistakes {
+            mistakes,
+            metric: spec.metric,
+        }))
     })
     .await
 }

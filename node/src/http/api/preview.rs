@@ -13,7 +13,7 @@ use fieldmark_node_core::aggregation::params;
 use fieldmark_node_core::io::{Command, CommandError, Dataset, SeriesCommand};
 use fieldmark_node_core::series::contributor::Preview;
 use fieldmark_node_core::series::{campaigns, contributor};
-use fieldmark_node_core::specs::challenges::statistics;
+use fieldmark_node_core::specs::challenges::{protection, statistics};
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::task::{Eligibility, ExternalModel, Statistic, Task};
 use fieldmark_protocol::trust::TrustPolicy;
@@ -54,6 +54,9 @@ pub(crate) async fn preview(
         let data = super::joining::file_of(node, task, &dataset)?;
         let mut terms = terms(node, found.task.id, task, mode)?;
         if let Some(data) = &data {
+            preview.refusal = preview
+                .refusal
+                .or_else(|| crate::private_eval::check_corpus(task, data).err());
             let cost = contributor::cost(&found.task, true)
                 .ok()
                 .zip(Delta::new(task.privacy.delta()).ok());
@@ -150,6 +153,8 @@ pub(super) fn terms(
     }
     let models = task.statistics.releases.iter().map(|id| model(store, id));
     let models = models.chain(task.statistics.extra.external.iter().map(external).map(Ok));
+    let mut shows = disclosures(&task.eligibility, task.min_batch, task.round().is_some());
+    shows.extend(protection(&task.statistics.extra).map(str::to_owned));
     Ok(JoinPreview {
         challenge: Series::of(store, &id)?.map_or(id, |series| series.id),
         task: id,
@@ -165,7 +170,7 @@ pub(super) fn terms(
         eligible,
         min_batch: task.min_batch,
         reveals: reveals(task, task.privacy.epsilon())?,
-        shows: disclosures(&task.eligibility, task.min_batch, task.round().is_some()),
+        shows,
         models: models.collect::<Result<_, _>>()?,
         costs: None,
         organisation: None,

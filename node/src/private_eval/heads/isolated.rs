@@ -35,6 +35,7 @@ pub(super) async fn records(
             (&data.name, &schema),
         )?,
         model: timed.model.clone(),
+        limits: None,
         pixels_max: timed.pixels_max,
     };
     let (columns, statistics) = (backbone.fit.inputs.preparation.columns(), &base.statistics);

@@ -134,6 +134,7 @@ impl Case {
             labels: strings(self.labels),
             is_language: self.is_language,
             rules: Default::default(),
+            requests: Default::default(),
         };
         (signature, output)
     }
@@ -187,7 +188,7 @@ impl Case {
         let schema = self.schema();
         let mut sums = vec![0; schema.len()];
         let mut verdict = Verdict::new(Scope {
-            metric: local.decoder.scorer().name.to_owned(),
+            metric: local.decoder.score_name().to_owned(),
             models: vec![local.name.clone()],
             ..Scope::default()
         });
@@ -339,8 +340,12 @@ fn a_noiseless_leaderboard_agrees_with_local_evaluation_for_every_ranking_metric
             }
         }
     }
-    // No model supplies the terms of `ratio`.
-    assert_eq!(seen.len() + 1, fieldmark_fl::registry::ALL.len());
+    // `independence::kinds` covers the structured kinds.
+    let all = fieldmark_fl::registry::ALL.iter();
+    assert_eq!(
+        seen.len(),
+        all.filter(|metric| metric.structured().is_none()).count()
+    );
 }
 
 #[test]

@@ -74,6 +74,7 @@ impl Question<'_> {
                 .value()
                 .filter(|value| value.is_finite())
                 .map(Scored::Value),
+            Decoder::Structured(_) => target.class().map(Scored::Text),
             Decoder::Labels(_) => label().map(Scored::Text),
             _ => label().and_then(|label| Some(Scored::Text(self.rules.class(label, &extra.classes)?))),
         };

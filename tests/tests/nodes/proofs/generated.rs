@@ -32,13 +32,13 @@ const RECORDS: i128 = 700;
 /// The seed of the leader's identity.
 const LEADER: u8 = 3;
 
-/// Sums in which model m has a score of 0.8 − 0.1 m − 0.2 s on slice s, plus a little noise. Where views may be missing, the last
+/// Sums in which model m has a score of 0.8 − 0.1 m − 0.2 s on slice s, plus a little noise. Where views may be missing and no metric ranks, the last
 /// slice has too few to be shown.
 fn sums(task: &Task) -> Result<Vec<i128>> {
     let schema = Schema::new(&schema_params(task))?;
     let views = |slice: u16| match slice {
         _ if !schema.has_missing_views() => RECORDS,
-        2 => 10,
+        2 if task.statistics.extra.ranking.is_none() => 10,
         _ => 300,
     };
     let sum = |entry: &fieldmark_fl::schema::Entry| match entry.kind {
@@ -208,7 +208,17 @@ fn both_verifiers_compute_the_same_scores_for_every_ranking_metric() -> Result<(
             metric: metric.name.to_owned(),
             multi_label,
             edges,
+            structure: metric.structured().filter(|_| classes == 0).map(|info| {
+                Box::new(fieldmark_protocol::task::Structure {
+                    bound: info.bound,
+                    ..Default::default()
+                })
+            }),
         });
+        if extra.structure().is_some() {
+            (extra.score, extra.target_range, extra.missing_views) = (ScoreKind::Graded, None, true);
+            extra.collected = [Statistic::Unlabelled].into();
+        }
         if Ranked::of(&extra).is_some_and(|ranked| ranked.metric().is_ok()) {
             let (proof, board) = released(|task| task.statistics.extra = extra)?;
             let found =

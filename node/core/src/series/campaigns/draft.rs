@@ -136,7 +136,10 @@ pub fn comparison_metric(
     {
         return Err(Mistake::new(
             "metric",
-            format!("expected one of {usual}, {}; found '{found}'", ranking::names()),
+            format!(
+                "expected one of {usual}, {}; found '{found}'",
+                ranking::names(false)
+            ),
         ));
     }
     if spec.bins.is_some() && !keys.definition().is_some_and(Definition::is_binned) {

@@ -3,6 +3,7 @@
 use fieldmark_api::budgets::format_epsilon;
 use fieldmark_api::challenges::Mode;
 use fieldmark_fl::privacy::{Delta, Rho, epsilon_of};
+use fieldmark_fl::registry::KindInfo;
 use fieldmark_ledger::batch::{self as ledger_batch, Phase};
 use fieldmark_ledger::catalogue;
 use fieldmark_ledger::tasks::{ChallengeView, TaskView};
@@ -287,6 +288,16 @@ pub fn supports(task: &Task, mode: Mode) -> Result<(), CommandError> {
             "contributors compute this challenge's scores themselves",
             Remedy::SupplyScores,
         ),
+        Mode::Isolated
+            if extra
+                .structure()
+                .is_some_and(|structure| structure.candidates > 0) =>
+        {
+            no_with(
+                "this challenge reranks BM25 candidates, and the time to find those depends on the queries",
+                Remedy::TrustedMode,
+            )
+        }
         Mode::Isolated if extra.prompt.is_some() => no_with(
             "this challenge has a prompt, whose templates and servers run outside the isolation of models",
             Remedy::TrustPrompt,
@@ -498,7 +509,7 @@ pub fn target(extra: &Extra) -> &'static str {
     match extra.score {
         ScoreKind::Preference => "preference",
         _ if extra.target_range.is_some() => "value",
-        _ => "class",
+        _ => KindInfo::of(extra).map_or("class", |info| info.name),
     }
 }
 

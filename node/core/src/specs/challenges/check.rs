@@ -98,6 +98,7 @@ impl Spec for ChallengeSpec {
             .check_classes(&self.classes, &mut checks);
         draft.check_reports(&mut checks);
         draft.check_scoring(&mut checks);
+        draft.check_structure(&mut checks);
         checks
             .0
             .extend(draft.unmeasurable().into_iter().map(Mistake::from));

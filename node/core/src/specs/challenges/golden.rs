@@ -77,7 +77,7 @@ impl Node {
 fn mistakes_are_told_in_the_same_words() {
     let node = Node::new();
     assert_eq!(node.describe(SOUND), Vec::<String>::new());
-    let golden = include_str!("golden/mistakes.txt").replace("RANKING METRICS", &super::ranking::names());
+    let golden = include_str!("golden/mistakes.txt").replace("RANKING METRICS", &super::ranking::names(true));
     testing::told_as_in(&golden, SOUND, |text| node.describe(text));
 }
 

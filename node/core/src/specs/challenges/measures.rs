@@ -13,9 +13,12 @@ use crate::specs::spec_file::ContractSections;
 const BINS_DEFAULT: u32 = 10;
 
 impl Draft<'_> {
-    /// Whether records may lack views: stated, or because served requests and records outside a contract may be unlabelled.
+    /// Whether records may lack views: stated, or because served requests and records outside a contract or too large may be unlabelled.
     fn may_lack_views(&self) -> bool {
-        self.missing_views || self.feedback.is_some() || self.contract_sections().is_stated()
+        self.missing_views
+            || self.feedback.is_some()
+            || self.contract_sections().is_stated()
+            || self.kind().is_some()
     }
 
     pub(super) fn contract_sections(&self) -> ContractSections<'_> {
@@ -73,7 +76,10 @@ impl Draft<'_> {
             ..Extra::default()
         };
         extra = extra.with_contract(self.contract_sections().contract(&self.class_names()));
-        self.keys().apply(&mut extra, self.models.len())?;
+        match self.keys().definition().zip(self.kind()) {
+            Some((metric, info)) => self.apply_structure(metric, info, &mut extra)?,
+            None => self.keys().apply(&mut extra, self.models.len())?,
+        }
         // Released nodes refuse such a task anyway, so the failure rate excludes nobody.
         if extra.least_version() > 1 && extra.score != ScoreKind::Preference {
             extra.collected.insert(Statistic::Failures);
@@ -112,6 +118,9 @@ impl Draft<'_> {
         if super::feedback::ratings(self).is_some() {
             return Ok(ScoreKind::Supplied);
         }
+        if self.kind().is_some() {
+            return Ok(ScoreKind::Graded);
+        }
         let Some(name) = self
             .metric
             .as_ref()
@@ -126,7 +135,11 @@ impl Draft<'_> {
         let canonical = Definition::named(name).map_or(name.as_str(), |metric| metric.name);
         ScoreKind::parse(canonical).ok_or_else(|| {
             let scores = ScoreKind::ALL.map(ScoreKind::name).join(", ");
-            let known = format!("{}, {}", scores.replace("graded, ", ""), super::ranking::names());
+            let known = format!(
+                "{}, {}",
+                scores.replace("graded, ", ""),
+                super::ranking::names(true)
+            );
             unknown("metric", name, &known)
         })
     }

@@ -1,14 +1,16 @@
 //! Ranking metrics in challenges, series and campaigns: their keys, their description, and what to expect of them.
 
 use fieldmark_api::boards::{Fixed, RankingMetric, score_label};
-use fieldmark_fl::registry::{self, ACCURACY, BINS_DEFAULT, Definition, Kind, Needs, Ranked, default_edges};
+use fieldmark_fl::registry::{
+    self, ACCURACY, BINS_DEFAULT, Definition, Kind, KindInfo, Needs, Ranked, default_edges,
+};
 use fieldmark_fl::rehearsal::{Assumed, Expected, Noise, Rehearsed, Site};
 use fieldmark_fl::schema::Schema;
 use fieldmark_protocol::release::{ClassScores, Release, TensorSpec};
 use fieldmark_protocol::task::{BINS_MAX, Extra, Ranking, Task};
 
 use super::scoring::invalid;
-use super::{Draft, SpecError, edges};
+use super::{Draft, SpecError, edges, structure};
 use crate::aggregation::params::{noises, schema_params};
 
 /// The keys that challenge and campaign files share.
@@ -33,22 +35,28 @@ impl Keys<'_> {
         self.definition().is_some() || self.threshold.is_some()
     }
 
+    /// The threshold in millionths; 0 if there is none.
+    pub(super) fn threshold_micro(&self) -> Result<u32, SpecError> {
+        match self.threshold {
+            None => Ok(0),
+            Some(threshold @ 1e-6..=0.999_999) => {
+                Ok(u32::try_from(Fixed::from_f64(threshold).0).unwrap_or(0))
+            }
+            Some(threshold) => invalid(
+                "threshold",
+                format!("expected a probability from 0.000001 to 0.999999, found {threshold}"),
+            ),
+        }
+    }
+
     /// Sets the ranking, with default edges, and the threshold of a task that has its classes or its range.
     pub(crate) fn apply(&self, extra: &mut Extra, models: usize) -> Result<(), SpecError> {
-        if let Some(threshold) = self.threshold {
-            if !(1e-6..=0.999_999).contains(&threshold) {
-                return invalid(
-                    "threshold",
-                    format!("expected a probability from 0.000001 to 0.999999, found {threshold}"),
-                );
-            }
-            if extra.positive.is_none() && !self.multi_label {
-                return invalid(
-                    "threshold",
-                    "a threshold needs a `positive` class, or `multi_label = true`",
-                );
-            }
-            extra.threshold_micro = u32::try_from(Fixed::from_f64(threshold).0).unwrap_or(0);
+        extra.threshold_micro = self.threshold_micro()?;
+        if self.threshold.is_some() && extra.positive.is_none() && !self.multi_label {
+            return invalid(
+                "threshold",
+                "a threshold needs a `positive` class, or `multi_label = true`",
+            );
         }
         let is_binned = self.definition().is_some_and(Definition::is_binned);
         if self.has_public_rows && !is_binned {
@@ -68,6 +76,7 @@ impl Keys<'_> {
             metric: metric.name.to_owned(),
             multi_label: self.multi_label,
             edges: vec![default_edges(bins); if is_binned { models } else { 0 }],
+            structure: None,
         });
         let Some(Err(error)) = Ranked::of(extra).map(|ranked| ranked.metric()) else {
             return Ok(());
@@ -81,11 +90,11 @@ impl Keys<'_> {
     }
 }
 
-/// The names of the metrics, other than accuracy, by which classifiers and regression models can be ranked.
-pub(crate) fn names() -> String {
+/// The names of the ranking metrics other than accuracy, with or without those of structured kinds.
+pub(crate) fn names(with_structured: bool) -> String {
     let usable = registry::ALL
         .iter()
-        .filter(|metric| metric.name != ACCURACY.name && metric.kinds != [Kind::Ratio]);
+        .filter(|metric| metric.name != ACCURACY.name && (with_structured || metric.structured().is_none()));
     Vec::from_iter(usable.map(|metric| metric.name)).join(", ")
 }
 
@@ -116,7 +125,7 @@ impl Draft<'_> {
     #[must_use]
     pub fn lacks_classes(&self) -> bool {
         let needs = self.is_ranked() || self.feedback.is_some() && self.positive.is_some();
-        needs && self.classes.is_empty() && self.target_range.is_none()
+        needs && self.kind().is_none() && self.classes.is_empty() && self.target_range.is_none()
     }
 
     pub(super) fn class_names(&self) -> Vec<String> {
@@ -142,6 +151,7 @@ pub fn describe(extra: &Extra) -> Option<RankingMetric> {
         (Some(metric), Some(class)) => format!("{} of '{class}'", metric.title),
         (Some(metric), None) => format!("{} (macro average)", metric.title),
     };
+    label.extend(extra.structure().map(structure::qualifier));
     let lower_is_better = metric.is_some_and(|metric| metric.sign() < 0.0);
     let applied = threshold.filter(|_| metric.is_none_or(|metric| metric.needs == Needs::Prediction));
     label.extend(applied.map(|threshold| format!(" at threshold {}", threshold.to_f64())));
@@ -156,11 +166,15 @@ pub fn describe(extra: &Extra) -> Option<RankingMetric> {
         max,
         positive: positive.cloned(),
         threshold,
+        settings: structure::settings(extra),
     })
 }
 
 /// Whether a release outputs what a task's metric and threshold need, as far as its record shows.
 pub(crate) fn suits(extra: &Extra, release: &Release) -> bool {
+    if let Some((info, signed)) = KindInfo::of(extra).zip(extra.structure()) {
+        return structure::suits(info, signed, release);
+    }
     let metric = Ranked::of(extra).and_then(|ranked| ranked.metric().ok());
     let of_threshold = (extra.threshold_micro > 0).then_some(Needs::Probabilities);
     metric.map(|metric| metric.needs).max(of_threshold) <= Some(provides(release))
@@ -176,6 +190,14 @@ pub fn label(extra: &Extra) -> String {
 #[must_use]
 pub fn assumptions(extra: &Extra, assumed: &Assumed) -> String {
     let (metric, classes, score) = (label(extra), extra.classes.len(), assumed.score);
+    if let Some(signed) = extra.structure() {
+        let size = if signed.bound > 1 {
+            ", on records that reach a quarter of count_max"
+        } else {
+            ""
+        };
+        return format!("{metric} for models whose predictions are correct at a rate of {score}{size}");
+    }
     let percent = (assumed.prevalence * 1e6).round() / 1e4;
     let labels = match Ranked::of(extra).map(|ranked| ranked.setting.kind) {
         Some(Kind::Value) => {

@@ -1,7 +1,6 @@
 //! The keys of a specification for language models, external models and supplied scores, and the limits on a record's size.
 
 use fieldmark_ledger::catalogue;
-use fieldmark_protocol::Runtime;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::{
@@ -15,8 +14,8 @@ use crate::specs::spec_file::Checks;
 
 /// The scorers of prompts whose score is 0 or 1.
 const BINARY: [&str; 4] = ["accuracy", "exact_match", "equal", "tests_passed"];
-/// The default limit on texts for GGUF models, about 512 tokens: each record gets a new server on one CPU thread.
-const GGUF_TEXT_BYTES: u32 = 2048;
+/// The default limit on texts for language models, about 512 tokens: each record gets a new process on one CPU thread.
+const LANGUAGE_TEXT_BYTES: u32 = 2048;
 /// The shortest digest that pins weights.
 const DIGEST_MIN: usize = 12;
 
@@ -182,7 +181,11 @@ impl Draft<'_> {
         let is_run_isolated = [None, Some(ScoreKind::Preference), Some(ScoreKind::Supplied)]
             .iter()
             .all(|kind| *kind != self.score().ok());
-        if !is_run_isolated || self.task.is_some() || super::feedback::is_single(self) {
+        if !is_run_isolated
+            || self.kind().is_some()
+            || self.task.is_some()
+            || super::feedback::is_single(self)
+        {
             return Ok(spec);
         }
         for &id in &ids {
@@ -212,9 +215,9 @@ pub fn collect_failures(spec: &mut ChallengeSpec) {
 /// The default limit on texts for a release whose time grows with them, because no tokenizer's limit truncates them.
 pub(crate) fn text_limit(release: &Release) -> Option<u32> {
     let takes_text = release.inputs.iter().any(|input| input.datatype == "BYTES");
-    match release.runtime {
-        Runtime::Gguf => Some(GGUF_TEXT_BYTES),
-        _ => (takes_text && release.runtime.is_code()).then_some(TEXT_BYTES_DEFAULT),
+    match release.is_language() {
+        true => Some(LANGUAGE_TEXT_BYTES),
+        false => (takes_text && release.runtime.is_code()).then_some(TEXT_BYTES_DEFAULT),
     }
 }
 

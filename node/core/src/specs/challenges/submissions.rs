@@ -193,21 +193,25 @@ impl<'w> Entrants<'w> {
             return Ok((State::Refused, reason));
         }
         // Contributors may refuse a whole window because of one such model.
-        let release = &view.release;
+        let (release, extra) = (&view.release, &self.latest.task.task.statistics.extra);
         let obstacle = if release.restriction.is_some() {
             "the release is restricted"
         } else if release.runtime.is_code() {
             "the release runs its author's code"
         } else if !release.runtime.is_private() {
             "its runtime is not supported in private tasks"
-        } else if !self
-            .current
-            .iter()
-            .any(|other| other.release.labels == release.labels)
+        } else if extra.structure().is_none()
+            && !self
+                .current
+                .iter()
+                .any(|other| other.release.labels == release.labels)
         {
             "its labels match those of no entered model"
-        } else if !super::ranking::suits(&self.latest.task.task.statistics.extra, release) {
-            "it lacks the scores or probabilities that the metric needs"
+        } else if !super::ranking::suits(extra, release) {
+            match extra.structure() {
+                Some(_) => "it is not the kind of model that the metric needs",
+                None => "it lacks the scores or probabilities that the metric needs",
+            }
         } else if self.left.contains(&view.model()) {
             "another version of it was withdrawn from an earlier window"
         } else {

@@ -25,12 +25,16 @@ pub(super) fn metrics(release: &Release, model: u16, statistics: &Statistics) ->
         let (cell, mut letters) = (cell(&score), metric.title.chars());
         MetricCell {
             metric: metric.name.to_owned(),
-            label: letters
-                .next()
-                .into_iter()
-                .flat_map(char::to_uppercase)
-                .chain(letters)
-                .collect(),
+            label: match metric.title.chars().nth(1) {
+                // As in nDCG.
+                Some('A'..='Z') => metric.title.to_owned(),
+                _ => letters
+                    .next()
+                    .into_iter()
+                    .flat_map(char::to_uppercase)
+                    .chain(letters)
+                    .collect(),
+            },
             slice: None,
             class: positive.filter(|_| metric.uses_positive()).cloned(),
             positive: metric.uses_positive() && positive.is_some(),

@@ -86,7 +86,7 @@ fn binning_error(board: &Board) -> f64 {
 
 #[test]
 fn every_metric_of_models_can_rank_a_challenge_and_a_campaign() {
-    for name in names().split(", ") {
+    for name in names(false).split(", ") {
         let metric = Definition::named(name).unwrap();
         let target = if metric.kinds.contains(&Kind::Class) {
             CLASSES

@@ -1,0 +1,318 @@
+//! Structured kinds in private tasks: which records and datasets fit a task, and the trial of one model.
+//!
+//! A truncated input would be scored against its whole target, so a record that is too large is left out instead, in both modes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use fieldmark_node_core::io::{CommandError, Dataset};
+use fieldmark_node_data::{Corpus, DatasetFile, Picture, ReadOptions, Source, View};
+use fieldmark_pipeline::Entrant;
+use fieldmark_prediction::{
+    DatasetSchema, Decoder, Index, Prediction, Preparation, Record, RecordLimits, Signature, Structured,
+};
+use fieldmark_protocol::RecordId;
+use fieldmark_protocol::task::Extra;
+use fieldmark_tensors::{PARAMETERS, Tensor};
+
+use super::invalid;
+use super::judge::Question;
+use super::pace::{self, Images};
+use super::trial::{Timed, preprocess};
+use crate::inference::largest::prose;
+use crate::services::handle::NodeHandle;
+
+/// A recording with a higher sampling rate counts as longer, in proportion.
+const RATE_MAX: u32 = 48_000;
+
+/// The largest record and prediction of a task. They follow from the task alone, and are the same for all its models.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Bounds {
+    text_bytes: usize,
+    passages: usize,
+    seconds: usize,
+    target_bytes: usize,
+    prediction_bytes: usize,
+}
+
+impl Bounds {
+    /// `None` unless the task scores a structured kind.
+    pub(super) fn of(extra: &Extra, decoder: &Decoder) -> Option<Self> {
+        let inputs = Self::of_inputs(extra)?;
+        let trial = decoder
+            .structured()?
+            .trial(&inputs.limits(&prose(inputs.text_bytes)));
+        Some(Self {
+            target_bytes: trial.target.len(),
+            prediction_bytes: trial.prediction.len(),
+            ..inputs
+        })
+    }
+
+    /// The part that needs no model.
+    pub(super) fn of_inputs(extra: &Extra) -> Option<Self> {
+        extra.structure().map(|structure| Self {
+            text_bytes: extra.text_bytes_max as usize,
+            passages: structure.passages_max as usize,
+            seconds: structure.seconds_max as usize,
+            target_bytes: usize::MAX,
+            prediction_bytes: usize::MAX,
+        })
+    }
+
+    fn limits(self, text: &str) -> RecordLimits<'_> {
+        RecordLimits {
+            text,
+            passages: self.passages,
+            seconds: self.seconds,
+        }
+    }
+
+    /// Whether a record is scored. An image or recording that was not decoded within its limits is empty.
+    pub(super) fn admits(&self, source: &Source) -> bool {
+        let is_short = |text: &String| text.len() <= self.text_bytes;
+        let fits = |view: &View| match view {
+            View::Text(text) => is_short(text),
+            View::Query(query) => {
+                query.passages.len() <= self.passages
+                    && query.passages.iter().chain([&query.text]).all(is_short)
+            }
+            View::Audio(audio) => {
+                (1..=self.seconds * audio.rate.min(RATE_MAX) as usize).contains(&audio.samples.len())
+            }
+            other => other.picture().is_some_and(|picture| !picture.bytes.is_empty()),
+        };
+        source
+            .target
+            .class()
+            .is_some_and(|target| target.len() <= self.target_bytes)
+            && source.views.values().all(fits)
+    }
+
+    /// Cuts a prediction to the length whose scoring was timed. JSON that is cut is invalid, and so a failure.
+    pub(super) fn cut(&self, prediction: &mut Prediction) {
+        if let Prediction::Text(text) = prediction {
+            text.truncate(text.floor_char_boundary(self.prediction_bytes));
+        }
+    }
+}
+
+/// What the trial fixes for one model.
+#[derive(Debug, Clone)]
+pub(super) struct Limits {
+    pub(super) bounds: Bounds,
+    /// Its embeddings of a public corpus.
+    pub(super) index: Option<Arc<Index>>,
+    /// The shapes of its vectors and scores for the largest record, by output.
+    shapes: BTreeMap<String, Vec<i64>>,
+}
+
+impl Limits {
+    /// Whether outputs are no larger than in the trial. The node decodes them, outside the model's time limit.
+    pub(super) fn accepts(&self, outputs: &[Tensor]) -> bool {
+        outputs.iter().all(|output| {
+            let most = self.shapes.get(&output.name).into_iter().flatten();
+            output.shape.iter().zip(most).all(|(size, most)| size <= most)
+        })
+    }
+}
+
+/// How the queries of a dataset get their passages, as its owner declared.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Passages {
+    /// Each has its own, or the records are not queries.
+    Own,
+    /// From a corpus that is not declared public.
+    Private,
+    /// From a public corpus: this many BM25 candidates, or 0 for all.
+    Public(u32),
+}
+
+impl Passages {
+    pub(super) fn of(data: &Dataset) -> Self {
+        match ReadOptions::of_note(&data.reading).unwrap_or_default() {
+            reading if !reading.shared_corpus => Self::Own,
+            reading if reading.public_corpus => Self::Public(reading.candidates.unwrap_or(0)),
+            _ => Self::Private,
+        }
+    }
+
+    /// Refuses a dataset whose corpus would be unprotected, or whose scores would mean something else than the task's.
+    pub(super) fn check(self, name: &str, extra: &Extra) -> Result<(), CommandError> {
+        let Some(structure) = extra.structure() else {
+            return Ok(());
+        };
+        let why = match (self, structure.public_corpus.then_some(structure.candidates)) {
+            (Self::Own, None) => return Ok(()),
+            (Self::Public(own), Some(signed)) if own == signed => return Ok(()),
+            (_, None) => "has a shared corpus, but the challenge needs queries with their own passages".to_owned(),
+            (Self::Own, _) => "has no shared corpus, but the challenge searches one".to_owned(),
+            (Self::Private, _) => "has a shared corpus, which ε cannot protect: one document can change every query's score. If its \
+                documents may become known, add the dataset with `fieldmark data add FILE --name NAME --public-corpus`".to_owned(),
+            (_, Some(0)) => "has BM25 candidates, but the challenge searches the whole corpus; add it again without --candidates".to_owned(),
+            (_, Some(count)) => format!("lacks the challenge's BM25 candidates; add it again with --candidates {count}"),
+        };
+        Err(CommandError::new("refused", format!("dataset '{name}' {why}")))
+    }
+}
+
+/// Each model's embeddings of a dataset's corpus, if the task searches one.
+pub(super) async fn indexes(
+    entrants: &[Entrant],
+    extra: &Extra,
+    file: &DatasetFile,
+    cache: Option<&std::path::Path>,
+) -> Result<Vec<Option<Arc<Index>>>, CommandError> {
+    let mut all = vec![None; entrants.len()];
+    if extra
+        .structure()
+        .is_some_and(|structure| structure.searches_corpus())
+    {
+        let corpus = file
+            .corpus()
+            .ok_or_else(|| invalid("the challenge searches a shared corpus, but the data has none"))?;
+        for (entrant, index) in entrants.iter().zip(&mut all) {
+            *index = entrant
+                .index(&corpus, cache.map(|cache| (cache, true)), &|_| {})
+                .await?
+                .map(|indexed| indexed.index);
+        }
+    }
+    Ok(all)
+}
+
+/// The trial of a task of a structured kind.
+pub(super) struct Trial<'a> {
+    pub(super) question: Question<'a>,
+    pub(super) schema: Option<&'a DatasetSchema>,
+    pub(super) images: Option<&'a Images>,
+    pub(super) corpus: Option<&'a Corpus>,
+    /// The views of a record, each of which is a request of its own.
+    pub(super) views: u32,
+    pub(super) room: Duration,
+}
+
+impl Trial<'_> {
+    /// Loads a release, and times it and its scoring on the kind's largest record.
+    pub(super) async fn run(&self, node: &NodeHandle, id: RecordId) -> Result<Timed, CommandError> {
+        let (signature, extra) = (node.runners.signature(id)?, self.question.extra);
+        let unfit = |error: String| invalid(format!("{}: {error}", signature.title));
+        let index = self.index(node, id).await?;
+        let decoder = self
+            .question
+            .searching(index.as_ref())
+            .decoder(&signature)
+            .map_err(|error| unfit(error.to_string()))?;
+        let (kind, bounds) = decoder
+            .structured()
+            .zip(Bounds::of(extra, &decoder))
+            .ok_or_else(|| unfit("unknown kind".to_owned()))?;
+        let text = prose(bounds.text_bytes);
+        let trial = kind.trial(&bounds.limits(&text));
+        let (preprocessing, pixels_max, mut inputs) = self
+            .inputs((&signature, &decoder, kind), trial.view)
+            .map_err(unfit)?;
+        if let Some(parameters) = kind.trial_parameters(&bounds.limits(&text)) {
+            inputs.retain(|input| input.name != PARAMETERS);
+            inputs.extend(signature.requests.parameters(&parameters));
+        }
+        let (model, record, outputs) = node
+            .runners
+            .private_on(id, inputs, self.room / self.views)
+            .await?;
+        let scoring = tokio::task::block_in_place(|| {
+            let started = Instant::now();
+            kind.read(&outputs)
+                .map_err(|error| unfit(format!("the model fails on a generated record: {error}")))?;
+            // An invalid prediction is measured again as an empty one.
+            for prediction in [Some(trial.prediction.as_str()), None] {
+                kind.measure(&trial.target, prediction)
+                    .map_err(|error| unfit(error.to_string()))?;
+            }
+            Ok::<_, CommandError>(pace::with_margin(started.elapsed()))
+        })?;
+        let reading = pace::structured(
+            bounds.text_bytes * (bounds.passages + 1) + bounds.target_bytes,
+            self.corpus,
+        );
+        let numeric = outputs
+            .into_iter()
+            .filter(|output| signature.structured_kind().is_none() && output.shape.len() <= 2);
+        let shapes = numeric.map(|output| (output.name, output.shape)).collect();
+        let allowance = (reading + preprocessing + record + scoring) * self.views;
+        Ok(Timed {
+            model,
+            signature,
+            pixels_max,
+            allowance,
+            limits: Some(Limits {
+                bounds,
+                index,
+                shapes,
+            }),
+        })
+    }
+
+    /// Embeds the corpus, in a process that never sees a query.
+    async fn index(&self, node: &NodeHandle, id: RecordId) -> Result<Option<Arc<Index>>, CommandError> {
+        let Some(corpus) = self.corpus else {
+            return Ok(None);
+        };
+        let entrant = Entrant {
+            release: Some(id),
+            signature: node.runners.signature(id)?,
+            model: node.runners.fresh(id).await?,
+            reference: None,
+            digest: None,
+        };
+        Ok(entrant
+            .index(corpus, None, &|_| {})
+            .await?
+            .map(|indexed| indexed.index))
+    }
+
+    /// The time allowed for making the request of a view, the most pixels in it, and the request for the largest view.
+    fn inputs(
+        &self,
+        (signature, decoder, kind): (&Signature, &Decoder, &dyn Structured),
+        view: Option<View>,
+    ) -> Result<(Duration, usize, Vec<Tensor>), String> {
+        let plain = DatasetSchema {
+            kind: kind.data(),
+            columns: Vec::new(),
+            words: Vec::new(),
+            prose: None,
+            pair: None,
+            image: None,
+            range: None,
+        };
+        let preparation = Preparation::for_decoder(signature, self.schema.unwrap_or(&plain), decoder)
+            .map_err(|error| error.to_string())?;
+        if let Some((time, pixels_max, Some(inputs))) =
+            self.images.map(|images| preprocess(images, &preparation))
+        {
+            return Ok((time, pixels_max, inputs));
+        }
+        let view = view.unwrap_or_else(|| {
+            let pixels = self.question.extra.pixels_max.max(1) as usize;
+            let width = (pixels * 16 / 9).isqrt();
+            View::Picture(Picture {
+                width,
+                height: pixels / width,
+                channels: 3,
+                bytes: vec![128; pixels / width * width * 3],
+            })
+        });
+        let started = Instant::now();
+        let inputs = preparation.tensors(&[Record {
+            view: &view,
+            words: &BTreeMap::new(),
+        }]);
+        Ok((
+            pace::with_margin(started.elapsed()),
+            usize::MAX,
+            inputs.map_err(|error| error.to_string())?,
+        ))
+    }
+}
