@@ -11,10 +11,12 @@ use crate::{RecordId, Runtime};
 
 mod head;
 mod language;
+mod retrieval;
 mod tensors;
 
 pub use head::{HEAD_FILE, HeadSection, LAST_LAYER, LAYER_BYTES_MAX};
 pub use language::{ANSWER_TOKENS, Language};
+pub use retrieval::{Retrieval, Similarity};
 pub use tensors::{
     Colour, DESCRIPTION_VERSION, DescriptionError, Filter, Input, Output, Picture, Resize, Role, Rounding,
     SIDE_MAX, TEXT_PAIR, Tokenizer,
@@ -72,6 +74,9 @@ pub struct Manifest {
     pub tokenizer: Option<Tokenizer>,
     /// `[language]`: how a language model is run and asked.
     pub language: Option<Language>,
+    /// `[retrieval]`: how an embedding model is used for search.
+    #[serde(default)]
+    pub retrieval: Retrieval,
     /// `[head]`: a linear model on a vector of the model that the runtime loads.
     pub head: Option<HeadSection>,
     /// `[sample]`, used by `check` and for public latency figures.
@@ -208,8 +213,7 @@ impl Manifest {
     #[must_use]
     pub fn is_described(&self) -> bool {
         let roles = self.outputs.iter().any(|output| output.role.is_some());
-        let is_language = self.model.runtime == Runtime::Gguf;
-        self.tokenizer.is_some() || is_language || roles || self.inputs.iter().any(Input::is_described)
+        self.tokenizer.is_some() || self.is_language() || roles || self.inputs.iter().any(Input::is_described)
     }
 
     /// The positive class, the threshold and the kind of scores.
@@ -250,6 +254,9 @@ impl Manifest {
     fn measured_from(&self) -> u32 {
         // Earlier versions cannot read such a manifest.
         if self.decision() != Decision::default() || self.has_role(&[Role::DecisionValues]) {
+            return crate::task::METRIC_VERSION;
+        }
+        if self.is_language() && self.model.runtime != Runtime::Gguf {
             return crate::task::METRIC_VERSION;
         }
         if self.head.is_some() {

@@ -59,6 +59,8 @@ pub enum Artifact {
 pub const PYTHON_ENTRY: &str = "predict.py";
 /// The entry of a package for Transformers.
 pub const TRANSFORMERS_ENTRY: &str = "config.json";
+/// The output of a Transformers model that generates text.
+pub const GENERATED_OUTPUT: &str = "answer";
 
 static TABLE: [Facts; 5] = [
     Facts {
@@ -144,6 +146,12 @@ impl Runtime {
     #[must_use]
     pub fn title(&self) -> &str {
         self.facts().map_or(self.name(), |facts| facts.title)
+    }
+
+    /// Whether a model with outputs of these names is a language model: any in GGUF, or a text generator in safetensors.
+    #[must_use]
+    pub fn is_language<'a>(&self, outputs: impl IntoIterator<Item = &'a String>) -> bool {
+        *self == Self::Gguf || *self == Self::Transformers && outputs.into_iter().eq([GENERATED_OUTPUT])
     }
 
     /// [`Facts::is_code`]; true of what is not known.

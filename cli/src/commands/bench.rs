@@ -106,7 +106,8 @@ impl System for Local {
 
 /// Whether a model writes its answers token by token, which takes seconds.
 fn writes(platform: &str, outputs: &[TensorSpec]) -> bool {
-    platform == Runtime::Gguf.to_string() && outputs.iter().any(|output| output.datatype == "BYTES")
+    Runtime::from(platform).is_language(outputs.iter().map(|output| &output.name))
+        && outputs.iter().any(|output| output.datatype == "BYTES")
 }
 
 /// What a model is asked that has no sample.

@@ -137,7 +137,10 @@ impl Host for Command {
             return package.is_some_and(|package| Signature::of(package.manifest()).writes());
         };
         let are_texts = release.outputs.iter().all(|output| output.datatype == "BYTES");
-        release.row.runtime == Runtime::Gguf.to_string() && release.labels.is_empty() && are_texts
+        let names = release.outputs.iter().map(|output| &output.name);
+        Runtime::from(release.row.runtime.as_str()).is_language(names)
+            && release.labels.is_empty()
+            && are_texts
     }
 
     fn release(&self, name: &str) -> anyhow::Result<(RecordId, PathBuf)> {

@@ -28,7 +28,24 @@ pub struct Language {
     pub answer_tokens_max: Option<u32>,
 }
 
+impl Release {
+    /// See [`Runtime::is_language`].
+    #[must_use]
+    pub fn is_language(&self) -> bool {
+        self.runtime
+            .is_language(self.outputs.iter().map(|output| &output.name))
+    }
+}
+
 impl Manifest {
+    /// See [`Runtime::is_language`].
+    #[must_use]
+    pub fn is_language(&self) -> bool {
+        self.model
+            .runtime
+            .is_language(self.outputs.iter().map(|output| &output.name))
+    }
+
     /// Whether the runtime returns an embedding and nothing else.
     #[must_use]
     pub fn embeds(&self) -> bool {
@@ -36,13 +53,19 @@ impl Manifest {
     }
 
     pub(super) fn check_language(&self) -> Result<(), DescriptionError> {
-        if self.model.runtime != Runtime::Gguf {
+        if !self.is_language() {
             return match self.language {
                 Some(_) => Err(wrong(
-                    "this section applies only to the 'gguf' runtime; remove it",
+                    "this section applies only to the 'gguf' runtime and to text generators of 'transformers'; remove it",
                 )),
                 None => Ok(()),
             };
+        }
+        let has_adapters = self.language.iter().any(|language| !language.adapters.is_empty());
+        if has_adapters && self.model.runtime != Runtime::Gguf {
+            return Err(wrong(
+                "adapters apply only to GGUF models; merge them into the weights",
+            ));
         }
         let takes_texts =
             matches!(self.inputs.as_slice(), [input] if input.datatype == "BYTES" && input.shape == [-1]);
@@ -53,7 +76,7 @@ impl Manifest {
         };
         if !takes_texts || !answers || self.tokenizer.is_some() {
             return Err(wrong(
-                "a GGUF model must have no [tokenizer], one [[input]] (BYTES of shape [-1]) and one [[output]] (BYTES of shape \
+                "a language model must have no [tokenizer], one [[input]] (BYTES of shape [-1]) and one [[output]] (BYTES of shape \
                  [-1], or FP32 of shape [-1, N] with role = \"embedding\")",
             ));
         }
@@ -110,6 +133,16 @@ mod tests {
                 .unwrap_err()
                 .contains("one [[output]]")
         );
+    }
+
+    #[test]
+    fn a_generator_in_safetensors_needs_a_newer_task_version_and_has_no_adapters() {
+        let generator = parsed("transformers", TEXTS, "[language]").unwrap();
+        assert!(generator.is_language() && !parsed("onnx", TEXTS, "").unwrap().is_language());
+        assert_eq!(generator.measured_from(), 9);
+        assert_eq!(parsed("gguf", TEXTS, "").unwrap().measured_from(), 0);
+        let error = parsed("transformers", TEXTS, "[language]\nadapters = ['a']").unwrap_err();
+        assert!(error.contains("only to GGUF"), "{error}");
     }
 
     #[test]

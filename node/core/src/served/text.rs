@@ -2,7 +2,6 @@
 //!
 //! An answer is compared with its own truth and nothing else, so that what a record adds to a report depends on that record alone.
 
-use fieldmark_protocol::Runtime;
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::{Extra, ScoreKind, Statistic};
 pub use fieldmark_results::traffic::TEXT_BYTES_MAX;
@@ -20,7 +19,7 @@ pub struct Unmeasurable(String);
 #[must_use]
 pub fn is_free(release: &Release) -> bool {
     let are_texts = matches!(release.outputs.as_slice(), [output] if output.datatype == "BYTES");
-    release.runtime == Runtime::Gguf && release.labels.is_empty() && are_texts
+    release.is_language() && release.labels.is_empty() && are_texts
 }
 
 /// Whether a response matches its target after normalisation. An empty target stands for "incorrect", and matches nothing.

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use fieldmark_fl::registry::{Kind, STRUCTURED};
 use fieldmark_protocol::Runtime;
-use fieldmark_protocol::manifest::{Input, Manifest, Output, Role};
+use fieldmark_protocol::manifest::{Input, Manifest, Output, Retrieval, Role};
 use fieldmark_protocol::release::{Decision, Release, TensorSpec};
 use fieldmark_protocol::task::Extra;
+use fieldmark_tensors::{PARAMETERS, Tensor};
 
 use crate::{StringInputs, Unfit};
 
@@ -26,6 +28,39 @@ pub struct Signature {
     pub is_language: bool,
     /// How its scores are read.
     pub rules: OutputRules,
+    /// What its requests have besides records.
+    pub requests: RequestRules,
+}
+
+/// What a model's requests have besides records.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct RequestRules {
+    /// Whether its runtime accepts the optional input [`PARAMETERS`].
+    pub takes_parameters: bool,
+    /// What its runner puts before every text.
+    pub prefix: String,
+    pub retrieval: Retrieval,
+}
+
+impl RequestRules {
+    fn new(runtime: &Runtime, manifest: Option<&Manifest>) -> Self {
+        Self {
+            takes_parameters: *runtime == Runtime::Transformers,
+            prefix: manifest
+                .and_then(|manifest| Some(manifest.tokenizer.as_ref()?.prefix.clone()))
+                .unwrap_or_default(),
+            retrieval: manifest
+                .map(|manifest| manifest.retrieval.clone())
+                .unwrap_or_default(),
+        }
+    }
+
+    /// A JSON object as the input [`PARAMETERS`]; `None` if the runtime takes none.
+    #[must_use]
+    pub fn parameters(&self, object: &serde_json::Value) -> Option<Tensor> {
+        self.takes_parameters
+            .then(|| Tensor::texts(PARAMETERS, [1], [object.to_string()]))
+    }
 }
 
 /// How the scores of a classifier are read.
@@ -71,8 +106,9 @@ impl Signature {
             inputs: release.inputs.iter().map(input).collect(),
             strings: StringInputs::default(),
             outputs: release.outputs.iter().map(output).collect(),
+            requests: RequestRules::new(&release.runtime, manifest),
             labels: release.labels.clone(),
-            is_language: release.runtime == Runtime::Gguf && !release.has_head(),
+            is_language: release.is_language() && !release.has_head(),
             rules: OutputRules {
                 decision: release.decision.clone(),
                 inferred: BTreeMap::new(),
@@ -100,6 +136,20 @@ impl Signature {
         self.answers_in_words() && self.labels.is_empty()
     }
 
+    /// The structured kind that the name of an output marks it as. Retrieval has no such output: the data selects it.
+    #[must_use]
+    pub fn structured_kind(&self) -> Option<Kind> {
+        let has = |name| {
+            self.outputs
+                .iter()
+                .any(|output| output.name == name && output.datatype == "BYTES")
+        };
+        STRUCTURED
+            .iter()
+            .find(|info| info.output.is_some_and(has))
+            .map(|info| info.kind)
+    }
+
     /// Whether it has no output that a scorer can read.
     #[must_use]
     pub fn is_unscored(&self) -> bool {
@@ -107,13 +157,21 @@ impl Signature {
         !self.outputs.is_empty() && self.outputs.iter().all(is_unscored)
     }
 
-    /// Rejects a model that can only be served.
+    /// Rejects a model that cannot be scored on classes or numbers.
     ///
     /// # Errors
     /// [`Unfit::Answer`] if [`Self::is_unscored`].
     pub fn check_scored(&self) -> Result<(), Unfit> {
         match self.outputs.first().filter(|_| self.is_unscored()) {
-            Some(output) => Err(Unfit::Answer(output.unscored())),
+            Some(output) => Err(Unfit::Answer(
+                match self.structured_kind().and_then(Kind::structured) {
+                    Some(info) => format!(
+                        "the model is scored by {}, which needs {}; see docs/guides/model-kinds.md",
+                        info.metric.title, info.needs
+                    ),
+                    None => output.unscored(),
+                },
+            )),
             None => Ok(()),
         }
     }
@@ -154,8 +212,9 @@ impl Signature {
             inputs: manifest.inputs.clone(),
             strings: StringInputs::default(),
             outputs: manifest.outputs.iter().map(output).collect(),
+            requests: RequestRules::new(&manifest.model.runtime, Some(manifest)),
             labels: manifest.model.labels.clone(),
-            is_language: manifest.model.runtime == Runtime::Gguf && manifest.head.is_none(),
+            is_language: manifest.is_language() && manifest.head.is_none(),
             rules: OutputRules {
                 decision: manifest.decision(),
                 inferred: BTreeMap::new(),

@@ -76,7 +76,7 @@ impl Served {
             Engine::LlamaCpp | Engine::Own | Engine::LmStudio | Engine::Ollama => {
                 body.extend(no_penalties("repeat_penalty"));
             }
-            Engine::Vllm => body.extend(no_penalties("repetition_penalty")),
+            Engine::Vllm | Engine::OwnTransformers => body.extend(no_penalties("repetition_penalty")),
             // Several services refuse a seed, and greedy decoding does not need one.
             Engine::Other if question.parameters.temperature <= 0.0 && !refused.contains("temperature") => {
                 body.remove("seed");

@@ -184,7 +184,7 @@ impl Responses {
             Engine::LlamaCpp => "restart llama-server with a larger --ctx-size",
             Engine::Vllm => "restart vLLM with a larger --max-model-len",
             Engine::LmStudio => "load the model with a larger context length",
-            Engine::Own => "raise --context",
+            Engine::Own | Engine::OwnTransformers => "raise --context",
             Engine::Other => "raise the server's context length or output limit",
         };
         match cause {

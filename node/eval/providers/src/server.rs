@@ -33,11 +33,19 @@ pub enum Engine {
     Vllm,
     /// llama.cpp, isolated by this process, which serves it to itself.
     Own,
+    /// The same with the runtime `transformers`.
+    OwnTransformers,
     /// Anything else that speaks OpenAI's API.
     Other,
 }
 
 impl Engine {
+    /// Whether this process runs the model.
+    #[must_use]
+    pub fn is_own(self) -> bool {
+        matches!(self, Self::Own | Self::OwnTransformers)
+    }
+
     /// Its name.
     #[must_use]
     pub fn name(self) -> &'static str {
@@ -47,6 +55,7 @@ impl Engine {
             Self::LlamaCpp => "llama.cpp",
             Self::Vllm => "vLLM",
             Self::Own => "Fieldmark with llama-server",
+            Self::OwnTransformers => "Fieldmark with transformers",
             Self::Other => "a server",
         }
     }
@@ -188,7 +197,7 @@ impl Server {
     /// Engine and address, as in "Ollama at 127.0.0.1:11434".
     #[must_use]
     pub fn title(&self) -> String {
-        if self.engine == Engine::Own {
+        if self.engine.is_own() {
             // Its port is another in every run, and of no use to anybody.
             return self.engine.name().to_owned();
         }

@@ -1,8 +1,8 @@
 //! From a release to what a runner is started with, for every runtime.
 //!
 //! TorchScript and ONNX need one file, which the supervisor streams to the runner. Python needs a folder with the
-//! package's files, an interpreter and, where there are requirements, an environment; all three are made ready here,
-//! in folders that can be deleted at any time and are then made again. Weights in GGUF are read where they lie.
+//! package's files, an interpreter and, where there are requirements, an environment; all three are made ready here.
+//! Weights in GGUF are read where they lie.
 
 mod head;
 mod language;
@@ -17,7 +17,7 @@ use fieldmark_serving::{PoolOptions, Processes, Servable};
 use fieldmark_supervisor::{PythonRelease, RunnerSpec, Runtime, SupervisorConfig, TokenizerFile};
 
 use crate::allowance::{self, Allowance, Allowances};
-use crate::folder::{self, Source};
+use crate::folder::{RunDirectory, Source};
 use crate::python::{Environments, Interpreter, Lock, REQUIREMENTS_FILE};
 use crate::{PackageError, Progress, blocking, files};
 
@@ -40,6 +40,8 @@ pub struct RunnerBuilder {
     pub progress: Progress,
     /// The only hosts that pip may use as package indexes. Default: any.
     pub index_hosts: Option<Vec<String>>,
+    /// Whether a package's own weights may be overwritten while its model runs, which then needs a copy. Default: false.
+    pub expects_edits: bool,
 }
 
 impl RunnerBuilder {
@@ -55,6 +57,7 @@ impl RunnerBuilder {
             asked: Allowance::default(),
             progress: Progress::default(),
             index_hosts: None,
+            expects_edits: false,
         }
     }
 
@@ -82,12 +85,13 @@ impl RunnerBuilder {
             backend: Arc::new(Processes { spec, config }),
             options: PoolOptions::patient(),
             observer: None,
+            pipeline: None,
             recorder: None,
         }
     }
 
     /// What a runner of this release is started with. For python, its folder is laid out and its environment built
-    /// if they are not there yet, which takes as long as downloading its requirements.
+    /// if it is not there yet, which takes as long as downloading its requirements.
     ///
     /// # Errors
     /// [`PackageError`] naming the file or step.
@@ -112,13 +116,21 @@ impl RunnerBuilder {
                 tokenizer: tokenizer(release, source)?,
                 ..RunnerSpec::new(title, runtime.clone(), source.path(entry)?)
             },
-            Runtime::Python => RunnerSpec::python(title, self.python_release(release, source).await?),
+            Runtime::Python => {
+                let directory = self.lay_out(release, source).await?;
+                RunnerSpec::python(title, self.python_release(release, directory.path()).await?)
+                    .keeping(directory)
+            }
             Runtime::Transformers => Box::pin(self.transformers_spec(title, release, source)).await?,
             Runtime::Unknown(name) => {
                 return Err(PackageError::Runtime {
                     runtime: name.clone(),
                 });
             }
+        };
+        let spec = match release.is_language() && spec.adapter.is_some() {
+            true => language::with_generator(spec, release, source, &said)?,
+            false => spec,
         };
         let usual = spec.limits.as_ref().unwrap_or(&self.config.limits).clone();
         Ok(spec
@@ -130,9 +142,8 @@ impl RunnerBuilder {
     async fn python_release(
         &self,
         release: &Release,
-        source: Source<'_>,
+        package: PathBuf,
     ) -> Result<PythonRelease, PackageError> {
-        let package = self.lay_out(release, source).await?;
         let program = self.python.clone();
         let interpreter = blocking(move || Ok(Interpreter::find(&program)?)).await?;
         let manifest = files::read_text(&package.join(MANIFEST_FILE))?;
@@ -156,18 +167,13 @@ impl RunnerBuilder {
         })
     }
 
-    async fn lay_out(&self, release: &Release, source: Source<'_>) -> Result<PathBuf, PackageError> {
-        let (releases, release) = (self.home.join("releases"), release.clone());
-        match source {
-            Source::Folder(folder) => {
-                let folder = folder.to_owned();
-                blocking(move || folder::lay_out(&releases, &release, Source::Folder(&folder))).await
-            }
-            Source::Store(store) => {
-                let store = store.clone();
-                blocking(move || folder::lay_out(&releases, &release, Source::Store(&store))).await
-            }
+    async fn lay_out(&self, release: &Release, source: Source<'_>) -> Result<RunDirectory, PackageError> {
+        let mut files = Vec::new();
+        for artifact in &release.artifacts {
+            files.push((source.path(artifact)?, artifact.clone()));
         }
+        let (home, expects_edits) = (self.home.clone(), self.expects_edits);
+        blocking(move || RunDirectory::new(&home, &files, expects_edits)).await
     }
 }
 

@@ -59,6 +59,6 @@ pub use isolation::{IsolationPolicy, LayerProbe, isolation_from_environment, pro
 pub use language::{Answers, Endpoint, LanguageRelease, Listener, LlamaServer, NoLlamaServer};
 pub use limits::Limits;
 pub use probe::{probe_gpu, probe_runtime};
-pub use runner::Runner;
+pub use runner::{Generator, Runner};
 pub use status::{EscapeCheck, Pause, RunnerState, RunnerStatus};
 pub use worker::ForwardResult;

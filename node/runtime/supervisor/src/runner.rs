@@ -4,6 +4,10 @@
 //! would cost two wake-ups a request, more than a small model. A caller that goes away in the middle of it leaves the
 //! exchange to finish in a task of its own, so that the socket never holds half a frame.
 
+mod generator;
+
+pub use generator::Generator;
+
 use crate::status::SharedStatus;
 use crate::worker::{ForwardResult, Worker};
 use crate::{EscapeCheck, InferError, RunnerSpec, RunnerStatus, StartError, SupervisorConfig};
@@ -24,6 +28,8 @@ pub struct Runner {
     /// Of a language model whose process answers several requests at once.
     shared: Option<Arc<LanguageRelease>>,
     postprocessor: Option<Arc<dyn Postprocessor>>,
+    generator: Option<Box<Generator>>,
+    is_private: bool,
 }
 
 impl Runner {
@@ -31,7 +37,11 @@ impl Runner {
     ///
     /// # Errors
     /// If the process cannot be started or isolated, or the release cannot be loaded within the limits.
-    pub async fn start(config: &SupervisorConfig, spec: RunnerSpec) -> Result<Self, StartError> {
+    pub async fn start(config: &SupervisorConfig, mut spec: RunnerSpec) -> Result<Self, StartError> {
+        if let (Some(generator), Some(sample)) = (&mut spec.generator, &mut spec.private) {
+            generator.make_private(sample);
+        }
+        let (generator, is_private) = (spec.generator.clone(), spec.private.is_some());
         let (config, limits) = config.fitted(&spec);
         let shared_status = SharedStatus::new(RunnerStatus {
             name: spec.name.clone(),
@@ -47,6 +57,8 @@ impl Runner {
             shared_status,
             shared,
             postprocessor,
+            generator,
+            is_private,
         })
     }
 
@@ -87,7 +99,14 @@ impl Runner {
     }
 
     /// What the process returns for a request.
-    async fn exchange(&self, inputs: Vec<Tensor>) -> Result<ForwardResult, InferError> {
+    async fn exchange(&self, mut inputs: Vec<Tensor>) -> Result<ForwardResult, InferError> {
+        if let Some(generator) = self.shared_generator() {
+            let started = Instant::now();
+            let outputs = Box::pin(self.generate(generator, &inputs, None)).await?;
+            let forward = started.elapsed();
+            return Ok(ForwardResult { outputs, forward });
+        }
+        inputs.extend(self.generator.iter().map(|generator| generator.order("record")));
         if let Some(release) = &self.shared {
             let started = Instant::now();
             let outputs = Box::pin(self.beside_others(release, inputs, None)).await?;
@@ -100,7 +119,10 @@ impl Runner {
 
     /// How many requests its process works on at once, if it is a language model's. Those are broken off when they are dropped.
     pub fn slots(&self) -> Option<usize> {
-        usize::try_from(self.language_model()?.slots).ok()
+        match self.shared_generator() {
+            Some(_) => Some(1),
+            None => usize::try_from(self.language_model()?.slots).ok(),
+        }
     }
 
     /// As [`Runner::infer`], with somebody who hears the answer while it is made.
@@ -108,12 +130,20 @@ impl Runner {
     /// # Errors
     /// As [`Runner::infer`]; also if it has no [`Runner::slots`].
     pub async fn tell(&self, inputs: Vec<Tensor>, listener: Listener) -> Result<Vec<Tensor>, InferError> {
+        if let Some(generator) = self.shared_generator() {
+            return Box::pin(self.generate(generator, &inputs, Some(listener))).await;
+        }
         let release = self.language_model().ok_or_else(|| InferError::Rejected {
             name: self.status().name,
             code: FailureCode::Input,
             message: "not a language model".to_owned(),
         })?;
         Box::pin(self.beside_others(release, inputs, Some(listener))).await
+    }
+
+    /// Its generator, unless each request goes to a fork.
+    fn shared_generator(&self) -> Option<&Generator> {
+        self.generator.as_deref().filter(|_| !self.is_private)
     }
 
     /// Its server, unless the outputs are postprocessed: clients that talk to the server would bypass that step.

@@ -14,7 +14,7 @@ fn reported(name: &str, Served { server, model }: &Served) -> ExternalModel {
         Engine::Vllm => "vllm",
         Engine::LlamaCpp => "llama.cpp",
         Engine::LmStudio => "lm-studio",
-        Engine::Own | Engine::Other => "",
+        Engine::Own | Engine::OwnTransformers | Engine::Other => "",
     };
     let digest = model.digest.as_deref().unwrap_or_default();
     ExternalModel {

@@ -10,7 +10,10 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use fieldmark_package::Package;
+use fieldmark_package::starter::is_text_generator;
+use fieldmark_package::transformers::Installation;
 use fieldmark_prediction::Signature;
+use fieldmark_protocol::Runtime;
 use fieldmark_protocol::manifest::MANIFEST_FILE;
 use fieldmark_protocol::release::Release;
 use fieldmark_providers::{Engine, Listed, Served, Server};
@@ -39,7 +42,7 @@ pub(super) fn writes(host: &dyn host::Host, named: &str) -> bool {
         return of_package(path);
     }
     let mut files = path.read_dir().into_iter().flatten().flatten();
-    is_gguf(path) || files.any(|file| is_gguf(&file.path()))
+    is_gguf(path) || files.any(|file| is_gguf(&file.path())) || is_text_generator(path)
 }
 
 /// A model of this command's own.
@@ -54,9 +57,9 @@ pub(super) struct Own {
 impl Own {
     /// Finds these models, fetching what is missing, and starts the server without any of them.
     pub(super) fn find(context: &Context, named: &[String]) -> anyhow::Result<Vec<(Self, Served)>> {
-        let version = LlamaServer::find()?.version();
         let spinner = context.spinner("reading the models");
         let packages = Packages::find(context, named, &spinner)?.on_gpus();
+        let python = context.runners(&spinner)?.python;
         spinner.finish_and_clear();
         let mut described = named.iter().zip(packages.signatures());
         if let Some((named, _)) = described.find(|(_, signature)| !signature.writes()) {
@@ -65,15 +68,21 @@ impl Own {
             );
             return Err(CommandError::usage(message).into());
         }
-        let (host, mut server) = Host::start(packages)?;
-        (server.engine, server.version) = (Engine::Own, version);
+        let (host, server) = Host::start(packages)?;
         let host = Rc::new(host);
         let own = |(at, release): (usize, &Release)| {
-            let (host, name, server) = (Rc::clone(&host), release.name.clone(), server.clone());
+            let (host, name, mut server) = (Rc::clone(&host), release.name.clone(), server.clone());
+            (server.engine, server.version) = match release.runtime {
+                Runtime::Gguf => (Engine::Own, LlamaServer::find()?.version()),
+                _ => (
+                    Engine::OwnTransformers,
+                    Some(Installation::find(&python)?.version().to_owned()),
+                ),
+            };
             let model = listed(release);
-            (Self { host, at, name }, Served { server, model })
+            Ok((Self { host, at, name }, Served { server, model }))
         };
-        Ok(host.packages.releases().enumerate().map(own).collect())
+        host.packages.releases().enumerate().map(own).collect()
     }
 
     /// Starts it, unless it runs.

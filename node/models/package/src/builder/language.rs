@@ -1,4 +1,4 @@
-//! What a release in GGUF is started with. The limits that suit small models would end every language model, so its own follow
+//! What a language model is started with. The limits that suit small models would end every language model, so its own follow
 //! from its size and from this machine, unless the owner says otherwise.
 
 use std::collections::BTreeSet;
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use fieldmark_protocol::manifest::ANSWER_TOKENS;
 use fieldmark_protocol::release::Release;
-use fieldmark_supervisor::{Answers, LanguageRelease, Limits, LlamaServer, RunnerSpec};
+use fieldmark_supervisor::{Answers, Generator, LanguageRelease, Limits, LlamaServer, RunnerSpec};
 
 use crate::PackageError;
 use crate::allowance::{self, Allowance};
@@ -41,9 +41,7 @@ pub(super) fn spec(
     let manifest = source.manifest(release)?;
     let language = manifest.language.clone().unwrap_or_default();
     let header = gguf::read(&place(&release.entry)?)?;
-    let trained = language.context.or(header.context).unwrap_or(CONTEXT);
-    let context = said.iter().rev().find_map(|said| said.context);
-    let context = context.unwrap_or(trained.clamp(1, CONTEXT));
+    let context = context(language.context.or(header.context), said);
     let cache = header.cache_bytes_per_token.saturating_mul(context.into());
     let limits = Limits {
         memory_bytes_max: release.size().saturating_add(cache).saturating_add(WORKING_BYTES) >> 20 << 20,
@@ -71,6 +69,34 @@ pub(super) fn spec(
         private_limits: allowance::applied(said, usual.clone()),
     };
     Ok(RunnerSpec::language(title, release).limits(limits))
+}
+
+/// Makes the `spec` of a Transformers release that of a text generator.
+pub(super) fn with_generator(
+    mut spec: RunnerSpec,
+    release: &Release,
+    source: Source<'_>,
+    said: &[&Allowance],
+) -> Result<RunnerSpec, PackageError> {
+    let language = source.manifest(release)?.language.unwrap_or_default();
+    let context = context(language.context, said);
+    spec.generator = Some(Box::new(Generator::new(
+        spec.name.clone(),
+        &language,
+        &release.labels,
+        context,
+    )));
+    if let Some(limits) = &mut spec.limits {
+        (limits.cpu_seconds_max, limits.threads) = (u32::MAX.into(), cores());
+        limits.request_timeout = PATIENCE;
+    }
+    Ok(spec)
+}
+
+/// The context that the owner states, or else the default for a model that was `trained` for so many tokens.
+fn context(trained: Option<u32>, said: &[&Allowance]) -> u32 {
+    let stated = said.iter().rev().find_map(|said| said.context);
+    stated.unwrap_or(trained.unwrap_or(CONTEXT).clamp(1, CONTEXT))
 }
 
 /// The cores that this process may use; a second thread on each makes a language model slower.

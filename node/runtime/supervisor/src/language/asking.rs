@@ -25,7 +25,7 @@ use crate::status::SharedStatus;
 pub(super) const PLACEHOLDER: &str = "fieldmark7f3a9c1e";
 
 /// Tokens of free text that a model is timed on. It is scored by exact match, so a correct response is short.
-const TIMED_TOKENS: u32 = 64;
+pub(crate) const TIMED_TOKENS: u32 = 64;
 
 /// What stands before a text and after it.
 #[derive(Clone, Debug, Default)]
@@ -43,12 +43,7 @@ impl Prompt {
         else {
             return Ok(Self::default());
         };
-        let choice = format!(
-            "Answer with one of these labels and nothing else: {}",
-            labels.join(", ")
-        );
-        let told = [instruction.trim(), if labels.is_empty() { "" } else { &choice }].join("\n\n");
-        let told = Some(told.trim()).filter(|told| !told.is_empty());
+        let told = Some(system_prompt(instruction, labels)).filter(|told| !told.is_empty());
         let told = told.map(|told| json!({ "role": "system", "content": told }));
         let messages: Vec<Value> = (told.into_iter())
             .chain([json!({ "role": "user", "content": PLACEHOLDER })])
@@ -247,6 +242,16 @@ impl Asking<'_> {
         let text = Box::pin(generation.run()).await?;
         Ok(vec![Tensor::texts(self.output, [1], [text.trim()])])
     }
+}
+
+/// The system message for plain texts; empty for none.
+pub(crate) fn system_prompt(instruction: &str, labels: &[String]) -> String {
+    let choice = format!(
+        "Answer with one of these labels and nothing else: {}",
+        labels.join(", ")
+    );
+    let parts = [instruction.trim(), if labels.is_empty() { "" } else { &choice }];
+    parts.join("\n\n").trim().to_owned()
 }
 
 pub(super) fn disconnected() -> Trouble {
