@@ -84,9 +84,9 @@ pub(crate) enum Index {
     Decisions = b'd',
 }
 
-/// Raised with every index that earlier programs did not write, and with every runtime or task version whose records they
+/// Raised with every index that earlier programs did not write, and with every runtime, limit or task version whose records they
 /// could not read.
-const LAYOUT: u32 = 5;
+const LAYOUT: u32 = 6;
 const LAYOUT_KEY: &[u8] = &[0];
 /// Records whose entries are written at a time.
 const PAGE: usize = 512;

@@ -21,8 +21,10 @@ pub use decision::{ClassScores, Decision, Threshold};
 pub use origin::HubOrigin;
 pub use restriction::{Access, LICENSE_BYTES_MAX, MIRRORS_MAX, Restriction};
 
-/// Most files of a package.
-pub const ARTIFACTS_MAX: usize = 64;
+/// Most files of a package. With the usual names of shards, they take 28 KiB of a record's 32.
+pub const ARTIFACTS_MAX: usize = 256;
+/// Most files that versions up to 0.2.0 decode. They store and forward a release with more, but do not show it.
+const EARLIER_ARTIFACTS_MAX: usize = 64;
 /// Largest file of a package, in bytes (64 GiB).
 pub const ARTIFACT_BYTES_MAX: u64 = 64 << 30;
 /// Most inputs or outputs of a model.
@@ -325,7 +327,7 @@ impl Release {
         };
         let answers = matches!(self.outputs.as_slice(), [output] if output.datatype == "FP32"
             && (self.labels.is_empty() || output.name.to_lowercase().contains("logit")));
-        let least = if self.decision.changes_results() {
+        let least = if self.artifacts.len() > EARLIER_ARTIFACTS_MAX || self.decision.changes_results() {
             crate::task::METRIC_VERSION
         } else if takes_rows && answers && !self.described {
             1

@@ -8,6 +8,7 @@ appended to ROOT/requests.log. A repository's optional `.hub.json` is read for e
     cut              weights responses end after this many bytes
     stop             nothing beyond this offset of the weights is ever sent
     corrupt          the path of a file whose last byte is changed
+    rate_limit       the RateLimit header of a 429 response to the next request, which also deletes `.hub.json`
     no_ranges        Range headers are ignored
     task             the pipeline_tag that the API reports
 """
@@ -70,7 +71,10 @@ class Handler(BaseHTTPRequestHandler):
         files = [entry(repository, file) for file in sorted(repository.rglob("[!.]*")) if file.is_file()]
         commit = hashlib.sha1(json.dumps(files).encode()).hexdigest()
         is_allowed = self.headers["Authorization"] == f"Bearer {TOKEN}" or self.server.storage is None
-        if "moved" in options:
+        if "rate_limit" in options:
+            (repository / ".hub.json").unlink()
+            self.reply(429, {"RateLimit": options["rate_limit"]})
+        elif "moved" in options:
             self.reply(307, {"Location": self.path.replace(name, options["moved"])})
         elif options.get("private") and not is_allowed:
             self.fail(401, "RepoNotFound")

@@ -71,6 +71,12 @@ pub(crate) fn rm(global: &Global, args: &Remove, out: &Output) -> anyhow::Result
             }
         }
     }
+    // Earlier versions copied models there when they ran without a data directory.
+    if let Ok(cache) = super::user_cache()
+        && let Err(error) = fieldmark_package::remove_unused_runs(&cache)
+    {
+        out.warning(&format!("could not remove unused copies of models: {error}"));
+    }
     let value = json!({ "removed": removed });
     out.result(&value, || removed_text(&removed))
 }

@@ -161,7 +161,9 @@ fn walk(folder: &Path, prefix: &str, links: Links, files: &mut Vec<String>) -> R
         if files.len() >= ARTIFACTS_MAX {
             return fail(
                 &path,
-                format!("the package has more than {ARTIFACTS_MAX} files; remove what is not needed"),
+                format!(
+                    "the package has more than {ARTIFACTS_MAX} files; remove some, or save the weights in larger shards"
+                ),
             );
         }
         files.push(inside);
@@ -178,6 +180,13 @@ pub(crate) fn unhashed(path: &str) -> Artifact {
         sha256: empty,
         size: 0,
     }
+}
+
+/// The BLAKE3 hash of a file.
+pub(crate) fn content_hash(path: &Path) -> Result<blake3::Hash, PackageError> {
+    let mut hasher = blake3::Hasher::new();
+    let read = File::open(path).and_then(|file| hasher.update_reader(file).map(drop));
+    read.map(|()| hasher.finalize()).map_err(PackageError::io(path))
 }
 
 /// Hashes one file with BLAKE3 and SHA-256 in one pass.

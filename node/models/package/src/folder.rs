@@ -1,31 +1,32 @@
-//! Release folders: the files of a release laid out as in its package, for a runtime that reads files.
+//! Run directories: the files of a release laid out as in its package, for a runtime that reads files.
 //!
 //! ```text
-//! HOME/releases/ID/…       the package's files
-//! HOME/releases/.ID-N      being written; removed by whoever takes the lock next
-//! HOME/releases/.ID.lock   held while writing
+//! HOME/releases/run-RANDOM/files/…   the package's files, read-only in the sandbox
+//! HOME/releases/run-RANDOM/.lock     held while the model is loaded
+//! HOME/releases/.lock                held while a directory is created, or unused ones are removed
 //! ```
 //!
-//! `ID` is BLAKE3 over `fieldmark release folder 1\n` and, for every file in order of its path, its BLAKE3 in
-//! hexadecimal, a space, its path and a line feed. Every byte is hashed on the way in; the folder gets its name
-//! when it is complete. Files are copies, readable for all, because a runner started as root is another user by
-//! the time it reads them, and because a package folder may change after it was checked.
+//! Weights are links, so they take no space. A link would keep them on disk after `rm`, so the directory exists only while its
+//! model is loaded. Code and configuration are copies, because a package may change after it was checked.
 
 use std::fs::{self, File, Permissions};
-use std::io::{self, Read, Write as _};
-use std::os::unix::fs::PermissionsExt as _;
+use std::io;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use fieldmark_protocol::manifest::{MANIFEST_FILE, Manifest};
 use fieldmark_protocol::release::{Artifact, Release};
 use fieldmark_store::{BlobHash, BlobStore};
+use tempfile::TempDir;
 
-use crate::{PackageError, files};
+use crate::origin::is_weights;
+use crate::{PackageError, files, place};
 
-/// Bytes copied at once.
-const CHUNK_BYTES: usize = 256 * 1024;
-/// What the first line of an id's input says.
-const FORMAT: &[u8] = b"fieldmark release folder 1\n";
+const RELEASES: &str = "releases";
+const RUN_PREFIX: &str = "run-";
+const LOCK: &str = ".lock";
+/// The size from which a file is treated as weights, whatever its format.
+const LINKED_BYTES_MIN: u64 = 1 << 20;
 
 /// Where the files of a release are.
 #[derive(Debug, Clone, Copy)]
@@ -63,41 +64,106 @@ impl Source<'_> {
     }
 }
 
-/// Name of a release's folder.
-#[must_use]
-pub(crate) fn id(release: &Release) -> String {
-    let mut hasher = blake3::Hasher::new();
-    hasher.update(FORMAT);
-    for artifact in &release.artifacts {
-        hasher.update(format!("{} {}\n", artifact.blake3, artifact.path).as_bytes());
-    }
-    hasher.finalize().to_hex().to_string()
+/// The files of a loaded model, which are removed when this is dropped.
+#[derive(Debug)]
+pub(crate) struct RunDirectory {
+    _lock: File,
+    directory: TempDir,
 }
 
-/// The release's folder under `releases`, made if it is not there.
-pub(crate) fn lay_out(
-    releases: &Path,
-    release: &Release,
-    source: Source<'_>,
-) -> Result<PathBuf, PackageError> {
-    let id = id(release);
-    let folder = releases.join(&id);
-    if folder.is_dir() {
-        return Ok(folder);
+impl RunDirectory {
+    /// Lays out files under `home`, each from its path, and verifies them. `expects_edits` is that of the
+    /// [`RunnerBuilder`](crate::RunnerBuilder).
+    pub(crate) fn new(
+        home: &Path,
+        files: &[(PathBuf, Artifact)],
+        expects_edits: bool,
+    ) -> Result<Self, PackageError> {
+        // Leftovers that cannot be removed do not keep a model from running.
+        drop(remove_unused_runs(home));
+        let releases = home.join(RELEASES);
+        fs::create_dir_all(&releases).map_err(PackageError::io(&releases))?;
+        let creating = lock(&releases.join(LOCK))?;
+        let directory =
+            TempDir::with_prefix_in(RUN_PREFIX, &releases).map_err(PackageError::write(&releases))?;
+        let run = Self {
+            _lock: lock(&directory.path().join(LOCK))?,
+            directory,
+        };
+        drop(creating);
+        make_folder(&run.path())?;
+        for (from, artifact) in files {
+            run.add(from, artifact, expects_edits)?;
+        }
+        Ok(run)
     }
-    fs::create_dir_all(releases).map_err(PackageError::io(releases))?;
-    let _lock = lock(&releases.join(format!(".{id}.lock")))?;
-    if folder.is_dir() {
-        return Ok(folder);
+
+    /// The directory that the runner sees.
+    pub(crate) fn path(&self) -> PathBuf {
+        self.directory.path().join("files")
     }
-    let unfinished = releases.join(format!(".{id}-0"));
-    remove(&unfinished)?;
-    make_folder(&unfinished)?;
-    for artifact in &release.artifacts {
-        copy(&source.path(artifact)?, &unfinished, artifact)?;
+
+    fn add(&self, from: &Path, artifact: &Artifact, expects_edits: bool) -> Result<(), PackageError> {
+        let mut to = self.path();
+        for part in artifact.path.split('/') {
+            make_folder(&to)?;
+            to.push(part);
+        }
+        let is_text = to
+            .extension()
+            .is_some_and(|ending| ending == "json" || ending == "py");
+        let is_large = is_weights(&artifact.path) || artifact.size >= LINKED_BYTES_MIN && !is_text;
+        // A file with a second name belongs to the store or to a download cache, and is not overwritten in place.
+        let is_shared = from.metadata().map_err(PackageError::io(from))?.nlink() > 1;
+        let placed = match is_large && (is_shared || !expects_edits) {
+            true => place::share(from, &to),
+            // A runner that root starts reads as another user.
+            false => {
+                fs::copy(from, &to).and_then(|_| fs::set_permissions(&to, Permissions::from_mode(0o644)))
+            }
+        };
+        placed.map_err(PackageError::write(&to))?;
+        if files::content_hash(&to)?.as_bytes() != artifact.blake3.as_bytes() {
+            return Err(PackageError::Changed {
+                path: from.to_owned(),
+            });
+        }
+        Ok(())
     }
-    fs::rename(&unfinished, &folder).map_err(PackageError::io(&folder))?;
-    Ok(folder)
+}
+
+/// Removes the run directories that killed processes left in a data or cache directory, and the copies of models that versions
+/// up to 0.2.0 kept there.
+///
+/// # Errors
+/// [`PackageError::Io`] for the first that cannot be removed; the others are still removed.
+pub fn remove_unused_runs(home: &Path) -> Result<(), PackageError> {
+    let releases = home.join(RELEASES);
+    if !releases.is_dir() {
+        return Ok(());
+    }
+    let _removing = lock(&releases.join(LOCK))?;
+    let mut outcome = Ok(());
+    for entry in fs::read_dir(&releases)
+        .map_err(PackageError::io(&releases))?
+        .flatten()
+    {
+        let (path, name) = (entry.path(), entry.file_name().to_string_lossy().into_owned());
+        // Earlier versions named a copy `HASH`, and `.HASH-0` while they wrote it.
+        let is_copy = name
+            .trim_start_matches('.')
+            .trim_end_matches("-0")
+            .parse::<BlobHash>()
+            .is_ok();
+        let is_unused = || match File::options().write(true).open(path.join(LOCK)) {
+            Ok(lock) => lock.try_lock().is_ok(),
+            Err(error) => error.kind() == io::ErrorKind::NotFound,
+        };
+        if is_copy || name.starts_with(RUN_PREFIX) && is_unused() {
+            outcome = outcome.and(remove(&path));
+        }
+    }
+    outcome
 }
 
 /// Holds a lock file until it is dropped; the system lets go of it when the process ends, however.
@@ -126,82 +192,45 @@ pub(crate) fn make_folder(path: &Path) -> Result<(), PackageError> {
     fs::set_permissions(path, Permissions::from_mode(0o755)).map_err(PackageError::io(path))
 }
 
-fn copy(from: &Path, folder: &Path, artifact: &Artifact) -> Result<(), PackageError> {
-    let mut to = folder.to_owned();
-    let mut parts = artifact.path.split('/').peekable();
-    while let Some(part) = parts.next() {
-        to.push(part);
-        if parts.peek().is_some() {
-            make_folder(&to)?;
-        }
-    }
-    let mut source = File::open(from).map_err(PackageError::io(from))?;
-    let mut target = File::create_new(&to).map_err(PackageError::io(&to))?;
-    let mut hasher = blake3::Hasher::new();
-    let mut chunk = vec![0; CHUNK_BYTES];
-    loop {
-        let count = source.read(&mut chunk).map_err(PackageError::io(from))?;
-        let bytes = chunk.get(..count).unwrap_or_default();
-        if bytes.is_empty() {
-            break;
-        }
-        hasher.update(bytes);
-        target.write_all(bytes).map_err(PackageError::io(&to))?;
-    }
-    if hasher.finalize().as_bytes() != artifact.blake3.as_bytes() {
-        return Err(PackageError::Changed {
-            path: from.to_owned(),
-        });
-    }
-    target
-        .set_permissions(Permissions::from_mode(0o644))
-        .map_err(PackageError::io(&to))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Package;
-    use crate::tests::package;
 
-    #[test]
-    fn a_release_is_laid_out_once_and_checked_on_the_way() {
-        let (dir, home) = (package(), tempfile::tempdir().unwrap());
-        let release = Package::read(dir.path()).unwrap().hash().unwrap();
-        // What an interrupted run left is no obstacle.
-        fs::create_dir_all(home.path().join(format!(".{}-0/left", id(&release)))).unwrap();
-        let folder = lay_out(home.path(), &release, Source::Folder(dir.path())).unwrap();
-        assert_eq!(
-            fs::read(folder.join("sample.json")).unwrap(),
-            fs::read(dir.path().join("sample.json")).unwrap()
-        );
-        assert!(!folder.join(".hidden").exists());
-        let mode = fs::metadata(folder.join("model.pt"))
-            .unwrap()
-            .permissions()
-            .mode();
-        assert_eq!(mode & 0o777, 0o644);
-
-        fs::write(dir.path().join("model.pt"), "another").unwrap();
-        assert_eq!(
-            lay_out(home.path(), &release, Source::Folder(dir.path())).unwrap(),
-            folder
-        );
-        let elsewhere = home.path().join("elsewhere");
-        let changed = lay_out(&elsewhere, &release, Source::Folder(dir.path())).unwrap_err();
-        assert!(matches!(changed, PackageError::Changed { .. }), "{changed}");
-        assert!(!elsewhere.join(id(&release)).exists());
+    fn write(directory: &Path, name: &str) -> (PathBuf, Artifact) {
+        let path = directory.join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(&path, "first").unwrap();
+        (path, files::hash(directory, name).unwrap())
     }
 
     #[test]
-    fn the_id_of_a_release_folder_stays_what_it_is() {
-        let dir = package();
-        let mut release = Package::read(dir.path()).unwrap().hash().unwrap();
-        release.artifacts.truncate(1);
-        let text = format!(
-            "fieldmark release folder 1\n{} README.md\n",
-            release.artifacts[0].blake3
-        );
-        assert_eq!(id(&release), blake3::hash(text.as_bytes()).to_hex().to_string());
+    fn edits_reach_neither_the_configuration_nor_the_weights_of_a_served_package() {
+        let home = tempfile::tempdir().unwrap();
+        for (name, expects_edits) in [("dense/config.json", false), ("model.safetensors", true)] {
+            let files = [write(home.path(), name)];
+            let run = RunDirectory::new(home.path(), &files, expects_edits).unwrap();
+            fs::write(&files[0].0, "other").unwrap();
+            assert_eq!(fs::read(run.path().join(name)).unwrap(), b"first");
+            let changed = RunDirectory::new(home.path(), &files, false).unwrap_err();
+            assert!(matches!(changed, PackageError::Changed { .. }), "{changed}");
+        }
+        assert_eq!(fs::read_dir(home.path().join(RELEASES)).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn only_abandoned_directories_and_the_copies_of_earlier_versions_are_removed() {
+        let home = tempfile::tempdir().unwrap();
+        let run = RunDirectory::new(home.path(), &[write(home.path(), "m.onnx")], false).unwrap();
+        let hash = "a0".repeat(32);
+        let names = [
+            &format!("{hash}/m"),
+            &format!(".{hash}-0/m"),
+            "run-killed/.lock",
+            "mine/m",
+        ];
+        let paths = names.map(|name| write(&home.path().join(RELEASES), name).0);
+        remove_unused_runs(home.path()).unwrap();
+        assert_eq!(paths.map(|path| path.exists()), [false, false, false, true]);
+        assert!(run.path().join("m.onnx").exists());
     }
 }

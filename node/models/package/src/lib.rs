@@ -49,7 +49,7 @@ pub use allowance::{Allowance, Allowances, Bytes, ComputeDevice, EVERY};
 pub use builder::{RunnerBuilder, VectorModel};
 pub use compressed::{COMPRESSED_FILE, CalibratedOn, Compressed, Original};
 pub use error::PackageError;
-pub use folder::Source;
+pub use folder::{Source, remove_unused_runs};
 pub use progress::Progress;
 pub use trial::Trial;
 pub use weights::{Weights, WeightsError, parameters};

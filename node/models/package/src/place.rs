@@ -11,6 +11,11 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{AtFlags, CWD, Mode, OFlags};
 
+/// The directory inside a package where an import stages downloaded files. It remains only if the import is interrupted.
+pub const STAGING: &str = ".fieldmark-import";
+/// The directory of a data directory whose packages consist of hard links into the blob store.
+pub const SERVING: &str = "serving";
+
 /// Puts a file at `target`, in place of what is there: as a reflink (Btrfs, XFS), else as a hard link, else as a copy. A hard
 /// link is the same file under two names, so this is for files that nobody changes in place.
 ///

@@ -22,22 +22,26 @@ pub(crate) fn is_hash(text: &str) -> bool {
 pub(crate) struct Verifier<'a> {
     expected: &'a str,
     content: Sha256,
+    /// Other clients cache the files of a Fieldmark hub under this hash, and hubs of 0.2.0 list no other.
+    blake3: blake3::Hasher,
     /// Present if the expected hash is a Git blob ID.
     git: Option<Sha1>,
 }
 
 impl<'a> Verifier<'a> {
-    /// `expected` is the SHA-256 of the content, or the SHA-1 of its Git blob.
+    /// `expected` is the SHA-256 or BLAKE3 hash of the content, or the SHA-1 of its Git blob.
     pub(crate) fn new(expected: &'a str, size: u64) -> Self {
         Self {
             expected,
             content: Sha256::new(),
+            blake3: blake3::Hasher::new(),
             git: (expected.len() == 40).then(|| Sha1::new_with_prefix(format!("blob {size}\0"))),
         }
     }
 
     pub(crate) fn update(&mut self, bytes: &[u8]) {
         self.content.update(bytes);
+        self.blake3.update(bytes);
         if let Some(git) = &mut self.git {
             git.update(bytes);
         }
@@ -63,7 +67,10 @@ impl<'a> Verifier<'a> {
         let found = self
             .git
             .map_or_else(|| sha256.to_string(), |git| hex::encode(git.finalize()));
-        (self.expected.is_empty() || found == self.expected).then_some(sha256)
+        let blake3 = self.blake3.finalize().to_hex();
+        ["", found.as_str(), blake3.as_str()]
+            .contains(&self.expected)
+            .then_some(sha256)
     }
 }
 

@@ -28,6 +28,8 @@ use super::{Hub, client_version, header_value, one_line, url_path};
 use crate::services::failure::Failure;
 
 const COMMIT_DIGITS: usize = 40;
+/// The length of a Git LFS pointer, without the digits of the size.
+const POINTER_BYTES: usize = 125;
 /// The revision that means the newest release.
 const MAIN: &str = "main";
 /// Failure code for a file that a release does not have.
@@ -89,7 +91,7 @@ pub(super) async fn respond(hub: &Arc<Hub>, request: &Parts, segments: &[&str]) 
             let main = json!({"name": MAIN, "ref": "refs/heads/main", "targetCommit": commit});
             Json(json!({"branches": [main], "tags": [], "converts": [], "pullRequests": []})).into_response()
         }
-        Route::Tree(directory) => match tree(&view, &commit, &directory, is_recursive(request)) {
+        Route::Tree(directory) => match tree(&view, &commit, &directory, request) {
             entries if entries.is_empty() => no_entry(&directory),
             entries => Json(entries).into_response(),
         },
@@ -163,9 +165,16 @@ fn is_recursive(request: &Parts) -> bool {
     pairs.any(|pair| pair.eq_ignore_ascii_case("recursive=true") || pair == "recursive=1")
 }
 
+/// Every file is listed as an LFS file, because clients check others by their Git blob ID, which a release does not state.
+fn lfs(file: &Artifact, hash_key: &str) -> Value {
+    let pointer_bytes = POINTER_BYTES + file.size.to_string().len();
+    json!({hash_key: file.sha256.to_string(), "size": file.size, "pointerSize": pointer_bytes})
+}
+
 fn info(repo: &Repo, view: &ReleaseView, commit: &str) -> Value {
     let release = &view.release;
-    let sibling = |file: &Artifact| json!({"rfilename": file.path, "size": file.size});
+    let sibling =
+        |file: &Artifact| json!({"rfilename": file.path, "size": file.size, "lfs": lfs(file, "sha256")});
     json!({
         "id": repo.to_string(),
         "modelId": repo.to_string(),
@@ -183,7 +192,10 @@ fn info(repo: &Repo, view: &ReleaseView, commit: &str) -> Value {
 }
 
 /// The entries in or below a directory. The release's entry is first, because `llama-server` defaults to the first GGUF file.
-fn tree(view: &ReleaseView, commit: &str, directory: &str, recursive: bool) -> Vec<Value> {
+fn tree(view: &ReleaseView, commit: &str, directory: &str, request: &Parts) -> Vec<Value> {
+    let recursive = is_recursive(request);
+    // llama.cpp may cache a file under its SHA-256 without checking it, and that digest is only the author's claim.
+    let lists_sha256 = client_version(request, "llama-cpp").is_none();
     let prefix = match directory.trim_matches('/') {
         "" => String::new(),
         directory => format!("{directory}/"),
@@ -204,9 +216,14 @@ fn tree(view: &ReleaseView, commit: &str, directory: &str, recursive: bool) -> V
         .filter(is_listed)
         .collect();
     let files = artifacts.iter().filter(|file| is_listed(&file.path.as_str()));
-    let files = files.map(
-        |file| json!({"type": "file", "path": file.path, "size": file.size, "oid": file.blake3.to_string()}),
-    );
+    let files = files.map(|file| {
+        let mut entry =
+            json!({"type": "file", "path": file.path, "size": file.size, "oid": file.blake3.to_string()});
+        if lists_sha256 && let Some(fields) = entry.as_object_mut() {
+            fields.insert("lfs".to_owned(), lfs(file, "oid"));
+        }
+        entry
+    });
     let directory = |path| json!({"type": "directory", "path": path, "size": 0, "oid": commit});
     files.chain(directories.into_iter().map(directory)).collect()
 }

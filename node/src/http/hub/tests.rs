@@ -329,6 +329,11 @@ async fn files_are_listed_and_served_by_range_at_a_pinned_url() {
             .collect();
         assert_eq!(paths, expected, "{tree}");
     }
+    let tree = "/api/models/AUTHOR/m/tree/main";
+    let sha256 = artifact("", b"weights").sha256.to_string();
+    assert_eq!(hub.get(tree).await.json()[0]["lfs"]["oid"], sha256);
+    let unchecked = hub.send("GET", tree, &[("user-agent", "llama-cpp/b9222")]).await;
+    assert!(!unchecked.text().contains(&sha256));
     let redirect = hub.get("/AUTHOR/m/resolve/main/a%20b/c.json").await;
     let url = redirect.header("location");
     assert_eq!(

@@ -4,24 +4,20 @@
 //! ```text
 //! serving/HASH/…     links for `fieldmark serve` and `fieldmark run`
 //! serving/HASH.lock  locked by everybody who uses that folder, until the process ends
-//! releases/ID/…      copies for runtimes that read a folder, made by `fieldmark_package`
 //! ```
 //!
-//! Both names are BLAKE3 over a line `HASH PATH` for each file; that of the copies begins with a line of its own.
+//! The name is BLAKE3 over a line `HASH PATH` for each file.
 
 use std::fmt::Display;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
+use fieldmark_package::place::SERVING;
 use fieldmark_protocol::release::Release;
 
-/// First line of what the name of a folder with copies is made of.
-const COPIES: &str = "fieldmark release folder 1\n";
-
-fn name<'f, H: Display>(first: &str, files: impl IntoIterator<Item = (H, &'f str)>) -> String {
+fn name<'f, H: Display>(files: impl IntoIterator<Item = (H, &'f str)>) -> String {
     let mut hasher = blake3::Hasher::new();
-    hasher.update(first.as_bytes());
     for (hash, path) in files {
         hasher.update(format!("{hash} {path}\n").as_bytes());
     }
@@ -36,7 +32,7 @@ fn files(release: &Release) -> impl Iterator<Item = (String, &str)> {
 /// The folder in a data folder from which a release with these files is served, each told by hash and path.
 #[must_use]
 pub fn serving<'f, H: Display>(home: &Path, files: impl IntoIterator<Item = (H, &'f str)>) -> PathBuf {
-    home.join("serving").join(name("", files))
+    home.join(SERVING).join(name(files))
 }
 
 fn lock_of(folder: &Path) -> PathBuf {
@@ -65,17 +61,14 @@ pub(crate) fn is_claimed(home: &Path, release: &Release) -> bool {
 /// Removes what was laid out of a release.
 pub(crate) fn remove(home: &Path, release: &Release) -> io::Result<()> {
     let served = serving(home, files(release));
-    let copied = home.join("releases").join(name(COPIES, files(release)));
-    for folder in [&served, &copied] {
-        gone(fs::remove_dir_all(folder))?;
-    }
+    gone(fs::remove_dir_all(&served))?;
     gone(fs::remove_file(lock_of(&served)))
 }
 
 /// Removes the folders of links that nobody uses: they would keep the bytes of a blob on the disk after the store has let it
 /// go, and are made again in no time. Their locks stay, for somebody may be waiting for one.
 pub(crate) fn remove_unclaimed(home: &Path) -> io::Result<()> {
-    let entries = match fs::read_dir(home.join("serving")) {
+    let entries = match fs::read_dir(home.join(SERVING)) {
         Ok(entries) => entries,
         Err(error) => return gone(Err(error)),
     };
@@ -134,15 +127,5 @@ mod tests {
         assert_eq!(fs::read_dir(home.path().join("serving")).unwrap().count(), 0);
         // A second time there is nothing to do.
         remove(home.path(), &release).unwrap();
-    }
-
-    #[test]
-    fn copies_have_the_name_that_their_maker_gives_them() {
-        let package = tempfile::tempdir().unwrap();
-        let mut release = release(package.path());
-        release.artifacts.truncate(1);
-        let text = format!("{COPIES}{} README.md\n", release.artifacts[0].blake3);
-        let expected = blake3::hash(text.as_bytes()).to_hex().to_string();
-        assert_eq!(name(COPIES, files(&release)), expected);
     }
 }

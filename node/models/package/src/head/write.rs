@@ -208,6 +208,11 @@ fn write(package: &Package, written: &[(&str, Vec<u8>)], out: &Path) -> Result<(
     let scratch = scratch.map_err(PackageError::write(above))?;
     let draft = scratch.path().join("package");
     let (model, drift) = (&package.manifest.model, package.manifest.drift.as_ref());
+    // Through a link into the blob store, an edit of the new package would change a published release.
+    let is_stored = package
+        .folder
+        .parent()
+        .is_some_and(|parent| parent.ends_with(place::SERVING));
     for file in &package.files {
         if written.iter().any(|(name, _)| *name == file.as_str())
             || drift.is_some_and(|drift| drift.file == *file)
@@ -219,7 +224,7 @@ fn write(package: &Package, written: &[(&str, Vec<u8>)], out: &Path) -> Result<(
         let is_entry =
             *file == model.artifact && matches!(model.runtime, Runtime::Onnx | Runtime::TorchScript);
         let placed = fs::create_dir_all(to.parent().unwrap_or(&draft)).and_then(|()| {
-            match is_entry || is_weights(file) {
+            match !is_stored && (is_entry || is_weights(file)) {
                 true => place::share(&from, &to),
                 false => place::copy(&from, &to),
             }

@@ -3,14 +3,13 @@
 //! Every file in that directory becomes part of the package, and an import neither overwrites nor deletes. So the files of
 //! another model, such as an earlier checkpoint, have to stop it.
 
-use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use fieldmark_protocol::Runtime;
 use fieldmark_protocol::manifest::CARD_FILE;
 
 use super::SAMPLE_FILE;
-use crate::files::{Links, list};
+use crate::files::{Links, content_hash, list};
 use crate::origin::{ORIGIN_FILE, is_weights};
 use crate::{PackageError, place};
 
@@ -27,7 +26,10 @@ pub(super) fn check(
     let (mut conflicts, mut kept) = (Vec::new(), Vec::new());
     for (source, name) in files {
         let target = folder.join(name);
-        if target.exists() && !place::is_same(source, &target) && hash(source)? != hash(&target)? {
+        if target.exists()
+            && !place::is_same(source, &target)
+            && content_hash(source)? != content_hash(&target)?
+        {
             match is_document(name) {
                 true => kept.push(name.clone()),
                 false => conflicts.push(format!("{name} (differs)")),
@@ -102,12 +104,6 @@ fn is_document(name: &str) -> bool {
 fn has_extension(name: &str, extensions: &[&str]) -> bool {
     name.rsplit_once('.')
         .is_some_and(|(_, extension)| extensions.contains(&extension))
-}
-
-fn hash(path: &Path) -> Result<blake3::Hash, PackageError> {
-    let mut hasher = blake3::Hasher::new();
-    let read = File::open(path).and_then(|file| hasher.update_reader(file).map(drop));
-    read.map(|()| hasher.finalize()).map_err(PackageError::io(path))
 }
 
 fn listed(names: &[String]) -> String {

@@ -8,9 +8,10 @@ use fieldmark_protocol::manifest::CARD_FILE;
 use fieldmark_protocol::runtime::PYTHON_ENTRY;
 
 use super::Draft;
-use crate::PackageError;
 use crate::files::{Links, list};
 use crate::inspect::{self, Mend};
+use crate::origin::is_weights;
+use crate::{PackageError, place};
 
 /// Where downloads of a hub have their graph.
 const GRAPHS: [&str; 2] = ["model.onnx", "onnx/model.onnx"];
@@ -145,7 +146,8 @@ fn same(one: &Path, other: &Path) -> bool {
     real(one).is_some_and(|one| real(other) == Some(one))
 }
 
-/// Copies a file to where none is yet, or in place of a link.
+/// Copies a file to where none is yet, or in place of a link. Downloaded weights never change, so they are linked; a training run
+/// may overwrite any others in place.
 pub(super) fn copy(source: &Path, target: &Path) -> Result<(), PackageError> {
     if target.exists() && !target.is_symlink() {
         return Ok(());
@@ -153,9 +155,13 @@ pub(super) fn copy(source: &Path, target: &Path) -> Result<(), PackageError> {
     if let Some(parent) = target.parent() {
         fs::create_dir_all(parent).map_err(PackageError::io(parent))?;
     }
-    let part = unfinished(target);
-    fs::copy(source, &part).map_err(PackageError::io(source))?;
-    fs::rename(&part, target).map_err(PackageError::io(target))
+    let real = source.canonicalize().map_err(PackageError::io(source))?;
+    let is_download = cached_name(&real).is_some() || real.iter().any(|part| part == place::STAGING);
+    let placed = match is_download && is_weights(&target.to_string_lossy()) {
+        true => place::share(source, target),
+        false => place::copy(source, target),
+    };
+    placed.map_err(PackageError::write(target))
 }
 
 /// A hidden name beside a file.
@@ -233,7 +239,7 @@ impl Placed {
         let mut note = None;
         if self.replaces_source() && !self.target.is_symlink() {
             let original = self.target.with_file_name(format!(".{}.original", self.name));
-            crate::place::share(&self.source, &original).map_err(PackageError::write(&original))?;
+            place::share(&self.source, &original).map_err(PackageError::write(&original))?;
             note = Some(format!(
                 "{} was rewritten; the original is now {}",
                 self.name,

@@ -195,3 +195,16 @@ fn a_head_that_does_not_fit_is_rejected_and_nothing_is_overwritten() {
         "{error}"
     );
 }
+
+#[test]
+fn editing_a_new_package_leaves_the_stored_backbone_unchanged() {
+    let home = tempfile::tempdir().unwrap();
+    let [stored, own] = ["serving/hash", "own"].map(|name| home.path().join(name));
+    fs::create_dir_all(&stored).unwrap();
+    for file in fs::read_dir(repository("demo/assets/mlp")).unwrap().flatten() {
+        fs::copy(file.path(), stored.join(file.file_name())).unwrap();
+    }
+    attach(&stored, &own, &head(MLP_WIDTH, 1.0)).unwrap();
+    fs::write(own.join("model.onnx"), "edited").unwrap();
+    assert!(fs::read(stored.join("model.onnx")).unwrap() != b"edited");
+}

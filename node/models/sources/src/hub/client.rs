@@ -1,5 +1,6 @@
 //! Requests to the hub. The token is sent only to the endpoint itself, never to the host of a redirect.
 
+use std::cmp::Reverse;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -14,13 +15,13 @@ use ureq::{Agent, Body, Proxy};
 
 use super::{Entry, Revision};
 use crate::verify::is_hash;
-use crate::{Error, HubReference, Settings};
+use crate::{Error, HubReference, Progress, Settings};
 
 const REDIRECTS_MAX: usize = 10;
 /// Attempts at a request that the hub answers with 429 or a server error.
 const ATTEMPTS: u32 = 3;
-/// Longest `Retry-After` that is waited for, in seconds.
-const RETRY_SECONDS_MAX: u64 = 30;
+/// Longest wait before another attempt, in seconds. The hub counts requests in windows of five minutes.
+const WAIT_SECONDS_MAX: u64 = 600;
 const JSON_BYTES_MAX: u64 = 16 * 1024 * 1024;
 /// Maximum number of pages in a listing. The hub returns 1,000 files per page.
 const PAGES_MAX: usize = 100;
@@ -88,13 +89,13 @@ impl Client {
     }
 
     /// Resolves the revision to a commit, and lists its files.
-    pub(super) fn revision(&self) -> Result<Revision, Error> {
+    pub(super) fn revision(&self, progress: &dyn Progress) -> Result<Revision, Error> {
         let api = format!(
             "{}/api/models/{}",
             self.settings.endpoint, self.reference.repository
         );
         let revision = utf8_percent_encode(&self.reference.revision, SEGMENT);
-        let (info, _) = self.json::<ModelInfo>(&format!("{api}/revision/{revision}"))?;
+        let (info, _) = self.json::<ModelInfo>(&format!("{api}/revision/{revision}"), progress)?;
         if !is_hash(&info.sha) {
             return Err(self.unexpected("the commit is not a hash"));
         }
@@ -102,7 +103,7 @@ impl Client {
         let mut next = Some(format!("{api}/tree/{}?recursive=true", info.sha));
         for _ in 0..PAGES_MAX {
             let Some(url) = next else { break };
-            let (page, following) = self.json::<Vec<TreeEntry>>(&url)?;
+            let (page, following) = self.json::<Vec<TreeEntry>>(&url, progress)?;
             entries.extend(page.into_iter().filter_map(TreeEntry::file));
             next = following;
         }
@@ -125,7 +126,13 @@ impl Client {
     }
 
     /// Requests a file from `offset` on. The server may ignore the offset.
-    pub(super) fn file(&self, commit: &str, path: &str, offset: u64) -> Result<Response<Body>, Error> {
+    pub(super) fn file(
+        &self,
+        commit: &str,
+        path: &str,
+        offset: u64,
+        progress: &dyn Progress,
+    ) -> Result<Response<Body>, Error> {
         let segments = path
             .split('/')
             .map(|segment| utf8_percent_encode(segment, SEGMENT).to_string());
@@ -134,12 +141,16 @@ impl Client {
             "{}/{}/resolve/{commit}/{path}",
             self.settings.endpoint, self.reference.repository
         );
-        self.get(&url, offset, self.settings.read_timeout)
+        self.get(&url, offset, self.settings.read_timeout, progress)
     }
 
     /// A JSON response, and the URL of its next page.
-    fn json<T: DeserializeOwned>(&self, url: &str) -> Result<(T, Option<String>), Error> {
-        let response = self.get(url, 0, self.settings.metadata_timeout)?;
+    fn json<T: DeserializeOwned>(
+        &self,
+        url: &str,
+        progress: &dyn Progress,
+    ) -> Result<(T, Option<String>), Error> {
+        let response = self.get(url, 0, self.settings.metadata_timeout, progress)?;
         let next = header(&response, "link").and_then(|links| {
             let link = links.split(',').find(|link| link.contains("rel=\"next\""))?;
             let target = link.split_once('<')?.1.split_once('>')?.0;
@@ -155,7 +166,13 @@ impl Client {
         Ok((parsed, next))
     }
 
-    fn get(&self, url: &str, offset: u64, timeout: Duration) -> Result<Response<Body>, Error> {
+    fn get(
+        &self,
+        url: &str,
+        offset: u64,
+        timeout: Duration,
+        progress: &dyn Progress,
+    ) -> Result<Response<Body>, Error> {
         let mut uri = parse(url).ok_or_else(|| self.unexpected("invalid URL"))?;
         let (mut redirects, mut attempt) = (0, 1);
         loop {
@@ -172,14 +189,36 @@ impl Client {
                     redirects += 1;
                 }
                 429 | 500..=599 if attempt < ATTEMPTS => {
-                    let seconds = header(&response, "retry-after").and_then(|seconds| seconds.parse().ok());
-                    let seconds: u64 = seconds.unwrap_or(attempt.into());
-                    std::thread::sleep(Duration::from_secs(seconds.min(RETRY_SECONDS_MAX)));
+                    let seconds = self.announce_wait(&uri, &response, progress)?;
+                    std::thread::sleep(Duration::from_secs(seconds.unwrap_or(attempt.into())));
                     attempt += 1;
                 }
                 _ => return Err(self.failure(&uri, &response)),
             }
         }
+    }
+
+    /// Reports and returns the seconds that a response asks to wait, if it does. A wait above the limit is an error.
+    fn announce_wait(
+        &self,
+        uri: &Uri,
+        response: &Response<Body>,
+        progress: &dyn Progress,
+    ) -> Result<Option<u64>, Error> {
+        // The hub sends `RateLimit` with every response, including server errors.
+        let limits = header(response, "ratelimit").filter(|_| response.status() == 429);
+        let retry_after = header(response, "retry-after").and_then(|seconds| seconds.parse().ok());
+        let Some(seconds) = limits.and_then(reset_seconds).max(retry_after) else {
+            return Ok(None);
+        };
+        let failure = self.failure(uri, response);
+        if seconds > WAIT_SECONDS_MAX {
+            return Err(Error::Network(format!(
+                "{failure} and accepts requests again in {seconds} s, but Fieldmark waits at most {WAIT_SECONDS_MAX} s"
+            )));
+        }
+        progress.note(&format!("{failure}; waiting {seconds} s, as it requests"));
+        Ok(Some(seconds))
     }
 
     fn send(&self, uri: &Uri, offset: u64, timeout: Duration) -> Result<Response<Body>, Error> {
@@ -273,6 +312,20 @@ impl TreeEntry {
 
 pub(super) fn header<'a>(response: &'a Response<Body>, name: &str) -> Option<&'a str> {
     response.headers().get(name)?.to_str().ok()
+}
+
+/// The seconds until the limit with the fewest remaining requests resets, from a header such as `"api";r=0;t=25, "day";r=9;t=800`.
+fn reset_seconds(limits: &str) -> Option<u64> {
+    let parsed = limits.split(',').filter_map(|limit| {
+        let value = |key: &str| {
+            limit
+                .split(';')
+                .find_map(|part| part.trim().strip_prefix(key)?.parse::<u64>().ok())
+        };
+        Some((Reverse(value("r=").unwrap_or(0)), value("t=")?))
+    });
+    // The time may have been rounded down.
+    parsed.max().map(|(_, seconds)| seconds.saturating_add(1))
 }
 
 /// The host and port of a URL. Messages omit the rest, which may contain credentials or a signature.

@@ -30,7 +30,7 @@ pub(super) fn file(
     let (reference, path) = (&client.reference, &entry.path);
     if !is_hash(&entry.hash) {
         // The request reports why a gated repository is not accessible.
-        client.file(commit, path, 0)?;
+        client.file(commit, path, 0, progress)?;
         return Err(client.unexpected(&format!("no hash is listed for {path}")));
     }
     if entry.size > ARTIFACT_BYTES_MAX {
@@ -146,7 +146,7 @@ impl<'a> Download<'a> {
     /// Requests the rest of the file, and appends at most that many bytes.
     fn request(&mut self) -> Result<(), Error> {
         let Entry { path, size, hash } = self.entry;
-        let response = self.client.file(self.commit, path, self.length)?;
+        let response = self.client.file(self.commit, path, self.length, self.progress)?;
         if response.status() != 206 {
             self.file.set_len(0).map_err(Error::io(self.path))?;
             (self.length, self.verifier) = (0, Verifier::new(hash, *size));

@@ -120,6 +120,7 @@ async fn make_room(
 
 /// Sees to it that a blob that goes frees its room.
 fn unlink(home: &Path) {
+    tell(fieldmark_package::remove_unused_runs(home).map_err(Failure::from));
     tell(laid_out::remove_unclaimed(home).map_err(|error| Failure::internal(error.to_string())));
 }
 
