@@ -98,8 +98,9 @@ pub(crate) struct MappingArgs {
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Data options")]
 pub(crate) struct Reading {
-    /// Label type: class, value, preference, text, none, retrieval, entities, speech or detection
+    /// Label type: class, value, text, retrieval, …
     ///
+    /// One of class, value, preference, text, none, retrieval, entities, speech or detection.
     /// value is for regression, preference is a, b or tie, and text is an expected answer. BEIR, CoNLL, AudioFolder and COCO
     /// datasets are recognised without it.
     #[arg(long, value_name = "KIND", default_value = "class")]
