@@ -26,7 +26,7 @@ TEMPLATE = """{{ strftime_now('%Y') }} {% for m in messages %}
 {{ m.role }} {{ m.content }} <end> {% endfor %}{% if add_generation_prompt %}assistant{% endif %}"""
 TEXTS = [f"w{number}x w7x w{9 * number}x" for number in range(6)]
 LABELS = ["w1x", "w2x w3x", "w2x w4x", "w5x"]
-CONTEXT = 48
+CONTEXT = 28
 
 backend = tokenizers.Tokenizer(tokenizers.models.WordLevel({word: at for at, word in enumerate(WORDS)}, "<unk>"))
 backend.pre_tokenizer = tokenizers.pre_tokenizers.WhitespaceSplit()
@@ -108,7 +108,7 @@ def check_refusals() -> None:
     wrong = {"n": 2, "tools": [{}], "response_format": {"type": "json_object"}, "temperature": -1, "stop": 3, "messages": [1]}
     for name, value in wrong.items():
         assert f"'{name}'" in refusal(**{name: value})
-    assert "(104 tokens) exceeds the context size (48 tokens)" in refusal("w1x " * 100, stream=True)
+    assert "(104 tokens) exceeds the context size (28 tokens)" in refusal("w1x " * 100, stream=True)
     assert "SecurityError" in refusal("escape")
     assert refusal("dice") == refusal("dice")
 
