@@ -123,8 +123,8 @@ fn an_option_applies_if_any_model_uses_it_and_is_named_once() {
     for (models, expected) in [([true, false], ""), ([false, false], "--context")] {
         let mut run = invocation("serve a b --context 512");
         assert_eq!(unused(&mut run), "");
-        for is_gguf in models {
-            run.observe(Fact::Gguf, is_gguf);
+        for is_language in models {
+            run.observe(Fact::LanguageModel, is_language);
         }
         assert_eq!(unused(&mut run), expected);
         assert_eq!(unused(&mut run), "");
