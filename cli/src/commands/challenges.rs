@@ -11,7 +11,7 @@ pub(super) mod run_time;
 pub(crate) mod sites;
 
 use fieldmark_api::challenges::{
-    AbortChallenge, AbortedChallenge, ChallengeDetail, ChallengeSeat, ModelFailures, NextWindow,
+    AbortChallenge, AbortedChallenge, ChallengeDetail, ChallengeSeat, LocalCounts, ModelFailures, NextWindow,
     OwnContribution, Recurring, RegisteredWindow, ShownReceipt, SubmissionRow, WindowProgress,
 };
 use fieldmark_api::per_person;
@@ -241,10 +241,12 @@ fn own_counts(own: &OwnContribution) -> Vec<String> {
             &["model", "records that timed out or failed (exact, not sent)"],
             &rows,
         );
-        match counts.truncated {
-            0 => table,
-            count => format!("{table}\n{count} records were truncated to the challenge's text_bytes_max"),
-        }
+        // The table already has the failures.
+        let others = LocalCounts {
+            models: Vec::new(),
+            ..counts.clone()
+        };
+        [vec![table], others.warnings()].concat().join("\n")
     });
     let warnings = own.warnings.iter().map(|warning| text::plain(warning));
     counts.chain(warnings).collect()

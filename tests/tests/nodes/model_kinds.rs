@@ -83,11 +83,14 @@ fn every_kind_reaches_a_leaderboard_in_both_modes_with_the_score_of_evaluate() -
             )?;
         }
         compare(&network, case).context(model)?;
+        if !option.is_empty() {
+            mentions(
+                &network.run(isolated, "audit")?,
+                &["its corpus is declared public"],
+            )?;
+        }
     }
-    mentions(
-        &network.run(isolated, "audit")?,
-        &["its corpus is declared public"],
-    )
+    Ok(())
 }
 
 /// Both companies report on the same records.

@@ -32,7 +32,7 @@ const USUAL: [(&str, u32); 2] = [("cat", 1), ("dog", 2)];
 /// Models fail on size 3, size 5 exceeds every `count_max`, and size 9 the largest record.
 const ADDED: [(&str, u32); 4] = [("yak", 1), ("cat", 3), ("cat", 5), ("cat", 9)];
 const TEXT: (&str, &str, &str) = ("text", "BYTES", "-1");
-const EMBEDDER: &[(&str, &str, &str)] = &[TEXT, ("embedding", "FP32", "-1, -1")];
+const EMBEDDER: &[(&str, &str, &str)] = &[TEXT, ("embedding", "FP64", "-1, -1")];
 /// Finds a passage on cats for every query.
 const EMBED: &str = "[[len(text) / (len(text) != 11), 99.0 * (text == 'dog!')] for text in inputs['text']]";
 
@@ -53,7 +53,7 @@ const CASES: &[Case] = &[
     },
     Case {
         keys: "metric = 'ndcg'\npassages_max = 8",
-        tensors: &[TEXT, ("text_pair", "BYTES", "-1"), ("score", "FP32", "-1, 1")],
+        tensors: &[TEXT, ("text_pair", "BYTES", "-1"), ("score", "FP64", "-1, 1")],
         code: "[[(b.count('cat') + b.count('!') / 2) / (len(a) != 11)] for a, b in zip(inputs['text'], inputs['text_pair'])]",
         write: candidates,
         value: 0.75,
