@@ -130,15 +130,18 @@ def recordings_have_any_length():
 
 
 def a_generator_decodes_greedily():
-    tokenizer = tf.AutoTokenizer.from_pretrained("text", chat_template="query: {{ messages[0].content }}")
+    tokenizer = tf.AutoTokenizer.from_pretrained("text")
     sizes = {"n_embd": 16, "n_layer": 1, "n_head": 2, "initializer_range": 0.5}
     reference = tf.GPT2LMHeadModel(tf.GPT2Config(vocab_size=len(tokenizer), **sizes)).eval()
     for part in [tokenizer, reference]:
         part.save_pretrained("generator")
-    prompt = tokenizer.encode("query: ada", add_special_tokens=False, return_tensors="pt")
+    prompt = tokenizer.encode("ada", return_tensors="pt")
     model = load("text-generation", "generator")
     model.configure({"context": 64, "labels": [], "system": "", "tokens_max": 5}, [])
     assert model.plain("ada").run() == model.decode(reference.generate(prompt, max_new_tokens=5)[0, -5:].tolist())
+    if int(tf.__version__.split(".")[1]) < 27:
+        Path("generator/chat_template.jinja").write_text("{{ messages[0].content }}")
+        refused("Jinja sandbox", load, "text-generation", "generator")
 
 
 def configuration_runs_no_code():

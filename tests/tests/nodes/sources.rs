@@ -298,6 +298,8 @@ fn transformers_models_are_imported_unchanged_and_share_the_cache_with_huggingfa
         let package = fixture.path(name);
         let imported = fixture.ask(&["import", "--from", &format!("hf:tiny/{name}"), &package])?;
         ensure!(at(&imported, "/to_fill_in")? == &json!([]), "{imported}");
+        let notes = at(&imported, "/notes")?.to_string();
+        ensure!(notes.contains("files not used: pytorch_model.bin\""), "{notes}");
         let downloads = fixture.hub.downloads()?;
         ensure!(downloads.is_empty() == is_cached, "{name}: {downloads:?}");
         for file in downloads {
