@@ -108,6 +108,6 @@ fn annotation(label: &Value) -> Result<String, String> {
             grades,
             candidates: Vec::new(),
         })
-        .or_else(|| Relevance::deserialize(label).ok());
+        .or_else(|| Relevance::deserialize(label).ok().filter(|_| label.is_object()));
     Ok(json!(relevance.ok_or("expected the indices or ids of the relevant passages, such as [0, 2], or their grades, such as {\"0\": 2}")?).to_string())
 }

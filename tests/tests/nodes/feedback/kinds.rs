@@ -4,7 +4,9 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use fieldmark_tests::{COMPANIES, Consortium, Node, NodeOptions, Participant, Programs, Server, until};
+use fieldmark_tests::{
+    COMPANIES, Consortium, Node, NodeOptions, OPERATOR, Participant, Programs, Server, until,
+};
 use serde_json::{Value, json};
 
 use super::{LIMIT, Series, count, ensure_before, ensure_contains, first_opening, list, number, post, serve};
@@ -85,6 +87,8 @@ fn served_and_logged_predictions_get_the_metrics_of_their_kind() -> Result<()> {
             user.ask(&["feedback", "label", posted, r#"[{"start": 1}]"#]),
             &format!("invalid {} label", case.kind),
         )?;
+        let (option, metric) = case.option;
+        ensure_metrics(&show(&user, &format!("{} {option}", case.name))?, &[metric])?;
         let shown = show(&user, case.name)?;
         ensure_metrics(&shown, &case.metrics)?;
         let scores = ["requests", "accuracy/value", "satisfaction/value"]
@@ -93,9 +97,6 @@ fn served_and_logged_predictions_get_the_metrics_of_their_kind() -> Result<()> {
 
         a_log_gets_the_same_metrics(&user, &server, case, &file)?;
     }
-    ensure_metrics(&show(&user, "tagger --types PER")?, &[("entity-f1", 2.0 / 3.0)])?;
-    ensure_metrics(&show(&user, "transcriber --normaliser none")?, &[("wer", 0.75)])?;
-    ensure_metrics(&show(&user, "detector --threshold 0.7")?, &[("box-f1", 1.0)])?;
     ensure_refused(show(&user, "tagger --normaliser none"), "does not apply")?;
     let tagger = folder.path().join("tagger").display().to_string();
     ensure_refused(
@@ -213,6 +214,10 @@ fn a_series_releases_the_metric_of_each_kind_from_both_modes() -> Result<()> {
     for case in &cases {
         case.write(&network.path("packages"))?;
         network.publish_package(case.name)?;
+    }
+    let author = network.people.identities(&[OPERATOR])?.concat();
+    for company in COMPANIES {
+        network.ask(company, &format!("trust add --author {author}"))?;
     }
     // The reranker is the embedder's rival.
     cases.retain(|case| case.name != "reranker");

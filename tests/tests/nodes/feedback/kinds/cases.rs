@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
+use fieldmark_fl::registry::STRUCTURED;
 use fieldmark_tests::Server;
 use serde_json::{Value, json};
 
@@ -22,6 +23,8 @@ pub(super) struct Case {
     pub(super) label: Value,
     /// The default metric comes first.
     pub(super) metrics: [(&'static str, f64); 2],
+    /// An option of `feedback show`, and a metric with it.
+    pub(super) option: (&'static str, (&'static str, f64)),
     /// Limits of a series, which keep its noise and its planned time small.
     pub(super) keys: &'static str,
 }
@@ -39,7 +42,9 @@ fn texts(name: &str) -> String {
 }
 
 pub(super) fn all() -> Vec<Case> {
-    vec![embedder(), reranker(), tagger(), transcriber(), detector()]
+    let mut all = vec![embedder(), reranker(), tagger(), transcriber(), detector()];
+    all.retain(|case| STRUCTURED.iter().any(|info| info.name == case.kind));
+    all
 }
 
 /// Longer passages rank higher, so the relevant one is third: nDCG is 1 / log₂ 4.
@@ -54,6 +59,7 @@ pub(super) fn embedder() -> Case {
         prediction: json!([{ "index": 2, "relevance_score": 3 }, { "index": 0, "score": 2 }, { "index": 1, "score": 1 }]),
         label: json!([1]),
         metrics: [("ndcg-10", 0.5), ("mrr-10", 1.0 / 3.0)],
+        option: ("--metric recall@3", ("recall-3", 1.0)),
         keys: "metric = 'ndcg@10'\npassages_max = 3\ntext_bytes_max = 64",
     }
 }
@@ -85,6 +91,7 @@ fn tagger() -> Case {
         prediction,
         label: json!([span(0, 3, "PER"), span(8, 11, "PER"), span(15, 19, "LOC")]),
         metrics: [("entity-f1", 0.4), ("entity-recall", 1.0 / 3.0)],
+        option: ("--types PER", ("entity-f1", 2.0 / 3.0)),
         keys: "count_max = 3\ntext_bytes_max = 64",
         ..embedder()
     }
@@ -107,6 +114,7 @@ fn transcriber() -> Case {
         prediction: json!("the hat sat down"),
         label: json!("The cat sat down."),
         metrics: [("wer", 0.25), ("cer", 1.0 / 16.0)],
+        option: ("--normaliser none", ("wer", 0.75)),
         keys: "count_max = 4\nseconds_max = 1",
     }
 }
@@ -127,6 +135,7 @@ fn detector() -> Case {
         prediction,
         label: json!([{ "label": "cat", "box": corners(0) }]),
         metrics: [("box-f1", 2.0 / 3.0), ("box-precision", 0.5)],
+        option: ("--threshold 0.7", ("box-f1", 1.0)),
         keys: "count_max = 2",
     }
 }
