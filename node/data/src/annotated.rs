@@ -196,6 +196,10 @@ pub(crate) fn examine(
     let mut scanned = scan(path, &mut rows, &found, false)?;
     scanned.summary.kind = rows.data();
     scanned.summary.text = rows.data() == DataKind::Texts;
+    found
+        .layout
+        .iter_mut()
+        .for_each(|layout| layout.tails.clone_from(&rows.tails));
     let mut findings = rows.findings()?;
     check_corpus_options(path, options, findings.corpus.as_ref())?;
     findings.notes.extend(

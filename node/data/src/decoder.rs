@@ -103,6 +103,11 @@ impl Decoder {
         self.limits.limiting(shaping)
     }
 
+    /// The size of the longest recording in 32-bit stereo at 48 kHz, with room for its header.
+    pub(crate) fn audio_bytes_max(&self) -> usize {
+        (self.limits.seconds_max as usize).saturating_mul(400_000)
+    }
+
     fn request<T>(
         &mut self,
         exchange: impl FnOnce(&mut Limited<'_>) -> io::Result<T>,

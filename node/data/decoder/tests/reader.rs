@@ -262,3 +262,25 @@ fn a_bad_or_long_or_slow_recording_costs_only_its_own_record() {
     let time = |seconds| audio_time(DECODER.as_ref(), seconds, &options).unwrap();
     assert_eq!(time(40), 10 * time(4));
 }
+
+#[test]
+fn a_huge_recording_keeps_the_version_without_being_read_to_its_end() {
+    use std::os::unix::fs::FileExt as _;
+
+    let _alone = alone();
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("metadata.csv"), "file_name,text\na.wav,a\n").unwrap();
+    let file = fs::File::create(folder.path().join("a.wav")).unwrap();
+    file.write_all_at(&fieldmark_node_data::sample_wav(1), 0).unwrap();
+    let [before, after] = [b"a", b"b"].map(|end| {
+        file.write_all_at(end, 65 << 20).unwrap();
+        open_with(folder.path(), &ReadOptions::default()).unwrap()
+    });
+    assert_ne!(before.summary().version, after.summary().version);
+    let isolated = DatasetFile::open_with_image_limits(folder.path(), after.reading(), limits(0)).unwrap();
+    assert_eq!(isolated.summary(), after.summary());
+    assert_eq!(
+        sources(isolated).unwrap()[0].views.get("clean").unwrap().bytes(),
+        0
+    );
+}

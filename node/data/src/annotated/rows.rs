@@ -25,8 +25,11 @@ use crate::rows::Rows;
 use crate::source::{Target, TargetKind};
 use crate::summary::DataKind;
 use crate::table::{Cell, Cells, Declared, Table};
-use crate::{audio, images, json_file, survey};
+use crate::{audio, json_file, survey};
 
+/// The size of the largest image, and how much of a recording is hashed in isolated mode. The hash of the rest comes from the layout,
+/// so that hours of audio delay a private task no more than an image can.
+const HEAD_BYTES: usize = 64 << 20;
 /// Most distinct types that are listed.
 const TYPES_MAX: usize = 4096;
 
@@ -40,6 +43,8 @@ pub(crate) struct AnnotatedRows {
     only: Option<RecordSet>,
     /// Of the records' files.
     hasher: blake3::Hasher,
+    /// The hash of what they have beyond [`HEAD_BYTES`].
+    pub(super) tails: String,
     types: BTreeSet<String>,
 }
 
@@ -59,6 +64,10 @@ impl AnnotatedRows {
                 ..options.clone()
             },
         )?;
+        let known = options
+            .layout
+            .as_ref()
+            .filter(|_| !matches!(decoding, Decoding::InProcess));
         Ok(Self {
             columns: Columns::new(&table.header.path, table.names().to_vec(), &table.options, false)?,
             missing: vec![0; table.names().len()],
@@ -71,6 +80,7 @@ impl AnnotatedRows {
             },
             table,
             only: None,
+            tails: known.map(|layout| layout.tails.clone()).unwrap_or_default(),
             hasher: blake3::Hasher::new(),
             types: BTreeSet::new(),
         })
@@ -116,20 +126,54 @@ impl AnnotatedRows {
         Ok(row)
     }
 
+    /// Hashes a regular file that is inside the directory, also after links are resolved. Returns it if it was read to its end.
+    fn read(&mut self, name: &str) -> io::Result<Option<Vec<u8>>> {
+        let directory = Path::new(".")
+            .join(self.table.header.media.as_deref().unwrap_or(Path::new("")))
+            .canonicalize()?;
+        let path = directory.join(name).canonicalize()?;
+        if !path.starts_with(&directory) || !path.is_file() {
+            return Err(io::Error::other(
+                "it is not a file inside the dataset's directory",
+            ));
+        }
+        let length = usize::try_from(path.metadata()?.len()).unwrap_or(usize::MAX);
+        let limit = if self.data() == DataKind::Audio {
+            audio::FILE_BYTES_MAX
+        } else {
+            HEAD_BYTES
+        };
+        let wanted = match &self.decoding {
+            _ if length > limit => {
+                return Err(io::Error::other(format!(
+                    "it exceeds the limit of {} MiB",
+                    limit >> 20
+                )));
+            }
+            Decoding::InProcess => length,
+            Decoding::Limited(decoder) if length <= decoder.audio_bytes_max() => length,
+            _ => length.min(HEAD_BYTES),
+        };
+        let mut bytes = vec![0; wanted];
+        File::open(path)?.read_exact(&mut bytes)?;
+        let (head, tail) = bytes.split_at(length.min(HEAD_BYTES));
+        self.hasher
+            .update(&(length as u64).to_le_bytes())
+            .update(blake3::hash(head).as_bytes());
+        if matches!(self.decoding, Decoding::InProcess) && !tail.is_empty() {
+            self.tails = blake3::Hasher::new()
+                .update(self.tails.as_bytes())
+                .update(tail)
+                .finalize()
+                .to_hex()
+                .to_string();
+        }
+        Ok((wanted == length).then_some(bytes))
+    }
+
     /// Hashes and decodes the file of a row. Within a private task's limits, a file that cannot be read leaves the view empty.
     fn load(&mut self, origin: &Origin, name: &str, decode: Decode, row: &mut Row) -> Result<(), DataError> {
-        let limit = if self.data() == DataKind::Audio {
-            audio::FILE_BYTES_MAX as u64
-        } else {
-            images::FILE_BYTES_MAX
-        };
-        let bytes = read_inside(
-            self.table.header.media.as_deref().unwrap_or(Path::new("")),
-            name,
-            limit,
-        );
-        self.hasher
-            .update(blake3::hash(bytes.as_deref().unwrap_or_default()).as_bytes());
+        let bytes = self.read(name);
         match (&mut self.decoding, bytes) {
             _ if self
                 .only
@@ -142,8 +186,8 @@ impl AnnotatedRows {
                 "cannot read '{}': {error}; correct or remove the record",
                 shortened(name)
             ))),
-            (Decoding::InProcess, Ok(bytes)) => decode(&bytes, None, row),
-            (Decoding::Limited(decoder), Ok(bytes)) => decode(&bytes, Some(decoder), row),
+            (Decoding::InProcess, Ok(Some(bytes))) => decode(&bytes, None, row),
+            (Decoding::Limited(decoder), Ok(Some(bytes))) => decode(&bytes, Some(decoder), row),
             _ => Ok(()),
         }
     }
@@ -175,6 +219,7 @@ impl Rows for AnnotatedRows {
         Ok(self
             .hasher
             .clone()
+            .update(self.tails.as_bytes())
             .update(self.table.version()?.as_bytes())
             .finalize()
             .to_hex()
@@ -381,25 +426,4 @@ impl Table for Metadata {
     fn written(&self) -> Option<(&'static str, char)> {
         self.header.written
     }
-}
-
-/// A regular file that is inside a directory, also after links are resolved.
-fn read_inside(directory: &Path, name: &str, bytes_max: u64) -> io::Result<Vec<u8>> {
-    let directory = Path::new(".").join(directory).canonicalize()?;
-    let path = directory.join(name).canonicalize()?;
-    if !path.starts_with(&directory) || !path.is_file() {
-        return Err(io::Error::other(
-            "it is not a file inside the dataset's directory",
-        ));
-    }
-    let length = path.metadata()?.len();
-    if length > bytes_max {
-        return Err(io::Error::other(format!(
-            "it exceeds the limit of {} MiB",
-            bytes_max >> 20
-        )));
-    }
-    let mut bytes = Vec::with_capacity(usize::try_from(length).unwrap_or(0));
-    File::open(path)?.take(length).read_to_end(&mut bytes)?;
-    Ok(bytes)
 }
