@@ -15,6 +15,8 @@ use crate::specs::spec_file::Checks;
 const TEXT_BYTES: u32 = 2048;
 const PASSAGES: u32 = 32;
 const SECONDS: u32 = 30;
+/// BM25 candidates are not timed, and one long passage would leave out every query that retrieves it.
+const CANDIDATE_BYTES: u32 = 16_384;
 /// Shorter recordings get the bound of one this long, which leaves room for inserted words.
 const BOUND_SECONDS_MIN: u32 = 5;
 /// Most types that the name of a metric lists.
@@ -109,7 +111,8 @@ impl Draft<'_> {
                 0
             }
         };
-        extra.text_bytes_max = limit("text_bytes_max", self.text_bytes_max, TEXT_BYTES);
+        let text_bytes = self.candidates.map_or(TEXT_BYTES, |_| CANDIDATE_BYTES);
+        extra.text_bytes_max = limit("text_bytes_max", self.text_bytes_max, text_bytes);
         extra.pixels_max = limit("pixels_max", self.pixels_max, PIXELS_DEFAULT);
         extra.threshold_micro = self.keys().threshold_micro()?;
         extra.collected.insert(Statistic::Unlabelled);
