@@ -94,7 +94,7 @@ pub(crate) struct Serve {
     /// Accept requests from other machines without a token; this disables loading and unloading models through the API
     #[arg(long, hide_short_help = true)]
     pub(crate) allow_anyone: bool,
-    /// Allow browser requests to language models from this origin (CORS), such as https://chat.example.org
+    /// Allow browser requests to the /v1 routes from this origin (CORS), such as https://chat.example.org
     #[arg(long, value_name = "URL", value_parser = origin, hide_short_help = true)]
     pub(crate) allow_origin: Vec<String>,
     /// Runner processes per model

@@ -340,6 +340,7 @@ mod tests {
         );
         let manifest = Manifest::parse(&text).unwrap();
         Signature {
+            requests: Default::default(),
             strings: Default::default(),
             title: "m@1".into(),
             inputs: manifest.inputs,

@@ -43,7 +43,7 @@ const RARE: Scenario = Scenario {
 };
 
 /// Scenarios for every metric that applies to them.
-const GENERAL: [Scenario; 5] = [
+const GENERAL: [Scenario; 4] = [
     RARE,
     Scenario {
         name: "four classes",
@@ -59,12 +59,6 @@ const GENERAL: [Scenario; 5] = [
     Scenario {
         name: "regression",
         kind: Kind::Value,
-        classes: 0,
-        ..RARE
-    },
-    Scenario {
-        name: "errors per word",
-        kind: Kind::Ratio,
         classes: 0,
         ..RARE
     },
@@ -103,8 +97,15 @@ const BINNED: [Scenario; 5] = [
 /// Every metric with each of its scenarios.
 pub fn cases() -> Vec<(&'static Definition, Scenario)> {
     let scenarios = |metric: &'static Definition| {
+        let structured = registry::STRUCTURED.iter().map(|info| Scenario {
+            name: info.name,
+            kind: info.kind,
+            classes: 0,
+            ..RARE
+        });
         let all = GENERAL
             .into_iter()
+            .chain(structured)
             .chain(BINNED.into_iter().filter(|_| metric.is_binned()));
         all.filter(|scenario| metric.check(&scenario.setting()).is_ok())
             .map(move |scenario| (metric, scenario))
@@ -167,10 +168,15 @@ impl Scenario {
                     predicted: (target + f64::from(15.0 * evidence(true) / (skill * skill)) - 7.5)
                         .clamp(0.0, 100.0),
                 },
-                Kind::Ratio => Observation::Ratio {
-                    numerator: libm::round(target / (1.0 + libm::exp(evidence(true).into()))),
-                    denominator: libm::ceil(target),
-                },
+                // Fractions, or counts that grow with the size of the record.
+                kind => {
+                    let is_count = kind.structured().is_some_and(|info| info.bound > 1);
+                    let (size, hits) = (
+                        if is_count { libm::ceil(target / 2.0) } else { 1.0 },
+                        1.0 / (1.0 + libm::exp((-evidence(true)).into())),
+                    );
+                    Observation::of_terms([size * (1.0 - hits), size * hits].repeat(4))
+                }
             }
         })
     }

@@ -2,7 +2,7 @@
 
 use super::counts::{ClassCounts, macro_average, matthews};
 use super::curve::{PRECISION_RECALL, ROC};
-use super::{Better, Definition, Formula, Kind, Needs, Observation, Term};
+use super::{Better, Definition, Formula, Kind, Needs, Term, structured};
 
 /// Every metric, in the order of display.
 pub static ALL: &[&Definition] = &[
@@ -24,7 +24,19 @@ pub static ALL: &[&Definition] = &[
     &MAE,
     &RMSE,
     &R2,
-    &RATIO,
+    &structured::NDCG,
+    &structured::MRR,
+    &structured::RECALL_AT[0],
+    &structured::RECALL_AT[1],
+    &structured::RECALL_AT[2],
+    &structured::RECALL_AT[3],
+    &structured::RECALL_AT[4],
+    &structured::RECALL_AT[5],
+    &structured::ENTITY_F1,
+    &structured::ENTITY_PRECISION,
+    &structured::ENTITY_RECALL,
+    &structured::WER,
+    &structured::CER,
 ];
 
 /// −ln 2⁻²³: scikit-learn clips single-precision probabilities there.
@@ -36,7 +48,7 @@ const SQUARED_ERROR: Term = Term::Mean {
 };
 
 /// A metric of predicted classes or labels, from 0 to 1, where higher is better.
-const fn rate(
+pub(super) const fn rate(
     name: &'static str,
     title: &'static str,
     description: &'static str,
@@ -56,7 +68,7 @@ const fn rate(
 }
 
 /// A metric of predicted numbers, from 0 up, where lower is better.
-const fn loss(
+pub(super) const fn loss(
     name: &'static str,
     title: &'static str,
     description: &'static str,
@@ -70,11 +82,11 @@ const fn loss(
     }
 }
 
-fn first(means: &[f64]) -> Option<f64> {
+pub(super) fn first(means: &[f64]) -> Option<f64> {
     means.first().copied()
 }
 
-fn quotient(means: &[f64]) -> Option<f64> {
+pub(super) fn quotient(means: &[f64]) -> Option<f64> {
     Some(means.first()? / means.get(1).filter(|mean| **mean > 0.0)?)
 }
 
@@ -310,28 +322,5 @@ pub static R2: Definition = Definition {
         Formula::Means(&[SQUARED_ERROR, Term::TargetVariance], |means| {
             Some(1.0 - quotient(means)?)
         }),
-    )
-};
-
-/// The general form of metrics such as the word error rate.
-pub static RATIO: Definition = Definition {
-    kinds: &[Kind::Ratio],
-    ..loss(
-        "ratio",
-        "ratio",
-        "ratio of two clipped sums, such as errors and words",
-        Formula::Means(
-            &[
-                Term::Mean {
-                    of: Observation::numerator,
-                    bound: |width| width,
-                },
-                Term::Mean {
-                    of: Observation::denominator,
-                    bound: |width| width,
-                },
-            ],
-            quotient,
-        ),
     )
 };

@@ -61,13 +61,17 @@ pub enum Observation {
         target: f64,
         predicted: f64,
     },
-    Ratio {
-        numerator: f64,
-        denominator: f64,
-    },
+    /// The non-negative numbers that a structured kind measures. Its metrics say which is which.
+    Terms([f64; 8]),
 }
 
 impl Observation {
+    /// Of a structured kind, with at most eight terms.
+    pub fn of_terms(terms: impl IntoIterator<Item = f64>) -> Self {
+        let mut terms = terms.into_iter();
+        Self::Terms(std::array::from_fn(|_| terms.next().unwrap_or(0.0)))
+    }
+
     /// Of a classifier whose probabilities are the softmax of `logits`. Indices are those of the logits; a class beyond them has
     /// probability 0. The prediction need not be the likeliest class. With a NaN or without logits, the probabilities are the
     /// worst possible.
@@ -172,16 +176,9 @@ impl Observation {
         }
     }
 
-    pub(super) fn numerator(&self) -> Option<f64> {
+    pub(super) fn term(&self, at: usize) -> Option<f64> {
         match self {
-            Self::Ratio { numerator, .. } => Some(*numerator),
-            _ => None,
-        }
-    }
-
-    pub(super) fn denominator(&self) -> Option<f64> {
-        match self {
-            Self::Ratio { denominator, .. } => Some(*denominator),
+            Self::Terms(terms) => terms.get(at).copied(),
             _ => None,
         }
     }

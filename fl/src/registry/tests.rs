@@ -126,10 +126,7 @@ fn observation(setting: &Setting, truth: &[f32], output: &[f32]) -> Observation 
             target: truth[0].into(),
             predicted: output[0].into(),
         },
-        Kind::Ratio => Observation::Ratio {
-            numerator: output[0].into(),
-            denominator: truth[0].into(),
-        },
+        _ => Observation::of_terms(output.iter().chain(truth).cycle().map(|term| f64::from(*term))),
     }
 }
 
@@ -180,6 +177,24 @@ fn local_and_noiseless_private_values_equal_those_of_scikit_learn() {
         }
     }
     assert!(compared.len() >= 19, "{compared:?}");
+}
+
+#[test]
+fn a_record_above_the_bound_keeps_its_ratio_and_loses_weight() {
+    let setting = Setting {
+        kind: Kind::Speech,
+        range_micro: Some((0, 10_000_000)),
+        ..Setting::default()
+    };
+    let rows = [[50.0, 100.0], [1.0, 10.0]].map(|terms| [Observation::of_terms(terms)]);
+    let release = noiseless(&WER, setting, &rows);
+    let private = Reader::of(&release)
+        .unwrap()
+        .score(0, None, Z95)
+        .value()
+        .unwrap()
+        .to_f64();
+    assert!((private - 6.0 / 20.0).abs() < 1e-3, "{private}");
 }
 
 #[test]
@@ -332,7 +347,7 @@ proptest! {
         numbers in prop::array::uniform6(prop_oneof![prop::num::f32::ANY, -12.0_f32..12.0, Just(1.0_f32), Just(2.0_f32)]),
         positive in prop::option::of(0_u16..3),
     ) {
-        for kind in [Kind::Class, Kind::Labels, Kind::Value, Kind::Ratio] {
+        for kind in [Kind::Class, Kind::Labels, Kind::Value].into_iter().chain(STRUCTURED.iter().map(|info| info.kind)) {
             let setting = Setting { kind, classes: 3, positive, ..BINARY };
             let row = [observation(&setting, &numbers[..3], &numbers[3..])];
             for metric in ALL.iter().filter(|metric| metric.check(&setting).is_ok()) {

@@ -58,7 +58,7 @@ def classes(rng: Any, rows: int, count: int, positive: int | None) -> tuple[Any,
 
 def case(rng: Any) -> dict[str, Any]:
     """One line of the file."""
-    kind = rng.choice(["class"] * 5 + ["labels", "value", "ratio"])
+    kind = rng.choice(["class"] * 5 + ["labels", "value", "speech"])
     rows, count = int(rng.integers(3, 40)), int(rng.choice([2, 2, 3, 5]))
     positive = int(rng.integers(count)) if rng.random() < 0.7 else None
     if kind == "class":
@@ -70,8 +70,8 @@ def case(rng: Any) -> dict[str, Any]:
         truth, output = np.round(rng.uniform(0, 10, (2, rows, 1)), 1)
         errors = {"mae": m.mean_absolute_error, "rmse": m.root_mean_squared_error, "r2": m.r2_score}
         values = {name: error(truth, output) for name, error in errors.items()}
-        if kind == "ratio":
-            values = {"ratio": output.sum() / truth.sum()}
+        if kind == "speech":
+            values = {"wer": output.sum() / truth.sum()}
     setting = {"kind": kind, "classes": count, "positive": positive, "bins": 16, "range_micro": [0, 10_000_000]}
     values = {name: round(float(value), 8) for name, value in values.items()}
     return {"setting": setting, "truth": truth.tolist(), "output": output.tolist(), "values": values}

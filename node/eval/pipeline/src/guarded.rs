@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use fieldmark_node_data::Source;
-use fieldmark_prediction::Prediction;
 use fieldmark_results::CommandError;
 use fieldmark_serving::Kind;
 
@@ -19,9 +18,6 @@ use crate::runner::{Candidate, Fit, Output};
 pub const SCORE_AGAIN: &str = "score-again";
 /// Records of each chunk and slice that are scored again alone.
 const CHECKED: usize = 6;
-/// The largest difference that is rounding: between logits or probabilities, or relative to a predicted number or to the
-/// largest entry of a vector.
-const ROUNDING: f64 = 2e-3;
 /// Attempts for a record on which the model fails, and for a runner that is not available.
 const ATTEMPTS: u32 = 2;
 const RESTARTS: u32 = 6;
@@ -107,7 +103,9 @@ impl Candidate {
             let step = sources.len().div_ceil(CHECKED).max(1);
             for (source, together) in sources.iter().zip(&outputs).skip(step / 2).step_by(step) {
                 let alone = self.alone(guard, source, slice).await?;
-                if !alone.is_some_and(|alone| is_same(&alone.prediction, &together.prediction)) {
+                if !alone
+                    .is_some_and(|alone| self.fit.decoder.is_same(&alone.prediction, &together.prediction))
+                {
                     guard.is_alone.store(true, Ordering::Relaxed);
                     return Err(CommandError::new(
                         SCORE_AGAIN,
@@ -172,87 +170,5 @@ impl Candidate {
         };
         *guard.last_failure.lock().unwrap_or_else(PoisonError::into_inner) = Some(why);
         Ok(None)
-    }
-}
-
-/// Whether two predictions for one record differ by no more than rounding.
-fn is_same(one: &Prediction, other: &Prediction) -> bool {
-    let numbers = |prediction: &Prediction| match prediction {
-        // Logarithms would magnify the rounding of small probabilities.
-        Prediction::Class(_, scores) => {
-            let floor = scores.logits.iter().copied().fold(f32::NEG_INFINITY, f32::max) - 10.0;
-            let relative = |logit: &f32| f64::from(logit.max(floor) - floor);
-            scores.logits.iter().map(relative).collect()
-        }
-        Prediction::Labels(_, numbers, _) | Prediction::Vector(numbers) => numbers.clone(),
-        Prediction::Value(value) => vec![*value],
-        Prediction::Text(_) => Vec::new(),
-    };
-    if one.is_invalid() || other.is_invalid() {
-        return one.is_invalid() == other.is_invalid();
-    }
-    let (ours, theirs): (Vec<f64>, Vec<f64>) = (numbers(one), numbers(other));
-    if matches!(one, Prediction::Vector(_)) {
-        let is_usable = |vector: &[f64]| vector.iter().all(|number| number.is_finite());
-        if !is_usable(&ours) || !is_usable(&theirs) || ours.len() != theirs.len() {
-            return !is_usable(&ours) && !is_usable(&theirs);
-        }
-    }
-    let scale = match one {
-        Prediction::Value(value) => value.abs().max(1e-3),
-        // Features are normalised, so their absolute size means nothing.
-        Prediction::Vector(_) => ours
-            .iter()
-            .fold(0.0, |largest: f64, number| largest.max(number.abs())),
-        _ => 1.0,
-    };
-    // Infinite logits give NaN here, and are compared by their class below.
-    let differs = |(ours, theirs): (&f64, &f64)| (ours - theirs).abs() > ROUNDING * scale;
-    let is_named = match one {
-        Prediction::Class(_, scores) => scores.named.is_some() || ours.iter().any(|number| number.is_nan()),
-        other => matches!(other, Prediction::Text(_)),
-    };
-    !ours.iter().zip(&theirs).any(differs) && (!is_named || one.text() == other.text())
-}
-
-#[cfg(test)]
-mod tests {
-    use fieldmark_prediction::Classification;
-
-    use super::*;
-
-    #[test]
-    fn rounding_is_the_same_prediction_and_a_shift_by_the_batch_is_not() {
-        let class = |logits: [f32; 2]| {
-            let scores = Classification {
-                logits: logits.into(),
-                named: None,
-            };
-            Prediction::Class(["a", "b"].map(str::to_owned).into(), scores)
-        };
-        assert!(is_same(&class([4.0, -3.0]), &class([4.0001, -3.0])));
-        assert!(is_same(&class([0.0, f32::NEG_INFINITY]), &class([0.0, -40.0])));
-        assert!(!is_same(&class([4.0, -3.0]), &class([4.02, -3.0])));
-        assert!(!is_same(&class([4.0, -3.0]), &class([f32::NAN, -3.0])));
-        assert!(is_same(&Prediction::Value(1e6), &Prediction::Value(1e6 + 1.0)));
-        assert!(!is_same(&Prediction::Value(1.0), &Prediction::Value(1.1)));
-        assert!(!is_same(
-            &Prediction::Text("a".into()),
-            &Prediction::Text("b".into())
-        ));
-    }
-
-    #[test]
-    fn vectors_are_compared_relative_to_their_size() {
-        let same = |one: &[f64], other: &[f64]| {
-            is_same(
-                &Prediction::Vector(one.to_vec()),
-                &Prediction::Vector(other.to_vec()),
-            )
-        };
-        assert!(same(&[300.0, 1.0], &[300.1, 1.1]));
-        assert!(!same(&[0.003, 0.001], &[0.003, 0.0011]));
-        assert!(same(&[f64::NAN, 1.0], &[1.0, f64::INFINITY]));
-        assert!(!same(&[1.0, 1.0], &[1.0, f64::NAN]) && !same(&[1.0, 1.0], &[1.0]));
     }
 }

@@ -5,7 +5,7 @@ use fieldmark_protocol::manifest::{Output, Role};
 use fieldmark_protocol::release::Threshold;
 use fieldmark_tensors::{Datatype, Tensor};
 
-use crate::observation::index;
+use crate::kinds::index;
 use crate::outputs::{Share, broken, found, listed, width};
 use crate::{Classification, Independent, Named, OutputRules, RecordError, Signature, Unfit};
 

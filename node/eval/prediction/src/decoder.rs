@@ -1,16 +1,18 @@
-//! Turns the outputs of a model into one [`Prediction`] per record.
+//! Decides which kind a model is read as.
 
+use std::ops::Deref;
 use std::sync::Arc;
 
-use fieldmark_fl::registry::Needs;
+use fieldmark_fl::registry::Kind;
 use fieldmark_protocol::manifest::Role;
-use fieldmark_scorers::{ABSOLUTE_ERROR, ACCURACY, COSINE, EXACT_MATCH, Scorer};
-use fieldmark_tensors::Tensor;
+use fieldmark_protocol::release::Threshold;
 
-use crate::outputs::found;
-use crate::{Classifier, Independent, Prediction, RecordError, Regressor, Signature, Unfit, written};
+use crate::kinds::{self, Generator};
+use crate::{
+    Classifier, Embedding, Independent, ModelKind, Regressor, Settings, Signature, Structured, Unfit, Word,
+};
 
-/// How the outputs of a model are read.
+/// How the outputs of a model are read. It dereferences to the model's [`ModelKind`].
 #[derive(Debug, Clone, PartialEq)]
 pub enum Decoder {
     /// As one of several classes.
@@ -20,11 +22,13 @@ pub enum Decoder {
     /// As a number.
     Value(Regressor),
     /// The output of this name holds the class, and the model does not declare its classes.
-    Word(String),
+    Word(Word),
     /// As generated text.
     Text,
     /// The output of this name holds an embedding.
-    Vector(String),
+    Vector(Embedding),
+    /// As a structured kind, which the data or the task selects.
+    Structured(Arc<dyn Structured>),
 }
 
 impl Decoder {
@@ -40,7 +44,7 @@ impl Decoder {
         }
         match (Classifier::new(signature, &[]), Regressor::new(signature)) {
             (Ok(classifier), _) => match &classifier.name {
-                Some(name) if classifier.classes.is_empty() => Self::Word(name.output.clone()),
+                Some(name) if classifier.classes.is_empty() => Self::Word(Word(name.output.clone())),
                 _ => Self::Class(classifier),
             },
             (_, Ok(regressor)) => Self::Value(regressor),
@@ -49,7 +53,9 @@ impl Decoder {
                 let outputs = signature.outputs.iter();
                 let output =
                     outputs.min_by_key(|output| (output.role != Some(Role::Embedding), output.shape.len()));
-                Self::Vector(output.map(|output| output.name.clone()).unwrap_or_default())
+                Self::Vector(Embedding(
+                    output.map(|output| output.name.clone()).unwrap_or_default(),
+                ))
             }
         }
     }
@@ -71,70 +77,61 @@ impl Decoder {
             )
     }
 
-    /// The classes or labels, in the order of a prediction's scores; empty for other kinds.
-    #[must_use]
-    pub fn classes(&self) -> &[String] {
-        match self {
-            Self::Class(classifier) => &classifier.classes,
-            Self::Labels(independent) => &independent.labels,
-            _ => &[],
-        }
-    }
-
-    /// Whether predictions are displayed with probabilities. Metrics follow the stricter [`Self::provides`].
-    #[must_use]
-    pub fn has_probabilities(&self) -> bool {
-        match self {
-            Self::Class(classifier) => classifier.has_scores() && classifier.provides() != Needs::Scores,
-            other => matches!(other, Self::Labels(_)),
-        }
-    }
-
-    /// The scorer for its predictions.
-    #[must_use]
-    pub fn scorer(&self) -> &'static Scorer {
-        match self {
-            Self::Class(_) | Self::Labels(_) | Self::Word(_) => &ACCURACY,
-            Self::Value(_) => &ABSOLUTE_ERROR,
-            Self::Text => &EXACT_MATCH,
-            Self::Vector(_) => &COSINE,
-        }
-    }
-
-    /// One prediction for each of the `rows` records of a request. Only vectors need `rows`; other outputs have their own.
+    /// The decoder of a model as one of a structured kind.
     ///
     /// # Errors
-    /// [`RecordError::Answer`] for outputs that are not what the model declares.
-    pub fn decode(&self, outputs: &[Tensor], rows: usize) -> Result<Vec<Prediction>, RecordError> {
-        let classes: Arc<[String]> = self.classes().into();
-        Ok(match self {
-            Self::Class(classifier) => {
-                let class = |scores| Prediction::Class(Arc::clone(&classes), scores);
-                classifier.read(outputs)?.into_iter().map(class).collect()
-            }
+    /// [`Unfit::Answer`] if the model is not of this kind, or a setting is invalid or does not apply to it.
+    pub fn of_kind(kind: Kind, signature: &Signature, mut settings: Settings) -> Result<Self, Unfit> {
+        let model = kinds::build(kind, signature, &mut settings)?;
+        match settings.unused() {
+            Some(name) => Err(Unfit::Answer(format!(
+                "`{name}` does not apply to this kind of model; remove it"
+            ))),
+            None => Ok(Self::Structured(model.into())),
+        }
+    }
+
+    /// The model, if it is read as a structured kind.
+    #[must_use]
+    pub fn structured(&self) -> Option<&dyn Structured> {
+        match self {
+            Self::Structured(model) => Some(&**model),
+            _ => None,
+        }
+    }
+
+    /// Predicts `positive`, one of the model's classes, from this probability on, whatever the release states. A multi-label model
+    /// applies the threshold to every label.
+    ///
+    /// # Errors
+    /// [`Unfit::Answer`] if the model has no probabilities or no such class.
+    pub fn set_threshold(&mut self, positive: Option<&str>, threshold: Threshold) -> Result<(), Unfit> {
+        match self {
+            Self::Class(classifier) => classifier.set_threshold(positive, threshold),
             Self::Labels(independent) => {
-                let labels = |probabilities| {
-                    Prediction::Labels(Arc::clone(&classes), probabilities, independent.cutoff)
-                };
-                independent.read(outputs)?.into_iter().map(labels).collect()
+                independent.cutoff = threshold.cutoff();
+                Ok(())
             }
-            Self::Value(regressor) => regressor
-                .read(outputs)?
-                .into_iter()
-                .map(Prediction::Value)
-                .collect(),
-            Self::Word(output) => {
-                let words = written(std::slice::from_ref(found(outputs, output)?));
-                words.into_iter().map(Prediction::Text).collect()
-            }
-            Self::Text => written(outputs).into_iter().map(Prediction::Text).collect(),
-            Self::Vector(output) => {
-                let numbers = found(outputs, output)?.numbers();
-                let vectors = numbers.chunks((numbers.len() / rows.max(1)).max(1));
-                vectors
-                    .map(|vector| Prediction::Vector(vector.to_vec()))
-                    .collect()
-            }
-        })
+            _ => Err(Unfit::Answer(format!(
+                "a threshold needs probabilities, but {}",
+                self.limitation()
+            ))),
+        }
+    }
+}
+
+impl Deref for Decoder {
+    type Target = dyn ModelKind;
+
+    fn deref(&self) -> &Self::Target {
+        match self {
+            Self::Class(model) => model,
+            Self::Labels(model) => model,
+            Self::Value(model) => model,
+            Self::Word(model) => model,
+            Self::Text => &Generator,
+            Self::Vector(model) => model,
+            Self::Structured(model) => model,
+        }
     }
 }

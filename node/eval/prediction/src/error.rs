@@ -93,6 +93,9 @@ pub enum RecordError {
     /// A value that is not there.
     #[error("column '{column}' is missing")]
     Missing { column: String },
+    /// A view that is empty, or of another kind than the model takes.
+    #[error("the record has no {0}")]
+    Lacks(&'static str),
     /// An image without pixels.
     #[error("the image is empty, because it could not be decoded within the time limit")]
     EmptyImage,

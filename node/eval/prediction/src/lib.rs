@@ -13,17 +13,15 @@ mod categories;
 mod classifier;
 mod decoder;
 mod error;
-mod independent;
+mod kinds;
 mod labels;
 mod numbers;
-mod observation;
 mod outputs;
 mod picture;
 mod prediction;
 mod preparation;
 pub mod recipe;
 mod recorded;
-mod regressor;
 mod schema;
 mod signature;
 mod table;
@@ -35,11 +33,13 @@ pub use classifier::Classifier;
 pub use decoder::Decoder;
 pub use error::{RecordError, Unfit};
 pub use fieldmark_scorers::{Classification, Named, Prediction};
-pub use independent::Independent;
+pub use kinds::{
+    Accumulator, Embedder, Embedding, Independent, Index, Measured, ModelKind, RecordLimits, Regressor,
+    Settings, Side, Structured, TrialRecord, Word,
+};
 pub use labels::{LabelRules, binary_names, class_of, class_of_column, meant};
 pub use prediction::{output_tensors, predictions, written};
 pub use preparation::{Preparation, Request};
 pub use recorded::Recorded;
-pub use regressor::Regressor;
 pub use schema::{DatasetSchema, PixelRange, Record};
-pub use signature::{OutputRules, Signature};
+pub use signature::{OutputRules, RequestRules, Signature};

@@ -1,7 +1,7 @@
 //! What a model says of each record of a request, in words that need no manifest: a label with its probability, a
 //! number, or a text. A score is never shown for a probability.
 
-use fieldmark_results::{LabelProbability, OutputTensor, Prediction};
+use fieldmark_results::{OutputTensor, Prediction};
 use fieldmark_tensors::Tensor;
 use fieldmark_tensors::values::{self, ValueError};
 
@@ -38,9 +38,7 @@ pub fn predictions(signature: &Signature, outputs: &[Tensor]) -> Vec<Prediction>
         },
     };
     let decoded = decoder.decode(outputs, 1).unwrap_or_default().into_iter();
-    decoded
-        .map(|prediction| described(prediction, decoder.has_probabilities()))
-        .collect()
+    decoded.map(|prediction| decoder.describe(&prediction)).collect()
 }
 
 /// What a language model answered to each text.
@@ -50,28 +48,4 @@ pub fn written(outputs: &[Tensor]) -> Vec<String> {
     texts
         .map(|text| String::from_utf8_lossy(text).into_owned())
         .collect()
-}
-
-fn described(prediction: crate::Prediction, has_probabilities: bool) -> Prediction {
-    let mut described = Prediction::default();
-    match prediction {
-        crate::Prediction::Class(classes, scores) => {
-            let (class, probabilities) = (
-                scores.class(),
-                scores.probabilities().filter(|_| has_probabilities),
-            );
-            described.label = class.and_then(|class| classes.get(class).cloned());
-            described.probability = class.and_then(|class| probabilities?.get(class).copied());
-        }
-        crate::Prediction::Labels(labels, probabilities, _) => {
-            let both = labels.iter().cloned().zip(probabilities);
-            described.labels = both
-                .map(|(label, probability)| LabelProbability { label, probability })
-                .collect();
-        }
-        crate::Prediction::Value(value) => described.value = Some(value),
-        crate::Prediction::Text(text) => described.text = Some(text),
-        crate::Prediction::Vector(_) => {}
-    }
-    described
 }

@@ -1,6 +1,7 @@
 //! A model's inputs out of records.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use fieldmark_node_data::{DataKind, Picture, View, is_spelling};
@@ -11,7 +12,7 @@ use crate::error::FIXED_BYTES_MAX;
 use crate::picture::Pixels;
 use crate::schema::{PADDED_TEXT_BYTES_MAX, Rows};
 use crate::table::Columns;
-use crate::{DatasetSchema, Record, RecordError, Signature, Unfit};
+use crate::{DatasetSchema, Decoder, Record, RecordError, Signature, Structured, Unfit};
 
 /// Bytes of inputs from which on a request takes no further record.
 const BYTES_MAX: usize = 16 << 20;
@@ -77,6 +78,8 @@ pub struct Preparation {
     limits: Limits,
     /// The limits for the views of one record, which do not depend on the length of its texts.
     view_limits: Limits,
+    /// A structured kind adds inputs of its own.
+    structured: Option<Arc<dyn Structured>>,
 }
 
 impl Preparation {
@@ -114,7 +117,49 @@ impl Preparation {
             rows,
             limits,
             view_limits: Limits::rows(most),
+            structured: None,
         })
+    }
+
+    /// As [`Self::new`], with the inputs that the model's kind makes.
+    ///
+    /// # Errors
+    /// [`Unfit`] naming the input, or for records of another kind.
+    pub fn for_decoder(
+        signature: &Signature,
+        given: &DatasetSchema,
+        decoder: &Decoder,
+    ) -> Result<Self, Unfit> {
+        let Decoder::Structured(model) = decoder else {
+            return Self::new(signature, given);
+        };
+        if model.data() != given.kind {
+            return Err(Unfit::Answer(format!(
+                "the model needs {}, but the data has the type '{}'",
+                model.data().name(),
+                given.kind.name()
+            )));
+        }
+        let structured = Some(Arc::clone(model));
+        Ok(match model.rows_max().map(Limits::rows) {
+            Some(limits) => Self {
+                inputs: Vec::new(),
+                rows: Rows::Free,
+                limits,
+                view_limits: limits,
+                structured,
+            },
+            None => Self {
+                structured,
+                ..Self::new(signature, given)?
+            },
+        })
+    }
+
+    /// The number of records of every request, if the model fixes it.
+    #[must_use]
+    pub fn batch_size(&self) -> Option<usize> {
+        (self.rows != Rows::Free).then_some(self.view_limits.rows_max)
     }
 
     /// Whether columns of a table are taken in the order in which they stand, because the model names none.
@@ -306,7 +351,15 @@ impl Preparation {
                 elements,
             })
         };
-        self.inputs.iter().map(tensor).collect()
+        let mut tensors: Vec<Tensor> = self
+            .inputs
+            .iter()
+            .map(tensor)
+            .collect::<Result<_, RecordError>>()?;
+        if let Some(model) = &self.structured {
+            tensors.extend(model.inputs(&Vec::from_iter(records.iter().map(|record| record.view)))?);
+        }
+        Ok(tensors)
     }
 }
 
@@ -345,6 +398,9 @@ fn feed(
             input: input.name.clone(),
             shape: input.shape.clone(),
         });
+    }
+    if matches!(given.kind, DataKind::Queries | DataKind::Audio) {
+        return Err(unfit(given.kind.name()));
     }
     if given.kind == DataKind::Pictures {
         let pixels = Pixels::new(input, datatype, given.range, given.image);

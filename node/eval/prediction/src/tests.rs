@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// A signature from the tables of a manifest.
-fn signature(labels: &[&str], tables: &str) -> Signature {
+pub(crate) fn signature(labels: &[&str], tables: &str) -> Signature {
     let text = format!(
         "[model]\nname = \"m\"\nversion = \"1\"\nruntime = \"onnx\"\nartifact = \"m.onnx\"\nlabels = {labels:?}\n{tables}"
     );
@@ -25,6 +25,7 @@ fn signature(labels: &[&str], tables: &str) -> Signature {
         outputs: manifest.outputs,
         labels: manifest.model.labels,
         is_language: false,
+        requests: Default::default(),
         rules: Default::default(),
     }
 }

@@ -14,7 +14,7 @@ pub enum Prediction {
     Labels(Arc<[String]>, Vec<f64>, f64),
     /// A number.
     Value(f64),
-    /// Generated text, or a class that a model names without declaring its classes.
+    /// Generated text, the prediction of a structured kind, or a class that a model names without declaring its classes.
     Text(String),
     /// An embedding.
     Vector(Vec<f64>),
@@ -31,6 +31,17 @@ pub enum Target<'a> {
     Vector(&'a [f64]),
 }
 
+impl<'a> Target<'a> {
+    /// `None` for numbers.
+    #[must_use]
+    pub fn text(self) -> Option<&'a str> {
+        match self {
+            Self::Text(text) => Some(text),
+            _ => None,
+        }
+    }
+}
+
 impl Prediction {
     /// What stands for the empty set of labels.
     pub const NO_LABELS: &'static str = "none";
@@ -45,6 +56,16 @@ impl Prediction {
             }
             Self::Text(text) => Some(text.as_str().into()),
             Self::Value(_) | Self::Vector(_) => None,
+        }
+    }
+
+    /// The predicted number or vector, or the probabilities of labels; otherwise empty.
+    #[must_use]
+    pub fn numbers(&self) -> &[f64] {
+        match self {
+            Self::Labels(_, numbers, _) | Self::Vector(numbers) => numbers,
+            Self::Value(value) => std::slice::from_ref(value),
+            Self::Class(..) | Self::Text(_) => &[],
         }
     }
 

@@ -44,3 +44,6 @@ pub use rows::concatenate;
 pub use shape::{RANK_MAX, ShapeError, byte_count, element_count, fits};
 pub use tensor::{Elements, SHARED_BYTES_MIN, Tensor, TensorError};
 pub use zeros::zeros;
+
+/// The name of an optional input that no manifest declares: BYTES `[1]`, with a JSON object of options for the whole request.
+pub const PARAMETERS: &str = "parameters";

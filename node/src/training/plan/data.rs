@@ -38,6 +38,7 @@ impl Data {
             check_size(request, classes.len())?;
         }
         let signature = Signature {
+            requests: Default::default(),
             strings: Default::default(),
             title: request.model.clone(),
             inputs: inputs.to_vec(),

@@ -1,11 +1,16 @@
 //! Outputs of a model that may give several labels at once, or none.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
+use fieldmark_fl::registry::{Kind, Needs, Observation};
 use fieldmark_node_data::alike;
 use fieldmark_protocol::manifest::Role;
+use fieldmark_results::LabelProbability;
+use fieldmark_scorers::{ACCURACY, Target};
 use fieldmark_tensors::Tensor;
 
+use super::{ModelKind, are_close, index};
 use crate::outputs::{Share, found};
 use crate::{Prediction, RecordError, Signature, Unfit};
 
@@ -81,5 +86,78 @@ impl Independent {
             })
         });
         known.collect()
+    }
+}
+
+impl ModelKind for Independent {
+    fn kind(&self) -> Option<Kind> {
+        Some(Kind::Labels)
+    }
+
+    fn decode(&self, outputs: &[Tensor], _: usize) -> Result<Vec<Prediction>, RecordError> {
+        let names: Arc<[String]> = self.labels.as_slice().into();
+        let labels = |probabilities| Prediction::Labels(Arc::clone(&names), probabilities, self.cutoff);
+        Ok(self.read(outputs)?.into_iter().map(labels).collect())
+    }
+
+    fn score_name(&self) -> &'static str {
+        ACCURACY.name
+    }
+
+    fn score(&self, target: Target<'_>, prediction: &Prediction) -> f64 {
+        ACCURACY.score(target, prediction)
+    }
+
+    fn observe(
+        &self,
+        prediction: Option<&Prediction>,
+        target: Target<'_>,
+        classes: &[String],
+        _: Option<u16>,
+    ) -> Observation {
+        let Some(Ok(truth)) = target.text().map(|text| self.places(text)) else {
+            return Observation::Unlabelled;
+        };
+        let shared = |own: usize| index(classes, self.labels.get(own)?).map(usize::from);
+        Observation::Labels {
+            predicted: match prediction.filter(|prediction| !prediction.is_invalid()) {
+                Some(Prediction::Labels(_, probabilities, cutoff)) => {
+                    Prediction::applying(probabilities, *cutoff)
+                        .filter_map(shared)
+                        .collect()
+                }
+                _ => (0..self.labels.len())
+                    .filter(|own| !truth.contains(own))
+                    .filter_map(shared)
+                    .collect(),
+            },
+            truth: truth.into_iter().filter_map(shared).collect(),
+        }
+    }
+
+    fn is_same(&self, one: &Prediction, other: &Prediction) -> bool {
+        are_close(one.numbers(), other.numbers(), 1.0)
+    }
+
+    fn describe(&self, prediction: &Prediction) -> fieldmark_results::Prediction {
+        let labels = self.labels.iter().cloned().zip(prediction.numbers());
+        fieldmark_results::Prediction {
+            labels: labels
+                .map(|(label, &probability)| LabelProbability { label, probability })
+                .collect(),
+            ..Default::default()
+        }
+    }
+
+    fn classes(&self) -> &[String] {
+        &self.labels
+    }
+
+    fn provides(&self) -> Needs {
+        Needs::Probabilities
+    }
+
+    fn limitation(&self) -> String {
+        String::new()
     }
 }
