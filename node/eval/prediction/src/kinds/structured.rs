@@ -87,7 +87,7 @@ pub trait Structured: Debug + Send + Sync {
     fn notes(&self) -> Vec<String>;
 
     /// A generated record of the largest size, on which isolated mode times the model and the scoring.
-    fn trial(&self, limits: &RecordLimits) -> TrialRecord;
+    fn trial(&self, limits: &RecordLimits<'_>) -> TrialRecord;
 
     /// Request parameters for that record, if a model would otherwise be faster on it than on a real one.
     fn trial_parameters(&self, _limits: &RecordLimits<'_>) -> Option<Value> {
