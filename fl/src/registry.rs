@@ -47,6 +47,8 @@ pub enum Kind {
     Entities,
     /// The transcript of a recording.
     Speech,
+    /// Typed boxes in an image.
+    Detection,
 }
 
 /// What a metric needs to know besides the records.

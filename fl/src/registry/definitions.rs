@@ -37,6 +37,9 @@ pub static ALL: &[&Definition] = &[
     &structured::ENTITY_RECALL,
     &structured::WER,
     &structured::CER,
+    &structured::BOX_F1,
+    &structured::BOX_PRECISION,
+    &structured::BOX_RECALL,
 ];
 
 /// −ln 2⁻²³: scikit-learn clips single-precision probabilities there.

@@ -55,6 +55,15 @@ pub static STRUCTURED: &[KindInfo] = &[
         bound: 100,
         keys: &["normaliser", "language", "count_max", "seconds_max"],
     },
+    KindInfo {
+        kind: Kind::Detection,
+        name: "detection",
+        output: Some("objects"),
+        needs: "an object detector, and images with annotated boxes",
+        metric: &BOX_F1,
+        bound: 32,
+        keys: &["types", "threshold", "count_max", "pixels_max"],
+    },
 ];
 
 /// Characters of a word, with its space.
@@ -243,5 +252,38 @@ pub static CER: Definition = Definition {
         "CER",
         "character error rate, including spaces",
         Formula::Means(&[count::<2>(), count::<3>()], quotient),
+    )
+};
+
+/// Boxes are matched as in pycocotools.
+pub static BOX_F1: Definition = Definition {
+    kinds: &[Kind::Detection],
+    ..rate(
+        "box-f1",
+        "box F1",
+        "F1 of boxes that match in type, with an IoU of at least 0.5",
+        MATCH_F1,
+    )
+};
+
+/// Undefined for a model that predicts no box.
+pub static BOX_PRECISION: Definition = Definition {
+    kinds: &[Kind::Detection],
+    ..rate(
+        "box-precision",
+        "box precision",
+        "fraction of the predicted boxes that are correct",
+        MATCH_PRECISION,
+    )
+};
+
+/// Undefined for data without boxes.
+pub static BOX_RECALL: Definition = Definition {
+    kinds: &[Kind::Detection],
+    ..rate(
+        "box-recall",
+        "box recall",
+        "fraction of the annotated boxes that are found",
+        MATCH_RECALL,
     )
 };

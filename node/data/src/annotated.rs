@@ -18,6 +18,7 @@ use crate::scan::{Scanned, scan};
 use crate::source::{TargetKind, View};
 use crate::summary::DataKind;
 
+mod detection;
 mod entities;
 mod input;
 mod retrieval;
@@ -29,7 +30,12 @@ pub use retrieval::{CANDIDATES_MAX, Corpus, Passage, Passages};
 pub(crate) use rows::AnnotatedRows;
 
 /// In the order in which layouts are tried.
-static READERS: &[&Reader] = &[&retrieval::READER, &speech::READER, &entities::READER];
+static READERS: &[&Reader] = &[
+    &retrieval::READER,
+    &speech::READER,
+    &entities::READER,
+    &detection::READER,
+];
 
 /// Most bytes of a text, a passage or a target.
 const TEXT_BYTES_MAX: usize = 1 << 20;

@@ -42,6 +42,18 @@ pub struct Entities {
     pub tokens: Vec<(usize, usize)>,
 }
 
+/// An annotated object. The target of an image is a list of them.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Object {
+    /// Its type.
+    pub label: String,
+    /// x, y, width and height, in pixels.
+    pub bbox: [f64; 4],
+    /// Whether it is a region with many objects (`iscrowd` in COCO).
+    #[serde(default)]
+    pub crowd: bool,
+}
+
 /// A mono recording.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Audio {

@@ -84,7 +84,7 @@ mod workbook;
 pub use annotated::{
     CANDIDATES_MAX, Corpus, Passage, Passages, annotation, detect_kind, has_encoded_audio, has_layout,
 };
-pub use annotations::{Audio, Entities, Entity, Query, Relevance};
+pub use annotations::{Audio, Entities, Entity, Object, Query, Relevance};
 pub use audio::isolated::{audio_time, serve_audio};
 pub use audio::{AUDIO_SAMPLES_MAX, AudioError, decode_audio, decode_audio_within, sample_wav};
 pub use content::detect_extension;

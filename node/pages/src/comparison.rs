@@ -11,6 +11,7 @@ use crate::layout::{Document, PageHost};
 use crate::{leaderboard, metrics, text};
 
 mod answering;
+mod boxes;
 mod classes;
 mod records;
 mod structured;

@@ -307,6 +307,15 @@ pub(crate) fn base64(bytes: &[u8]) -> String {
     BASE64_STANDARD.encode(bytes)
 }
 
+/// The image as a data URL.
+pub(crate) fn png(image: &image::RgbImage) -> Option<String> {
+    let mut bytes = Vec::new();
+    image
+        .write_with_encoder(image::codecs::png::PngEncoder::new(&mut bytes))
+        .ok()?;
+    Some(format!("data:image/png;base64,{}", base64(&bytes)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -19,5 +19,5 @@ pub use evaluation::{Answering, Baseline, Compared, Evaluated, LocalScores, Over
 pub use metrics::{Curves, IMBALANCED_MAJORITY, MetricInfo, MetricOptions, MetricSummary, MetricValue};
 pub use prediction::{LabelProbability, OutputTensor, Prediction};
 pub use profile::{ColumnProfile, Profile, Spread};
-pub use structured::{Breakdown, Mark, MarkedPassage, MarkedText, RecordDisplay, TypeMetrics};
+pub use structured::{Breakdown, Mark, MarkedBox, MarkedPassage, MarkedText, RecordDisplay, TypeMetrics};
 pub use trial::Trial;

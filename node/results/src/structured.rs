@@ -23,6 +23,17 @@ pub enum RecordDisplay {
     Text(Vec<(&'static str, Vec<MarkedText>)>),
     /// The top passages for the record's query, then the relevant ones that rank lower.
     Ranking(Vec<MarkedPassage>),
+    /// Boxes on the record's image.
+    Boxes(Vec<MarkedBox>),
+}
+
+/// A predicted or missed object.
+#[derive(Debug, Clone, PartialEq)]
+pub struct MarkedBox {
+    /// x, y, width and height, in pixels.
+    pub bbox: [f64; 4],
+    pub mark: Mark,
+    pub label: String,
 }
 
 /// A part of a line.

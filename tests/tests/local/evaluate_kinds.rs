@@ -279,3 +279,40 @@ fn the_word_error_rate_is_that_of_the_corpus_in_every_slice() -> Result<()> {
     has(&done.stderr, "--query-prompt has no effect");
     Ok(())
 }
+
+#[test]
+fn boxes_count_from_the_threshold_and_are_drawn_on_their_image() -> Result<()> {
+    let desk = Desk(tempfile::tempdir()?);
+    let object = |x: u8| json!({ "image_id": 1, "category_id": 7, "bbox": [x, 0, 10, 10] });
+    let coco = json!({
+        "images": [{ "id": 1, "file_name": "a.png", "width": 960, "height": 40 }],
+        "annotations": [object(0), object(20)],
+        "categories": [{ "id": 7, "name": "<cat>" }],
+    });
+    desk.write("coco/instances.json", coco.to_string())?;
+    image::RgbImage::new(960, 40).save(desk.0.path().join("coco/a.png"))?;
+    desk.model(
+        "three",
+        "{ name = 'image', datatype = 'UINT8', shape = [-1, -1, -1, 3], picture = { scale = 1.0 } }",
+        ["objects", "BYTES", "-1"],
+        "[json.dumps([dict(label='<cat>', score=score, box=dict(xmin=x, ymin=0, xmax=x + 10, ymax=10)) \
+         for x, score in [(0, 0.9), (40, 0.6), (20, 0.1)]])]",
+    )?;
+    let found = desk.evaluate("./three --dataset coco --html a.html")?;
+    near(&found, "0/overall/value", 0.5);
+    near(
+        &found,
+        "0/breakdown/overall/mAP",
+        (51.0 + 50.0 * 2.0 / 3.0) / 101.0,
+    );
+    has(
+        &desk.read("a.html")?,
+        "&lt;cat&gt;: missed</title><rect x=\"10\" y=\"0\" width=\"5\"",
+    );
+    near(
+        &desk.evaluate("./three --dataset coco --threshold 0.05")?,
+        "0/overall/value",
+        0.8,
+    );
+    Ok(())
+}

@@ -28,25 +28,18 @@ impl Assumptions {
     /// A number that is no part of 1, or scores that would lie outside 0 to 1.
     pub(crate) fn checked(&self, spec: &ChallengeSpec, out: &Output) -> anyhow::Result<Assumed> {
         let (models, extra) = (spec.models.len(), Draft(spec).extra().unwrap_or_default());
-        let has_positives =
-            extra.positive.is_some() || extra.classes.len() == 2 || spec.multi_label;
+        let has_positives = extra.positive.is_some() || extra.classes.len() == 2 || spec.multi_label;
         if self.prevalence.is_some() && !(extra.ranking.is_some() && has_positives) {
             out.warning(
                 "--prevalence has no effect: it applies only to a ranking metric with a positive class",
             );
         }
-        if self
-            .prevalence
-            .is_some_and(|share| share <= 0.0 || share >= 1.0)
-        {
-            return Err(Failure::usage(
-                "invalid --prevalence: expected a fraction above 0 and below 1",
-            )
-            .into());
+        if self.prevalence.is_some_and(|share| share <= 0.0 || share >= 1.0) {
+            return Err(
+                Failure::usage("invalid --prevalence: expected a fraction above 0 and below 1").into(),
+            );
         }
-        let wrong = |(_, value): &(_, Option<f64>)| {
-            value.is_some_and(|value| !(0.0..=1.0).contains(&value))
-        };
+        let wrong = |(_, value): &(_, Option<f64>)| value.is_some_and(|value| !(0.0..=1.0).contains(&value));
         if let Some((name, Some(value))) = self.all().into_iter().find(wrong) {
             return Err(Failure::usage(format!(
                 "invalid {name}: expected a value from 0 to 1, found {value}"
@@ -192,9 +185,7 @@ fn plan_text(spec: &ChallengeSpec, plan: &Plan) -> String {
     } else {
         parts.extend([epsilons, text::columns(plan.expected.iter().map(cells))]);
         let records = spec.records_max;
-        note += &format!(
-            ", with {records} records per report (use `--sites` to plan for your own sites)"
-        );
+        note += &format!(", with {records} records per report (use `--sites` to plan for your own sites)");
     }
     if compares {
         let gap = gap_text(plan.gap, is_ranked);
@@ -354,10 +345,7 @@ fn expected_cells(row: &PlanRow, compares: bool, is_ranked: bool) -> Vec<(&'stat
         ("difference", compared(width(row.difference))),
         ("privacy noise only", width(row.field_noise)),
         ("rank set", compared(format!("{:.1} ranks", row.rank_set))),
-        (
-            "detectable gap",
-            compared(gap_text(row.told_apart, is_ranked)),
-        ),
+        ("detectable gap", compared(gap_text(row.told_apart, is_ranked))),
     ]
 }
 
@@ -366,18 +354,13 @@ fn cost_table(rows: &[StatisticRow]) -> String {
         vec![
             ("statistic", row.name.clone()),
             ("values", row.entries.to_string()),
-            (
-                "share of privacy cost",
-                format!("{:.1}%", row.share * 100.0),
-            ),
+            ("share of privacy cost", format!("{:.1}%", row.share * 100.0)),
             ("noise multiplier", format!("× {:.3}", row.noise_factor)),
         ]
     };
     let table = text::columns(rows.iter().map(row));
     if rows.iter().any(|row| row.name == "paired") {
-        format!(
-            "{table}\n'paired' is the statistic that compares models and slices on the same records."
-        )
+        format!("{table}\n'paired' is the statistic that compares models and slices on the same records.")
     } else {
         table
     }

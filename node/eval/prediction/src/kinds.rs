@@ -10,6 +10,7 @@ use fieldmark_tensors::Tensor;
 use crate::{Prediction, RecordError, Signature, Unfit};
 
 mod class;
+mod detection;
 mod entities;
 mod labels;
 mod matches;
@@ -109,6 +110,7 @@ pub(crate) fn build(
         Kind::Retrieval => Box::new(retrieval::Retriever::new(signature, settings)?),
         Kind::Entities => Box::new(entities::Tagger::new(signature, settings)?),
         Kind::Speech => Box::new(speech::Transcriber::new(signature, settings)?),
+        Kind::Detection => Box::new(detection::Detector::new(signature, settings)?),
         Kind::Class | Kind::Labels | Kind::Value => return Err(structured::unfit(kind, signature)),
     })
 }

@@ -43,7 +43,7 @@ pub(super) fn worst(samples: &Samples) -> Markup {
                             @for ((name, score), shown) in samples.models.iter().zip(&record.scores).zip(&record.displays) {
                                 li .right[*score >= 1.0] {
                                     h4 { span { (text::percent(*score)) } " " bdi { (name) } }
-                                    @if let Some(shown) = shown { (display(shown)) }
+                                    @if let Some(shown) = shown { (display(&record.view, shown)) }
                                 }
                             }
                         }
@@ -54,7 +54,7 @@ pub(super) fn worst(samples: &Samples) -> Markup {
     }
 }
 
-fn display(shown: &RecordDisplay) -> Markup {
+fn display(view: &View, shown: &RecordDisplay) -> Markup {
     match shown {
         RecordDisplay::Text(lines) => html! {
             @for (caption, parts) in lines {
@@ -67,6 +67,10 @@ fn display(shown: &RecordDisplay) -> Markup {
             }
         },
         RecordDisplay::Ranking(passages) => html! { @for one in passages { (passage(one)) } },
+        RecordDisplay::Boxes(marked) => view
+            .picture()
+            .and_then(|picture| super::boxes::draw(picture, marked))
+            .unwrap_or_default(),
     }
 }
 
@@ -87,11 +91,15 @@ fn passage(passage: &MarkedPassage) -> Markup {
     }
 }
 
-fn marked(mark: Mark, text: &str, label: &str) -> Markup {
-    let class = match mark {
+pub(super) fn class(mark: Mark) -> &'static str {
+    match mark {
         Mark::Correct => "correct",
         Mark::Missing => "missed",
         Mark::Spurious => "incorrect",
-    };
+    }
+}
+
+fn marked(mark: Mark, text: &str, label: &str) -> Markup {
+    let class = class(mark);
     html! { mark class=(class) title=(class) { (text) @if !label.is_empty() { " " small { (label) } } } }
 }

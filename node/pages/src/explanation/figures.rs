@@ -1,11 +1,10 @@
 //! Bars, marked words, and maps over pictures. The labelling page's script draws the same elements.
 
 use fieldmark_explain::{Map, Part, SHADE_MAX};
-use image::codecs::png::PngEncoder;
-use image::{ExtendedColorType, ImageEncoder as _};
+use image::RgbImage;
 use maud::{Markup, html};
 
-use crate::layout::base64;
+use crate::layout;
 
 /// Pixels of a side up to which a picture is drawn as squares.
 const COARSE_MAX: usize = 64;
@@ -122,11 +121,5 @@ pub(super) fn map(map: &Map, cells: &[(i8, String)], caption: &str) -> Markup {
 fn png(map: &Map) -> Option<String> {
     let picture = map.picture.colour();
     let (width, height) = (picture.width.try_into().ok()?, picture.height.try_into().ok()?);
-    let mut bytes = Vec::new();
-    let is_whole = picture.bytes.len() == picture.width * picture.height * 3;
-    let encoder = is_whole.then(|| PngEncoder::new(&mut bytes))?;
-    encoder
-        .write_image(&picture.bytes, width, height, ExtendedColorType::Rgb8)
-        .ok()?;
-    Some(format!("data:image/png;base64,{}", base64(&bytes)))
+    layout::png(&RgbImage::from_raw(width, height, picture.bytes.clone())?)
 }

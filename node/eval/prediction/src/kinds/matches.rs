@@ -72,6 +72,11 @@ impl Types {
         self.0.is_empty() || self.0.binary_search(name).is_ok()
     }
 
+    /// A type that counts.
+    pub(super) fn example(&self) -> &str {
+        self.0.first().map_or("type", String::as_str)
+    }
+
     pub(super) fn note(&self) -> Option<String> {
         match self.0.len() {
             0 => None,

@@ -4,7 +4,6 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use fieldmark_fl::registry::STRUCTURED;
 use fieldmark_tests::Server;
 use serde_json::{Value, json};
 
@@ -42,9 +41,7 @@ fn texts(name: &str) -> String {
 }
 
 pub(super) fn all() -> Vec<Case> {
-    let mut all = vec![embedder(), reranker(), tagger(), transcriber(), detector()];
-    all.retain(|case| STRUCTURED.iter().any(|info| info.name == case.kind));
-    all
+    vec![embedder(), reranker(), tagger(), transcriber(), detector()]
 }
 
 /// Longer passages rank higher, so the relevant one is third: nDCG is 1 / log₂ 4.
