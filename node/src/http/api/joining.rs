@@ -193,7 +193,7 @@ pub(crate) async fn planned_run_time(
     Json(spec): Json<ChallengeSpec>,
 ) -> JsonResult<RunTime> {
     let (task, _) = super::read_with(&handle, move |node, store| {
-        let (spec, _) = crate::private_eval::runnable(node, &spec)?;
+        let (spec, _) = private_eval::runnable(node, &spec)?;
         let mistakes = Draft(&spec).mistakes();
         if !mistakes.is_empty() {
             return Err(Refused::Mistakes(mistakes).into());

@@ -368,6 +368,11 @@ async fn files_are_listed_and_served_by_range_at_a_pinned_url() {
         (absent.header("x-error-code"), absent.header("x-repo-commit")),
         ("EntryNotFound", &*id)
     );
+}
+
+#[tokio::test]
+async fn other_routes_say_which_server_this_is() {
+    let hub = Fixture::start(None);
     for unsupported in [
         "/",
         "/api/whoami-v2",

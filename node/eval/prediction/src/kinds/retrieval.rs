@@ -26,7 +26,10 @@ pub use index::Index;
 
 /// The rank at which nDCG and MRR stop, and the lowest that any metric reads.
 const TOP: usize = 10;
-const DEPTH: usize = RECALL_RANKS[RECALL_RANKS.len() - 1];
+const DEPTH: usize = {
+    let [.., last] = RECALL_RANKS;
+    last
+};
 /// Queries of one request when a corpus is searched.
 const QUERIES_MAX: usize = 256;
 /// Retrieved passages that are displayed, and relevant ones below them.
