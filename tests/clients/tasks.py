@@ -129,7 +129,7 @@ class Checks:
             assert self.embed("sentences", texts, extra_body={"prompt_name": name}) == expected
         assert self.embed("sentences", texts) != expected
         tensor = triton.InferInput("text", [2], "BYTES").set_data_from_numpy(np.array(texts, object))
-        options = {"parameters": {"prompt_name": "review"}, "headers": {"authorization": f"Bearer {TOKEN}"}}
+        options = {"parameters": {"prompt_name": "review", "language": "de"}, "headers": {"authorization": f"Bearer {TOKEN}"}}
         assert triton.InferenceServerClient(self.grpc).infer("sentences", [tensor], **options).as_numpy("embedding") == expected
         short = model.encode(texts, truncate_dim=3, normalize_embeddings=True)
         assert self.embed("sentences", texts, dimensions=3) == approx(short, abs=1e-5)
@@ -207,8 +207,9 @@ class Checks:
             ("/models/colour", png(9)[:40], 400, "cannot decode"),
             ("/models/colour", png(1300), 413, "--body-max"),
             ("/models/listener", wav(30), 413, "--body-max"),
+            ("/models/colour?top_k=1", png(8), 400, "in the URL"),
             ("/models/listener", b"", 400, "WAV"),
-            ("/v2/models/length/infer", {"inputs": [text], "parameters": {"threshold": 0.5}}, 400, "threshold"),
+            ("/v2/models/sentences/infer", {"inputs": [text], "parameters": {"prompt_name": "x"}}, 400, "prompt_name"),
             ("/v2/models/sentences/infer", {"inputs": [text, text | {"name": "parameters"}]}, 400, "unknown input"),
         ]:
             with pytest.raises(urllib.error.HTTPError) as refusal:

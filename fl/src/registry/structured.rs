@@ -24,6 +24,8 @@ pub struct KindInfo {
     pub bound: u32,
     /// Which of the challenge keys for structured kinds apply to it.
     pub keys: &'static [&'static str],
+    /// The request parameter that changes its predictions.
+    pub parameter: &'static str,
 }
 
 /// Every structured kind.
@@ -34,6 +36,7 @@ pub static STRUCTURED: &[KindInfo] = &[
         output: None,
         needs: "an embedding model or a reranker, and queries with relevant passages",
         metric: &NDCG,
+        parameter: "prompt_name",
         bound: 1,
         keys: &["text_bytes_max", "passages_max", "public_corpus", "candidates"],
     },
@@ -43,6 +46,7 @@ pub static STRUCTURED: &[KindInfo] = &[
         output: Some("entities"),
         needs: "a token classifier, and texts with annotated entities",
         metric: &ENTITY_F1,
+        parameter: "aggregation_strategy",
         bound: 8,
         keys: &["types", "count_max", "text_bytes_max"],
     },
@@ -52,6 +56,7 @@ pub static STRUCTURED: &[KindInfo] = &[
         output: Some("transcript"),
         needs: "a speech recognition model, and audio with transcripts",
         metric: &WER,
+        parameter: "language",
         bound: 100,
         keys: &["normaliser", "language", "count_max", "seconds_max"],
     },
@@ -61,6 +66,7 @@ pub static STRUCTURED: &[KindInfo] = &[
         output: Some("objects"),
         needs: "an object detector, and images with annotated boxes",
         metric: &BOX_F1,
+        parameter: "threshold",
         bound: 32,
         keys: &["types", "threshold", "count_max", "pixels_max"],
     },

@@ -293,8 +293,11 @@ impl Comparison {
     /// From the value to the ends of its interval.
     fn distances(&self, model: &Estimated, z: f64) -> [f64; 2] {
         let (range, varies) = (self.layout.metric.range, model.deviation > 1e-9);
+        let is_structured = self.layout.metric.structured().is_some();
         let z = if self.has_persons {
             student(z, self.records.min(model.influential()))
+        } else if is_structured {
+            student(z, self.records)
         } else {
             z
         };
@@ -317,6 +320,17 @@ impl Comparison {
             Formula::Curve(_) => model.totals.iter().copied().fold(self.records, f64::min),
             _ => self.records,
         };
+        if is_structured && !range.1.is_finite() {
+            // The score interval of an error rate whose variance is proportional to it, as a count's is.
+            let dispersion = if varies && model.value > 0.0 {
+                model.deviation * model.deviation / model.value
+            } else {
+                model.value.max(1.0) / self.records
+            };
+            let shift = z * z * dispersion / 2.0;
+            let half = sqrt(shift * (2.0 * model.value + shift));
+            return [half - shift, half + shift];
+        }
         // If the records show no variation, the largest that the range allows is assumed.
         let mut at = if varies || !(range.1 - range.0).is_finite() {
             (model.value, model.deviation)
@@ -354,7 +368,7 @@ impl Comparison {
                 .into_iter()
                 .filter_map(|cell| Some((with_records_in(cell)? - with_records_in(cell + 1)?).abs()))
                 .fold(0.0, f64::max),
-            _ if is_count => z * z / (self.records + z * z),
+            _ if is_count || self.layout.metric.structured().is_some() => z * z / (self.records + z * z),
             _ => 0.0,
         }
     }

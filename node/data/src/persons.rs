@@ -166,7 +166,8 @@ impl Roster {
             blake3::derive_key("fieldmark person v1 record rank", secret),
         );
         let (column, roles) = (rows.columns().person, &rows.columns().roles);
-        let is_ranked_by_content = column.is_some() && roles.slice.is_none() && roles.file.is_none();
+        let is_ranked_by_content =
+            column.is_some() && roles.file.is_none() && (roles.slice.is_none() || roles.are_by_row());
         let failed = |error| io_error(path, "sort the persons of", error);
         let (mut entries, mut rows_without_person, mut content) = (Sorter::new(sort_bytes), 0, Vec::new());
         while let Some(mut row) = rows.next_row().transpose()? {

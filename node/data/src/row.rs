@@ -94,6 +94,9 @@ impl Row {
         {
             let fix = match label {
                 "" => "label the record or remove it",
+                _ if label.starts_with('[') => {
+                    "for annotated spans, use --target entities; for expected answers, --target text"
+                }
                 _ => "shorten the label or, for expected answers in free text, use --target text",
             };
             return fail("label", label, expected, fix);

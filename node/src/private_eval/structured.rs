@@ -104,7 +104,7 @@ pub(super) struct Limits {
     pub(super) bounds: Bounds,
     /// Its embeddings of a public corpus.
     pub(super) index: Option<Arc<Index>>,
-    /// The shapes of its vectors and scores for the largest record, by output.
+    /// The shape, for the largest record, of the output that is read.
     shapes: BTreeMap<String, Vec<i64>>,
 }
 
@@ -112,8 +112,10 @@ impl Limits {
     /// Whether outputs are no larger than in the trial. The node decodes them, outside the model's time limit.
     pub(super) fn accepts(&self, outputs: &[Tensor]) -> bool {
         outputs.iter().all(|output| {
-            let most = self.shapes.get(&output.name).into_iter().flatten();
-            output.shape.iter().zip(most).all(|(size, most)| size <= most)
+            self.shapes.get(&output.name).is_none_or(|most| {
+                output.shape.len() == most.len()
+                    && output.shape.iter().zip(most).all(|(size, most)| size <= most)
+            })
         })
     }
 }
@@ -140,10 +142,13 @@ impl Passages {
 
     /// Refuses a dataset whose corpus would be unprotected, or whose scores would mean something else than the task's.
     pub(super) fn check(self, name: &str, extra: &Extra) -> Result<(), CommandError> {
-        let Some(structure) = extra.structure() else {
-            return Ok(());
+        let signed = match (extra.structure(), self) {
+            (Some(structure), _) => structure.public_corpus.then_some(structure.candidates),
+            // Scores from a file depend on the corpus too.
+            (None, Self::Private) => Some(0),
+            (None, _) => return Ok(()),
         };
-        let why = match (self, structure.public_corpus.then_some(structure.candidates)) {
+        let why = match (self, signed) {
             (Self::Own, None) => return Ok(()),
             (Self::Public(own), Some(signed)) if own == signed => return Ok(()),
             (_, None) => "has a shared corpus, but the challenge needs queries with their own passages".to_owned(),
@@ -236,10 +241,8 @@ impl Trial<'_> {
             bounds.text_bytes * (bounds.passages + 1) + bounds.target_bytes,
             self.corpus,
         );
-        let numeric = outputs
-            .into_iter()
-            .filter(|output| signature.structured_kind().is_none() && output.shape.len() <= 2);
-        let shapes = numeric.map(|output| (output.name, output.shape)).collect();
+        let read = outputs.into_iter().filter(|output| output.name == kind.output());
+        let shapes = read.map(|output| (output.name, output.shape)).collect();
         let allowance = (reading + preprocessing + record + scoring) * self.views;
         Ok(Timed {
             model,
@@ -314,5 +317,19 @@ impl Trial<'_> {
             usize::MAX,
             inputs.map_err(|error| error.to_string())?,
         ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_private_corpus_is_refused_whatever_the_task_measures() {
+        let all = [Passages::Own, Passages::Public(0), Passages::Private];
+        assert_eq!(
+            all.map(|one| one.check("d", &Extra::default()).is_ok()),
+            [true, true, false]
+        );
     }
 }

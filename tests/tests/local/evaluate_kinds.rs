@@ -227,7 +227,11 @@ fn entities_are_scored_over_the_corpus_and_by_type() -> Result<()> {
     has(&found, "capitals predicts CITY, which the data never has");
     has(&found, "capitals never predicts LOC");
     has(&desk.read("a.html")?, "title=\"missed\">Paris <small>LOC</small>");
-    for (option, expected) in [("--types PER,LOC", 0.8), ("--label-map LOC=CITY", 1.0)] {
+    for (option, expected) in [
+        ("--types PER,LOC", 0.8),
+        ("--label-map LOC=CITY", 1.0),
+        ("--label-map LOC=", 1.0),
+    ] {
         near(
             &desk.evaluate(&format!("./capitals --dataset a.conll {option}"))?,
             "0/overall/value",
@@ -270,6 +274,12 @@ fn the_word_error_rate_is_that_of_the_corpus_in_every_slice() -> Result<()> {
     near(&found, "1/overall/value", 4.0 / 6.0);
     near(&found, "1/slices/first", 3.0 / 5.0);
     assert_eq!([&found["persons"], &found["comparisons"][0]["better"]], [2, 1]);
+    // One record shows no variation, which must not pass for certainty.
+    let one = &desk.evaluate("./yes --dataset calls --limit 1")?["models"][0]["overall"];
+    assert!(
+        one["hi"].as_f64() > one["value"].as_f64().map(|value| value + 0.5),
+        "{one}"
+    );
     desk.refuses("evaluate --scores a.jsonl", "WER is not the mean")?;
     let done = desk
         .run("evaluate ./yes --dataset calls --normaliser none --query-prompt q")?
@@ -299,6 +309,8 @@ fn boxes_count_from_the_threshold_and_are_drawn_on_their_image() -> Result<()> {
          for x, score in [(0, 0.9), (40, 0.6), (20, 0.1)]])]",
     )?;
     let found = desk.evaluate("./three --dataset coco --html a.html")?;
+    has(&desk.read("a.html")?, "1 (a.png)");
+    has(&found, "confidence intervals are unreliable");
     near(&found, "0/overall/value", 0.5);
     near(
         &found,

@@ -32,7 +32,7 @@ pub(crate) struct Log {
     #[arg(long, value_name = "CLASS")]
     pub(crate) positive: Option<String>,
     /// Probability from which the positive class is predicted [default: the release's, or 0.5]
-    #[arg(long, value_name = "P")]
+    #[arg(long, value_name = "P", hide_short_help = true)]
     pub(crate) threshold: Option<Threshold>,
     /// What a new model predicts; value is for regression [default: class]
     #[arg(long, value_name = "KIND", value_parser = PossibleValuesParser::new(Target::all().map(|(name, _)| name)))]

@@ -1,7 +1,7 @@
 //! COCO's JSON files: images with boxes. The boxes are held in memory, and segmentations are skipped.
 
 use std::collections::BTreeMap;
-use std::io::{BufReader, Read as _};
+use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::{Path, PathBuf};
 
 use fieldmark_fl::corrupt::{Corruption, Operator};
@@ -50,7 +50,9 @@ struct Coco<I = Image, A = Annotation, C = Category> {
 struct Image {
     id: Value,
     file_name: String,
+    #[serde(deserialize_with = "pixels")]
     width: usize,
+    #[serde(deserialize_with = "pixels")]
     height: usize,
     #[serde(flatten)]
     others: BTreeMap<String, Value>,
@@ -86,11 +88,23 @@ impl TryFrom<[f64; 4]> for Bbox {
     }
 }
 
+/// Some tools write `640.0` or `"640"`.
+fn pixels<'de, D: serde::Deserializer<'de>>(value: D) -> Result<usize, D::Error> {
+    let text = word(&Value::deserialize(value)?);
+    let number = crate::whole_number(&text).unwrap_or(&text).parse();
+    number.map_err(|_| serde::de::Error::custom("a width or height is not a whole number"))
+}
+
 fn parse<T: DeserializeOwned>(path: &Path) -> Result<serde_json::Result<T>, DataError> {
     let content = Content::open(path).map_err(|error| io_error(path, "open", error))?;
-    Ok(serde_json::from_reader(BufReader::new(
-        content.take(JSON_BYTES_MAX),
-    )))
+    let mut content = BufReader::new(content.take(JSON_BYTES_MAX));
+    if content
+        .fill_buf()
+        .is_ok_and(|start| start.starts_with("\u{feff}".as_bytes()))
+    {
+        content.consume(3);
+    }
+    Ok(serde_json::from_reader(content))
 }
 
 /// A truncated file counts, so that it is refused for that reason.
@@ -125,7 +139,7 @@ fn files(path: &Path, notes: &mut Vec<String>) -> Vec<PathBuf> {
             .take(FILES_MAX)
             .filter(|file| {
                 let start = start(file);
-                start.trim_start().starts_with('{')
+                start.trim_start_matches('\u{feff}').trim_start().starts_with('{')
                     && ["\"images\"", "\"annotations\"", "\"categories\""]
                         .iter()
                         .any(|key| start.contains(key))
@@ -229,7 +243,8 @@ fn open(path: &Path, options: &ReadOptions) -> Result<Annotations, DataError> {
         let own = json!({"id": image.id, "file_name": image.file_name, "width": image.width, "height": image.height});
         let cells = names.iter().map(|name| flattened(image.others.remove(name).or_else(|| own.get(name).cloned()).unwrap_or_default())).collect();
         let item = Item::new(origin.clone(), cells, View::Picture(Picture::EMPTY), Some(json!(objects).to_string()));
-        let name = image.file_name.strip_prefix(&prefix).unwrap_or(&image.file_name).to_owned();
+        let name = image.file_name.replace('\\', "/");
+        let name = name.strip_prefix(&prefix).unwrap_or(&name).to_owned();
         Ok(Item {
             types: distinct(objects.iter().map(|object| object.label.clone())),
             remark: objects.iter().find_map(|object| image.remark(object.bbox)),
@@ -415,6 +430,18 @@ mod tests {
                 [&expected, "[]"]
             );
         }
+    }
+
+    #[test]
+    fn a_file_saved_on_windows_is_read_alike() {
+        let saved = format!(
+            "\u{feff}{}",
+            COCO.replace("40", "40.0").replace("a.bmp", r"images\\a.bmp")
+        );
+        let [plain, saved] = [COCO, &saved].map(|text| {
+            sources(crate::open(dataset("a.json", "images/a.bmp", text).path()).unwrap()).remove(0)
+        });
+        assert_eq!((plain.target, plain.views), (saved.target, saved.views));
     }
 
     #[test]

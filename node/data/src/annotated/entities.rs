@@ -22,6 +22,8 @@ pub(super) static READER: Reader = Reader {
     is_certain: |path, options| conll::is_certain(path) || has_only_tags(path, options) == Some(true),
     is_possible: |path, options| {
         open(path, options).is_ok_and(|found| found.items.take(20).any(|item| item.is_ok()))
+            || Input::open(path, options, TAGS)
+                .is_ok_and(|input| input.find(TOKENS).and(input.find(TAGS)).is_some())
     },
     open,
     annotation,
@@ -76,6 +78,8 @@ fn open(path: &Path, options: &ReadOptions) -> Result<Annotations, DataError> {
         annotations,
         has_tags: input.find(TAGS) == Some(annotations),
         answer: input.find(&["answer"]),
+        is_unambiguous: options.label.is_some()
+            || usual.iter().filter_map(|name| input.find(&[name])).count() == 1,
         classes: input.table.classes(annotations).to_vec(),
         mapping: options.mapping.clone(),
     };
@@ -102,6 +106,8 @@ struct Columns {
     has_tags: bool,
     /// Prodigy's verdict on a record.
     answer: Option<usize>,
+    /// Whether no other column could hold the annotations. Otherwise one record's key could empty the lists of all others.
+    is_unambiguous: bool,
     /// The names of integer tags.
     classes: Vec<String>,
     mapping: Mapping,
@@ -109,17 +115,25 @@ struct Columns {
 
 impl Columns {
     fn item(&self, record: Record) -> Result<Item, DataError> {
+        let left_out = |record: Record, remark| Item {
+            remark: Some(remark),
+            ..Item::new(record.origin, record.cells, View::Text(String::new()), None)
+        };
+        let is_omitted = self.is_unambiguous && record.is_blank(self.annotations);
         let list = match self.answer.map(|at| record.word(at)).as_deref() {
             Some("reject" | "ignore") => {
-                let item = Item::new(record.origin, record.cells, View::Text(String::new()), None);
-                return Ok(Item {
-                    remark: Some("texts whose answer is 'reject' or 'ignore', which are left out"),
-                    ..item
-                });
+                return Ok(left_out(
+                    record,
+                    "texts whose answer is 'reject' or 'ignore', which are left out",
+                ));
             }
             // Prodigy omits an empty list.
-            Some("accept") if record.word(self.annotations).is_empty() => {
-                record.list(self.annotations).unwrap_or_default()
+            Some("accept") if is_omitted => Vec::new(),
+            _ if is_omitted => {
+                return Ok(left_out(
+                    record,
+                    "texts without a list of annotations, which are left out",
+                ));
             }
             _ => record.list(self.annotations)?,
         };
@@ -286,10 +300,13 @@ fn spans(list: &[Value], text: Option<&str>) -> Result<Vec<Entity>, String> {
             (Some(Some(found)), Some(stated)) if !stated.chars().eq(found.iter().copied()) => {
                 "differs from its own 'text'"
             }
-            _ => {
+            (found, _) => {
+                // A selection with the mouse often includes a space.
+                let (found, is_visible) =
+                    (found.flatten().unwrap_or_default(), |c: &char| !c.is_whitespace());
                 return Ok(Entity {
-                    start,
-                    end,
+                    start: start + found.iter().position(is_visible).unwrap_or(0),
+                    end: end - found.iter().rev().position(is_visible).unwrap_or(0),
                     label: type_name(&label)?,
                 });
             }

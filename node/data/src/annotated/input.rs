@@ -178,6 +178,18 @@ impl Record {
         self.values.get(column).map(word).unwrap_or_default()
     }
 
+    /// Whether a cell is absent, null or a blank string.
+    pub(super) fn is_blank(&self, column: usize) -> bool {
+        self.values.get(column).is_none_or(Value::is_null) || self.is_blank_string(column)
+    }
+
+    pub(super) fn is_blank_string(&self, column: usize) -> bool {
+        self.values
+            .get(column)
+            .and_then(Value::as_str)
+            .is_some_and(|text| text.trim().is_empty())
+    }
+
     /// A cell as it is written, which must not be blank.
     pub(super) fn text(&self, column: usize) -> Result<String, DataError> {
         let text = self

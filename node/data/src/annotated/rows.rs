@@ -341,10 +341,13 @@ impl Metadata {
 
     /// Private tasks sample by id, so there a generated id follows from the record's content, and not from its position.
     fn id(&mut self, item: &Item) -> Result<String, DataError> {
+        // A person's rows are ranked by id if they have slices.
+        let by_row = self.options.by_row
+            && (self.options.person.is_none() || position(&self.header.names, "slice").is_none());
         if let Some(id) = item
             .id
             .clone()
-            .or_else(|| self.options.by_row.then(|| item.origin.location.record_id()))
+            .or_else(|| by_row.then(|| item.origin.location.record_id()))
         {
             return Ok(id);
         }

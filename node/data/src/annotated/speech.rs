@@ -114,15 +114,24 @@ fn open(path: &Path, options: &ReadOptions) -> Result<Annotations, DataError> {
     let mut header = input.header(&[Some(file).filter(|_| !is_id), Some(transcript)]);
     header.notes.extend(notes);
     header.media = Some(table.with_file_name(""));
+    let has_nulls = header.written.is_none();
     Ok(Annotations {
         header,
-        items: Box::new(input.map(move |record| item(record?, file, transcript))),
+        items: Box::new(input.map(move |record| item(record?, file, transcript, has_nulls))),
     })
 }
 
-fn item(record: Record, file: usize, transcript: usize) -> Result<Item, DataError> {
+/// In a format that `has_nulls`, an empty transcript is silence.
+fn item(record: Record, file: usize, transcript: usize, has_nulls: bool) -> Result<Item, DataError> {
     let name = record.text(file)?.trim().to_owned();
-    let target = Some(record.word(transcript)).filter(|text| !text.is_empty());
+    let (target, remark) = match record.word(transcript) {
+        text if !text.is_empty() => (Some(text), None),
+        _ if has_nulls && record.is_blank_string(transcript) => (
+            Some(" ".to_owned()),
+            Some("recordings with an empty transcript, which count as silence (null leaves them out)"),
+        ),
+        _ => (None, Some("recordings without a transcript, which are left out")),
+    };
     let (origin, shown) = (record.origin.clone(), shortened(&name));
     let decode: Decode = Box::new(move |bytes, decoder, row| {
         row.view = View::Audio(match decoder {
@@ -134,9 +143,7 @@ fn item(record: Record, file: usize, transcript: usize) -> Result<Item, DataErro
     Ok(Item {
         id: Some(name.clone()),
         file: Some((name, decode)),
-        remark: target
-            .is_none()
-            .then_some("recordings without a transcript, which are left out"),
+        remark,
         ..Item::new(record.origin, record.cells, View::Audio(Audio::default()), target)
     })
 }

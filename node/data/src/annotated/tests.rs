@@ -332,3 +332,36 @@ fn labels_become_canonical_targets() {
         assert!(annotation(kind, &json!([-1])).is_err());
     }
 }
+
+#[test]
+fn one_record_changes_neither_the_id_nor_the_annotations_of_another() {
+    let row = |patient: u8, key: &str| {
+        json!({ "text": "Ann", key: [[0, 3, "PER"]], "answer": "accept", "patient": patient, "slice": "clean" }).to_string() + "\n"
+    };
+    let options = ReadOptions {
+        person: Some("patient".into()),
+        by_row: true,
+        ..of(Kind::Entities)
+    };
+    let alone = read("a.jsonl", &row(1, "spans"), &options);
+    let both = read("a.jsonl", &(row(2, "spans") + &row(1, "spans")), &options);
+    assert!(
+        both.iter()
+            .any(|source| (&source.record_id, source.person) == (&alone[0].record_id, alone[0].person))
+    );
+    let folder = written(&[("a.jsonl", &(row(1, "spans") + &row(2, "entities")))]);
+    refused(&folder.path().join("a.jsonl"), &options, "'entities'");
+}
+
+#[test]
+fn null_is_unlabelled_and_empty_is_an_annotation() {
+    let rows = [json!([[0, 4, "PER"]]), json!(null), json!([])]
+        .map(|spans| json!({ "text": "Ann ran", "spans": spans }).to_string());
+    let all = read("a.jsonl", &rows.join("\n"), &of(Kind::Entities));
+    assert_eq!(distinct(all.iter().map(marked)), ["", "Ann/PER"]);
+    let rows = [("a.wav", json!("")), ("b.wav", json!(null))]
+        .map(|(file, text)| json!({ "file_name": file, "transcription": text }).to_string());
+    let folder = written(&[("metadata.jsonl", &rows.join("\n"))]);
+    std::fs::write(folder.path().join("a.wav"), sample_wav(1)).unwrap();
+    assert_eq!((all.len(), sources(open(folder.path()).unwrap()).len()), (2, 1));
+}

@@ -60,9 +60,9 @@ fn spellings_of_one_identifier_are_one_person() {
 
 #[test]
 fn a_persons_record_is_chosen_from_their_own_rows_with_or_without_ids() {
-    for id in ["id", "attr.note"] {
-        let row = |at: u32| format!("v{at},{},yes,{at}\n", at % 20);
-        let header = format!("{id},patient_id,label,x\n");
+    for names in ["id,attr.view", "attr.note,attr.view", "attr.note,slice"] {
+        let row = |at: u32| format!("v{at},clean,{},yes,{at}\n", at % 20);
+        let header = format!("{names},patient_id,label,x\n");
         let all = chosen(&(header.clone() + &String::from_iter((0..200).map(row))));
         let others = String::from_iter((0..200).rev().filter(|at| at % 20 != 7).map(row));
         let mut expected = all.clone();

@@ -14,6 +14,8 @@ use crate::runner::Candidate;
 /// Most records that are kept, and most bytes of their views unless there is only one.
 const WORST_MAX: usize = 20;
 const WORST_BYTES_MAX: usize = 256 << 20;
+/// Fewest records with which confidence intervals get no warning.
+const RECORDS_MIN: u64 = 10;
 /// Most types that a warning lists.
 const LISTED_MAX: usize = 10;
 
@@ -69,7 +71,10 @@ impl<'c> Details<'c> {
         let displays = (self.models.iter().zip(predictions))
             .map(|(model, prediction)| model.display(view, target, prediction.as_ref()));
         let record = WorstRecord {
-            id: source.record_id.clone(),
+            id: match source.attributes.get("file_name") {
+                Some(file) => format!("{} ({file})", source.record_id),
+                None => source.record_id.clone(),
+            },
             view: match view {
                 View::Audio(_) => View::Audio(Audio::default()),
                 other => other.clone(),
@@ -89,6 +94,9 @@ impl<'c> Details<'c> {
 
     /// Adds the metrics by type and their warnings to the result, and returns the worst records.
     pub(crate) fn finish(mut self, found: &mut Evaluated) -> Result<Vec<WorstRecord>, CommandError> {
+        if found.records < RECORDS_MIN && found.persons.is_none() {
+            found.notes.push(format!("warning: there are fewer than {RECORDS_MIN} records, so the confidence intervals are unreliable"));
+        }
         let is_unknown = |name: &&String| !self.known.contains(&name.to_lowercase());
         let stated = listed(self.run.kinds.types.iter().filter(is_unknown));
         found
@@ -111,7 +119,7 @@ impl<'c> Details<'c> {
                 .iter()
                 .filter(|(_, own)| own.support > 0 && own.predicted == 0);
             found.notes.extend(listed(missed.map(|(name, _)| name)).map(|types| format!(
-                "warning: {name} never predicts {types}; if it lacks these types or names them differently, use --types or --label-map"
+                "warning: {name} never predicts {types} with enough confidence; if it lacks these types or names them differently, use --types or --label-map"
             )));
         }
         if let Some(corpus) = &self.corpus {

@@ -122,7 +122,11 @@ impl Fit {
         mut settings: Settings,
     ) -> Result<Self, CommandError> {
         if settings.types.is_empty() {
-            settings.types = file.declared_types().to_vec();
+            let drops_types = file.reading().mapping.labels.values().any(String::is_empty);
+            settings.types = match file.declared_types() {
+                [] if drops_types => file.annotated_types().to_vec(),
+                declared => declared.to_vec(),
+            };
         }
         let decoder = Decoder::of_kind(kind, signature, settings);
         let decoder = decoder

@@ -270,6 +270,18 @@ impl Pipeline for ServedPipeline {
         Ok((inputs, Box::new(read)))
     }
 
+    fn parameter(&self) -> Option<&'static str> {
+        let decoder = match self.embedder {
+            Some(_) => self.ranker.as_ref()?,
+            None => self
+                .signature
+                .requests
+                .takes_parameters
+                .then_some(&self.decoder)?,
+        };
+        Some(decoder.structured()?.kind().structured()?.parameter)
+    }
+
     fn configure(&self, mut inputs: Vec<Tensor>, fields: &mut Fields) -> Result<Vec<Tensor>, Failure> {
         let is_adapted = self.signature.requests.takes_parameters && !self.signature.is_language;
         let is_given = |name: &&str| fields.0.get(*name).is_some_and(|value| !value.is_null());

@@ -25,6 +25,9 @@ pub trait Pipeline: fmt::Debug + Send + Sync {
     /// The records are malformed, too large, or not what the model takes.
     fn prepare(&self, records: &Records, fields: &mut Fields, bytes_max: usize) -> Result<Prepared, Failure>;
 
+    /// The one of the [`MODEL_PARAMETERS`] that applies to the model.
+    fn parameter(&self) -> Option<&'static str>;
+
     /// Valid inputs with those [`MODEL_PARAMETERS`] applied that the model supports, which it takes from `fields`.
     ///
     /// # Errors

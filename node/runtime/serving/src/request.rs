@@ -4,7 +4,7 @@
 use fieldmark_tensors::binary::TEXTS_MAX;
 use fieldmark_tensors::{Datatype, Elements, Parameter, Parameters, Tensor, TensorSpec, fits};
 
-use crate::{Failure, Fields, MODEL_PARAMETERS, Servable};
+use crate::{Failure, Fields, Servable};
 
 /// A request for an inference.
 #[derive(Debug, Clone, Default)]
@@ -82,15 +82,19 @@ pub(crate) fn arrange(servable: &Servable, given: Vec<Tensor>) -> Result<Vec<Ten
 }
 
 /// The declared inputs as [`arrange`] returns them, and the optional input with parameters. The caller may have made that one, or
-/// the model's pipeline makes it from the request's [`MODEL_PARAMETERS`].
+/// the model's pipeline makes it from the request's parameters. Clients may attach any others.
 pub(crate) fn configure(
     servable: &Servable,
     mut inputs: Vec<Tensor>,
     parameters: &Parameters,
 ) -> Result<(Vec<Tensor>, Option<Tensor>), Failure> {
+    let applied = servable
+        .pipeline
+        .as_ref()
+        .and_then(|pipeline| pipeline.parameter());
     let given = parameters
         .iter()
-        .filter(|(name, _)| MODEL_PARAMETERS.contains(&name.as_str()));
+        .filter(|(name, _)| applied == Some(name.as_str()));
     let mut fields = Fields(
         given
             .map(|(name, value)| (name.clone(), value_of(value)))

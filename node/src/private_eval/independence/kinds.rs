@@ -323,7 +323,15 @@ async fn the_trial_refuses_an_undeclared_corpus_and_data_or_models_of_another_sh
 #[tokio::test(flavor = "multi_thread")]
 async fn an_output_that_is_larger_than_in_the_trial_is_a_failure_of_its_record() {
     let lone = Lone::start();
+    let nested = Case {
+        tensors: &[TEXT, ("text_pair", "BYTES", "-1"), ("score", "FP64", "-1, 1, 1")],
+        ..CASES[2]
+    };
     for (case, code) in [
+        (
+            &nested,
+            "[[[1.0]]] * (9 if 'cat' in inputs['text'] else len(inputs['text']))",
+        ),
         (
             &CASES[0],
             "[[1.0] * (5000 if 'cat' in inputs['text'] else 2) for _ in inputs['text']]",

@@ -38,10 +38,11 @@ impl Scorer<'_> {
             .iter()
             .filter_map(|challenger| challenger.bounds)
             .all(|bounds| bounds.admits(source));
-        // An image that no preprocessing has resized is stored with its channels last.
         let pixels_max = i64::from(self.question.extra.pixels_max);
         let is_oversized = |input: &Tensor| match *input.shape {
-            [_, height, width, 1..=4] => height.saturating_mul(width) > pixels_max,
+            [_, height, width, 1..=4] | [_, 1..=4, height, width] => {
+                height.saturating_mul(width) > pixels_max
+            }
             _ => false,
         };
         if !is_bounded

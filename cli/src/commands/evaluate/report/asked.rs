@@ -57,8 +57,13 @@ pub(super) fn worst(found: &Evaluated) -> Option<String> {
             .disagreements_file
             .as_ref()
             .map(|file| format!(": {}", file.display()));
+        let cutoff = if found.classes.is_empty() {
+            " (scores 0.5 or more apart)"
+        } else {
+            ""
+        };
         format!(
-            "the models disagree on {}{}",
+            "the models disagree on {}{cutoff}{}",
             text::plural(usize::try_from(count).unwrap_or(usize::MAX), "record"),
             file.unwrap_or_default()
         )

@@ -14,6 +14,8 @@ use crate::content::extension;
 use crate::{DataError, Mapping, ReadOptions};
 
 const DOCUMENT_START: &str = "-DOCSTART-";
+/// The phrase types of CoNLL-2003, whose column looks like one of entities.
+const CHUNKS: &str = "NP VP PP ADJP ADVP CONJP INTJ LST PRT SBAR UCP NC VC PC";
 
 pub(super) fn is_certain(path: &Path) -> bool {
     ["conll", "conll03", "iob", "iob1", "iob2", "bio", "bioes"].contains(&extension(path).as_str())
@@ -101,10 +103,14 @@ impl Parser {
         let Some((origin, _)) = block.first() else {
             return Ok(None);
         };
-        let Sentence { text, entities, .. } = self.sentence(&block)?;
+        let (Sentence { text, entities, .. }, has_rival) = self.sentence(&block)?;
+        let item = item(origin.clone(), self.cells.clone(), text, entities, &self.mapping)?;
+        let rival =
+            has_rival.then_some("sentences with tags in several columns, of which only the last is read");
         Ok(Some(Item {
             id,
-            ..item(origin.clone(), self.cells.clone(), text, entities, &self.mapping)?
+            remark: rival.or(item.remark),
+            ..item
         }))
     }
 
@@ -118,7 +124,8 @@ impl Parser {
             && (line.contains(" = ") || !self.is_tag(fields(line).last()))
     }
 
-    fn sentence(&self, block: &[(Origin, String)]) -> Result<Sentence, DataError> {
+    /// Also returns whether a column before that of the tags has entities.
+    fn sentence(&self, block: &[(Origin, String)]) -> Result<(Sentence, bool), DataError> {
         let rows = Vec::from_iter(block.iter().map(|(_, line)| fields(line)));
         let width = rows.first().map_or(0, Vec::len).max(2);
         // A sentence may consist of numbers, which their part of speech shows.
@@ -136,6 +143,13 @@ impl Parser {
         } else {
             width - 1
         };
+        let is_entity = |field: &&str| {
+            super::prefixed(field).is_some_and(|(_, name)| CHUNKS.split(' ').all(|chunk| chunk != name))
+        };
+        let has_rival = rows.iter().any(|row| {
+            row.get(usize::from(is_numbered) + 1..tags)
+                .is_some_and(|before| before.iter().any(is_entity))
+        });
         let mut sentence = Sentence::default();
         for ((origin, _), row) in block.iter().zip(&rows) {
             let found = row
@@ -153,6 +167,6 @@ impl Parser {
                 tag(label, &[], &self.mapping).map_err(|detail| origin.error(detail))?,
             );
         }
-        Ok(sentence)
+        Ok((sentence, has_rival))
     }
 }

@@ -212,7 +212,14 @@ fn inspect(
     queries.for_each(|id| _ = unknown_queries.remove(id.as_str()));
     let mut unknown = BTreeSet::from_iter(judgements.values().flat_map(Grades::keys).map(String::as_str));
     let judged = unknown.len();
-    let corpus = corpus.measured(|id| _ = unknown.remove(id))?;
+    let mut namesakes = BTreeSet::new();
+    let corpus = corpus.measured(|id| {
+        unknown.remove(id);
+        let query = judgements
+            .get_key_value(id)
+            .filter(|(_, grades)| !grades.contains_key(id));
+        namesakes.extend(query.map(|(id, _)| id.as_str()));
+    })?;
     if unknown.len() == judged {
         return Err(DataError::options(
             &corpus.path,
@@ -227,6 +234,10 @@ fn inspect(
         (
             "judged passages that are not in the corpus, which count as not retrieved",
             unknown,
+        ),
+        (
+            "queries with the id of a passage, which stays in their ranking although BEIR would remove it",
+            namesakes,
         ),
     ] {
         findings.notes.extend(

@@ -22,6 +22,8 @@ const NEGATIVE: &[&str] = &["negative", "negatives", "neg", "negative_passages"]
 pub(super) struct Columns {
     query: usize,
     id: Option<usize>,
+    /// Without `id`, what identifies a row with lists of positives and negatives.
+    list_id: Option<usize>,
     /// Without `grade`, the relevant passages.
     passage: usize,
     passage_id: Option<usize>,
@@ -38,6 +40,7 @@ struct Judged {
     query: String,
     passages: Vec<(Passage, u32)>,
     cells: Vec<Value>,
+    lacks_grade: bool,
 }
 
 pub(super) fn open(path: &Path, options: &ReadOptions) -> Result<(Annotations, Option<Corpus>), DataError> {
@@ -48,19 +51,7 @@ pub(super) fn open(path: &Path, options: &ReadOptions) -> Result<(Annotations, O
         columns.passage_id,
         columns.grade,
     ];
-    if !columns.negatives.is_empty() {
-        used.extend(columns.negatives.iter().copied().map(Some));
-        let header = input.header(&used);
-        let items = input
-            .map(move |record| record.and_then(|record| columns.judged(&record)?.item(record.origin, true)));
-        return Ok((
-            Annotations {
-                header,
-                items: Box::new(items),
-            },
-            None,
-        ));
-    }
+    used.extend(columns.negatives.iter().copied().map(Some));
     let person = input.find(options.person.as_deref().as_slice());
     // These identify rows, not queries.
     used.extend(["id", "record_id"].map(|name| {
@@ -70,13 +61,16 @@ pub(super) fn open(path: &Path, options: &ReadOptions) -> Result<(Annotations, O
     }));
     let mut header = input.header(&used);
     let key = input.table.names().get(columns.id.unwrap_or(columns.query));
+    let except = columns
+        .list_id
+        .map_or("", |_| ", unless they have lists of passages");
     header.notes.extend(key.map(|key| {
         format!(
-            "rows with the same '{}' are one query (override with --id)",
+            "rows with the same '{}' are one query{except} (override with --id)",
             shortened(key)
         )
     }));
-    let corpus = columns.grade.is_none().then(|| Corpus::new(path, options, true));
+    let corpus = (!columns.has_candidates()).then(|| Corpus::new(path, options, true));
     if let Some(corpus) = corpus.clone() {
         header.notes.push(
             "the table has no grades or negatives, so each query searches the passages of all rows"
@@ -141,8 +135,9 @@ impl Columns {
                 ),
                 other => other,
             })?;
-        let columns = Self {
+        let mut columns = Self {
             query,
+            list_id: None,
             id: options
                 .id
                 .as_deref()
@@ -162,7 +157,20 @@ impl Columns {
                 .collect(),
             mapping: options.mapping.clone(),
         };
+        if columns.id == Some(query) {
+            return Err(DataError::options(
+                path,
+                "rows with the same query are grouped by default; remove --id".to_owned(),
+            ));
+        }
+        if columns.id.is_none() && !columns.negatives.is_empty() {
+            columns.list_id = input.find(&["record_id", "id"]);
+        }
         Ok((input, columns))
+    }
+
+    fn has_candidates(&self) -> bool {
+        self.grade.is_some() || !self.negatives.is_empty()
     }
 
     fn judged(&self, record: &Record) -> Result<Judged, DataError> {
@@ -171,12 +179,17 @@ impl Columns {
                 .map(|at| record.text(at).map(|id| id.trim().to_owned()))
                 .transpose()
         };
+        let has_lists = || self.negatives.iter().any(|at| record.list(*at).is_ok());
         let mut judged = Judged {
-            id: id(self.id)?,
+            id: id(self.id.or(self.list_id.filter(|_| has_lists())))?,
+            lacks_grade: self.grade.is_some_and(|at| record.is_blank(at)),
             query: record.text(self.query)?,
             passages: Vec::new(),
             cells: record.cells.clone(),
         };
+        if judged.lacks_grade {
+            return Ok(judged);
+        }
         if let Some(at) = self.grade {
             let text = record.text(self.passage)?;
             let passage = Passage {
@@ -233,7 +246,8 @@ fn passages(record: &Record, column: usize) -> Result<Vec<Passage>, DataError> {
 
 /// The queries of a table, wherever their rows are. Two persons who ask the same have separate records.
 fn grouped(input: Input, columns: &Columns, person: Option<usize>) -> Result<Items, DataError> {
-    let (slice, has_candidates) = (input.find(&["slice"]), columns.grade.is_some());
+    let (slice, has_candidates) = (input.find(&["slice"]), columns.has_candidates());
+    let are_triplets = !columns.negatives.is_empty();
     let (mut stash, mut groups) = (Stash::new()?, BTreeMap::<u128, (Origin, Slot, Vec<Slot>)>::new());
     for (record, count) in input.zip(1..) {
         let record = record?;
@@ -254,7 +268,7 @@ fn grouped(input: Input, columns: &Columns, person: Option<usize>) -> Result<Ite
         move |(origin, first, others)| {
             let mut all: Judged = stash.get(first)?;
             for slot in others {
-                let row: Judged = stash.get(slot)?;
+                let mut row: Judged = stash.get(slot)?;
                 if row.query.trim() != all.query.trim() {
                     return Err(origin
                         .error("a later row has the same id and another query; give each query its own id"));
@@ -265,6 +279,15 @@ fn grouped(input: Input, columns: &Columns, person: Option<usize>) -> Result<Ite
                     .zip(row.cells)
                     .filter(|(cell, other)| **cell != *other)
                     .for_each(|(cell, _)| *cell = Value::Null);
+                all.lacks_grade |= row.lacks_grade;
+                // Triplets repeat their positive passage.
+                row.passages.retain(|(new, grade)| {
+                    !are_triplets
+                        || !all
+                            .passages
+                            .iter()
+                            .any(|(old, own)| (&old.id, own) == (&new.id, grade))
+                });
                 all.passages.extend(row.passages);
                 all.check_size(&origin)?;
             }
@@ -310,7 +333,11 @@ impl Judged {
         let item = item(origin, self.cells, self.query, grades, passages);
         Ok(Item {
             id: self.id,
-            remark: item.remark.or(remark),
+            remark: (self
+                .lacks_grade
+                .then_some("queries with ungraded rows; those rows are left out"))
+            .or(item.remark)
+            .or(remark),
             ..item
         })
     }

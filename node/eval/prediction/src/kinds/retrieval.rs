@@ -139,6 +139,13 @@ impl Structured for Retriever {
         ])
     }
 
+    fn output(&self) -> &str {
+        match self {
+            Self::Corpus(embedder, _) | Self::Candidates(embedder) => &embedder.output,
+            Self::Reranker(_, scores) => &scores.output,
+        }
+    }
+
     fn score_name(&self) -> &'static str {
         "ndcg_10"
     }

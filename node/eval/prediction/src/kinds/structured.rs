@@ -47,16 +47,20 @@ pub trait Structured: Debug + Send + Sync {
     /// # Errors
     /// [`RecordError::Answer`] for outputs of another shape or size.
     fn read(&self, outputs: &[Tensor]) -> Result<Vec<String>, RecordError> {
-        let name = self
-            .kind()
-            .structured()
-            .and_then(|info| info.output)
-            .unwrap_or_default();
+        let name = self.output();
         let text = |text: &bytes::Bytes| match text.len() {
             ..=PREDICTION_BYTES_MAX => Ok(String::from_utf8_lossy(text).into_owned()),
             _ => Err(broken(name, "a prediction exceeds the limit of 1 MiB")),
         };
         found(outputs, name)?.text_elements().iter().map(text).collect()
+    }
+
+    /// The only output that [`Self::read`] reads.
+    fn output(&self) -> &str {
+        self.kind()
+            .structured()
+            .and_then(|info| info.output)
+            .unwrap_or_default()
     }
 
     /// The name of [`Measured::score`] in results.

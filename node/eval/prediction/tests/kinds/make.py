@@ -98,6 +98,8 @@ def detection(rng: random.Random) -> Case:
     boxes = [box for one in images for box in zip(one["dtScores"], one["dtIgnore"][0], one["dtMatches"][0], strict=True)]
     hits = [match > 0 for score, is_ignored, match in boxes if score >= 0.5 and not is_ignored]
     support = sum(not one["iscrowd"] for one in truth)
+    if not support:  # Recall and mAP are undefined.
+        return records, {"box-f1": 0.0}
     values = {"box-f1": 2 * sum(hits) / (len(hits) + support), "box-recall": sum(hits) / support}
     values |= {"box-precision": sum(hits) / len(hits)} if hits else {}
     return records, values | dict(zip(["/mAP", "/AP50", "/AP75"], scores.stats[:3], strict=True))

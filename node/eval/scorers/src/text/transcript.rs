@@ -45,7 +45,7 @@ impl Normaliser {
             Self::English => {
                 "english (lower case; no punctuation, symbols, text in brackets or fillers; whole numbers as words)"
             }
-            Self::None => "none (case and punctuation count)",
+            Self::None => "none (case and punctuation count; repeated spaces do not)",
         }
     }
 

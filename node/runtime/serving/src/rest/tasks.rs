@@ -60,6 +60,11 @@ pub(super) async fn uploaded(
 ) -> Result<Response, Failure> {
     let mut reader = Reader::new(shared, &head.headers, body)?;
     let (body, held) = (reader.rest().await?, reader.lend());
+    if task == Task::Inference && head.uri.query().is_some() {
+        return Err(Failure::invalid(
+            "parameters in the URL are not supported; send JSON with 'inputs' (a file in base64) and 'parameters'",
+        ));
+    }
     // Clients send files under any content type, or none.
     let mut upload = match task {
         Task::Transcription => Upload::form(&head.headers, body, held).await?,
