@@ -189,7 +189,7 @@ fn write_datasets(root: &Path) -> Result<()> {
     for at in 1..=RECORDS {
         fs::write(root.join(format!("calls/{}.wav", at - 1)), sample_wav(1))?;
         fs::copy(IMAGE, root.join(format!("coco/{at}.bmp")))?;
-        images.push(json!({ "id": at, "file_name": format!("{at}.bmp") }));
+        images.push(json!({ "id": at, "file_name": format!("{at}.bmp"), "width": 23, "height": 14 }));
         annotations.push(json!({ "id": at, "image_id": at, "category_id": at % 2, "bbox": [7, 3, 10, 11] }));
     }
     let categories = json!([{ "id": 0, "name": "cat" }, { "id": 1, "name": "dog" }]);
