@@ -250,7 +250,14 @@ fn outsiders_get_nothing_on_any_protocol_or_port() -> Result<()> {
     has_peers(&globex, 0)?;
     is_rejected(&globex, "was removed")?;
     let ready = ureq::get(format!("http://{}/readyz", status::<String>(&globex, "api")?));
-    let ready = ready.config().proxy(None).build().call();
+    let token = globex.ask(&["node", "token", "metrics"])?;
+    let token = token.get("token").and_then(Value::as_str).unwrap_or_default();
+    let ready = ready
+        .header("Authorization", format!("Bearer {token}"))
+        .config()
+        .proxy(None)
+        .build()
+        .call();
     ensure!(matches!(ready, Err(ureq::Error::StatusCode(503))), "{ready:?}");
 
     let package = two_class_package(folder, "secret")?;
