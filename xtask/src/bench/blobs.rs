@@ -34,6 +34,9 @@ pub(crate) struct Options {
     /// Only compare the pull of a restricted release with that of a public one
     #[arg(long, conflicts_with = "dir")]
     restricted: bool,
+    /// Only measure pulls and idle traffic through a proxy
+    #[arg(long, conflicts_with_all = ["dir", "restricted", "size_mib", "runs"])]
+    proxy: bool,
 }
 
 /// Builds and runs the programs; what they print is their own.
@@ -55,6 +58,7 @@ pub(super) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
     let [line, swarm, proxy] = ["line", "swarm", "proxy"].map(|name| bench(workspace, name));
     let commands = match options.restricted {
         true => vec![restricted],
+        false if options.proxy => vec![proxy],
         false => vec![near, restricted, line, swarm, proxy],
     };
     for mut command in commands {
