@@ -45,6 +45,12 @@ struct Judged {
 
 pub(super) fn open(path: &Path, options: &ReadOptions) -> Result<(Annotations, Option<Corpus>), DataError> {
     let (mut input, columns) = Columns::find(path, options)?;
+    if columns.id == Some(columns.query) {
+        return Err(DataError::options(
+            path,
+            "rows with the same query are grouped by default; remove --id".to_owned(),
+        ));
+    }
     let mut used = vec![
         Some(columns.query),
         Some(columns.passage),
@@ -157,12 +163,6 @@ impl Columns {
                 .collect(),
             mapping: options.mapping.clone(),
         };
-        if columns.id == Some(query) {
-            return Err(DataError::options(
-                path,
-                "rows with the same query are grouped by default; remove --id".to_owned(),
-            ));
-        }
         if columns.id.is_none() && !columns.negatives.is_empty() {
             columns.list_id = input.find(&["record_id", "id"]);
         }

@@ -90,7 +90,9 @@ fn carrier_to(server: &Node) -> (Carrier, Arc<AtomicU32>) {
     let client = public_key_of(&CLIENT_KEY).unwrap();
     let (expected, count) = (server.provider.node_key, Arc::clone(&used));
     let carrier: Carrier = Arc::new(move |peer, request| {
-        assert_eq!(peer, expected);
+        if peer != expected {
+            return Box::pin(std::future::pending());
+        }
         count.fetch_add(1, Ordering::SeqCst);
         let endpoint = endpoint.clone();
         Box::pin(async move { Ok(endpoint.answer(client, request).await) })

@@ -47,7 +47,7 @@ async fn a_blob_that_nobody_has_whole_is_put_together_directly_and_over_the_carr
         addrs: Vec::new(),
         ..two.provider.clone()
     };
-    // The carrier leads to `two` alone, and is not tried for a provider that answers at its address.
+    // The carrier leads to `two` alone, so the groups of `one` must come over QUIC.
     let report = fetch(&client, &[&one.provider, &hidden], hash).await.unwrap();
     assert_eq!((report.groups, report.bytes), (GROUPS, SIZE));
     assert_eq!(client.store.read(&hash, SIZE).unwrap(), bytes(SIZE));
