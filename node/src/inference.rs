@@ -6,3 +6,4 @@ pub mod largest;
 pub(crate) mod recordable;
 pub mod runners;
 pub mod speed;
+pub(crate) mod structured;

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use fieldmark_node_data::View;
 use fieldmark_protocol::PersonId;
 use fieldmark_results::RecordDisplay;
 
@@ -26,8 +25,9 @@ pub struct Samples {
 #[derive(Debug, Clone, PartialEq)]
 pub struct WorstRecord {
     pub id: String,
-    /// What the models got. A recording is kept without its samples.
-    pub view: View,
+    pub query: Option<String>,
+    /// Width, height and RGB pixels.
+    pub image: Option<(usize, usize, Vec<u8>)>,
     /// By model, from 0 to 1.
     pub scores: Vec<f64>,
     /// By model.

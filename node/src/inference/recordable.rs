@@ -11,8 +11,8 @@ use fieldmark_results::traffic::{
 use fieldmark_spool::{Keys, Occasion};
 use fieldmark_tensors::{PARAMETERS, Tensor, packed};
 
+use super::structured;
 use crate::inference::drift::InputBins;
-use crate::services::traffic::structured;
 
 /// A model whose requests are recorded.
 #[derive(Debug)]

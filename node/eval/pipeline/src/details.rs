@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_eval::WorstRecord;
-use fieldmark_node_data::{Audio, Corpus, DataError, DatasetFile, Source, View};
+use fieldmark_node_data::{Corpus, DataError, DatasetFile, Source, View};
 use fieldmark_prediction::{Accumulator, Structured};
 use fieldmark_results::{CommandError, Evaluated, MarkedPassage, RecordDisplay};
 
@@ -75,17 +75,20 @@ impl<'c> Details<'c> {
                 Some(file) => format!("{} ({file})", source.record_id),
                 None => source.record_id.clone(),
             },
-            view: match view {
-                View::Audio(_) => View::Audio(Audio::default()),
-                other => other.clone(),
+            query: match view {
+                View::Query(query) => Some(query.text.clone()),
+                _ => None,
             },
+            image: view
+                .picture()
+                .map(|image| (image.width, image.height, image.colour().bytes.clone())),
             scores: scores.to_vec(),
             displays: displays.collect(),
         };
         self.worst.insert(place, record);
         let mut bytes = 0;
         let fitting = self.worst.iter().take_while(|record| {
-            bytes += record.view.bytes();
+            bytes += record.image.as_ref().map_or(0, |(.., pixels)| pixels.len());
             bytes <= WORST_BYTES_MAX
         });
         let count = fitting.count().clamp(1, WORST_MAX);

@@ -1,6 +1,5 @@
 //! Annotated and predicted boxes, drawn on their image.
 
-use fieldmark_node_data::Picture;
 use fieldmark_results::MarkedBox;
 use image::{RgbImage, imageops};
 use maud::{Markup, html};
@@ -11,12 +10,8 @@ use crate::layout::png;
 /// The longer side of the drawing, in pixels.
 const SIDE: u32 = 480;
 
-pub(super) fn draw(picture: &Picture, boxes: &[MarkedBox]) -> Option<Markup> {
-    let whole = RgbImage::from_raw(
-        picture.width.try_into().ok()?,
-        picture.height.try_into().ok()?,
-        picture.colour().bytes.clone(),
-    )?;
+pub(super) fn draw((width, height, pixels): (usize, usize, Vec<u8>), boxes: &[MarkedBox]) -> Option<Markup> {
+    let whole = RgbImage::from_raw(width.try_into().ok()?, height.try_into().ok()?, pixels)?;
     let longer = whole.width().max(whole.height()).max(1);
     let scaled = |length: f64| (length * f64::from(SIDE) / f64::from(longer)).round();
     let [width, height] =

@@ -1,7 +1,6 @@
 //! The sections for structured kinds: metrics by type, and the worst records as people look at them.
 
-use fieldmark_eval::Samples;
-use fieldmark_node_data::View;
+use fieldmark_eval::{Samples, WorstRecord};
 use fieldmark_results::{Evaluated, Mark, MarkedPassage, RecordDisplay};
 use maud::{Markup, html};
 
@@ -38,12 +37,12 @@ pub(super) fn worst(samples: &Samples) -> Markup {
                 @for record in &samples.worst {
                     article.disputed {
                         h3 { bdi { (record.id) } }
-                        @if let View::Query(query) = &record.view { p.asked dir="auto" { (query.text) } }
+                        @if let Some(query) = &record.query { p.asked dir="auto" { (query) } }
                         ul {
                             @for ((name, score), shown) in samples.models.iter().zip(&record.scores).zip(&record.displays) {
                                 li .right[*score >= 1.0] {
                                     h4 { span { (text::percent(*score)) } " " bdi { (name) } }
-                                    @if let Some(shown) = shown { (display(&record.view, shown)) }
+                                    @if let Some(shown) = shown { (display(record, shown)) }
                                 }
                             }
                         }
@@ -54,7 +53,7 @@ pub(super) fn worst(samples: &Samples) -> Markup {
     }
 }
 
-fn display(view: &View, shown: &RecordDisplay) -> Markup {
+fn display(record: &WorstRecord, shown: &RecordDisplay) -> Markup {
     match shown {
         RecordDisplay::Text(lines) => html! {
             @for (caption, parts) in lines {
@@ -67,8 +66,9 @@ fn display(view: &View, shown: &RecordDisplay) -> Markup {
             }
         },
         RecordDisplay::Ranking(passages) => html! { @for one in passages { (passage(one)) } },
-        RecordDisplay::Boxes(marked) => view
-            .picture()
+        RecordDisplay::Boxes(marked) => record
+            .image
+            .clone()
             .and_then(|picture| super::boxes::draw(picture, marked))
             .unwrap_or_default(),
     }

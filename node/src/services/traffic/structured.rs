@@ -2,12 +2,12 @@
 
 use fieldmark_fl::registry::{KindInfo, STRUCTURED};
 use fieldmark_node_data::{Audio, DataKind, Query, View, annotation};
-use fieldmark_prediction::{Decoder, Settings, Signature, Structured};
 use fieldmark_results::traffic::{QUERY, ServedModel, TEXT_BYTES_MAX};
 use fieldmark_tensors::Tensor;
 use serde_json::Value;
 
 use super::columns;
+pub(crate) use crate::inference::structured::{check_prediction, ranking_variant, scorer};
 
 /// The structured kind of a recorded model.
 pub(crate) fn kind(model: &ServedModel) -> Option<&'static KindInfo> {
@@ -16,48 +16,10 @@ pub(crate) fn kind(model: &ServedModel) -> Option<&'static KindInfo> {
         .find(|info| model.kind.as_deref() == Some(info.name))
 }
 
-/// Scores the stored predictions of any model of a kind.
-pub(crate) fn scorer(info: &KindInfo, settings: Settings) -> Result<Decoder, String> {
-    Decoder::of_kind(info.kind, &Signature::stand_in(info), settings).map_err(|error| error.to_string())
-}
-
-/// The variant under which a model's rankings are stored; `None` unless it can rank passages.
-pub(crate) fn ranking_variant(model: &ServedModel, signature: &Signature) -> Option<ServedModel> {
-    let ranks = |info: &&KindInfo| {
-        let decoder = Decoder::of_kind(info.kind, signature, Settings::default());
-        decoder.is_ok_and(|decoder| {
-            decoder
-                .structured()
-                .is_some_and(|own| own.data() == DataKind::Queries)
-        })
-    };
-    Some(variant(model, STRUCTURED.iter().find(ranks)?, "rerank"))
-}
-
-/// The description of those requests to a model that are scored separately.
-pub(crate) fn variant(model: &ServedModel, info: &KindInfo, suffix: &str) -> ServedModel {
-    let version = format!("{}+{suffix}", model.version);
-    ServedModel::structured(
-        &model.name,
-        &version,
-        info.name,
-        model.manifest.clone(),
-        Some(model.id),
-    )
-}
-
 /// A label as a canonical target. Cells and arguments hold lists and objects as JSON text.
 pub(crate) fn target(info: &KindInfo, label: &str) -> Result<String, String> {
     annotation(info.kind, &nested(label).unwrap_or_else(|| label.into()))
         .map_err(|why| format!("invalid {} label: {why:.300}", info.name))
-}
-
-/// Why a text is not a prediction of this kind, if it is not.
-pub(crate) fn check_prediction(model: &dyn Structured, prediction: &str) -> Result<(), String> {
-    model
-        .measure(model.empty_target(), Some(prediction))
-        .map(drop)
-        .map_err(|error| error.to_string())
 }
 
 /// Whether a prediction is as long as one that was cut to the storage limit, between characters.
