@@ -364,9 +364,11 @@ fn reports(
         if [131, 191].contains(&second) {
             reports.push(report(&node, reports.len() as u64));
         }
-        // No report is sent here, so the first window is refunded when it closes, and its persons may enter another.
-        if has_persons && second > 140 {
-            assert!(second != 189 || spent(&node).0 == 0.0);
+        // No report is sent here, so the first window is refunded in its last second, and its persons may enter another.
+        if has_persons && (131..190).contains(&second) {
+            assert_eq!(spent(&node).0 == 0.0, second >= 139, "at {second} s");
+        }
+        if has_persons && second >= 139 {
             continue;
         }
         let at_ms = if kind == 0 { second * 1_000 } else { claimed_ms };
