@@ -1,14 +1,17 @@
 //! Training for campaigns: features, gradients, planning, refitting and the resulting release.
 
+mod card;
 pub mod features;
 pub mod fingerprint;
 pub(crate) mod improve;
 pub mod learner;
 pub mod metric;
+pub mod overview;
 pub mod plan;
 pub mod refit;
 pub mod rehearsal;
 pub mod size;
+pub mod table;
 
 use fieldmark_results::CommandError;
 

@@ -15,6 +15,8 @@ const OPEN_LICENSES: &str = "afl-3.0 agpl-3.0 apache-2.0 artistic-2.0 bsd bsd-2-
     cdla-sharing-1.0 ecl-2.0 epl-1.0 epl-2.0 eupl-1.1 eupl-1.2 gpl gpl-2.0 gpl-3.0 isc lgpl lgpl-2.1 lgpl-3.0 mit mpl-2.0 ms-pl \
     ncsa odbl odc-by openmdw-1.0 osl-3.0 pddl postgresql unlicense wtfpl zlib";
 
+/// The tag of the additive models that table campaigns train.
+pub const ADDITIVE_TAG: &str = "additive-model";
 /// The licence in a generated card, until the author chooses one.
 pub const UNSTATED: &str = "unstated";
 /// What it says in place of the first paragraph.

@@ -107,6 +107,9 @@ pub struct Model {
     pub threshold: Option<Threshold>,
     /// Release record that this one descends from, in hex; boards and subscriptions compare the two.
     pub parent: Option<RecordId>,
+    /// Whether the model was refitted on private records, without differential privacy.
+    #[serde(default)]
+    pub refitted: bool,
     /// Reference distribution of the answers, as weights: one per label, or one per equal bin of a
     /// regression's target range. Boards measure drift against it.
     #[serde(default)]
@@ -253,7 +256,10 @@ impl Manifest {
     /// The least version of tasks that measure what the release's other fields do not tell.
     fn measured_from(&self) -> u32 {
         // Earlier versions cannot read such a manifest.
-        if self.decision() != Decision::default() || self.has_role(&[Role::DecisionValues]) {
+        if self.decision() != Decision::default()
+            || self.model.refitted
+            || self.has_role(&[Role::DecisionValues])
+        {
             return crate::task::METRIC_VERSION;
         }
         if self.is_language() && self.model.runtime != Runtime::Gguf {

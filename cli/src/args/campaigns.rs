@@ -22,9 +22,15 @@ pub(crate) enum CampaignAction {
     /// Builds a head on the model's frozen features from your own rows or from the class names, and rehearses the campaign with
     /// its noise. With --out, writes the campaign file and the base package beside it. The head is computed from your rows without
     /// privacy and becomes public, so use rows that are fit to publish. Needs no node.
+    ///
+    /// Without a MODEL, plans an additive model of a table, or its statistics. The data contract comes from --contract, or is inferred
+    /// from --dataset, and becomes public.
     #[command(
         after_help = "Examples:\n  fieldmark campaign plan hf:sentence-transformers/all-MiniLM-L6-v2 --dataset public-sample.csv \\\n    \
                       --companies 5 --records 2000 --out campaign.toml\n  \
+                      fieldmark campaign plan --dataset public-sample.csv --label fraud --companies 20 --records 1250 \\\n    \
+                      --out fraud.toml\n  \
+                      fieldmark campaign plan --statistics --contract fraud.toml --companies 20 --records 1250\n  \
                       fieldmark campaign plan ./minilm --classes-file intents.txt --companies 5 --records 2000 \\\n    \
                       --epsilon 4 --committee lab,north,south --open --out bank-intents.toml\n  \
                       fieldmark campaign plan digits-cnn --dataset lab.csv --train head --companies 5 --records 240 \\\n    \
@@ -33,7 +39,8 @@ pub(crate) enum CampaignAction {
     Plan(Box<Plan>),
     /// Create and sign a campaign, and open it for companies to join
     ///
-    /// If the file's `model` is the path of a package, relative to the file, the package is published first.
+    /// If the file's `model` is the path of a package, relative to the file, the package is published first. An additive
+    /// campaign publishes the constant model of its data contract.
     #[command(after_help = "Example:\n  fieldmark campaign create digits-on-tills.toml")]
     Create(Create),
     /// List campaigns
@@ -56,7 +63,7 @@ pub(crate) enum CampaignAction {
     /// machine, and no privacy budget is spent. The refitted model is not private.
     #[command(
         after_help = "Examples:\n  fieldmark campaign refit bank-intents --dataset tickets\n  \
-                      fieldmark campaign refit bank-intents --dataset tickets --out ./our-intents"
+                      fieldmark campaign refit fraud --dataset payments --against ours.pkl --score-on june"
     )]
     Refit(Box<Refit>),
     /// Withdraw your consent, and stop the reports that have not been sent
@@ -84,6 +91,12 @@ pub(crate) struct Show {
     /// Also show the ε of the rounds and of the comparison, and each charge
     #[arg(long)]
     pub(crate) verbose: bool,
+    /// Compare a registered dataset with a table campaign's joint statistics, on this machine only
+    #[arg(long, value_name = "NAME")]
+    pub(crate) dataset: Option<String>,
+    /// Write a table campaign's plots to an HTML file, with your own distributions if --dataset is given
+    #[arg(long, value_name = "FILE")]
+    pub(crate) html: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]
@@ -94,7 +107,7 @@ pub(crate) struct Create {
     /// Confirm that the licence allows you to redistribute the base model, as with `publish`
     #[arg(long)]
     pub(crate) confirm_redistribution: bool,
-    /// Publish a base model that was fitted on private records, although it may reveal them
+    /// Publish a base model or data contract that comes from private records, although it may reveal them
     #[arg(long)]
     pub(crate) allow_private_data: bool,
 }
@@ -133,7 +146,16 @@ pub(crate) struct Refit {
     /// Registered dataset to refit on; one record in five is held out for the comparison
     #[arg(long, value_name = "NAME")]
     pub(crate) dataset: String,
-    /// Package directory to create [default: CAMPAIGN-refitted]
+    /// Also score your own model (a file, package or release) and its average with the joint model
+    #[arg(long, value_name = "MODEL")]
+    pub(crate) against: Option<String>,
+    /// Write that average instead of the refitted model; needs an additive campaign
+    #[arg(long, requires = "against")]
+    pub(crate) average: bool,
+    /// Registered dataset to score on instead of the held-out records; no model may have been trained on it
+    #[arg(long, value_name = "NAME")]
+    pub(crate) score_on: Option<String>,
+    /// Package directory to create [default: CAMPAIGN-refitted or CAMPAIGN-average]
     #[arg(long, value_name = "DIR")]
     pub(crate) out: Option<PathBuf>,
     #[command(flatten)]
@@ -142,14 +164,20 @@ pub(crate) struct Refit {
 
 #[derive(Debug, Args)]
 pub(crate) struct Plan {
-    /// Release, hf:OWNER/NAME, package directory or model file
-    #[arg(value_name = "MODEL")]
-    pub(crate) model: String,
+    /// Release, hf:OWNER/NAME, package directory or model file; none for a table
+    #[arg(value_name = "MODEL", required_unless_present_any = ["dataset", "contract"])]
+    pub(crate) model: Option<String>,
+    /// Read a table's data contract from this file, instead of inferring it
+    #[arg(long, value_name = "FILE.toml", conflicts_with_all = ["model", "train", "dimension"])]
+    pub(crate) contract: Option<PathBuf>,
+    /// Plan only the joint histograms of a table, without a model
+    #[arg(long, conflicts_with_all = ["model", "train", "dimension", "metric", "positive", "threshold"])]
+    pub(crate) statistics: bool,
     /// Public rows similar to the companies' data, labelled or not
     ///
     /// A CSV, Excel, Parquet or NPZ file, or an image directory. A forecast needs labels, and so does --train. For a text
     /// model, --classes alone is enough.
-    #[arg(long, value_name = "PATH", required_unless_present_any = ["classes", "classes_file"])]
+    #[arg(long, value_name = "PATH", required_unless_present_any = ["classes", "classes_file", "contract"])]
     pub(crate) dataset: Option<PathBuf>,
     /// Class names [default: the labels of --dataset]
     ///
@@ -162,7 +190,7 @@ pub(crate) struct Plan {
     /// Train this part of a TorchScript model instead of a head
     ///
     /// The part is selected by its PyTorch name, and can have up to 10,000 parameters.
-    #[arg(long, value_name = "PART", requires = "dataset")]
+    #[arg(long, value_name = "PART", requires_all = ["dataset", "model"])]
     pub(crate) train: Option<String>,
     /// Expected number of companies
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(2..=100_000))]
@@ -191,6 +219,7 @@ pub(crate) struct Plan {
         value_name = "N",
         value_parser = clap::value_parser!(u32).range(1..),
         conflicts_with = "train",
+        requires = "model",
         hide_short_help = true
     )]
     pub(crate) dimension: Option<u32>,
@@ -203,7 +232,7 @@ pub(crate) struct Plan {
         hide_short_help = true
     )]
     pub(crate) target_range: Option<[f64; 2]>,
-    /// Metric of the forecast and the comparison, such as auroc, f1 or log-loss [default: accuracy]
+    /// Metric of the forecast and the comparison, such as auroc, f1 or log-loss [default: chosen for the label]
     #[arg(long, value_name = "NAME", hide_short_help = true)]
     pub(crate) metric: Option<String>,
     /// Positive class
@@ -224,7 +253,7 @@ pub(crate) struct Plan {
     /// Let anyone join; hostile participants can then spoil the result
     #[arg(long, conflicts_with = "eligible", hide_short_help = true)]
     pub(crate) open: bool,
-    /// Write a new campaign file, and the base package beside it
+    /// Write a new campaign file, and a head's base package beside it
     #[arg(long, value_name = "FILE.toml")]
     pub(crate) out: Option<PathBuf>,
     #[command(flatten)]
@@ -234,6 +263,11 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
+    /// The model; empty for a table.
+    pub(crate) fn model(&self) -> &str {
+        self.model.as_deref().unwrap_or_default()
+    }
+
     /// The number of aggregators that add noise.
     pub(crate) fn aggregators(&self) -> u8 {
         let named = u8::try_from(self.committee.len()).ok().filter(|count| *count > 0);

@@ -6,9 +6,11 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 mod spec;
+mod table;
 mod verdict;
 
 pub use spec::CampaignSpec;
+pub use table::{AdditiveModel, ColumnEffect, JointBin, JointColumn, JointTable, LocalColumn, LocalTable};
 pub use verdict::{Outcome, Verdict, WORSE_LABEL, worse_warning};
 
 /// The campaigns known to a node.
@@ -32,6 +34,9 @@ pub struct CampaignDetail {
     /// The payload of the Campaign record, in hex.
     #[serde(default)]
     pub payload: String,
+    /// What a table campaign has released; absent until the sum of its first round is on this node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub table: Option<Box<JointTable>>,
 }
 
 /// A node's participation in a campaign.
@@ -151,7 +156,10 @@ pub struct CampaignSummary {
     /// Whether the campaign trains a head on frozen features, instead of parameters inside the model.
     #[serde(default)]
     pub head: bool,
-    /// Bound and noise of each round of a head campaign; empty otherwise, because all rounds are then equal.
+    /// `part`, `head`, `additive` or `statistics`.
+    #[serde(default)]
+    pub kind: String,
+    /// Bound and noise of each round of a head or table campaign; empty otherwise, because all rounds are then equal.
     #[serde(default)]
     pub schedule: Vec<ScheduledRound>,
     /// Who may participate: `open` (anyone), `list`, `members` or `endorsed-by`.
@@ -170,6 +178,44 @@ impl CampaignSummary {
     #[must_use]
     pub fn has_ended(&self) -> bool {
         matches!(self.stage.as_str(), "finished" | "stopped")
+    }
+
+    /// Whether it releases histograms of a table, with or without an additive model.
+    #[must_use]
+    pub fn is_table(&self) -> bool {
+        self.kind == "additive" || self.is_statistics()
+    }
+
+    /// Whether it releases only histograms, and so has no base, result or comparison.
+    #[must_use]
+    pub fn is_statistics(&self) -> bool {
+        self.kind == "statistics"
+    }
+
+    /// Whether its result can be refitted.
+    #[must_use]
+    pub fn can_be_refitted(&self) -> bool {
+        self.head || self.kind == "additive"
+    }
+
+    /// What its histograms count, in the plural.
+    #[must_use]
+    pub fn counted(&self) -> String {
+        let part = if self.is_statistics() {
+            ""
+        } else {
+            " in the training split"
+        };
+        format!("{}{part}", if self.per_person { "persons" } else { "records" })
+    }
+
+    /// Whether `table` lacks histograms or effects that are released, because their sums are not on the node.
+    #[must_use]
+    pub fn lacks_sums(&self, table: Option<&JointTable>) -> bool {
+        self.is_table()
+            && table.map_or(self.released > 0, |table| {
+                self.result.is_some() && table.model.is_none()
+            })
     }
 
     /// Whether any identity may participate.
@@ -204,7 +250,7 @@ impl CampaignSummary {
 pub struct ScheduledRound {
     /// Round number, starting at 1.
     pub round: u32,
-    /// `sums` or `gradients`.
+    /// `sums`, `histograms` or `gradients`.
     pub kind: StepKind,
     /// Maximum norm of one company's report.
     pub bound: f64,
@@ -218,6 +264,8 @@ pub struct ScheduledRound {
 pub enum StepKind {
     /// The sum of features for each class, or of target × features for regression.
     Sums,
+    /// The histograms of a table's columns and label.
+    Histograms,
     /// The sum of clipped gradients.
     #[default]
     Gradients,
@@ -232,6 +280,7 @@ impl StepKind {
         match self {
             Self::Sums if loss == fieldmark_protocol::campaign::Loss::SquaredError.name() => "target sums",
             Self::Sums => "class sums",
+            Self::Histograms => "histograms",
             Self::Gradients => "gradients",
             Self::Comparison => "scores",
         }
@@ -293,7 +342,7 @@ pub struct CampaignStep {
     pub length: Option<f64>,
     /// Norm attributable to the committee's noise alone.
     pub noise: Option<f64>,
-    /// `sums`, `gradients` or `comparison`.
+    /// `sums`, `histograms`, `gradients` or `comparison`.
     #[serde(default)]
     pub kind: StepKind,
     /// Whether a later step repeats this one.

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use fieldmark_api::budgets::format_epsilon;
-use fieldmark_api::campaigns::{Outcome, StepKind, Verdict};
+use fieldmark_api::campaigns::{JointTable, Outcome, StepKind, Verdict};
 use fieldmark_api::per_person;
 use fieldmark_node_core::series::campaigns::{CampaignStep, CampaignSummary, NamedRelease, Participant};
 use fieldmark_node_core::views::board::Board;
@@ -18,6 +18,10 @@ use crate::phase;
 use crate::text;
 use crate::view::Site;
 
+mod table;
+
+pub use table::table_report;
+
 /// Height of the drawing, in pixels, and what is left free above and below.
 const HEIGHT: f64 = 150.0;
 const MARGIN: f64 = 16.0;
@@ -28,7 +32,7 @@ pub fn campaigns(site: Site, all: &[CampaignSummary]) -> Markup {
     let body = html! {
         h1 { "Campaigns" }
         p.scenario {
-            "Federated training on data that stays with its owners. Companies send secret shares of their class sums or \
+            "Federated training on data that stays with its owners. Companies send secret shares of their histograms, class sums or \
                 clipped gradients. A committee adds noise, and every node computes the same weight update."
         }
         @if all.is_empty() {
@@ -55,12 +59,20 @@ fn entry(campaign: &CampaignSummary) -> Markup {
             }
             p.summary { (campaign.about) }
             p.meta {
-                "improves " (release(campaign.base.as_ref()))
+                (purpose(campaign, "improves "))
                 " · " (campaign.released) " of " (text::plural(campaign.rounds.into(), "round"))
                 " · " (companies(campaign))
                 " · " span.nobreak { "ε = " (format_epsilon(campaign.epsilon_total)) @if campaign.per_person { " per person" } }
             }
         }
+    }
+}
+
+fn purpose(campaign: &CampaignSummary, improves: &str) -> Markup {
+    html! {
+        @if campaign.is_statistics() { "Joint statistics of a table" }
+        @else if campaign.is_table() { "Additive model of a table" }
+        @else { (improves) (release(campaign.base.as_ref())) }
     }
 }
 
@@ -134,6 +146,7 @@ fn release(named: Option<&NamedRelease>) -> Markup {
 pub fn campaign(
     site: Site,
     campaign: &CampaignSummary,
+    joint: Option<&JointTable>,
     board: Option<&Board>,
     identities: &Identities,
 ) -> Markup {
@@ -150,12 +163,13 @@ pub fn campaign(
         h1 { (campaign.name) }
         p.scenario { (campaign.about) }
         p.meta {
-            "Improves " (release(campaign.base.as_ref())) " · run by "
+            (purpose(campaign, "Improves ")) " · run by "
             (identities.byline(campaign.author, campaign.author_name.as_deref()))
         }
         (worse_banner(campaign.verdict.as_ref()))
         (standing(campaign))
         (figures(campaign))
+        (table::sections(campaign, joint))
         @if let Some(board) = board { (comparison(campaign, board, &setting)) }
         (rounds(campaign, identities))
         (crate::contract::section(&campaign.name, campaign.contract.as_deref()))
@@ -179,6 +193,7 @@ fn standing(campaign: &CampaignSummary) -> Markup {
                 @match (campaign.stage.as_str(), &campaign.result) {
                     ("stopped", _) => { "Stopped by its author." },
                     (_, Some(result)) => { "Resulting release: " (release(Some(result))) "." },
+                    ("finished", _) if campaign.is_statistics() => { "The joint statistics are released." },
                     ("gathering", _) => {
                         (companies(campaign)) " of " (campaign.participants_expected) " have joined. The first round opens when all \
                         have joined, or with at least " (campaign.min_batch) " on " (text::time(campaign.gathers_until_ms)) "."
@@ -188,7 +203,7 @@ fn standing(campaign: &CampaignSummary) -> Markup {
             }
             @if let Some(reason) = &campaign.stopped { p { "Reason: " q { (reason) } } }
             (verdict(campaign.verdict.as_ref()))
-            @if campaign.head && campaign.stage == "finished" {
+            @if campaign.can_be_refitted() && campaign.stage == "finished" {
                 p {
                     "Adapt it to your own data, at no privacy cost, with "
                     code { "fieldmark campaign refit " (campaign.name) " --dataset NAME" } "."
@@ -236,13 +251,15 @@ fn rounds(campaign: &CampaignSummary, identities: &Identities) -> Markup {
     let released: Vec<(&CampaignStep, f64, f64)> = campaign
         .steps
         .iter()
+        .filter(|step| step.kind != StepKind::Histograms)
         .filter_map(|step| Some((step, step.length?, step.noise?)))
         .collect();
     let most = released
         .iter()
         .fold(0.0, |most: f64, (_, length, noise)| most.max(*length).max(*noise));
     Region::new("rounds", "Rounds").around(html! {
-        @if released.is_empty() { p.empty { "No round has been released yet." } } @else {
+        @if campaign.released == 0 { p.empty { "No round has been released yet." } }
+        @if !released.is_empty() {
             p.note {
                 "Dots show the norm of each round's released mean gradient, and bars the norm of its noise, in units of the \
                 clipping norm. Noise is independent between rounds and mostly cancels out, while gradients accumulate."
@@ -251,7 +268,7 @@ fn rounds(campaign: &CampaignSummary, identities: &Identities) -> Markup {
             (drawing(&released, most.max(1e-9)))
         }
         @for step in campaign.steps.iter().filter(|step| !step.withheld.is_empty()) { (withheld(step, identities)) }
-        @if campaign.head { (table(campaign)) } @else if !campaign.steps.is_empty() {
+        @if campaign.head || campaign.is_statistics() { (table(campaign)) } @else if !campaign.steps.is_empty() {
             details {
                 summary { "All " (campaign.steps.len()) " steps" }
                 (table(campaign))
@@ -343,15 +360,18 @@ fn privacy(campaign: &CampaignSummary) -> Markup {
             li {
                 "The privacy loss over all rounds is at most ε = " (campaign.epsilon) " at δ = " (text::power(campaign.delta))
                 " per " (per_person::unit(campaign.per_person)) ", and the rounds released so far have spent " (format_epsilon(campaign.epsilon_released))
-                ". The comparison adds ε = " (campaign.epsilon_comparison) ", for a total of "
-                (format_epsilon(campaign.epsilon_total)) ". This also holds against the model's author, provided that one \
+                @if !campaign.is_statistics() {
+                    ". The comparison, on held-out records, costs ε = " (campaign.epsilon_comparison) ", for a total of "
+                    (format_epsilon(campaign.epsilon_total))
+                }
+                ". This also holds against the campaign's author, provided that one \
                 aggregator is honest. It protects " (if campaign.per_person { "persons" } else { "records" })
-                ", not companies: patterns shared by many of a company's records can be revealed. The comparison's "
-                (per_person::intervals(campaign.per_person)) "."
+                ", not companies: patterns shared by many of a company's records can be revealed."
+                @if !campaign.is_statistics() { " The comparison's " (per_person::intervals(campaign.per_person)) "." }
             }
             li {
                 "One dishonest company can shift the mean of a round by " (format!("{:.3}", campaign.influence))
-                " times the clipping norm at most"
+                " times " (if campaign.is_table() { "one record's norm" } else { "the clipping norm" }) " at most"
                 @if campaign.head { " (in round 1, the feature norm)" }
                 ". Reports with a larger norm are rejected without being revealed."
             }
@@ -359,9 +379,11 @@ fn privacy(campaign: &CampaignSummary) -> Markup {
                 li { "Anyone may join, so one party can act as several companies and multiply its influence." }
             }
             li { "The participants and the number of reports per round are public." }
-            li {
-                "The result is determined by the base model and the released rounds: "
-                code { "fieldmark campaign verify " (campaign.name) } " recomputes it."
+            @if !campaign.is_statistics() {
+                li {
+                    "The result is determined by the " (if campaign.is_table() { "data contract" } else { "base model" })
+                    " and the released rounds: " code { "fieldmark campaign verify " (campaign.name) } " recomputes it."
+                }
             }
         }
     })
@@ -383,11 +405,13 @@ fn people(campaign: &CampaignSummary, identities: &Identities) -> Markup {
         }
         h3 { "Committee" }
         (names(&campaign.committee))
-        p.note {
-            "The campaign trains "
-            @if campaign.head { "a head with " (text::plural(campaign.numbers.into(), "parameter")) " on the frozen features of the base model" }
-            @else { (campaign.numbers) " parameters: " (campaign.parameters.join(", ")) }
-            ". The loss is " (campaign.loss) ", computed over the views " (campaign.slices.join(", ")) " of each record."
+        @if campaign.is_table() { p.note { "Participants run only Fieldmark's own code on their records." } } @else {
+            p.note {
+                "The campaign trains "
+                @if campaign.head { "a head with " (text::plural(campaign.numbers.into(), "parameter")) " on the frozen features of the base model" }
+                @else { (campaign.numbers) " parameters: " (campaign.parameters.join(", ")) }
+                ". The loss is " (campaign.loss) ", computed over the views " (campaign.slices.join(", ")) " of each record."
+            }
         }
     })
 }

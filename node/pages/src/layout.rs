@@ -43,6 +43,8 @@ pub(crate) enum PageHost {
     Explanation,
     /// A file with exact statistics of its owner's traffic.
     Traffic,
+    /// A file with exact statistics of its owner's dataset.
+    Dataset,
 }
 
 impl PageHost {
@@ -258,6 +260,7 @@ fn footer(host: PageHost) -> Markup {
                     @match host {
                         PageHost::Server => " Every number here was measured by this server since it started.",
                         PageHost::Traffic => " This page has exact statistics of your traffic, without privacy noise.",
+                        PageHost::Dataset => " This page has exact statistics of your dataset, without privacy noise.",
                         PageHost::Simulation => " Every number here is simulated.",
                         PageHost::Comparison | PageHost::Explanation => " This page contains raw records and predictions. \
                             Share it only with people who may see that data.",

@@ -43,7 +43,7 @@ mod text;
 mod traffic;
 pub mod view;
 
-pub use campaign::{campaign, campaigns};
+pub use campaign::{campaign, campaigns, table_report};
 pub use catalogue::catalogue;
 pub use challenge::{challenge, standalone, with_distinct_names};
 pub use challenges::challenges;

@@ -3,6 +3,7 @@
 //! The page is public. It never shows this node's own access or which files the node holds.
 
 use fieldmark_api::marketplace::{ModelOverview, VersionRow};
+use fieldmark_protocol::card::ADDITIVE_TAG;
 use fieldmark_protocol::release::Access;
 use maud::{Markup, html};
 
@@ -75,6 +76,11 @@ fn head(overview: &ModelOverview) -> Markup {
         (campaign::worse_banner(release.verdict.as_ref()))
         @if release.author_equivocated {
             p.banner.bad { strong { "The publisher signed conflicting records." } " Its key may be compromised." }
+        }
+        @if let Some(origin) = release.campaign.as_ref().filter(|_| row.tags.iter().any(|tag| tag == ADDITIVE_TAG)) {
+            (on_node(html! {
+                p.meta { "Its campaign plots " a href={ "/campaigns/" (origin.campaign) "#effects" } { "each column's effect and distribution" } "." }
+            }))
         }
         @if let Some(latest) = latest.filter(|latest| latest.id != base) {
             p.meta { "The latest version is " a href={ "/models/" (latest.id) } { (latest.version) } "." }

@@ -184,6 +184,7 @@ fn about_challenges() -> OpenApiRouter<NodeHandle> {
         .routes(routes!(campaigns::list, campaigns::create))
         .routes(routes!(campaigns::preview))
         .routes(routes!(campaigns::show))
+        .routes(routes!(campaigns::fetch_sums))
         .routes(routes!(campaigns::join))
         .routes(routes!(campaigns::leave))
         .routes(routes!(campaigns::stop))

@@ -233,14 +233,22 @@ pub(super) async fn campaigns(handle: NodeHandle) -> Page {
 pub(super) async fn campaign(handle: NodeHandle, Path(id): Path<String>) -> Page {
     let trust = handle.trust()?;
     let page = super::read_with(&handle, move |node, store| {
-        let summary = campaigns::summary(store, &super::api::campaigns::find(store, &id)?, &trust)?;
+        let view = super::api::campaigns::find(store, &id)?;
+        let summary = campaigns::summary(store, &view, &trust)?;
+        let table = crate::training::overview::joint(store, &view)?;
         let board = summary.comparison.map(|id| board::board(store, &id, &trust));
         let board = board.transpose()?;
         let members = summary.participants.iter().chain(&summary.committee);
         let members = members.chain(&summary.eligible);
         let keys = members.map(|member| member.identity).chain([summary.author]);
         let identities = identities(node, store, keys.chain(board.iter().flat_map(named_on)))?;
-        Ok(pages::campaign(site(node), &summary, board.as_ref(), &identities))
+        Ok(pages::campaign(
+            site(node),
+            &summary,
+            table.as_ref(),
+            board.as_ref(),
+            &identities,
+        ))
     });
     Ok(html(page.await?))
 }

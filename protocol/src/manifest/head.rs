@@ -59,10 +59,10 @@ impl Manifest {
         }
     }
 
-    /// Whether it has a head that was fitted on private records without differential privacy.
+    /// Whether the model or its head was fitted on private records without differential privacy.
     #[must_use]
     pub fn is_refitted(&self) -> bool {
-        self.head.as_ref().is_some_and(|head| head.refitted)
+        self.model.refitted || self.head.as_ref().is_some_and(|head| head.refitted)
     }
 
     pub(super) fn check_head(&self) -> Result<(), DescriptionError> {

@@ -1,5 +1,9 @@
 //! `campaign list` and `campaign show`.
 
+mod table;
+
+pub(super) use table::fetch;
+
 use std::time::Duration;
 
 use fieldmark_api::budgets::format_epsilon;
@@ -16,10 +20,11 @@ use crate::client::{Client, encoded};
 use crate::commands::budgets::account;
 use crate::commands::challenges::{own_text, progress_text};
 use crate::commands::contract;
+use crate::commands::evaluate::outcome;
 use crate::commands::preview::{eligible, names};
 use crate::commands::publishers::note_namesakes;
 use crate::failure::Failure;
-use crate::output::Output;
+use crate::output::{Output, add_field};
 use crate::text;
 
 /// How often `--wait` polls the node.
@@ -74,11 +79,51 @@ pub(super) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result
     let client = Client::connect(global)?;
     let path = format!("campaigns/{}", encoded(&args.campaign.reference));
     let mut found = client.get::<CampaignDetail>(&path)?;
+    // What would fail after the wait fails now.
+    outcome::check([&args.html])?;
+    if !found.summary.is_table() && (args.dataset.is_some() || args.html.is_some()) {
+        table::released(&found)?;
+    }
+    if let Some(dataset) = &args.dataset {
+        super::registered(&client, dataset)?;
+    }
     if args.wait && !found.summary.has_ended() {
         found = wait(&client, &found.summary, out)?;
     }
-    out.result(&found, || show_text(&found, args.verbose))?;
+    if found.summary.lacks_sums(found.table.as_deref()) {
+        match fetch(&client, &found.summary, out) {
+            Ok(complete) => found = complete,
+            Err(error) => out.warning(&format!("cannot show all released results: {error}")),
+        }
+    }
+    let compare = |dataset: &str| {
+        out.during("reading the dataset", || {
+            table::local(global, &client, &found, dataset)
+        })
+    };
+    let local = args.dataset.as_deref().map(compare).transpose()?;
     let campaign = &found.summary;
+    if let Some(path) = &args.html {
+        let page = fieldmark_pages::table_report(campaign, table::released(&found)?, local.as_ref());
+        outcome::create(path, page.as_bytes())?;
+        let private = if local.is_some() {
+            "; it has exact statistics of your data"
+        } else {
+            ""
+        };
+        out.note(&format!("wrote the HTML report to {}{private}", path.display()));
+    }
+    let mut value = serde_json::to_value(&found)?;
+    if let Some(local) = &local {
+        add_field(&mut value, "local", local);
+    }
+    out.result(&value, || {
+        let joint = found
+            .table
+            .iter()
+            .map(|joint| table::describe(campaign, joint, local.as_ref()));
+        Vec::from_iter([show_text(&found, args.verbose)].into_iter().chain(joint)).join("\n\n")
+    })?;
     if let Some(difference) = campaign.worse_than_parent() {
         out.warning(&worse_warning("the result", difference));
     }
@@ -87,7 +132,7 @@ pub(super) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result
         let message = format!("the campaign was stopped by its author: {reason}");
         return Err(Failure::new("stopped", message).into());
     }
-    if let Some(next) = next_command(&found) {
+    if let Some(next) = next_command(&found).filter(|_| local.is_none()) {
         out.note(&text::plain(&next));
     }
     Ok(())
@@ -97,7 +142,10 @@ pub(super) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result
 fn wait(client: &Client, campaign: &CampaignSummary, out: &Output) -> anyhow::Result<Answer<CampaignDetail>> {
     // By ID, because another campaign may take the same name meanwhile.
     let path = format!("campaigns/{}", campaign.id);
-    let bar = out.bar(u64::from(campaign.rounds) + 1, "");
+    let bar = out.bar(
+        u64::from(campaign.rounds) + u64::from(!campaign.is_statistics()),
+        "",
+    );
     let ended = loop {
         match client.get::<CampaignDetail>(&path) {
             Ok(found) if !found.summary.has_ended() => {
@@ -133,7 +181,11 @@ fn next_command(found: &CampaignDetail) -> Option<String> {
     let dataset = found.own.as_ref().map(|own| own.dataset.as_str());
     Some(match (campaign.stage.as_str(), dataset) {
         ("stopped", _) => return None,
-        ("finished", _) if campaign.head => format!(
+        ("finished", _) if campaign.is_statistics() => format!(
+            "Compare your own data locally with `fieldmark campaign show {name} --dataset {} --html statistics.html`.",
+            dataset.unwrap_or("NAME")
+        ),
+        ("finished", _) if campaign.can_be_refitted() => format!(
             "Adapt the result to your own data, at no privacy cost, with `fieldmark campaign refit {name} --dataset {}`.",
             dataset.unwrap_or("NAME")
         ),
@@ -151,6 +203,11 @@ fn show_text(found: &CampaignDetail, is_verbose: bool) -> String {
     let started = campaign.steps.iter().map(|step| row(found, step));
     let upcoming = campaign.upcoming().map(|round| upcoming_row(campaign, round));
     let mut rows: Vec<Vec<String>> = started.chain(upcoming).collect();
+    if campaign.is_table() && !is_verbose {
+        // Dozens of rounds would bury the statistics.
+        let current = campaign.steps.last().filter(|_| !campaign.has_ended());
+        rows = Vec::from_iter(current.map(|step| row(found, step)));
+    }
     let mut header = vec![
         "round",
         "releases",
@@ -161,8 +218,8 @@ fn show_text(found: &CampaignDetail, is_verbose: bool) -> String {
         "bound",
     ];
     let mut parts = vec![summary(found)];
-    if is_verbose {
-        header.push("your charge");
+    header.extend(is_verbose.then_some("your charge"));
+    if is_verbose && !campaign.is_statistics() {
         let [rounds, released, comparison] = [
             campaign.epsilon,
             campaign.epsilon_released,
@@ -256,6 +313,10 @@ fn course(campaign: &CampaignSummary) -> Vec<(&'static str, String)> {
         None => String::new(),
     };
     let trains = match campaign.head {
+        _ if campaign.is_statistics() => "no model; it releases a histogram of each column".to_owned(),
+        _ if campaign.is_table() => {
+            "an additive model, with one effect for each bin of each column".to_owned()
+        }
         true => format!("a head with {} parameters, on frozen features", campaign.numbers),
         false => format!(
             "{} ({} parameters)",
@@ -264,7 +325,9 @@ fn course(campaign: &CampaignSummary) -> Vec<(&'static str, String)> {
         ),
     };
     let verdict = match campaign.verdict.as_ref().map(Verdict::describe) {
-        None if campaign.stage == "finished" => "too few held-out records for an estimate".to_owned(),
+        None if campaign.stage == "finished" && !campaign.is_statistics() => {
+            "too few held-out records for an estimate".to_owned()
+        }
         described => described.unwrap_or_default(),
     };
     let author = campaign.author_name.as_deref().unwrap_or_default();
@@ -280,7 +343,10 @@ fn course(campaign: &CampaignSummary) -> Vec<(&'static str, String)> {
         ("verdict", verdict),
         ("trains", trains),
         ("training", training(campaign)),
-        ("slices", text::joined(&campaign.slices)),
+        (
+            "slices",
+            text::optional((!campaign.is_table()).then(|| text::joined(&campaign.slices))),
+        ),
         (
             "rounds",
             format!("{} of {} released", campaign.released, campaign.rounds),
@@ -298,6 +364,12 @@ fn training(campaign: &CampaignSummary) -> String {
     );
     let sums = StepKind::Sums.label(&campaign.loss);
     match (campaign.head, campaign.schedule.len().saturating_sub(1)) {
+        _ if campaign.is_statistics() => String::new(),
+        (_, later) if campaign.is_table() => format!(
+            "histograms, then {}: {}",
+            text::plural(later, "gradient round"),
+            campaign.loss
+        ),
         (false, _) => gradients,
         (true, 0) => format!("one round of {sums}"),
         (true, later) => format!(
@@ -314,7 +386,11 @@ fn terms(campaign: &CampaignSummary) -> Vec<(&'static str, String)> {
         format_epsilon(campaign.epsilon_total),
         text::decimal(campaign.delta),
         per_person::unit(campaign.per_person),
-        per_person::intervals(campaign.per_person)
+        if campaign.is_statistics() {
+            "intervals cover only the noise"
+        } else {
+            per_person::intervals(campaign.per_person)
+        }
     );
     let companies = format!(
         "{} of {} expected, {} needed: {}",
@@ -347,11 +423,20 @@ fn terms(campaign: &CampaignSummary) -> Vec<(&'static str, String)> {
 /// This node's dataset, and its report for the current step.
 fn own_part(campaign: &CampaignSummary, own: &OwnPart) -> [(&'static str, String); 2] {
     let account = account(own.epsilon_spent, own.epsilon_max, campaign.delta);
-    let data = format!("dataset '{}' in {} mode: {account}", own.dataset, own.mode.name());
+    let mode = (!campaign.is_table()).then(|| format!(" in {} mode", own.mode.name()));
+    let data = format!("dataset '{}'{}: {account}", own.dataset, text::optional(mode));
     let current = campaign.steps.last().filter(|_| !campaign.has_ended());
     let report = current
         .zip(own.report.as_ref())
         .map(|(step, report)| format!("{}: {}", step.title(), own_text(report)));
+    // A table campaign runs no model, so it has no mode.
+    let report = report.map(|report| {
+        if campaign.is_table() {
+            report.replace("; isolated mode", "")
+        } else {
+            report
+        }
+    });
     [("your data", data), ("your report", report.unwrap_or_default())]
 }
 

@@ -67,7 +67,7 @@ pub(super) fn write(
 }
 
 /// A new file; nothing is overwritten.
-pub(super) fn create(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
+pub(in crate::commands) fn create(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
     let file = OpenOptions::new().write(true).create_new(true).open(path);
     let mut file = match file {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => return Err(exists(path).into()),

@@ -19,14 +19,15 @@ use fieldmark_protocol::release::Release;
 pub use backbone::onnx_hidden_layer;
 pub use file::{decode, encode, read};
 pub use write::{NewHead, attach, refitted};
+pub(crate) use write::{REFITTED, write_atomically};
 
 use crate::{Package, PackageError, Source};
 
 /// The hidden file that identifies the rows on which a base head was fitted. It is never published.
 pub const FINGERPRINT_FILE: &str = ".fieldmark-fitted-on.json";
 
-/// The warning about a refitted head.
-pub(crate) const NOT_PRIVATE: &str = "the model is not private: its head was refitted on private records without noise and \
+/// The warning about a refitted model.
+pub(crate) const NOT_PRIVATE: &str = "the model is not private: it was refitted on private records without noise and \
     outside any privacy budget, so anyone who has the package can learn about those records";
 
 /// Reads the head of a release.
@@ -57,7 +58,7 @@ pub(crate) fn read_for(path: &Path, labels: usize) -> Result<Head, PackageError>
 }
 
 impl Package {
-    /// The error for publishing it without `--allow-private-data`, if its head was refitted on private records.
+    /// The error for publishing it without `--allow-private-data`, if it was refitted on private records.
     #[must_use]
     pub fn private_data_refusal(&self) -> Option<String> {
         self.manifest.is_refitted().then(|| {

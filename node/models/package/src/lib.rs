@@ -28,6 +28,7 @@ mod restrict;
 mod sample;
 mod saved;
 pub mod starter;
+pub mod table;
 pub mod transformers;
 mod trial;
 mod weights;

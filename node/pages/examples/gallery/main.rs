@@ -100,18 +100,21 @@ fn campaigns() -> [(&'static str, String); 6] {
     let [running, over, head, worse] = &all;
     [
         ("campaigns.html", pages::campaigns(SITE, &all)),
-        ("campaign.html", pages::campaign(SITE, running, None, &identities)),
+        (
+            "campaign.html",
+            pages::campaign(SITE, running, None, None, &identities),
+        ),
         (
             "campaign-over.html",
-            pages::campaign(SITE, over, Some(&board), &identities),
+            pages::campaign(SITE, over, None, Some(&board), &identities),
         ),
         (
             "campaign-head.html",
-            pages::campaign(SITE, head, None, &identities),
+            pages::campaign(SITE, head, None, None, &identities),
         ),
         (
             "campaign-worse.html",
-            pages::campaign(SITE, worse, None, &identities),
+            pages::campaign(SITE, worse, None, None, &identities),
         ),
         (
             "model-worse.html",

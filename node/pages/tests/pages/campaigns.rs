@@ -11,7 +11,7 @@ const BANNER: &str = "Significantly worse than its parent.";
 const DIFFERENCE: &str = "−0.120 [−0.150, −0.090]";
 
 fn page_of(campaign: &CampaignSummary) -> String {
-    pages::campaign(SITE, campaign, None, Identities::NONE).into_string()
+    pages::campaign(SITE, campaign, None, None, Identities::NONE).into_string()
 }
 
 #[test]

@@ -19,7 +19,8 @@ use fieldmark_protocol::manifest::HEAD_FILE;
 use fieldmark_protocol::release::Release;
 
 use super::challenges::now_ms;
-use super::extract::{Json, JsonResult, Path};
+use super::extract::{Json, JsonResult, Path, Query};
+use crate::private_eval::tables;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 use crate::training::improve;
@@ -58,6 +59,7 @@ pub(crate) async fn show(handle: NodeHandle, Path(reference): Path<String>) -> J
             own: own(node, store, &view)?,
             progress: None,
             payload: hex::encode(view.campaign.encode()),
+            table: crate::training::overview::joint(store, &view)?.map(Box::new),
         })
     })
     .await?;
@@ -65,6 +67,19 @@ pub(crate) async fn show(handle: NodeHandle, Path(reference): Path<String>) -> J
         shown.progress = Box::pin(super::progress::of(&handle, step.task)).await?;
     }
     Ok(Json(shown))
+}
+
+/// Fetches the released sums of a campaign from other nodes, and returns the campaign.
+#[utoipa::path(
+    post, path = "/campaigns/{reference}/fetch", responses((status = OK, body = CampaignDetail), Failure)
+)]
+pub(crate) async fn fetch_sums(
+    handle: NodeHandle,
+    Path(reference): Path<String>,
+) -> JsonResult<CampaignDetail> {
+    let campaign = super::read(&handle, move |store| Ok(find(store, &reference)?.id)).await?;
+    handle.command(Command::FetchShares { campaign }).await?;
+    show(handle, Path(campaign.to_string())).await
 }
 
 fn own(node: &NodeHandle, store: &dyn Read, view: &CampaignView) -> Result<Option<OwnPart>, Failure> {
@@ -128,17 +143,29 @@ fn trained(node: &NodeHandle, release: &Release, part: &str) -> Result<Trained, 
     read().map_err(|error| Mistake::new("train", error.to_string()))
 }
 
+/// The options of a preview.
+#[derive(Debug, serde::Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct PreviewOptions {
+    /// Accept a data contract that `campaign plan` inferred from a registered dataset.
+    #[serde(default)]
+    allow_private_data: bool,
+}
+
 /// Checks a campaign specification as far as possible without its model. Signs nothing.
-#[utoipa::path(post, path = "/campaign-previews", responses((status = OK, body = CampaignPreview), Failure))]
+#[utoipa::path(post, path = "/campaign-previews", params(PreviewOptions), responses((status = OK, body = CampaignPreview), Failure))]
 pub(crate) async fn preview(
     handle: NodeHandle,
+    Query(options): Query<PreviewOptions>,
     Json(spec): Json<CampaignSpec>,
 ) -> JsonResult<CampaignPreview> {
     let author = handle.home.identity.public();
-    super::read(&handle, move |store| {
+    super::read_with(&handle, move |node, store| {
         let campaign = campaigns::preview(&spec, store, &author, now_ms())?;
-        campaign
-            .check()
+        if spec.kind().is_table() && !options.allow_private_data {
+            crate::training::fingerprint::check_contract(store, &node.home, &spec.name)?;
+        }
+        fieldmark_protocol::campaign::Campaign::decode(&campaign.encode())
             .map_err(|error| Failure::invalid(error.to_string()))?;
         Ok(Json(CampaignPreview { name: spec.name }))
     })
@@ -152,7 +179,11 @@ pub(crate) async fn create(handle: NodeHandle, Json(spec): Json<CampaignSpec>) -
     let public_rows = spec.public_rows.clone();
     let mut campaign = super::read_with(&handle, move |node, store| {
         let trained = |release: &Release, part: &str| trained(node, release, part);
-        Ok(campaigns::draft(&spec, store, &author, now_ms(), trained)?)
+        let campaign = campaigns::draft(&spec, store, &author, now_ms(), trained)?;
+        if let (Some(base), Ok(setup)) = (campaign.base(), fieldmark_fl::table::Setup::of(&campaign)) {
+            improve::table::check_base(&node.runners.release(base)?, &setup.layout)?;
+        }
+        Ok(campaign)
     })
     .await?;
     crate::private_eval::check_outputs(&handle, &campaign.round)?;
@@ -188,6 +219,13 @@ pub(crate) async fn join(
         epsilon_max: join.epsilon_max,
         mode: join.mode,
     };
+    if view.campaign.kind().is_table() {
+        handle
+            .command(Command::Campaign(Request::Check(wish.clone())))
+            .await?;
+        tables::prune(&handle);
+        Box::pin(tables::prepare(&handle, &view, &wish.dataset, join.dry_run)).await?;
+    }
     let request = match join.dry_run {
         true => Request::Check(wish),
         false => Request::Join(wish),
@@ -202,10 +240,12 @@ pub(crate) async fn join(
 )]
 pub(crate) async fn leave(handle: NodeHandle, Path(reference): Path<String>) -> JsonResult<LeftCampaign> {
     let campaign = super::read(&handle, move |store| Ok(find(store, &reference)?.id)).await?;
+    let stopped_reports = super::series::leave(&handle, campaign).await?;
+    tables::prune(&handle);
     Ok(Json(LeftCampaign {
         campaign,
         left: true,
-        stopped_reports: super::series::leave(&handle, campaign).await?,
+        stopped_reports,
     }))
 }
 
@@ -242,6 +282,12 @@ pub(crate) async fn verify(
     })
     .await?;
     let name = view.campaign.name().to_owned();
+    if view.campaign.base().is_none() {
+        return Err(Failure::refused(format!(
+            "campaign '{name}' releases only statistics, so it has no model to verify; `fieldmark campaign show {name}` computes them on \
+             this node from the aggregators' signed shares"
+        )));
+    }
     let (Some(last), Some(result)) = (course.released.last(), course.result) else {
         return Err(Failure::refused(format!(
             "campaign '{name}' has no result yet: {} of {} rounds are released, and it is {}",
@@ -265,7 +311,9 @@ pub(crate) async fn verify(
     let pull = Command::Pull {
         release: finished.lesson.base,
     };
-    handle.command(pull).await?;
+    if finished.lesson.table.is_none() {
+        handle.command(pull).await?;
+    }
     let file = improve::trained_file(&base, &finished.lesson).to_owned();
     let (node, checked) = (handle.clone(), release.clone());
     super::blocking(move || Ok(improve::check(&node, &finished, &checked)?)).await?;

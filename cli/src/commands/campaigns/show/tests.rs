@@ -102,3 +102,59 @@ fn the_response_of_a_released_node_is_still_shown() {
     assert!(next_command(&found).unwrap().contains("--budget 4.57`"));
     assert_eq!(activity(&found), "0 of 5 companies have joined");
 }
+
+#[test]
+fn a_statistics_campaign_shows_its_distributions_and_only_the_local_file_has_own_data() {
+    use fieldmark_api::campaigns::{LocalColumn, LocalTable};
+    use fieldmark_pages::{Identities, Site};
+
+    let bins = [("<b>web", 0.7), ("(other)", 0.2), ("(missing)", 0.1)]
+        .map(|(name, part)| json!({ "name": name, "count": 500.0 * part, "fraction": part, "interval": [part - 0.02, part + 0.02] }));
+    let column = json!({ "name": "channel", "edges": [], "noise": 5.0, "bins": bins });
+    let found = campaign(&json!({
+        "kind": "statistics", "stage": "finished", "rounds": 1, "table": { "records": 500.0, "columns": [column], "effects": [] },
+        "own": { "dataset": "payments", "epsilon_max": 6.0, "epsilon_spent": 3.0, "charges": [] },
+    }));
+    let local = LocalTable {
+        dataset: "payments".to_owned(),
+        records: 100.0,
+        columns: vec![LocalColumn {
+            name: "channel".to_owned(),
+            fractions: vec![0.0, 0.97, 0.03],
+            difference: Some("misspelled".to_owned()),
+        }],
+    };
+    let (summary, joint) = (&found.summary, table::released(&found).unwrap());
+    let shown = lines(&table::describe(summary, joint, Some(&local)));
+    for expected in [
+        "channel 10.0% [8.0, 12.0] <b>web 70%, (other) 20%",
+        "└ yours 3.0% (other) 97%",
+        "channel: misspelled",
+    ] {
+        assert!(shown.iter().any(|line| line == expected), "{shown:#?}");
+    }
+    let file = fieldmark_pages::table_report(summary, joint, Some(&local));
+    assert!(file.contains("(other): 20.0% [18.0, 22.0]; yours 97.0%") && file.contains("misspelled"));
+    let page = |joint| {
+        fieldmark_pages::campaign(Site::default(), summary, joint, None, Identities::NONE).into_string()
+    };
+    assert!(page(None).contains("does not have all released sums"));
+    let public = page(Some(joint)) + &show_text(&found, true);
+    assert!(public.contains("&lt;b&gt;web: 70.0% [68.0, 72.0]"));
+    for absent in [
+        "<b>",
+        "yours",
+        "comparison",
+        "base model",
+        "held-out",
+        "isolated",
+        "gradient",
+    ] {
+        assert!(
+            !public.split_once("</head>").unwrap().1.contains(absent),
+            "{absent}"
+        );
+    }
+    let error = table::released(&campaign(&json!({ "kind": "additive", "released": 0 }))).unwrap_err();
+    assert!(error.to_string().ends_with("add --wait"));
+}

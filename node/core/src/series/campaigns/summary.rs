@@ -110,7 +110,7 @@ pub fn summary(
         epsilon: round.privacy.epsilon(),
         delta: round.privacy.delta(),
         epsilon_released: paid(store, campaign, &course)?,
-        epsilon_comparison: campaign.comparison.epsilon(),
+        epsilon_comparison: campaign.base().map_or(0.0, |_| campaign.comparison.epsilon()),
         epsilon_total: total.map_or(f64::INFINITY, |rho| cost::epsilon(campaign, rho)),
         per_person: round.statistics.extra.per_person,
         participants: participants(store, course::members(store, view, as_of_ms)?)?,
@@ -127,7 +127,8 @@ pub fn summary(
             .iter()
             .map(|round| round.bound)
             .fold(first_bound, f64::max),
-        head: campaign.head.is_some(),
+        head: campaign.head.as_ref().is_some_and(|head| !head.is_table),
+        kind: campaign.kind().name().to_owned(),
         schedule,
         eligibility: round.eligibility.name().to_owned(),
         eligible: match &round.eligibility {
@@ -179,6 +180,7 @@ fn schedule(campaign: &Campaign) -> Vec<ScheduledRound> {
 fn kind(campaign: &Campaign, number: Option<u32>) -> StepKind {
     match number {
         None => StepKind::Comparison,
+        Some(0) if campaign.kind().is_table() => StepKind::Histograms,
         Some(0) if campaign.head.is_some() => StepKind::Sums,
         Some(_) => StepKind::Gradients,
     }

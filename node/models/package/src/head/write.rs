@@ -16,7 +16,7 @@ use crate::origin::is_weights;
 use crate::{COMPRESSED_FILE, Compressed, Package, PackageError, files, place};
 
 /// What the version of a refitted package ends with.
-const REFITTED: &str = "+refitted";
+pub(crate) const REFITTED: &str = "+refitted";
 
 /// A head with the model that it makes of a backbone.
 #[derive(Debug, Clone, Copy)]
@@ -199,14 +199,12 @@ fn table(key: &str, output: &Output) -> String {
     )
 }
 
-/// Writes the files of `package`, with those in `written` added or replaced, to `out`, which appears complete or not at all.
+/// Writes the files of `package`, with those in `written` added or replaced, to `out`.
 fn write(package: &Package, written: &[(&str, Vec<u8>)], out: &Path) -> Result<(), PackageError> {
-    let out = std::path::absolute(out).map_err(PackageError::write(out))?;
-    let above = out.parent().unwrap_or(Path::new("/"));
-    fs::create_dir_all(above).map_err(PackageError::write(above))?;
-    let scratch = tempfile::Builder::new().prefix(".partial-").tempdir_in(above);
-    let scratch = scratch.map_err(PackageError::write(above))?;
-    let draft = scratch.path().join("package");
+    write_atomically(out, written, |draft| place_others(package, written, draft))
+}
+
+fn place_others(package: &Package, written: &[(&str, Vec<u8>)], draft: &Path) -> Result<(), PackageError> {
     let (model, drift) = (&package.manifest.model, package.manifest.drift.as_ref());
     // Through a link into the blob store, an edit of the new package would change a published release.
     let is_stored = package
@@ -223,7 +221,7 @@ fn write(package: &Package, written: &[(&str, Vec<u8>)], out: &Path) -> Result<(
         // Weights are linked; texts, which people edit in place, are copied.
         let is_entry =
             *file == model.artifact && matches!(model.runtime, Runtime::Onnx | Runtime::TorchScript);
-        let placed = fs::create_dir_all(to.parent().unwrap_or(&draft)).and_then(|()| {
+        let placed = fs::create_dir_all(to.parent().unwrap_or(draft)).and_then(|()| {
             match !is_stored && (is_entry || is_weights(file)) {
                 true => place::share(&from, &to),
                 false => place::copy(&from, &to),
@@ -231,6 +229,23 @@ fn write(package: &Package, written: &[(&str, Vec<u8>)], out: &Path) -> Result<(
         });
         placed.map_err(PackageError::write(&to))?;
     }
+    Ok(())
+}
+
+/// Writes a package to `out`, which appears complete and valid or not at all. `fill` adds the files that are not in `written`.
+pub(crate) fn write_atomically(
+    out: &Path,
+    written: &[(&str, Vec<u8>)],
+    fill: impl FnOnce(&Path) -> Result<(), PackageError>,
+) -> Result<(), PackageError> {
+    let out = std::path::absolute(out).map_err(PackageError::write(out))?;
+    let above = out.parent().unwrap_or(Path::new("/"));
+    fs::create_dir_all(above).map_err(PackageError::write(above))?;
+    let scratch = tempfile::Builder::new().prefix(".partial-").tempdir_in(above);
+    let scratch = scratch.map_err(PackageError::write(above))?;
+    let draft = scratch.path().join("package");
+    fs::create_dir(&draft).map_err(PackageError::write(&draft))?;
+    fill(&draft)?;
     for (name, bytes) in written {
         let path = draft.join(name);
         fs::write(&path, bytes).map_err(PackageError::write(&path))?;

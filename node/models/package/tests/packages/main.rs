@@ -5,3 +5,4 @@ mod exports;
 mod heads;
 mod language;
 mod starting;
+mod tables;
