@@ -140,6 +140,20 @@ impl GradientSum {
         }
     }
 
+    /// A finished sum in clip norms, padded with zeros. The caller guarantees that it has at most [`RECORDS_MAX`] parts, each with a
+    /// norm of at most 1.
+    #[expect(
+        clippy::cast_possible_truncation,
+        reason = "a coordinate has at most 2⁶⁰ units"
+    )]
+    pub(crate) fn of_total(shape: Shape, total: &[f64]) -> Self {
+        let mut sum = Self::new(shape);
+        for (unit, value) in sum.units.iter_mut().zip(total) {
+            *unit = (value * UNITS as f64) as i64;
+        }
+        sum
+    }
+
     /// Adds one record's gradient, no longer than `clip`. One of another length, or with a number that is none, counts as zero:
     /// whatever a record does to its gradient changes its own part alone. So do records beyond [`RECORDS_MAX`].
     #[expect(

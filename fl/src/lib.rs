@@ -8,7 +8,7 @@
 //! sets ([`rank`]) and a table ([`board`]).
 //!
 //! Gradients are reported the same way ([`gradient`]), and [`training`] moves a model by what was released of them.
-//! [`head`] trains a linear head on frozen features with such reports.
+//! [`head`] trains a linear head on frozen features with such reports, and [`table`] an additive model.
 //!
 //! Everything here is pure: no socket, file, clock, thread or entropy of its own; randomness
 //! arrives as seeds or generators. What the package deliberately does not know: identities,
@@ -40,5 +40,6 @@ pub mod schema;
 pub mod seal;
 pub mod softmax;
 pub mod synthetic;
+pub mod table;
 pub mod training;
 pub mod vdaf;
