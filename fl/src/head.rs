@@ -2,7 +2,8 @@
 //!
 //! A head computes `features = normalise(P·(x − mean))` from a backbone's vector x, and `outputs = W·features + b`. The
 //! projection is public and fixed; a campaign trains W and b ([`HeadTraining`]), and each company can adapt the result to its
-//! own records ([`refit`]). [`plan`] prepares the projection and chooses a campaign's settings.
+//! own records ([`refit`]). [`plan`] prepares the projection and chooses a campaign's settings. A projection with a
+//! [radius](Projection::with_radius) keeps the magnitude of its features.
 
 use thiserror::Error;
 
@@ -76,6 +77,7 @@ fn size_advice(outputs: usize) -> String {
 pub struct Projection {
     mean: Vec<f32>,
     matrix: Vec<f32>,
+    radius: Option<f32>,
 }
 
 impl Projection {
@@ -85,7 +87,30 @@ impl Projection {
     /// The sizes do not match, or a value is not finite.
     pub fn new(mean: Vec<f32>, matrix: Vec<f32>) -> Result<Self, HeadError> {
         check("projection", &matrix, &mean)?;
-        Ok(Self { mean, matrix })
+        Ok(Self {
+            mean,
+            matrix,
+            radius: None,
+        })
+    }
+
+    /// Keeps the magnitude: z = P·(x − mean) becomes z/√(1 + ‖z‖²/radius²), which is nearly z well inside the radius, and is
+    /// never longer than the radius.
+    ///
+    /// # Errors
+    /// The radius is not a positive number.
+    pub fn with_radius(mut self, radius: f32) -> Result<Self, HeadError> {
+        self.radius = Some(radius);
+        let is_valid = radius.is_finite() && radius > 0.0;
+        is_valid
+            .then_some(self)
+            .ok_or(HeadError::Invalid("the head's radius must be positive"))
+    }
+
+    /// The bound of the features' norm; `None` if they are normalised.
+    #[must_use]
+    pub fn radius(&self) -> Option<f32> {
+        self.radius
     }
 
     /// The length of the backbone's vector.
@@ -112,7 +137,7 @@ impl Projection {
         &self.matrix
     }
 
-    /// The features of a vector, with unit norm. They are all zero if the vector has the wrong length or a value that is not
+    /// The features of a vector. They are all zero if the vector has the wrong length or a value that is not
     /// finite, or if its projection is zero.
     #[must_use]
     pub fn features(&self, vector: &[f32]) -> Vec<f32> {
@@ -123,7 +148,7 @@ impl Projection {
         let centred: Vec<f32> = vector.iter().zip(&self.mean).map(centre).collect();
         let rows = self.matrix.chunks_exact(self.inputs());
         let mut features: Vec<f32> = rows.map(|row| kernel::dot(row, &centred)).collect();
-        kernel::normalise(&mut features);
+        kernel::limit(&mut features, self.radius);
         features
     }
 }

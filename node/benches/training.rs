@@ -20,8 +20,8 @@ mod corpus;
 use campaign::{Accuracies, Outcome, Public, simulate};
 use corpus::{Backbone, Corpus};
 
-/// Records per company, and the goal for the joint head's accuracy in percent.
-const SIZES: [(u32, f64); 2] = [(1_900, 84.0), (500, 63.0)];
+/// Records per company, and the goal for the joint head's accuracy on the test split, in percent.
+const SIZES: [(u32, f64); 2] = [(1_900, 85.0), (500, 63.0)];
 /// The goal for a company's refitted accuracy minus its accuracy alone, in points.
 const GAIN_GOAL: f64 = -1.0;
 const PUBLIC: [(Public, &str); 3] = [
@@ -64,8 +64,7 @@ impl Printer {
         let [_, _, joint, _] = all;
         for (mix, accuracies) in [("all", all), ("own", own)] {
             for (head, value) in HEADS.into_iter().zip(accuracies) {
-                let goal = goal.filter(|_| (mix, head) == ("all", "joint"));
-                self.line(&format!("{mix}/{head}"), value, "percent", goal.zip(Some("goal")));
+                self.line(&format!("{mix}/{head}"), value, "percent", None);
             }
         }
         self.gains(runs, goal.map(|_| GAIN_GOAL));
@@ -77,11 +76,14 @@ impl Printer {
                     &format!("test/{head}"),
                     value,
                     "percent",
-                    Some((held_out, "held-out rows")),
+                    goal.filter(|_| head == "joint")
+                        .zip(Some("goal"))
+                        .or(Some((held_out, "held-out rows"))),
                 );
             }
         }
         if !forecasts.is_empty() {
+            self.ranges(runs);
             self.forecast("all", forecasts.iter().map(|forecast| &forecast.all), all);
             self.forecast("own", forecasts.iter().map(|forecast| &forecast.own), own);
             let forecast = mean(forecasts.iter().map(|forecast| 100.0 * forecast.hostile));
@@ -102,6 +104,19 @@ impl Printer {
             "s",
             None,
         );
+    }
+
+    /// The forecast's range for the joint head, and the runs within their own range: on the test split, if there is one.
+    fn ranges(&self, runs: &[Outcome]) {
+        let of_run = |run: &Outcome| {
+            let [_, _, joint, _] = *run.test.first().or(run.all.first())?;
+            let [low, high] = run.plan.forecast?.range.map(|scores| 100.0 * scores.joint);
+            Some([low, high, joint, 100.0 * f64::from((low..=high).contains(&joint))])
+        };
+        let [low, high, joint, within] = means(runs.iter().filter_map(of_run));
+        self.line("forecast/low", low, "percent", Some((joint, "measured")));
+        self.line("forecast/high", high, "percent", Some((joint, "measured")));
+        self.line("forecast/runs-in-range", within, "percent", Some((100.0, "goal")));
     }
 
     /// Refitted minus alone on a company's own records: the worst company's mean over the seeds, and the worst single case.

@@ -111,45 +111,51 @@ pub(super) struct Learner {
     pub(super) strength: f32,
 }
 
-/// Out-of-fold results.
+/// The out-of-fold [`Model::loss`] of each record.
 #[derive(Debug, Default)]
-pub(super) struct Validation {
-    /// The summed Brier score, or squared error.
-    squares: f64,
-    /// [`Model::mistake`] by record.
-    mistakes: BTreeMap<usize, f64>,
+struct Validation {
+    losses: BTreeMap<usize, f64>,
 }
 
 impl Validation {
-    pub(super) fn error(&self) -> f64 {
-        self.mistakes.values().sum::<f64>() / self.mistakes.len().max(1) as f64
-    }
-
     fn evidence_over(&self, other: &Self) -> f64 {
-        let pairs = other.mistakes.values().zip(self.mistakes.values());
+        let pairs = other.losses.values().zip(self.losses.values());
         evidence(&pairs.map(|(other, own)| other - own).collect::<Vec<f64>>())
     }
 }
 
 impl Learner {
-    /// The strength with the best cross-validated Brier score or squared error, and the better of `base` and zero as anchor.
+    /// The strength with the best cross-validated log-loss or squared error, and the better of `base` and a constant as anchor.
     pub(super) fn tuned(base: &Model, rows: &[Row]) -> Self {
         let assess = |anchor: &Model, strength: f32| {
             let anchor = anchor.clone();
             let learner = Self { anchor, strength };
-            (learner.validate(rows, TUNING_RECORDS).squares, learner)
+            (
+                learner
+                    .validate(rows, TUNING_RECORDS)
+                    .losses
+                    .values()
+                    .sum::<f64>(),
+                learner,
+            )
         };
         let better = |best: (f64, Self), next: (f64, Self)| if next.0 < best.0 { next } else { best };
+        let constant = base.constant(rows);
+        let base = if norm(&base.parameters) == 0.0 {
+            &constant
+        } else {
+            base
+        };
         let [first, rest @ ..] = STRENGTHS;
         let others = rest.into_iter().map(|strength| assess(base, strength));
         let best = others.fold(assess(base, first), better);
-        if norm(&base.parameters) == 0.0 {
+        if *base == constant {
             return best.1;
         }
         // Without an anchor the data must do all the work, so the best strength may be lower.
-        let (zero, strength) = (base.scaled(0.0), best.1.strength);
+        let strength = best.1.strength;
         let weaker = STRENGTHS.into_iter().filter(|other| *other <= strength);
-        weaker.map(|other| assess(&zero, other)).fold(best, better).1
+        weaker.map(|other| assess(&constant, other)).fold(best, better).1
     }
 
     /// With the anchor moved halfway to the joint head.
@@ -176,7 +182,7 @@ impl Learner {
     }
 
     /// Cross-validates until `records` records are scored or all folds are used. A record's views share a fold.
-    pub(super) fn validate(&self, rows: &[Row], records: usize) -> Validation {
+    fn validate(&self, rows: &[Row], records: usize) -> Validation {
         // Records with a fold beyond the last are left out of the sample.
         let parts = (FOLDS * rows.len() as u64 / SAMPLE_ROWS).max(FOLDS);
         let fold_of = |row: &Row| {
@@ -184,18 +190,14 @@ impl Learner {
             ((hash ^ (hash >> 29)).wrapping_mul(0xbf58_476d_1ce4_e5b9) >> 32) % parts
         };
         let mut validation = Validation::default();
-        let mut errors = vec![0.0; self.anchor.outputs()];
         for fold in 0..FOLDS {
             let sample = rows.iter().filter(|row| fold_of(row) < FOLDS);
             let (held_out, training): (Vec<&Row>, Vec<&Row>) = sample.partition(|row| fold_of(row) == fold);
             let model = self.minimise(&training);
             for row in held_out {
-                model.errors(&row.input, row.target, &mut errors);
-                validation.squares += f64::from(row.weight * dot(&errors, &errors));
-                let mistake = f64::from(row.weight) * model.mistake(row);
-                *validation.mistakes.entry(row.record).or_default() += mistake;
+                *validation.losses.entry(row.record).or_default() += f64::from(row.weight) * model.loss(row);
             }
-            if validation.mistakes.len() >= records {
+            if validation.losses.len() >= records {
                 break;
             }
         }

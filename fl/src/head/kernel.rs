@@ -49,7 +49,14 @@ pub(super) fn norm<T: Copy + Into<f64>>(vector: &[T]) -> f64 {
 
 /// Scales a vector to unit norm. One that is zero or not finite becomes all zeros.
 pub(super) fn normalise(vector: &mut [f32]) {
+    limit(vector, None);
+}
+
+/// Shrinks a vector smoothly into the ball of this radius, or normalises it without one.
+pub(super) fn limit(vector: &mut [f32], radius: Option<f32>) {
     let norm = norm(vector);
+    let relative = radius.map(|radius| norm / f64::from(radius));
+    let norm = relative.map_or(norm, |relative| (1.0 + relative * relative).sqrt());
     let is_usable = norm.is_finite() && norm > 0.0;
     for value in vector {
         *value = if is_usable {

@@ -5,7 +5,6 @@
 
 use super::kernel::{dot, flush, is_usable, scale};
 use super::{Example, Label, Linear, Objective, Scoring, finite};
-use crate::registry::Tally;
 
 /// The input of the bias. At 1 it would take half of a record's sensitivity, and its curvature would limit the learning rate.
 pub(super) const BIAS_INPUT: f32 = 0.25;
@@ -184,14 +183,24 @@ impl Model {
         }
     }
 
-    /// 1 for a wrong class and 0 for the correct one, or the absolute error on the scale of [`Target::Value`].
-    pub(super) fn mistake(&self, row: &Row) -> f64 {
-        let rows = self.parameters.chunks_exact(self.width);
-        let outputs = rows.map(|weights| dot(weights, &row.input));
-        match row.target {
-            Target::Class(class) => f64::from(u8::from(largest(outputs) != class)),
-            Target::Value(value) => outputs.map(|output| f64::from((output - value).abs())).sum(),
-        }
+    /// The log-loss, or half the squared error.
+    pub(super) fn loss(&self, row: &Row) -> f64 {
+        self.errors(&row.input, row.target, &mut vec![0.0; self.outputs()])
+            .into()
+    }
+
+    /// The outputs and the label, in the target's unit.
+    pub(super) fn predict(&self, row: &Row) -> (Vec<f32>, Label) {
+        let (middle, half) = unit(self.objective);
+        let label = match row.target {
+            Target::Class(class) => Label::Class(class),
+            Target::Value(value) => Label::Value(middle + half * f64::from(value)),
+        };
+        let output = |weights| finite(middle + half * f64::from(dot(weights, &row.input)));
+        (
+            self.parameters.chunks_exact(self.width).map(output).collect(),
+            label,
+        )
     }
 
     /// How far a metric is from its best value; `None` if it is undefined on these rows.
@@ -200,22 +209,28 @@ impl Model {
         scoring: &Scoring,
         rows: impl IntoIterator<Item = &'r Row>,
     ) -> Option<f64> {
-        let (linear, (middle, half)) = (self.linear(), unit(self.objective));
-        let mut tally = Tally::new(scoring.setting, [scoring.metric], 1);
-        for row in rows {
-            let label = match row.target {
-                Target::Class(class) => Label::Class(class),
-                Target::Value(value) => Label::Value(middle + half * f64::from(value)),
-            };
-            let (_, features) = row.input.split_last()?;
-            tally.add(&[scoring.observe(&linear.apply(features), label)]);
-        }
-        let value = tally.compare(scoring.metric).estimate(0)?.value;
-        Some(scoring.metric.sign() * (scoring.best() - value))
+        let estimate = scoring.estimate(rows.into_iter().map(|row| self.predict(row)))?;
+        Some(scoring.error(estimate.value))
     }
 
-    /// The mean of [`Self::mistake`].
-    pub(super) fn error(&self, rows: &[Row]) -> f64 {
-        rows.iter().map(|row| self.mistake(row)).sum::<f64>() / rows.len().max(1) as f64
+    /// A model without weights. If one class holds most rows, it predicts the classes' frequencies, so that regularising towards
+    /// it does not inflate the others.
+    pub(super) fn constant(&self, rows: &[Row]) -> Self {
+        let count = |class| {
+            rows.iter()
+                .filter(|row| row.target == Target::Class(class))
+                .count()
+        };
+        let (mut model, counts) = (self.scaled(0.0), Vec::from_iter((0..self.outputs()).map(count)));
+        if let Some(most) = counts.iter().find(|count| 2 * **count > rows.len()) {
+            let biases = model
+                .parameters
+                .chunks_exact_mut(self.width)
+                .filter_map(<[f32]>::last_mut);
+            for (bias, count) in biases.zip(&counts) {
+                *bias = libm::logf((*count as f32 + 0.5) / (*most as f32 + 0.5)) / BIAS_INPUT;
+            }
+        }
+        model
     }
 }

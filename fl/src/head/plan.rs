@@ -6,12 +6,14 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use super::{Example, Head, HeadError, Objective, Scoring, dimension_max};
+use super::{Example, Head, HeadError, Label, Objective, Scoring, dimension_max};
 use crate::gradient::RECORDS_MAX;
 use crate::privacy::{Delta, Epsilon};
+use crate::registry::{ACCURACY, Definition, Kind, MAE, Setting};
 
 mod campaign;
 mod defaults;
+mod forecast;
 mod projection;
 mod search;
 mod split;
@@ -19,10 +21,44 @@ mod stage;
 mod stand_in;
 
 pub use campaign::rehearse;
+pub use forecast::beats;
 pub use split::split_unevenly;
 
 use search::Search;
 use stage::{Public, Stage};
+
+/// Fewest rows that show how records vary.
+const ROWS_MIN: usize = 10;
+
+/// The least frequent class, if the labelled rows have a rare one: it has less than 40% of an equal share, by a margin that chance
+/// does not explain, or one of several classes holds most rows.
+#[must_use]
+pub fn rare_class(rows: &[Example], classes: usize) -> Option<usize> {
+    let counts = class_counts(rows, classes);
+    let (class, least) = counts.iter().enumerate().min_by_key(|(_, count)| **count)?;
+    let total: usize = counts.iter().sum();
+    let is_dominated = classes > 3 && counts.iter().any(|count| 2 * count > total);
+    let equal = total as f64 / classes as f64;
+    (is_dominated || (*least as f64) < (0.4 * equal).min(equal - 3.0 * equal.sqrt())).then_some(class)
+}
+
+/// Whether there are more than two classes, of similar sizes: two rows share a class at most 1.2 times as often as with equal sizes.
+fn is_balanced(rows: &[Example], classes: usize) -> bool {
+    let (counts, pairs) = (class_counts(rows, classes), |count: usize| {
+        count as f64 * (count as f64 - 1.0)
+    });
+    let shared = counts.iter().copied().map(pairs).sum::<f64>() / pairs(counts.iter().sum());
+    classes > 2 && shared * classes as f64 <= 1.2 && rare_class(rows, classes).is_none()
+}
+
+fn class_counts(rows: &[Example], classes: usize) -> Vec<usize> {
+    let count = |class| {
+        rows.iter()
+            .filter(|row| row.label == Some(Label::Class(class)))
+            .count()
+    };
+    (0..classes).map(count).collect()
+}
 
 /// The campaign that is planned.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -43,7 +79,7 @@ pub struct Scenario {
     pub dimension: Option<usize>,
     /// Seeds every random choice of the plan.
     pub seed: u64,
-    /// The metric by which settings are tuned and the outcome is forecast, if not the default one.
+    /// The metric of the forecast, if not accuracy or the mean absolute error.
     pub scoring: Option<Scoring>,
 }
 
@@ -77,6 +113,21 @@ impl Scenario {
         }
         Delta::new(self.delta)?;
         Ok(())
+    }
+
+    /// `metric` for classes, of which the second is positive, or else the mean absolute error.
+    fn scored_by(&self, metric: &'static Definition) -> Scoring {
+        let mut setting = Setting::default();
+        if self.objective != Objective::Classes {
+            setting.kind = Kind::Value;
+            return Scoring::new(&MAE, setting);
+        }
+        (setting.classes, setting.positive) = (u16::try_from(self.outputs).unwrap_or(u16::MAX), Some(1));
+        Scoring::new(metric, setting)
+    }
+
+    fn metric(&self) -> Scoring {
+        self.scoring.unwrap_or_else(|| self.scored_by(&ACCURACY))
     }
 
     /// The records that one company trains on.
@@ -124,21 +175,27 @@ pub struct Scores {
     pub refitted: f64,
 }
 
-/// The outcome of the rehearsal, on held-out records of companies with Dirichlet(0.5) label mixes.
+/// The expected outcome. Unless a field says otherwise, the companies have skewed, Dirichlet(0.5) label mixes.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Forecast {
     /// On a company's own label mix.
     pub own: Scores,
     /// On the records of all companies.
     pub all: Scores,
+    /// If all companies have the same label mix.
+    pub even: Scores,
+    /// The lowest and the highest scores on the records of all companies: from `even` to `all`, widened by the uncertainty of the
+    /// sample and of the extrapolation.
+    pub range: [Scores; 2],
     /// `all.joint` if one company sends the worst of the attacks that [`rehearse`] tries. It is not a lower bound.
     pub hostile: f64,
     /// Whether the companies' records were generated from a model of the rows, because there were too few rows.
     pub is_simulated: bool,
-    /// Whether `all.joint` beats both `all.base` and `all.alone`, or `own.refitted` beats both `own.base` and `own.alone`.
-    /// To beat is to lower the error rate or the mean absolute error by at least 5%, and the error rate also by at least one
-    /// percentage point.
+    /// Whether `all.joint` [`beats`] both `all.base` and `all.alone`, or `own.refitted` beats both `own.base` and `own.alone`,
+    /// or `is_worthwhile_if_even`.
     pub is_worthwhile: bool,
+    /// Whether `even.joint` or `even.refitted` beats both `even.base` and `even.alone`.
+    pub is_worthwhile_if_even: bool,
 }
 
 /// A campaign at one ε.
@@ -150,7 +207,7 @@ pub struct Plan {
     pub head: Head,
     /// The settings of its rounds.
     pub settings: Settings,
-    /// `None` with fewer than 10 labelled rows, or if no class has two.
+    /// `None` with fewer than 10 labelled rows, if no class has two, or if the metric is undefined on them.
     pub forecast: Option<Forecast>,
 }
 
@@ -192,7 +249,7 @@ pub fn plan(
 
 /// Stages by dimension, built when they are first needed.
 struct Stages<'a> {
-    public: &'a Public,
+    public: &'a Public<'a>,
     built: BTreeMap<usize, Stage>,
 }
 
@@ -236,12 +293,12 @@ fn plan_one(
     if let Some(search) = Search::new(scenario, epsilon, stage) {
         search.tighten(&mut settings)?;
         progress(0.8);
-        forecast = Some(search.forecast(&settings)?);
+        forecast = search.forecast(&settings)?;
     }
     Ok(Plan {
         epsilon,
         head: Head {
-            projection: public.projection(dimension),
+            projection: stage.projection.clone(),
             linear: stage.base.linear(),
         },
         settings,

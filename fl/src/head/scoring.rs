@@ -4,7 +4,8 @@ use fieldmark_protocol::task::Extra;
 
 use super::Label;
 use super::model::largest;
-use crate::registry::{ACCURACY, Definition, Observation, Ranked, Setting};
+use crate::paired::Estimate;
+use crate::registry::{ACCURACY, Definition, Observation, Ranked, Setting, Tally};
 
 /// A campaign's metric and threshold.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -16,6 +17,16 @@ pub struct Scoring {
 }
 
 impl Scoring {
+    /// A metric without a threshold.
+    #[must_use]
+    pub fn new(metric: &'static Definition, setting: Setting) -> Self {
+        Self {
+            metric,
+            setting,
+            threshold: None,
+        }
+    }
+
     /// `None` if the comparison has neither a ranking metric nor a threshold.
     #[must_use]
     pub fn of(extra: &Extra) -> Option<Self> {
@@ -57,8 +68,24 @@ impl Scoring {
         Observation::of_logits(outputs, truth, predicted, positive)
     }
 
+    /// The metric of independent records' logits or numbers; `None` if it is undefined on them.
+    pub fn estimate(&self, records: impl IntoIterator<Item = (Vec<f32>, Label)>) -> Option<Estimate> {
+        let mut tally = Tally::new(self.setting, [self.metric], 1);
+        for (outputs, label) in records {
+            tally.begin_record();
+            tally.add(&[self.observe(&outputs, label)]);
+        }
+        tally.compare(self.metric).estimate(0)
+    }
+
+    /// The distance of a score from the best one.
+    pub(super) fn error(&self, score: f64) -> f64 {
+        self.metric.sign() * (self.best() - score)
+    }
+
     /// The metric's best value, or 0 if it has none.
-    pub(super) fn best(&self) -> f64 {
+    #[must_use]
+    pub fn best(&self) -> f64 {
         let (least, most) = self.metric.range;
         let best = if self.metric.sign() > 0.0 { most } else { least };
         if best.is_finite() { best } else { 0.0 }

@@ -7,6 +7,7 @@ use crate::training::Recipe;
 
 mod planning;
 mod privacy;
+mod tabular;
 
 const RANGE: Objective = Objective::Value {
     low: -10.0,

@@ -3,7 +3,7 @@
 use rand_chacha::ChaCha20Rng;
 use rand_core::SeedableRng;
 
-use super::stage::Cast;
+use super::stage::Company;
 use super::{Scenario, Settings};
 use crate::gradient::{Shape, norm_max, steps_for};
 use crate::head::kernel::norm;
@@ -141,16 +141,16 @@ impl Campaign {
         Ok(training.result())
     }
 
-    /// A quick run with floating-point sums and normal noise. The cast's sums are scaled up to the scenario's companies and
+    /// A quick run with floating-point sums and normal noise. The stand-ins' sums are scaled up to the scenario's companies and
     /// records. With an attack, one company is hostile.
     pub(super) fn estimate(
         &self,
-        cast: &Cast,
+        (base, companies): (&Model, &[Company]),
         attack: Option<Attack>,
         seed: u64,
     ) -> Result<Estimate, HeadError> {
         let (scenario, hostile) = (&self.scenario, u8::from(attack.is_some()));
-        let companies = cast.companies.get(usize::from(hostile)..).unwrap_or_default();
+        let companies = companies.get(usize::from(hostile)..).unwrap_or_default();
         let count = companies.len().max(1) as f64;
         let weight = f64::from(scenario.companies.saturating_sub(hostile.into())) / count;
         let mut norms = Vec::new();
@@ -178,7 +178,7 @@ impl Campaign {
             Ok(())
         };
         let hostile = attack.map(|attack| (attack, 1));
-        let joint = self.run(&cast.base.linear(), hostile, honest, perturb)?;
+        let joint = self.run(&base.linear(), hostile, honest, perturb)?;
         let joint = Model::of(scenario.objective, &joint);
         Ok(Estimate { joint, norms })
     }

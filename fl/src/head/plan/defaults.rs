@@ -12,6 +12,10 @@ const DIMENSIONS: [u32; 10] = [8, 16, 24, 32, 48, 64, 96, 128, 192, 256];
 pub(super) const SUMS_ONLY: (u32, f64) = (1, 1.0);
 pub(super) const SHORT: (u32, f64) = (9, 0.5);
 pub(super) const LONG: (u32, f64) = (17, 0.3);
+pub(super) const DESCENT: (u32, f64) = (33, 0.05);
+/// No gradient of a classifier is longer: √2 for softmax − label, times the norm of the features and [`BIAS_INPUT`]. A lower clip norm
+/// needs less noise, but shrinks mainly the gradients of a rare class.
+const UNCLIPPED: f64 = 1.5;
 const RECORDS_PER_FEATURE: f64 = 8.0;
 /// One regression target needs about as much signal as this many classes.
 const REGRESSION_CLASSES: f64 = 20.0;
@@ -60,7 +64,39 @@ pub(super) fn full_scale(scenario: &Scenario, stage: &Stage) -> f64 {
     }
 }
 
+/// Class sums count alike whatever their size, which overstates a rare class. They are therefore used only where they are needed.
 pub(super) fn settings(scenario: &Scenario, epsilon: f64, stage: &Stage) -> Settings {
+    if stage.may_have_rare_class && (scenario.outputs == 2 || signal(scenario, epsilon) >= 200.0) {
+        descent(scenario, epsilon, stage)
+    } else {
+        from_sums(scenario, epsilon, stage)
+    }
+}
+
+/// Unclipped gradient descent: from a base that was trained on labels, or else from the class counts of the first round.
+pub(super) fn descent(scenario: &Scenario, epsilon: f64, stage: &Stage) -> Settings {
+    let ((rounds, sums_share), is_trained) = (DESCENT, stage.cast.is_some());
+    Settings {
+        rounds,
+        sums_share,
+        clip: UNCLIPPED,
+        learning_rate: rate(scenario, stage, 0.002 * precision(scenario, epsilon)),
+        scale: if is_trained { 0.01 } else { 0.5 },
+        prior: f64::from(u8::from(is_trained)),
+        bounds: bounds(scenario, rounds),
+    }
+}
+
+/// A learning rate, lowered to one at which descent is stable.
+fn rate(scenario: &Scenario, stage: &Stage, wanted: f64) -> f64 {
+    let stable = match scenario.objective {
+        Objective::Classes => 1.25 * scenario.outputs as f64,
+        Objective::Value { .. } => 0.7,
+    };
+    short(wanted.min(stable / stage.curvature.max(f64::from(BIAS_INPUT * BIAS_INPUT))))
+}
+
+fn from_sums(scenario: &Scenario, epsilon: f64, stage: &Stage) -> Settings {
     let signal = signal(scenario, epsilon);
     let (rounds, sums_share) = match signal {
         ..18.0 => SUMS_ONLY,
@@ -70,31 +106,44 @@ pub(super) fn settings(scenario: &Scenario, epsilon: f64, stage: &Stage) -> Sett
     // The weight of the noisy sums against what is known without them.
     let trust = signal * signal / (signal * signal + 64.0);
     let informed = f64::from(u8::from(stage.is_informed));
-    let (full, classes) = (full_scale(scenario, stage), scenario.outputs as f64);
-    let (clip, stable_rate, scale, prior, sums, gradients) = match scenario.objective {
+    let full = full_scale(scenario, stage);
+    let (clip, scale, prior) = match scenario.objective {
         Objective::Classes => {
             let scale = if stage.is_informed { trust * full } else { full };
-            let (prior, root) = (informed * 0.75 * (1.0 - trust), classes.sqrt());
-            (0.5, 1.25 * classes, scale, prior, 0.85 / root, 0.3 / root)
+            let clip = if stage.may_have_rare_class { UNCLIPPED } else { 0.5 };
+            (clip, scale, informed * 0.75 * (1.0 - trust))
         }
-        Objective::Value { .. } => (0.25, 0.7, trust * full, informed, 0.25, 0.15),
+        Objective::Value { .. } => (0.25, trust * full, informed),
     };
-    let curvature = stage.curvature.max(f64::from(BIAS_INPUT * BIAS_INPUT));
+    Settings {
+        rounds,
+        sums_share,
+        clip,
+        learning_rate: rate(
+            scenario,
+            stage,
+            0.015 / clip.max(0.5) * precision(scenario, epsilon),
+        ),
+        scale: short(scale),
+        prior: (prior * 100.0).round() / 100.0,
+        bounds: bounds(scenario, rounds),
+    }
+}
+
+/// Bounds that honest reports rarely reach.
+pub(super) fn bounds(scenario: &Scenario, rounds: u32) -> Vec<f64> {
+    let root = (scenario.outputs as f64).sqrt();
+    let (sums, gradients) = match scenario.objective {
+        Objective::Classes => (0.85 / root, 0.3 / root),
+        Objective::Value { .. } => (0.25, 0.15),
+    };
     // Sampling alone gives a sum of n records a norm of about √n.
     let sampling = 1.0 / f64::from(scenario.records).sqrt();
     let of_round = |round: u32| match round {
         0 => bound(scenario, libm::hypot(sums, 1.5 * sampling)),
         _ => bound(scenario, libm::hypot(gradients, 0.8 * sampling)),
     };
-    Settings {
-        rounds,
-        sums_share,
-        clip,
-        learning_rate: short((0.03 * precision(scenario, epsilon)).min(stable_rate / curvature)),
-        scale: short(scale),
-        prior: (prior * 100.0).round() / 100.0,
-        bounds: (0..rounds).map(of_round).collect(),
-    }
+    (0..rounds).map(of_round).collect()
 }
 
 /// The nearest short bound that allows at least one clip norm, and no more than a report can hold.

@@ -8,15 +8,14 @@
 
 use std::collections::BTreeMap;
 
+use super::ROWS_MIN;
 use super::split::pick;
-use crate::head::finite;
 use crate::head::fit::Learner;
 use crate::head::kernel::{add_scaled, dot, normalise, scale};
 use crate::head::model::{BIAS_INPUT, Model, Row, Target};
+use crate::head::{Scoring, finite};
 use crate::synthetic::Draws;
 
-/// Fewest rows to generate from.
-const ROWS_MIN: usize = 10;
 /// Most rows that the calibration trains on, and the number of generated records that it scores.
 const CALIBRATION_ROWS: usize = 2_000;
 /// The fraction of a record's variance that comes from residuals of its own class, and how many residuals are combined.
@@ -37,6 +36,8 @@ pub(super) struct StandIn<'a> {
     pooled: Vec<Vec<f32>>,
     /// The factor of the residuals.
     spread: f64,
+    /// That of the projection.
+    radius: Option<f32>,
 }
 
 fn class_of(row: &Row) -> usize {
@@ -47,9 +48,9 @@ fn class_of(row: &Row) -> usize {
 }
 
 impl<'a> StandIn<'a> {
-    /// `rows` are in random order, one per record, and `learner` made `base` from them. `None` if they are too few to show
+    /// `rows` are in random order, one per record, and `base` was trained on them. `None` if they are too few to show
     /// how records vary.
-    pub(super) fn new(rows: &'a [Row], learner: &Learner, base: &'a Model, seed: u64) -> Option<Self> {
+    pub(super) fn new(rows: &'a [Row], base: &'a Model, radius: Option<f32>) -> Option<Self> {
         let mut classes = BTreeMap::<usize, Class>::new();
         for row in rows {
             let (_, features) = row.input.split_last()?;
@@ -71,27 +72,26 @@ impl<'a> StandIn<'a> {
             let excess = variance / class.residuals.len() as f32 / dot(&class.mean, &class.mean).max(1e-9);
             scale(&mut class.mean, (1.0 - excess).clamp(0.1, 1.0).sqrt());
         }
-        let mut stand_in = Self {
+        Some(Self {
             rows,
             base,
             classes,
             pooled,
             spread: 1.0,
-        };
-        stand_in.calibrate(learner, seed);
-        Some(stand_in)
+            radius,
+        })
     }
 
-    /// Finds the spread by bisection.
-    fn calibrate(&mut self, learner: &Learner, seed: u64) {
+    /// Finds by bisection the spread at which `learner` has the measured error.
+    pub(super) fn calibrate(&mut self, learner: &Learner, (scoring, measured): (&Scoring, f64), seed: u64) {
         let sample = self.rows.get(..CALIBRATION_ROWS).unwrap_or(self.rows);
-        let measured = learner.validate(sample, CALIBRATION_ROWS).error();
         let (mut low, mut high) = (0.4_f64, 4.0_f64);
         for _ in 0..7 {
             self.spread = (low * high).sqrt();
             let mut draws = Draws::seeded(seed);
             let model = learner.fit(&self.generate(sample.len() * 4 / 5, &mut draws));
-            if model.error(&self.generate(CALIBRATION_ROWS, &mut draws)) < measured {
+            let error = model.shortfall(scoring, &self.generate(CALIBRATION_ROWS, &mut draws));
+            if error.is_some_and(|error| error < measured) {
                 low = self.spread;
             } else {
                 high = self.spread;
@@ -119,17 +119,24 @@ impl<'a> StandIn<'a> {
             &self.pooled
         };
         let mut input = class.mean.clone();
+        scale(&mut input, finite(1.0 / spread));
         for (residuals, count, variance) in [
             (own, OWN_RESIDUALS, OWN_VARIANCE),
             (&self.pooled, POOLED_RESIDUALS, 1.0 - OWN_VARIANCE),
         ] {
-            let deviation = spread * (variance / f64::from(count)).sqrt();
+            let deviation = (variance / f64::from(count)).sqrt();
             for _ in 0..count {
                 let factor = finite(deviation * draws.normal());
                 add_scaled(&mut input, factor, pick(residuals, draws)?.as_slice());
             }
         }
-        normalise(&mut input);
+        if self
+            .radius
+            .is_none_or(|radius| dot(&input, &input) > radius * radius)
+        {
+            normalise(&mut input);
+            scale(&mut input, self.radius.unwrap_or(1.0));
+        }
         input.push(BIAS_INPUT);
         let target = match row.target {
             Target::Class(_) => row.target,

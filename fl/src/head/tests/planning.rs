@@ -6,7 +6,7 @@ use crate::head::{Example, HeadError, Label, Objective, score};
 
 const SIZES: (usize, usize) = (6, 16);
 
-fn scenario(objective: Objective, outputs: usize) -> Scenario {
+pub(super) fn scenario(objective: Objective, outputs: usize) -> Scenario {
     Scenario {
         scoring: None,
         companies: 5,
@@ -20,13 +20,13 @@ fn scenario(objective: Objective, outputs: usize) -> Scenario {
     }
 }
 
-fn planned(scenario: &Scenario, rows: &[Example], names: &[Vec<f32>]) -> Plan {
+pub(super) fn planned(scenario: &Scenario, rows: &[Example], names: &[Vec<f32>]) -> Plan {
     plan(scenario, rows, names, &[4.0], &mut |_| {})
         .unwrap()
         .remove(0)
 }
 
-fn unlabelled(mut rows: Vec<Example>) -> Vec<Example> {
+pub(super) fn unlabelled(mut rows: Vec<Example>) -> Vec<Example> {
     rows.iter_mut().for_each(|row| row.label = None);
     rows
 }
@@ -58,10 +58,13 @@ fn a_campaign_learns_classes_as_forecast_and_a_hostile_company_harms_it() {
     let honest = outcome(&scenario, &plan, records.clone(), 0);
     let forecast = plan.forecast.unwrap();
     assert!(honest > 0.78 && forecast.is_simulated, "{honest} {forecast:?}");
-    assert!(
-        (forecast.all.joint - honest).abs() < 0.12,
-        "{honest} {forecast:?}"
-    );
+    let [low, high] = forecast.range.map(|scores| scores.joint);
+    for score in [honest, forecast.all.joint, forecast.even.joint] {
+        assert!(
+            (low..high).contains(&score) && high - low < 0.25,
+            "{honest} {forecast:?}"
+        );
+    }
     assert!(forecast.hostile < forecast.all.joint, "{forecast:?}");
     // A base that is trained on labels outweighs an attack, so the harm shows without them.
     let constant = planned(&scenario, &unlabelled(clusters(120, SIZES, 0.4, 1)), &[]);
@@ -119,7 +122,7 @@ fn enough_rows_are_used_as_they_are_and_a_useless_campaign_is_reported() {
         ..scenario(Objective::Classes, 6)
     };
     let mut fractions = Vec::new();
-    let rows = clusters(1_500, SIZES, 0.3, 1);
+    let rows = clusters(2_400, SIZES, 0.3, 1);
     let plans = plan(&scenario, &rows, &[], &[0.1, 0.2], &mut |done| {
         fractions.push(done)
     })

@@ -4,15 +4,17 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use fieldmark_api::campaigns::CampaignSpec;
-use fieldmark_fl::head::plan::{Forecast, Plan, Scenario};
+use fieldmark_fl::head::plan::{Forecast, Plan, Scenario, rare_class};
 use fieldmark_fl::head::{self, Example, Label, Objective, Scoring};
+use fieldmark_fl::registry::{AUROC, BALANCED_ACCURACY};
 use fieldmark_package::head::{NewHead, attach};
 use fieldmark_pipeline::models::Models;
 use fieldmark_pipeline::{Context, absolute};
 use fieldmark_protocol::RecordId;
+use fieldmark_protocol::task::CLASSES_MAX;
 
 use super::data::{self, Data};
-use super::{Request, add_metric, check, least_epsilon};
+use super::{Request, add_metric, check};
 use crate::home::Home;
 use crate::training::features::{self, Row};
 use crate::training::metric::Metric;
@@ -20,8 +22,8 @@ use crate::training::{fingerprint, invalid, refused, size};
 
 /// Most rows that the backbone runs on.
 const ROWS_MAX: u32 = 3_000;
-/// A larger ε is proposed only if no smaller one is worthwhile. With the comparison, this one costs less than 6.
-const PREFERRED_EPSILON_MAX: f64 = 4.0;
+/// Fewer labelled rows say little about a class.
+const FEW_ROWS: usize = 50;
 /// The versions of the base and of the result.
 const VERSIONS: (&str, &str) = ("1.0.0", "1.1.0");
 /// The default length of round 1, and the longest that is proposed, in seconds.
@@ -85,6 +87,7 @@ pub fn plan(
         spec.target_range = Some(target_range(request, &rows, &mut notes)?);
         check(&spec)?;
     }
+    let request = &with_default_metric(request.clone(), &rows, &data.classes, &mut notes);
     notes.iter().for_each(|note| host.note(note));
 
     let scoring = add_metric(&mut spec, request, &data.classes)?;
@@ -235,6 +238,44 @@ fn target_range(request: &Request, rows: &[Example], notes: &mut Vec<String>) ->
     Ok([low, high])
 }
 
+/// Unless the author states a metric, replaces accuracy if a class is rare, or if one of two may be.
+fn with_default_metric(
+    mut request: Request,
+    rows: &[Example],
+    classes: &[String],
+    notes: &mut Vec<String>,
+) -> Request {
+    let labels = Vec::from_iter(rows.iter().filter_map(|row| row.label));
+    let (rare, is_binary) = (rare_class(rows, classes.len()), classes.len() == 2);
+    let suspected = (is_binary && labels.len() < FEW_ROWS).then_some(1);
+    let Some(name) = rare.or(suspected).and_then(|class| classes.get(class)) else {
+        return request;
+    };
+    let count = labels
+        .iter()
+        .filter(|label| Some(**label) == rare.map(Label::Class))
+        .count();
+    if rare.is_some() && count < FEW_ROWS {
+        notes.push(format!(
+            "the class '{name}' has only {count} of {} labelled rows; a forecast that depends on it is unreliable below {FEW_ROWS}",
+            labels.len()
+        ));
+    }
+    if request.metric.is_none() && classes.len() <= usize::from(CLASSES_MAX) {
+        let mut metric = &BALANCED_ACCURACY;
+        if is_binary && request.threshold.is_none() {
+            metric = &AUROC;
+            request.positive.get_or_insert_with(|| name.clone());
+        }
+        request.metric = Some(metric.name.to_owned());
+        notes.push(format!(
+            "using the metric {}, because accuracy would hide a rare class (override with --metric)",
+            metric.name
+        ));
+    }
+    request
+}
+
 fn scenario(request: &Request, spec: &CampaignSpec, data: &Data, scoring: Option<Scoring>) -> Scenario {
     let value = |[low, high]: [f64; 2]| Objective::Value { low, high };
     Scenario {
@@ -272,27 +313,20 @@ fn rehearse(
     plans.map_err(|error| invalid(error.to_string()))
 }
 
-/// The plan to propose: the least ε that gains nearly as much as any other candidate. The candidates are the worthwhile plans up to
-/// [`PREFERRED_EPSILON_MAX`], or else all worthwhile plans, or else all up to that ε.
 fn choose(plans: &[Plan], metric: Metric) -> Option<&Plan> {
-    let is_preferred = |plan: &Plan| plan.epsilon <= PREFERRED_EPSILON_MAX;
-    let is_worthwhile = |plan: &Plan| {
-        plan.forecast
-            .as_ref()
-            .is_some_and(|forecast| forecast.is_worthwhile)
-    };
-    let rank = |plan: &Plan| (is_worthwhile(plan), is_preferred(plan));
-    let best = plans.iter().map(rank).max()?;
-    let candidates: Vec<&Plan> = plans.iter().filter(|&plan| rank(plan) == best).collect();
     // A campaign gains only what neither the base nor one company alone achieves.
     let gain = |Forecast { all, .. }: &Forecast| {
         let over = |other: f64| metric.gain(all.joint - other);
         over(all.base).min(over(all.alone))
     };
-    // Without a forecast, the ε that is closest to the preferred one is best.
-    let closeness = |plan: &Plan| -(plan.epsilon - PREFERRED_EPSILON_MAX).abs();
-    let measure = |plan: &&Plan| (plan.epsilon, plan.forecast.as_ref().map_or(closeness(plan), gain));
-    least_epsilon(&candidates, measure).copied()
+    super::choose(plans, |plan| {
+        let forecast = plan.forecast.as_ref();
+        (
+            plan.epsilon,
+            forecast.is_some_and(|it| it.is_worthwhile),
+            forecast.map(gain),
+        )
+    })
 }
 
 fn with_settings(spec: CampaignSpec, plan: &Plan, package: Option<&Path>) -> CampaignSpec {
@@ -358,6 +392,9 @@ mod tests {
             forecast: joint.map(|joint| Forecast {
                 own: scores(joint + 0.05),
                 all: scores(joint),
+                even: scores(joint + 0.01),
+                range: [joint - 0.03, joint + 0.04].map(scores),
+                is_worthwhile_if_even: false,
                 hostile: joint - 0.1,
                 is_simulated: true,
                 is_worthwhile: joint > 0.75,

@@ -80,6 +80,38 @@ fn labelled_rows_give_a_forecast_for_each_epsilon() -> Result<()> {
 }
 
 #[test]
+fn a_rare_class_is_forecast_and_compared_by_auroc() -> Result<()> {
+    let author = Author::new(Programs::beside_this_test()?)?;
+    let table = fs::read_to_string(author.path("fixtures/compress/rents/data.csv"))?;
+    let relabel = |(row, (features, _)): (usize, (&str, &str))| match row {
+        0 => format!("{features},label\n"),
+        _ if row.is_multiple_of(30) => format!("{features},fraud\n"),
+        _ => format!("{features},genuine\n"),
+    };
+    let rows = table.lines().filter_map(|line| line.rsplit_once(','));
+    fs::write(
+        author.path("rare.csv"),
+        rows.enumerate().map(relabel).collect::<String>(),
+    )?;
+    let line = "campaign plan fixtures/compress/rents/model.onnx --dataset rare.csv --companies 3 --records 200 --epsilon 4";
+    let plan = author.ask(&format!("{line} --out rare.toml"))?;
+    let file = fs::read_to_string(author.path("rare.toml"))?;
+    ensure!(
+        file.contains("metric = \"auroc\"\npositive = \"fraud\""),
+        "{file}"
+    );
+    // The labels are unrelated to the features.
+    let end = |end: &str| number(&plan, &format!("/plans/0/forecast/{end}/joint"));
+    ensure!(
+        at(&plan, "/metric")? == "auroc" && (end("low")?..end("high")?).contains(&0.5),
+        "{plan}"
+    );
+    let stated = author.ask(&format!("{line} --metric accuracy"))?;
+    ensure!(at(&stated, "/metric")? == "accuracy", "{stated}");
+    Ok(())
+}
+
+#[test]
 fn a_head_that_is_too_large_is_refused_before_its_model_is_looked_up() -> Result<()> {
     let author = Author::new(Programs::beside_this_test()?)?;
     let refused = author.run(&format!(

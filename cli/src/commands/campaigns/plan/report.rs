@@ -13,7 +13,8 @@ use crate::text;
 
 const LEGEND: &str = "base: before training; alone: one company without the campaign; joint: the campaign's result;\n\
                       refitted: the result after a company refits it on its own records; hostile: joint with one hostile company,\n\
-                      in the worst of the simulated attacks.";
+                      in the worst of the simulated attacks. Single figures assume skewed label mixes. A range runs from even to skewed\n\
+                      mixes, and includes the uncertainty of your sample.";
 
 /// The campaign file and the base package, if they were written.
 type Written<'a> = Option<(&'a Path, &'a Path)>;
@@ -24,6 +25,8 @@ pub(super) fn json(proposal: &Proposal, written: Written<'_>) -> Value {
         json!({
             "own": scores(&forecast.own), "all": scores(&forecast.all), "hostile": forecast.hostile,
             "simulated": forecast.is_simulated, "worthwhile": forecast.is_worthwhile,
+            "even": scores(&forecast.even), "worthwhile_if_even": forecast.is_worthwhile_if_even,
+            "low": scores(&forecast.range[0]), "high": scores(&forecast.range[1]),
         })
     };
     let plan = |plan: &Plan| {
@@ -121,8 +124,17 @@ fn tables(proposal: &Proposal) -> String {
     let (mut own, mut all) = (Vec::new(), Vec::new());
     for (plan, forecast) in forecasts(proposal) {
         own.push(cells(plan, &forecast.own));
-        let hostile = vec![metric.text(forecast.hostile)];
-        all.push([cells(plan, &forecast.all), hostile, size(plan)].concat());
+        let [low, high] = forecast.range;
+        let range = |low, high| format!("{} to {}", metric.text(low), metric.text(high));
+        let scores = vec![
+            plan.epsilon.to_string(),
+            range(low.base, high.base),
+            range(low.alone, high.alone),
+            range(low.joint, high.joint),
+            range(low.refitted, high.refitted),
+            metric.text(forecast.hostile),
+        ];
+        all.push([scores, size(plan)].concat());
     }
     let stated = ["a company's own records", "the records of all companies"]
         .map(|whose| format!("Forecast {} on {whose}", metric.name()));
@@ -151,6 +163,15 @@ fn remarks(proposal: &Proposal) -> Vec<String> {
     match &proposal.chosen.forecast {
         Some(forecast) => {
             remarks.extend(worth(proposal));
+            if forecast.is_worthwhile && !forecast.is_worthwhile_if_even {
+                remarks.push(format!(
+                    "At ε = {}, the campaign is worthwhile only if the companies' label mixes differ. With even mixes, expect {} \
+                     alone and {} joint.",
+                    proposal.chosen.epsilon,
+                    proposal.metric.text(forecast.even.alone),
+                    proposal.metric.text(forecast.even.joint)
+                ));
+            }
             remarks.push(format!(
                 "At ε = {}, one hostile company of {} can take the joint model's {} from {} to {}.",
                 proposal.chosen.epsilon,
@@ -161,8 +182,8 @@ fn remarks(proposal: &Proposal) -> Vec<String> {
             ));
         }
         None => remarks.push(
-            "There is no forecast, because it needs at least 10 labelled rows (--dataset, --label). The settings are defaults \
-             for a campaign of this size, which may not be worth its ε."
+            "There is no forecast, because it needs at least 10 labelled rows (--dataset, --label) on which the metric is \
+             defined. The campaign may not be worth its ε."
                 .to_owned(),
         ),
     }
@@ -238,6 +259,9 @@ mod tests {
             forecast: joint.map(|joint| Forecast {
                 own: scores(joint + 0.05),
                 all: scores(joint),
+                even: scores(joint + 0.01),
+                range: [joint - 0.03, joint + 0.04].map(scores),
+                is_worthwhile_if_even: false,
                 hostile: joint - 0.1,
                 is_simulated: true,
                 is_worthwhile: joint > 0.75,
@@ -269,12 +293,16 @@ mod tests {
         let rows: Vec<String> = (text.lines())
             .map(|line| line.split_whitespace().collect::<Vec<_>>().join(" "))
             .collect();
-        for row in ["4 50.0% 74.0% 91.0% 92.0%", "4 50.0% 74.0% 86.0% 87.0% 76.0% 3 2"] {
+        for row in [
+            "4 50.0% 74.0% 91.0% 92.0%",
+            "4 50.0% to 50.0% 74.0% to 74.0% 83.0% to 90.0% 84.0% to 91.0% 76.0% 3 2",
+        ] {
             assert!(rows.iter().any(|line| line == row), "{text}");
         }
         for expected in [
             "not worth its ε at ε = 1:",
             "from 86.0% to 76.0%",
+            "With even mixes, expect 74.0% alone and 87.0% joint",
             "simulated records",
             "fit to publish",
             "campaign create 'my campaign.toml'",

@@ -12,7 +12,7 @@ pub(super) const BACKBONE_CARD: &str = "README-backbone.md";
 /// Keys of the backbone's header that also apply to a model built on it.
 const INHERITED: [&str; 5] = ["license", "license_name", "license_link", "language", "gated"];
 
-/// The card of `backbone` with a new head. A campaign's result has the same card, so it says nothing about the head's state.
+/// The card of `backbone` with a new head. The result of a campaign of task version 8 has the same card, so it holds for both.
 pub(super) fn with_head(backbone: &Package, new: &NewHead<'_>) -> String {
     let original = Card::parse(&backbone.card).unwrap_or_default();
     let source = backbone
@@ -33,17 +33,27 @@ pub(super) fn with_head(backbone: &Package, new: &NewHead<'_>) -> String {
             "one logit per label, in the order of `labels` in `fieldmark.toml`",
         ),
     };
+    let divisor = match new.head.projection.radius() {
+        Some(_) => "numpy.sqrt(1 + features @ features / radius**2)",
+        None => "numpy.linalg.norm(features)",
+    };
     let output = Output::of_head(new.labels.len());
     format!(
         "---\n{header}tags: [linear-probe]\n---\n\n# {name}\n\n\
          {purpose}: a linear head on the frozen backbone {base}.\n\n\
          ## Input and output\n\n\
          The inputs are those of the backbone, whose card is `{BACKBONE_CARD}`. The output `{output}` is {meaning}.\n\n\
+         ## Training\n\n\
+         A version without a `parent` in `fieldmark.toml` is the base of a federated campaign, whose result is a later version.\n\
+         `fieldmark show {name}` names a result's campaign. `fieldmark campaign show CAMPAIGN` prints its rounds, its ε and\n\
+         the comparison with the base, and `fieldmark campaign verify CAMPAIGN` recomputes its head.\n\n\
+         ## Use\n\n\
+         Run it with `fieldmark serve {name}`, `fieldmark run {name}` or Fieldmark's Python module.\n\n\
          ## Head\n\n\
          The head is a separate file, `{HEAD_FILE}`, which Fieldmark applies to the backbone's vector `x` of\n\
          {inputs} values. Other tools that load these files run only the backbone, and must apply the head themselves:\n\n\
          ```python\nfeatures = projection @ (x - mean)  # {dimension} values\n\
-         {output} = weight @ (features / numpy.linalg.norm(features)) + bias\n```\n",
+         {output} = weight @ (features / {divisor}) + bias\n```\n",
         name = new.name,
         output = output.name,
         inputs = new.head.projection.inputs(),

@@ -1,4 +1,5 @@
 //! The file of a head: safetensors with the F32 tensors `mean` `[n]`, `projection` `[d, n]`, `weight` `[k, d]` and `bias` `[k]`.
+//! A head that keeps the magnitude of its features also has `radius` `[1]`; versions that do not know it refuse the file.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -14,6 +15,7 @@ const BYTES_MAX: u64 = 128 << 20;
 /// Longest JSON header.
 const HEADER_BYTES_MAX: usize = 64 << 10;
 const NAMES: [&str; 4] = ["mean", "projection", "weight", "bias"];
+const RADIUS: &str = "radius";
 
 #[derive(Deserialize)]
 struct Entry {
@@ -47,7 +49,9 @@ pub fn encode(head: &Head) -> Vec<u8> {
         (vec![linear.outputs()], linear.bias()),
     ];
     let (mut entries, mut data) = (Vec::new(), Vec::new());
-    for (name, (shape, values)) in NAMES.iter().zip(tensors) {
+    let radius = projection.radius();
+    let optional = radius.map(|_| (&RADIUS, (vec![1], radius.as_slice())));
+    for (name, (shape, values)) in NAMES.iter().zip(tensors).chain(optional) {
         let start = data.len();
         data.extend(values.iter().flat_map(|value| value.to_le_bytes()));
         let shape: Vec<String> = shape.iter().map(usize::to_string).collect();
@@ -75,8 +79,12 @@ pub fn decode(bytes: &[u8]) -> Result<Head, String> {
     let mut entries: BTreeMap<String, Value> =
         serde_json::from_slice(header).map_err(|error| format!("its header is invalid: {error}"))?;
     entries.remove("__metadata__");
-    if entries.len() > NAMES.len() {
-        return Err(format!("it must contain only the tensors {}", NAMES.join(", ")));
+    let has_radius = entries.contains_key(RADIUS);
+    if entries.len() > NAMES.len() + usize::from(has_radius) {
+        return Err(format!(
+            "it must contain only the tensors {}, {RADIUS}",
+            NAMES.join(", ")
+        ));
     }
     let [mean, matrix, weights, bias] = NAMES.map(|name| tensor(name, &entries, data));
     let (mean, matrix, weights, bias) = (mean?, matrix?, weights?, bias?);
@@ -88,8 +96,15 @@ pub fn decode(bytes: &[u8]) -> Result<Head, String> {
             NAMES.join(", ")
         ));
     }
+    let mut projection = Projection::new(mean.1, matrix.1);
+    if has_radius {
+        let [radius] = *tensor(RADIUS, &entries, data)?.1.as_slice() else {
+            return Err(format!("tensor '{RADIUS}' must have one value"));
+        };
+        projection = projection.and_then(|projection| projection.with_radius(radius));
+    }
     Ok(Head {
-        projection: Projection::new(mean.1, matrix.1).map_err(|error| error.to_string())?,
+        projection: projection.map_err(|error| error.to_string())?,
         linear: Linear::new(weights.1, bias.1).map_err(|error| error.to_string())?,
     })
 }
@@ -149,6 +164,16 @@ mod tests {
         assert_eq!(bytes[8..8 + padded].trim_ascii_end(), HEADER.as_bytes());
         assert_eq!(bytes[8 + padded + 44..], 7.0_f32.to_le_bytes());
         assert_eq!(decode(&bytes), Ok(head()));
+    }
+
+    #[test]
+    fn a_radius_is_kept_and_must_be_positive() {
+        let mut head = head();
+        head.projection = head.projection.with_radius(8.0).unwrap();
+        let bytes = encode(&head);
+        assert_eq!(decode(&bytes), Ok(head));
+        let zero = [&bytes[..bytes.len() - 4], &[0; 4]].concat();
+        assert_eq!(decode(&zero).unwrap_err(), "the head's radius must be positive");
     }
 
     #[test]
