@@ -1,5 +1,5 @@
 //! Runs models on private datasets for tasks, whose reports leave this node: in isolated mode ([`trial`], then [`private`]) or in
-//! trusted mode ([`trusted`]). Campaigns use [`heads`] or [`rounds`], and rehearsals [`answers`].
+//! trusted mode ([`trusted`]). Campaigns use [`heads`], [`tables`] or [`rounds`], and rehearsals [`answers`].
 //!
 //! Every prediction is made by an isolated runner. What the model returns is hostile until its shape
 //! and its numbers are checked.
@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use fieldmark_api::challenges::LocalCounts;
+use fieldmark_ledger::campaigns::{self, CampaignView};
 use fieldmark_ledger::tasks;
 use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_core::privacy::datasets::{self, Pinned};
@@ -28,6 +29,7 @@ mod answers;
 #[cfg(test)]
 mod audit;
 pub(crate) mod chat;
+mod comparison;
 pub mod conformance;
 mod declared;
 mod edges;
@@ -43,6 +45,7 @@ mod served;
 mod structured;
 mod sums;
 mod supplied;
+pub(crate) mod tables;
 mod trial;
 mod trusted;
 
@@ -54,6 +57,7 @@ use judge::Question;
 pub use runnable::kind_of;
 pub(crate) use runnable::{check_outputs, runnable};
 pub(crate) use served::{LogSample, log_problems, replayable};
+pub use tables::{TableTimes, time_table_round};
 pub(crate) use trial::run_time;
 pub use trusted::Trusted;
 
@@ -66,6 +70,9 @@ pub(crate) async fn trial(
 ) -> Result<u64, CommandError> {
     // A campaign must not charge for its rounds if its comparison cannot be measured.
     check_outputs(node, &task_of(node, batch)?)?;
+    if let Some(step) = tables::Step::find(node, batch, dataset)? {
+        return Box::pin(step.trial(node)).await;
+    }
     let step = Box::pin(Step::find(node, batch, dataset)).await?;
     match (step, lesson) {
         (Some(step), _) => Box::pin(step.trial(node)).await,
@@ -81,6 +88,9 @@ pub(crate) async fn learn(
     statistics: &Statistics,
     lesson: &Lesson,
 ) -> Result<Vec<u64>, CommandError> {
+    if let Some(step) = tables::Step::find(node, batch, dataset)? {
+        return Box::pin(step.learn(node, lesson)).await;
+    }
     let step = Box::pin(Step::find(node, batch, dataset)).await?;
     match step {
         Some(step) => Box::pin(step.learn(node, lesson)).await,
@@ -94,6 +104,9 @@ pub(crate) async fn measure(
     batch: BatchId,
     dataset: &Pinned,
 ) -> Result<(Vec<u64>, LocalCounts), CommandError> {
+    if let Some(step) = tables::Step::find(node, batch, dataset)? {
+        return Box::pin(step.compare(node)).await;
+    }
     let step = Box::pin(Step::find(node, batch, dataset)).await?;
     match step {
         Some(step) => Box::pin(step.compare(node)).await,
@@ -115,6 +128,16 @@ pub(crate) fn is_open(node: &NodeHandle, batch: BatchId) -> bool {
 fn task_of(node: &NodeHandle, batch: BatchId) -> Result<Task, CommandError> {
     let view = tasks::task(&node.store, &batch.task).map_err(storage)?;
     Ok(view.ok_or_else(|| storage("the task is not in the store"))?.task)
+}
+
+/// The campaign of which a task is a step, if any.
+fn campaign_of(node: &NodeHandle, task: &Task) -> Result<Option<CampaignView>, CommandError> {
+    let Some(training) = &task.training else {
+        return Ok(None);
+    };
+    let view = campaigns::campaign(&node.store, &training.campaign).map_err(storage)?;
+    view.map(Some)
+        .ok_or_else(|| storage("the campaign is not in the store"))
 }
 
 /// Refuses a dataset whose queries get their passages in another way than the task states.

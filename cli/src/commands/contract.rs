@@ -160,7 +160,9 @@ impl<'a> Check<'a> {
     /// With the task's models too.
     pub(super) fn with_models(mut self, global: &Global, out: &Output) -> Self {
         let statistics = &self.task.statistics;
-        if statistics.extra.compares_labels() {
+        if statistics.extra.compares_labels()
+            && statistics.releases != [fieldmark_protocol::campaign::NO_RELEASE]
+        {
             match signatures(
                 global,
                 &Vec::from_iter(statistics.releases.iter().map(ToString::to_string)),

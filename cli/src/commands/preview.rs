@@ -21,6 +21,7 @@ const TRUSTED: &str = "Trusted mode: one assumption replaces a process per recor
   The same holds for a prompt, a server, or a tool that computed the scores. All other guarantees still hold: no
   aggregator sees your report, the committee adds its noise, and the budget is charged the same.";
 const ISOLATED: &str = "Isolated mode: every record gets its own process and a fixed time, on the CPU";
+const NO_MODEL: &str = "No model runs on your records: the node computes each report itself, and sends it at a time that does not depend on them.";
 const CONFINED: &str = "The guarantee holds against hostile models. If you trust them, --trust-models is faster and can use a GPU.";
 const OBSERVABLE: &str = "Without namespaces, other processes can count the records. Do not serve untrusted Python models during the evaluation.";
 const UNCONFINED: &str = "These models could read your files at this isolation level, so your records are private only if the models are honest.";
@@ -61,9 +62,11 @@ pub(super) fn describe(found: &JoinPreview, scope: &str) -> String {
         format!("What others can learn about your company as a whole\n  {shows}"),
         reveals(found),
         leaves(found),
-        mode(found),
-        models(found),
     ]);
+    match found.models.is_empty() {
+        true => parts.push(NO_MODEL.to_owned()),
+        false => parts.extend([mode(found), models(found)]),
+    }
     parts.join("\n\n")
 }
 

@@ -142,14 +142,18 @@ fn origin(contribution: &Contribution, task: Option<&Task>) -> Cause {
     cause.or_else(|| task.and_then(consent_of)).unwrap_or_default()
 }
 
-/// Whether a task is the first round of a head campaign.
-fn releases_sums(store: &dyn Read, task: &Task) -> Result<bool, StoreError> {
+/// What the report to a round of a campaign holds.
+fn round_content(store: &dyn Read, task: &Task) -> Result<&'static str, StoreError> {
     let is_first = task.round().is_some_and(|round| round.number == 0);
-    let Some(training) = task.training.as_ref().filter(|_| is_first) else {
-        return Ok(false);
+    let view = match task.training.as_ref().filter(|_| is_first) {
+        Some(training) => readable(campaigns::campaign(store, &training.campaign))?,
+        None => None,
     };
-    let view = readable(campaigns::campaign(store, &training.campaign))?;
-    Ok(view.is_some_and(|view| view.campaign.head.is_some()))
+    Ok(match view.and_then(|view| view.campaign.head) {
+        Some(plan) if plan.is_table => "histograms of the columns and the label",
+        Some(_) => "sums of features",
+        None => "gradient",
+    })
 }
 
 /// A report that is about to leave for the first time.
@@ -160,8 +164,7 @@ fn report(store: &dyn Read, metadata: &wire::ReportMetadata) -> Result<Entry, St
     }
     let task = view.as_ref().map(|view| &view.task);
     let (action, content) = match task {
-        Some(task) if releases_sums(store, task)? => (Action::Gradient, "sums of features"),
-        Some(task) if task.round().is_some() => (Action::Gradient, "gradient"),
+        Some(task) if task.round().is_some() => (Action::Gradient, round_content(store, task)?),
         Some(task) if task.recurrence.is_some() => (Action::Feedback, "report"),
         _ => (Action::Report, "report"),
     };
@@ -260,7 +263,13 @@ fn charge(
         .as_ref()
         .map_or_else(|| "an unknown task".to_owned(), task_name);
     let is_free = charge.rho.units() == 0;
+    let is_covered = contribution.as_ref().is_some_and(|one| one.covered.is_some());
     let what = match is_free {
+        true if is_covered => format!(
+            "no {} for {name}, which the campaign's rounds paid for",
+            action.name()
+        ),
+        false if is_covered => format!("{verb} for {name}, less what the campaign's rounds paid for"),
         true => format!(
             "no {} for {name}, which an earlier window paid for",
             action.name()

@@ -1,4 +1,4 @@
-//! Which records a campaign holds out from training for its comparison. It follows from a record's person, or else from its own content.
+//! Which records a campaign holds out from training for its comparison. It follows from a record's person, or else from its own content or id.
 
 use fieldmark_node_data::{Source, View};
 use fieldmark_protocol::PersonId;
@@ -8,7 +8,7 @@ const PARTS: u64 = 5;
 /// What they are chosen by. It never changes, so that copies of a record and later campaigns agree.
 const CHOICE: &str = "fieldmark/v1/records that never train";
 /// The slice that a record is known by, where it has one: the others are made of it.
-const CLEAN: &str = "clean";
+pub(crate) const CLEAN: &str = "clean";
 
 /// Whether a TorchScript campaign holds a record out. In a table, only numeric columns count.
 pub(crate) fn never_trains(source: &Source) -> bool {
@@ -22,7 +22,7 @@ pub(crate) fn is_held_out(source: &Source, columns: &[String]) -> bool {
         return is_person_held_out(person);
     }
     let mut hasher = blake3::Hasher::new_derive_key(CHOICE);
-    match source.views.get(CLEAN).or_else(|| source.views.values().next()) {
+    match known_by(source) {
         Some(View::Numbers(numbers)) => {
             for number in numbers {
                 #[expect(clippy::cast_possible_truncation, reason = "copies are often rounded")]
@@ -44,6 +44,28 @@ pub(crate) fn is_held_out(source: &Source, columns: &[String]) -> bool {
         Some(View::Query(_) | View::Audio(_)) | None => {}
     }
     is_chosen(&hasher)
+}
+
+/// Whether a record's side is known. If its image was not decoded this time, it may be held out, so its other views must not train.
+pub(crate) fn has_side(source: &Source) -> bool {
+    source.person.is_some() || !matches!(known_by(source), Some(View::Picture(picture)) if picture.is_empty())
+}
+
+fn known_by(source: &Source) -> Option<&View> {
+    source.views.get(CLEAN).or_else(|| source.views.values().next())
+}
+
+/// Whether an additive campaign holds a row out. Its id decides, because a table may have few distinct rows. The `secret` makes the
+/// split random even if ids are row numbers.
+pub(crate) fn is_row_held_out(source: &Source, secret: &[u8; 32]) -> bool {
+    match &source.person {
+        Some(person) => is_person_held_out(person),
+        None => is_chosen(
+            blake3::Hasher::new_derive_key(CHOICE)
+                .update(secret)
+                .update(source.record_id.as_bytes()),
+        ),
+    }
 }
 
 /// Whether a campaign holds out all records of a person.

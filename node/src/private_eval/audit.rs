@@ -4,6 +4,7 @@
 
 mod heads;
 mod persons;
+mod tables;
 
 use std::path::Path;
 use std::sync::Arc;

@@ -4,7 +4,6 @@
 //! trusted mode, `campaign join` has already filled the cache. Planned times depend only on public sizes and on whether the cache
 //! counts, which no record can influence.
 
-mod comparison;
 mod isolated;
 #[cfg(test)]
 pub(super) mod testing;
@@ -15,7 +14,6 @@ use std::sync::Arc;
 
 use fieldmark_api::challenges::{LocalCounts, Mode};
 use fieldmark_fl::head::{Example, Head};
-use fieldmark_ledger::campaigns as ledger;
 use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_core::privacy::datasets::Pinned;
 use fieldmark_node_core::series::campaigns::Lesson;
@@ -25,9 +23,10 @@ use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::manifest::HEAD_FILE;
 use fieldmark_protocol::task::Task;
 
+use super::comparison::{self, Comparison};
 use super::declared::Declared;
 use super::trial::{Prepared, Tried, prepare_backbone};
-use super::{blocking, invalid, joined, pace, storage, task_of};
+use super::{blocking, campaign_of, invalid, joined, pace, storage, task_of};
 use crate::datasets::sample;
 use crate::services::handle::NodeHandle;
 use crate::services::persons;
@@ -53,13 +52,9 @@ impl Step {
         dataset: &Pinned,
     ) -> Result<Option<Self>, CommandError> {
         let task = task_of(node, batch)?;
-        let Some(training) = &task.training else {
+        let Some(campaign) = campaign_of(node, &task)?.map(|view| view.campaign) else {
             return Ok(None);
         };
-        let view = ledger::campaign(&node.store, &training.campaign).map_err(storage)?;
-        let campaign = view
-            .ok_or_else(|| storage("the campaign is not in the store"))?
-            .campaign;
         let length = campaign.round.round().map(|round| round.length);
         let (Some(id), Some(length), true) = (campaign.base(), length, campaign.head.is_some()) else {
             return Ok(None);
@@ -140,27 +135,45 @@ impl Step {
     /// # Errors
     /// As [`Self::learn`].
     pub(super) async fn compare(&self, node: &NodeHandle) -> Result<(Vec<u64>, LocalCounts), CommandError> {
-        let mut models = Vec::new();
+        let mut heads = Vec::new();
         for id in &self.task.statistics.releases {
-            models.push((node.runners.signature(*id)?, head_of(node, *id).await?.linear));
+            heads.push(head_of(node, *id).await?.linear);
         }
         let records = self.records(node).await?;
-        let (base, task) = (Arc::clone(&self.base), self.task.clone());
-        blocking(move || comparison::sums(&task, &base, &models, &records)?.finish()).await
+        let (base, task, node) = (Arc::clone(&self.base), self.task.clone(), node.clone());
+        blocking(move || {
+            let (mut comparison, statistics) = (Comparison::new(&node, &task)?, &base.statistics);
+            let held_out = records.iter().filter(|record| record.held_out);
+            for record in held_out.take(task.statistics.records_max as usize) {
+                let views = statistics.slices.iter().zip(&record.views);
+                let slices = views.filter_map(|(slice, view)| view.as_ref().map(|_| slice.as_str()));
+                let mut source = comparison::source(record.label, &base.labels, slices);
+                source.group = record
+                    .group
+                    .and_then(|group| statistics.extra.groups.get(usize::from(group)).cloned());
+                comparison.sums.counts.truncated += u64::from(record.truncated);
+                comparison.add(&source, |head, slice| {
+                    let features = record.views.get(slice)?.as_deref();
+                    Some(
+                        heads
+                            .get(head)?
+                            .apply(features.filter(|features| !Record::is_failure(features))?),
+                    )
+                });
+            }
+            comparison.sums.finish()
+        })
+        .await
     }
 
-    /// The cache of all records, or of those that the campaign draws. Before its charge, a step has the admission that is held.
+    /// The cache of all records, or of those that the campaign draws.
     fn cache(&self, node: &NodeHandle) -> Result<Cache, CommandError> {
         let whole = Cache::new(node.home.path(), &self.base, &self.data, self.mode);
         if !sample::is_needed(&self.data, self.base.statistics.records_max) {
             return Ok(whole);
         }
         let sample = Sample::of(&node.store, self.batch.task, &self.task).map_err(storage)?;
-        let own = contributor::kept(&node.store, self.batch).map_err(storage)?;
-        let admission = own
-            .and_then(|own| own.admission)
-            .or(sample::held(&node.store, &self.data, sample)?);
-        Ok(whole.of_sample(sample, admission))
+        Ok(whole.of_sample(sample, admission(node, self.batch, &self.data, sample)?))
     }
 
     /// Whether the step can be planned without computing features. An outdated or damaged cache is removed.
@@ -246,9 +259,22 @@ impl Step {
     }
 }
 
+/// The admission of a step in a population. Before its charge, it is the one that is held.
+pub(super) fn admission(
+    node: &NodeHandle,
+    batch: BatchId,
+    data: &Dataset,
+    sample: Sample,
+) -> Result<Option<u32>, CommandError> {
+    let own = contributor::kept(&node.store, batch).map_err(storage)?;
+    Ok(own
+        .and_then(|own| own.admission)
+        .or(sample::held(&node.store, data, sample)?))
+}
+
 /// Whether the step that computed a cache, if any did, has sent its report. Until then the cache exists or not depending on how
 /// long the records took. If that showed in a later step's schedule, an author could measure it by aborting rounds, at no charge.
-fn was_reported(node: &NodeHandle, step: Option<BatchId>) -> Result<bool, CommandError> {
+pub(super) fn was_reported(node: &NodeHandle, step: Option<BatchId>) -> Result<bool, CommandError> {
     let Some(batch) = step else { return Ok(true) };
     let contribution = contributor::kept(&node.store, batch).map_err(storage)?;
     Ok(contribution.is_some_and(|own| own.schedule.leaves_at_ms > 0 && !own.schedule.held_back))

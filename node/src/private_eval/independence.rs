@@ -10,6 +10,7 @@ mod formats;
 mod heads;
 mod kinds;
 mod scores;
+mod tables;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -285,6 +286,7 @@ pub(super) fn ranked(base: &Extra, multi_label: bool, models: usize) -> Vec<Extr
             multi_label,
             structure: None,
             edges: vec![default_edges(32); if metric.is_binned() { models } else { 0 }],
+            has_constant_base: false,
         }),
         ..base.clone()
     });

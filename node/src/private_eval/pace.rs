@@ -4,9 +4,11 @@
 use std::time::Duration;
 
 use fieldmark_fl::registry::STRUCTURED;
+use fieldmark_fl::table::Setup;
 use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_data::{
-    Corpus, DataKind, ImageLimits, Picture, ReadOptions, audio_time, find_decoder, image_times,
+    Corpus, DataKind, ImageLimits, PERSON_RECORDS_MAX, Picture, ReadOptions, audio_time, find_decoder,
+    image_times,
 };
 use fieldmark_protocol::task::{PIXELS_DEFAULT, Statistics, Task};
 
@@ -27,7 +29,7 @@ const SMALLER_DEFAULTS: [u32; 2] = [512 * 512, 128 * 128];
 /// Opening a dataset, and whatever else does not grow with it.
 const START: Duration = Duration::from_millis(250);
 
-/// Nanoseconds planned for sampling, and for the arithmetic of a head campaign. They allow for several nodes on one core, and for unoptimised builds.
+/// Nanoseconds planned for sampling, and for the arithmetic of campaigns. They allow for several nodes on one core, and for unoptimised builds.
 mod nanos {
     /// For each parameter and view: its part of a gradient, which is clipped and added up.
     pub(super) const GRADIENT: u64 = 60;
@@ -52,6 +54,15 @@ mod nanos {
     pub(super) const BYTE: u64 = 200;
     /// For each query and each passage of a corpus: sorting its score. The trial's scores may be in an easier order.
     pub(super) const SCORE: u64 = 2_000;
+    /// For a round of a table campaign, whatever its size. It opens no file, but waits for the charge to reach the disk.
+    pub(super) const TABLE_ROUND: u64 = 150_000_000;
+    /// For each released round: finding its records.
+    pub(super) const RELEASED: u64 = 1_000_000;
+    /// For each cached row of a table, and for each of its cells and outputs: its part of a histogram or a gradient.
+    pub(super) const TABLE_ROW: u64 = 1_000;
+    pub(super) const TABLE_CELL: u64 = 150;
+    /// For each value of a table: parsing it, and finding its category.
+    pub(super) const TABLE_VALUE: u64 = 10_000;
 }
 
 /// The part of a task's window that reports may wait for, so that models have more time for a record than their samples make
@@ -241,6 +252,61 @@ pub(super) fn features(base: &Base) -> u64 {
             .saturating_mul(view)
             .saturating_add(labels),
     )
+}
+
+/// Most rows that a table campaign takes from a dataset.
+pub(super) fn table_rows(setup: &Setup, data: &Dataset) -> u64 {
+    let units = u64::from(setup.records_max);
+    data.persons.map_or(units, |persons| {
+        persons.rows_max.min(units * PERSON_RECORDS_MAX as u64)
+    })
+}
+
+/// Milliseconds that a round of a table campaign takes at most from cached cells.
+pub(super) fn table_round(setup: &Setup, data: &Dataset) -> u64 {
+    let rows = table_rows(setup, data).saturating_mul(table_row(setup));
+    rows.saturating_add(table_start(setup)) / 1_000_000
+}
+
+/// The same for its comparison of two models, which counts at most `held_out` records.
+pub(super) fn table_comparison(setup: &Setup, held_out: u32) -> u64 {
+    let prediction = nanos::VIEW + table_row(setup) + setup.layout.classes().len() as u64 * nanos::CLASS;
+    planned_ms(
+        u64::from(held_out)
+            .saturating_mul(2 * prediction)
+            .saturating_add(2 * table_start(setup)),
+    )
+}
+
+/// Milliseconds for drawing the rows of a table campaign, and for reading their cells.
+pub(super) fn table_cells(setup: &Setup, data: &Dataset) -> u64 {
+    let (layout, columns) = (
+        &setup.layout,
+        data.features + data.attributes.as_ref().map_or(0, Vec::len) as u64,
+    );
+    let cells: u64 = layout.columns().iter().map(|column| column.len() as u64).sum();
+    let row = nanos::VIEW
+        + columns * nanos::TABLE_VALUE
+        + cells * nanos::PRODUCT
+        + layout.classes().len() as u64 * nanos::CLASS;
+    let rows = match sample::is_needed(data, setup.records_max) {
+        true => data.rows_max(),
+        false => u64::from(setup.records_max),
+    };
+    planned_ms(row.saturating_mul(rows)).saturating_add(drawing(data, setup.records_max))
+}
+
+fn table_row(setup: &Setup) -> u64 {
+    nanos::TABLE_ROW
+        + ((setup.layout.columns().len() + 1) * setup.layout.outputs().max(1)) as u64 * nanos::TABLE_CELL
+}
+
+/// Nanoseconds for loading and replaying the released rounds, and for the proof.
+fn table_start(setup: &Setup) -> u64 {
+    let length = u64::from(setup.layout.length(setup.rounds).unwrap_or(0));
+    nanos::TABLE_ROUND
+        + length * nanos::SHARE
+        + u64::from(setup.rounds) * (nanos::RELEASED + length * nanos::CELL)
 }
 
 /// Milliseconds for reading the head and the cache, and for so many nanoseconds of `work`.

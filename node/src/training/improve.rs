@@ -1,7 +1,10 @@
 //! The release that comes of a campaign: its base with other weights. Anyone with the base and the released rounds computes the same
 //! bytes.
 //!
-//! Only the manifest and one file change: the head file of a head campaign, or else the TorchScript archive.
+//! Only the manifest and one file change: the head file of a head campaign, or else the TorchScript archive. A head's result
+//! may also have its own [`card`], whose text is not verified.
+
+pub(crate) mod table;
 
 use std::fs::{self, File, OpenOptions};
 use std::path::{Path, PathBuf};
@@ -12,10 +15,11 @@ use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::series::campaigns::{Finished, Lesson};
 use fieldmark_package::{Weights, import, place};
 use fieldmark_protocol::id::ContentHash;
-use fieldmark_protocol::manifest::{HEAD_FILE, MANIFEST_FILE};
+use fieldmark_protocol::manifest::{CARD_FILE, HEAD_FILE, MANIFEST_FILE};
 use fieldmark_protocol::release::Release;
 use toml_edit::{DocumentMut, Item, value};
 
+use super::card;
 use crate::services::handle::NodeHandle;
 use crate::support::{blocking, invalid, storage};
 use crate::training::features;
@@ -66,6 +70,9 @@ fn hash(node: &NodeHandle, finished: &Finished) -> Result<ContentHash, CommandEr
 /// `refused`, naming the first difference.
 pub(crate) fn check(node: &NodeHandle, finished: &Finished, result: &Release) -> Result<(), CommandError> {
     let lesson = &finished.lesson;
+    if let Some(setup) = &lesson.table {
+        return table::check(node, finished, setup, result);
+    }
     let base = node.runners.release(lesson.base)?;
     let mut expected = vec![(trained_file(&base, lesson), hash(node, finished)?)];
     if lesson.head.is_some() {
@@ -76,6 +83,15 @@ pub(crate) fn check(node: &NodeHandle, finished: &Finished, result: &Release) ->
             .iter()
             .map(|file| (file.path.as_str(), file.blake3));
         expected.extend(unchanged.filter(|(path, _)| ![HEAD_FILE, MANIFEST_FILE].contains(path)));
+        if card::campaign(node, lesson)?.is_some() {
+            expected.retain(|(path, _)| *path != CARD_FILE);
+            let own = result.artifacts.iter().filter(|file| file.path == CARD_FILE);
+            expected.extend(own.map(|file| (CARD_FILE, file.blake3)));
+            if (&result.license, &result.task) != (&base.license, &base.task) {
+                let message = "the campaign's result has another licence or task than its base release";
+                return Err(CommandError::new("refused", message));
+            }
+        }
     }
     let refused = |difference: String| {
         let message = format!(
@@ -137,6 +153,9 @@ fn held(node: &NodeHandle, base: &Release, path: &str) -> Result<PathBuf, Comman
 /// Writes the package of the result. Unchanged files are links into the blob store, and are only read.
 fn lay_out(node: &NodeHandle, finished: &Finished, folder: &Path) -> Result<(), CommandError> {
     let lesson = &finished.lesson;
+    if let Some(setup) = &lesson.table {
+        return table::lay_out(node, finished, setup, folder);
+    }
     let base = node.runners.release(lesson.base)?;
     for artifact in &base.artifacts {
         let (source, target) = (held(node, &base, &artifact.path)?, folder.join(&artifact.path));
@@ -145,6 +164,11 @@ fn lay_out(node: &NodeHandle, finished: &Finished, folder: &Path) -> Result<(), 
         }
         if artifact.path == MANIFEST_FILE {
             fs::write(target, manifest(node, &base, finished)?).map_err(storage)?;
+        } else if artifact.path == CARD_FILE
+            && let Some(campaign) = card::campaign(node, lesson)?
+        {
+            let text = fs::read_to_string(source).map_err(storage)?;
+            fs::write(target, card::of_result(&campaign, &base, &text)).map_err(storage)?;
         } else if artifact.path != trained_file(&base, lesson) {
             place::share(&source, &target).map_err(storage)?;
         } else if let Some(start) = lesson.head {

@@ -41,6 +41,7 @@ mod server;
 mod shards;
 mod site;
 mod sources;
+mod tables;
 mod texts;
 mod torchscript_tokens;
 mod transformers;

@@ -8,6 +8,7 @@ use fieldmark_node::home::{Home, read_policy};
 use fieldmark_node::training::features::{self, Features};
 use fieldmark_node_data::ReadOptions;
 use fieldmark_prediction::LabelRules;
+use fieldmark_protocol::campaign::CampaignKind;
 use serde_json::{Value, json};
 
 use super::{find, futile_comparison, invalid, listed, registered, signed};
@@ -29,6 +30,7 @@ struct Joining<'a> {
     out: &'a Output,
     client: Client,
     campaign: CampaignDetail,
+    kind: CampaignKind,
     /// The base release of a head campaign, if this node knows it.
     base: Option<ReleaseDetail>,
     /// The classes of any campaign's base release.
@@ -39,7 +41,13 @@ struct Joining<'a> {
 pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result<()> {
     let joining = Joining::new(global, args, out)?;
     let mode = joining.mode()?;
-    if mode == Mode::Isolated {
+    if joining.kind.is_table() {
+        if args.trust_models || !args.runner.is_default() || args.runner.isolation.is_some() {
+            let message = "--trust-models and the options for devices, runners and isolation do not apply, because a campaign on tables \
+                           runs no model on your records; omit them";
+            return Err(Failure::usage(message).into());
+        }
+    } else if mode == Mode::Isolated {
         if !args.runner.is_default() {
             let message = "options for devices and runners apply only with --trust-models; in isolated mode the node runs \
                            the model on the CPU, with the limits in its config.toml";
@@ -79,8 +87,13 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
             }
             None => String::new(),
         };
+        let reports = match joining.kind {
+            CampaignKind::Statistics => "sends one report with secret shares of its histograms",
+            CampaignKind::Additive => "sends secret shares of its histograms, gradients and held-out scores",
+            CampaignKind::Head | CampaignKind::Part => "reports in every round",
+        };
         format!(
-            "dataset '{}' joined campaign '{}'{how}; the node reports in every round automatically. Track progress with \
+            "dataset '{}' joined campaign '{}'{how}; the node {reports} automatically. Track progress with \
              `fieldmark campaign show {} --wait`",
             args.dataset,
             text::plain(&joined.summary.name),
@@ -104,6 +117,7 @@ impl<'a> Joining<'a> {
             args,
             out,
             client,
+            kind: signed(&campaign).map_or(CampaignKind::Part, |signed| signed.kind()),
             classes: base.as_ref().map(|base| base.labels.clone()).unwrap_or_default(),
             base: base.filter(|_| campaign.summary.head).map(Answer::into_read),
             campaign,
@@ -149,9 +163,11 @@ impl<'a> Joining<'a> {
             signed(&self.campaign)?.round,
             registered(&self.client, &self.args.dataset)?,
         );
-        let found = Check::new(&task, mode)
-            .with_models(self.global, self.out)
-            .dataset(&dataset);
+        let found = match self.kind.is_table() {
+            true => Check::new(&task, mode),
+            false => Check::new(&task, mode).with_models(self.global, self.out),
+        }
+        .dataset(&dataset);
         let outcome = contract::refuse_errors(&found)
             .and_then(|()| self.unknown_labels())
             .and_then(|_| self.post(mode, true));
@@ -165,9 +181,21 @@ impl<'a> Joining<'a> {
         };
         let value = json!({ "mode": mode, "refused": refused, "mismatches": found, "preview": terms });
         self.out.result(&value, || {
+            let comparison = if self.kind == CampaignKind::Statistics {
+                ""
+            } else {
+                " and the comparison"
+            };
             let scope = text::plural(campaign.rounds as usize, "round")
-                + " and the comparison; repeated rounds cost more, up to --budget";
-            let mut parts = vec![preview::verdict(&task.name, refused.as_deref())];
+                + comparison
+                + "; repeated rounds cost more, up to --budget";
+            let mut parts = vec![match refused.as_deref() {
+                None if self.kind.is_table() => text::plain(&format!(
+                    "Nothing was sent or charged. Joining '{}' would succeed.",
+                    task.name
+                )),
+                refusal => preview::verdict(&task.name, refusal),
+            }];
             parts.extend(terms.map(|terms| preview::describe(&terms, &scope)));
             parts.push(found.lines().join("\n"));
             parts.join("\n\n")
@@ -275,7 +303,7 @@ fn counts(features: &Features) -> Value {
 }
 
 /// What the owner of the data should know about its features. None of it leaves this machine.
-pub(super) fn warnings(features: &Features) -> Vec<String> {
+fn warnings(features: &Features) -> Vec<String> {
     let records = features.training.len() + features.held_out.len();
     let mut warnings = features.notes.clone();
     if features.failed > 0 {

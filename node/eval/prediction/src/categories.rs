@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fieldmark_node_data::{UsedColumns, shortest_form};
+use fieldmark_node_data::{UsedColumns, is_gap, shortest_form};
 use fieldmark_protocol::manifest::Input;
 
 use crate::Signature;
@@ -135,6 +135,8 @@ impl Vocabulary {
         self.known
             .get(written)
             .or_else(normalised)
+            // Whether `NA` is a missing value must not depend on whether the column's other cells look like numbers.
+            .or_else(|| self.known.get("").filter(|_| is_gap(written)))
             .map_or(written, String::as_str)
     }
 }
@@ -156,6 +158,8 @@ mod tests {
             (&["2026-12-20"], "20.12.2026", "2026-12-20", "2026-12-20"),
             (&[" Private"], "Private", "Private", " Private"),
             (&["", "01"], "NA", "", ""),
+            (&["", "icu"], "NA", "NA", ""),
+            (&["", "NA"], "NA", "", "NA"),
             (&["icu"], "ICU", "ICU", "ICU"),
         ] {
             let categories: Vec<String> = categories.iter().map(ToString::to_string).collect();

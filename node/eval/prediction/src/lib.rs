@@ -43,3 +43,4 @@ pub use preparation::{Preparation, Request};
 pub use recorded::Recorded;
 pub use schema::{DatasetSchema, PixelRange, Record};
 pub use signature::{OutputRules, RequestRules, Signature};
+pub use table::ColumnReader;

@@ -42,6 +42,41 @@ struct Column {
     is_as_written: bool,
 }
 
+/// Reads one column of a dataset as a model gets it, for callers that compute the model themselves.
+#[derive(Debug, Clone)]
+pub struct ColumnReader(Column);
+
+impl ColumnReader {
+    /// For a model that knows these `categories` and the empty string; none for numbers. `None` if the dataset lacks the column.
+    #[must_use]
+    pub fn new(schema: &DatasetSchema, name: &str, categories: &[String]) -> Option<Self> {
+        let index = Index::new(schema);
+        let name = index.spelled(name);
+        let source = index.source(name)?;
+        Some(Self(Column {
+            name: name.to_owned(),
+            categories: Vec::new(),
+            is_text: false,
+            known: Vocabulary::new(categories.iter().chain([&String::new()])),
+            is_as_written: !categories.is_empty() && source != ValueSource::Text,
+            source,
+        }))
+    }
+
+    /// A record's value as an FP32 input; NaN if it is missing or not a number.
+    #[must_use]
+    #[expect(clippy::cast_possible_truncation, reason = "rounding is meant")]
+    pub fn number(&self, record: &Record<'_>) -> f32 {
+        self.0.number(record, Datatype::Fp32).unwrap_or(f64::NAN) as f32
+    }
+
+    /// A record's value as a string input; empty if it is missing. The file must keep the column's spellings.
+    #[must_use]
+    pub fn category(&self, record: &Record<'_>) -> String {
+        self.0.text(record).unwrap_or_default()
+    }
+}
+
 /// How columns become an input.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Columns {

@@ -228,6 +228,7 @@ pub(crate) async fn add(handle: NodeHandle, Json(add): Json<AddDataset>) -> Json
     if !known_source {
         warnings.extend(unknown);
     }
+    crate::private_eval::tables::prune(&handle);
     crate::training::features::prune(handle.clone()).await;
     // The node may have found that the content belongs to another source it knows.
     let name = dataset.name.clone();
@@ -274,6 +275,7 @@ pub(crate) async fn remove(handle: NodeHandle, Path(name): Path<String>) -> Json
         .command(PrivacyCommand::RemoveDataset(name))
         .await?
         .value::<Dataset>();
+    crate::private_eval::tables::prune(&handle);
     crate::training::features::prune(handle).await;
     removed.map(Json).ok_or_else(super::models::unexpected)
 }

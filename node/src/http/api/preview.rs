@@ -25,6 +25,8 @@ use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 use crate::services::persons;
 
+const FETCHED: &str = "Nodes that supply the models see that you fetched them.";
+
 /// Previews joining a challenge, without joining it or charging the privacy budget.
 #[utoipa::path(
     get, path = "/challenges/{reference}/preview", params(PreviewWith), responses((status = OK, body = JoinPreview), Failure)
@@ -115,10 +117,36 @@ pub(crate) async fn campaign(
             organisation: organisation.flatten(),
             ..terms(node, view.id, round, mode)?
         };
+        if campaign.kind().is_table() {
+            for_tables(&mut preview, round, campaign.base().is_some());
+        }
         data.iter().for_each(|data| draw(node, &mut preview, round, data));
         Ok(Json(preview))
     })
     .await
+}
+
+/// Makes a preview state what a table campaign sends, and that no model runs.
+fn for_tables(preview: &mut JoinPreview, round: &Task, is_additive: bool) {
+    let histograms = "histograms of each column of the contract and of the label, with missing values";
+    let (words, totals) = match is_additive {
+        true => (
+            format!("round 1: {histograms}; later rounds: clipped gradients; the comparison: scores"),
+            "your record count, the distribution of each column and how it relates to the label, and scores",
+        ),
+        false => (
+            histograms.to_owned(),
+            "your record count and the distribution of each column and of the label",
+        ),
+    };
+    preview
+        .leaves
+        .parts
+        .iter_mut()
+        .for_each(|part| part.words.clone_from(&words));
+    preview.shows = disclosures(&round.eligibility, round.min_batch, Some(totals));
+    preview.shows.retain(|line| is_additive || line != FETCHED);
+    (preview.models, preview.isolation) = (Vec::new(), None);
 }
 
 /// Adds the unit of privacy, and who would be in the report. If the file cannot be read, joining reports that.
@@ -153,7 +181,12 @@ pub(super) fn terms(
     }
     let models = task.statistics.releases.iter().map(|id| model(store, id));
     let models = models.chain(task.statistics.extra.external.iter().map(external).map(Ok));
-    let mut shows = disclosures(&task.eligibility, task.min_batch, task.round().is_some());
+    let mut shows = disclosures(
+        &task.eligibility,
+        task.min_batch,
+        task.round()
+            .map(|_| "your mean gradients or features, and scores"),
+    );
     shows.extend(protection(&task.statistics.extra).map(str::to_owned));
     Ok(JoinPreview {
         challenge: Series::of(store, &id)?.map_or(id, |series| series.id),
@@ -258,10 +291,10 @@ fn reveals(task: &Task, epsilon: f64) -> Result<Revealed, Failure> {
 }
 
 /// What others can learn about a contributor as a whole, which the per-record guarantee does not cover.
-fn disclosures(eligibility: &Eligibility, min_batch: u32, is_campaign: bool) -> Vec<String> {
-    let (totals, participation) = match is_campaign {
-        true => ("your mean gradients or features, and scores", "Everyone sees"),
-        false => ("your record count and each model's score", "The aggregators see"),
+fn disclosures(eligibility: &Eligibility, min_batch: u32, campaign_totals: Option<&str>) -> Vec<String> {
+    let (totals, participation) = match campaign_totals {
+        Some(totals) => (totals, "Everyone sees"),
+        None => ("your record count and each model's score", "The aggregators see"),
     };
     let subtraction = match min_batch {
         0 | 1 => "A result may consist of your report alone: anyone can then".to_owned(),
@@ -292,7 +325,7 @@ fn disclosures(eligibility: &Eligibility, min_batch: u32, is_campaign: bool) -> 
         others.to_owned(),
         "Comparing results with and without your report also gives an estimate of your totals.".to_owned(),
         format!("{participation} that you took part, and when. The number of contributors is public."),
-        "Nodes that supply the models see that you fetched them.".to_owned(),
+        FETCHED.to_owned(),
     ]
 }
 
@@ -339,7 +372,12 @@ mod tests {
             (Eligibility::EndorsedBy(keys()), 3, false, "identities of its own"),
             (Eligibility::Open, 50, false, "only 50 contributors"),
         ] {
-            let text = disclosures(&eligibility, min_batch, is_campaign).join(" ");
+            let text = disclosures(
+                &eligibility,
+                min_batch,
+                is_campaign.then_some("your mean gradients"),
+            )
+            .join(" ");
             assert!(text.contains(expected), "{text}");
             assert_eq!(text.contains("single party"), eligibility == Eligibility::Open);
         }
