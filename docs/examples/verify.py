@@ -246,6 +246,7 @@ class Ranking:
     def __init__(self, statistics: Message) -> None:
         ranking, classes = Message(statistics.data(20)), len(statistics.repeated(8))
         self.metric = metric = ranking.data(1).decode()
+        self.has_constant_base = ranking.integer(5)
         low, high = (end >> 1 ^ -(end & 1) for end in (Message(statistics.data(12)).integer(number, 64) for number in (1, 2)))
         self.width = width = (high - low) / 1e6
         self.bounds = {"accuracy": 1, "log-loss": 23 * log(2), "brier": 2, "mae": width, "rmse": width**2, "r2": width**2}
@@ -281,7 +282,7 @@ class Ranking:
             shape = ("labels", 4 * labels, labels, 1) if labels else shape
         self.shape, self.cells, self.tables, self.steps = shape
 
-    def value(self, sums: list[float], least: float) -> float:
+    def value(self, sums: list[float], least: float, model: int) -> float:
         """Returns the metric, or raises ZeroDivisionError if it divides by a count below `least`."""
         n = sum(sums) - sum(sums[2::3]) if self.shape == "classes" else sum(sums[: self.cells // self.tables])
         each = divide(1, n, least)
@@ -290,7 +291,9 @@ class Ranking:
             a, *b = (sum(term[knot] * 4.0 ** (knot - 6) for knot in range(1, 7)) / sum(term) for term in terms)
             return divide(a, b[0] if self.metric in ("wer", "cer") else a + b[0], 0) if b else a
         if self.shape == "histogram":
-            return of_histogram(self.metric, sums, least)
+            area = of_histogram(self.metric, sums, least)
+            tied = 0.5 if self.metric == "auroc" else each * sum(sums[self.cells // 2 :])
+            return tied if self.has_constant_base and model == 0 else area
         if self.shape == "calibration":
             return each * sum(abs(sums[at] - sums[at + 1]) for at in range(0, 20, 2))
         if self.shape == "classes":
@@ -372,7 +375,7 @@ class Layout:
         def ranked(ranking: Ranking, copy: int) -> float:
             sums = total[self.ranking_start + copy * ranking.cells :][: ranking.cells]
             try:
-                return ranking.value([one / self.ranking_amplitude for one in sums], 6 * sigma / self.ranking_amplitude)
+                return ranking.value([one / self.ranking_amplitude for one in sums], 6 * sigma / self.ranking_amplitude, model)
             except ZeroDivisionError:
                 return nan
 

@@ -22,7 +22,7 @@ mod tests;
 mod uncertainty;
 
 pub use crate::metrics::guide::Better;
-pub use curve::{BINS_DEFAULT, Curves, Histogram, default_edges, quantile_edges};
+pub use curve::{BINS_DEFAULT, Curves, Histogram, balanced_edges, default_edges, quantile_edges};
 pub use definitions::*;
 pub use observation::{ClassObservation, LABELS_MAX, LabelSet, Observation};
 pub use structured::*;
@@ -199,6 +199,9 @@ pub struct Ranked {
     /// The index in [`ALL`], if this version knows the metric.
     index: Option<usize>,
     pub setting: Setting,
+    /// Whether the first model gives every record the same score.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    has_constant_base: bool,
 }
 
 impl Ranked {
@@ -207,6 +210,7 @@ impl Ranked {
         Self {
             index: ALL.iter().position(|metric| metric.name == name),
             setting,
+            has_constant_base: false,
         }
     }
 
@@ -238,7 +242,10 @@ impl Ranked {
                 .target_range
                 .map(|range| (range.low_micro, range.high_micro)),
         };
-        Some(Self::new(&ranking.metric, setting))
+        Some(Self {
+            has_constant_base: ranking.has_constant_base,
+            ..Self::new(&ranking.metric, setting)
+        })
     }
 
     /// The metric, if the task states everything that it needs.

@@ -262,6 +262,7 @@ impl Body {
         match self {
             Self::Task(task) => {
                 let mut cited = task.statistics.releases.clone();
+                cited.retain(|id| *id != fieldmark_protocol::campaign::NO_RELEASE);
                 cited.extend(task.training.iter().map(|training| training.campaign));
                 cited.extend(task.round().and_then(|round| round.previous));
                 cited

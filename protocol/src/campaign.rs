@@ -20,6 +20,8 @@ pub use head::{HeadPlan, RoundPlan};
 
 /// Most parameters that are trained, by name.
 pub const PARAMETERS_MAX: usize = 64;
+/// What the tasks of a statistics campaign name in place of a release. No record has this id.
+pub const NO_RELEASE: RecordId = RecordId::new([0; 32]);
 /// Longest name of a parameter, in bytes.
 const PARAMETER_BYTES_MAX: usize = 256;
 /// Clip norms and learning rates, in millionths.
@@ -79,6 +81,38 @@ impl Loss {
     }
 }
 
+/// What a campaign produces.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CampaignKind {
+    /// Trained parameters inside a TorchScript model.
+    Part,
+    /// A linear head on the features of a backbone.
+    Head,
+    /// An additive model of a table's columns.
+    Additive,
+    /// Histograms of a table's columns, in one round. It has no base, result or comparison.
+    Statistics,
+}
+
+impl CampaignKind {
+    /// Whether its reports follow from a data contract, so that no model runs.
+    #[must_use]
+    pub const fn is_table(self) -> bool {
+        matches!(self, Self::Additive | Self::Statistics)
+    }
+
+    /// Its name in files and output.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Part => "part",
+            Self::Head => "head",
+            Self::Additive => "additive",
+            Self::Statistics => "statistics",
+        }
+    }
+}
+
 /// A checked Campaign payload.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Campaign {
@@ -108,7 +142,7 @@ pub struct Campaign {
     /// Whether a report to the comparison counts no more records than can be kept from training. Otherwise it counts as many as
     /// in a round, and one that lies has up to five times its part. Nodes that do not know this field derive the same rounds.
     pub counts_held_out: bool,
-    /// The rounds of a campaign that trains its base release's head; `None` if it trains parameters inside the model.
+    /// The rounds of a campaign on a head or a table; `None` if it trains parameters inside the model.
     pub head: Option<HeadPlan>,
 }
 
@@ -119,10 +153,22 @@ impl Campaign {
         &self.round.name
     }
 
-    /// The release that it begins from.
+    /// What it produces.
+    #[must_use]
+    pub fn kind(&self) -> CampaignKind {
+        match &self.head {
+            None => CampaignKind::Part,
+            Some(head) if !head.is_table => CampaignKind::Head,
+            Some(_) if self.rounds() == 1 => CampaignKind::Statistics,
+            Some(_) => CampaignKind::Additive,
+        }
+    }
+
+    /// The release that it begins from; `None` for a statistics campaign.
     #[must_use]
     pub fn base(&self) -> Option<RecordId> {
-        self.round.statistics.releases.first().copied()
+        let first = self.round.statistics.releases.first().copied();
+        first.filter(|_| self.kind() != CampaignKind::Statistics)
     }
 
     /// How many rounds it has.
@@ -188,6 +234,7 @@ impl Campaign {
         if let Some(ranking) = &mut task.statistics.extra.ranking {
             // The result is binned like its base.
             ranking.edges.extend_from_within(..);
+            ranking.has_constant_base = self.kind() == CampaignKind::Additive;
         }
         if self.counts_held_out {
             task.statistics.records_max = task.counted(task.statistics.records_max);
@@ -201,7 +248,12 @@ impl Campaign {
     /// [`CampaignError`] naming the field.
     pub fn decode(payload: &[u8]) -> Result<Self, CampaignError> {
         let mut outer: wire::Campaign = decode::bounded("a campaign", payload, PAYLOAD_BYTES_MAX)?;
-        let nested = std::mem::take(&mut outer.nested);
+        let is_later = outer.nested.is_empty();
+        let nested = std::mem::take(if is_later {
+            &mut outer.nested_later
+        } else {
+            &mut outer.nested
+        });
         if nested.is_empty() {
             let campaign = Self::from_wire(outer)?;
             return (!campaign.is_nested())
@@ -209,9 +261,10 @@ impl Campaign {
                 .ok_or(CampaignError::Notice);
         }
         let inner: wire::Campaign = decode::bounded("a campaign", &nested, PAYLOAD_BYTES_MAX)?;
-        let is_innermost = inner.nested.is_empty();
+        let is_innermost = inner.nested.is_empty() && inner.nested_later.is_empty();
         let campaign = Self::from_wire(inner)?;
-        let is_notice = is_innermost && campaign.is_nested() && outer == notice::of(&campaign).to_wire();
+        let is_in_place = campaign.is_nested() && is_later == (campaign.round.version > HEAD_VERSION);
+        let is_notice = is_innermost && is_in_place && outer == notice::of(&campaign).to_wire();
         is_notice.then_some(campaign).ok_or(CampaignError::Notice)
     }
 
@@ -294,7 +347,11 @@ impl Campaign {
                 "valid first round to derive the other rounds from",
             ));
         }
-        self.compared(&first, RecordId::new([0xff; 32])).check()?;
+        if self.base().is_some() {
+            self.compared(&first, RecordId::new([0xff; 32])).check()?;
+        } else if self.round.statistics.releases != [NO_RELEASE] {
+            return Err(CampaignError::Missing("gradient round to train its release"));
+        }
         Ok(self.round.check()?)
     }
 
@@ -305,11 +362,12 @@ impl Campaign {
         if !self.is_nested() {
             return plain;
         }
-        wire::Campaign {
-            nested: plain,
-            ..notice::of(self).to_wire()
+        let mut outer = notice::of(self).to_wire();
+        match self.round.version {
+            HEAD_VERSION => outer.nested = plain,
+            _ => outer.nested_later = plain,
         }
-        .encode_to_vec()
+        outer.encode_to_vec()
     }
 
     fn to_wire(&self) -> wire::Campaign {
@@ -332,6 +390,7 @@ impl Campaign {
             counts_held_out: self.counts_held_out,
             head: self.head.as_ref().map(HeadPlan::to_wire),
             nested: Vec::new(),
+            nested_later: Vec::new(),
         }
     }
 }

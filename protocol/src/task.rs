@@ -22,7 +22,7 @@ mod statistics;
 mod structure;
 mod training;
 
-pub use contract::{CONTRACT_BYTES_MAX, ColumnKind, Contract, ContractClass, ContractColumn};
+pub use contract::{CONTRACT_BYTES_MAX, ColumnKind, Contract, ContractClass, ContractColumn, EDGES_MAX};
 pub use kinds::{ScoreKind, Statistic};
 pub use ranking::Ranking;
 pub use recurrence::{EXCHANGE_VERSION, FIELD_SLICE, PERIOD_MS, Recurrence, WINDOWS_MAX};
@@ -418,6 +418,10 @@ impl Task {
                 what: "the logged predictions of an external model",
                 needs: "a feedback series",
             });
+        }
+        let is_comparison = self.training.is_some() && self.round().is_none();
+        if !is_comparison && extra.ranking.as_ref().is_some_and(|one| one.has_constant_base) {
+            return Err(TaskError::Missing("campaign for its constant base"));
         }
         self.check_structure()?;
         if let Some(training) = &self.training {

@@ -1,14 +1,17 @@
 //! What companies learn in a simulated campaign, with the production code for everything but the records: softmax regression
-//! over records around one centre for each class, or a head whose features are those records.
+//! over records around one centre for each class, or a head or a table whose features are those records.
 
 use fieldmark_fl::gradient::GradientSum;
 use fieldmark_fl::head::{Example, HeadTraining, Label, Linear, Start};
 use fieldmark_fl::softmax;
+use fieldmark_fl::table::{Layout, Rows, TableTraining};
 use fieldmark_fl::training::Training;
-use fieldmark_node_core::series::campaigns::{Finished, Lesson};
+use fieldmark_node_core::series::campaigns::{Finished, Lesson, Wishes};
+use fieldmark_protocol::campaign::NO_RELEASE;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::manifest::HEAD_FILE;
 use fieldmark_protocol::release::Release;
+use fieldmark_protocol::task::{Contract, ContractClass, ContractColumn};
 
 use crate::draws::Draws;
 use crate::workload::model;
@@ -72,10 +75,46 @@ fn example((features, class): &Labelled) -> Example {
     }
 }
 
+/// Gives a campaign the data contract of these records.
+pub(crate) fn tabulate(wishes: &mut Wishes) {
+    let column = |at| ContractColumn {
+        name: format!("x{at}"),
+        min_micro: Some(0),
+        max_micro: Some(1_000_000),
+        edges_micro: vec![500_000],
+        ..ContractColumn::default()
+    };
+    let class = |at: usize| ContractClass {
+        name: at.to_string(),
+        description: String::new(),
+    };
+    let contract = Contract {
+        columns: (0..CLASSES).map(column).collect(),
+        classes: (0..CLASSES).map(class).collect(),
+        ..Contract::default()
+    };
+    let length = Layout::new(&contract, None).and_then(|layout| layout.length(wishes.rounds));
+    wishes.length = length.expect("the contract suits a table");
+    let statistics = &mut wishes.statistics;
+    statistics.extra = statistics.extra.clone().with_contract(Some(contract));
+    statistics.paired = false;
+    if wishes.rounds == 1 {
+        statistics.releases = vec![NO_RELEASE];
+    }
+}
+
 /// The report of a round, as the port answers with it.
 pub(crate) fn learn(lesson: &Lesson, records: &[Labelled]) -> Result<Vec<u64>, String> {
     let shape = lesson.shape().ok_or("no report holds this")?;
-    let report = if let Some(start) = lesson.head {
+    let report = if let Some(setup) = &lesson.table {
+        let mut rows = Rows::new(&setup.layout);
+        for (features, class) in records {
+            let values = setup.layout.columns().iter().zip(features);
+            let cells = Vec::from_iter(values.map(|(column, value)| column.of_number(*value)));
+            rows.push(&cells, Some(Label::Class(*class)), false);
+        }
+        TableTraining::new(setup, &lesson.released).report(shape, &rows)
+    } else if let Some(start) = lesson.head {
         let examples: Vec<Example> = records.iter().map(example).collect();
         head_training(lesson, start).report(shape, &examples)
     } else {
@@ -90,12 +129,16 @@ pub(crate) fn learn(lesson: &Lesson, records: &[Labelled]) -> Result<Vec<u64>, S
 
 /// What the weights of a finished campaign hash to.
 fn weights_hash(lesson: &Lesson) -> ContentHash {
-    let weights = match lesson.head {
-        Some(start) => {
+    let weights = match (&lesson.table, lesson.head) {
+        (Some(setup), _) => TableTraining::new(setup, &lesson.released)
+            .result()
+            .effects
+            .concat(),
+        (None, Some(start)) => {
             let linear = head_training(lesson, start).result();
             [linear.weights(), linear.bias()].concat()
         }
-        None => training(lesson).result(),
+        (None, None) => training(lesson).result(),
     };
     let bytes: Vec<u8> = weights.iter().flat_map(|weight| weight.to_le_bytes()).collect();
     ContentHash::of(&bytes)

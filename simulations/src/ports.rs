@@ -264,6 +264,7 @@ fn population(scenario: &Scenario, draws: &mut Draws) -> Vec<Vec<RecordOutcome>>
     } else {
         scenario.researchers
     };
+    let has_details = plan.further || scenario.campaign.as_ref().is_some_and(|plan| plan.table);
     let statistics = synthetic::Scenario {
         skill: (0..models).map(|_| 0.8 + draws.unit()).collect(),
         harshness: (0..plan.slices)
@@ -271,13 +272,13 @@ fn population(scenario: &Scenario, draws: &mut Draws) -> Vec<Vec<RecordOutcome>>
             .collect(),
         severity: (0..scenario.companies).map(|_| 0.5 + draws.unit()).collect(),
         records: u32::try_from(plan.records * 3 / 4).unwrap_or(u32::MAX).max(2),
-        confidences: plan.calibration || plan.further,
+        confidences: plan.calibration || has_details,
         blend: synthetic::Blend::default(),
     };
     let mut contributors = statistics.sample(draws.below(u64::MAX)).contributors;
     for outcomes in &mut contributors {
         outcomes.truncate(cap);
-        for outcome in outcomes.iter_mut().filter(|_| plan.further) {
+        for outcome in outcomes.iter_mut().filter(|_| has_details) {
             let [class, group] = [(); 2].map(|()| u16::from(draws.unit() < 0.4));
             *outcome = synthetic::two_classes(outcome, class, group);
         }

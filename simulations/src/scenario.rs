@@ -234,6 +234,9 @@ pub struct CampaignPlan {
     /// Whether it trains a head: class sums, then gradients, with the shares in blobs. Default false.
     #[serde(default)]
     pub head: bool,
+    /// Whether it is a table campaign instead: additive, or statistics if it has one round. It needs one slice. Default false.
+    #[serde(default)]
+    pub table: bool,
     /// Seeds in which its author stops it on the way, in percent: 0 to 100. Default 0.
     #[serde(default)]
     pub stopped_percent: u64,
@@ -394,9 +397,9 @@ impl Scenario {
         1 + researchers + self.aggregators + self.companies + self.equivocators
     }
 
-    /// Whether it has a campaign that trains a head.
+    /// Whether it has a campaign that trains a head, with or without a backbone.
     pub(crate) fn trains_head(&self) -> bool {
-        self.campaign.as_ref().is_some_and(|plan| plan.head)
+        self.campaign.as_ref().is_some_and(|plan| plan.head || plan.table)
     }
 
     /// Nodes without a role of their own.
@@ -469,6 +472,7 @@ impl Scenario {
         }
         if let Some(plan) = &self.campaign {
             checks.push(("rounds", 1, 100, plan.rounds));
+            checks.extend(plan.table.then_some(("slices", 1, 1, self.challenge.slices)));
             checks.push(("stopped_percent", 0, 100, plan.stopped_percent));
         }
         checks.extend(self.section_ranges());

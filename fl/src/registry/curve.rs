@@ -262,6 +262,12 @@ pub fn default_edges(bins: u16) -> Vec<i32> {
         .collect()
 }
 
+/// Edges for a calibrated model at these odds of the positive class: equal bins of its probability for balanced classes.
+pub fn balanced_edges(odds: f64, bins: u16) -> Vec<i32> {
+    let edge = |below: u16| micro(libm::log(odds * f64::from(below) / f64::from(bins - below)));
+    (1..bins).map(edge).collect()
+}
+
 /// Edges at the quantiles of a model's [`log_odds`](super::Observation::log_odds) on public records; `None` without any.
 pub fn quantile_edges(mut scores: Vec<f32>, bins: u16) -> Option<Vec<i32>> {
     scores.retain(|score| !score.is_nan());

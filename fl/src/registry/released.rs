@@ -5,7 +5,7 @@
 
 use super::layout::{Layout, Shape};
 use super::uncertainty::Reading;
-use super::{ALL, Definition, Histogram};
+use super::{ALL, Definition, Formula, Histogram};
 use crate::interval::{Interval, Micro, NotEstimable, Release, Score, Weights};
 use crate::rank::Comparison;
 use crate::schema::{EntryKind, pairs_of};
@@ -51,7 +51,19 @@ impl<'r> Reader<'r> {
     fn reading(&self, model: u16, slice: Option<u16>, z: f64) -> Option<Reading> {
         if let Some(slice) = slice {
             let (sums, deviation) = self.sums(model, slice)?;
-            return Reading::new(&self.layout, &sums, deviation, z);
+            let is_constant = model == 0
+                && self
+                    .release
+                    .schema()
+                    .params()
+                    .statistics
+                    .extra
+                    .ranked?
+                    .has_constant_base;
+            return match self.metric().formula {
+                Formula::Curve(area) if is_constant => Reading::tied(area, &sums, deviation, z),
+                _ => Reading::new(&self.layout, &sums, deviation, z),
+            };
         }
         let equal = Weights::equals(self.release.schema().slices());
         let shares = (0..).zip(self.release.weights().unwrap_or(&equal).shares());

@@ -1,6 +1,7 @@
 //! How far the true value of a metric can be from the value of its sums, because of noise, sampling and binning.
 
 use super::Formula;
+use super::curve::{Area, Step, plus};
 use super::layout::{Layout, Shape};
 use libm::sqrt;
 
@@ -61,6 +62,25 @@ impl Reading {
             sampling,
             bias,
         })
+    }
+
+    /// The same for an area of a model whose scores are all tied. It depends only on the class balance, and has no binning error.
+    pub(super) fn tied(area: &Area, sums: &[f64], deviation: f64, z: f64) -> Option<Self> {
+        let (negatives, positives) = sums.split_at(sums.len() / 2);
+        let all @ [n, p] = [negatives, positives].map(|bins| bins.iter().sum::<f64>());
+        let (value, slopes) = (area.tied)(&Step {
+            own: all,
+            above: [0.0; 2],
+            all,
+        });
+        let [by_n, by_p] = plus(slopes.own, slopes.all).map(|slope| slope * slope);
+        area.bounds(sums, DENOMINATOR_DEVIATIONS * deviation)
+            .map(|_| Self {
+                value,
+                noise: [z * deviation * sqrt(positives.len() as f64 * (by_n + by_p)); 2],
+                sampling: [z * sqrt(n * by_n + p * by_p); 2],
+                bias: 0.0,
+            })
     }
 
     /// Adds a multiple of another reading. Their noise is independent; their sampling errors may be fully correlated.

@@ -176,6 +176,7 @@ fn head_campaign() -> Option<Campaign> {
         norm_max: first.norm_max,
     };
     campaign.head = Some(HeadPlan {
+        is_table: false,
         rounds: (0..first.rounds).map(|_| round).collect(),
         scale_micro: 20_000_000,
         prior_micro: 500_000,

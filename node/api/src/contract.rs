@@ -55,6 +55,9 @@ section! {
         /// The values of a categorical column. Default: any.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         pub categories: Vec<String>,
+        /// Table campaigns: up to 63 ascending bin edges of a numeric column. Default: derived from `min` and `max`.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        pub edges: Vec<f64>,
     }
 }
 
@@ -87,6 +90,7 @@ impl DataContract {
             min: column.min_micro.map(|micro| micro as f64 / 1e6),
             max: column.max_micro.map(|micro| micro as f64 / 1e6),
             categories: column.categories.clone(),
+            edges: Vec::from_iter(column.edges_micro.iter().map(|micro| *micro as f64 / 1e6)),
         };
         let class = |class: &ContractClass| ClassSpec {
             name: class.name.clone(),

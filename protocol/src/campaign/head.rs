@@ -15,6 +15,8 @@ pub struct HeadPlan {
     pub prior_micro: u64,
     /// The window of every later round and of the comparison. The first round has its own, because features are computed in it.
     pub round_ms: u64,
+    /// Whether the features are the cells of the data contract, without a backbone. The first round then releases histograms.
+    pub is_table: bool,
 }
 
 /// The noise and the bound of one round.
@@ -41,6 +43,13 @@ impl HeadPlan {
             versions,
             first.version.into(),
         )?;
+        if self.is_table {
+            if first.statistics.extra.contract.is_none() {
+                return Err(CampaignError::Missing("data contract, which a table needs"));
+            }
+            let slices = first.statistics.slices.len() as u64;
+            range("the number of slices of a table", (1, 1), slices)?;
+        }
         let rounds = first.round().map_or(0, |round| u64::from(round.rounds));
         let planned = self.rounds.len() as u64;
         range("the number of planned rounds", (rounds, rounds), planned)?;
@@ -70,6 +79,7 @@ impl HeadPlan {
             scale_micro: wire.scale_micro,
             prior_micro: wire.prior_micro,
             round_ms: wire.round_ms,
+            is_table: wire.is_table,
         }
     }
 
@@ -83,6 +93,7 @@ impl HeadPlan {
             scale_micro: self.scale_micro,
             prior_micro: self.prior_micro,
             round_ms: self.round_ms,
+            is_table: self.is_table,
         }
     }
 }

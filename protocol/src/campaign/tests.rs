@@ -169,6 +169,7 @@ fn with_head() -> Campaign {
         norm_max,
     };
     campaign.head = Some(HeadPlan {
+        is_table: false,
         rounds: [(90_000, 30_000), (400_000, 9_000), (500_000, 8_000)]
             .map(plan)
             .into(),

@@ -8,6 +8,8 @@ use crate::{text, wire};
 
 /// Maximum size of an encoded contract. The record that contains it holds 31 KiB.
 pub const CONTRACT_BYTES_MAX: usize = 24 * 1024;
+/// Maximum number of bin edges of a column.
+pub const EDGES_MAX: usize = 63;
 /// Maximum size of a name, unit or category.
 const NAME_BYTES_MAX: usize = 256;
 /// Maximum size of a description.
@@ -46,6 +48,8 @@ pub struct ContractColumn {
     pub max_micro: Option<i64>,
     /// The values of a categorical column; empty: any.
     pub categories: Vec<String>,
+    /// The ascending bin edges of a numeric column in a table campaign; empty: derived from its bounds.
+    pub edges_micro: Vec<i64>,
 }
 
 /// The type of a column's values.
@@ -98,16 +102,20 @@ impl ContractColumn {
             text::free("a unit or category", value, NAME_BYTES_MAX)?;
         }
         distinct("the categories", &self.categories)?;
+        let edges = &self.edges_micro;
+        range("the number of `edges`", 0, EDGES_MAX as u64, edges.len() as u64)?;
+        let bounds = self.min_micro.zip(self.max_micro);
+        let is_inside = |edge: &i64| bounds.is_some_and(|(min, max)| min < *edge && *edge <= max);
         let problem = if !self.kind.is_numeric() && self.min_micro.or(self.max_micro).is_some() {
             "`min` and `max` need the type number or integer"
-        } else if self
-            .min_micro
-            .zip(self.max_micro)
-            .is_some_and(|(min, max)| min > max)
-        {
+        } else if bounds.is_some_and(|(min, max)| min > max) {
             "`min` is greater than `max`"
         } else if self.kind != ColumnKind::Category && !self.categories.is_empty() {
             "`categories` needs the type category"
+        } else if !edges.iter().all(is_inside) {
+            "`edges` needs `min` and `max`, and each edge must be above `min` and at most `max`"
+        } else if !edges.is_sorted_by(|low, high| low < high) {
+            "`edges` must be ascending, at least 0.000001 apart"
         } else {
             return Ok(());
         };
@@ -159,6 +167,7 @@ impl Contract {
                 min_micro: column.min_micro,
                 max_micro: column.max_micro,
                 categories: column.categories.clone(),
+                edges_micro: column.edges_micro.clone(),
             })
         };
         let class = |class: &wire::ContractClass| ContractClass {
@@ -186,6 +195,7 @@ impl Contract {
             min_micro: column.min_micro,
             max_micro: column.max_micro,
             categories: column.categories.clone(),
+            edges_micro: column.edges_micro.clone(),
         };
         let class = |class: &ContractClass| wire::ContractClass {
             name: class.name.clone(),

@@ -15,6 +15,8 @@ pub struct Ranking {
     pub edges: Vec<Vec<i32>>,
     /// Present if the metric is one of a structured kind.
     pub structure: Option<Box<Structure>>,
+    /// Whether the first model gives every record the same score, as the base in an additive campaign's comparison does.
+    pub has_constant_base: bool,
 }
 
 impl Ranking {
@@ -52,6 +54,7 @@ impl Ranking {
         Self {
             metric: wire.metric.clone(),
             multi_label: wire.multi_label,
+            has_constant_base: wire.has_constant_base,
             structure: wire.structure.clone().map(Structure::from_wire).map(Box::new),
             edges: wire.edges.iter().map(|edges| edges.micro.clone()).collect(),
         }
@@ -61,6 +64,7 @@ impl Ranking {
         wire::Ranking {
             metric: self.metric.clone(),
             multi_label: self.multi_label,
+            has_constant_base: self.has_constant_base,
             structure: self.structure.as_deref().cloned().map(Structure::into_wire),
             edges: self
                 .edges

@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 
 use fieldmark_ledger::batch::Phase;
 use fieldmark_ledger::payload::Body;
+use fieldmark_ledger::tasks::TaskView;
 use fieldmark_ledger::{campaigns as ledger, catalogue};
-use fieldmark_node_core::aggregation::shares;
+use fieldmark_node_core::aggregation::{params, shares};
 use fieldmark_node_core::series::campaigns::{
-    Stage, charges, course, enrolment, epsilon, finished, progress, spent,
+    Charged, Stage, charges, course, enrolment, epsilon, finished, progress, spent,
 };
+use fieldmark_protocol::campaign::Campaign;
 use fieldmark_protocol::machine::{Column, Read, StoreError};
 use fieldmark_protocol::{Record, RecordId};
 
@@ -49,6 +51,7 @@ pub(super) fn anybody_can_recompute(evidence: &Evidence) -> Result<Violations, S
             let may_lack_blobs = view.campaign.round.has_share_blobs()
                 && !needs_shares(&witness.store, witness.participant.role, &view.id)?;
             match (last.flatten(), result.flatten()) {
+                (sum, None) if view.campaign.base().is_none() && (sum.is_some() || may_lack_blobs) => {}
                 (None, Some(_)) if may_lack_blobs => {}
                 (Some(finished), Some(result)) if lessons::follows(&finished, &result.release) => {}
                 _ => violations.push(format!(
@@ -60,7 +63,11 @@ pub(super) fn anybody_can_recompute(evidence: &Evidence) -> Result<Violations, S
         }
         if let Role::Company(_) = witness.participant.role {
             let source = format!("source-{}", witness.host);
-            let paid = spent(&charges(&witness.store, &source, &course.steps)?);
+            let charges = charges(&witness.store, &source, &course.steps)?;
+            let paid = spent(&charges);
+            if paid.units() < largest_loss(&view.campaign, &course.steps, &charges) {
+                violations.push(format!("{name} paid less than one of its records lost"));
+            }
             let paid = epsilon(&view.campaign, paid);
             if paid > evidence.epsilon_max {
                 violations.push(format!(
@@ -71,6 +78,23 @@ pub(super) fn anybody_can_recompute(evidence: &Evidence) -> Result<Violations, S
         }
     }
     Ok(violations)
+}
+
+/// The most that one record lost in the steps that are charged, in units of ρ.
+fn largest_loss(campaign: &Campaign, steps: &[TaskView], charges: &[Charged]) -> u64 {
+    let is_charged = |step: &&TaskView| charges.iter().any(|one| one.task == step.id && !one.is_refunded);
+    let [rounds, comparisons] = [true, false].map(|is_round| {
+        let side = steps
+            .iter()
+            .filter(is_charged)
+            .filter(|step| step.task.round().is_some() == is_round);
+        side.map(|step| params::check(&step.task).unwrap_or_default().units())
+            .sum::<u64>()
+    });
+    match campaign.head {
+        Some(_) => rounds.max(comparisons),
+        None => rounds + comparisons,
+    }
 }
 
 /// No honest node has a blob without the signed record that refers to it. In particular, an aggregator that aborted has none.

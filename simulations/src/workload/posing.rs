@@ -113,7 +113,8 @@ impl Workload {
     /// A campaign over the first model, with the committee and the statistics of a challenge.
     fn campaign(&mut self, now: u64, campaign: &CampaignPlan, compared: Task) -> Option<Command> {
         let (plan, rounds) = (&self.plan, campaign.rounds);
-        let head = campaign.head.then(|| HeadWishes {
+        let head = (campaign.head || campaign.table).then(|| HeadWishes {
+            is_table: campaign.table,
             sums_share: if rounds == 1 { 1.0 } else { 0.6 },
             scale: 20.0,
             prior: 0.0,
@@ -132,7 +133,7 @@ impl Workload {
         statistics.releases.truncate(1);
         // A challenge of a later version also counts failures, which a campaign does not.
         statistics.extra.collected.clear();
-        let wishes = Wishes {
+        let mut wishes = Wishes {
             name: compared.name,
             about: "A simulated model, trained on simulated records.".to_owned(),
             parameters: vec!["head.weight".to_owned(), "head.bias".to_owned()],
@@ -156,6 +157,9 @@ impl Workload {
             rehearsed: None,
             head,
         };
+        if campaign.table {
+            lessons::tabulate(&mut wishes);
+        }
         match campaigns::compose(wishes) {
             Ok(campaign) => Some(Command::Campaign(Request::Create(Box::new(campaign)))),
             Err(error) => {

@@ -169,7 +169,11 @@ impl World {
             planned.armed = true;
         }
         self.host(victim).control.arm(commits, fault);
-        let head = self.scenario.campaign.as_ref().filter(|plan| plan.head);
+        let head = self
+            .scenario
+            .campaign
+            .as_ref()
+            .filter(|plan| plan.head || plan.table);
         let patience_ms = PATIENCE_MS * head.map_or(1, |plan| plan.rounds + 1);
         self.queue
             .plan(self.now + patience_ms, Happening::Force { number });

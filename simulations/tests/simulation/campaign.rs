@@ -27,6 +27,26 @@ fn head_campaigns_end_in_one_result_whatever_stops() {
     assert!(many.crashes > 10 && many.lost > 500, "{many:#?}");
 }
 
+#[test]
+#[ignore = "slow: many runs or records"]
+fn statistics_and_additive_campaigns_finish_whatever_stops() {
+    for rounds in [1, 3] {
+        let text = include_str!("../../scenarios/head-campaign.toml")
+            .replace("rounds = 3\nhead", &format!("rounds = {rounds}\ntable"))
+            .replace("slices = [1, 2]", "")
+            .replace("[challenge]", "[challenge]\nslices = 1");
+        let scenario = Scenario::parse(&text, Path::new("table.toml")).unwrap();
+        for seed in 1..5 {
+            let report = run(&scenario, seed).unwrap();
+            assert!(
+                report.passed,
+                "{rounds} rounds, seed {seed}: {:#?}",
+                report.violations
+            );
+        }
+    }
+}
+
 /// Runs a head campaign of three rounds in a calm network with one bystander, and with `more` in its scenario. The checkers
 /// require that it finishes, that every participant computes the published result, and that no budget is exceeded.
 fn head_campaign(aggregators: u64, more: &str, seed: u64) -> Report {

@@ -1,5 +1,7 @@
 //! A campaign as its author writes it.
 
+use fieldmark_protocol::campaign::CampaignKind;
+
 use crate::contract::{ClassSpec, ColumnSpec, LabelSpec};
 use crate::keys::section;
 
@@ -11,14 +13,24 @@ section! {
         /// Human-readable description of the campaign's purpose.
         #[serde(default)]
         pub about: String,
-        /// The release to train: `name`, `name@version`, `author/name` or a record ID.
+        /// `additive` or `statistics` for a table campaign, which needs only a data contract. Default: `model` is trained.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub kind: Option<String>,
+        /// Additive campaigns: the licence of the model, as an SPDX identifier.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub license: Option<String>,
+        /// The release to train: `name`, `name@version`, `author/name` or a record ID. For an additive campaign it is the constant
+        /// model that `campaign create` publishes; a statistics campaign has none.
+        #[serde(default, skip_serializing_if = "String::is_empty")]
         pub model: String => r#""digits-cnn""#,
         /// Part of a TorchScript model to train, by its PyTorch name. Default: the head that `campaign plan` added to the release.
         #[serde(default)]
         pub train: String,
-        /// Version of the trained release.
+        /// Version of the trained release. Required without `kind`; otherwise the default is 1.1.0.
+        #[serde(default, skip_serializing_if = "String::is_empty")]
         pub version: String => r#""1.1.0""#,
-        /// Slices used for training.
+        /// Slices used for training. Required without `kind`; a table campaign reads `clean`.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
         pub slices: Vec<String> => r#"["clean", "low-light"]"#,
         /// Minimum and maximum regression target; absent for classifiers.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -37,6 +49,7 @@ section! {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         pub per_person: bool,
         /// The metric of the comparison, such as `auroc` or `rmse`. Default: accuracy, or closeness for regression.
+        /// Additive campaigns: `auroc` for two classes with `positive`, and `rmse` for regression.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub metric: Option<String>,
         /// The positive class.
@@ -49,7 +62,7 @@ section! {
         /// the API, an absolute path. Default: fixed edges.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub public_rows: Option<String>,
-        /// Number of bins of a binned metric, 2 to 50. Default: 32.
+        /// Number of bins of a binned metric, 2 to 50; in an additive campaign, their maximum. Default: 32.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub bins: Option<u32>,
         /// Number of rounds. Default: 30.
@@ -62,6 +75,7 @@ section! {
         #[serde(default = "half")]
         pub learning_rate: f64,
         /// Head campaigns: the fraction of the privacy cost ρ that the first round, the sums of features, gets. Default: 0.6.
+        /// Additive campaigns: the same for the histograms, with a lower default.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub sums_share: Option<f64>,
         /// Head campaigns: the factor that turns the sums of the first round into weights. Default: 20 for classes, 1 for
@@ -72,6 +86,7 @@ section! {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub prior: Option<f64>,
         /// Head campaigns: for each round, the maximum norm of a report, as a fraction of `records` clip norms. Default: 0.12.
+        /// Additive campaigns: the same for each round after the first, with their own default.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub bounds: Option<Vec<f64>>,
         /// Expected number of companies. The first round waits for them.
@@ -88,7 +103,7 @@ section! {
         #[serde(default = "ten_minutes")]
         pub round_seconds: u64,
         /// Head campaigns: the same for the first round, in which isolated mode computes the features. Default: one hour, or
-        /// `round_seconds` if that is longer.
+        /// `round_seconds` if that is longer. Table campaigns: the default is `round_seconds`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub first_round_seconds: Option<u64>,
         /// Time allowed for the committee after a round closes, in seconds. Default: ten minutes, or half of a round of
@@ -123,6 +138,19 @@ section! {
         /// The data contract's columns.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         pub column: Vec<ColumnSpec>,
+    }
+}
+
+impl CampaignSpec {
+    /// The kind of campaign that it describes. An unknown `kind` is a mistake, and counts as additive until it is fixed.
+    #[must_use]
+    pub fn kind(&self) -> CampaignKind {
+        match self.kind.as_deref() {
+            Some("statistics") => CampaignKind::Statistics,
+            Some(_) => CampaignKind::Additive,
+            None if self.train.is_empty() => CampaignKind::Head,
+            None => CampaignKind::Part,
+        }
     }
 }
 

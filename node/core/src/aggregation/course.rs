@@ -6,18 +6,24 @@
 
 use fieldmark_fl::gradient;
 use fieldmark_fl::head::{Objective, Start};
+use fieldmark_fl::table::Setup;
 use fieldmark_fl::training::Recipe;
 use fieldmark_ledger::batch::{self as ledger_batch, BatchView, Phase};
 use fieldmark_ledger::campaigns::{self as ledger, CampaignView};
 use fieldmark_ledger::catalogue;
 use fieldmark_ledger::tasks::{self, TaskView};
-use fieldmark_protocol::campaign::{Loss, TaskPosition};
+use fieldmark_protocol::campaign::{CampaignKind, Loss, NO_RELEASE, TaskPosition};
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::{Round, Step, Task, Training};
+use fieldmark_protocol::task::{Round, Task, Training};
 use fieldmark_protocol::{PublicKey, RecordId};
 
 use crate::aggregation::jobs::gradient_shape;
 use crate::{aggregation::member, aggregation::reveal};
+
+mod steps;
+
+pub(crate) use steps::follows;
+pub use steps::{is_step, is_table};
 
 /// A round that was released.
 #[derive(Debug, Clone, PartialEq)]
@@ -34,7 +40,7 @@ pub struct Released {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Lesson {
     pub campaign: RecordId,
-    /// The release that the campaign began from.
+    /// The release that the campaign began from; [`NO_RELEASE`] in a statistics campaign.
     pub base: RecordId,
     /// Names of the trained parameters.
     pub parameters: Vec<String>,
@@ -48,8 +54,10 @@ pub struct Lesson {
     pub norm_max: u32,
     /// The vectors released so far, in their order.
     pub released: Vec<Vec<i128>>,
-    /// How the first round becomes a head; `None` if parameters inside the model are trained.
+    /// How the first round becomes a head; `None` in other kinds of campaign.
     pub head: Option<Start>,
+    /// The cells and settings of a table campaign.
+    pub table: Option<Setup>,
 }
 
 impl Lesson {
@@ -154,43 +162,6 @@ fn sums(
     Ok(Some(sums))
 }
 
-/// Whether a task that says it belongs to a campaign follows from it; so do all that belong to none.
-///
-/// # Errors
-/// [`StoreError`] when the store fails or is damaged.
-pub fn is_step(store: &dyn Read, task: &TaskView) -> Result<bool, StoreError> {
-    let Some(training) = &task.task.training else {
-        return Ok(true);
-    };
-    let campaign = ledger::campaign(store, &training.campaign)?;
-    Ok(campaign.is_some_and(|campaign| follows(&campaign, task)))
-}
-
-pub(crate) fn follows(campaign: &CampaignView, view: &TaskView) -> bool {
-    let task = &view.task;
-    let Some(training) = task.training.as_ref().filter(|_| view.author == campaign.author) else {
-        return false;
-    };
-    let mut position = TaskPosition {
-        campaign: campaign.id,
-        window: task.window,
-        reports_expected: task.reports_expected,
-        opens_at_ms: task.opens_at_ms,
-        ..TaskPosition::default()
-    };
-    let expected = match &training.step {
-        Step::Round(round) => {
-            (position.number, position.previous) = (round.number, round.previous);
-            campaign.campaign.task(&position)
-        }
-        Step::Comparison => match task.statistics.releases.as_slice() {
-            [_, result] => campaign.campaign.compared(&position, *result),
-            _ => return false,
-        },
-    };
-    *task == expected
-}
-
 /// What a round of training asks for; nothing while a round before it is not all here.
 ///
 /// # Errors
@@ -217,9 +188,10 @@ fn learnt(view: &CampaignView, round: &Round, released: Vec<Vec<i128>>) -> Optio
         }
         None => Objective::Classes,
     };
+    let is_table = campaign.kind().is_table();
     Some(Lesson {
         campaign: view.id,
-        base: campaign.base()?,
+        base: campaign.base().unwrap_or(NO_RELEASE),
         parameters: campaign.parameters.clone(),
         loss: campaign.loss,
         recipe: Recipe {
@@ -232,7 +204,8 @@ fn learnt(view: &CampaignView, round: &Round, released: Vec<Vec<i128>>) -> Optio
         length: round.length,
         norm_max: round.norm_max,
         released,
-        head: campaign.head.as_ref().map(|head| Start {
+        table: is_table.then(|| Setup::of(campaign)).transpose().ok()?,
+        head: campaign.head.as_ref().filter(|_| !is_table).map(|head| Start {
             objective,
             scale: micro(head.scale_micro),
             prior: micro(head.prior_micro),
@@ -295,7 +268,7 @@ pub enum Stage {
     Training,
     /// Its rounds are over, and the release is made and compared.
     Comparing,
-    /// The comparison is released.
+    /// The comparison is released, or the round of a statistics campaign.
     Finished,
     /// Its author stopped it.
     Stopped,
@@ -333,17 +306,22 @@ pub(crate) fn is_over(step: &TaskView, batch: &BatchView) -> bool {
     batch.phase == Phase::Released && (step.task.round().is_none() || reveal::is_summable(&step.task, batch))
 }
 
-/// Whether the comparison is among the steps, and released.
-///
-/// # Errors
-/// [`StoreError`] when the store fails or is damaged.
-pub(crate) fn is_compared(store: &dyn Read, steps: &[TaskView]) -> Result<bool, StoreError> {
-    for step in steps.iter().filter(|step| step.task.round().is_none()) {
-        if is_over(step, &ledger_batch::batch(store, step.batch())?) {
-            return Ok(true);
+/// The step after which no other is needed: a released comparison, or a statistics campaign's round whose sum is on this node.
+pub(crate) fn final_step(
+    store: &dyn Read,
+    campaign: &CampaignView,
+    steps: &[TaskView],
+) -> Result<Option<RecordId>, StoreError> {
+    for step in steps {
+        let is_final = match campaign.campaign.kind() {
+            CampaignKind::Statistics => follows(campaign, step) && sum(store, step)?.is_some(),
+            _ => step.task.round().is_none() && is_over(step, &ledger_batch::batch(store, step.batch())?),
+        };
+        if is_final {
+            return Ok(Some(step.id));
         }
     }
-    Ok(false)
+    Ok(None)
 }
 
 /// Who takes part in a campaign and may.
@@ -408,17 +386,20 @@ pub fn course(store: &dyn Read, campaign: &CampaignView) -> Result<Course, Store
 pub fn progress(store: &dyn Read, campaign: &CampaignView) -> Result<Course, StoreError> {
     let steps = ledger::steps(store, campaign)?;
     let is_round = |step: &&TaskView| step.task.round().is_some() && follows(campaign, step);
+    let is_statistics = campaign.campaign.kind() == CampaignKind::Statistics;
+    let end = final_step(store, campaign, &steps)?;
     let last = match compared(store, campaign, &steps)? {
         Some((_, last)) => Some(last),
+        None if is_statistics && end.is_some() => end,
         None => steps.iter().rev().find(is_round).map(|step| step.id),
     };
     let released = released(store, campaign, last)?;
     let is_trained = u32::try_from(released.len()) == Ok(campaign.campaign.rounds());
     let result = match last {
-        Some(last) if is_trained => result(store, campaign, &steps, last)?,
+        Some(last) if is_trained && !is_statistics => result(store, campaign, &steps, last)?,
         _ => None,
     };
-    let stage = if is_compared(store, &steps)? {
+    let stage = if end.is_some() || is_trained && is_statistics {
         Stage::Finished
     } else if campaign.stopped.is_some() {
         Stage::Stopped

@@ -21,6 +21,9 @@ pub enum ParamsError {
     /// ε, δ or the scale is out of range.
     #[error(transparent)]
     Privacy(#[from] PrivacyError),
+    /// The rounds of a table campaign do not follow from its contract.
+    #[error(transparent)]
+    Table(#[from] fieldmark_fl::table::TableError),
     /// The sensitivity in the task is not that of its statistics.
     #[error("the task declares a squared sensitivity of {stated}, but its statistics have {computed}")]
     Sensitivity {

@@ -318,21 +318,17 @@ pub(crate) fn task(
     ctx: &Context<'_>,
     task: &Task,
     mode: Mode,
+    runs_models: bool,
 ) -> Result<Result<(), CommandError>, StoreError> {
     let policy = &ctx.shared.policy.company;
     let mut verdict = policy.allows_mode(mode).and(policy.allows_contributors(task));
     for id in &task.statistics.releases {
         verdict = verdict.and(release(ctx, id)?);
-        if runs_models(task, mode) {
+        if runs_models {
             verdict = verdict.and(isolation(ctx, id)?);
         }
     }
     Ok(verdict)
-}
-
-/// Whether the node itself runs a task's models. In trusted mode the command does, in its own sandbox, except for feedback windows.
-pub(crate) fn runs_models(task: &Task, mode: Mode) -> bool {
-    mode == Mode::Isolated || task.recurrence.is_some() && !task.reports_ratings()
 }
 
 /// Whether this node may run a release at its isolation level.

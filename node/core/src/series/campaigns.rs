@@ -17,23 +17,28 @@ mod enrolment;
 #[cfg(test)]
 mod golden;
 mod lead;
+mod measures;
 mod summary;
+mod table;
 #[cfg(test)]
 pub(super) mod tests;
 
 pub(crate) use crate::aggregation::course::awaits_outcome;
 pub use crate::aggregation::course::{
-    Course, Finished, Lesson, Released, Stage, course, finished, is_step, lesson, outcome, progress,
-    under_way,
+    Course, Finished, Lesson, Released, Stage, course, finished, is_step, is_table, lesson, outcome,
+    progress, under_way,
 };
 pub use crate::views::verdict::{verdict, worse_than_parent};
 pub use compose::{ComposeError, HeadWishes, Wishes, compose, grid, norm_max};
+pub(super) use cost::is_parallel;
 pub use cost::{Cost, epsilon, held_out_needed};
-pub use draft::{Trained, comparison_metric, draft, preview};
+pub use draft::{Trained, draft, preview};
 pub use enrolment::{Charged, Enrolment, charges, enrolment, spent};
 pub(super) use enrolment::{announce, consent_to, is_over, reserve, unable};
 pub(crate) use lead::next_step;
+pub use measures::comparison_metric;
 pub use summary::{CampaignStep, CampaignSummary, NamedRelease, Origin, Participant, origin, summary};
+pub use table::table_contract;
 
 /// What a user asks for.
 #[derive(Debug, Clone, PartialEq)]

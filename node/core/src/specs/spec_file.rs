@@ -25,6 +25,8 @@ pub(crate) use contract::ContractSections;
 pub trait Spec: Section + DeserializeOwned {
     /// What the file is of.
     const WHAT: &'static str;
+    /// Required keys that a file with the key `kind` may omit.
+    const OPTIONAL_WITH_KIND: &'static [&'static str] = &[];
 
     /// Mistakes behind single keys, whatever the others say.
     fn alone(&self) -> Vec<Mistake>;
@@ -135,6 +137,7 @@ struct Found<'t> {
     /// What the file is of, and its keys.
     what: &'static str,
     keys: &'static [Key],
+    optional_with_kind: &'static [&'static str],
     /// Of keys that are as they should be, with all that is below them.
     lines: Lines,
     /// By line; those of the whole file come first.
@@ -150,6 +153,7 @@ impl<'t> Found<'t> {
             text,
             what: S::WHAT,
             keys: S::KEYS,
+            optional_with_kind: S::OPTIONAL_WITH_KIND,
             ..Self::default()
         }
     }
@@ -206,6 +210,9 @@ impl<'t> Found<'t> {
         if section.is_empty() {
             self.tell_astray();
             given.extend(self.astray.iter().copied());
+            if given.contains("kind") {
+                given.extend(self.optional_with_kind);
+            }
         }
         for key in keys.iter().filter(|key| !given.contains(key.name)) {
             if let Some(example) = key.example {

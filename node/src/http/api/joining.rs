@@ -145,7 +145,8 @@ pub(crate) fn own(handle: &NodeHandle, view: &TaskView) -> Result<Option<OwnCont
     };
     let is_joined = own.state == Step::Joined;
     let mut is_fetching = false;
-    for release in view.task.statistics.releases.iter().filter(|_| is_joined) {
+    let needs_files = is_joined && !fieldmark_node_core::series::campaigns::is_table(&handle.store, view)?;
+    for release in view.task.statistics.releases.iter().filter(|_| needs_files) {
         is_fetching |= !blobs::is_complete(&handle.store, release)?;
     }
     let data = file_of(handle, &view.task, &own.dataset)?;

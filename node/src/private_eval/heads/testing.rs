@@ -159,6 +159,7 @@ impl HeadCampaign {
             length: u32::try_from(self.base.length()).unwrap(),
             norm_max: RECORDS_MAX * GRID_STEPS,
             released,
+            table: None,
             head: Some(Start {
                 objective: self.objective,
                 scale: 0.25,

@@ -15,11 +15,11 @@ use fieldmark_protocol::proof::{Entry, Proof};
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::submission::Rule;
 use fieldmark_protocol::task::{
-    ExternalModel, PromptTask, Ranking, SCORER_VERSION, ScoreKind, Statistic, SuppliedScore, TargetRange,
-    Task,
+    ExternalModel, PromptTask, Ranking, SCORER_VERSION, ScoreKind, Statistic, Step, SuppliedScore,
+    TargetRange, Task, Training,
 };
 use fieldmark_protocol::trust::TrustPolicy;
-use fieldmark_protocol::{Kind, Record, SecretKey};
+use fieldmark_protocol::{Kind, Record, RecordId, SecretKey};
 use fieldmark_tests::Programs;
 use serde_json::Value;
 use tempfile::NamedTempFile;
@@ -205,6 +205,7 @@ fn both_verifiers_compute_the_same_scores_for_every_ranking_metric() -> Result<(
         (extra.classes, extra.positive) = ((0..classes).map(|class| format!("c{class}")).collect(), positive);
         let edges = vec![default_edges(8); if metric.is_binned() { 3 } else { 0 }];
         extra.ranking = Some(Ranking {
+            has_constant_base: metric.is_binned(),
             metric: metric.name.to_owned(),
             multi_label,
             edges,
@@ -220,7 +221,13 @@ fn both_verifiers_compute_the_same_scores_for_every_ranking_metric() -> Result<(
             extra.collected = [Statistic::Unlabelled].into();
         }
         if Ranked::of(&extra).is_some_and(|ranked| ranked.metric().is_ok()) {
-            let (proof, board) = released(|task| task.statistics.extra = extra)?;
+            let (proof, board) = released(|task| {
+                task.statistics.extra = extra;
+                task.training = metric.is_binned().then_some(Training {
+                    campaign: RecordId::new([1; 32]),
+                    step: Step::Comparison,
+                });
+            })?;
             let found =
                 scores(&both_accept(&programs, file_of(&proof)?.path(), &board).context(metric.name)?)?;
             ensure!(found.values().all(Option::is_some), "{}: {found:?}", metric.name);

@@ -2,9 +2,9 @@
 
 use fieldmark_fl::cast::to_u64;
 use fieldmark_fl::gradient::{self, INLINE_LENGTH_MAX, LENGTH_MAX, NORM_MAX};
-use fieldmark_fl::head;
 use fieldmark_fl::privacy::{self, Delta, Epsilon, PrivacyError, Rho};
 use fieldmark_fl::schema::{Schema, SchemaError};
+use fieldmark_fl::{head, table};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::campaign::{Campaign, HeadPlan, Loss, RoundPlan, TaskPosition};
 use fieldmark_protocol::task::{
@@ -79,6 +79,8 @@ pub struct HeadWishes {
     pub bounds: Vec<f64>,
     /// How long the first round takes reports at most.
     pub first_round_ms: u64,
+    /// Whether it is a table campaign. Its `bounds` then start with the second round.
+    pub is_table: bool,
 }
 
 /// Wishes of which no campaign can be made.
@@ -171,6 +173,7 @@ pub(super) fn compose_for(wishes: Wishes, base_version: u32) -> Result<Campaign,
             scale_micro: whole(head.scale * 1e6),
             prior_micro: whole(head.prior * 1e6),
             round_ms: wishes.round_ms,
+            is_table: head.is_table,
         }),
     })
 }
@@ -209,10 +212,16 @@ fn terms(wishes: &Wishes, base_version: u32) -> Result<Terms, ComposeError> {
         }
     };
     let stated = wishes.head.iter().flat_map(|head| head.bounds.iter().copied());
+    // A table's default bounds are capped at what a report holds.
+    let is_table = wishes.head.as_ref().is_some_and(|head| head.is_table);
+    let default = (if is_table { table::RECORD_BOUND } else { NORM }, is_table);
+    let histograms = is_table.then_some((1.0, true)).into_iter();
+    let bounds = histograms.chain(stated.map(|bound| (bound, false)));
     let mut plans = Vec::new();
-    for (sigma_squared, bound) in noise.into_iter().zip(stated.chain(std::iter::repeat(NORM))) {
+    for (sigma_squared, (bound, is_capped)) in noise.into_iter().zip(bounds.chain(std::iter::repeat(default)))
+    {
         let norm = bound * f64::from(records_max);
-        if !holds(norm, steps) {
+        if !is_capped && !holds(norm, steps) {
             return Err(ComposeError::Bound { norm, length });
         }
         plans.push(RoundPlan {

@@ -5,9 +5,9 @@ use fieldmark_fl::privacy::{self, Delta, Rho};
 use fieldmark_fl::rehearsal::Expected;
 use fieldmark_fl::schema::{EntryKind, Schema};
 use fieldmark_ledger::catalogue::ReleaseView;
-use fieldmark_protocol::RecordId;
 use fieldmark_protocol::campaign::{Campaign, Loss, TaskPosition};
-use fieldmark_protocol::task::HEAD_VERSION;
+use fieldmark_protocol::task::{HEAD_VERSION, Task};
+use fieldmark_protocol::{PublicKey, RecordId};
 
 use crate::aggregation::params::{self, ParamsError};
 use crate::specs::challenges::ranking;
@@ -18,6 +18,8 @@ pub struct Cost {
     /// Of each round, in order.
     pub rounds: Vec<Rho>,
     pub comparison: Rho,
+    /// Whether a record pays either for the rounds or for the comparison.
+    pub is_parallel: bool,
 }
 
 impl Cost {
@@ -26,6 +28,9 @@ impl Cost {
     /// # Errors
     /// [`ParamsError`] if a step is invalid, or the rounds together exceed the campaign's ε.
     pub fn of(campaign: &Campaign) -> Result<Self, ParamsError> {
+        if campaign.kind().is_table() {
+            fieldmark_fl::table::Setup::of(campaign)?;
+        }
         let first = TaskPosition::default();
         let mut rounds: Vec<Rho> = Vec::new();
         let plan = |number| campaign.head.as_ref().and_then(|head| head.round(number));
@@ -44,8 +49,12 @@ impl Cost {
                 return Err(ParamsError::Noise { promised, computed });
             }
         }
-        let comparison = params::check(&campaign.compared(&first, RecordId::new([0xff; 32])))?;
-        Ok(Self { rounds, comparison })
+        let comparison = compared(campaign).as_ref().map_or(Ok(Rho::ZERO), params::check)?;
+        Ok(Self {
+            rounds,
+            comparison,
+            is_parallel: is_parallel(campaign, false),
+        })
     }
 
     /// What a campaign costs a contributor, which is more if it reports a sample of its data.
@@ -54,11 +63,14 @@ impl Cost {
     /// As [`Self::of`].
     pub fn for_contributor(campaign: &Campaign, is_sampled: bool) -> Result<Self, ParamsError> {
         let (mut cost, first) = (Self::of(campaign)?, TaskPosition::default());
+        cost.is_parallel = is_parallel(campaign, is_sampled);
         if is_sampled {
             for (number, round) in (0..).zip(&mut cost.rounds) {
                 *round = params::sampled_cost(&campaign.task(&TaskPosition { number, ..first }))?;
             }
-            cost.comparison = params::sampled_cost(&campaign.compared(&first, RecordId::new([0xff; 32])))?;
+            cost.comparison = compared(campaign)
+                .as_ref()
+                .map_or(Ok(Rho::ZERO), params::sampled_cost)?;
         }
         Ok(cost)
     }
@@ -66,8 +78,25 @@ impl Cost {
     /// Of all steps together.
     #[must_use]
     pub fn total(&self) -> Rho {
-        sum(self.rounds.iter().copied().chain([self.comparison]))
+        let rounds = sum(self.rounds.iter().copied());
+        match self.is_parallel {
+            true => rounds.max(self.comparison),
+            false => sum([rounds, self.comparison]),
+        }
     }
+}
+
+/// Whether no record can influence both a round and the comparison. In a sample, one record can displace another of the other
+/// side. A TorchScript campaign decodes each image, and so decides its side, anew in every step.
+pub(in crate::series) const fn is_parallel(campaign: &Campaign, is_sampled: bool) -> bool {
+    campaign.head.is_some() && !is_sampled
+}
+
+/// The comparison with a placeholder for the result, if the campaign has one.
+fn compared(campaign: &Campaign) -> Option<Task> {
+    campaign
+        .base()
+        .map(|_| campaign.compared(&TaskPosition::default(), RecordId::new([0xff; 32])))
 }
 
 /// The saturating sum of costs.
@@ -83,11 +112,15 @@ pub fn epsilon(campaign: &Campaign, spent: Rho) -> f64 {
 }
 
 /// Why a campaign cannot train its base release, as far as the two records show.
-pub(super) fn mismatch(campaign: &Campaign, base: &ReleaseView) -> Option<String> {
+pub(super) fn mismatch(campaign: &Campaign, author: &PublicKey, base: &ReleaseView) -> Option<String> {
     let (label, release) = (base.label(), &base.release);
     let length = campaign.round.round().map_or(0, |round| round.length);
     let outputs = u32::try_from(release.labels.len().max(1)).unwrap_or(u32::MAX);
     match (campaign.head.is_some(), release.has_head()) {
+        // The base is scored without being run, so it must not be somebody else's model.
+        _ if campaign.kind().is_table() => {
+            (base.author != *author).then(|| format!("{label} was not published by the campaign's author"))
+        }
         (false, true) => Some(format!(
             "{label} has a head, so the parameters inside its model cannot be trained"
         )),
@@ -110,10 +143,23 @@ pub(super) fn mismatch(campaign: &Campaign, base: &ReleaseView) -> Option<String
 /// About how many held-out records the comparison needs, from all companies together, to show scores despite its noise.
 #[must_use]
 pub fn held_out_needed(campaign: &Campaign) -> Option<u32> {
-    let task = campaign.compared(&TaskPosition::default(), RecordId::new([0xff; 32]));
+    let mut task = compared(campaign)?;
+    if campaign.kind().is_table() {
+        super::table::fit_bins(&mut task, [0.0; 2]);
+    }
     let schema = Schema::new(&params::schema_params(&task)).ok()?;
     let position = schema.position(EntryKind::Records)?;
     let weight = i128::from(schema.entries().get(position)?.weight);
+    let mut ranked = task
+        .statistics
+        .extra
+        .ranking
+        .as_ref()
+        .and_then(|_| ranking::one_record(&task));
+    if let Some(ranked) = ranked.as_mut().filter(|_| campaign.kind().is_table()) {
+        // Only round 1 shows the class balance, so assume the best case.
+        ranked.assumed.prevalence = 0.5;
+    }
     let shows = |records: &u32| {
         let entry = |at| i128::from(at == position) * weight * i128::from(*records);
         let vector: Vec<i128> = (0..schema.len()).map(entry).collect();
@@ -124,7 +170,9 @@ pub fn held_out_needed(campaign: &Campaign) -> Option<u32> {
             params::noises(&task),
         );
         release.is_ok_and(|release| release.shows_any())
-            && ranking::expected(&task, f64::from(*records))
+            && ranked
+                .as_ref()
+                .and_then(|ranked| ranked.expect_more(f64::from(*records), 1.0).ok())
                 .is_none_or(|expected| !Expected::is_hidden(expected.field))
     };
     std::iter::successors(Some(1_u32), |records| records.checked_add(records / 20 + 1)).find(shows)

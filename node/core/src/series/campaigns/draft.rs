@@ -4,9 +4,9 @@ use fieldmark_api::campaigns::CampaignSpec;
 use fieldmark_api::challenges::Mistake;
 use fieldmark_fl::gradient::{self, INLINE_LENGTH_MAX};
 use fieldmark_fl::head::{self, HeadError};
-use fieldmark_fl::registry::Definition;
+use fieldmark_fl::table::STATISTICS_SHARE;
 use fieldmark_ledger::catalogue::{self, ReleaseView};
-use fieldmark_protocol::campaign::{Campaign, Loss};
+use fieldmark_protocol::campaign::{Campaign, CampaignKind, Loss, NO_RELEASE};
 use fieldmark_protocol::challenge::SCENARIO_BYTES_MAX;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::release::Release;
@@ -17,9 +17,10 @@ use fieldmark_protocol::task::{
 use fieldmark_protocol::{PublicKey, RecordId, text};
 
 use super::compose::{compose_for, holds};
-use super::{ComposeError, HeadWishes, Wishes, compose, under_way};
+use super::measures::{add_measures, comparison_metric};
+use super::{ComposeError, HeadWishes, Wishes, compose, table, under_way};
 use crate::kernel::context::or_refuse;
-use crate::specs::challenges::ranking::{self, Keys};
+use crate::specs::challenges::ranking;
 use crate::specs::challenges::{
     SpecError, aggregator, eligibility, identity_of, target_range, text_limit, to_resolve,
 };
@@ -60,14 +61,16 @@ impl Trained {
 
 impl Spec for CampaignSpec {
     const WHAT: &'static str = "campaign";
+    const OPTIONAL_WITH_KIND: &'static [&'static str] = &["model", "version", "slices"];
 
     fn alone(&self) -> Vec<Mistake> {
         let mut checks = Checks::default();
         checks.name("name", None, "the name", &self.name);
         let about = text::free("the campaign description", &self.about, SCENARIO_BYTES_MAX);
         checks.text("about", None, about);
-        checks.text("version", None, text::version("the version", &self.version));
-        checks.list("slices", &self.slices, (1, SLICES_MAX), "slices");
+        let Self { version, slices, .. } = table::completed(self);
+        checks.text("version", None, text::version("the version", &version));
+        checks.list("slices", &slices, (1, SLICES_MAX), "slices");
         for (at, slice) in self.slices.iter().enumerate() {
             checks.name("slices", Some(at), "the slice name", slice);
         }
@@ -96,75 +99,18 @@ impl Spec for CampaignSpec {
         checks
             .0
             .extend(comparison_metric(self, &classes, Extra::default()).err());
-        contract_sections(self).check(&mut checks);
+        contract_sections(self).check(self.kind().is_table(), &mut checks);
+        table::check_keys(self, &mut checks);
         checks.0
     }
 }
 
-fn contract_sections(spec: &CampaignSpec) -> ContractSections<'_> {
+pub(super) fn contract_sections(spec: &CampaignSpec) -> ContractSections<'_> {
     ContractSections {
         label: spec.label.as_ref(),
         classes: &spec.class,
         columns: &spec.column,
     }
-}
-
-/// Adds the metric, the positive class and the threshold of the comparison to `extra`, for a model with these classes.
-///
-/// # Errors
-/// The key that does not fit the model or the other keys.
-pub fn comparison_metric(
-    spec: &CampaignSpec,
-    classes: &[String],
-    mut extra: Extra,
-) -> Result<Extra, Mistake> {
-    let keys = Keys {
-        metric: spec.metric.as_deref(),
-        threshold: spec.threshold,
-        bins: spec.bins,
-        multi_label: false,
-        has_public_rows: spec.public_rows.is_some(),
-    };
-    extra.target_range = target_range(spec.target_range).unwrap_or_default();
-    extra.score = extra
-        .target_range
-        .map_or(ScoreKind::Correct, |_| ScoreKind::Closeness);
-    let usual = extra.score.name();
-    if let Some(found) = keys
-        .metric
-        .filter(|name| keys.definition().is_none() && !name.eq_ignore_ascii_case(usual))
-    {
-        return Err(Mistake::new(
-            "metric",
-            format!(
-                "expected one of {usual}, {}; found '{found}'",
-                ranking::names(false)
-            ),
-        ));
-    }
-    if spec.bins.is_some() && !keys.definition().is_some_and(Definition::is_binned) {
-        return Err(Mistake::new(
-            "bins",
-            "only a binned metric, such as auroc, has bins",
-        ));
-    }
-    if (keys.needs_classes() || spec.positive.is_some())
-        && extra.target_range.is_none()
-        && extra.classes.is_empty()
-    {
-        extra.classes = classes.to_vec();
-    }
-    if let Some(name) = &spec.positive {
-        let found = (0..=u16::MAX)
-            .zip(&extra.classes)
-            .find(|(_, class)| *class == name);
-        extra.positive = Some(found.ok_or_else(|| SpecError::Positive(name.clone()))?.0);
-    }
-    keys.apply(&mut extra, 1)?;
-    extra
-        .check()
-        .map_err(|error| Mistake::new("metric", error.to_string()))?;
-    Ok(extra)
 }
 
 /// Checks the keys that only a head campaign has.
@@ -184,7 +130,7 @@ fn check_head_keys(spec: &CampaignSpec, checks: &mut Checks) {
         ),
         ("pixels_max", spec.pixels_max.map(u64::from), wide(PIXELS_RANGE)),
     ];
-    if !spec.train.is_empty() {
+    if spec.kind() == CampaignKind::Part {
         let numbers = numbers.map(|(key, value, _)| (key, value.is_some()));
         let counts = counts.map(|(key, value, _)| (key, value.is_some()));
         let bounds = [("bounds", spec.bounds.is_some())];
@@ -207,9 +153,13 @@ fn check_head_keys(spec: &CampaignSpec, checks: &mut Checks) {
         || "1 leaves no budget for the later rounds; lower it, or set `rounds = 1`".to_owned(),
     );
     let Some(bounds) = &spec.bounds else { return };
-    let (rounds, found) = (spec.rounds, bounds.len());
+    let (rounds, which) = match spec.kind().is_table() {
+        true => (spec.rounds.saturating_sub(1), "gradient rounds"),
+        false => (spec.rounds, "rounds"),
+    };
+    let found = bounds.len();
     checks.need(u32::try_from(found) == Ok(rounds), "bounds", || {
-        format!("expected one bound for each of the {rounds} rounds, found {found}")
+        format!("expected one bound for each of the {rounds} {which}, found {found}")
     });
     for (at, bound) in bounds.iter().enumerate() {
         let is_fraction = *bound > 0.0 && *bound <= 1.0;
@@ -233,6 +183,19 @@ pub fn draft(
     trained: impl FnOnce(&Release, &str) -> Result<Trained, Mistake>,
 ) -> Result<Campaign, Refused> {
     let mut checks = known(spec, store, author)?;
+    if spec.kind().is_table() {
+        let base = (spec.kind() == CampaignKind::Additive)
+            .then(|| model(spec, store))
+            .transpose()?;
+        let base = base.and_then(|base| base.map_err(|mistake| checks.0.push(mistake)).ok());
+        return draft_table(
+            spec,
+            store,
+            now_ms,
+            base.map_or(NO_RELEASE, |view| view.id),
+            checks,
+        );
+    }
     let model = model(spec, store)?.and_then(|view| Ok((trained(&view.release, &spec.train)?, view)));
     let Ok((trained, view)) = model.map_err(|mistake| checks.0.push(mistake)) else {
         return Err(Refused::Mistakes(checks.0));
@@ -249,20 +212,30 @@ pub fn draft(
         extra.text_bytes_max = spec.text_bytes_max.or(text_limit(release)).unwrap_or(0);
         extra.pixels_max = spec.pixels_max.unwrap_or(0);
     }
-    if let Some(contract) = contract_sections(spec).contract(&release.labels) {
-        wishes.statistics.extra = wishes.statistics.extra.with_contract(Some(contract));
-        wishes.statistics.extra.check().map_err(SpecError::Measures)?;
-        wishes.statistics.paired = false;
-    }
-    let statistics = &mut wishes.statistics;
-    statistics.extra = comparison_metric(spec, &release.labels, statistics.extra.clone())
-        .map_err(|mistake| Refused::Mistakes(vec![mistake]))?;
-    statistics.paired &= statistics.extra.ranking.is_none();
+    add_measures(spec, &release.labels, &mut wishes.statistics)?;
     let outputs = wishes.head.as_ref().map(|_| release.labels.len().max(1));
     let mut campaign =
         compose_for(wishes, release.task_version()).map_err(|error| refused(&error, outputs))?;
     campaign.round.version = campaign.round.version.max(release.task_version());
     Ok(campaign)
+}
+
+/// The same for a table campaign, whose reports follow from its contract.
+fn draft_table(
+    spec: &CampaignSpec,
+    store: &dyn Read,
+    now_ms: u64,
+    base: RecordId,
+    mut checks: Checks,
+) -> Result<Campaign, Refused> {
+    check_participants(spec, &mut checks);
+    Refused::if_any(checks.0)?;
+    let spec = &table::completed(spec);
+    let trained = table::trained(spec).map_err(|mistake| Refused::Mistakes(vec![mistake]))?;
+    let mut wishes = wishes(spec, store, now_ms, (base, trained))?;
+    let classes = Vec::from_iter(spec.class.iter().map(|class| class.name.clone()));
+    add_measures(spec, &classes, &mut wishes.statistics)?;
+    compose(wishes).map_err(|error| refused(&error, None))
 }
 
 /// Runs the checks of [`draft`] that do not need the model, so that it is not published for a campaign that would be refused.
@@ -277,11 +250,14 @@ pub fn preview(
     now_ms: u64,
 ) -> Result<Campaign, Refused> {
     let mut checks = known(spec, store, author)?;
+    if spec.kind().is_table() {
+        return draft_table(spec, store, now_ms, NO_RELEASE, checks);
+    }
     if spec.train.is_empty() {
         check_participants(spec, &mut checks);
     }
     Refused::if_any(checks.0)?;
-    let placeholder = (RecordId::new([0; 32]), Trained::head(1, 1));
+    let placeholder = (NO_RELEASE, Trained::head(1, 1));
     compose(wishes(spec, store, now_ms, placeholder)?).map_err(|error| refused(&error, None))
 }
 
@@ -316,6 +292,10 @@ fn check_participants(spec: &CampaignSpec, checks: &mut Checks) {
 
 /// The release to improve.
 fn model(spec: &CampaignSpec, store: &dyn Read) -> Result<Result<ReleaseView, Mistake>, StoreError> {
+    if spec.model.is_empty() {
+        let message = "the base release is missing; publish it first, and name it here";
+        return Ok(Err(Mistake::new("model", message)));
+    }
     let found = catalogue::resolve(store, &spec.model).map_err(SpecError::from);
     let id = or_refuse!(told(found, "model", None)?);
     let Some(view) = catalogue::release(store, &id)? else {
@@ -336,6 +316,7 @@ fn unsuited(spec: &CampaignSpec, view: &ReleaseView) -> Option<Mistake> {
     let (label, release) = (view.label(), &view.release);
     let (has_gradients, classes) = (release.runtime.has_gradients(), release.labels.len());
     let (key, message) = match (release.has_head(), spec.train.is_empty()) {
+        _ if spec.kind().is_table() => return None,
         (true, false) => (
             "train",
             format!("{label} has a head, and only that can be trained; remove `train`"),
@@ -386,7 +367,12 @@ fn wishes(
     let committee = spec.committee.iter().map(|text| aggregator(store, text));
     let who = (spec.eligible.as_deref(), spec.endorsed_by.as_deref());
     let ms = |seconds: u64| seconds.saturating_mul(1_000);
-    let expected = u64::from(spec.companies) * u64::from(spec.records) * u64::from(TRAINING.0);
+    let (read, of) = if spec.kind() == CampaignKind::Statistics {
+        (1, 1)
+    } else {
+        TRAINING
+    };
+    let expected = u64::from(spec.companies) * u64::from(spec.records) * u64::from(read);
     Ok(Wishes {
         name: spec.name.clone(),
         about: spec.about.clone(),
@@ -395,7 +381,7 @@ fn wishes(
         loss,
         clip: spec.clip,
         learning_rate: spec.learning_rate,
-        records: u32::try_from(expected / u64::from(TRAINING.1)).unwrap_or(u32::MAX),
+        records: u32::try_from(expected / u64::from(of)).unwrap_or(u32::MAX),
         rounds: spec.rounds,
         training: (spec.epsilon, spec.delta),
         comparison: (spec.comparison_epsilon, spec.delta),
@@ -432,9 +418,12 @@ fn head_wishes(spec: &CampaignSpec) -> HeadWishes {
     let first_round_seconds = spec.round_seconds.max(FIRST_ROUND_SECONDS);
     let first_round_seconds = spec.first_round_seconds.unwrap_or(first_round_seconds);
     let scale = spec.target_range.map_or(CLASS_SCALE, |_| 1.0);
+    let is_table = spec.kind().is_table();
     HeadWishes {
+        is_table,
         sums_share: match spec.rounds {
             1 => 1.0,
+            _ if is_table => spec.sums_share.unwrap_or(STATISTICS_SHARE),
             _ => spec.sums_share.unwrap_or(SUMS_SHARE),
         },
         scale: spec.scale.unwrap_or(scale),

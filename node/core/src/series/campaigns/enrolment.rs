@@ -93,6 +93,13 @@ pub(super) fn join(ctx: &mut Context<'_>, wish: &Enrolment, is_dry_run: bool) ->
         return not_found("campaign", wish.campaign.short());
     };
     let name = view.campaign.name().to_owned();
+    // A table campaign runs no model, so there is none to trust.
+    let mode = if view.campaign.kind().is_table() {
+        Mode::Isolated
+    } else {
+        wish.mode
+    };
+    let wish = &Enrolment { mode, ..wish.clone() };
     if let Some(before) = enrolment(&ctx.view, &wish.campaign)? {
         if before == *wish {
             return Ok(Ok(Reply::Joined));
@@ -174,14 +181,14 @@ pub(crate) fn announce(ctx: &mut Context<'_>, campaign: RecordId, leaves: bool) 
 fn terms(store: &dyn Read, view: &CampaignView, is_sampled: bool) -> Checked<Cost> {
     let base = view.campaign.base().map(|base| catalogue::release(store, &base));
     let base = base.transpose()?.flatten();
-    let cost = match base.and_then(|base| cost::mismatch(&view.campaign, &base)) {
+    let cost = match base.and_then(|base| cost::mismatch(&view.campaign, &view.author, &base)) {
         Some(why) => Err(why),
         None => Cost::for_contributor(&view.campaign, is_sampled).map_err(|error| error.to_string()),
     };
     Ok(cost.map_err(|why| CommandError::new("refused", format!("invalid campaign parameters: {why}"))))
 }
 
-/// What a limit must leave for the comparison after this step, or why nobody may report to it. Zero outside campaigns.
+/// The cost of the comparison that follows this step, or why nobody may report to it. Zero outside campaigns.
 pub(crate) fn reserve(store: &dyn Read, step: &TaskView, is_sampled: bool) -> Checked<Rho> {
     let Some(training) = &step.task.training else {
         return Ok(Ok(Rho::ZERO));
@@ -207,7 +214,7 @@ pub(crate) fn is_over(store: &dyn Read, step: &Task) -> Result<bool, StoreError>
     let Some(view) = view.transpose()?.flatten() else {
         return Ok(false);
     };
-    Ok(view.stopped.is_some() || course::is_compared(store, &ledger::steps(store, &view)?)?)
+    Ok(view.stopped.is_some() || course::final_step(store, &view, &ledger::steps(store, &view)?)?.is_some())
 }
 
 /// Whether the owner's limit and the source's budget are enough for the whole campaign.
@@ -217,7 +224,12 @@ fn payable(ctx: &Context<'_>, view: &CampaignView, wish: &Enrolment, data: &Data
     let needed = cost::epsilon(&view.campaign, cost.total());
     if needed > wish.epsilon_max {
         let message = format!(
-            "the rounds and the comparison cost epsilon {:.2} per {}{}, but your limit is {}",
+            "{} epsilon {:.2} per {}{}, but your limit is {}",
+            if cost.comparison == Rho::ZERO {
+                "the campaign costs"
+            } else {
+                "the rounds and the comparison cost"
+            },
             (needed * 100.0).ceil() / 100.0,
             if data.persons.is_some() {
                 "person"

@@ -11,11 +11,11 @@ use fieldmark_protocol::task::SKEW_MS;
 use fieldmark_protocol::{Kind, RecordId};
 
 use super::cost::mismatch;
-use super::{Cost, finished};
+use super::{Cost, finished, table};
 use crate::aggregation::committee::CertifiedCommittee;
 use crate::aggregation::{course, reveal, shares};
 use crate::kernel::author::{self, Signer};
-use crate::kernel::context::{CommandResult, Context, Work, invalid, or_refuse, refuse};
+use crate::kernel::context::{Checked, CommandResult, Context, Work, invalid, or_refuse, refuse};
 use crate::registry::access::earned::challenges::untrainable;
 use crate::series::jobs::ModelJob;
 use crate::series::scheduler::Step;
@@ -24,11 +24,17 @@ use crate::series::scheduler::Step;
 pub(super) fn create(ctx: &mut Context<'_>, campaign: &Campaign) -> CommandResult {
     or_refuse!(Campaign::decode(&campaign.encode()).map_err(invalid));
     or_refuse!(Cost::of(campaign).map_err(invalid));
-    let base = match campaign.base() {
-        Some(base) => catalogue::release(&ctx.view, &base)?,
-        None => None,
-    };
-    let Some(base) = base else {
+    if let Some(base) = campaign.base() {
+        or_refuse!(check_base(ctx, campaign, &base)?);
+    }
+    or_refuse!(CertifiedCommittee::check(&ctx.view, &campaign.round)?.map_err(invalid));
+    let signed = author::append(ctx, Signer::Identity, Kind::Campaign, campaign.encode())?;
+    Ok(author::recorded(signed))
+}
+
+/// Whether the base can be trained, and the result's version is free.
+fn check_base(ctx: &Context<'_>, campaign: &Campaign, base: &RecordId) -> Checked<()> {
+    let Some(base) = catalogue::release(&ctx.view, base)? else {
         return refuse(
             "not-found",
             "the campaign's base release was not found on this node",
@@ -37,7 +43,7 @@ pub(super) fn create(ctx: &mut Context<'_>, campaign: &Campaign) -> CommandResul
     if let Some(message) = untrainable(&base) {
         return refuse("refused", message);
     }
-    if let Some(message) = mismatch(campaign, &base) {
+    if let Some(message) = mismatch(campaign, &ctx.identity(), &base) {
         return refuse("invalid", message);
     }
     let mine = catalogue::by_author(&ctx.view, &ctx.identity())?;
@@ -51,9 +57,7 @@ pub(super) fn create(ctx: &mut Context<'_>, campaign: &Campaign) -> CommandResul
         );
         return refuse("conflict", message);
     }
-    or_refuse!(CertifiedCommittee::check(&ctx.view, &campaign.round)?.map_err(invalid));
-    let signed = author::append(ctx, Signer::Identity, Kind::Campaign, campaign.encode())?;
-    Ok(author::recorded(signed))
+    Ok(Ok(()))
 }
 
 /// The next step of a campaign of this identity.
@@ -66,7 +70,7 @@ pub(crate) fn next_step(ctx: &mut Context<'_>, id: &RecordId) -> Result<Step, St
     let joined = u32::try_from(members.len()).unwrap_or(u32::MAX);
     let steps = ledger::steps(&ctx.view, &view)?;
     // An author who was offline may have repeated a comparison before learning of its release.
-    if course::is_compared(&ctx.view, &steps)? {
+    if course::final_step(&ctx.view, &view, &steps)?.is_some() {
         return Ok(Step::Done);
     }
     let position = TaskPosition {
@@ -173,7 +177,12 @@ fn conclude(
         }
         return Ok(Step::Wait(u64::MAX));
     };
-    let task = view.campaign.compared(position, result);
+    let mut task = view.campaign.compared(position, result);
+    if view.campaign.kind().is_table()
+        && let Some(finished) = finished(&ctx.view, view, last)?
+    {
+        table::place_edges(&mut task, &finished.lesson);
+    }
     let mut challenge = comparison(view, &task.name);
     if again {
         challenge.name = format!("{}-{}", task.name, position.window);

@@ -21,6 +21,7 @@ use crate::series::contributor::{self, State};
 
 mod chain;
 mod heads;
+mod tables;
 
 const OPENS_AT_MS: u64 = 100_000;
 
@@ -69,6 +70,7 @@ fn head_wishes(base: RecordId, rounds: u32) -> Wishes {
         length: 10,
         rounds,
         head: Some(HeadWishes {
+            is_table: false,
             sums_share: 0.6,
             scale: 20.0,
             prior: 0.5,

@@ -8,6 +8,7 @@ use fieldmark_ledger::batch::{self as ledger_batch, Phase};
 use fieldmark_ledger::catalogue;
 use fieldmark_ledger::tasks::{ChallengeView, TaskView};
 use fieldmark_protocol::PublicKey;
+use fieldmark_protocol::campaign::NO_RELEASE;
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::{ColumnKind, Eligibility, Extra, SKEW_MS, ScoreKind, Task};
 use fieldmark_results::Remedy;
@@ -54,7 +55,8 @@ pub(in crate::series) fn may_report(
         _ => supports(task, mode),
     });
     let committee = or_refuse!(CertifiedCommittee::check(store, task)?.map_err(CommandError::from));
-    or_refuse!(crate::kernel::company_policy::task(ctx, task, mode)?);
+    let runs_models = super::measure::runs_models(ctx, view, mode)?;
+    or_refuse!(crate::kernel::company_policy::task(ctx, task, mode, runs_models)?);
     if mode == Mode::Isolated {
         or_refuse!(checkable(ctx, task)?);
     }
@@ -75,11 +77,12 @@ pub(in crate::series) fn may_report(
     or_refuse!(feedback::agreed(store, view)?);
     let cost = or_refuse!(payable(ctx, view, payer)?);
     let reserve = or_refuse!(campaigns::reserve(store, view, payer.is_sampled)?);
+    let (cost, reserve) = super::parallel::with_reserve(ctx, view, (payer, mode), (cost, reserve))?;
     // A challenge window counts from its join, and the owner may join one beyond the limit.
     if task.training.is_some() || !consent.is_joined(&view.id) {
         or_refuse!(consent.affords(store, (&view.id, cost), reserve)?);
     }
-    Ok(charge::reserved(store, view, payer, consent.enrolment().is_some())?.map(|_| committee))
+    Ok(charge::reserved(ctx, view, (payer, mode), consent.enrolment().is_some())?.map(|_| committee))
 }
 
 /// Whether the task and the policy allow a report with or without persons.
@@ -465,8 +468,11 @@ pub fn has_column(data: &Dataset, name: &str, kind: ColumnKind) -> bool {
 /// `refused` with what does not fit.
 pub fn fitting(task: &Task, data: &Dataset, mode: Mode) -> Result<(), CommandError> {
     let (slices, extra) = (&task.statistics.slices, &task.statistics.extra);
-    // Prompts read their own columns, and scores from a file need no labels.
-    if mode == Mode::Trusted && extra.needs_only_scores() && task.training.is_none() {
+    let has_label = extra.target_range.is_some() || extra.contract.iter().any(|one| !one.classes.is_empty());
+    // Prompts read their own columns. Scores from a file need no labels, and nor do statistics of columns alone.
+    if task.statistics.releases == [NO_RELEASE] && !has_label
+        || mode == Mode::Trusted && extra.needs_only_scores() && task.training.is_none()
+    {
         return has_slices((slices, extra), data);
     }
     measurable((slices, extra), data)

@@ -1,11 +1,13 @@
 //! From models to a measurement. Whatever can fail without a record's doing fails before the budget is reserved, and
 //! costs nothing; from then on there is a report, whatever the records do to the models.
 
-use fieldmark_api::challenges::{LocalCounts, ScoredSums};
+use fieldmark_api::challenges::{LocalCounts, Mode, ScoredSums};
 use fieldmark_fl::schema::{Measurement, Schema};
 use fieldmark_ledger::batch::{self as ledger_batch, Phase};
+use fieldmark_ledger::catalogue;
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::aggregation::BatchId;
+use fieldmark_protocol::campaign::NO_RELEASE;
 use fieldmark_protocol::machine::{Batch, StoreError};
 use fieldmark_protocol::task::{SKEW_MS, Task};
 use fieldmark_results::Remedy;
@@ -28,6 +30,7 @@ impl Contribution {
             name: self.dataset.clone(),
             source: self.source.clone(),
             version: self.version.clone(),
+            split: self.split,
         }
     }
 }
@@ -42,16 +45,20 @@ impl Contributor {
         contribution: &Contribution,
     ) -> Result<(), StoreError> {
         let (batch, task) = (contribution.batch(), &view.task);
+        let runs_models = runs_models(ctx, view, contribution.mode)?;
         // The policy may have changed, or a release arrived, since the task was joined.
-        if let Err(error) = crate::kernel::company_policy::task(ctx, task, contribution.mode)? {
+        if let Err(error) = crate::kernel::company_policy::task(ctx, task, contribution.mode, runs_models)? {
             return self.refuse(ctx, contribution, error);
         }
         if let Some(error) = crate::registry::access::earned::challenges::refusal(ctx, view)? {
             return self.refuse(ctx, contribution, error);
         }
-        let mut complete = true;
+        let (mut complete, is_table) = (true, campaigns::is_table(&ctx.view, view)?);
         for release in &task.statistics.releases {
-            if !blobs::is_complete(&ctx.view, release)? {
+            if is_table {
+                // Its models are computed from the ledger, so only their records are needed.
+                complete &= *release == NO_RELEASE || catalogue::release(&ctx.view, release)?.is_some();
+            } else if !blobs::is_complete(&ctx.view, release)? {
                 complete = false;
                 blobs.want(ctx, *release)?;
             }
@@ -116,12 +123,11 @@ impl Contributor {
             Err(detail) => Err(CommandError::new("refused", detail)),
         };
         match reserved {
-            Ok((schedule, (writes, admission))) => {
+            Ok((schedule, (writes, paid))) => {
                 let reserved = Contribution {
                     state: State::Reserved,
-                    admission,
                     schedule,
-                    ..contribution
+                    ..paid
                 };
                 self.save(ctx, reserved, writes);
                 self.advance(ctx, blobs, batch)
@@ -135,7 +141,7 @@ impl Contributor {
         &mut self,
         ctx: &mut Context<'_>,
         view: &TaskView,
-        contribution: Contribution,
+        contribution: &Contribution,
         scored: ScoredSums,
     ) -> Checked<()> {
         if (scored.task, &scored.version) != (view.id, &contribution.version) {
@@ -148,19 +154,18 @@ impl Contributor {
         let fitting = Measurement::new(&schema, values.clone());
         or_refuse!(fitting.map_err(|error| invalid(format!("the sums do not fit the task: {error}"))));
         let schedule = or_refuse!(Schedule::new(ctx.now, 0, &view.task).map_err(invalid));
-        let (writes, admission) = or_refuse!(charge(ctx, view, &contribution)?);
-        if admission != scored.admission {
+        let (writes, paid) = or_refuse!(charge(ctx, view, contribution)?);
+        if paid.admission != scored.admission {
             let message = "the records were not scored for the persons who are admitted to this window; nothing was charged, so \
                 join again";
             return Ok(Err(CommandError::new("conflict", message)));
         }
         let charged = Contribution {
-            admission,
             state: State::Charged { values },
             schedule,
             isolation: scored.isolation,
             counts: Some(scored.counts),
-            ..contribution
+            ..paid
         };
         self.save(ctx, charged, writes);
         Ok(Ok(()))
@@ -195,8 +200,7 @@ impl Contributor {
             state: State::Charged { values },
             schedule: contribution.schedule.done(ctx.now, &view.task),
             detail,
-            isolation: crate::kernel::company_policy::runs_models(&view.task, contribution.mode)
-                .then(|| ctx.shared.policy.sandbox.level()),
+            isolation: runs_models(ctx, &view, contribution.mode)?.then(|| ctx.shared.policy.sandbox.level()),
             counts,
             ..contribution
         };
@@ -255,11 +259,20 @@ impl Contributor {
     }
 }
 
-/// The write that charges a contribution to its source's budget, and in a population the admission that pays.
-fn charge(ctx: &Context<'_>, view: &TaskView, contribution: &Contribution) -> Checked<(Batch, Option<u32>)> {
+/// Whether the node itself runs a task's models. In trusted mode the command does, in its own sandbox, except for feedback windows.
+pub(super) fn runs_models(ctx: &Context<'_>, view: &TaskView, mode: Mode) -> Result<bool, StoreError> {
+    let is_replayed = view.task.recurrence.is_some() && !view.task.reports_ratings();
+    Ok((mode == Mode::Isolated || is_replayed) && !campaigns::is_table(&ctx.view, view)?)
+}
+
+/// The write that charges a contribution to its source's budget, and the contribution with how it is paid.
+fn charge(ctx: &Context<'_>, view: &TaskView, contribution: &Contribution) -> Checked<(Batch, Contribution)> {
     let data = or_refuse!(datasets::pinned(&ctx.view, &contribution.pinned())?);
     let (payer, mut writes) = (contribution.payer(), Batch::new());
-    if payer != Payer::of(&ctx.view, view, &data)? {
+    let mut current = Payer::of(&ctx.view, view, &data)?;
+    // A step that an earlier release joined has no split.
+    current.split = payer.split.and(current.split);
+    if payer != current {
         let message = format!(
             "dataset '{}' has changed since this node joined the task with it",
             data.name
@@ -267,7 +280,8 @@ fn charge(ctx: &Context<'_>, view: &TaskView, contribution: &Contribution) -> Ch
         return Ok(Err(CommandError::new("conflict", message)));
     }
     let is_served = feedback::members(&ctx.view, view.batch())?.is_some();
-    let filter = or_refuse!(super::charge::reserved(&ctx.view, view, &payer, is_served)?);
+    let reserved = super::charge::reserved(ctx, view, (&payer, contribution.mode), is_served)?;
+    let (filter, covered) = or_refuse!(reserved);
     budgets::put_filter(&mut writes, &payer.source, &filter);
     let admission = match payer.is_per_person {
         true => Some(or_refuse!(super::persons::pay(
@@ -278,7 +292,12 @@ fn charge(ctx: &Context<'_>, view: &TaskView, contribution: &Contribution) -> Ch
         )?)),
         false => None,
     };
-    Ok(Ok((writes, admission)))
+    let paid = Contribution {
+        admission,
+        covered,
+        ..contribution.clone()
+    };
+    Ok(Ok((writes, paid)))
 }
 
 /// What a round of training asks for, with the weights that it begins from; nothing inside where the task is none, nothing at

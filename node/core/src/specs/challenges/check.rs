@@ -51,7 +51,7 @@ impl Spec for ChallengeSpec {
         let scenario = text::free("the scenario", &self.scenario, SCENARIO_BYTES_MAX);
         checks.text("scenario", None, scenario);
         check_slices(&self.slice, &mut checks);
-        Draft(self).contract_sections().check(&mut checks);
+        Draft(self).contract_sections().check(false, &mut checks);
         checks.list("models", &self.models, (1, RELEASES_MAX), "models");
         checks.committee(&self.committee);
         for (key, people, what) in [

@@ -77,6 +77,7 @@ impl Keys<'_> {
             multi_label: self.multi_label,
             edges: vec![default_edges(bins); if is_binned { models } else { 0 }],
             structure: None,
+            has_constant_base: false,
         });
         let Some(Err(error)) = Ranked::of(extra).map(|ranked| ranked.metric()) else {
             return Ok(());

@@ -44,11 +44,20 @@ impl ContractSections<'_> {
         })
     }
 
-    /// Reports every invalid column.
-    pub(crate) fn check(self, checks: &mut Checks) {
+    /// Reports every invalid column. A table campaign must be able to divide each one into cells.
+    pub(crate) fn check(self, is_table: bool, checks: &mut Checks) {
         for (at, spec) in self.columns.iter().enumerate() {
-            if let Err(error) = column(spec) {
-                checks.say("column", Some(at), format!("'{}': {error}", spec.name));
+            let problem = match column(spec) {
+                Err(error) => Some(format!("'{}': {error}", spec.name)),
+                Ok(column) if is_table => fieldmark_fl::table::Column::new(&column).err(),
+                Ok(_) if spec.edges.is_empty() => None,
+                Ok(_) => Some(format!(
+                    "'{}': only table campaigns use `edges`; remove the key",
+                    spec.name
+                )),
+            };
+            if let Some(problem) = problem {
+                checks.say("column", Some(at), problem);
             }
         }
     }
@@ -74,7 +83,7 @@ fn column(spec: &ColumnSpec) -> Result<ContractColumn, TaskError> {
     let micro = |bound: f64| match bound.abs() <= BOUND_MAX {
         true => Ok((bound * 1e6).round() as i64),
         false => Err(TaskError::Contract(
-            "`min` and `max` must be between -1e12 and 1e12; omit a bound that is open",
+            "`min`, `max` and `edges` must be between -1e12 and 1e12; omit a bound that is open",
         )),
     };
     let column = ContractColumn {
@@ -85,6 +94,7 @@ fn column(spec: &ColumnSpec) -> Result<ContractColumn, TaskError> {
         min_micro: spec.min.map(micro).transpose()?,
         max_micro: spec.max.map(micro).transpose()?,
         categories: spec.categories.clone(),
+        edges_micro: spec.edges.iter().copied().map(micro).collect::<Result<_, _>>()?,
     };
     column.check().map(|()| column)
 }

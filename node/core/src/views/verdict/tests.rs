@@ -277,6 +277,7 @@ fn a_released_round_has_its_norm_and_its_cost() {
 #[test]
 fn a_head_campaign_has_a_schedule_and_marks_a_repeated_round() {
     let mut ledger = Ledger::new(Some(HeadWishes {
+        is_table: false,
         sums_share: 0.6,
         scale: 20.0,
         prior: 0.0,

@@ -1,0 +1,70 @@
+//! Whether a task is a step of a campaign.
+
+use fieldmark_ledger::campaigns::{self as ledger, CampaignView};
+use fieldmark_ledger::tasks::TaskView;
+use fieldmark_protocol::campaign::TaskPosition;
+use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_protocol::task::Step;
+
+/// Whether a task that says it belongs to a campaign follows from it; so do all that belong to none.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn is_step(store: &dyn Read, task: &TaskView) -> Result<bool, StoreError> {
+    let Some(training) = &task.task.training else {
+        return Ok(true);
+    };
+    let campaign = ledger::campaign(store, &training.campaign)?;
+    Ok(campaign.is_some_and(|campaign| follows(&campaign, task)))
+}
+
+/// Whether a task claims to be a step of a table campaign, or holds the terms of one under its id. No model runs for it.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn is_table(store: &dyn Read, view: &TaskView) -> Result<bool, StoreError> {
+    let Some(training) = &view.task.training else {
+        return Ok(false);
+    };
+    let is_terms = training.campaign == TaskPosition::default().campaign;
+    let campaign = ledger::campaign(store, if is_terms { &view.id } else { &training.campaign })?;
+    Ok(campaign.is_some_and(|view| view.campaign.kind().is_table()))
+}
+
+pub(crate) fn follows(campaign: &CampaignView, view: &TaskView) -> bool {
+    let task = &view.task;
+    let Some(training) = task.training.as_ref().filter(|_| view.author == campaign.author) else {
+        return false;
+    };
+    let mut position = TaskPosition {
+        campaign: campaign.id,
+        window: task.window,
+        reports_expected: task.reports_expected,
+        opens_at_ms: task.opens_at_ms,
+        ..TaskPosition::default()
+    };
+    let mut expected = match &training.step {
+        Step::Round(round) => {
+            (position.number, position.previous) = (round.number, round.previous);
+            campaign.campaign.task(&position)
+        }
+        Step::Comparison => match task.statistics.releases.as_slice() {
+            [_, result] => campaign.campaign.compared(&position, *result),
+            _ => return false,
+        },
+    };
+    // The author of an additive campaign places the comparison's bins, up to the stated number, once the class balance is known.
+    if let (Some(own), Some(stated)) = (
+        &task.statistics.extra.ranking,
+        &mut expected.statistics.extra.ranking,
+    ) && stated.has_constant_base
+        && own
+            .edges
+            .first()
+            .zip(stated.edges.first())
+            .is_some_and(|(own, stated)| own.len() <= stated.len())
+    {
+        stated.edges.clone_from(&own.edges);
+    }
+    *task == expected
+}

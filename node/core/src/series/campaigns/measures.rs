@@ -1,0 +1,87 @@
+//! What the comparison of a campaign measures, from the keys of its file.
+
+use fieldmark_api::campaigns::CampaignSpec;
+use fieldmark_api::challenges::Mistake;
+use fieldmark_fl::registry::Definition;
+use fieldmark_protocol::task::{Extra, ScoreKind, Statistics};
+
+use super::draft::contract_sections;
+use super::table;
+use crate::specs::challenges::ranking::{self, Keys};
+use crate::specs::challenges::{SpecError, target_range};
+use crate::specs::spec_file::Refused;
+
+/// Adds the metric, the positive class and the threshold of the comparison to `extra`, for a model with these classes.
+///
+/// # Errors
+/// The key that does not fit the model or the other keys.
+pub fn comparison_metric(
+    spec: &CampaignSpec,
+    classes: &[String],
+    mut extra: Extra,
+) -> Result<Extra, Mistake> {
+    let keys = Keys {
+        metric: spec.metric.as_deref().or(table::default_metric(spec)),
+        threshold: spec.threshold,
+        bins: spec.bins,
+        multi_label: false,
+        has_public_rows: spec.public_rows.is_some(),
+    };
+    extra.target_range = target_range(spec.target_range).unwrap_or_default();
+    extra.score = extra
+        .target_range
+        .map_or(ScoreKind::Correct, |_| ScoreKind::Closeness);
+    let usual = extra.score.name();
+    if let Some(found) = keys
+        .metric
+        .filter(|name| keys.definition().is_none() && !name.eq_ignore_ascii_case(usual))
+    {
+        return Err(Mistake::new(
+            "metric",
+            format!(
+                "expected one of {usual}, {}; found '{found}'",
+                ranking::names(false)
+            ),
+        ));
+    }
+    if spec.bins.is_some() && !keys.definition().is_some_and(Definition::is_binned) {
+        return Err(Mistake::new(
+            "bins",
+            "only a binned metric, such as auroc, has bins",
+        ));
+    }
+    if (keys.needs_classes() || spec.positive.is_some())
+        && extra.target_range.is_none()
+        && extra.classes.is_empty()
+    {
+        extra.classes = classes.to_vec();
+    }
+    if let Some(name) = &spec.positive {
+        let found = (0..=u16::MAX)
+            .zip(&extra.classes)
+            .find(|(_, class)| *class == name);
+        extra.positive = Some(found.ok_or_else(|| SpecError::Positive(name.clone()))?.0);
+    }
+    keys.apply(&mut extra, 1)?;
+    extra
+        .check()
+        .map_err(|error| Mistake::new("metric", error.to_string()))?;
+    Ok(extra)
+}
+
+/// Adds the contract and the metric, for a model with these classes.
+pub(super) fn add_measures(
+    spec: &CampaignSpec,
+    classes: &[String],
+    statistics: &mut Statistics,
+) -> Result<(), Refused> {
+    let mut extra = statistics.extra.clone();
+    if let Some(contract) = contract_sections(spec).contract(classes) {
+        extra = extra.with_contract(Some(contract));
+        extra.check().map_err(SpecError::Measures)?;
+    }
+    extra = comparison_metric(spec, classes, extra).map_err(|mistake| Refused::Mistakes(vec![mistake]))?;
+    statistics.paired = extra.contract.is_none() && extra.ranking.is_none();
+    statistics.extra = extra;
+    Ok(())
+}
