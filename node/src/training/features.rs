@@ -165,19 +165,20 @@ pub fn for_join(
     campaign: &Campaign,
     (dataset, drawn): (&Dataset, Option<Drawn<'_>>),
 ) -> anyhow::Result<Features> {
-    cached_or_computed(host, home, campaign, (dataset, drawn), &[Mode::Trusted])
+    let (records, notes) = cached_or_computed(host, home, campaign, (dataset, drawn), &[Mode::Trusted])?;
+    Ok(Features::new(records, notes))
 }
 
-/// The features for refitting a campaign's head, which stay on this machine: those cached in either mode, or else as [`for_join`].
+/// The records for refitting, in the order of the file, and notes: those cached in either mode, or else as [`for_join`].
 ///
 /// # Errors
 /// As [`for_join`].
-pub fn for_refit(
+pub(super) fn for_refit(
     host: &Context,
     home: &Path,
     campaign: &Campaign,
     dataset: &Dataset,
-) -> anyhow::Result<Features> {
+) -> anyhow::Result<(Vec<Record>, Vec<String>)> {
     cached_or_computed(
         host,
         home,
@@ -194,7 +195,7 @@ fn cached_or_computed(
     campaign: &Campaign,
     (dataset, drawn): (&Dataset, Option<Drawn<'_>>),
     modes: &[Mode],
-) -> anyhow::Result<Features> {
+) -> anyhow::Result<(Vec<Record>, Vec<String>)> {
     let (Some(id), Some(round), Some(_)) = (campaign.base(), campaign.round.round(), &campaign.head) else {
         let message = format!(
             "campaign '{}' trains parameters inside a TorchScript model, not a head, so it has no features",
@@ -225,7 +226,7 @@ fn cached_or_computed(
         if before.step.is_none() && before != stamp {
             cache(Mode::Trusted).write(stamp, &records)?;
         }
-        return Ok(Features::new(records, Vec::new()));
+        return Ok((records, Vec::new()));
     }
     if let Some(drawn) = drawn {
         let (records, _) = drawn.records(
@@ -242,7 +243,7 @@ fn cached_or_computed(
         base.record(source, &vectors, LabelRules::of(file.reading()))
     })?;
     cache(Mode::Trusted).write(stamp, &records)?;
-    Ok(Features::new(records, notes))
+    Ok((records, notes))
 }
 
 /// A model that outputs its backbone's vector, on a GPU or on all cores.

@@ -4,8 +4,9 @@ use fieldmark_fl::head::Scoring;
 use fieldmark_fl::registry::Definition;
 
 /// What a model is scored by.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Metric {
+    #[default]
     Accuracy,
     MeanAbsoluteError,
     /// The metric that the campaign states.

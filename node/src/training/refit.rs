@@ -1,129 +1,211 @@
-//! Adapts a campaign's head to one company's records, without noise, and compares it with the alternatives.
+//! Adapts a campaign's result to one company's records, without noise, and compares it with the alternatives.
 
-use std::path::{Path, PathBuf};
+mod head;
+mod own;
+mod scores;
 
-use anyhow::Context as _;
-use fieldmark_api::releases::{ArtifactRow, ReleaseDetail};
-use fieldmark_fl::head::{self, Comparison, Example, Head, Label, Linear, Objective, Scoring};
-use fieldmark_fl::paired::{Answers, Difference, Estimate};
-use fieldmark_fl::registry::Tally;
-use fieldmark_node_core::specs::challenges::ranking;
-use fieldmark_package::Package;
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use fieldmark_api::releases::ReleaseRow;
+use fieldmark_fl::head::Label;
+use fieldmark_fl::table::{Model, Setup, fit};
+use fieldmark_node_core::io::Dataset;
+use fieldmark_package::table::{NewModel, Provenance};
+use fieldmark_pipeline::Context;
+use fieldmark_protocol::PersonId;
 use fieldmark_protocol::campaign::Campaign;
-use fieldmark_protocol::manifest::{HEAD_FILE, MANIFEST_FILE, Manifest};
+use fieldmark_protocol::task::Extra;
 
-use super::features::Features;
-use super::metric::Metric;
-use super::{invalid, refused};
+use super::{invalid, table};
+
+pub use head::HeadRelease;
+pub use own::{OwnModel, cannot_average};
+pub use scores::{Compared, MODELS, Scores};
 
 /// Fewest usable training records, and held-out records.
 const RECORDS_MIN: (usize, usize) = (20, 10);
 /// Records of which enough are nearly always held out.
 const RECORDS_NEEDED: usize = 80;
 
-/// Refits the result's head, and writes it as a package to `directory`.
-///
-/// # Errors
-/// The held-out records give no score, or the package cannot be written.
-pub fn refit(
-    campaign: &Campaign,
-    (base, result): (&HeadRelease, &HeadRelease),
-    features: &Features,
-    directory: &Path,
-) -> anyhow::Result<Scores> {
-    let extra = &campaign.round.statistics.extra;
-    let range = extra.target_range.as_ref().map(|range| range.ends());
-    let objective = range.map_or(Objective::Classes, |(low, high)| Objective::Value { low, high });
-    let comparison = head::refit(
-        objective,
-        &base.head.linear,
-        &result.head.linear,
-        &features.training,
-    );
-    let scores = match Scoring::of(extra) {
-        Some(scoring) => Scores::stated((scoring, ranking::label(extra)), &comparison, &features.held_out)?,
-        None => Scores::new(objective, &comparison, &features.held_out)?,
-    };
-    let refitted = Head {
-        projection: result.head.projection.clone(),
-        linear: comparison.refitted,
-    };
-    fieldmark_package::head::refitted(&result.directory, directory, &refitted, result.detail.row.id)?;
-    Ok(scores)
-}
-
-/// A release with a head, and its files on this machine.
+/// What to refit, and what to compare it with.
 #[derive(Debug)]
-pub struct HeadRelease {
-    detail: ReleaseDetail,
-    directory: PathBuf,
-    manifest: Manifest,
-    head: Head,
+pub struct Request<'a> {
+    /// Runs models, and shows the progress.
+    pub host: &'a Context,
+    /// The campaign.
+    pub campaign: &'a Campaign,
+    /// The dataset whose training records are fitted.
+    pub dataset: &'a Dataset,
+    /// A dataset whose records are all scored, in place of the held-out ones.
+    pub score_on: Option<&'a Dataset>,
+    /// The company's own model.
+    pub against: Option<OwnModel>,
+    /// Where the package is written.
+    pub directory: &'a Path,
 }
 
-impl HeadRelease {
-    /// Reads a downloaded release, and refuses one without a head.
-    pub fn read(detail: ReleaseDetail, directory: PathBuf) -> anyhow::Result<Self> {
-        if detail.artifacts.iter().all(|artifact| artifact.path != HEAD_FILE) {
-            return Err(refused(format!(
-                "release {} of the campaign has no head",
-                detail.row.id.short()
-            )));
+/// The result of refitting.
+#[derive(Debug, Default)]
+pub struct Outcome {
+    /// The comparison of the models.
+    pub scores: Scores,
+    /// Usable records that were fitted.
+    pub training: usize,
+    /// Usable records that were scored.
+    pub held_out: usize,
+    /// Records with a view on which the backbone failed.
+    pub failed: u64,
+    /// Records with a label that the campaign does not know.
+    pub unknown_labels: u64,
+    /// Whether the refitted model is the one trained alone.
+    pub ignores_joint: bool,
+    /// Warnings for the user.
+    pub notes: Vec<String>,
+    /// By class, the usable records and how many of them were scored.
+    classes: BTreeMap<usize, (usize, usize)>,
+}
+
+/// One view of a record that is scored.
+struct Case {
+    /// The record's position in its file, and the index of the slice.
+    view: (usize, usize),
+    person: Option<PersonId>,
+    label: Label,
+    /// The logits or the value of the first four [`MODELS`].
+    outputs: [Vec<f32>; 4],
+}
+
+impl Request<'_> {
+    /// Refits an additive campaign, whose release `result` holds the model `joint`.
+    ///
+    /// # Errors
+    /// The dataset does not fit the contract or gives no score, or the package cannot be written.
+    pub fn additive(&self, result: &ReleaseRow, joint: &Model) -> anyhow::Result<Outcome> {
+        let layout = &Setup::of(self.campaign)?.layout;
+        let read = |dataset| table::read_registered(dataset, layout, &self.host.secret());
+        let (table, other) = (read(self.dataset)?, self.score_on.map(read).transpose()?);
+        let scored = || {
+            other
+                .as_ref()
+                .unwrap_or(&table)
+                .iter()
+                .filter(|row| row.held_out || other.is_some())
+        };
+        let (mut outcome, rows) = (Outcome::default(), table.training());
+        rows.iter().for_each(|(_, label)| outcome.count(label, false));
+        scored().for_each(|row| outcome.count(row.label, true));
+        outcome.check(&self.dataset.name)?;
+        let [alone, refitted] =
+            self.fitting(|| [None, Some(joint)].map(|towards| fit(layout, &rows, towards)));
+        outcome.ignores_joint = refitted == alone;
+        let models = [&Model::constant(layout), &alone, joint, &refitted];
+        let link = |output: f32| {
+            if layout.classes().is_empty() {
+                output
+            } else {
+                output.ln()
+            }
+        };
+        let cases = Vec::from_iter(scored().filter_map(|row| {
+            Some(Case {
+                view: (row.index, 0),
+                person: row.person,
+                label: row.label?,
+                outputs: models.map(|model| model.predict(layout, row.cells).into_iter().map(link).collect()),
+            })
+        }));
+        let own = self.score(&mut outcome, layout.classes(), &cases)?;
+        let package = NewModel {
+            name: &result.name,
+            version: &result.version,
+            parent: Some(result.id),
+            license: &result.license,
+            about: &self.campaign.about,
+            layout,
+            model: &refitted,
+            statistics: None,
+            provenance: Provenance::Refitted,
+        };
+        match own.zip(self.against.as_ref().and_then(|own| own.mergeable.as_ref())) {
+            Some((own, graph)) => outcome.notes.extend(own.write_average(
+                self,
+                graph,
+                &NewModel {
+                    model: joint,
+                    ..package
+                },
+                &cases,
+            )?),
+            None => package.write(self.directory)?,
         }
-        Ok(Self {
-            manifest: Package::read(&directory)?.manifest().clone(),
-            head: fieldmark_package::head::read(&directory.join(HEAD_FILE))?,
-            detail,
-            directory,
-        })
+        Ok(outcome)
+    }
+
+    /// Scores all models, and returns the predictions of the company's own.
+    fn score(
+        &self,
+        outcome: &mut Outcome,
+        classes: &[String],
+        cases: &[Case],
+    ) -> anyhow::Result<Option<own::Predictions>> {
+        let scoring = outcome.choose_metric(self.extra(), classes);
+        let own = self
+            .against
+            .as_ref()
+            .map(|own| own.predict(self, (classes, scoring), cases))
+            .transpose()?;
+        outcome.compare(scoring, classes, cases, own.as_ref())?;
+        if own.is_some() && self.score_on.is_none() {
+            outcome.notes.push(format!(
+                "if your own model was trained on '{}', it has seen the held-out records, so it and the average look better than \
+                 they are; register newer records and pass them with --score-on",
+                self.dataset.name
+            ));
+        }
+        Ok(own)
+    }
+
+    fn extra(&self) -> &Extra {
+        &self.campaign.round.statistics.extra
+    }
+
+    fn fitting<T>(&self, fit: impl FnOnce() -> T) -> T {
+        let (spinner, fitted) = (self.host.spinner("refitting the model"), fit());
+        spinner.finish_and_clear();
+        fitted
     }
 }
 
-/// The features are computed with the base, so they are valid for the result only if nothing but the trained layer differs.
-pub fn check_only_the_head_differs(base: &HeadRelease, result: &HeadRelease) -> anyhow::Result<()> {
-    let mut changed = changed_files(&base.detail.artifacts, &result.detail.artifacts);
-    let mut expected = base.manifest.clone();
-    expected.model.version.clone_from(&result.manifest.model.version);
-    expected.model.parent = result.manifest.model.parent;
-    if expected != result.manifest {
-        changed.push(MANIFEST_FILE.to_owned());
+impl Outcome {
+    fn count(&mut self, label: Option<Label>, is_scored: bool) {
+        match label {
+            None => self.unknown_labels += 1,
+            Some(_) if is_scored => self.held_out += 1,
+            Some(_) => self.training += 1,
+        }
+        if let Some(Label::Class(class)) = label {
+            let (all, scored) = self.classes.entry(class).or_default();
+            (*all, *scored) = (*all + 1, *scored + usize::from(is_scored));
+        }
     }
-    let shape = |head: &Head| (head.linear.outputs(), head.linear.dimension());
-    if base.head.projection != result.head.projection || shape(&base.head) != shape(&result.head) {
-        changed.push("the head's projection or size".to_owned());
-    }
-    if changed.is_empty() {
-        return Ok(());
-    }
-    Err(refused(format!(
-        "release {} is not a valid result of the campaign: besides the trained weights, it differs from the base in {}",
-        result.detail.row.id.short(),
-        changed.join(", ")
-    )))
-}
 
-/// The files that were added, removed or changed, other than the head and the manifest.
-fn changed_files(base: &[ArtifactRow], result: &[ArtifactRow]) -> Vec<String> {
-    let all = base.iter().chain(result);
-    let differing = all.filter(|&file| !base.contains(file) || !result.contains(file));
-    let mut paths: Vec<String> = differing.map(|file| file.path.clone()).collect();
-    paths.retain(|path| path != HEAD_FILE && path != MANIFEST_FILE);
-    paths.sort();
-    paths.dedup();
-    paths
-}
-
-/// The numbers of training and held-out records that have a known label and features.
-pub fn usable_records(dataset: &str, features: &Features) -> anyhow::Result<(usize, usize)> {
-    let has_use =
-        |example: &&Example| example.label.is_some() && example.views.iter().any(|view| is_usable(view));
-    let count = |examples: &[Example]| examples.iter().filter(has_use).count();
-    let (training, held_out) = (count(&features.training), count(&features.held_out));
-    if training < RECORDS_MIN.0 || held_out < RECORDS_MIN.1 {
-        let found = format!("{training} usable training records and {held_out} held-out records");
-        return Err(too_few(dataset, &found));
+    /// Refuses too few usable records, and notes the others.
+    fn check(&mut self, dataset: &str) -> anyhow::Result<()> {
+        let (training, held_out) = (self.training, self.held_out);
+        if training < RECORDS_MIN.0 || held_out < RECORDS_MIN.1 {
+            let found = format!("{training} usable training records and {held_out} held-out records");
+            return Err(too_few(dataset, &found));
+        }
+        for (count, what) in [
+            (self.failed, "a view on which the model failed"),
+            (self.unknown_labels, "a label outside the campaign's"),
+        ] {
+            self.notes
+                .extend((count > 0).then(|| format!("{count} records have {what}, which adds nothing")));
+        }
+        Ok(())
     }
-    Ok((training, held_out))
 }
 
 /// Refuses a dataset that is too small, before any model is downloaded or run.
@@ -140,166 +222,4 @@ fn too_few(dataset: &str, found: &str) -> anyhow::Error {
         "dataset '{dataset}' has {found}; refitting needs {training} training records and {held_out} held-out records with \
          known labels, about {RECORDS_NEEDED} in total"
     ))
-}
-
-/// The compared heads, by index. The first pair decides the conclusion.
-pub const PAIRS: [(usize, usize); 3] = [(3, 1), (2, 1), (2, 0)];
-
-/// Whether a view has features; those of a failure are zero.
-fn is_usable(view: &[f32]) -> bool {
-    view.iter().any(|value| *value != 0.0)
-}
-
-/// The four heads on the held-out records: scores and paired differences with 95% confidence intervals.
-#[derive(Debug)]
-pub struct Scores {
-    pub metric: Metric,
-    pub label: String,
-    /// Base, alone, joint and refitted.
-    pub scores: Vec<Estimate>,
-    /// In the order of [`PAIRS`]; positive if the first head is better.
-    pub gains: Vec<Difference>,
-    /// Whether the refitted head is the one trained alone.
-    pub ignores_joint: bool,
-}
-
-impl Scores {
-    /// Scores the heads on the views that have features and a label.
-    pub fn new(objective: Objective, heads: &Comparison, held_out: &[Example]) -> anyhow::Result<Self> {
-        let metric = Metric::of(None, objective != Objective::Classes);
-        let ignores_joint = heads.refitted == heads.alone;
-        let heads = [&heads.base, &heads.alone, &heads.joint, &heads.refitted];
-        // `Answers` has no interval for a mean absolute error, but it has one for the difference from a model without errors.
-        let perfect = heads.len();
-        let mut answers = match metric {
-            Metric::Accuracy => Answers::of_classes(heads.len()),
-            _ => Answers::of_numbers(heads.len() + 1),
-        };
-        for example in held_out {
-            answers.begin_record();
-            for view in example.views.iter().filter(|view| is_usable(view)) {
-                match example.label {
-                    Some(Label::Class(class)) => {
-                        answers.class(0, heads.map(|head| predicted_class(head, view) == Some(class)));
-                    }
-                    Some(Label::Value(target)) => {
-                        let errors = heads.map(|head| predicted_value(head, view) - target);
-                        answers.number(target, errors.into_iter().chain([0.0]));
-                    }
-                    None => {}
-                }
-            }
-        }
-        let score = |head: usize| match metric {
-            Metric::Accuracy => answers.score(head),
-            _ => answers.difference(perfect, head).map(|error| Estimate {
-                low: error.estimate.low.max(0.0),
-                ..error.estimate
-            }),
-        };
-        let scores: Option<Vec<Estimate>> = (0..heads.len()).map(score).collect();
-        let gains = PAIRS.map(|(first, second)| answers.difference(first, second));
-        let gains: Option<Vec<Difference>> = gains.into_iter().collect();
-        let (scores, gains) = scores.zip(gains).context("no held-out record can be scored")?;
-        Ok(Self {
-            metric,
-            label: metric.name().to_owned(),
-            scores,
-            gains,
-            ignores_joint,
-        })
-    }
-
-    /// The same by the metric that the campaign states, which has this label.
-    fn stated(
-        (scoring, label): (Scoring, String),
-        heads: &Comparison,
-        held_out: &[Example],
-    ) -> anyhow::Result<Self> {
-        let all = [&heads.base, &heads.alone, &heads.joint, &heads.refitted];
-        let mut tally = Tally::new(scoring.setting, [scoring.metric], all.len());
-        for example in held_out {
-            let Some(target) = example.label else { continue };
-            tally.begin_record();
-            for view in example.views.iter().filter(|view| is_usable(view)) {
-                tally.add(&all.map(|head| scoring.observe(&head.apply(view), target)));
-            }
-        }
-        let compared = tally.compare(scoring.metric);
-        let scores: Option<Vec<Estimate>> = (0..all.len()).map(|head| compared.estimate(head)).collect();
-        let gains: Option<Vec<Difference>> = PAIRS
-            .iter()
-            .map(|(first, second)| compared.difference(*first, *second))
-            .collect();
-        let (scores, gains) = scores.zip(gains).with_context(|| {
-            format!(
-                "{label} is undefined on the held-out records, whose labels are all alike; add more records"
-            )
-        })?;
-        Ok(Self {
-            metric: Metric::Stated(scoring.metric),
-            label,
-            scores,
-            gains,
-            ignores_joint: heads.refitted == heads.alone,
-        })
-    }
-}
-
-/// The first class with the highest logit.
-fn predicted_class(head: &Linear, features: &[f32]) -> Option<usize> {
-    let logits = head.apply(features).into_iter().enumerate();
-    let best = logits.reduce(|best, next| if next.1 > best.1 { next } else { best });
-    best.map(|(class, _)| class)
-}
-
-fn predicted_value(head: &Linear, features: &[f32]) -> f64 {
-    head.apply(features).first().copied().map_or(0.0, f64::from)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_head_and_the_manifest_may_change() {
-        let files = |files: &[(&str, &str)]| -> Vec<ArtifactRow> {
-            let file = |(path, hash): &(&str, &str)| ArtifactRow {
-                path: (*path).to_owned(),
-                size: 1,
-                blake3: (*hash).to_owned(),
-                sha256: String::new(),
-            };
-            files.iter().map(file).collect()
-        };
-        let base = files(&[(HEAD_FILE, "a"), (MANIFEST_FILE, "a"), ("model.onnx", "a")]);
-        let trained = files(&[(HEAD_FILE, "b"), (MANIFEST_FILE, "b"), ("model.onnx", "a")]);
-        assert!(changed_files(&base, &trained).is_empty());
-        let replaced = files(&[(HEAD_FILE, "b"), ("extra.py", "a"), ("model.onnx", "b")]);
-        assert_eq!(changed_files(&base, &replaced), ["extra.py", "model.onnx"]);
-    }
-
-    #[test]
-    fn failures_and_unknown_labels_do_not_count_towards_the_records_needed() {
-        let example = |value: f32, label| Example {
-            views: vec![vec![value]],
-            label,
-        };
-        let usable = example(1.0, Some(Label::Class(0)));
-        let mut features = Features {
-            training: vec![usable.clone(); 20],
-            held_out: vec![usable.clone(); 9],
-            ..Features::default()
-        };
-        features
-            .held_out
-            .extend([example(0.0, usable.label), example(1.0, None)]);
-        let message = usable_records("tickets", &features).unwrap_err().to_string();
-        assert!(
-            message.contains("and 9 held-out") && message.contains("about 80"),
-            "{message}"
-        );
-        features.held_out.push(usable);
-        assert_eq!(usable_records("tickets", &features).unwrap(), (20, 10));
-    }
 }

@@ -1,16 +1,17 @@
-//! `campaign refit`: adapts a campaign's head to one company's records, without noise, and writes it as a local package.
+//! `campaign refit`: adapts a campaign's result to one company's records, without noise, and writes it as a local package.
 
 mod scores;
 
 use std::path::{Component, Path};
 
-use fieldmark_api::campaigns::CampaignSummary;
-use fieldmark_node::training::features;
-use fieldmark_node::training::refit::{self, HeadRelease};
+use fieldmark_api::campaigns::{AdditiveModel, CampaignSummary};
+use fieldmark_api::releases::ReleaseDetail;
+use fieldmark_fl::table::Model;
+use fieldmark_node::training::refit::{self, HeadRelease, OwnModel, Request};
 use fieldmark_protocol::RecordId;
 use serde_json::json;
 
-use super::{find, join, refused, registered, signed};
+use super::{find, invalid, refused, registered, show, signed};
 use crate::args::Global;
 use crate::args::campaigns::Refit;
 use crate::client::{Client, data_dir};
@@ -25,50 +26,127 @@ pub(super) fn refit(global: &Global, args: &Refit, out: &Output) -> anyhow::Resu
     let detail = find(&client, &args.campaign.reference)?;
     let (campaign, summary) = (signed(&detail)?, &detail.summary);
     let (base, result) = base_and_result(summary)?;
-    let directory = args.out.clone();
-    let directory = directory.unwrap_or_else(|| format!("{}-refitted", campaign.name()).into());
-    releases::check_free(&directory)?;
-    let dataset = registered(&client, &args.dataset)?;
+    if args.average && summary.head {
+        return Err(refit::cannot_average(
+            "the campaign trains a head, and only an additive model can be merged",
+        ));
+    }
+    let written = if args.average { "average" } else { "refitted" };
+    let directory = &args
+        .out
+        .clone()
+        .unwrap_or_else(|| format!("{}-{written}", campaign.name()).into());
+    releases::check_free(directory)?;
+    let dataset = &registered(&client, &args.dataset)?;
     refit::check_records(&dataset.name, dataset.records)?;
+    let other = args
+        .score_on
+        .as_ref()
+        .map(|name| registered(&client, name))
+        .transpose()?;
+    if other
+        .as_ref()
+        .is_some_and(|other| other.version == dataset.version)
+    {
+        return Err(invalid(
+            "--score-on has the same records as --dataset; pass records that no model was trained on",
+        ));
+    }
+    let host = &host::new(global, &args.runner, out);
+    let against = args
+        .against
+        .as_ref()
+        .map(|name| OwnModel::find(host, name, args.average))
+        .transpose()?;
+    let request = Request {
+        host,
+        campaign: &campaign,
+        dataset,
+        score_on: other.as_ref(),
+        against,
+        directory,
+    };
     let pulled = |id: RecordId| {
         let detail = pull::here(&client, &id.to_string(), out)?;
         HeadRelease::read(detail, releases::held(global, &id.to_string())?.1)
     };
-    let (base, result) = (pulled(base)?, pulled(result)?);
-    refit::check_only_the_head_differs(&base, &result)?;
+    let outcome = if summary.head {
+        request.head(&data_dir(global)?, &pulled(base)?, &pulled(result)?)?
+    } else {
+        let release = client.get::<ReleaseDetail>(&format!("releases/{result}"))?;
+        request.additive(&release.row, &joint_model(&client, summary, out)?)?
+    };
+    print(&request, summary, &outcome, written, out)
+}
 
-    let host = host::new(global, &args.runner, out);
-    let features = features::for_refit(&host, &data_dir(global)?, &campaign, &dataset)?;
-    let notes = join::warnings(&features);
+fn print(
+    request: &Request<'_>,
+    summary: &CampaignSummary,
+    outcome: &refit::Outcome,
+    written: &str,
+    out: &Output,
+) -> anyhow::Result<()> {
+    let refit::Outcome {
+        scores,
+        training,
+        held_out,
+        notes,
+        ..
+    } = outcome;
     notes.iter().for_each(|note| out.warning(note));
-    let (training, held_out) = refit::usable_records(&dataset.name, &features)?;
-    let fit = || refit::refit(&campaign, (&base, &result), &features, &directory);
-    let scores = out.during("refitting the head", fit)?;
-
+    let (dataset, other) = (&request.dataset.name, request.score_on.map(|other| &other.name));
+    let (recommended, advice) = scores::recommendation(scores).unzip();
+    let conclusion = scores::conclusion(outcome);
     let value = json!({
-        "campaign": summary.id, "name": summary.name, "dataset": dataset.name, "metric": scores.metric.key(),
-        "scores": scores::scores_json(&scores), "differences": scores::differences_json(&scores), "conclusion": scores::conclusion(&scores),
-        "records": training, "held_out": held_out, "failed": features.failed, "unknown_labels": features.unknown_labels,
-        "worse_than_parent": summary.worse_than_parent(), "package": absolute(&directory)?.to_string_lossy(), "notes": notes,
+        "campaign": summary.id, "name": summary.name, "dataset": dataset, "scored_on": other, "metric": scores.metric.key(),
+        "scores": scores::scores_json(scores), "differences": scores::differences_json(scores), "conclusion": conclusion,
+        "records": training, "held_out": held_out, "failed": outcome.failed, "unknown_labels": outcome.unknown_labels,
+        "worse_than_parent": summary.worse_than_parent(), "package": absolute(request.directory)?.to_string_lossy(), "notes": notes,
+        "recommended": recommended, "written": written,
     });
+    let offer = match scores.scores.len() == refit::MODELS.len() && written != "average" {
+        true if summary.head => {
+            " For the average, serve both models and take the mean of their logits or values."
+        }
+        true => " To write the average as a package, add --average.",
+        false => "",
+    };
     out.result(&value, || {
         format!(
-            "refitted the result of campaign '{}' on {training} records of '{}', and scored it on {held_out} held-out records\n\n\
-             {}\n\n{}\n\n{}",
+            "refitted the result of campaign '{}' on {training} records of '{dataset}', and scored it on {held_out} {}\n\n\
+             {}\n\n{conclusion}{}\n\n{}",
             text::plain(&summary.name),
-            dataset.name,
-            scores::tables(&scores),
-            scores::conclusion(&scores),
-            next_step(&directory)
+            other.map_or("held-out records".to_owned(), |other| format!("records of '{other}'")),
+            scores::tables(scores),
+            advice.map(|advice| format!("\n{advice}{offer}")).unwrap_or_default(),
+            next_step(request.directory)
         )
     })
 }
 
+/// The result of an additive campaign, which the node computes from the released rounds.
+fn joint_model(client: &Client, campaign: &CampaignSummary, out: &Output) -> anyhow::Result<Model> {
+    let model = show::fetch(client, campaign, out)?
+        .into_read()
+        .table
+        .and_then(|table| table.model);
+    let missing =
+        || refused("this node does not have all released rounds yet; try again when an aggregator is online");
+    let AdditiveModel { intercept, effects } = model.ok_or_else(missing)?;
+    Ok(Model { intercept, effects })
+}
+
 fn base_and_result(campaign: &CampaignSummary) -> anyhow::Result<(RecordId, RecordId)> {
     let name = text::plain(&campaign.name);
-    if !campaign.head {
+    if campaign.is_statistics() {
         return Err(refused(format!(
-            "campaign '{name}' trains parameters inside a TorchScript model; only a head can be refitted"
+            "campaign '{name}' releases only statistics, so it has no model to refit; compare them with your data with \
+             `fieldmark campaign show {name} --dataset NAME`"
+        )));
+    }
+    if !campaign.can_be_refitted() {
+        return Err(refused(format!(
+            "campaign '{name}' trains parameters inside a TorchScript model; only a head or an additive model can be refitted"
         )));
     }
     if let (Some(base), Some(result)) = (&campaign.base, &campaign.result) {
@@ -93,7 +171,7 @@ fn next_step(directory: &Path) -> String {
         _ => directory.to_owned(),
     };
     format!(
-        "wrote {}. Nothing left this machine, and no privacy budget was spent. The refitted model is not private: it can \
+        "wrote {}. Nothing left this machine, and no privacy budget was spent. The model is not private: it can \
          reveal your records, so keep it here. Serve it with `fieldmark serve {}`",
         path.display(),
         quoted(&path.to_string_lossy())

@@ -26,8 +26,8 @@ use fieldmark_protocol::runtime::{Artifact, Facts, Runtime};
 pub use conversion::Conversion;
 pub use folder::Folder;
 pub(crate) use names::{in_order, labels_in};
-pub(crate) use onnx::hidden_layer;
 pub use onnx::{Mend, Pooling, TextVector};
+pub(crate) use onnx::{extend, hidden_layer};
 
 use crate::PackageError;
 

@@ -1,71 +1,72 @@
 //! The scores of `refit`, as JSON and as text.
 
-use fieldmark_fl::paired::{Difference, Estimate};
+use fieldmark_fl::paired::Estimate;
 use fieldmark_node::training::metric::Metric;
-use fieldmark_node::training::refit::{PAIRS, Scores};
+use fieldmark_node::training::refit::{Compared, MODELS, Outcome, Scores};
 use serde_json::{Value, json};
 
 use crate::text;
 
-/// The heads in their order, each with what it is.
-const HEADS: [(&str, &str); 4] = [
-    ("base", "before the campaign"),
-    ("alone", "trained on your records only"),
-    ("joint", "the campaign's result"),
-    ("refitted", "the result, refitted on your records"),
-];
-
-pub(super) fn scores_json(heads: &Scores) -> Value {
+pub(super) fn scores_json(models: &Scores) -> Value {
     let entry = |((name, _), score): (&(&str, &str), &Estimate)| {
         let score = json!({ "value": score.value, "low": score.low, "high": score.high });
         ((*name).to_owned(), score)
     };
-    Value::Object(HEADS.iter().zip(&heads.scores).map(entry).collect())
+    Value::Object(MODELS.iter().zip(&models.scores).map(entry).collect())
 }
 
-pub(super) fn differences_json(heads: &Scores) -> Vec<Value> {
-    let entry = |((first, second), gain): ((usize, usize), &Difference)| {
-        let Estimate { value, low, high } = difference(heads, gain);
+pub(super) fn differences_json(models: &Scores) -> Vec<Value> {
+    let entry = |pair: &Compared| {
+        let Estimate { value, low, high } = difference(models, pair);
         json!({
-            "first": name(first), "second": name(second), "value": value, "low": low, "high": high,
-            "significant": !gain.is_open(),
+            "first": pair.models[0], "second": pair.models[1], "value": value, "low": low, "high": high,
+            "significant": pair.is_significant,
         })
     };
-    PAIRS.into_iter().zip(&heads.gains).map(entry).collect()
+    models.differences.iter().map(entry).collect()
 }
 
-pub(super) fn tables(heads: &Scores) -> String {
-    let metric = heads.metric;
+pub(super) fn tables(models: &Scores) -> String {
+    let metric = models.metric;
     let score = |((name, about), score): (&(&str, &str), &Estimate)| {
         let (low, high) = (metric.number(score.low), metric.number(score.high));
         let score = format!("{} [{low}, {high}]", metric.text(score.value));
         vec![(*name).to_owned(), score, (*about).to_owned()]
     };
-    let scores: Vec<Vec<String>> = HEADS.iter().zip(&heads.scores).map(score).collect();
-    let difference = |((first, second), gain): ((usize, usize), &Difference)| {
-        let verdict = match gain.estimate.value > 0.0 {
-            _ if gain.is_open() => "no significant difference",
+    let scores: Vec<Vec<String>> = MODELS.iter().zip(&models.scores).map(score).collect();
+    let difference = |pair: &Compared| {
+        let verdict = match pair.gain.value > 0.0 {
+            _ if models.has_few_events => "too few records of a class",
+            _ if !pair.is_significant => "no significant difference",
             true => "significantly better",
             false => "significantly worse",
         };
-        let pair = format!("{} − {}", name(first), name(second));
-        vec![pair, difference_text(heads, gain), verdict.to_owned()]
+        vec![
+            pair.models.join(" − "),
+            difference_text(models, pair),
+            verdict.to_owned(),
+        ]
     };
-    let differences: Vec<Vec<String>> = PAIRS.into_iter().zip(&heads.gains).map(difference).collect();
+    let differences: Vec<Vec<String>> = models.differences.iter().map(difference).collect();
     format!(
         "{}\n\n{}\n\nBrackets are 95% confidence intervals.",
-        text::table(&["model", &heads.label, "description"], &scores),
+        text::table(&["model", &text::plain(&models.label), "description"], &scores),
         text::table(&["comparison", "paired difference", "result"], &differences)
     )
 }
 
 /// Whether the company gained from the campaign.
-pub(super) fn conclusion(heads: &Scores) -> &'static str {
-    match heads.gains.first().filter(|gain| !gain.is_open()) {
-        _ if heads.ignores_joint => {
+pub(super) fn conclusion(outcome: &Outcome) -> &'static str {
+    match outcome
+        .scores
+        .differences
+        .first()
+        .filter(|pair| pair.is_significant)
+    {
+        _ if outcome.ignores_joint => {
             "Cross-validation on your records shows no gain from the joint model, so the refitted model is the one trained alone."
         }
-        Some(gain) if gain.estimate.value > 0.0 => {
+        Some(pair) if pair.gain.value > 0.0 => {
             "You gained from the campaign: the refitted model is significantly better than training alone."
         }
         Some(_) => {
@@ -77,10 +78,32 @@ pub(super) fn conclusion(heads: &Scores) -> &'static str {
     }
 }
 
+/// The model to use, and why: the best of those that are significantly better than the company's own, or else its own.
+pub(super) fn recommendation(models: &Scores) -> Option<(&'static str, String)> {
+    let rank = |pair: &Compared| pair.is_significant && pair.gain.value > 0.0;
+    let rivals = models.differences.iter().filter(|pair| pair.models[1] == "own");
+    let best = rivals.max_by(|a, b| rank(a).cmp(&rank(b)).then(a.gain.value.total_cmp(&b.gain.value)))?;
+    let [name, own] = best.models;
+    Some(match (rank(best), best.gain.value > 0.0) {
+        (true, _) => (
+            name,
+            format!("Use '{name}': it is significantly better than your own model."),
+        ),
+        (_, true) => (
+            own,
+            format!("Keep your own model for now: '{name}' scores better, but not significantly."),
+        ),
+        _ => (
+            own,
+            "Keep your own model: nothing from the campaign scores better on these records.".to_owned(),
+        ),
+    })
+}
+
 /// The first score minus the second, in the metric's unit.
-fn difference(heads: &Scores, gain: &Difference) -> Estimate {
-    let Estimate { value, low, high } = gain.estimate;
-    let [value, one, other] = [value, low, high].map(|gain| heads.metric.gain(gain));
+fn difference(models: &Scores, pair: &Compared) -> Estimate {
+    let Estimate { value, low, high } = pair.gain;
+    let [value, one, other] = [value, low, high].map(|gain| models.metric.gain(gain));
     Estimate {
         value,
         low: one.min(other),
@@ -89,13 +112,13 @@ fn difference(heads: &Scores, gain: &Difference) -> Estimate {
 }
 
 /// `+1.2 points [-0.3, +2.6]`
-fn difference_text(heads: &Scores, gain: &Difference) -> String {
-    let Estimate { value, low, high } = difference(heads, gain);
+fn difference_text(models: &Scores, pair: &Compared) -> String {
+    let Estimate { value, low, high } = difference(models, pair);
     let signed = |number: f64| {
         let sign = if number < 0.0 { "" } else { "+" };
-        format!("{sign}{}", heads.metric.number(number + 0.0))
+        format!("{sign}{}", models.metric.number(number + 0.0))
     };
-    let unit = if heads.metric == Metric::Accuracy {
+    let unit = if models.metric == Metric::Accuracy {
         " points"
     } else {
         ""
@@ -103,77 +126,49 @@ fn difference_text(heads: &Scores, gain: &Difference) -> String {
     format!("{}{unit} [{}, {}]", signed(value), signed(low), signed(high))
 }
 
-fn name(head: usize) -> &'static str {
-    HEADS.get(head).map_or("", |head| head.0)
-}
-
 #[cfg(test)]
 mod tests {
-    use fieldmark_fl::head::{Comparison, Example, Label, Linear, Objective};
-
     use super::*;
 
-    fn example(feature: f32, label: Label) -> Example {
-        Example {
-            views: vec![vec![feature]],
-            label: Some(label),
+    fn pair(models: [&'static str; 2], value: f64, margin: f64) -> Compared {
+        Compared {
+            models,
+            gain: Estimate {
+                value,
+                low: value - margin,
+                high: value + margin,
+            },
+            is_significant: value.abs() > margin,
         }
     }
 
     #[test]
-    fn accuracies_have_intervals_and_paired_differences() {
-        let head = |weight: f32| Linear::new(vec![-weight, weight], vec![0.0; 2]).unwrap();
-        let heads = Comparison {
-            base: head(-1.0),
-            alone: head(0.0),
-            joint: head(0.0),
-            refitted: head(1.0),
-        };
-        let mut held_out = vec![example(-1.0, Label::Class(0)); 30];
-        held_out.extend(vec![example(1.0, Label::Class(1)); 10]);
-        held_out.push(example(0.0, Label::Class(1)));
-        let scores = Scores::new(Objective::Classes, &heads, &held_out).unwrap();
-        let json = scores_json(&scores);
-        let values = HEADS.map(|(name, _)| json[name]["value"].as_f64().unwrap());
-        assert_eq!(values, [0.0, 0.75, 0.75, 1.0]);
-        let differences = differences_json(&scores);
-        assert_eq!(differences[0]["first"], "refitted");
-        assert_eq!(differences[0]["value"], 0.25);
-        assert_eq!(differences[1]["significant"], false);
-        assert!(conclusion(&scores).starts_with("You gained"));
-        // Wilson's interval of 30 in 40.
-        let tables = tables(&scores);
-        assert!(
-            tables.contains("75.0% [59.8, 85.8]") && tables.contains("+25.0 points [+"),
-            "{tables}"
-        );
+    fn a_larger_error_is_a_positive_difference_and_a_loss() {
+        let mut outcome = Outcome::default();
+        outcome
+            .scores
+            .differences
+            .push(pair(["refitted", "alone"], -0.25, 0.125));
+        assert!(tables(&outcome.scores).contains("-25.0 points [-37.5, -12.5]"));
+        outcome.scores.metric = Metric::MeanAbsoluteError;
+        let expected = json!({ "first": "refitted", "second": "alone", "value": 0.25, "low": 0.125, "high": 0.375, "significant": true });
+        assert_eq!(differences_json(&outcome.scores), [expected]);
+        assert!(conclusion(&outcome).starts_with("You did not gain"));
+        outcome.ignores_joint = true;
+        assert!(conclusion(&outcome).ends_with("the one trained alone."));
     }
 
     #[test]
-    fn a_larger_error_is_a_positive_difference_and_a_loss() {
-        let head = |bias: f32| Linear::new(vec![0.0], vec![bias]).unwrap();
-        let heads = Comparison {
-            base: head(0.0),
-            alone: head(10.0),
-            joint: head(5.0),
-            refitted: head(14.0),
-        };
-        let targets = [9.0, 11.0].repeat(10).into_iter();
-        let held_out: Vec<Example> = targets.map(|target| example(1.0, Label::Value(target))).collect();
-        let objective = Objective::Value { low: 0.0, high: 20.0 };
-        let scores = Scores::new(objective, &heads, &held_out).unwrap();
-        let json = scores_json(&scores);
-        let values = HEADS.map(|(name, _)| json[name]["value"].as_f64().unwrap());
-        assert_eq!(values, [10.0, 1.0, 5.0, 4.0]);
-        let differences = differences_json(&scores);
-        let of = |pair: usize| ["low", "value", "high"].map(|key| differences[pair][key].as_f64().unwrap());
-        assert!(of(0).is_sorted() && of(2).is_sorted());
-        assert_eq!((of(0)[1], of(2)[1]), (3.0, -5.0));
-        assert!(conclusion(&scores).starts_with("You did not gain"));
-        assert!(Scores::new(objective, &heads, &[]).is_err());
-
-        let refitted = heads.alone.clone();
-        let scores = Scores::new(objective, &Comparison { refitted, ..heads }, &held_out).unwrap();
-        assert!(conclusion(&scores).ends_with("the one trained alone."));
+    fn only_a_significant_gain_replaces_the_own_model() {
+        let mut models = Scores::default();
+        assert_eq!(recommendation(&models), None);
+        for (name, gain, margin, expected) in [
+            ("joint", -2.0, 1.0, "own"),
+            ("refitted", 3.0, 4.0, "own"),
+            ("average", 2.0, 1.0, "average"),
+        ] {
+            models.differences.push(pair([name, "own"], gain, margin));
+            assert_eq!(recommendation(&models).unwrap().0, expected);
+        }
     }
 }

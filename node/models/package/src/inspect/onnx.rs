@@ -6,6 +6,7 @@
 //! that only a later ONNX Runtime knows. `import` does that ([`import`]), everything else says so.
 
 mod answers;
+mod extend;
 mod hidden;
 mod import;
 mod known;
@@ -22,6 +23,7 @@ use fieldmark_proto::walk::decoded_bytes;
 use fieldmark_protocol::Runtime;
 use prost::Message as _;
 
+pub(crate) use extend::extend;
 pub(crate) use hidden::hidden_layer;
 pub(super) use import::write;
 pub use pooling::{Pooling, TextVector};

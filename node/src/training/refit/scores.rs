@@ -1,0 +1,245 @@
+//! Scores and paired differences of the compared models, with 95% confidence intervals.
+
+use fieldmark_fl::head::Scoring;
+use fieldmark_fl::paired::Estimate;
+use fieldmark_fl::registry::{ACCURACY, AUROC, BALANCED_ACCURACY, Kind, MAE, Setting, Tally};
+use fieldmark_protocol::task::Extra;
+use fieldmark_results::IMBALANCED_MAJORITY;
+
+use super::own::Predictions;
+use super::{Case, Outcome};
+use crate::training::metric::Metric;
+use crate::training::{invalid, listed};
+
+/// The names and descriptions of the models. The last two need `--against`.
+pub const MODELS: [(&str, &str); 6] = [
+    ("base", "before the campaign"),
+    ("alone", "trained on your records only"),
+    ("joint", "the campaign's result"),
+    ("refitted", "the result, refitted on your records"),
+    ("own", "your own model"),
+    ("average", "the average of own and joint"),
+];
+/// The compared models, by index.
+const PAIRS: [(usize, usize); 7] = [(3, 1), (2, 1), (2, 0), (2, 4), (3, 4), (5, 4), (5, 2)];
+/// With fewer positive or negative records, the intervals' normal approximation is too narrow.
+const EVENTS_MIN: usize = 10;
+
+/// The models on the scored records.
+#[derive(Debug, Default)]
+pub struct Scores {
+    /// What they are scored by.
+    pub metric: Metric,
+    /// Its name, with its positive class.
+    pub label: String,
+    /// In the order of [`MODELS`].
+    pub scores: Vec<Estimate>,
+    /// The first is refitted minus alone.
+    pub differences: Vec<Compared>,
+    /// Whether too few records are positive, or negative, to call any difference significant.
+    pub has_few_events: bool,
+}
+
+/// A paired comparison.
+#[derive(Debug, Clone, Copy)]
+pub struct Compared {
+    /// The names of the two models.
+    pub models: [&'static str; 2],
+    /// Positive if the first is better.
+    pub gain: Estimate,
+    /// Whether the gain or loss is significant.
+    pub is_significant: bool,
+}
+
+impl Outcome {
+    /// The campaign's metric, or else one that suits the labels: accuracy favours a model that ignores a rare class.
+    pub(super) fn choose_metric(&mut self, extra: &Extra, classes: &[String]) -> Scoring {
+        self.scores.metric = Metric::of(Scoring::of(extra), classes.is_empty());
+        if let Some(stated) = Scoring::of(extra) {
+            return stated;
+        }
+        let mut setting = Setting {
+            classes: u16::try_from(classes.len()).unwrap_or(u16::MAX),
+            positive: extra.positive,
+            ..Setting::default()
+        };
+        let Some((&majority, &(most, scored))) = self.classes.iter().max_by_key(|(_, (all, _))| *all) else {
+            return Scoring::new(
+                &MAE,
+                Setting {
+                    kind: Kind::Value,
+                    ..setting
+                },
+            );
+        };
+        let fraction = most as f64 / (self.training + self.held_out) as f64;
+        if fraction >= IMBALANCED_MAJORITY && classes.len() == 2 {
+            setting.positive = setting.positive.or(Some(u16::from(majority == 0)));
+        }
+        if fraction < IMBALANCED_MAJORITY || [0, self.held_out].contains(&scored) {
+            return Scoring::new(&ACCURACY, setting);
+        }
+        let metric = if classes.len() == 2 {
+            &AUROC
+        } else {
+            &BALANCED_ACCURACY
+        };
+        self.scores.metric = Metric::Stated(metric);
+        self.notes.push(format!(
+            "{:.0}% of the labels are {}, so the models are compared by {} instead of the campaign's accuracy",
+            100.0 * fraction,
+            listed(classes.get(majority)),
+            metric.title
+        ));
+        Scoring::new(metric, setting)
+    }
+
+    /// Fills in the scores. The views of a record and the records of a person are not treated as independent.
+    pub(super) fn compare(
+        &mut self,
+        scoring: Scoring,
+        classes: &[String],
+        cases: &[Case],
+        own: Option<&Predictions>,
+    ) -> anyhow::Result<()> {
+        let (metric, models) = (
+            scoring.metric,
+            own.map_or(4, |own| 5 + usize::from(own.has_average())),
+        );
+        let mut tally = Tally::new(scoring.setting, [metric], models);
+        for record in cases.chunk_by(|one, next| one.view.0 == next.view.0) {
+            tally.begin_record_of(record.first().and_then(|case| case.person));
+            for case in record {
+                let mut row = Vec::from_iter(
+                    case.outputs
+                        .iter()
+                        .map(|outputs| scoring.observe(outputs, case.label)),
+                );
+                row.extend(own.map(|own| own.observe(case)));
+                row.extend(
+                    own.and_then(|own| own.average(case))
+                        .map(|outputs| scoring.observe(&outputs, case.label)),
+                );
+                tally.add(&row);
+            }
+        }
+        let positive = scoring.setting.positive.map(usize::from);
+        let few = positive.and_then(|class| {
+            let count = self.classes.get(&class).map_or(0, |(_, scored)| *scored);
+            let text = format!(
+                "{count} of the {} scored records are {}",
+                self.held_out,
+                listed(classes.get(class))
+            );
+            (count.min(self.held_out - count) < EVENTS_MIN).then_some(text)
+        });
+        let (compared, fix) = (tally.compare(metric), "add more records, or use --score-on");
+        let scores: Option<Vec<Estimate>> = (0..models).map(|model| compared.estimate(model)).collect();
+        self.scores.scores = scores.ok_or_else(|| {
+            let cause = few
+                .as_deref()
+                .unwrap_or("the scored labels or a model's predictions are all alike");
+            invalid(format!("{} is undefined: {cause}; {fix}", metric.title))
+        })?;
+        self.scores.differences = Vec::from_iter(PAIRS.into_iter().filter_map(|(first, second)| {
+            let gain = compared.difference(first, second)?;
+            Some(Compared {
+                models: [MODELS.get(first)?.0, MODELS.get(second)?.0],
+                gain: gain.estimate,
+                is_significant: !gain.is_open() && few.is_none(),
+            })
+        }));
+        self.scores.label = match positive
+            .and_then(|class| classes.get(class))
+            .filter(|_| metric.uses_positive())
+        {
+            Some(class) => format!("{} ({class})", metric.title),
+            None => self.scores.metric.name().to_owned(),
+        };
+        self.scores.has_few_events = few.is_some();
+        self.notes.extend(few.map(|few| {
+            format!(
+                "{few}, but a significant difference needs {EVENTS_MIN} with and without that label; {fix}"
+            )
+        }));
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fieldmark_fl::head::Label;
+    use fieldmark_protocol::PersonId;
+
+    use super::*;
+
+    /// 3% are positive. Alone ranks them perfectly, with many false positives; the others ignore them.
+    fn rare(records: usize, copies: usize) -> Outcome {
+        let (mut outcome, classes) = (Outcome::default(), ["yes", "no"].map(str::to_owned));
+        let cases = Vec::from_iter((0..records * copies).map(|index| {
+            let unit = index / copies;
+            let (label, other) = (
+                Label::Class(usize::from(unit % 100 < 97)),
+                (unit % 7) as f32 - 9.0,
+            );
+            outcome.count(Some(label), true);
+            Case {
+                view: (index, 0),
+                person: (copies > 1).then(|| PersonId::new((unit as u128).to_le_bytes())),
+                label,
+                outputs: [other, (unit % 100) as f32 - 70.0, other, other].map(|logit| vec![logit, 0.0]),
+            }
+        }));
+        let scoring = outcome.choose_metric(&Extra::default(), &classes);
+        outcome.compare(scoring, &classes, &cases, None).unwrap();
+        outcome
+    }
+
+    #[test]
+    fn a_model_that_ignores_a_rare_class_is_worse_despite_its_accuracy() {
+        let Scores {
+            label, differences, ..
+        } = rare(1400, 1).scores;
+        assert_eq!((label.as_str(), differences.len()), ("AUROC (yes)", 3));
+        assert!(differences[0].is_significant && (differences[0].gain.value + 0.5).abs() < 1e-9);
+    }
+
+    #[test]
+    fn too_few_positives_are_named_and_show_no_significant_difference() {
+        for (records, note) in [
+            (200, "6 of the 200 scored records are 'yes'"),
+            (90, "0 of the 90"),
+        ] {
+            let outcome = rare(records, 1);
+            assert!(outcome.notes.last().unwrap().starts_with(note), "{outcome:?}");
+            assert!(outcome.scores.differences.iter().all(|pair| !pair.is_significant));
+        }
+    }
+
+    #[test]
+    fn further_records_of_the_same_persons_do_not_narrow_an_interval() {
+        let [one, four] = [1, 4]
+            .map(|copies| rare(1400, copies).scores.scores[2])
+            .map(|score| score.high - score.low);
+        assert!(four > 0.9 * one, "{one} {four}");
+    }
+
+    #[test]
+    fn unknown_labels_do_not_count_towards_the_records_needed() {
+        let mut outcome = Outcome {
+            training: 20,
+            held_out: 9,
+            ..Outcome::default()
+        };
+        outcome.count(None, true);
+        assert!(
+            outcome
+                .check("tickets")
+                .unwrap_err()
+                .to_string()
+                .contains("and 9 held-out")
+        );
+        outcome.count(Some(Label::Class(0)), true);
+        outcome.check("tickets").unwrap();
+    }
+}
