@@ -51,7 +51,7 @@ enum Suite {
     Serving(programs::Options),
     /// Private records, each in a process of its own, beside the same calls in one process; trusted mode, beside `evaluate`
     Private(programs::PrivateOptions),
-    /// Federated training of a head on MiniLM and BANKING77, and the demo's campaign
+    /// Federated training on tables, of a head on MiniLM and BANKING77, and the demo's campaign
     Training(training::Options),
     /// Models on datasets, beside ONNX Runtime in Python; servers of language models, beside load generators; scores from elsewhere
     Evaluate(evaluate::Options),

@@ -3,10 +3,11 @@
 //! `campaign plan` needs no node, and the rows may be registered later, so they are compared when the head is published. The
 //! fingerprint is stored twice: as a hidden file of the package, which follows it to other machines but is not part of a
 //! release, and in the data directory under the hash of the head, which also covers repackaged and compressed copies.
+//! That of the sample behind a data contract is stored in the data directory, under the name of its campaign.
 
 use std::fs;
 use std::io::{ErrorKind, Write as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use fieldmark_fl::budget::{CellSketch, RecordSketch};
@@ -39,6 +40,15 @@ struct Fingerprint {
 /// # Errors
 /// The rows can no longer be read, or the fingerprint cannot be written.
 pub fn record(rows: &DatasetFile, head: &Head, home: Option<&Home>) -> anyhow::Result<Vec<u8>> {
+    record_as(rows, &head::encode(head), home)
+}
+
+/// Stores the fingerprint of the `rows` that a campaign's data contract was inferred from.
+pub(super) fn record_contract(rows: &DatasetFile, campaign: &str, home: Option<&Home>) -> anyhow::Result<()> {
+    record_as(rows, campaign.as_bytes(), home).map(drop)
+}
+
+fn record_as(rows: &DatasetFile, key: &[u8], home: Option<&Home>) -> anyhow::Result<Vec<u8>> {
     let file = rows
         .again()
         .map_or_else(|| open_with(rows.path(), rows.reading()), Ok)?;
@@ -60,7 +70,7 @@ pub fn record(rows: &DatasetFile, head: &Head, home: Option<&Home>) -> anyhow::R
             fs::create_dir_all(&directory)?;
             let mut file = tempfile::NamedTempFile::new_in(&directory)?;
             file.write_all(&bytes)?;
-            file.persist(stored(home, head))?.sync_all()
+            file.persist(stored(home, key))?.sync_all()
         };
         write().with_context(|| format!("{}: cannot write to the directory", directory.display()))?;
     }
@@ -83,24 +93,15 @@ pub(crate) fn check_publishable(store: &dyn Read, home: &Home, package: &Package
         ))
     };
     let head = head::read(&package.folder().join(HEAD_FILE))?;
-    for path in [package.folder().join(FINGERPRINT_FILE), stored(home, &head)] {
-        let decoded = match fs::read(&path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => continue,
-            bytes => bytes.ok().and_then(|bytes| decode(&bytes)),
-        };
-        let (version, sketch) = decoded.ok_or_else(|| {
-            refusal(format!(
-                "{} is unreadable, so the head may have been fitted on private records",
-                path.display()
-            ))
-        })?;
-        let same = datasets::datasets(store)?
-            .into_iter()
-            .find(|dataset| dataset.version == version);
-        if let Some(source) = same
-            .map(|dataset| dataset.source)
-            .or(datasets::overlapping_source(store, &sketch)?)
-        {
+    for path in [
+        package.folder().join(FINGERPRINT_FILE),
+        stored(home, &head::encode(&head)),
+    ] {
+        let unreadable = format!(
+            "{} is unreadable, so the head may have been fitted on private records",
+            path.display()
+        );
+        if let Some(source) = source_of(store, &path, refusal(unreadable))? {
             return Err(refusal(format!(
                 "its head was fitted without noise on records of the private data source '{source}', so anyone who has the \
                  package can learn about them"
@@ -110,10 +111,40 @@ pub(crate) fn check_publishable(store: &dyn Read, home: &Home, package: &Package
     Ok(())
 }
 
-fn stored(home: &Home, head: &Head) -> PathBuf {
+/// Refuses a table campaign whose data contract was inferred from a registered source.
+pub(crate) fn check_contract(store: &dyn Read, home: &Home, campaign: &str) -> Result<(), Failure> {
+    let refusal = |origin: String| {
+        Failure::refused(format!(
+            "the data contract of '{campaign}' was inferred from {origin}, and its ranges and categories would be published \
+             without noise. Plan the campaign again on public rows, or, if the contract may be disclosed, pass --allow-private-data"
+        ))
+    };
+    let path = stored(home, campaign.as_bytes());
+    let unreadable = refusal(format!("rows whose fingerprint {} is unreadable", path.display()));
+    let source = source_of(store, &path, unreadable)?;
+    source.map_or(Ok(()), |source| {
+        Err(refusal(format!("the private data source '{source}'")))
+    })
+}
+
+/// The registered source that has the rows of the fingerprint at `path`, if both exist.
+fn source_of(store: &dyn Read, path: &Path, unreadable: Failure) -> Result<Option<String>, Failure> {
+    let (version, sketch) = match fs::read(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        bytes => bytes.ok().and_then(|bytes| decode(&bytes)).ok_or(unreadable)?,
+    };
+    let same = datasets::datasets(store)?
+        .into_iter()
+        .find(|dataset| dataset.version == version);
+    Ok(same
+        .map(|dataset| dataset.source)
+        .or(datasets::overlapping_source(store, &sketch)?))
+}
+
+fn stored(home: &Home, key: &[u8]) -> PathBuf {
     home.path()
         .join(DIRECTORY)
-        .join(format!("{}.json", blake3::hash(&head::encode(head))))
+        .join(format!("{}.json", blake3::hash(key)))
 }
 
 fn decode(bytes: &[u8]) -> Option<(String, DatasetSketch)> {

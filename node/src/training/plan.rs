@@ -2,6 +2,7 @@
 
 pub mod data;
 pub mod head;
+pub mod table;
 pub mod torchscript;
 
 use std::path::PathBuf;
@@ -17,11 +18,13 @@ use fieldmark_results::CommandError;
 
 /// The fraction of the largest gain that the proposed ε may lack.
 const NEARLY: f64 = 0.05;
+/// A larger ε is proposed only if no smaller one is worthwhile.
+const PREFERRED_EPSILON_MAX: f64 = 4.0;
 /// The longest name of a campaign, whose comparison is named after it.
 pub const NAME_BYTES_MAX: usize = fieldmark_protocol::text::NAME_BYTES_MAX - "-result".len();
 
 /// What the author states about a campaign.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Request {
     /// The campaign, with placeholders for its model and its training settings.
     pub draft: CampaignSpec,
@@ -74,6 +77,20 @@ pub fn check(spec: &CampaignSpec) -> Result<(), CommandError> {
         return Ok(());
     }
     Err(CommandError::usage(messages.join("; ")))
+}
+
+/// The plan to propose: the least ε that gains nearly as much as any other candidate. The candidates are the most worthwhile plans,
+/// up to [`PREFERRED_EPSILON_MAX`] if there are such. `merit` returns a plan's ε, its worth and its forecast gain.
+fn choose<T, W: Ord>(plans: &[T], merit: impl Fn(&T) -> (f64, W, Option<f64>)) -> Option<&T> {
+    let rank = |plan: &T| (merit(plan).1, merit(plan).0 <= PREFERRED_EPSILON_MAX);
+    let best = plans.iter().map(rank).max()?;
+    let candidates: Vec<&T> = plans.iter().filter(|&plan| rank(plan) == best).collect();
+    let measure = |plan: &&T| {
+        let (epsilon, _, gain) = merit(plan);
+        // Without a forecast, the ε that is closest to the preferred one is best.
+        (epsilon, gain.unwrap_or(-(epsilon - PREFERRED_EPSILON_MAX).abs()))
+    };
+    least_epsilon(&candidates, measure).copied()
 }
 
 /// The option with the least ε that gains nearly as much as any. `measure` returns an option's ε and gain.

@@ -98,7 +98,7 @@ pub(super) fn run(workspace: &Workspace, program: &str, options: &Options) -> Re
     run_command(&mut bench(workspace, program), options)
 }
 
-fn run_command(command: &mut Command, options: &Options) -> Result<ExitCode> {
+pub(super) fn run_command(command: &mut Command, options: &Options) -> Result<ExitCode> {
     command
         .args(options.json.then_some("--json"))
         .args(&options.arguments);

@@ -1,4 +1,4 @@
-//! `bench training`: prepares MiniLM and BANKING77 for the bench program of the node's package, then times the demo's campaign
+//! `bench training`: runs the node's bench programs on tables, and on MiniLM and BANKING77, then times the demo's campaign
 //! with real processes.
 
 use std::fs;
@@ -10,11 +10,14 @@ use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 
 use super::{Line, programs};
+use crate::setup::packages::MODULE;
 use crate::workspace::Workspace;
 use crate::{demo, process};
 
 /// The training split of BANKING77, from the workspace's root.
 const BANKING77: &str = "../shared/data/banking77/train.csv";
+/// The directory of the tables.
+const TABLES: &str = "../shared/data/tables";
 /// all-MiniLM-L6-v2 as ONNX, which runs without PyTorch.
 const BACKBONE: &str = "hf:Xenova/all-MiniLM-L6-v2";
 /// The pooling of sentence-transformers/all-MiniLM-L6-v2, which the ONNX repository omits.
@@ -38,16 +41,55 @@ pub(crate) struct Options {
     /// CSV file with the columns `text` and `category` [default: ../shared/data/banking77/train.csv]
     #[arg(long, value_name = "FILE")]
     train: Option<PathBuf>,
-    /// Also score the heads on this CSV file, which has the same columns
+    /// Also score the heads on this CSV file, which has the same columns [default: test.csv beside the default of --train]
     #[arg(long, value_name = "FILE")]
     test: Option<PathBuf>,
+    /// Directory with adult.csv.gz, bank-rare.csv.gz and heart.csv [default: ../shared/data/tables]
+    #[arg(long, value_name = "DIR")]
+    tables: Option<PathBuf>,
+    /// Measure only the tables
+    #[arg(long, conflicts_with_all = ["train", "test"])]
+    only_tables: bool,
+    /// Measure only this CSV table, with the options in docs/benchmarks.md
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["train", "test", "tables"])]
+    table: Option<PathBuf>,
 }
 
 pub(super) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> {
+    let default = workspace.root().join(TABLES);
+    let (flag, path) = match &options.table {
+        Some(table) => ("--table", table),
+        None => ("--tables", options.tables.as_ref().unwrap_or(&default)),
+    };
+    let mut command = programs::bench(workspace, "tables");
+    command
+        .arg(flag)
+        .arg(path::absolute(path)?)
+        .env(MODULE.variable, MODULE.ensure(workspace)?);
+    let tables = programs::run_command(&mut command, &options.program)?;
+    if options.only_tables || options.table.is_some() {
+        return Ok(tables);
+    }
+    let heads = heads(workspace, options)?;
+    Ok(if tables == ExitCode::SUCCESS {
+        heads
+    } else {
+        tables
+    })
+}
+
+fn heads(workspace: &Workspace, options: &Options) -> Result<ExitCode> {
     let default = workspace.root().join(BANKING77);
+    let test = options
+        .train
+        .is_none()
+        .then(|| default.with_file_name("test.csv"));
     let train = options.train.as_ref().unwrap_or(&default);
     let mut paths = Vec::new();
-    for (flag, file) in [("--train", Some(train)), ("--test", options.test.as_ref())] {
+    for (flag, file) in [
+        ("--train", Some(train)),
+        ("--test", options.test.as_ref().or(test.as_ref())),
+    ] {
         let Some(file) = file else { continue };
         ensure!(
             file.is_file(),

@@ -45,6 +45,8 @@ pub(super) const RULES: &[Rule] = &[
     rule("evaluate", &[DATA, "--text --text-pair --slice --decimal --task --save-task"],
         "to a dataset, not to --scores", |run| !run.has("--scores")),
     rule("evaluate, explain, campaign plan", &[DATA, FORMAT, COLUMNS], "with --dataset", |run| run.has("--dataset --scores")),
+    rule("campaign plan", &[RUNNER, "--slice --base --severity-of --size --channels --text-pair"],
+        "with a MODEL", |run| run.has("MODEL")),
     rule("campaign plan", &["--slice"], "with --dataset", |run| run.has("--dataset")),
     rule("evaluate", &["--scale"], "with --scores", |run| run.has("--scores")),
     rule("challenge join", &["--label --metric --id"], "with --scores", |run| run.has("--scores")),

@@ -1,4 +1,6 @@
-//! `campaign create`: checks a campaign file, publishes its base package if it names one, and has the node sign the campaign.
+//! `campaign create`: checks a campaign file, publishes its base package if it has one, and has the node sign the campaign.
+
+mod base;
 
 use std::path::{Component, Path, PathBuf};
 
@@ -9,12 +11,14 @@ use fieldmark_node::training::plan::torchscript::check_trainable;
 use fieldmark_node_core::series::campaigns::comparison_metric;
 use fieldmark_node_core::specs::spec_file::Spec as _;
 use fieldmark_package::Package;
+use fieldmark_protocol::campaign::CampaignKind;
 use fieldmark_protocol::manifest::{HEAD_FILE, MANIFEST_FILE};
 use fieldmark_protocol::task::Extra;
 
 use super::{futile_comparison, show, size};
 use crate::args::campaigns::Create;
 use crate::args::{self, Global};
+use crate::client::Client;
 use crate::commands::publish;
 use crate::commands::spec_files::{Written, public_rows};
 use crate::output::{Output, causes};
@@ -26,13 +30,8 @@ pub(super) fn create(global: &Global, args: &Create, out: &Output) -> anyhow::Re
     if let Some(rows) = &mut file.spec_mut().public_rows {
         *rows = public_rows(&args.file.with_file_name(&*rows), out)?;
     }
-    if let Some(directory) = package_path(&args.file, &file.spec().model) {
-        // A release cannot be deleted, so everything is checked before it is published.
-        if let Err(mistake) = check_package(&directory, file.spec()) {
-            let mistakes = [file.spec().mistakes(), vec![mistake]].concat();
-            file.refused(&mistakes, "not-found")?;
-        }
-        file.sign::<CampaignPreview>(global, "campaign-previews")?;
+    let scratch = tempfile::tempdir()?;
+    if let Some(directory) = checked_base(global, args, &mut file, scratch.path(), out)? {
         let request = args::Publish {
             dir: directory,
             dry_run: false,
@@ -74,6 +73,38 @@ pub(super) fn create(global: &Global, args: &Create, out: &Output) -> anyhow::Re
         (created.summary.epsilon_total * 10.0).ceil() / 10.0
     ));
     Ok(())
+}
+
+/// The package to publish as the base, if there is one. A release cannot be deleted, so everything is checked before that.
+fn checked_base(
+    global: &Global,
+    args: &Create,
+    file: &mut Written<'_, CampaignSpec>,
+    scratch: &Path,
+    out: &Output,
+) -> anyhow::Result<Option<PathBuf>> {
+    let (spec, kind) = (file.spec(), file.spec().kind());
+    let directory = package_path(&args.file, &spec.model);
+    let mistake = match (kind, &directory) {
+        (CampaignKind::Additive, _) if !spec.model.is_empty() => Some(Mistake::new(
+            "model",
+            "the base of an additive campaign is built from its contract; remove this key",
+        )),
+        _ if kind.is_table() => None,
+        (_, Some(directory)) => check_package(directory, spec).err(),
+        (_, None) => return Ok(None),
+    };
+    if let Some(mistake) = mistake {
+        file.refused(&[spec.mistakes(), vec![mistake]].concat(), "not-found")?;
+    }
+    let route = format!("campaign-previews?allow_private_data={}", args.allow_private_data);
+    file.sign::<CampaignPreview>(global, &route)?;
+    match kind {
+        CampaignKind::Additive => {
+            base::write(&Client::connect(global)?, file.spec_mut(), scratch, out).map(Some)
+        }
+        _ => Ok(directory),
+    }
 }
 
 fn is_implicitly_open(spec: &CampaignSpec) -> bool {

@@ -2,6 +2,7 @@
 
 mod file;
 mod report;
+mod table;
 mod torchscript;
 
 use std::fs;
@@ -25,6 +26,7 @@ pub(super) fn plan(global: &Global, args: &Args, out: &Output) -> anyhow::Result
         file::check_writable(path)?;
     }
     match (&args.train, &args.dataset) {
+        _ if args.model.is_none() => table::plan(global, args, out),
         (Some(part), Some(dataset)) => torchscript::plan(global, args, (part, dataset), out),
         _ => plan_head(global, args, out),
     }
@@ -51,7 +53,7 @@ fn plan_head(global: &Global, args: &Args, out: &Output) -> anyhow::Result<()> {
 fn request(args: &Args) -> anyhow::Result<Request> {
     Ok(Request {
         draft: file::draft(args, file::name(args)),
-        model: args.model.clone(),
+        model: args.model().to_owned(),
         dataset: args.dataset.clone(),
         reading: datasets::reading::options(&args.reading)?,
         classes: stated_classes(args)?,

@@ -202,7 +202,7 @@ fn label_column(file: &DatasetFile, options: &ReadOptions, model: &Signature) ->
 }
 
 /// Refuses classes that cannot be the labels of a release.
-fn check_classes(classes: &[String]) -> anyhow::Result<()> {
+pub(super) fn check_classes(classes: &[String]) -> anyhow::Result<()> {
     if classes.len() < 2 {
         return Err(invalid(format!(
             "a classifier needs at least two classes, found only {}; use rows of all classes, or name them with --classes",

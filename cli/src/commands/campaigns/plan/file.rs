@@ -6,16 +6,19 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use fieldmark_api::campaigns::CampaignSpec;
+use fieldmark_api::contract::{ClassSpec, ColumnSpec, LabelSpec};
 use fieldmark_node::training::plan::NAME_BYTES_MAX;
 use fieldmark_node_core::specs::spec_file::Spec as _;
+use fieldmark_protocol::campaign::CampaignKind;
 
 use super::Args;
 use crate::commands::invite::quoted;
 use crate::failure::Failure;
 
 /// The keys that are written, in paragraphs, each with its comment. Keys without a value are left out.
-const LAYOUT: [(&str, &[&str]); 9] = [
-    ("", &["name", "about"]),
+const LAYOUT: [(&str, &[&str]); 10] = [
+    ("", &["name", "about", "kind"]),
+    ("", &["license"]),
     (
         "The base model, the version of the result, and the slices to train on.",
         &["model", "train", "version", "slices"],
@@ -36,8 +39,8 @@ const LAYOUT: [(&str, &[&str]); 9] = [
         &["companies", "records", "first_round_seconds"],
     ),
     (
-        "Privacy loss per record over all rounds. The final comparison adds to it.",
-        &["epsilon", "delta"],
+        "Privacy loss per record over all rounds. The comparison has its own, comparison_epsilon.",
+        &["epsilon", "comparison_epsilon", "delta"],
     ),
     (
         "Chosen for the values above; plan again if you change them.",
@@ -61,6 +64,9 @@ const PARTICIPANTS: &str = "\
 # endorsed_by = [\"trade-association\"]
 # open = true";
 
+/// Stands in for the licence of an additive model.
+const LICENSE: &str = "# The licence of the trained model.\n# license = \"apache-2.0\"";
+
 /// A campaign with what the flags state. Its model and training settings are placeholders.
 pub(super) fn draft(args: &Args, name: String) -> CampaignSpec {
     CampaignSpec {
@@ -81,15 +87,16 @@ pub(super) fn name(args: &Args) -> String {
     let stem = |path: &Path| valid_name(&path.file_stem()?.to_string_lossy());
     let of_out = args.out.as_deref().and_then(stem);
     let of_model = || {
-        let last = args.model.rsplit(['/', ':']).find(|part| !part.is_empty())?;
+        let last = args.model().rsplit(['/', ':']).find(|part| !part.is_empty())?;
         valid_name(&format!("{}-head", last.split('@').next()?))
     };
     (args.name.clone())
         .or(of_out.filter(|name| name != "campaign"))
         .or_else(|| args.dataset.as_deref().and_then(stem))
+        .or_else(|| args.contract.as_deref().and_then(stem))
         .or_else(|| args.classes_file.as_deref().and_then(stem))
         .or_else(of_model)
-        .unwrap_or_else(|| "head".to_owned())
+        .unwrap_or_else(|| args.model.as_ref().map_or("table", |_| "head").to_owned())
 }
 
 fn valid_name(text: &str) -> Option<String> {
@@ -106,7 +113,7 @@ pub(super) fn package_directory(args: &Args, file: &Path, name: &str) -> Result<
     let mut directory = file.with_file_name(name);
     let resolved = directory.canonicalize().ok();
     let is_input = |path: &Path| resolved.is_some() && path.canonicalize().ok() == resolved;
-    if directory == file || is_input(Path::new(&args.model)) || args.dataset.as_deref().is_some_and(is_input)
+    if directory == file || is_input(Path::new(args.model())) || args.dataset.as_deref().is_some_and(is_input)
     {
         directory = file.with_file_name(format!("{name}-base"));
     }
@@ -151,21 +158,52 @@ fn unwritable(path: &Path) -> String {
     format!("{}: cannot write the file", path.display())
 }
 
+/// The sections that end the file.
+#[derive(serde::Serialize)]
+struct ContractSections<'s> {
+    label: Option<&'s LabelSpec>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    class: &'s [ClassSpec],
+    column: &'s [ColumnSpec],
+}
+
 fn render(spec: &CampaignSpec) -> anyhow::Result<String> {
     let mut values = toml::Table::try_from(spec)?;
-    if spec.train.is_empty() {
-        values.remove("train");
-    }
+    let unused: &[&str] = match spec.kind() {
+        CampaignKind::Part => &[],
+        CampaignKind::Head => &["train"],
+        CampaignKind::Additive => &["train", "clip", "learning_rate"],
+        CampaignKind::Statistics => &["train", "clip", "learning_rate", "rounds", "comparison_epsilon"],
+    };
+    values.retain(|key, _| !unused.contains(&key));
     let mut paragraphs = Vec::new();
     for (comment, keys) in LAYOUT {
         let line = |key: &&str| Some(format!("{key} = {}", values.get(*key)?));
         let lines: Vec<String> = keys.iter().filter_map(line).collect();
+        // Further sentences are about backbones and comparisons.
+        let first = comment
+            .split_inclusive('.')
+            .next()
+            .filter(|_| spec.kind().is_table());
+        let comment = first.unwrap_or(comment);
         match (comment, lines.is_empty()) {
             (_, true) if keys.contains(&"eligible") => paragraphs.push(PARTICIPANTS.to_owned()),
+            (_, true) if keys == ["license"] && spec.kind() == CampaignKind::Additive => {
+                paragraphs.push(LICENSE.to_owned())
+            }
             (_, true) => {}
             ("", false) => paragraphs.push(lines.join("\n")),
             (_, false) => paragraphs.push(format!("# {comment}\n{}", lines.join("\n"))),
         }
+    }
+    if !spec.column.is_empty() {
+        let contract = ContractSections {
+            label: spec.label.as_ref(),
+            class: &spec.class,
+            column: &spec.column,
+        };
+        let comment = "The data contract, which is published. Add descriptions and units, and any values that it lacks.";
+        paragraphs.push(format!("# {comment}\n{}", toml::to_string(&contract)?.trim_end()));
     }
     Ok(paragraphs.join("\n\n") + "\n")
 }

@@ -22,7 +22,7 @@ pub(super) fn plan(
     out: &Output,
 ) -> anyhow::Result<()> {
     let dataset = absolute(dataset)?;
-    let folder = Source::of(global, &args.runner, &args.model, out)?.folder(global)?;
+    let folder = Source::of(global, &args.runner, args.model(), out)?.folder(global)?;
     let package = Package::read(&folder)?;
     torchscript::check_trainable(&package, part)?;
     let mut request = request(args)?;

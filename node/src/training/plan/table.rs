@@ -1,0 +1,303 @@
+//! Plans a table campaign: completes its data contract from a public sample, and forecasts its result or its noise.
+
+pub mod sample;
+
+use anyhow::Context as _;
+use fieldmark_api::campaigns::CampaignSpec;
+use fieldmark_fl::head::plan::beats;
+use fieldmark_fl::head::{Label, Scoring};
+use fieldmark_fl::registry::{Definition, Setting};
+use fieldmark_fl::table::{self, Forecast, Histograms, Layout, Range, Rows, Scenario, Setup, TableTraining};
+use fieldmark_node_core::series::campaigns::{comparison_metric, table_contract};
+use fieldmark_node_data::{alike, boolean};
+use fieldmark_prediction::class_of_column;
+use fieldmark_protocol::campaign::CampaignKind;
+use fieldmark_protocol::task::Extra;
+use fieldmark_results::CommandError;
+use serde::Serialize;
+
+use super::{Request, check, choose};
+use crate::home::Home;
+use crate::training::{fingerprint, invalid};
+
+/// Statistics get no larger ε than gives this margin, as a fraction of all records.
+const MARGIN: f64 = 0.01;
+
+/// Whether the joint model beats a site's own.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Verdict {
+    /// Not by 5% of the error.
+    LittleGain,
+    /// Only if the sites' label mixes differ.
+    OnlySkewed,
+    /// Also if they are the same.
+    Worthwhile,
+}
+
+/// The campaign at one ε.
+#[derive(Debug, Clone)]
+pub struct Plan {
+    /// Of all rounds.
+    pub epsilon: f64,
+    /// Its rounds and their noise.
+    pub setup: Setup,
+    /// The standard deviation of the noise in a column's count, and in a label's.
+    pub noise: [f64; 2],
+    /// The 95% margin of a column's count, as a fraction of all records that are read.
+    pub margin: f64,
+    /// Only for an additive model with enough labelled rows.
+    pub forecast: Option<(Forecast, Verdict)>,
+}
+
+/// The campaign that is proposed, and the alternatives.
+#[derive(Debug)]
+pub struct Proposal {
+    /// With the settings of `chosen`.
+    pub spec: CampaignSpec,
+    /// The rows of the sample.
+    pub rows: usize,
+    /// The sample's columns that are not in the contract, each with the reason.
+    pub left_out: Vec<(String, &'static str)>,
+    /// The metric; `None` for statistics.
+    pub scoring: Option<Scoring>,
+    /// By ascending ε.
+    pub plans: Vec<Plan>,
+    /// The plan to write.
+    pub chosen: Plan,
+    /// What the author should know.
+    pub notes: Vec<String>,
+}
+
+/// Plans the campaign of `request.draft`. If a part of its contract is inferred, the sample's fingerprint is stored in `home`.
+///
+/// # Errors
+/// The request, the contract or the sample allows no campaign.
+pub fn plan(request: &Request, home: Option<&Home>) -> anyhow::Result<Proposal> {
+    let (mut spec, mut notes, mut left_out) = (request.draft.clone(), Vec::new(), Vec::new());
+    let open = |path| sample::open(path, &request.reading, &request.draft);
+    let file = request.dataset.as_deref().map(open).transpose()?;
+    let mut is_inferred = false;
+    if let Some(file) = &file {
+        notes.extend(file.unlabelled().map(str::to_owned));
+        is_inferred = sample::complete(&mut spec, file, &mut left_out, &mut notes)?;
+    }
+    let (_, layout) = table_contract(&spec).map_err(|mistake| invalid(mistake.message))?;
+    let mut epsilons = request.epsilons.clone();
+    epsilons.sort_by(f64::total_cmp);
+    epsilons.dedup();
+    for epsilon in &epsilons {
+        spec.epsilon = *epsilon;
+        check(&spec)?;
+    }
+    let rows = match &file {
+        Some(file) => sample::rows(file, &layout, &mut notes)?,
+        None => Rows::new(&layout),
+    };
+    let is_additive = spec.kind() == CampaignKind::Additive;
+    let scoring = is_additive
+        .then(|| add_metric(&mut spec, request, &layout, &rows))
+        .transpose()?;
+    let scenarios = Vec::from_iter(epsilons.into_iter().map(|epsilon| Scenario {
+        companies: spec.companies,
+        records: spec.records,
+        aggregators: request.aggregators.into(),
+        epsilon,
+        delta: spec.delta,
+    }));
+    let plans = scenarios
+        .iter()
+        .map(|scenario| Plan::new(scenario, &layout, is_additive));
+    let mut plans = plans.collect::<anyhow::Result<Vec<_>>>()?;
+    if let Some(scoring) = &scoring {
+        let forecasts = match file {
+            Some(_) => forecasts(&layout, &rows, &scenarios, scoring),
+            None => Err("it needs public rows with labels (--dataset)".to_owned()),
+        };
+        match forecasts {
+            Ok(all) => plans
+                .iter_mut()
+                .zip(all)
+                .for_each(|(plan, one)| plan.forecast = Some(one)),
+            Err(why) => notes.push(format!(
+                "there is no forecast, so the campaign may not be worth its ε: {why}"
+            )),
+        }
+    }
+    let chosen = choose(&plans, |plan| plan.merit(scoring))
+        .context("no ε was given")?
+        .clone();
+    spec.epsilon = chosen.epsilon;
+    if is_additive {
+        // The comparison reads other records than the rounds, so this much is free.
+        (spec.rounds, spec.comparison_epsilon) = (chosen.setup.rounds, chosen.epsilon);
+    }
+    check(&spec)?;
+    if let Some(file) = file.filter(|_| is_inferred && home.is_some()) {
+        fingerprint::record_contract(&file, &spec.name, home)?;
+    }
+    Ok(Proposal {
+        spec,
+        rows: rows.len(),
+        left_out,
+        scoring,
+        plans,
+        chosen,
+        notes,
+    })
+}
+
+/// The metric of predicted probabilities or values; NaN if it is undefined.
+#[must_use]
+pub fn score(scoring: &Scoring, predictions: &[(Vec<f32>, Label)]) -> f64 {
+    let outputs = predictions.iter().map(|(predicted, label)| match label {
+        Label::Class(_) => (predicted.iter().map(|p| p.ln()).collect(), *label),
+        Label::Value(_) => (predicted.clone(), *label),
+    });
+    scoring
+        .estimate(outputs)
+        .map_or(f64::NAN, |estimate| estimate.value)
+}
+
+impl Plan {
+    fn new(scenario: &Scenario, layout: &Layout, is_additive: bool) -> anyhow::Result<Self> {
+        let (rounds, read) = if is_additive {
+            (scenario.rounds(), 0.8)
+        } else {
+            (1, 1.0)
+        };
+        let setup = scenario
+            .setup(layout, rounds)
+            .map_err(|error| invalid(error.message))?;
+        let empty = TableTraining::new(&setup, &[vec![0; layout.length(rounds)? as usize]]);
+        let histograms = empty.statistics().context("round 1 has no histograms")?;
+        Ok(Self {
+            epsilon: scenario.epsilon,
+            noise: [histograms.noise, histograms.label_noise],
+            margin: 1.96 * histograms.noise
+                / (read * f64::from(scenario.companies) * f64::from(scenario.records)),
+            setup,
+            forecast: None,
+        })
+    }
+
+    /// What [`choose`] compares.
+    fn merit(&self, scoring: Option<Scoring>) -> (f64, Option<Verdict>, Option<f64>) {
+        let (forecast, verdict) = self.forecast.unzip();
+        let gain = match scoring {
+            Some(scoring) => forecast.map(|it| scoring.metric.sign() * (it.joint.even - it.alone.even)),
+            None => Some(-self.margin.max(MARGIN)),
+        };
+        (self.epsilon, verdict, gain)
+    }
+}
+
+/// Adds the requested metric and positive class, or else the defaults.
+fn add_metric(
+    spec: &mut CampaignSpec,
+    request: &Request,
+    layout: &Layout,
+    rows: &Rows,
+) -> anyhow::Result<Scoring> {
+    let classes = layout.classes();
+    spec.positive = request
+        .positive
+        .clone()
+        .or(spec.positive.take())
+        .or_else(|| positive(layout, rows).cloned());
+    let (default, unranked) = match classes.len() {
+        0 => ("rmse", "mae"),
+        2 if spec.positive.is_some() => ("auroc", "accuracy"),
+        _ => ("log-loss", "accuracy"),
+    };
+    spec.metric = Some(request.metric.as_deref().unwrap_or(default).to_owned());
+    spec.threshold = request.threshold;
+    let extra = comparison_metric(spec, classes, Extra::default());
+    let extra = extra.map_err(|mistake| CommandError::usage(format!("--{mistake}")))?;
+    let setting = Setting {
+        classes: classes.len().try_into()?,
+        ..Setting::default()
+    };
+    let unranked = Definition::named(unranked).map(|metric| Scoring::new(metric, setting));
+    Scoring::of(&extra)
+        .or(unranked)
+        .context("the metric is not defined")
+}
+
+/// Of two classes, the one whose name says that it is positive, or else the rarer one.
+fn positive<'l>(layout: &'l Layout, rows: &Rows) -> Option<&'l String> {
+    let classes = Some(layout.classes()).filter(|classes| classes.len() == 2)?;
+    let is_yes =
+        |class: &&String| boolean(class) == Some(true) || alike(class, "yes") || alike(class, "positive");
+    let counts = classes.iter().zip(Histograms::exact(layout, rows).label);
+    let rarer = counts
+        .min_by(|one, other| one.1.total_cmp(&other.1))
+        .filter(|(_, count)| *count > 0.0);
+    class_of_column(&layout.label().name, classes)
+        .or(classes.iter().find(is_yes))
+        .or(rarer.map(|(class, _)| class))
+}
+
+/// The forecasts within the metric's range, or why there are none.
+fn forecasts(
+    layout: &Layout,
+    rows: &Rows,
+    scenarios: &[Scenario],
+    scoring: &Scoring,
+) -> Result<Vec<(Forecast, Verdict)>, String> {
+    let all = table::forecast(layout, rows, scenarios, &|predictions| {
+        score(scoring, predictions)
+    });
+    let clamped = |range: Range| {
+        let (least, most) = scoring.metric.range;
+        let [even, skewed, low, high] =
+            [range.even, range.skewed, range.low, range.high].map(|score| score.clamp(least, most));
+        let defined = (even + skewed + low + high).is_finite().then_some(Range {
+            even,
+            skewed,
+            low,
+            high,
+        });
+        defined.ok_or_else(|| {
+            format!(
+                "{} is undefined for the predictions on the sample; try another --metric or --threshold",
+                scoring.metric.title
+            )
+        })
+    };
+    let judged = |forecast: Forecast| {
+        let forecast = Forecast {
+            alone: clamped(forecast.alone)?,
+            joint: clamped(forecast.joint)?,
+            ..forecast
+        };
+        Ok((forecast, verdict(&forecast, scoring)))
+    };
+    all.map_err(|error| error.message)?
+        .into_iter()
+        .map(judged)
+        .collect()
+}
+
+fn verdict(
+    Forecast {
+        constant,
+        alone,
+        joint,
+    }: &Forecast,
+    scoring: &Scoring,
+) -> Verdict {
+    let error = |score: f64| (scoring.best() - score).abs();
+    let wins = |joint, alone| {
+        beats(
+            error(joint),
+            error(alone).min(error(*constant)),
+            scoring.metric.name == "accuracy",
+        )
+    };
+    match (wins(joint.even, alone.even), wins(joint.skewed, alone.skewed)) {
+        (true, _) => Verdict::Worthwhile,
+        (false, true) => Verdict::OnlySkewed,
+        (false, false) => Verdict::LittleGain,
+    }
+}
