@@ -143,7 +143,11 @@ fn distribution(column: &JointColumn, fractions: &[f64]) -> String {
 fn effects(joint: &JointTable) -> String {
     let rows = joint.ranked().filter_map(|(column, effects)| {
         let effect = effects.first()?;
-        let mut bins = Vec::from_iter(effect.values.iter().copied().zip(&column.bins));
+        // Missing values, and those outside the contract, count only if they occur.
+        let inside = usize::from(!column.edges.is_empty())..column.bins.len().saturating_sub(2);
+        let bins = effect.values.iter().copied().zip(&column.bins).enumerate();
+        let bins = bins.filter(|(at, (_, bin))| inside.contains(at) || bin.count > 3.0 * column.noise);
+        let mut bins = Vec::from_iter(bins.map(|(_, bin)| bin));
         bins.sort_by(|a, b| a.0.total_cmp(&b.0));
         let [lowest, highest] = [bins.first()?, bins.last()?].map(|(value, bin)| {
             format!(

@@ -161,7 +161,14 @@ fn the_recomputed_files_keep_their_bytes() {
         Vec::from_iter(pinned.map(|(path, bytes)| format!("{path} {:.16}", blake3::hash(bytes).to_string())))
             .join(", ")
     });
-    assert_eq!(hashes, ["PIN"; 3]);
+    assert_eq!(
+        hashes,
+        [
+            "model.onnx be05e8a9f0eb9647, fieldmark.toml a2cedb3b3dce8858, sample.json e2f3a7ce76bd6e14",
+            "model.onnx c000ff2a6236a601, fieldmark.toml 9214ad44102e26a3, sample.json e2f3a7ce76bd6e14",
+            "model.onnx f07865700e31527e, fieldmark.toml 8a07fb6d23bfbacb, sample.json 9e47b2a139a1bd46"
+        ]
+    );
 }
 
 #[test]
