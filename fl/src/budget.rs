@@ -296,6 +296,15 @@ impl Filter {
         Ok(*charge)
     }
 
+    /// Adds to a refunded charge, before it is charged again. Any other charge stays as it is.
+    pub fn raise_refunded(&mut self, id: &ChargeId, more: Rho) {
+        if let Some(charge) = self.charges.get_mut(id)
+            && charge.state == ChargeState::Refunded
+        {
+            charge.rho = sum(charge.rho, more);
+        }
+    }
+
     /// Takes note of a charge that was refunded elsewhere.
     fn note_refunded(&mut self, id: ChargeId, rho: Rho) {
         let state = ChargeState::Refunded;

@@ -149,6 +149,10 @@ fn budget_violation(before: &[u8], after: &[u8]) -> Option<String> {
     for (id, charge) in before.charges() {
         match after.charge(id) {
             None => return Some("a budget forgot a charge".to_owned()),
+            // A comparison is charged again in full.
+            Some(now)
+                if (charge.state, now.state) == (ChargeState::Refunded, ChargeState::ChargedAgain)
+                    && now.rho > charge.rho => {}
             Some(now) if now.rho != charge.rho => return Some("a budget changed a charge".to_owned()),
             Some(now) => match (charge.state, now.state) {
                 (before, now) if before == now => {}

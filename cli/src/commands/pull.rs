@@ -1,6 +1,6 @@
 //! `pull`, and fetching a release that another command needs.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use fieldmark_api::releases::{
     CancelledPull, Holder, Holders, Pull as Ask, Pulled, ReleaseDetail, ReleaseRow,
 };
 use fieldmark_protocol::card;
+use fieldmark_protocol::manifest::HEAD_FILE;
 use fieldmark_supervisor::Machine;
 use indicatif::ProgressBar;
 use serde::{Deserialize as _, Serialize};
@@ -65,12 +66,16 @@ pub(crate) fn pull(global: &Global, args: &Pull, out: &Output) -> anyhow::Result
     for line in super::feedback::open_series(global, &release.row.name) {
         out.note(&line);
     }
+    let has_head = release.artifacts.iter().any(|file| file.path == HEAD_FILE);
+    let warning = args.out.as_deref().filter(|_| has_head).map(head_warning);
+    warning.iter().for_each(|warning| out.warning(warning));
     out.result(
         &json!(Copied {
             pulled: &pulled,
             fits,
             license_notice,
-            out: copied
+            out: copied,
+            warning
         }),
         || {
             let size = text::bytes(pulled.size_bytes);
@@ -96,6 +101,18 @@ struct Copied<'p> {
     license_notice: Option<LicenseNotice>,
     #[serde(skip_serializing_if = "Option::is_none")]
     out: Option<PathBuf>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<String>,
+}
+
+/// The warning about a directory that other libraries would load without its head.
+fn head_warning(folder: &Path) -> String {
+    let folder = folder.display();
+    format!(
+        "this model has a head that only Fieldmark applies. If transformers, sentence-transformers or ONNX Runtime loads {folder}, \
+         it returns the backbone's outputs and labels, without an error. Use `fieldmark serve {folder}`, `fieldmark run {folder}` \
+         or Fieldmark's Python module"
+    )
 }
 
 /// A licence that is not a standard open one.

@@ -1,5 +1,8 @@
-//! Which records a campaign holds out from training for its comparison. It follows from a record's person, or else from its own content or id.
+//! Which records a campaign holds out from training for its comparison. It follows from a record's person, or else from its own content.
 
+use std::collections::HashMap;
+
+use fieldmark_fl::head::Label;
 use fieldmark_node_data::{Source, View};
 use fieldmark_protocol::PersonId;
 
@@ -55,16 +58,45 @@ fn known_by(source: &Source) -> Option<&View> {
     source.views.get(CLEAN).or_else(|| source.views.values().next())
 }
 
-/// Whether an additive campaign holds a row out. Its id decides, because a table may have few distinct rows. The `secret` makes the
-/// split random even if ids are row numbers.
-pub(crate) fn is_row_held_out(source: &Source, secret: &[u8; 32]) -> bool {
-    match &source.person {
-        Some(person) => is_person_held_out(person),
-        None => is_chosen(
-            blake3::Hasher::new_derive_key(CHOICE)
-                .update(secret)
-                .update(source.record_id.as_bytes()),
-        ),
+/// The split of an additive campaign. A table may have few distinct rows, and its ids may be row numbers, so a row is known by its
+/// cells, its label and the number of equal rows before it. Equal rows are interchangeable: adding a row anywhere adds one such row to
+/// one part, and leaves the other part as it is.
+pub(crate) struct RowSplit {
+    keyed: blake3::Hasher,
+    counts: HashMap<blake3::Hash, u32>,
+}
+
+impl RowSplit {
+    /// The `secret` keeps companies from holding out the same rows.
+    pub(crate) fn new(secret: &[u8; 32]) -> Self {
+        Self {
+            keyed: blake3::Hasher::new_keyed(&blake3::derive_key(CHOICE, secret)),
+            counts: HashMap::new(),
+        }
+    }
+
+    /// Whether the next row is held out.
+    pub(crate) fn holds_out(
+        &mut self,
+        person: Option<PersonId>,
+        cells: &[u16],
+        label: Option<Label>,
+    ) -> bool {
+        if let Some(person) = &person {
+            return is_person_held_out(person);
+        }
+        let label = match label {
+            Some(Label::Class(class)) => class as u64,
+            Some(Label::Value(value)) => value.to_bits(),
+            None => u64::MAX,
+        };
+        let hasher = self.keyed.reset().update(&label.to_le_bytes());
+        for cell in cells {
+            hasher.update(&cell.to_le_bytes());
+        }
+        let count = self.counts.entry(hasher.finalize()).or_default();
+        *count = count.wrapping_add(1);
+        is_chosen(hasher.update(&count.to_le_bytes()))
     }
 }
 
@@ -108,6 +140,17 @@ mod tests {
             let darker = record(&[("bright", value * 2.0), ("clean", value), ("dark", value / 2.0)]);
             assert_eq!(never_trains(&darker), kept(value));
         }
+    }
+
+    #[test]
+    fn a_record_whose_clean_image_was_not_decoded_has_a_side_only_by_its_person() {
+        let mut source = record(&[("clean", 1.0), ("dark", 0.5)]);
+        assert!(has_side(&source));
+        let undecoded = View::Picture(fieldmark_node_data::Picture::EMPTY);
+        source.views.insert(CLEAN.to_owned().into(), undecoded);
+        assert!(!has_side(&source));
+        source.person = Some(PersonId::new([1; 16]));
+        assert!(has_side(&source));
     }
 
     #[test]

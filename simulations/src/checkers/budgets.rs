@@ -91,7 +91,8 @@ fn charge_violation(
     cost: Rho,
     (reported, spent): (bool, bool),
 ) -> Option<String> {
-    if charge.is_some_and(|charge| charge.rho != cost) {
+    let covered = contribution.and_then(|own| own.covered).unwrap_or_default();
+    if charge.is_some_and(|charge| charge.rho != cost.saturating_sub(covered)) {
         return Some("its charge differs from the task's cost".to_owned());
     }
     let state = charge.map(|charge| charge.state);
@@ -112,6 +113,9 @@ fn charge_violation(
         State::Counted if charged => None,
         State::Refunded if !charged && state != Some(ChargeState::Reserved) => None,
         State::Failed if state.is_none() || (charged && phase == Phase::Released) => None,
+        State::Failed if charged && contribution.detail.contains("pays for the campaign's comparison") => {
+            None
+        }
         // The window closed before its report left.
         State::Failed if !reported && state == Some(ChargeState::Refunded) => None,
         _ if phase == Phase::Shares && (charged || state.is_none()) => None,

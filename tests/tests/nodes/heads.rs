@@ -104,7 +104,7 @@ fn number(value: &Value, pointer: &str) -> Result<f64> {
 }
 
 /// Plans and creates the campaign, with class sums and two gradient rounds. `options` name the model and the author's rows.
-fn create(network: &Consortium, options: &str, records: usize) -> Result<Value> {
+fn create(network: &Consortium, options: &str, records: usize, keys: &[&str]) -> Result<Value> {
     let (committee, eligible) = network.identities()?;
     let line = format!(
         "campaign plan {options} --companies 2 --records {records} --epsilon 8 --committee {} --eligible {} \
@@ -122,7 +122,7 @@ fn create(network: &Consortium, options: &str, records: usize) -> Result<Value> 
         // Isolated mode takes a tenth of this, which gives each record about 50 ms.
         "first_round_seconds = 200",
     ];
-    set_keys(&file, &settings)?;
+    set_keys(&file, &[&settings, keys].concat())?;
     let create = ["campaign", "create", &file.to_string_lossy()];
     network
         .people
@@ -132,7 +132,7 @@ fn create(network: &Consortium, options: &str, records: usize) -> Result<Value> 
 }
 
 /// Creates the campaign for the patterns, from unlabelled images.
-fn create_for_patterns(network: &Consortium) -> Result<Value> {
+fn create_for_patterns(network: &Consortium, keys: &[&str]) -> Result<Value> {
     symlink(format!("{PROJECT}/demo/assets/cnn"), network.path("cnn"))?;
     fs::write(
         network.path("public.csv"),
@@ -142,7 +142,7 @@ fn create_for_patterns(network: &Consortium) -> Result<Value> {
         "./cnn --dataset public.csv --classes {} --dimension 30",
         classes(CLASSES)
     );
-    create(network, &options, RECORDS)
+    create(network, &options, RECORDS, keys)
 }
 
 /// Registers `COMPANY.csv` as the dataset `own`, and joins with it.
@@ -174,6 +174,8 @@ fn finished(network: &Consortium, company: &str) -> Result<Value> {
 /// The preview, the campaign and the budget state the same ε.
 fn check_one_epsilon(network: &Consortium, company: &str) -> Result<()> {
     let total = number(&finished(network, company)?, "/epsilon_total")?;
+    // The rounds cover the comparison.
+    ensure!((total - 8.0).abs() < 1e-2, "{total}");
     let dry_run = format!("campaign join {CAMPAIGN} --dataset own --epsilon-max 12 --dry-run");
     for (line, pointer) in [
         (dry_run.as_str(), "/preview/reveals/epsilon"),
@@ -204,7 +206,7 @@ fn newcomer(network: &Consortium, programs: &Programs) -> Result<(Participant, N
 #[ignore = "slow: waits for windows"]
 fn a_head_is_trained_in_both_modes_and_its_result_is_an_ordinary_release() -> Result<()> {
     let network = Consortium::start()?;
-    let plan = create_for_patterns(&network)?;
+    let plan = create_for_patterns(&network, &[])?;
     ensure!(at(&plan, "/parameters")? == 1_984, "{plan}");
     for (company, options) in [(ISOLATED, ""), (TRUSTED, "--trust-models")] {
         let table = csv(&images(company, RECORDS), true)?;
@@ -270,7 +272,9 @@ fn verified_by_a_newcomer(network: &Consortium) -> Result<()> {
 
 /// `refit` scores the cached features, and `evaluate` runs the whole models. Both must agree.
 fn refitted(network: &Consortium, company: &str) -> Result<()> {
-    let refit = format!("campaign refit {CAMPAIGN} --dataset own --out {company}-refitted");
+    let refit =
+        format!("campaign refit {CAMPAIGN} --dataset own --out {company}-refitted --against {RESULT}");
+    refused(network, company, &format!("{refit} --average"), &["softmax"])?;
     let refit = network.ask(company, &refit)?;
     let mut held_out = images(company, RECORDS);
     held_out.retain(Image::is_held_out);
@@ -279,6 +283,10 @@ fn refitted(network: &Consortium, company: &str) -> Result<()> {
     let accuracy = |head: &str| number(&refit, &format!("/scores/{head}/value"));
     let (base, joint) = (accuracy("base")?, accuracy("joint")?);
     ensure!(base < 0.15 && (0.5..1.0).contains(&joint), "{refit}");
+    ensure!(
+        accuracy("own")? == joint && accuracy("average")? == joint,
+        "{refit}"
+    );
 
     fs::write(network.path("held-out.csv"), csv(&held_out, true)?)?;
     let package = format!("./{company}-refitted");
@@ -291,7 +299,11 @@ fn refitted(network: &Consortium, company: &str) -> Result<()> {
 }
 
 fn served(network: &Consortium) -> Result<()> {
-    network.ask(ISOLATED, &format!("pull {RESULT} --out result"))?;
+    let pulled = network.ask(ISOLATED, &format!("pull {RESULT} --out result"))?;
+    ensure!(
+        at(&pulled, "/warning")?.to_string().contains("has a head"),
+        "{pulled}"
+    );
     let programs = Programs::beside_this_test()?;
     let server = Server::start(&programs, &network.path(""), &[network.path("result")], &[])?;
     let images = images("a client", CLASSES);
@@ -367,7 +379,7 @@ fn train_on_rents(network: &Consortium) -> Result<()> {
     )?;
     // Without targets, the base predicts the middle of the range.
     let options = "./rents --dataset public.csv --target value --target-range -4..8";
-    create(network, options, table.lines().count() - 1)?;
+    create(network, options, table.lines().count() - 1, &[])?;
     for company in COMPANIES {
         fs::write(network.path(&format!("{company}.csv")), &table)?;
         join(network, company, "--target value", "--trust-models")?;
@@ -386,11 +398,15 @@ fn train_on_rents(network: &Consortium) -> Result<()> {
 fn a_regression_head_lowers_the_error_of_its_base() -> Result<()> {
     let network = Consortium::start()?;
     train_on_rents(&network)?;
-    let refit = network.ask(TRUSTED, &format!("campaign refit {CAMPAIGN} --dataset own"))?;
+    let refit = network.ask(
+        TRUSTED,
+        &format!("campaign refit {CAMPAIGN} --dataset own --against {RESULT}"),
+    )?;
     ensure!(at(&refit, "/metric")? == "mean_absolute_error", "{refit}");
     let error = |head: &str| number(&refit, &format!("/scores/{head}/value"));
     let (base, joint, refitted) = (error("base")?, error("joint")?, error("refitted")?);
     // Both errors are 0.18 ± 0.003 of the base's, so noise fails this with probability below 1e-9.
     ensure!(joint < base && refitted < base / 2.0, "{refit}");
+    ensure!((error("average")? - joint).abs() < 1e-3, "{refit}");
     Ok(())
 }

@@ -17,6 +17,7 @@
 
 pub use fieldmark_api::datasets::Dataset;
 use fieldmark_fl::budget::{CellSketch, RecordSketch};
+use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_protocol::text;
 use fieldmark_results::Remedy;
@@ -43,12 +44,20 @@ pub struct Pinned {
     pub source: String,
     /// Its version; empty in notes of old, which do not say it.
     pub version: String,
+    /// A hash that covers its reading options too, if a charge relies on which of its records are held out.
+    pub split: Option<ContentHash>,
 }
 
 impl Pinned {
     fn is(&self, dataset: &Dataset) -> bool {
-        self.version.is_empty() || (&self.source, &self.version) == (&dataset.source, &dataset.version)
+        let is_same = (&self.source, &self.version) == (&dataset.source, &dataset.version);
+        (self.version.is_empty() || is_same) && self.split.is_none_or(|key| key == split_key(dataset))
     }
+}
+
+/// A hash of everything about a dataset that decides which of its records a campaign holds out.
+pub(crate) fn split_key(data: &Dataset) -> ContentHash {
+    ContentHash::of(format!("{} {} {}", data.name, data.version, data.reading).as_bytes())
 }
 
 const DATASETS: Table<Dataset> = Table::new(Column::Datasets, b"");

@@ -165,6 +165,12 @@ impl Population {
         found.map(|(number, admission)| (number, admission.terms.hold > Rho::ZERO))
     }
 
+    /// Whether the hold of an admission is in force.
+    pub(crate) fn is_held(&self, number: u32) -> bool {
+        let found = self.ledger.admissions.get(number as usize);
+        found.is_some_and(|admission| admission.terms.hold > Rho::ZERO)
+    }
+
     fn push(&mut self, admission: Admission) -> Result<u32, CommandError> {
         let number = u32::try_from(self.ledger.admissions.len()).ok();
         let full = || {

@@ -303,9 +303,14 @@ impl Consent {
         else {
             return Ok(false);
         };
-        Ok(window.is_joined
-            || self.changed_terms(store, view)?.is_none()
-                && self.affords(store, (&view.id, window.rho), Rho::ZERO)?.is_ok())
+        let is_affordable = match self.choice.scope {
+            // Steps that are charged in parallel cost at least half of their sum.
+            Scope::Campaign => self.allows(Rho::from_units(
+                plus(self.spent(store)?.0, window.rho).units() / 2,
+            )),
+            _ => self.affords(store, (&view.id, window.rho), Rho::ZERO)?.is_ok(),
+        };
+        Ok(window.is_joined || is_affordable && self.changed_terms(store, view)?.is_none())
     }
 
     /// Its name, if this node lacks the record of its terms while it is in force, or of a window that it has joined.
@@ -384,6 +389,13 @@ impl Consent {
         Some(bound.map_or(Rho::ZERO, |(epsilon, delta)| privacy::rho_limit(epsilon, delta)))
     }
 
+    /// Whether a total cost is within the owner's limit.
+    fn allows(&self, total: Rho) -> bool {
+        // The two conversions round differently, and each is a valid bound.
+        let is_within = |limit| Some(total) <= self.limit() || self.epsilon(total) <= limit;
+        self.choice.epsilon_max.is_none_or(is_within)
+    }
+
     /// The total cost of the windows that count, and their tasks.
     ///
     /// A window counts from the write that joins it, and stops counting only if its report provably never left: a refund after
@@ -407,7 +419,7 @@ impl Consent {
                 .flatten()
                 .filter_map(|(_, filter)| filter.charge(&id));
             let rho = match self.tracked(&own.task) {
-                Some(window) => window.rho,
+                Some(window) => window.rho.saturating_sub(own.covered.unwrap_or_default()),
                 // The step was revoked before this row was created.
                 None if own.campaign == Some(self.series) => {
                     charges.clone().map(|charge| charge.rho).fold(Rho::ZERO, plus)
@@ -441,8 +453,7 @@ impl Consent {
         let (spent, joined) = self.spent(store)?;
         let new = self.tracked(task).filter(|_| !joined.contains(task));
         let total = plus(plus(spent, reserve), new.map_or(Rho::ZERO, |_| cost));
-        // The two conversions round differently, and each is a valid bound.
-        if Some(total) <= self.limit() || self.epsilon(total) <= limit {
+        if self.allows(total) {
             return Ok(Ok(()));
         }
         let message = format!(

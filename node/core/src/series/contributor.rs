@@ -10,6 +10,7 @@ mod admission;
 mod charge;
 mod inclusion;
 mod measure;
+mod parallel;
 pub mod persons;
 mod preview;
 mod refund;
@@ -20,6 +21,7 @@ mod upload;
 use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_api::challenges::{LocalCounts, Mode, ScoredSums};
+use fieldmark_fl::privacy::Rho;
 use fieldmark_ledger::batch as ledger_batch;
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::aggregation::BatchId;
@@ -165,6 +167,12 @@ pub struct Contribution {
     /// In a population, once it is charged: the admission whose persons pay, and who alone may be in the report.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub admission: Option<u32>,
+    /// In a campaign whose comparison is charged in parallel: identifies which records are held out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub split: Option<ContentHash>,
+    /// The part of a comparison's cost that the charges of its campaign's rounds cover.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub covered: Option<Rho>,
 }
 
 impl Contribution {
@@ -190,6 +198,8 @@ impl Contribution {
             cause: None,
             is_per_person: false,
             is_sampled: false,
+            split: None,
+            covered: None,
             admission: None,
         }
     }
@@ -416,7 +426,7 @@ impl Contributor {
             return Ok(Ok(Reply::of(before)));
         }
         let data = or_refuse!(admission::admissible(ctx, consent, (view, dataset), mode)?);
-        let payer = Payer::of(&ctx.view, view, &data)?;
+        let payer = Payer::of(&ctx.view, view, &data, mode)?;
         let cost = or_refuse!(cost(view, payer.is_sampled));
         let trusted = ctx.shared.policy.trust.trusted(&view.task);
         let contribution = Contribution {
@@ -439,12 +449,14 @@ impl Contributor {
             cause: ctx.trail.user.clone().or_else(|| audit::consent_of(&view.task)),
             is_per_person: payer.is_per_person,
             is_sampled: payer.is_sampled,
+            split: payer.split,
+            covered: None,
             admission: None,
         };
         match scored {
             None => self.save(ctx, contribution, Batch::new()),
             Some(scored) => {
-                or_refuse!(self.charge_scored(ctx, view, contribution, scored)?);
+                or_refuse!(self.charge_scored(ctx, view, &contribution, scored)?);
             }
         }
         consent.join_at(view, cost);

@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_api::budgets::{MissedSeries, Reconcile, Reconciliation};
+use fieldmark_api::challenges::Mode;
 use fieldmark_ledger::series::Series;
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::RecordId;
@@ -105,6 +106,8 @@ pub fn mark(store: &dyn Read, from_ms: u64, until_ms: u64) -> Result<Batch, Stor
         if contributor::outbox(store, own.batch())?.is_none() {
             (own.state, own.detail) = (State::Lost, ASSUMED.to_owned());
         }
+        // The lost node may have withdrawn an unsent report, and made it again from other data.
+        own.split = own.split.filter(|_| !own.schedule.held_back);
         own.schedule.held_back = false;
         own.put(&mut writes);
     }
@@ -282,9 +285,16 @@ pub(super) fn reconcile(ctx: &mut Context<'_>, request: &Reconcile) -> CommandRe
 
 /// Makes everyone pay for the reports whose persons the backup has only in part.
 fn charge_interrupted(ctx: &mut Context<'_>, gap: &Gap) -> Checked<()> {
-    for own in contributor::contributions(&ctx.view)?
+    let all = contributor::contributions(&ctx.view)?;
+    let interrupted = Vec::from_iter(all.iter().filter(|own| gap.interrupted.contains(&own.task)));
+    // A comparison is also paid by the rounds that cover it.
+    let pays = |own: &Contribution, report: &Contribution| {
+        own.task == report.task
+            || report.covered.is_some() && (&own.source, own.admission) == (&report.source, report.admission)
+    };
+    for own in all
         .iter()
-        .filter(|own| gap.interrupted.contains(&own.task))
+        .filter(|own| interrupted.iter().any(|report| pays(own, report)))
     {
         let mut population = or_refuse!(Population::named(&ctx.view, &own.source, ctx.now)?);
         or_refuse!(population.charge_everyone(charge_id(own.batch()), None, gap.until_ms));
@@ -320,7 +330,10 @@ fn assume(
 ) -> Checked<()> {
     let missing = || CommandError::not_found(format!("dataset '{dataset}' or its budget not found"));
     let data = or_refuse!(datasets::dataset(&ctx.view, dataset)?.ok_or_else(missing));
-    let (payer, id) = (Payer::of(&ctx.view, view, &data)?, charge_id(view.batch()));
+    let (payer, id) = (
+        Payer::of(&ctx.view, view, &data, Mode::Isolated)?,
+        charge_id(view.batch()),
+    );
     // Nobody reports to a task with invalid parameters.
     let Ok((due, covering)) = contributor::due(&ctx.view, view, &payer, view.task.recurrence.is_some())?
     else {

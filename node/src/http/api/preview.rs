@@ -103,12 +103,11 @@ pub(crate) async fn campaign(
     super::read_with(&handle, move |node, store| {
         let (campaign, round) = (&view.campaign, &view.campaign.round);
         let data = super::joining::file_of(node, round, &dataset)?;
-        let is_sampled = data
-            .as_ref()
-            .is_some_and(|data| data.exceeds(round.statistics.records_max));
-        let rho = campaigns::Cost::for_contributor(campaign, is_sampled)
-            .map_err(|e| invalid(&e))?
-            .total();
+        let cost = match &data {
+            Some(data) => campaigns::Cost::for_dataset(campaign, data, mode),
+            None => campaigns::Cost::of(campaign),
+        };
+        let rho = cost.map_err(|e| invalid(&e))?.total();
         let (costs, organisation) = contributor::prices(store, (view.id, round), &dataset, rho)?.unzip();
         let mut preview = JoinPreview {
             dataset,

@@ -36,6 +36,8 @@ const MAIN: &str = "main";
 const NO_ENTRY: &str = "entry-not-found";
 /// Failure code for a path that is not part of this API.
 const NO_ROUTE: &str = "unsupported";
+/// Failure code for a release whose head the clients would ignore.
+const HAS_HEAD: &str = "has-head";
 
 enum Route {
     Info,
@@ -77,6 +79,15 @@ pub(super) async fn respond(hub: &Arc<Hub>, request: &Parts, segments: &[&str]) 
     })?;
     let version = Some(revision).filter(|revision| *revision != MAIN);
     let view = repo.resolve(&hub.node, version).await.map_err(with_hub_advice)?;
+    if view.release.has_head() {
+        let message = format!(
+            "{} has a head, and this client would run only its backbone; run it with `fieldmark serve` or Fieldmark's \
+             Python module, or get its files with `fieldmark pull {} --out DIR`",
+            view.label(),
+            view.id.short()
+        );
+        return Err(Failure::new(StatusCode::FORBIDDEN, HAS_HEAD, message));
+    }
     let commit: String = view.id.to_string().chars().take(COMMIT_DIGITS).collect();
     let no_entry = |path: &str| {
         let message = format!("{} has no file or directory '{path}'", view.label());
@@ -235,9 +246,11 @@ pub(super) fn error(failure: &Failure) -> Response {
         NO_REVISION => (failure.status, Some("RevisionNotFound")),
         NO_ENTRY => (failure.status, Some("EntryNotFound")),
         // For any other code, transformers reports that it could not connect.
-        "ambiguous" | "unauthorized" | "host" | fieldmark_node_core::registry::blobs::NO_ACCESS => {
-            (StatusCode::FORBIDDEN, Some("GatedRepo"))
-        }
+        "ambiguous"
+        | "unauthorized"
+        | "host"
+        | HAS_HEAD
+        | fieldmark_node_core::registry::blobs::NO_ACCESS => (StatusCode::FORBIDDEN, Some("GatedRepo")),
         _ => (failure.status, None),
     };
     let message = one_line(&super::advised(failure));

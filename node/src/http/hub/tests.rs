@@ -140,6 +140,28 @@ fn an_address_other_than_loopback_needs_a_token_that_every_client_sends() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_release_with_a_head_is_refused_with_the_way_to_run_it() {
+    let hub = Fixture::start(None);
+    let mut release = Release::example().with_name("m", "1.0.0");
+    release
+        .artifacts
+        .push(artifact(fieldmark_protocol::manifest::HEAD_FILE, b"head"));
+    release.artifacts.sort_by(|a, b| a.path.cmp(&b.path));
+    release.measured_from = fieldmark_protocol::task::HEAD_VERSION;
+    let signed = crate::http::api::models::sign(&hub.node, RegistryCommand::Publish(release));
+    signed.await.unwrap();
+    for path in ["/api/models/AUTHOR/m", "/AUTHOR/m/resolve/main/config.json"] {
+        let reply = hub.get(path).await;
+        assert_eq!((reply.status, reply.header("x-error-code")), (403, "GatedRepo"));
+        assert!(
+            reply
+                .header("x-hf-warning")
+                .contains("only its backbone; run it with `fieldmark serve`")
+        );
+    }
+}
+
 #[test]
 fn ranges_are_clamped_and_malformed_ones_ignored() {
     for (header, expected) in [

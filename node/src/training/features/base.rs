@@ -13,6 +13,7 @@ use fieldmark_protocol::task::Statistics;
 
 use super::cache;
 use super::record::{Record, Vectors};
+use crate::datasets::split::has_side;
 use crate::support::invalid;
 
 /// Reads the head of a release from `path`, which is `None` if the file is not on this node.
@@ -117,7 +118,7 @@ impl Base {
         Record {
             person: source.person,
             views: vectors.views.iter().map(features).collect(),
-            label: self.label(&source.target, rules),
+            label: self.label(&source.target, rules).filter(|_| has_side(source)),
             group: group.and_then(|group| u16::try_from(group).ok()),
             held_out: vectors.held_out,
             truncated: false,

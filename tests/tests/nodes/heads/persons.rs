@@ -7,7 +7,7 @@ use super::*;
 fn a_campaign_charges_each_person_once_for_all_their_images_in_both_modes() -> Result<()> {
     const PERSONS: usize = 100;
     let network = Consortium::start()?;
-    create_for_patterns(&network)?;
+    create_for_patterns(&network, &["per_person = true"])?;
     for (company, options) in [(ISOLATED, ""), (TRUSTED, "--trust-models")] {
         let table = csv(&images(company, 3 * PERSONS), true)?;
         let row = |(at, line): (usize, &str)| match at {
@@ -40,5 +40,20 @@ fn a_campaign_charges_each_person_once_for_all_their_images_in_both_modes() -> R
             "{budgets}"
         );
     }
+    has_its_own_card(&network)?;
     crate::persons::lacks("mrn-x", &network.path("nodes"))
+}
+
+/// No node of task version 8 can take part in this campaign, so its result need not keep the base's card.
+fn has_its_own_card(network: &Consortium) -> Result<()> {
+    network.ask(TRUSTED, &format!("pull {RESULT} --out result"))?;
+    let card = fs::read_to_string(network.path("result/README.md"))?;
+    let base = format!("Base: `{CAMPAIGN}@1.0.0`");
+    for fact in [base.as_str(), "Rounds: 3,", "ε = 8.00 at δ = 1e-6 per person"] {
+        ensure!(card.contains(fact), "no '{fact}' in {card}");
+    }
+    let mut commands = card.split('`').filter_map(|code| code.strip_prefix("fieldmark "));
+    let verify = commands.find(|line| line.starts_with("campaign verify"));
+    network.ask(TRUSTED, verify.context("the card does not say how to verify")?)?;
+    Ok(())
 }

@@ -34,7 +34,7 @@ fn a_released_node_refuses_a_head_campaign_and_a_model_with_a_head() -> Result<(
         return Ok(());
     };
     let network = Consortium::start()?;
-    create_for_patterns(&network)?;
+    create_for_patterns(&network, &[])?;
     let (old, node) = newcomer(&network, &unpacked(&wheel, &network.path("wheel"))?)?;
     let shown = old.run(&["campaign", "show", CAMPAIGN])?.success()?;
     mentions(&shown, &["needs a newer version of Fieldmark"])?;

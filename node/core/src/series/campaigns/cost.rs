@@ -1,5 +1,7 @@
 //! What a campaign costs a record, and whether its terms hold.
 
+use fieldmark_api::challenges::Mode;
+use fieldmark_api::datasets::Dataset;
 use fieldmark_fl::interval::Release;
 use fieldmark_fl::privacy::{self, Delta, Rho};
 use fieldmark_fl::rehearsal::Expected;
@@ -53,7 +55,7 @@ impl Cost {
         Ok(Self {
             rounds,
             comparison,
-            is_parallel: is_parallel(campaign, false),
+            is_parallel: campaign.head.is_some(),
         })
     }
 
@@ -63,7 +65,7 @@ impl Cost {
     /// As [`Self::of`].
     pub fn for_contributor(campaign: &Campaign, is_sampled: bool) -> Result<Self, ParamsError> {
         let (mut cost, first) = (Self::of(campaign)?, TaskPosition::default());
-        cost.is_parallel = is_parallel(campaign, is_sampled);
+        cost.is_parallel &= !is_sampled;
         if is_sampled {
             for (number, round) in (0..).zip(&mut cost.rounds) {
                 *round = params::sampled_cost(&campaign.task(&TaskPosition { number, ..first }))?;
@@ -73,6 +75,17 @@ impl Cost {
                 .map_or(Ok(Rho::ZERO), params::sampled_cost)?;
         }
         Ok(cost)
+    }
+
+    /// What a campaign costs a dataset in a mode.
+    ///
+    /// # Errors
+    /// As [`Self::of`].
+    pub fn for_dataset(campaign: &Campaign, data: &Dataset, mode: Mode) -> Result<Self, ParamsError> {
+        Ok(Self {
+            is_parallel: is_parallel(campaign, data, mode),
+            ..Self::for_contributor(campaign, data.exceeds(campaign.round.statistics.records_max))?
+        })
     }
 
     /// Of all steps together.
@@ -86,17 +99,22 @@ impl Cost {
     }
 }
 
-/// Whether no record can influence both a round and the comparison. In a sample, one record can displace another of the other
-/// side. A TorchScript campaign decodes each image, and so decides its side, anew in every step.
-pub(in crate::series) const fn is_parallel(campaign: &Campaign, is_sampled: bool) -> bool {
-    campaign.head.is_some() && !is_sampled
+/// Whether no record of a dataset can influence both a round and the comparison.
+pub(in crate::series) fn is_parallel(campaign: &Campaign, data: &Dataset, mode: Mode) -> bool {
+    let statistics = &campaign.round.statistics;
+    // An image's pixels decide its side, and without a stated limit they are scaled to fit the time that a step has left.
+    let is_rescaled = data.kind == "pictures"
+        && data.persons.is_none()
+        && mode == Mode::Isolated
+        && statistics.extra.pixels_max == 0;
+    // A TorchScript campaign decodes its records anew in every step. In a sample, a record can displace one of the other side.
+    campaign.head.is_some() && !data.exceeds(statistics.records_max) && !is_rescaled
 }
 
 /// The comparison with a placeholder for the result, if the campaign has one.
 fn compared(campaign: &Campaign) -> Option<Task> {
-    campaign
-        .base()
-        .map(|_| campaign.compared(&TaskPosition::default(), RecordId::new([0xff; 32])))
+    campaign.base()?;
+    Some(campaign.compared(&TaskPosition::default(), RecordId::new([0xff; 32])))
 }
 
 /// The saturating sum of costs.

@@ -220,7 +220,8 @@ pub(crate) fn is_over(store: &dyn Read, step: &Task) -> Result<bool, StoreError>
 /// Whether the owner's limit and the source's budget are enough for the whole campaign.
 fn payable(ctx: &Context<'_>, view: &CampaignView, wish: &Enrolment, data: &Dataset) -> Checked<()> {
     let is_sampled = data.exceeds(view.campaign.round.statistics.records_max);
-    let (cost, source) = (or_refuse!(terms(&ctx.view, view, is_sampled)?), &data.source);
+    let (mut cost, source) = (or_refuse!(terms(&ctx.view, view, is_sampled)?), &data.source);
+    cost.is_parallel = cost::is_parallel(&view.campaign, data, wish.mode);
     let needed = cost::epsilon(&view.campaign, cost.total());
     if needed > wish.epsilon_max {
         let message = format!(
@@ -238,6 +239,8 @@ fn payable(ctx: &Context<'_>, view: &CampaignView, wish: &Enrolment, data: &Data
             },
             if is_sampled {
                 " for a sample of this dataset, which exceeds records_max"
+            } else if view.campaign.head.is_some() && !cost.is_parallel {
+                " for images in isolated mode, because the campaign states no pixels_max"
             } else {
                 ""
             },

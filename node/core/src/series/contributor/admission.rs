@@ -139,7 +139,11 @@ pub(in crate::series) fn suited(ctx: &Context<'_>, consent: &Consent, view: &Tas
     let data = or_refuse!(registered(ctx, &consent.choice.dataset)?);
     or_refuse!(may_report(ctx, consent, view, consent.choice.mode, None)?);
     or_refuse!(has_unit(ctx, &view.task, data.persons.is_some()));
-    let cost = or_refuse!(payable(ctx, view, &Payer::of(&ctx.view, view, &data)?)?);
+    let cost = or_refuse!(payable(
+        ctx,
+        view,
+        &Payer::of(&ctx.view, view, &data, consent.choice.mode)?
+    )?);
     or_refuse!(consent.affords(&ctx.view, (&view.id, cost), Rho::ZERO)?);
     Ok(fits(&view.task, &data, consent.choice.mode).map(|()| data))
 }
@@ -153,7 +157,7 @@ pub(in crate::series) fn permitted(ctx: &Context<'_>, consent: &Consent, view: &
         consent,
         view,
         *mode,
-        Some(&Payer::of(&ctx.view, view, &data)?)
+        Some(&Payer::of(&ctx.view, view, &data, *mode)?)
     )?);
     Ok(fits(&view.task, &data, *mode))
 }
@@ -184,7 +188,7 @@ pub(super) fn admissible(
         consent,
         view,
         mode,
-        Some(&Payer::of(&ctx.view, view, &data)?),
+        Some(&Payer::of(&ctx.view, view, &data, mode)?),
     )? {
         Err(error) if error.code != "budget" => return Ok(Err(error)),
         verdict => verdict,

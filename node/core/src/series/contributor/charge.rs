@@ -4,13 +4,15 @@
 //! much as the most expensive one. A window is charged only for what the charges of earlier windows do not cover. In a population
 //! every window is charged in full, to the persons who were admitted to it ([`super::persons`]).
 
+use fieldmark_api::challenges::Mode;
 use fieldmark_fl::budget::{ChargeId, ChargeState, Filter};
 use fieldmark_fl::privacy::Rho;
 use fieldmark_ledger::tasks::{self, TaskView};
+use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Read, StoreError};
 
-use super::{Contribution, Sample, charge_id, contributions};
-use crate::kernel::context::{Checked, or_refuse};
+use super::{Contribution, Sample, charge_id, contributions, parallel};
+use crate::kernel::context::{Checked, Context, or_refuse};
 use crate::kernel::output::CommandError;
 use crate::privacy::datasets::Dataset;
 use crate::{aggregation::params, privacy::budgets, series::feedback};
@@ -22,6 +24,8 @@ pub(in crate::series) struct Payer {
     /// Whether the report has one contribution for each person.
     pub(crate) is_per_person: bool,
     pub(in crate::series) is_sampled: bool,
+    /// See [`parallel::split`].
+    pub(super) split: Option<ContentHash>,
 }
 
 impl Payer {
@@ -29,11 +33,14 @@ impl Payer {
         store: &dyn Read,
         view: &TaskView,
         data: &Dataset,
+        mode: Mode,
     ) -> Result<Self, StoreError> {
+        let is_sampled = data.exceeds(Sample::of(store, view.id, &view.task)?.size);
         Ok(Self {
             source: data.source.clone(),
             is_per_person: data.persons.is_some(),
-            is_sampled: data.exceeds(Sample::of(store, view.id, &view.task)?.size),
+            is_sampled,
+            split: parallel::split(store, view, data, mode)?,
         })
     }
 }
@@ -44,6 +51,7 @@ impl Contribution {
             source: self.source.clone(),
             is_per_person: self.is_per_person,
             is_sampled: self.is_sampled,
+            split: self.split,
         }
     }
 }
@@ -103,15 +111,26 @@ pub(in crate::series) fn due(
     Ok(Ok((due, covering)))
 }
 
-/// The source's filter with the task's charge reserved, or why it cannot pay. The caller stores it with what it pays for.
-pub(super) fn reserved(store: &dyn Read, view: &TaskView, payer: &Payer, is_served: bool) -> Checked<Filter> {
-    let (due, covering) = or_refuse!(due(store, view, payer, is_served)?);
+/// The source's filter with the task's charge reserved, or why it cannot pay. The caller stores it with what it pays for. For a
+/// comparison, it also returns the part of the cost that rounds cover.
+pub(super) fn reserved(
+    ctx: &Context<'_>,
+    view: &TaskView,
+    (payer, mode): (&Payer, Mode),
+    is_served: bool,
+) -> Checked<(Filter, Option<Rho>)> {
+    let store = &ctx.view;
+    let (cost, windows) = or_refuse!(due(store, view, payer, is_served)?);
+    let (due, rounds) = match view.task.round() {
+        Some(_) => (cost, Vec::new()),
+        None => parallel::due(ctx, view, (payer, mode), cost)?,
+    };
     let (id, relation) = (charge_id(view.batch()), params::relation(&view.task));
     let mut filter = or_refuse!(budgets::charged(store, &payer.source, id, relation, due)?);
     // This window relies on them, so no abort of their own windows may refund them any more.
-    for id in &covering {
+    for id in windows.iter().chain(&rounds) {
         let committed = filter.commit(id);
         or_refuse!(committed.map_err(|error| CommandError::new("budget", error.to_string())));
     }
-    Ok(Ok(filter))
+    Ok(Ok((filter, (due < cost).then(|| cost.saturating_sub(due)))))
 }

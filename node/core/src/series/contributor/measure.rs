@@ -269,7 +269,7 @@ pub(super) fn runs_models(ctx: &Context<'_>, view: &TaskView, mode: Mode) -> Res
 fn charge(ctx: &Context<'_>, view: &TaskView, contribution: &Contribution) -> Checked<(Batch, Contribution)> {
     let data = or_refuse!(datasets::pinned(&ctx.view, &contribution.pinned())?);
     let (payer, mut writes) = (contribution.payer(), Batch::new());
-    let mut current = Payer::of(&ctx.view, view, &data)?;
+    let mut current = Payer::of(&ctx.view, view, &data, contribution.mode)?;
     // A step that an earlier release joined has no split.
     current.split = payer.split.and(current.split);
     if payer != current {

@@ -104,6 +104,8 @@ pub fn terms(
             let whole = or_refuse!(Cost::for_contributor(&campaign.campaign, is_sampled).map_err(invalid));
             let own = or_refuse!(step.as_ref().map(|step| cost(step, is_sampled)).transpose());
             let rest = whole.total().saturating_sub(population.charged(&series));
+            // The rounds of an earlier admission do not cover the comparison for this one.
+            let rest = rest.max(whole.comparison);
             let until_ms = if step.is_some() {
                 u64::MAX
             } else {

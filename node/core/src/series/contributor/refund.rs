@@ -194,6 +194,8 @@ impl Contributor {
         let Ok(Some((mut filter, ChargeState::Refunded))) = charged(ctx, &contribution)? else {
             return Ok(());
         };
+        // Since the refund, another comparison may have used the credit that covered this one.
+        filter.raise_refunded(&charge_id(batch), contribution.covered.unwrap_or_default());
         if filter.charge_again(&charge_id(batch)).is_err() {
             return Ok(());
         }
@@ -204,6 +206,7 @@ impl Contributor {
             // From here on it goes as for every report whose batch is released.
             state: State::Outbox,
             detail: format!("charged again, because {published} published after the charge was refunded"),
+            covered: None,
             ..contribution
         };
         self.save(ctx, again, writes);

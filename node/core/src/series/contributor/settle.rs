@@ -112,6 +112,12 @@ impl Contributor {
             let detail = match any(Ending::Published)
                 || feedback::members(&ctx.view, contribution.batch())?.is_none()
             {
+                true if contribution.split.is_some() && !batch.any_share() && !any(Ending::Published) => {
+                    format!(
+                        "aborted; its charge pays for the campaign's comparison: {}",
+                        abort.detail
+                    )
+                }
                 true => format!("{ABORTED_LATE}, so the charge stays: {}", abort.detail),
                 false => format!("aborted; its charge pays for the later windows: {}", abort.detail),
             };

@@ -14,12 +14,17 @@ use crate::aggregation::reveal;
 use crate::views::simulated::{self, Signer};
 
 /// The nodes of the committee that a lone node knows.
-fn aggregators() -> [Signer; 2] {
+pub(super) fn aggregators() -> [Signer; 2] {
     [20, 30].map(|seed| Signer::node(seed + 1, &Signer::identity(seed)))
 }
 
 /// Signs the records of a round in which each aggregator's share holds `value`. Returns the write that stores their blob.
-fn release(store: &mut MemoryStore, committee: &mut [Signer], round: RecordId, value: i128) -> Batch {
+pub(super) fn release(
+    store: &mut MemoryStore,
+    committee: &mut [Signer],
+    round: RecordId,
+    value: i128,
+) -> Batch {
     let view = tasks::task(&*store, &round).unwrap().unwrap();
     let (batch, bytes) = (view.batch(), Elements::of(&[value; 10]).encode());
     let transcript = Transcript {

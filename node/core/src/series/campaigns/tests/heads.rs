@@ -13,6 +13,8 @@ use crate::io::{CommandError, SeriesCommand};
 use crate::kernel::company_policy::CompanyPolicy;
 use crate::series::contributor::Contribution;
 
+mod parallel;
+
 /// A company, and a campaign of somebody else.
 struct Company {
     node: Node,
@@ -113,7 +115,7 @@ fn the_rounds_of_a_head_campaign_share_its_epsilon_unequally() {
     let bounds: Vec<u32> = plan.rounds.iter().map(|round| round.norm_max).collect();
     assert_eq!(bounds, [102_400, 20_480, 24_576]);
     let cost = Cost::of(&campaign).unwrap();
-    let rounds = cost.total().saturating_sub(cost.comparison);
+    let rounds = cost::sum(cost.rounds.iter().copied());
     for (rho, share) in cost.rounds.iter().zip([0.6, 0.2, 0.2]) {
         assert!((rho.value() / rounds.value() - share).abs() < 1e-4, "{cost:?}");
     }

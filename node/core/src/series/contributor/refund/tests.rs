@@ -233,6 +233,8 @@ fn reported(ledger: &MemoryStore, batch: BatchId, options: &NodeOptions) -> Memo
     filter.reserve(charge_id(batch), half).unwrap();
     let contribution = Contribution {
         admission: None,
+        split: None,
+        covered: None,
         is_per_person: false,
         is_sampled: false,
         mode: Default::default(),
@@ -383,6 +385,22 @@ fn a_refunded_charge_counts_again_when_everybody_publishes_after_all() {
     assert!(filter.spent() > filter.limit());
     field.restart();
     assert_eq!(field.filter(), filter);
+}
+
+#[test]
+fn a_comparison_that_is_charged_again_is_charged_in_full() {
+    let mut field = Field::new(&[0]);
+    let (mut own, mut writes, charged) = (field.contribution(), Batch::new(), field.filter().spent());
+    own.covered = Some(Rho::from_units(7));
+    own.put(&mut writes);
+    field.put(&writes);
+    field.commit();
+    field.abort(0);
+    assert_eq!(field.filter().spent(), Rho::ZERO);
+    [2, 0, 1].into_iter().for_each(|seat| field.publish(seat));
+    field.restart();
+    assert_eq!(field.filter().spent().units(), charged.units() + 7);
+    assert_eq!(field.contribution().covered, None);
 }
 
 #[test]

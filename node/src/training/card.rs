@@ -1,0 +1,61 @@
+//! The model card of a head campaign's result.
+
+use fieldmark_api::budgets::format_epsilon;
+use fieldmark_ledger::campaigns::{self as ledger, CampaignView};
+use fieldmark_node_core::io::CommandError;
+use fieldmark_node_core::series::campaigns::Lesson;
+use fieldmark_protocol::card;
+use fieldmark_protocol::manifest::HEAD_FILE;
+use fieldmark_protocol::release::Release;
+use fieldmark_protocol::task::HEAD_VERSION;
+
+use crate::services::handle::NodeHandle;
+use crate::support::storage;
+
+/// The campaign of a lesson, if its result has a card of its own. Nodes of [`HEAD_VERSION`] refuse to compare a result whose card
+/// differs from its base's.
+pub(super) fn campaign(node: &NodeHandle, lesson: &Lesson) -> Result<Option<CampaignView>, CommandError> {
+    let view = ledger::campaign(&node.store, &lesson.campaign).map_err(storage)?;
+    Ok(view.filter(|view| lesson.head.is_some() && view.campaign.round.version > HEAD_VERSION))
+}
+
+/// The result's card. It keeps the header of `base_card`, which states the licence and the task.
+pub(super) fn of_result(view: &CampaignView, base: &Release, base_card: &str) -> String {
+    let (campaign, id) = (&view.campaign, view.id.short());
+    let (name, privacy) = (&base.name, campaign.round.privacy);
+    let purpose = match base.labels.len() {
+        0 => "A regression model".to_owned(),
+        count => format!("A classifier with {count} classes"),
+    };
+    format!(
+        "{header}\n\n# {name}\n\n\
+         {purpose}, trained with differential privacy in the federated campaign {title}.\n\n\
+         {about}\n\n\
+         ## Training\n\n\
+         - Base: `{name}@{base_version}`, whose card describes the backbone, the inputs and the terms of use. Only its linear head was trained.\n\
+         - Rounds: {rounds}, each with at least {companies} participants.\n\
+         - Privacy: ε = {epsilon} at δ = {delta:e} per {unit}, over these rounds. This does not cover the data of the base.\n\n\
+         `fieldmark campaign show {id}` prints the participants and the comparison with the base.\n\
+         `fieldmark campaign verify {id}` recomputes the head from the released rounds.\n\n\
+         ## Use\n\n\
+         Run it with `fieldmark serve {name}@{version}`, `fieldmark run {name}@{version}` or Fieldmark's Python module. The head is in\n\
+         `{HEAD_FILE}`, which transformers and other libraries ignore: they return the backbone's outputs and labels.\n",
+        header = base_card
+            .strip_suffix(card::body(base_card))
+            .unwrap_or_default()
+            .trim_end(),
+        title = campaign.name(),
+        about = campaign.about,
+        base_version = base.version,
+        version = campaign.version,
+        rounds = campaign.rounds(),
+        companies = campaign.round.min_batch,
+        epsilon = format_epsilon(privacy.epsilon()),
+        delta = privacy.delta(),
+        unit = if campaign.round.statistics.extra.per_person {
+            "person"
+        } else {
+            "record"
+        },
+    )
+}
