@@ -9,7 +9,7 @@ use fieldmark_prediction::{ColumnReader, DatasetSchema, LabelRules};
 use fieldmark_protocol::PersonId;
 
 use crate::datasets::registered;
-use crate::datasets::split::{CLEAN, is_row_held_out};
+use crate::datasets::split::{CLEAN, RowSplit};
 use crate::support::invalid;
 
 /// One row of a [`Table`].
@@ -135,19 +135,13 @@ pub fn read(file: DatasetFile, layout: &Layout, secret: &[u8; 32]) -> Result<Tab
         .iter()
         .filter(|column| matches!(column.cells, Cells::Categories(_)));
     let file = file.with_spellings(&Vec::from_iter(categorical.map(|column| column.name.clone())));
-    let (mut cells, mut entries) = (Vec::new(), Vec::new());
+    let (mut cells, mut entries, mut split) = (Vec::new(), Vec::new(), RowSplit::new(secret));
     for (index, source) in file.records_with(secret).map_err(invalid)?.enumerate() {
         let source = source.map_err(invalid)?;
         let Some(view) = source.views.get(CLEAN) else {
             continue;
         };
-        entries.push(Entry {
-            index,
-            start: cells.len(),
-            label: label(&source.target, layout, rules),
-            person: source.person,
-            held_out: is_row_held_out(&source, secret),
-        });
+        let (start, person, label) = (cells.len(), source.person, label(&source.target, layout, rules));
         let record = fieldmark_prediction::Record {
             view,
             words: &source.attributes,
@@ -158,6 +152,14 @@ pub fn read(file: DatasetFile, layout: &Layout, secret: &[u8; 32]) -> Result<Tab
                 Cells::Categories(_) => column.of_category(&reader.category(&record)),
             });
         }
+        let held_out = split.holds_out(person, cells.get(start..).unwrap_or_default(), label);
+        entries.push(Entry {
+            index,
+            start,
+            label,
+            person,
+            held_out,
+        });
     }
     entries.sort_by_key(|entry| entry.person);
     Ok(Table {

@@ -144,7 +144,7 @@ fn for_tables(preview: &mut JoinPreview, round: &Task, is_additive: bool) {
         .iter_mut()
         .for_each(|part| part.words.clone_from(&words));
     preview.shows = disclosures(&round.eligibility, round.min_batch, Some(totals));
-    preview.shows.retain(|line| is_additive || line != FETCHED);
+    preview.shows.retain(|line| line != FETCHED);
     (preview.models, preview.isolation) = (Vec::new(), None);
 }
 

@@ -5,11 +5,9 @@ use crate::private_eval::tables::tests::TableCampaign;
 
 /// The ε that each kind of round shows for a patient with so many unusual rows.
 fn found(campaign: &TableCampaign, rows: usize) -> [f64; 2] {
-    let (unit, others) = (
-        campaign.unit(false),
-        Vec::from_iter((0..100).map(|at| format!("r{at},p{at},{},{},web", at % 2, at % 4))),
-    );
-    let own = Vec::from_iter((0..rows).map(|at| format!("{unit}{},{unit},0,9,rare", "+".repeat(at))));
+    let others = Vec::from_iter((0..100).map(|at| format!("r{at},p{at},{},{},web", at % 2, at % 4)));
+    let mut patients = (0..9).map(|x| Vec::from_iter((0..rows).map(|at| format!("v{at},u{x},1,{x},rare"))));
+    let own = patients.find(|own| !campaign.sides(own)[0].is_empty()).unwrap();
     let (without, with) = (
         campaign.reports(&others),
         campaign.reports(&[own, others].concat()),

@@ -118,11 +118,14 @@ impl TableCampaign {
         Parts::read(file.restricted_to(drawn), &self.setup, &SECRET).unwrap()
     }
 
-    /// A name that is held out, or that trains, as the id and the patient of a row.
-    pub(in crate::private_eval) fn unit(&self, held_out: bool) -> String {
-        let fits =
-            |name: &String| self.parts(&[format!("{name},{name},1,1,1")]).rounds.is_empty() == held_out;
-        (0..100).map(|at| format!("u{at}")).find(fits).unwrap()
+    /// The rows of the rounds and those of the comparison, each as sorted texts.
+    pub(in crate::private_eval) fn sides(&self, rows: &[String]) -> [Vec<String>; 2] {
+        let Parts { rounds, held_out } = self.parts(rows);
+        [rounds, held_out].map(|rows| {
+            let mut texts = Vec::from_iter(rows.iter().map(|row| format!("{row:?}")));
+            texts.sort();
+            texts
+        })
     }
 
     /// The report of the histograms, and that of a gradient round after fixed releases.
