@@ -193,7 +193,7 @@ fn refitted_and_averaged(network: &Consortium) -> Result<()> {
         writeln!(later, "n{unit},{unit}.75,{},{label}", unit % 3)?;
     }
     fs::write(network.path("later.csv"), later)?;
-    network.ask(PLAIN, "data add later.csv --name later --budget 1")?;
+    network.ask(PLAIN, "data add later.csv --name later --budget 16")?;
     let line = "campaign refit risk --dataset own --against ./risk-refitted --average --score-on";
     refused(network, PLAIN, &format!("{line} own"), &["same records"])?;
     let refit = network.ask(PLAIN, &format!("{line} later"))?;

@@ -111,6 +111,10 @@ fn print(
         true => " To write the average as a package, add --average.",
         false => "",
     };
+    let caveat = other.map_or(
+        " This holds only if your own model was not trained on these records.",
+        |_| "",
+    );
     out.result(&value, || {
         format!(
             "refitted the result of campaign '{}' on {training} records of '{dataset}', and scored it on {held_out} {}\n\n\
@@ -118,7 +122,7 @@ fn print(
             text::plain(&summary.name),
             other.map_or("held-out records".to_owned(), |other| format!("records of '{other}'")),
             scores::tables(scores),
-            advice.map(|advice| format!("\n{advice}{offer}")).unwrap_or_default(),
+            advice.map(|advice| format!("\n{advice}{caveat}{offer}")).unwrap_or_default(),
             next_step(request.directory)
         )
     })
