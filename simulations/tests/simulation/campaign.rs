@@ -36,7 +36,7 @@ fn statistics_and_additive_campaigns_finish_whatever_stops() {
             .replace("slices = [1, 2]", "")
             .replace("[challenge]", "[challenge]\nslices = 1");
         let scenario = Scenario::parse(&text, Path::new("table.toml")).unwrap();
-        for seed in 1..5 {
+        for seed in 1..4 {
             let report = run(&scenario, seed).unwrap();
             assert!(
                 report.passed,

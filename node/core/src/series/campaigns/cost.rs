@@ -7,9 +7,9 @@ use fieldmark_fl::privacy::{self, Delta, Rho};
 use fieldmark_fl::rehearsal::Expected;
 use fieldmark_fl::schema::{EntryKind, Schema};
 use fieldmark_ledger::catalogue::ReleaseView;
+use fieldmark_protocol::RecordId;
 use fieldmark_protocol::campaign::{Campaign, Loss, TaskPosition};
 use fieldmark_protocol::task::{HEAD_VERSION, Task};
-use fieldmark_protocol::{PublicKey, RecordId};
 
 use crate::aggregation::params::{self, ParamsError};
 use crate::specs::challenges::ranking;
@@ -130,15 +130,13 @@ pub fn epsilon(campaign: &Campaign, spent: Rho) -> f64 {
 }
 
 /// Why a campaign cannot train its base release, as far as the two records show.
-pub(super) fn mismatch(campaign: &Campaign, author: &PublicKey, base: &ReleaseView) -> Option<String> {
+pub(super) fn mismatch(campaign: &Campaign, base: &ReleaseView) -> Option<String> {
     let (label, release) = (base.label(), &base.release);
     let length = campaign.round.round().map_or(0, |round| round.length);
     let outputs = u32::try_from(release.labels.len().max(1)).unwrap_or(u32::MAX);
     match (campaign.head.is_some(), release.has_head()) {
-        // The base is scored without being run, so it must not be somebody else's model.
-        _ if campaign.kind().is_table() => {
-            (base.author != *author).then(|| format!("{label} was not published by the campaign's author"))
-        }
+        // Before each charge, the `Trial` port checks that the base is the constant model.
+        _ if campaign.kind().is_table() => None,
         (false, true) => Some(format!(
             "{label} has a head, so the parameters inside its model cannot be trained"
         )),

@@ -181,7 +181,7 @@ pub(crate) fn announce(ctx: &mut Context<'_>, campaign: RecordId, leaves: bool) 
 fn terms(store: &dyn Read, view: &CampaignView, is_sampled: bool) -> Checked<Cost> {
     let base = view.campaign.base().map(|base| catalogue::release(store, &base));
     let base = base.transpose()?.flatten();
-    let cost = match base.and_then(|base| cost::mismatch(&view.campaign, &view.author, &base)) {
+    let cost = match base.and_then(|base| cost::mismatch(&view.campaign, &base)) {
         Some(why) => Err(why),
         None => Cost::for_contributor(&view.campaign, is_sampled).map_err(|error| error.to_string()),
     };

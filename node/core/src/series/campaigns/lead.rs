@@ -43,7 +43,7 @@ fn check_base(ctx: &Context<'_>, campaign: &Campaign, base: &RecordId) -> Checke
     if let Some(message) = untrainable(&base) {
         return refuse("refused", message);
     }
-    if let Some(message) = mismatch(campaign, &ctx.identity(), &base) {
+    if let Some(message) = mismatch(campaign, &base) {
         return refuse("invalid", message);
     }
     let mine = catalogue::by_author(&ctx.view, &ctx.identity())?;

@@ -80,7 +80,7 @@ fn releases_that_know_version_8_see_the_notice() {
 }
 
 /// A company without a sandbox, and its attempt to join a campaign whose base it has not downloaded.
-fn joined(kind: CampaignKind, change: fn(&mut Campaign, &Node)) -> Result<(Node, CampaignView), String> {
+fn joined(kind: CampaignKind, change: fn(&mut Campaign)) -> Result<(Node, CampaignView), String> {
     let (mut node, mut campaign) = (with_data(), of_kind(kind));
     node.options.policy.sandbox.available = IsolationLevel::Off;
     campaign.round.committee = committee();
@@ -89,7 +89,7 @@ fn joined(kind: CampaignKind, change: fn(&mut Campaign, &Node)) -> Result<(Node,
         campaign.round.statistics.releases =
             vec![node.learn(&author(), Kind::Release, Release::example().encode())];
     }
-    change(&mut campaign, &node);
+    change(&mut campaign);
     let id = node.learn(&author(), Kind::Campaign, campaign.encode());
     node.command(Command::Campaign(Request::Join(wish(id))))
         .map_err(|error| error.message)?;
@@ -108,7 +108,7 @@ fn position(view: &CampaignView) -> TaskPosition {
 #[test]
 fn a_company_needs_no_sandbox_trust_or_download() {
     for kind in [CampaignKind::Additive, CampaignKind::Statistics] {
-        let (mut node, view) = joined(kind, |_, _| {}).unwrap();
+        let (mut node, view) = joined(kind, |_| {}).unwrap();
         assert_eq!(
             enrolment(node.store(), &view.id).unwrap().unwrap().mode,
             Mode::Isolated
@@ -126,8 +126,8 @@ fn a_company_needs_no_sandbox_trust_or_download() {
 }
 
 #[test]
-fn a_company_refuses_rounds_that_do_not_fit_the_contract_and_a_foreign_base() {
-    let shorter = joined(CampaignKind::Statistics, |campaign, _| {
+fn a_company_refuses_rounds_that_do_not_fit_the_contract() {
+    let shorter = joined(CampaignKind::Statistics, |campaign| {
         campaign
             .round
             .statistics
@@ -144,20 +144,11 @@ fn a_company_refuses_rounds_that_do_not_fit_the_contract_and_a_foreign_base() {
             .unwrap()
             .contains("does not match its data contract")
     );
-    let foreign = joined(CampaignKind::Additive, |campaign, node| {
-        campaign.round.statistics.releases = vec![node.release]
-    });
-    assert!(
-        foreign
-            .err()
-            .unwrap()
-            .contains("not published by the campaign's author")
-    );
 }
 
 #[test]
 fn the_author_may_move_the_bins_but_not_add_any() {
-    let (mut node, view) = joined(CampaignKind::Additive, |_, _| {}).unwrap();
+    let (mut node, view) = joined(CampaignKind::Additive, |_| {}).unwrap();
     for (bins, follows) in [(4, true), (32, true), (33, false)] {
         let mut task = view.campaign.compared(&position(&view), RecordId::new([8; 32]));
         let edges = &mut task.statistics.extra.ranking.as_mut().unwrap().edges;
