@@ -21,7 +21,8 @@ fn the_fourth_release_finishes_a_campaign_as_operator_and_as_contributor() -> Re
     for released in [[OPERATOR, COMPANIES[0]], ["two", COMPANIES[1]]] {
         let programs_of = |name: &str| Programs::clone(if released.contains(&name) { &old } else { &new });
         let network = Consortium::mixed(programs_of, &COMPANIES)?;
-        train_on_rents(&network)?;
+        // The released version plans, because it cannot read a head with a radius.
+        train_on_rents(&network, released[0])?;
         finished(&network, COMPANIES[0])?;
     }
     Ok(())
