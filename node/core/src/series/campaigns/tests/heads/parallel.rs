@@ -249,7 +249,7 @@ fn images_cost_the_sum_only_in_isolated_mode_without_a_pixel_limit() {
     assert!(refused.contains("states no pixels_max"), "{refused}");
     company.join(Mode::Trusted, 2.01).unwrap();
     company.campaign.round.statistics.extra.pixels_max = 65_536;
-    assert!(cost::is_parallel(&company.campaign, &data, Mode::Isolated));
+    assert!(is_parallel(&company.campaign, &data, Mode::Isolated));
 }
 
 #[test]
