@@ -290,7 +290,12 @@ fn compare(
                 "of seeds",
             );
         }
-        for one in [Verdict::Worthwhile, Verdict::OnlySkewed, Verdict::LittleGain] {
+        for one in [
+            Verdict::Worthwhile,
+            Verdict::OnlySkewed,
+            Verdict::Uncertain,
+            Verdict::LittleGain,
+        ] {
             add(
                 &format!("verdict/{}", json!(one).as_str().unwrap_or_default()),
                 (one == verdict).into(),

@@ -3,13 +3,15 @@
 //! `campaign plan` needs no node, and the rows may be registered later, so they are compared when the head is published. The
 //! fingerprint is stored twice: as a hidden file of the package, which follows it to other machines but is not part of a
 //! release, and in the data directory under the hash of the head, which also covers repackaged and compressed copies.
-//! That of the sample behind a data contract is stored in the data directory, under the name of its campaign.
+//! That of the sample behind a data contract is stored in the data directory, under its campaign's name and under its columns,
+//! so that either may change.
 
 use std::fs;
 use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
+use fieldmark_api::campaigns::CampaignSpec;
 use fieldmark_fl::budget::{CellSketch, RecordSketch};
 use fieldmark_fl::head::Head;
 use fieldmark_node_core::io::DatasetSketch;
@@ -44,8 +46,25 @@ pub fn record(rows: &DatasetFile, head: &Head, home: Option<&Home>) -> anyhow::R
 }
 
 /// Stores the fingerprint of the `rows` that a campaign's data contract was inferred from.
-pub(super) fn record_contract(rows: &DatasetFile, campaign: &str, home: Option<&Home>) -> anyhow::Result<()> {
-    record_as(rows, campaign.as_bytes(), home).map(drop)
+pub(super) fn record_contract(
+    rows: &DatasetFile,
+    spec: &CampaignSpec,
+    are_columns_inferred: bool,
+    home: Option<&Home>,
+) -> anyhow::Result<()> {
+    if are_columns_inferred {
+        record_as(rows, columns_key(spec).as_bytes(), home)?;
+    }
+    record_as(rows, spec.name.as_bytes(), home).map(drop)
+}
+
+/// What a sample determines of a contract's columns.
+fn columns_key(spec: &CampaignSpec) -> String {
+    let values = spec
+        .column
+        .iter()
+        .map(|it| (&it.name, it.min, it.max, &it.edges, &it.categories));
+    serde_json::json!(Vec::from_iter(values)).to_string()
 }
 
 fn record_as(rows: &DatasetFile, key: &[u8], home: Option<&Home>) -> anyhow::Result<Vec<u8>> {
@@ -112,19 +131,21 @@ pub(crate) fn check_publishable(store: &dyn Read, home: &Home, package: &Package
 }
 
 /// Refuses a table campaign whose data contract was inferred from a registered source.
-pub(crate) fn check_contract(store: &dyn Read, home: &Home, campaign: &str) -> Result<(), Failure> {
+pub(crate) fn check_contract(store: &dyn Read, home: &Home, spec: &CampaignSpec) -> Result<(), Failure> {
+    let campaign = &spec.name;
     let refusal = |origin: String| {
         Failure::refused(format!(
             "the data contract of '{campaign}' was inferred from {origin}, and its ranges and categories would be published \
              without noise. Plan the campaign again on public rows, or, if the contract may be disclosed, pass --allow-private-data"
         ))
     };
-    let path = stored(home, campaign.as_bytes());
-    let unreadable = refusal(format!("rows whose fingerprint {} is unreadable", path.display()));
-    let source = source_of(store, &path, unreadable)?;
-    source.map_or(Ok(()), |source| {
-        Err(refusal(format!("the private data source '{source}'")))
-    })
+    for path in [campaign, &columns_key(spec)].map(|key| stored(home, key.as_bytes())) {
+        let unreadable = refusal(format!("rows whose fingerprint {} is unreadable", path.display()));
+        if let Some(source) = source_of(store, &path, unreadable)? {
+            return Err(refusal(format!("the private data source '{source}'")));
+        }
+    }
+    Ok(())
 }
 
 /// The registered source that has the rows of the fingerprint at `path`, if both exist.

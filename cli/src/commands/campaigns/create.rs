@@ -43,7 +43,8 @@ pub(super) fn create(global: &Global, args: &Create, out: &Output) -> anyhow::Re
         };
         file.spec_mut().model = publish::as_dependency(global, &request, out)?.to_string();
     }
-    let created = file.sign::<CampaignDetail>(global, "campaigns")?;
+    let route = format!("campaigns?allow_private_data={}", args.allow_private_data);
+    let created = file.sign::<CampaignDetail>(global, &route)?;
     let spec = file.spec();
     if is_implicitly_open(spec) {
         out.warning(
@@ -67,9 +68,11 @@ pub(super) fn create(global: &Global, args: &Create, out: &Output) -> anyhow::Re
             show::summary(&created)
         )
     })?;
+    // The name is ambiguous if an earlier campaign has it too.
+    let by_name = Client::connect(global).and_then(|client| super::find(&client, &spec.name));
     out.note(&format!(
         "Companies join with `fieldmark campaign join {} --dataset NAME --budget {:.1}`.",
-        spec.name,
+        by_name.map_or_else(|_| created.summary.id.short(), |_| spec.name.clone()),
         (created.summary.epsilon_total * 10.0).ceil() / 10.0
     ));
     Ok(())

@@ -143,27 +143,27 @@ fn trained(node: &NodeHandle, release: &Release, part: &str) -> Result<Trained, 
     read().map_err(|error| Mistake::new("train", error.to_string()))
 }
 
-/// The options of a preview.
+/// The options of creating a campaign, and of its preview.
 #[derive(Debug, serde::Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
-pub(crate) struct PreviewOptions {
+pub(crate) struct CreateOptions {
     /// Accept a data contract that `campaign plan` inferred from a registered dataset.
     #[serde(default)]
     allow_private_data: bool,
 }
 
 /// Checks a campaign specification as far as possible without its model. Signs nothing.
-#[utoipa::path(post, path = "/campaign-previews", params(PreviewOptions), responses((status = OK, body = CampaignPreview), Failure))]
+#[utoipa::path(post, path = "/campaign-previews", params(CreateOptions), responses((status = OK, body = CampaignPreview), Failure))]
 pub(crate) async fn preview(
     handle: NodeHandle,
-    Query(options): Query<PreviewOptions>,
+    Query(options): Query<CreateOptions>,
     Json(spec): Json<CampaignSpec>,
 ) -> JsonResult<CampaignPreview> {
     let author = handle.home.identity.public();
     super::read_with(&handle, move |node, store| {
         let campaign = campaigns::preview(&spec, store, &author, now_ms())?;
         if spec.kind().is_table() && !options.allow_private_data {
-            crate::training::fingerprint::check_contract(store, &node.home, &spec.name)?;
+            crate::training::fingerprint::check_contract(store, &node.home, &spec)?;
         }
         fieldmark_protocol::campaign::Campaign::decode(&campaign.encode())
             .map_err(|error| Failure::invalid(error.to_string()))?;
@@ -173,13 +173,20 @@ pub(crate) async fn preview(
 }
 
 /// Creates and signs a campaign.
-#[utoipa::path(post, path = "/campaigns", responses((status = OK, body = CampaignDetail), Failure))]
-pub(crate) async fn create(handle: NodeHandle, Json(spec): Json<CampaignSpec>) -> JsonResult<CampaignDetail> {
+#[utoipa::path(post, path = "/campaigns", params(CreateOptions), responses((status = OK, body = CampaignDetail), Failure))]
+pub(crate) async fn create(
+    handle: NodeHandle,
+    Query(options): Query<CreateOptions>,
+    Json(spec): Json<CampaignSpec>,
+) -> JsonResult<CampaignDetail> {
     let author = handle.home.identity.public();
     let public_rows = spec.public_rows.clone();
     let mut campaign = super::read_with(&handle, move |node, store| {
         let trained = |release: &Release, part: &str| trained(node, release, part);
         let campaign = campaigns::draft(&spec, store, &author, now_ms(), trained)?;
+        if spec.kind().is_table() && !options.allow_private_data {
+            crate::training::fingerprint::check_contract(store, &node.home, &spec)?;
+        }
         if let (Some(base), Ok(setup)) = (campaign.base(), fieldmark_fl::table::Setup::of(&campaign)) {
             improve::table::check_base(&node.runners.release(base)?, &setup.layout)?;
         }

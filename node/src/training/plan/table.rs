@@ -22,6 +22,8 @@ use crate::training::{fingerprint, invalid};
 
 /// Statistics get no larger ε than gives this margin, as a fraction of all records.
 const MARGIN: f64 = 0.01;
+/// A gain is large if it leaves less than this fraction of the error.
+const LARGE_GAIN: f64 = 0.7;
 
 /// Whether the joint model beats a site's own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -29,6 +31,8 @@ const MARGIN: f64 = 0.01;
 pub enum Verdict {
     /// Not by 5% of the error.
     LittleGain,
+    /// Not by the point estimates, but the sample is too small to rule out a large gain.
+    Uncertain,
     /// Only if the sites' label mixes differ.
     OnlySkewed,
     /// Also if they are the same.
@@ -98,6 +102,11 @@ pub fn plan(request: &Request, home: Option<&Home>) -> anyhow::Result<Proposal> 
     let scoring = is_additive
         .then(|| add_metric(&mut spec, request, &layout, &rows))
         .transpose()?;
+    let is_stated = request.positive.is_some() || request.draft.positive.is_some();
+    if is_additive && !is_stated && spec.positive.as_ref() != positive(&layout, &Rows::new(&layout)) {
+        notes.push("the positive class is the rarer one in the sample (override with --positive)".to_owned());
+        is_inferred = true;
+    }
     let scenarios = Vec::from_iter(epsilons.into_iter().map(|epsilon| Scenario {
         companies: spec.companies,
         records: spec.records,
@@ -110,19 +119,12 @@ pub fn plan(request: &Request, home: Option<&Home>) -> anyhow::Result<Proposal> 
         .map(|scenario| Plan::new(scenario, &layout, is_additive));
     let mut plans = plans.collect::<anyhow::Result<Vec<_>>>()?;
     if let Some(scoring) = &scoring {
-        let forecasts = match file {
-            Some(_) => forecasts(&layout, &rows, &scenarios, scoring),
+        let added = match file {
+            Some(_) => add_forecasts(&mut plans, (&layout, &rows), &scenarios, scoring),
             None => Err("it needs public rows with labels (--dataset)".to_owned()),
         };
-        match forecasts {
-            Ok(all) => plans
-                .iter_mut()
-                .zip(all)
-                .for_each(|(plan, one)| plan.forecast = Some(one)),
-            Err(why) => notes.push(format!(
-                "there is no forecast, so the campaign may not be worth its ε: {why}"
-            )),
-        }
+        let note = |why| format!("no forecast of whether the campaign is worth its ε: {why}");
+        notes.extend(added.err().map(note));
     }
     let chosen = choose(&plans, |plan| plan.merit(scoring))
         .context("no ε was given")?
@@ -134,7 +136,7 @@ pub fn plan(request: &Request, home: Option<&Home>) -> anyhow::Result<Proposal> 
     }
     check(&spec)?;
     if let Some(file) = file.filter(|_| is_inferred && home.is_some()) {
-        fingerprint::record_contract(&file, &spec.name, home)?;
+        fingerprint::record_contract(&file, &spec, request.draft.column.is_empty(), home)?;
     }
     Ok(Proposal {
         spec,
@@ -238,13 +240,13 @@ fn positive<'l>(layout: &'l Layout, rows: &Rows) -> Option<&'l String> {
         .or(rarer.map(|(class, _)| class))
 }
 
-/// The forecasts within the metric's range, or why there are none.
-fn forecasts(
-    layout: &Layout,
-    rows: &Rows,
+/// Adds the forecasts within the metric's range, or returns why there are none.
+fn add_forecasts(
+    plans: &mut [Plan],
+    (layout, rows): (&Layout, &Rows),
     scenarios: &[Scenario],
     scoring: &Scoring,
-) -> Result<Vec<(Forecast, Verdict)>, String> {
+) -> Result<(), String> {
     let all = table::forecast(layout, rows, scenarios, &|predictions| {
         score(scoring, predictions)
     });
@@ -273,10 +275,11 @@ fn forecasts(
         };
         Ok((forecast, verdict(&forecast, scoring)))
     };
-    all.map_err(|error| error.message)?
-        .into_iter()
-        .map(judged)
-        .collect()
+    let all = all.map_err(|error| error.message)?.into_iter().map(judged);
+    for (plan, forecast) in plans.iter_mut().zip(all.collect::<Result<Vec<_>, String>>()?) {
+        plan.forecast = Some(forecast);
+    }
+    Ok(())
 }
 
 fn verdict(
@@ -298,6 +301,9 @@ fn verdict(
     match (wins(joint.even, alone.even), wins(joint.skewed, alone.skewed)) {
         (true, _) => Verdict::Worthwhile,
         (false, true) => Verdict::OnlySkewed,
+        (false, false) if error(joint.even) < LARGE_GAIN * error(alone.low).max(error(alone.high)) => {
+            Verdict::Uncertain
+        }
         (false, false) => Verdict::LittleGain,
     }
 }

@@ -103,9 +103,14 @@ fn a_planned_table_campaign_can_be_created_again_and_guards_a_private_sample() -
         ];
         let created = operator.ask_until_found(&words, LIMIT, || Ok(()))?;
         ensure!(created.to_string().contains(expected), "{created}");
-        operator.ask(&["campaign", "stop", "risk", "--reason", "test"])
+        let id = at(&created, "/id")?.as_str().unwrap_or_default();
+        operator.ask(&["campaign", "stop", id, "--reason", "test"])
     };
     create("risk@1.0.0")?;
+    fs::write(
+        network.path("renamed.toml"),
+        fs::read_to_string(&file)?.replace("risk", "other"),
+    )?;
     network.ask(
         OPERATOR,
         "data add sample.csv --name payments --label outcome --fill nan",
@@ -113,13 +118,19 @@ fn a_planned_table_campaign_can_be_created_again_and_guards_a_private_sample() -
     refused(
         &network,
         OPERATOR,
-        "campaign create risk.toml",
+        "campaign create renamed.toml",
         &["source 'payments'", "--allow-private-data"],
     )?;
     create("risk@1.0.0")?;
     fs::write(
         &file,
         fs::read_to_string(&file)?.replace("max = 90.0", "max = 120.0"),
+    )?;
+    refused(
+        &network,
+        OPERATOR,
+        "campaign create risk.toml",
+        &["source 'payments'"],
     )?;
     create("risk@2.0.0").map(drop)
 }

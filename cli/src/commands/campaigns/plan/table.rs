@@ -22,7 +22,7 @@ use crate::text;
 const LEGEND: &str = "\
 Each range spans sites with even and with skewed label mixes, and the uncertainty of the sample. The gain compares both
 models on the same rows; it is worthwhile from 5% of the error. Alone is one site's additive model, and its own boosted
-trees may be better still.";
+trees may be better still. Sites that differ in their features, not only in their labels, are not simulated.";
 
 /// The contract in any TOML file, such as that of a challenge.
 #[derive(Default, Deserialize)]
@@ -170,6 +170,7 @@ fn forecasts(proposal: &Proposal) -> Option<String> {
         let verdict = match verdict {
             Verdict::Worthwhile => "worthwhile",
             Verdict::OnlySkewed => "only for skewed sites",
+            Verdict::Uncertain => "uncertain",
             Verdict::LittleGain => "little or no gain",
         };
         let (even, skewed) = (
@@ -190,6 +191,9 @@ fn forecasts(proposal: &Proposal) -> Option<String> {
     let verdict = match verdict {
         Verdict::Worthwhile => "the campaign is worthwhile: the joint model beats a site's own",
         Verdict::OnlySkewed => "a site gains little or nothing, unless the sites' label mixes differ",
+        Verdict::Uncertain => {
+            "a site gains little or nothing on this sample, which is too small to rule out a large gain"
+        }
         Verdict::LittleGain => "a site gains little or nothing, so consider not creating this campaign",
     };
     let header = [

@@ -73,7 +73,13 @@ pub fn open(path: &Path, stated: &ReadOptions, spec: &CampaignSpec) -> anyhow::R
         options.may_lack_label = true;
         opened = open_with(&path, &options);
     }
-    let file = opened.map_err(|error| invalid(error.to_string()))?;
+    // Messages about a missing column do not list the features.
+    options.features.clear();
+    let file = opened.map_err(|error| {
+        let lists_columns = matches!(error, DataError::Missing { .. } | DataError::Options { .. });
+        let fuller = lists_columns.then(|| open_with(&path, &options).err()).flatten();
+        invalid(fuller.unwrap_or(error).to_string())
+    })?;
     if file.summary().kind != DataKind::Table {
         return Err(invalid(format!(
             "{}: not a table of features; for texts or images, name a backbone as MODEL",
@@ -128,7 +134,7 @@ pub(super) fn complete(
                 Err(reason) => left_out.push((name, reason)),
             }
         }
-        inferred.push("ranges, bin edges, categories");
+        inferred.push("ranges and categories");
     }
     if spec.column.is_empty() {
         return Err(invalid(format!(
@@ -151,7 +157,7 @@ pub(super) fn complete(
     notes.extend((!inferred.is_empty()).then(|| {
         format!(
             "the campaign publishes the {} of the sample without privacy, so its rows must be fit to publish",
-            inferred.join(" and ")
+            inferred.join(" and the ")
         )
     }));
     Ok(!inferred.is_empty())
