@@ -19,7 +19,7 @@ mod rounds;
 pub use forecast::{Forecast, Range, forecast};
 pub use histograms::Histograms;
 pub use layout::{Cells, Column, Layout};
-pub use local::{Scenario, fit, rehearse};
+pub use local::{Scenario, fit, fit_constant, rehearse};
 pub use rounds::{Setup, TableTraining};
 
 /// The default fraction of the privacy cost ρ that the histograms of an additive campaign get.

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::gradient::STEPS;
 
 /// How much of the velocity stays from round to round.
-const MOMENTUM: f64 = 0.9;
+pub(crate) const MOMENTUM: f64 = 0.9;
 
 /// What a campaign fixes of its steps.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -35,6 +35,7 @@ fn coarsest_grid() -> u32 {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Training {
     recipe: Recipe,
+    momentum: f64,
     weights: Vec<f64>,
     velocity: Vec<f64>,
     /// The sum of the weights after each round of the second half.
@@ -48,11 +49,16 @@ impl Training {
     pub fn new(recipe: Recipe, base: &[f32]) -> Self {
         Self {
             recipe,
+            momentum: MOMENTUM,
             weights: base.iter().copied().map(f64::from).collect(),
             velocity: vec![0.0; base.len()],
             later: vec![0.0; base.len()],
             rounds: 0,
         }
+    }
+
+    pub(crate) fn with_momentum(self, momentum: f64) -> Self {
+        Self { momentum, ..self }
     }
 
     /// Takes the released vector of the next round, in steps of the grid. One of another length, or beyond the last round,
@@ -77,7 +83,7 @@ impl Training {
             .zip(&mut self.velocity)
             .zip(&mut self.later);
         for (((weight, velocity), later), value) in all.zip(released) {
-            *velocity = MOMENTUM * *velocity + *value as f64 * unit;
+            *velocity = self.momentum * *velocity + *value as f64 * unit;
             *weight -= learning_rate * *velocity;
             if is_later {
                 *later += *weight;

@@ -10,6 +10,8 @@ use super::{Cells, Column};
 const STEP_VARIANCE: f64 = 0.64;
 /// Added to a feature's variance before it is scaled, so that empty cells stay small.
 const VARIANCE_MIN: f64 = 0.005;
+/// A cell outside the contract is trained from a count of this many standard deviations of noise, and in full from one more.
+const SUPPORT_MIN: f64 = 2.0;
 
 /// The features of one column.
 #[derive(Clone, Debug, PartialEq)]
@@ -27,8 +29,8 @@ pub(super) struct Basis {
 }
 
 impl Basis {
-    /// From a column's noisy counts, and the number of records.
-    pub(super) fn new(column: &Column, counts: &[f64], records: f64) -> Self {
+    /// From a column's counts, the number of records, and the standard deviation of the counts' noise.
+    pub(super) fn new(column: &Column, counts: &[f64], records: f64, noise: f64) -> Self {
         let ordered = match column.cells {
             Cells::Edges(_) => column.len() - 1,
             Cells::Categories(_) => 0,
@@ -47,6 +49,18 @@ impl Basis {
             steps,
             shares,
         };
+        // Cells outside the contract are usually empty, and would then learn only noise. The step at 1 separates those below the range.
+        let is_outside = |cell: usize| cell + 2 >= counts.len() || cell == 1 && ordered > 0;
+        let rarer = |mean: &f64| mean.min(1.0 - mean) * records;
+        let rows = basis
+            .steps
+            .iter()
+            .map(|mean| rarer(mean) * present)
+            .chain(basis.shares.iter().map(rarer));
+        let features = basis.scales.iter_mut().zip(rows).enumerate();
+        for (_, (scale, rows)) in features.filter(|(cell, _)| is_outside(*cell)) {
+            *scale *= (rows / noise.max(f64::EPSILON) - SUPPORT_MIN).clamp(0.0, 1.0);
+        }
         for cell in 0..counts.len() {
             let one_hot = (0..counts.len()).map(|other| f64::from(u8::from(other == cell)));
             let features = basis.features(one_hot.collect());

@@ -5,7 +5,7 @@
 
 use std::f64::consts::TAU;
 
-use super::local::{alone, run};
+use super::local::{alone, fit_constant, run};
 use super::{Layout, Model, Rows, Scenario, Setup, TableError};
 use crate::cast::{to_u32, to_usize};
 use crate::head::Label;
@@ -162,11 +162,7 @@ impl<'a> Sample<'a> {
     }
 
     fn constant(&self) -> f64 {
-        let setup = Setup {
-            rounds: 1,
-            ..alone(self.layout)
-        };
-        let model = run(&setup, (&[self.training(&self.rows, FOLDS)], 1.0), None, 0);
+        let model = fit_constant(self.layout, &self.training(&self.rows, FOLDS));
         (self.metric)(&self.predictions(&self.rows, |_| Some(&model)))
     }
 

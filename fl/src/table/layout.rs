@@ -131,6 +131,13 @@ fn index(cell: usize) -> u16 {
 /// The default edges inside a range, each rounded to a power of ten below half of its cell's width.
 fn spaced(min: f64, max: f64, is_integer: bool) -> Vec<f64> {
     let unit = (max - min) / WIDE;
+    if is_integer && unit <= 1.0 {
+        // Every cell has the same number of values, or a histogram would show false peaks.
+        let width = ((max - min + 1.0) / f64::from(CELLS)).ceil();
+        return (1..CELLS)
+            .map(|cell| min.ceil() + width * f64::from(cell))
+            .collect();
+    }
     let at = |cell: u32| {
         let between = |from: f64, to: f64| from + (to - from) * f64::from(cell) / f64::from(CELLS);
         match unit > 1.0 {

@@ -117,6 +117,19 @@ pub(super) fn alone(layout: &Layout) -> Setup {
     }
 }
 
+/// The model that predicts the class balance of local rows, or about their mean.
+#[must_use]
+pub fn fit_constant(layout: &Layout, rows: &Rows) -> Model {
+    rehearse(
+        &Setup {
+            rounds: 1,
+            ..alone(layout)
+        },
+        std::slice::from_ref(rows),
+        0,
+    )
+}
+
 /// A model of local rows, without privacy. Cross-validation chooses its regularisation, and whether it starts from `towards`.
 #[must_use]
 pub fn fit(layout: &Layout, rows: &Rows, towards: Option<&Model>) -> Model {

@@ -10,15 +10,17 @@ use super::basis::{Basis, distribution};
 use super::{Cells, Histograms, Layout, Model, Rows, TableError, UNITS, units};
 use crate::gradient::{self, GradientSum, Shape};
 use crate::head::Label;
-use crate::training::{Recipe, Training, narrow};
+use crate::training::{MOMENTUM, Recipe, Training, narrow};
 
-/// The sum of the learning rates of all rounds, per record and unit of noise. Stopping there regularises the model.
-const DISTANCE: f64 = 0.16;
+/// How far a constant gradient moves the weights in all rounds, per unit of noise. Stopping there regularises the model.
+const DISTANCE: f64 = 1.6;
+/// One minus the momentum, times the rounds. A short campaign has less momentum, so that its oscillations end in time.
+const DAMPING: f64 = 4.0;
 /// The noise that limits the distance even without privacy, in clip norms.
 const SAMPLING_NOISE: f64 = 1.0;
-/// The largest learning rate times the curvature of the loss. With the default factor of ½, this is below the 3.8 at which
-/// descent with momentum can diverge.
-const RATE_MAX: f64 = 5.0;
+/// The largest learning rate times the curvature of the loss. With the default factor of ½, this is below the 2 at which
+/// descent can diverge. Momentum raises both by the same factor.
+const RATE_MAX: f64 = 2.6;
 /// The norm of a typical row's features. It is above 1, so that most rows use their whole sensitivity.
 const TYPICAL_NORM: f64 = 1.2;
 /// The largest effect or intercept, so that a row's score is always finite.
@@ -162,8 +164,9 @@ impl Descent {
     fn new(setup: &Setup, released: &[i128]) -> Self {
         let (layout, histograms) = (&setup.layout, Histograms::released(setup, released));
         let columns = layout.columns().iter().zip(&histograms.columns);
-        let bases =
-            Vec::from_iter(columns.map(|(column, counts)| Basis::new(column, counts, histograms.records)));
+        let bases = Vec::from_iter(
+            columns.map(|(column, counts)| Basis::new(column, counts, histograms.records, histograms.noise)),
+        );
         let prior = match &layout.label().cells {
             Cells::Edges(edges) => Prior::of_values(edges, &histograms),
             Cells::Categories(classes) => Prior::of_classes(classes.len().max(2), &histograms),
@@ -171,7 +174,9 @@ impl Descent {
         let (rounds, [_, noise]) = (setup.rounds.saturating_sub(1), setup.noise);
         let count = f64::from(rounds.max(1));
         let noise = (noise * noise / count + SAMPLING_NOISE * SAMPLING_NOISE).sqrt();
-        let rate = (prior.reach * DISTANCE / noise / count).min(RATE_MAX / prior.curvature);
+        let momentum = (1.0 - DAMPING / count).clamp(0.0, MOMENTUM);
+        let rate = (1.0 - momentum) * prior.reach * DISTANCE / noise / count;
+        let rate = rate.min((1.0 + momentum) * RATE_MAX / prior.curvature);
         let recipe = Recipe {
             clip: 1.0,
             learning_rate: setup.learning_rate * rate,
@@ -186,7 +191,7 @@ impl Descent {
                 intercept: prior.intercept.into_iter().map(narrow).collect(),
                 ..Model::constant(layout)
             },
-            training: Training::new(recipe, &vec![0.0; released.len()]),
+            training: Training::new(recipe, &vec![0.0; released.len()]).with_momentum(momentum),
             histograms,
             bases,
         }

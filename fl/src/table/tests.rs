@@ -1,3 +1,5 @@
+//! Cells, histograms, training on generated tables, and the sensitivity of both kinds of round.
+
 use fieldmark_protocol::task::{ColumnKind, Contract, ContractClass, ContractColumn};
 use proptest::prelude::*;
 
@@ -111,6 +113,11 @@ fn values_find_their_cells_and_the_range_includes_its_ends() {
         described(&small, &[-1.0, 0.0, 2.0, 3.0, 3.5, f32::NAN]),
         "< 0 [0, 1) [2, 3) 3 > 3 (missing)"
     );
+    let ages = numeric(ColumnKind::Integer, 17, 90);
+    assert_eq!(
+        described(&ages, &[17.0, 25.0, 90.0]),
+        "[17, 20) [23, 26) [89, 90]"
+    );
     let mut wide = numeric(ColumnKind::Number, 0, 100_000);
     assert_eq!(described(&wide, &[0.0, 100_000.0]), "[0, 20) [79000, 100000]");
     wide.edges_micro = vec![500_000];
@@ -164,7 +171,7 @@ fn effects_are_the_transpose_of_features() {
     for column in layout(2).columns() {
         let [counts, weights, sums] =
             [(); 3].map(|()| Vec::from_iter((0..column.len()).map(|_| 1.0 + draws.normal())));
-        let basis = Basis::new(column, &counts, 30.0);
+        let basis = Basis::new(column, &counts, 30.0, 0.1);
         let dot = |one: Vec<f64>, other: &[f64]| one.iter().zip(other).map(|(a, b)| a * b).sum::<f64>();
         assert!(
             (dot(basis.effects(weights.clone()), &sums) - dot(basis.features(sums), &weights)).abs() < 1e-9
@@ -188,6 +195,26 @@ fn a_campaign_comes_close_to_the_true_model_and_refitting_keeps_that() {
             "{classes}: {alone} {refitted} {joint}"
         );
     }
+}
+
+#[test]
+fn a_category_that_may_be_empty_learns_nothing() {
+    let basis = Basis::new(
+        &layout(2).columns()[2],
+        &[500.0, 500.0, 20.0, -20.0],
+        1_000.0,
+        20.0,
+    );
+    assert_eq!(basis.effects(vec![0.0, 0.0, 9.0, 9.0]), [0.0; 4]);
+}
+
+#[test]
+fn a_short_campaign_does_not_overshoot() {
+    let layout = layout(0);
+    let setup = scenario(2, 20_000).setup(&layout, 6).unwrap();
+    let effects = rehearse(&setup, &[table(&layout, 20_000, 1).0], 0).effects;
+    let difference = effects[2][1] - effects[2][0];
+    assert!((8.0..11.0).contains(&difference), "{difference}");
 }
 
 #[test]
@@ -252,7 +279,7 @@ fn released_rounds_always_give_the_same_model() {
             hasher.update(&value.to_le_bytes());
         }
     }
-    assert_eq!(&hasher.finalize().to_hex()[..16], "d37ceedfe1cca7c3");
+    assert_eq!(&hasher.finalize().to_hex()[..16], "81ac42f72bba593e");
 }
 
 proptest! {

@@ -114,7 +114,7 @@ pub(crate) fn verdict(verdict: Option<&Verdict>) -> Markup {
     html! {
         @if let Some(verdict) = verdict {
             p {
-                "Held-out comparison with " (release(Some(&verdict.parent))) ": " strong { (verdict.outcome.label()) } ", "
+                "Held-out comparison with " (release(Some(&verdict.parent))) ": " strong { (verdict.inconclusive().unwrap_or(verdict.outcome.label())) } ", "
                 (difference(verdict)) " (95% confidence interval)."
                 @if !verdict.trusted { " " span.badge.warn { "untrusted committee" } }
             }

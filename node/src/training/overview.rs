@@ -69,7 +69,7 @@ fn distributions(layout: &Layout, joint: &Histograms) -> JointTable {
         noise,
         bins: Vec::from_iter(counts.iter().enumerate().map(|(cell, &count)| {
             let fraction = (count / records).clamp(0.0, 1.0);
-            let margin = 1.96 * noise.hypot(fraction * records_noise) / records;
+            let margin = 1.96 * (noise.powi(2) + (fraction * records_noise).powi(2)).sqrt() / records;
             JointBin {
                 name: column.describe(cell),
                 count,

@@ -9,7 +9,7 @@ use std::path::Path;
 
 use fieldmark_api::releases::ReleaseRow;
 use fieldmark_fl::head::Label;
-use fieldmark_fl::table::{Model, Setup, fit};
+use fieldmark_fl::table::{Model, Setup, fit, fit_constant};
 use fieldmark_node_core::io::Dataset;
 use fieldmark_package::table::{NewModel, Provenance};
 use fieldmark_pipeline::Context;
@@ -99,7 +99,7 @@ impl Request<'_> {
         let [alone, refitted] =
             self.fitting(|| [None, Some(joint)].map(|towards| fit(layout, &rows, towards)));
         outcome.ignores_joint = refitted == alone;
-        let models = [&Model::constant(layout), &alone, joint, &refitted];
+        let models = [&fit_constant(layout, &rows), &alone, joint, &refitted];
         let link = |output: f32| {
             if layout.classes().is_empty() {
                 output

@@ -404,6 +404,10 @@ fn train_on_rents(network: &Consortium, planner: &str) -> Result<()> {
 fn a_regression_head_lowers_the_error_of_its_base() -> Result<()> {
     let network = Consortium::start()?;
     train_on_rents(&network, OPERATOR)?;
+    // A radius needs task version 9, in which a result has its own card.
+    network.ask(TRUSTED, &format!("pull {RESULT} --out result"))?;
+    let card = fs::read_to_string(network.path("result/README.md"))?;
+    ensure!(card.contains("A regression model, trained with"), "{card}");
     let refit = network.ask(
         TRUSTED,
         &format!("campaign refit {CAMPAIGN} --dataset own --against {RESULT}"),

@@ -79,7 +79,9 @@ pub(super) const RULES: &[Rule] = &[
         "to models whose inputs and outputs have a batch dimension", |run| run.may(Fact::Batches)),
     rule("import", &["--columns-of"], "to tabular models", |run| run.may(Fact::Table)),
     // The kind of data.
-    rule("explain, compress, reference, campaign plan, data views", &["--person"],
+    rule("campaign plan", &["--person"],
+        "to the --dataset of a table; a head's plan treats records as independent", |run| run.has("--dataset") && !run.has("MODEL")),
+    rule("explain, compress, reference, data views", &["--person"],
         "to evaluations and registered datasets; this command treats records as independent", |_| false),
     rule("reference", &[DATA, FORMAT, COLUMNS, "--slice"],
         "to tables and images, not to lines of text", |run| !run.is(Fact::Lines)),

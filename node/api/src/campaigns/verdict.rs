@@ -76,6 +76,9 @@ pub struct Verdict {
     pub task: RecordId,
     /// Whether the reader trusts the whole committee. `worse` is reported either way: the author chose the committee.
     pub trusted: bool,
+    /// Whether a better constant would already beat the parent, which is then the untrained base of an additive campaign.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub untrained_parent: bool,
 }
 
 impl Verdict {
@@ -83,6 +86,13 @@ impl Verdict {
     #[must_use]
     pub fn worse_than_parent(&self) -> Option<Estimate> {
         (self.outcome == Outcome::Worse).then_some(self.difference)
+    }
+
+    /// What to say instead of "significantly better", if that would not show that the model has learnt anything.
+    #[must_use]
+    pub fn inconclusive(&self) -> Option<&'static str> {
+        (self.untrained_parent && self.outcome == Outcome::Better)
+            .then_some("inconclusive, because a constant prediction can beat that parent too")
     }
 
     /// `significantly worse than its parent: -0.120 [-0.150, -0.090] (95% confidence interval)`
@@ -97,6 +107,12 @@ impl Verdict {
             .ranking
             .as_ref()
             .map_or_else(String::new, |metric| format!(" in {}", metric.label));
+        if let Some(outcome) = self.inconclusive() {
+            return format!(
+                "against its untrained parent{metric}: {:+} (95% confidence interval{caveat}); {outcome}",
+                self.difference
+            );
+        }
         format!(
             "{} {preposition} its parent{metric}: {:+} (95% confidence interval{caveat})",
             self.outcome.label(),

@@ -142,7 +142,12 @@ fn of_comparison(
         return Ok(None);
     };
     let ranking = crate::specs::challenges::ranking::describe(&step.task.statistics.extra);
+    // Under these metrics, all constant predictions have the same score.
+    let ignores_constants = ranking
+        .iter()
+        .any(|metric| ["auroc", "average-precision", "balanced-accuracy"].contains(&metric.name.as_str()));
     Ok(Some(Verdict {
+        untrained_parent: !ignores_constants && course::is_table(store, step)?,
         outcome: Outcome::of(&difference, ranking.as_ref()),
         ranking,
         difference,

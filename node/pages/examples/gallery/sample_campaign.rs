@@ -49,6 +49,7 @@ pub(super) fn verdict(difference: f64) -> Verdict {
         parent: release("digits-cnn@1.0.0"),
         task: id("comparison task"),
         trusted: true,
+        untrained_parent: false,
     }
 }
 

@@ -24,6 +24,8 @@ use crate::training::{fingerprint, invalid};
 const MARGIN: f64 = 0.01;
 /// A gain is large if it leaves less than this fraction of the error.
 const LARGE_GAIN: f64 = 0.7;
+/// The fewest records outside the largest class from which a gain is believed.
+const MINORITY_MIN: f64 = 50.0;
 
 /// Whether the joint model beats a site's own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -31,7 +33,7 @@ const LARGE_GAIN: f64 = 0.7;
 pub enum Verdict {
     /// Not by 5% of the error.
     LittleGain,
-    /// Not by the point estimates, but the sample is too small to rule out a large gain.
+    /// The sample is too small to confirm a gain, or to rule out a large one.
     Uncertain,
     /// Only if the sites' label mixes differ.
     OnlySkewed,
@@ -71,6 +73,8 @@ pub struct Proposal {
     pub chosen: Plan,
     /// What the author should know.
     pub notes: Vec<String>,
+    /// Why the comparison may show nothing.
+    pub warning: Option<String>,
 }
 
 /// Plans the campaign of `request.draft`. If a part of its contract is inferred, the sample's fingerprint is stored in `home`.
@@ -139,6 +143,7 @@ pub fn plan(request: &Request, home: Option<&Home>) -> anyhow::Result<Proposal> 
         fingerprint::record_contract(&file, &spec, request.draft.column.is_empty(), home)?;
     }
     Ok(Proposal {
+        warning: weak_comparison(&spec, &layout, &rows),
         spec,
         rows: rows.len(),
         left_out,
@@ -240,6 +245,26 @@ fn positive<'l>(layout: &'l Layout, rows: &Rows) -> Option<&'l String> {
         .or(rarer.map(|(class, _)| class))
 }
 
+/// The labelled rows outside the largest class; `None` without classes or labels.
+fn minority(layout: &Layout, rows: &Rows) -> Option<f64> {
+    let mut counts = Histograms::exact(layout, rows).label;
+    counts.truncate(layout.classes().len());
+    let largest = counts.iter().copied().fold(0.0, f64::max);
+    (largest > 0.0).then(|| counts.iter().sum::<f64>() - largest)
+}
+
+/// The warning about a comparison whose noise will probably hide a rare class.
+fn weak_comparison(spec: &CampaignSpec, layout: &Layout, rows: &Rows) -> Option<String> {
+    let held_out = f64::from(spec.companies) * f64::from(spec.records) / 5.0;
+    let expected = held_out * minority(layout, rows)? / rows.len() as f64;
+    (spec.kind() == CampaignKind::Additive && expected * spec.comparison_epsilon.min(4.0) < 4.0 * MINORITY_MIN).then(|| {
+        format!(
+            "the final comparison will have only about {expected:.0} held-out records outside the largest class, and may show no \
+             score; each company can score the result locally with `fieldmark campaign refit`"
+        )
+    })
+}
+
 /// Adds the forecasts within the metric's range, or returns why there are none.
 fn add_forecasts(
     plans: &mut [Plan],
@@ -250,6 +275,7 @@ fn add_forecasts(
     let all = table::forecast(layout, rows, scenarios, &|predictions| {
         score(scoring, predictions)
     });
+    let has_few = minority(layout, rows).is_some_and(|count| count < MINORITY_MIN);
     let clamped = |range: Range| {
         let (least, most) = scoring.metric.range;
         let [even, skewed, low, high] =
@@ -273,7 +299,11 @@ fn add_forecasts(
             joint: clamped(forecast.joint)?,
             ..forecast
         };
-        Ok((forecast, verdict(&forecast, scoring)))
+        let verdict = match verdict(&forecast, scoring) {
+            Verdict::Worthwhile | Verdict::OnlySkewed if has_few => Verdict::Uncertain,
+            verdict => verdict,
+        };
+        Ok((forecast, verdict))
     };
     let all = all.map_err(|error| error.message)?.into_iter().map(judged);
     for (plan, forecast) in plans.iter_mut().zip(all.collect::<Result<Vec<_>, String>>()?) {

@@ -30,6 +30,29 @@ fn sample() -> Result<String> {
     Ok(table)
 }
 
+fn planned_on_an_untidy_sample(network: &Consortium) -> Result<()> {
+    // Nine persons are too few for a forecast, and `LEGIT` is not a third class.
+    let few = sample()?
+        .replacen("legit", "LEGIT", 9)
+        .replace("\n18,", "\n<18,")
+        .replace("\n19,", "\n<18,");
+    fs::write(network.path("few.csv"), few)?;
+    let few = network.ask(
+        OPERATOR,
+        "campaign plan --dataset few.csv --label outcome --person day --companies 2 --records 50",
+    )?;
+    for expected in [
+        "each of the 9 persons",
+        "no forecast",
+        "because of '<18'",
+        "may show no score",
+    ] {
+        ensure!(few.to_string().contains(expected), "{expected}: {few}");
+    }
+    ensure!(at(&few, "/metric")? == "auroc", "{few}");
+    Ok(())
+}
+
 fn planned(network: &Consortium) -> Result<()> {
     let plan = "campaign plan --dataset sample.csv --label outcome --epsilon 4";
     let committee = network.identities()?.0.join(",");
@@ -93,6 +116,7 @@ fn a_planned_table_campaign_can_be_created_again_and_guards_a_private_sample() -
     let network = Consortium::start()?;
     fs::write(network.path("sample.csv"), sample()?)?;
     planned(&network)?;
+    planned_on_an_untidy_sample(&network)?;
     let (file, operator) = (network.path("risk.toml"), network.people.named(OPERATOR)?);
     let create = |expected: &str| {
         let words = [

@@ -92,6 +92,7 @@ pub(super) fn plan(global: &Global, args: &Args, out: &Output) -> anyhow::Result
         .notes
         .iter()
         .for_each(|note| out.note(&text::plain(note)));
+    proposal.warning.iter().for_each(|warning| out.warning(warning));
     written
         .map(|path| file::write(path, &proposal.spec))
         .transpose()?;
@@ -126,6 +127,7 @@ fn json(proposal: &Proposal, written: Option<&Path>) -> Value {
         "columns": spec.column, "left_out": Vec::from_iter(left_out), "rows": proposal.rows,
         "epsilon": spec.epsilon, "rounds": setup.rounds, "plans": Vec::from_iter(proposal.plans.iter().map(plan)),
         "file": written.map(Path::to_string_lossy), "to_fill_in": file::to_fill_in(spec), "notes": proposal.notes,
+        "warning": proposal.warning,
     })
 }
 
@@ -191,9 +193,7 @@ fn forecasts(proposal: &Proposal) -> Option<String> {
     let verdict = match verdict {
         Verdict::Worthwhile => "the campaign is worthwhile: the joint model beats a site's own",
         Verdict::OnlySkewed => "a site gains little or nothing, unless the sites' label mixes differ",
-        Verdict::Uncertain => {
-            "a site gains little or nothing on this sample, which is too small to rule out a large gain"
-        }
+        Verdict::Uncertain => "the sample is too small to show whether a site gains; add labelled rows",
         Verdict::LittleGain => "a site gains little or nothing, so consider not creating this campaign",
     };
     let header = [

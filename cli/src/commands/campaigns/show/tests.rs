@@ -91,6 +91,22 @@ fn a_worse_result_is_marked_and_a_head_is_refitted_next() {
 }
 
 #[test]
+fn beating_an_untrained_parent_is_inconclusive() {
+    let id = "cd".repeat(32);
+    let shown = summary(&campaign(&json!({
+        "stage": "finished",
+        "verdict": {
+            "outcome": "better", "difference": { "value": 0.12, "lo": 0.09, "hi": 0.15 }, "release": id,
+            "parent": { "release": id }, "task": id, "trusted": true, "untrained_parent": true,
+        },
+    })));
+    assert!(
+        shown.contains("inconclusive") && !shown.contains("significantly"),
+        "{shown}"
+    );
+}
+
+#[test]
 fn the_response_of_a_released_node_is_still_shown() {
     let found = campaign(&json!({ "stage": "gathering" }));
     let shown = show_text(&found, false);

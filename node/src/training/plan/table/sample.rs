@@ -1,7 +1,7 @@
 //! A public sample of a table, and the data contract that follows from it.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use fieldmark_api::campaigns::CampaignSpec;
@@ -97,9 +97,20 @@ fn again(file: &DatasetFile) -> Result<DatasetFile, DataError> {
 /// Reads the sample as a company would, and notes what does not fit the contract.
 pub(super) fn rows(file: &DatasetFile, layout: &Layout, notes: &mut Vec<String>) -> anyhow::Result<Rows> {
     let (mut rows, has_labels) = (Rows::new(layout), !file.reading().may_lack_label);
-    for record in table::read(again(file)?, layout, &[0; 32])?.iter() {
+    let table = table::read(again(file)?, layout, &[0; 32])?;
+    let records = Vec::from_iter(table.iter());
+    // Further rows of a person would leak into other folds. The position rotates, because first rows are not typical.
+    let persons = records.chunk_by(|one, other| one.person.is_some() && one.person == other.person);
+    for record in persons
+        .enumerate()
+        .filter_map(|(at, own)| own.get(at % own.len()))
+    {
         rows.push(record.cells, record.label.filter(|_| has_labels), false);
     }
+    notes.extend(
+        (rows.len() < records.len())
+            .then(|| format!("the forecast uses one row of each of the {} persons", rows.len())),
+    );
     let (counts, all) = (Histograms::exact(layout, &rows), rows.len());
     for (column, counts) in layout.columns().iter().zip(&counts.columns) {
         let (outside, what) = match (&column.cells, counts.as_slice()) {
@@ -134,6 +145,7 @@ pub(super) fn complete(
                 Err(reason) => left_out.push((name, reason)),
             }
         }
+        notes.extend(spec.column.iter().filter_map(mostly_numeric));
         inferred.push("ranges and categories");
     }
     if spec.column.is_empty() {
@@ -163,6 +175,19 @@ pub(super) fn complete(
     Ok(!inferred.is_empty())
 }
 
+/// The note about a column that a few values, such as `<0.7`, keep from being numeric.
+fn mostly_numeric(column: &ColumnSpec) -> Option<String> {
+    let is_text = |value: &&String| value.replace(',', ".").parse::<f64>().is_err();
+    let texts = Vec::from_iter(column.categories.iter().filter(is_text));
+    (!texts.is_empty() && 2 * texts.len() < column.categories.len()).then(|| {
+        format!(
+            "'{}' is read as categories because of {}; replace such values to make it numeric",
+            column.name,
+            listed(texts)
+        )
+    })
+}
+
 fn classes(file: &DatasetFile) -> anyhow::Result<Vec<ClassSpec>> {
     let declared = Some(file.classes())
         .filter(|classes| !classes.is_empty() && file.reading().mapping.labels.is_empty());
@@ -174,7 +199,10 @@ fn classes(file: &DatasetFile) -> anyhow::Result<Vec<ClassSpec>> {
         );
         return Err(CommandError::usage(message).into());
     }
-    crate::training::plan::data::check_classes(names)?;
+    // Labels find their class whatever their case.
+    let (mut names, mut seen) = (names.to_vec(), BTreeSet::new());
+    names.retain(|name| seen.insert(name.to_lowercase()));
+    crate::training::plan::data::check_classes(&names)?;
     Ok(Vec::from_iter(names.iter().map(|name| ClassSpec {
         name: name.clone(),
         description: String::new(),
@@ -253,7 +281,10 @@ fn numeric(name: &str, mut values: Vec<f64>, rows: usize) -> Inferred {
         .iter()
         .any(|end| name.ends_with(end))
         && !name.ends_with("PAID");
-    let is_counter = distinct == rows && most - least < 2.0 * rows as f64;
+    let is_named_number = ["no", "nr", "number", "key"]
+        .iter()
+        .any(|end| name.to_lowercase().ends_with(end));
+    let is_counter = distinct == rows && (is_named_number || most - least < 2.0 * rows as f64);
     // As 20261220, and as Unix seconds or milliseconds since 2001.
     let is_date = [(1.9e7, 2.1e7), (1e9, 2.2e9), (1e12, 2.2e12)]
         .iter()
