@@ -26,6 +26,9 @@ const MARGIN: f64 = 0.01;
 const LARGE_GAIN: f64 = 0.7;
 /// The fewest records outside the largest class from which a gain is believed.
 const MINORITY_MIN: f64 = 50.0;
+/// With fewer of them, a site's model transfers poorly to other populations. The forecast does not simulate those, so a joint model
+/// that merely ties with it can still gain.
+const SMALL_SITE: f64 = 150.0;
 
 /// Whether the joint model beats a site's own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -35,7 +38,7 @@ pub enum Verdict {
     LittleGain,
     /// The sample is too small to confirm a gain, or to rule out a large one.
     Uncertain,
-    /// Only if the sites' label mixes differ.
+    /// Only if the sites' label mixes or populations differ.
     OnlySkewed,
     /// Also if they are the same.
     Worthwhile,
@@ -275,7 +278,12 @@ fn add_forecasts(
     let all = table::forecast(layout, rows, scenarios, &|predictions| {
         score(scoring, predictions)
     });
-    let has_few = minority(layout, rows).is_some_and(|count| count < MINORITY_MIN);
+    let minority = minority(layout, rows);
+    let has_few = minority.is_some_and(|count| count < MINORITY_MIN);
+    let at_site = minority
+        .zip(scenarios.first())
+        .map(|(count, site)| count / rows.len() as f64 * f64::from(site.records));
+    let is_small = at_site.is_some_and(|count| count < SMALL_SITE);
     let clamped = |range: Range| {
         let (least, most) = scoring.metric.range;
         let [even, skewed, low, high] =
@@ -299,7 +307,7 @@ fn add_forecasts(
             joint: clamped(forecast.joint)?,
             ..forecast
         };
-        let verdict = match verdict(&forecast, scoring) {
+        let verdict = match verdict(&forecast, scoring, is_small) {
             Verdict::Worthwhile | Verdict::OnlySkewed if has_few => Verdict::Uncertain,
             verdict => verdict,
         };
@@ -319,6 +327,7 @@ fn verdict(
         joint,
     }: &Forecast,
     scoring: &Scoring,
+    is_small: bool,
 ) -> Verdict {
     let error = |score: f64| (scoring.best() - score).abs();
     let wins = |joint, alone| {
@@ -334,6 +343,43 @@ fn verdict(
         (false, false) if error(joint.even) < LARGE_GAIN * error(alone.low).max(error(alone.high)) => {
             Verdict::Uncertain
         }
+        (false, false) if is_small && wins(joint.even, *constant) && !wins(alone.even, joint.even) => {
+            Verdict::OnlySkewed
+        }
         (false, false) => Verdict::LittleGain,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tie_discourages_only_large_sites_with_a_precise_forecast() {
+        let scoring = Scoring::new(Definition::named("auroc").unwrap(), Setting::default());
+        for (joint, margin, is_small, expected) in [
+            (0.92, 0.02, false, Verdict::Worthwhile),
+            (0.90, 0.02, false, Verdict::LittleGain),
+            (0.90, 0.08, false, Verdict::Uncertain),
+            (0.90, 0.02, true, Verdict::OnlySkewed),
+            (0.85, 0.02, true, Verdict::LittleGain),
+        ] {
+            let range = |even: f64| Range {
+                even,
+                skewed: even,
+                low: even - margin,
+                high: even + margin,
+            };
+            let forecast = Forecast {
+                constant: 0.5,
+                alone: range(0.9),
+                joint: range(joint),
+            };
+            assert_eq!(
+                verdict(&forecast, &scoring, is_small),
+                expected,
+                "{joint} ± {margin}"
+            );
+        }
     }
 }

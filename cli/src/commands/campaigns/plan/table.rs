@@ -171,7 +171,7 @@ fn forecasts(proposal: &Proposal) -> Option<String> {
         let gain = |difference: f64| metric.text(metric.gain(difference));
         let verdict = match verdict {
             Verdict::Worthwhile => "worthwhile",
-            Verdict::OnlySkewed => "only for skewed sites",
+            Verdict::OnlySkewed => "only if sites differ",
             Verdict::Uncertain => "uncertain",
             Verdict::LittleGain => "little or no gain",
         };
@@ -192,7 +192,9 @@ fn forecasts(proposal: &Proposal) -> Option<String> {
     };
     let verdict = match verdict {
         Verdict::Worthwhile => "the campaign is worthwhile: the joint model beats a site's own",
-        Verdict::OnlySkewed => "a site gains little or nothing, unless the sites' label mixes differ",
+        Verdict::OnlySkewed => {
+            "a site gains little or nothing if all sites are alike, but can gain if their label mixes or populations differ"
+        }
         Verdict::Uncertain => "the sample is too small to show whether a site gains; add labelled rows",
         Verdict::LittleGain => "a site gains little or nothing, so consider not creating this campaign",
     };
