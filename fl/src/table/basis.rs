@@ -73,6 +73,7 @@ impl Basis {
 
     /// The sum over the cells of a coefficient times the cell's features.
     pub(super) fn features(&self, mut coefficients: Vec<f64>) -> Vec<f64> {
+        self.clear_untrained(&mut coefficients);
         let total: f64 = coefficients.iter().sum();
         let present = accumulate(coefficients.iter_mut().take(self.steps.len()).rev());
         let mut values = coefficients.iter_mut();
@@ -84,6 +85,14 @@ impl Basis {
         }
         self.scale(&mut coefficients);
         coefficients
+    }
+
+    /// A one-hot cell that is not trained has no features, and so no effect. Centring alone would give it the others' noise.
+    fn clear_untrained(&self, by_cell: &mut [f64]) {
+        let cells = by_cell.iter_mut().zip(&self.scales).skip(self.steps.len());
+        for (value, _) in cells.filter(|(_, scale)| **scale == 0.0) {
+            *value = 0.0;
+        }
     }
 
     fn scale(&self, values: &mut [f64]) {
@@ -109,6 +118,7 @@ impl Basis {
             *value -= of_steps;
         }
         weights.iter_mut().for_each(|value| *value -= of_shares);
+        self.clear_untrained(&mut weights);
         weights
     }
 }

@@ -206,6 +206,7 @@ fn a_category_that_may_be_empty_learns_nothing() {
         20.0,
     );
     assert_eq!(basis.effects(vec![0.0, 0.0, 9.0, 9.0]), [0.0; 4]);
+    assert_eq!(basis.effects(vec![9.0; 4])[2..], [0.0; 2]);
 }
 
 #[test]

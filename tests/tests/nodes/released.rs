@@ -271,6 +271,12 @@ fn still_told(before: &Value, now: &Value, place: &str) -> Result<()> {
         _ if place.ends_with("/storage/bytes") && (Some(1)..=before.as_u64()).contains(&now.as_u64()) => {
             Ok(())
         }
+        // Joining this head campaign costs the ε of its rounds, because the comparison is charged in parallel.
+        _ if place == "atlas-campaign/epsilon_total"
+            && now.as_f64().is_some_and(|now| (now - 4.0).abs() < 1e-5) =>
+        {
+            Ok(())
+        }
         _ if before == now || REWORDED.iter().any(|(old, new)| before == old && now == new) => Ok(()),
         _ => bail!("{place} was {before} and is {now}"),
     }
