@@ -1,4 +1,4 @@
-"""Checks the signatures of a Fieldmark proof and recomputes its field and slice scores, following docs/protocol.md.
+"""Checks the signatures of a Fieldmark proof and recomputes its field and slice scores, following docs/reference/protocol.md.
 
     pip install blake3 pynacl
     python verify.py board.proof

@@ -9,7 +9,7 @@
 //!
 //! Everything is counted in integers and follows from the challenge's number, so parts of a study
 //! can run anywhere in any order and add up to the same [`Tally`]. Running it on many cores and
-//! printing `docs/coverage.md` is the business of the simulator.
+//! printing `docs/reference/coverage.md` is the business of the simulator.
 
 use crate::interval::{Release, ReleaseError, field_score, slice_score};
 use crate::noise::NoiseError;

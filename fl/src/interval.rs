@@ -15,7 +15,7 @@
 //! marked conservative. Estimated variances carry noise themselves, which makes a normal interval
 //! cover too little; see [`raised`] for the correction. A score one of whose intervals ends at 0 or
 //! 1 is marked so, because such an interval covers more than it says. How often intervals cover is
-//! in `docs/coverage.md`. Numbers are computed in a fixed order with `libm` and rounded once, to
+//! in `docs/reference/coverage.md`. Numbers are computed in a fixed order with `libm` and rounded once, to
 //! 1e-6.
 //!
 //! Level: 95% for one score by itself; [`lowest_interval`] holds for the one that was picked for being the lowest. Comparing

@@ -18,7 +18,7 @@
 //!
 //! Where the correlation of a record's views or of two sums is not measured, its worst case is taken
 //! and the value is marked conservative. Everything is computed in a fixed order and rounded once.
-//! The list with formulas, sensitivities and bits is `docs/guides/metrics.md`.
+//! The list with formulas, sensitivities and bits is `docs/reference/metrics.md`.
 
 use crate::interval::{Interval, Micro, NotEstimable, Release, Score};
 use crate::schema::{ExtraTable, Statistic};

@@ -1,7 +1,7 @@
 //! What companies gain from an additive model of a table at ε = 4, beside its forecast and beside scikit-learn.
 //!
 //! `cargo xtask bench training --only-tables [--json]` prints {name, value, unit, baseline, baseline_name, ratio}, as means over the
-//! seeds. Its options, after `--`, are in `docs/benchmarks.md`.
+//! seeds. Its options, after `--`, are in `docs/reference/benchmarks.md`.
 
 #![expect(clippy::print_stdout, reason = "a bench prints")]
 

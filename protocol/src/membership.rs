@@ -1,7 +1,7 @@
 //! Who belongs to a private network: signed statements, and the roster that follows from them.
 //!
 //! A roster keeps the newest statement of each administrator about each identity. Nodes that exchange their statements reach the
-//! same roster, except for [one kind of removal](Roster::outlasts). See "Private networks" in `docs/protocol.md`.
+//! same roster, except for [one kind of removal](Roster::outlasts). See "Private networks" in `docs/reference/protocol.md`.
 
 mod handshake;
 

@@ -1,4 +1,4 @@
-//! The proof file of a leaderboard: a flat list of signed records. `docs/protocol.md` specifies the format.
+//! The proof file of a leaderboard: a flat list of signed records. `docs/reference/protocol.md` specifies the format.
 
 use prost::Message as _;
 

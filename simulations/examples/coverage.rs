@@ -1,4 +1,4 @@
-//! Prints the study of `docs/coverage.md`: `coverage [CHALLENGES [THREADS]]`. Builds without the network and
+//! Prints the study of `docs/reference/coverage.md`: `coverage [CHALLENGES [THREADS]]`. Builds without the network and
 //! the store; the command that users have is `fieldmark simulate --coverage`.
 
 use std::process::ExitCode;

@@ -1,5 +1,5 @@
 //! The coverage study of [`fieldmark_fl::coverage`] over all settings of the published table, on many
-//! cores, and its verdict; `coverage/page.rs` writes `docs/coverage.md`.
+//! cores, and its verdict; `coverage/page.rs` writes `docs/reference/coverage.md`.
 //!
 //! A *cell* is one score (a model's field score, or a model on a slice) of one structure in one setting,
 //! over all its challenges. Where fewer than one in a hundred of its intervals carry a mark, its coverage

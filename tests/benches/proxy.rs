@@ -1,7 +1,7 @@
 //! A company behind Squid, with the public node behind nginx: `fieldmark pull` beside `curl` of the same bytes through the same
 //! servers, and the traffic of an idle node.
 //!
-//! `cargo xtask bench blobs` prints a line of {name, value, unit, baseline, baseline_name, ratio} for each. docs/benchmarks.md has
+//! `cargo xtask bench blobs` prints a line of {name, value, unit, baseline, baseline_name, ratio} for each. docs/reference/benchmarks.md has
 //! the method. Options: `--megabytes` of a model, and `--idle-seconds`.
 
 #![expect(clippy::print_stdout, reason = "a bench prints")]

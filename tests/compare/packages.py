@@ -1,4 +1,4 @@
-"""Makes packages of distilbert-SST-2 and ResNet-18 from their hubs, on which `docs/benchmarks.md` compresses, explains and exports.
+"""Makes packages of distilbert-SST-2 and ResNet-18 from their hubs, on which `docs/reference/benchmarks.md` compresses, explains and exports.
 
     FIELDMARK=target/debug/fieldmark python tests/compare/packages.py DIR
 

@@ -21,7 +21,7 @@ pub(crate) struct Simulate {
     #[arg(long, value_name = "NAME", requires = "out", conflicts_with_all = ["scenario", "from", "coverage"])]
     pub(crate) example: Option<String>,
     /// Measure the coverage of confidence intervals and rank sets instead of running a scenario
-    /// Runs every setting in docs/coverage.md and prints the results as Markdown.
+    /// Runs every setting in docs/reference/coverage.md and prints the results as Markdown.
     #[arg(long, conflicts_with_all = ["scenario", "from", "seed", "seeds", "log"], hide_short_help = true)]
     pub(crate) coverage: bool,
     /// Challenges per structure and setting in the coverage study

@@ -245,7 +245,7 @@ fn refuse_head(release: &Release) -> Result<(), Failure> {
     Err(Failure::usage(format!(
         "the model has a head ({HEAD_FILE}), which Fieldmark applies outside the runtime, so an export would contain only \
          the backbone. Serve it to phones over the network with `fieldmark serve`, or export the backbone and apply the head \
-         in your app (see docs/models.md)"
+         in your app (see docs/reference/models.md)"
     )))
 }
 

@@ -15,7 +15,7 @@ use crate::text;
 /// Most eligible identities that are named.
 const ELIGIBLE_MAX: usize = 10;
 
-/// What trusted mode assumes, in the words of `docs/privacy.md`.
+/// What trusted mode assumes, in the words of `docs/explanation/privacy.md`.
 const TRUSTED: &str = "Trusted mode: one assumption replaces a process per record and a padded send time
   The model scores each record from that record alone, and does not signal through its timing or failures.
   The same holds for a prompt, a server, or a tool that computed the scores. All other guarantees still hold: no
@@ -345,7 +345,7 @@ mod tests {
     #[test]
     fn trusted_mode_states_its_assumption_as_the_documentation_does() {
         let assumption = "model scores each record from that record alone, and does not signal through its timing or failures";
-        let documentation = include_str!("../../../docs/privacy.md")
+        let documentation = include_str!("../../../docs/explanation/privacy.md")
             .split_whitespace()
             .collect::<Vec<_>>()
             .join(" ");

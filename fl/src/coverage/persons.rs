@@ -1,4 +1,4 @@
-//! The coverage of local and private intervals when persons have several, correlated rows. `docs/coverage.md` has the figures.
+//! The coverage of local and private intervals when persons have several, correlated rows. `docs/reference/coverage.md` has the figures.
 
 use fieldmark_protocol::PersonId;
 use rand_chacha::ChaCha8Rng;

@@ -1,4 +1,4 @@
-//! The names of metrics and the costs of statistics. `docs/guides/metrics.md` has their formulas, and a test checks its tables.
+//! The names of metrics and the costs of statistics. `docs/reference/metrics.md` has their formulas, and a test checks its tables.
 
 use super::Metric;
 use crate::schema::{Schema, Statistic};

@@ -476,13 +476,13 @@ fn guide_example(statistic: Statistic) -> Schema {
 
 #[test]
 fn the_guide_is_the_program_s_own_list() {
-    let written = include_str!("../../../docs/guides/metrics.md");
+    let written = include_str!("../../../docs/reference/metrics.md");
     let has_line = |start: String, end: String| {
         assert!(
             written
                 .lines()
                 .any(|line| line.starts_with(&start) && line.ends_with(&end)),
-            "docs/guides/metrics.md lacks the line: {start} … {end}"
+            "docs/reference/metrics.md lacks the line: {start} … {end}"
         );
     };
     for metric in crate::registry::ALL {

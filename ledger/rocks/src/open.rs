@@ -37,7 +37,7 @@ pub enum OpenError {
     /// A file of another user, as a start with `sudo` leaves them.
     #[error(
         "the store in {} has files owned by {owner} that you cannot open; make yourself the owner of the directory and \
-         all its files, or run this as {owner} (see docs/operations.md)", dir.display()
+         all its files, or run this as {owner} (see docs/guides/operations.md)", dir.display()
     )]
     Foreign { dir: PathBuf, owner: String },
     /// Files are missing or changed.

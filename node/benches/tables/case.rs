@@ -39,7 +39,7 @@ impl Table {
     pub(crate) fn read(path: &Path, label: &str) -> Result<Self> {
         let file = File::open(path).with_context(|| {
             format!(
-                "{}: cannot read the table; see docs/benchmarks.md",
+                "{}: cannot read the table; see docs/reference/benchmarks.md",
                 path.display()
             )
         })?;

@@ -285,7 +285,7 @@ fn refuse_others(path: &Path, text: bool) -> Result<(), DataError> {
     let (what, fix) = if start.starts_with(b"version https://git-lfs") {
         (
             "a Git LFS pointer, not the actual file",
-            "download it with Git LFS (see docs/operations.md)",
+            "download it with Git LFS (see docs/guides/operations.md)",
         )
     } else if text && start.starts_with(b"PK\x03\x04") {
         (

@@ -286,7 +286,7 @@ fn decoded(path: &Path, bytes: &[u8]) -> Result<Decoded, DataError> {
         return Err(bad(
             path,
             detail,
-            "download it with Git LFS (see docs/operations.md)",
+            "download it with Git LFS (see docs/guides/operations.md)",
         ));
     }
     decode(bytes).map_err(|error| {

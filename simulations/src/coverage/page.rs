@@ -1,4 +1,4 @@
-//! The study as text; `docs/coverage.md` keeps its introduction and first table.
+//! The study as text; `docs/reference/coverage.md` keeps its introduction and first table.
 
 use fieldmark_fl::coverage::STRUCTURES;
 use fieldmark_pages::thousands;
@@ -62,7 +62,7 @@ unit. Regression targets range from 0 to 100.
 ";
 
 impl Coverage {
-    /// The study as Markdown: what `docs/coverage.md` keeps, and a table for each structure.
+    /// The study as Markdown: what `docs/reference/coverage.md` keeps, and a table for each structure.
     #[must_use]
     pub fn markdown(&self) -> String {
         let mut page = String::from(INTRODUCTION);

@@ -50,7 +50,7 @@ pub(crate) struct Options {
     /// Measure only the tables
     #[arg(long, conflicts_with_all = ["train", "test"])]
     only_tables: bool,
-    /// Measure only this CSV table, with the options in docs/benchmarks.md
+    /// Measure only this CSV table, with the options in docs/reference/benchmarks.md
     #[arg(long, value_name = "FILE", conflicts_with_all = ["train", "test", "tables"])]
     table: Option<PathBuf>,
 }

@@ -28,7 +28,7 @@ pub(crate) fn pointer(path: &Path) -> Option<String> {
     let mut start = Vec::new();
     file.take(POINTER.len() as u64).read_to_end(&mut start).ok()?;
     (start == POINTER && bytes <= POINTER_BYTES_MAX).then(|| {
-        format!("a Git LFS pointer ({bytes} bytes); download the actual file with Git LFS (see docs/operations.md)")
+        format!("a Git LFS pointer ({bytes} bytes); download the actual file with Git LFS (see docs/guides/operations.md)")
     })
 }
 

@@ -130,7 +130,7 @@ pub(crate) fn hint(layer: &str) -> Option<&'static str> {
             )
         }
         "mounts" => Some(
-            "allow mounts in user namespaces: on Ubuntu with an AppArmor profile for fieldmark-launcher (see docs/operations.md)",
+            "allow mounts in user namespaces: on Ubuntu with an AppArmor profile for fieldmark-launcher (see docs/guides/operations.md)",
         ),
         "landlock" => Some("use Linux 5.13 or later with landlock in the boot parameter lsm="),
         "seccomp" => Some("use a kernel with CONFIG_SECCOMP_FILTER"),

@@ -41,7 +41,7 @@ const FORMULAS: [(&str, &str); 7] = [
     ),
     (
         "metric",
-        "the metric's formula in docs/guides/metrics.md, over the model's own entries",
+        "the metric's formula in docs/reference/metrics.md, over the model's own entries",
     ),
 ];
 

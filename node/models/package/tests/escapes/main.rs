@@ -1,5 +1,5 @@
 //! Hostile packages of all three runtimes: each way out is denied, each excess contained and reported by name, and
-//! another model answers meanwhile. The table in `docs/threat-model.md` is what this suite sees.
+//! another model answers meanwhile. The table in `docs/explanation/threat-model.md` is what this suite sees.
 //!
 //! Models of TorchScript and ONNX cannot make system calls, so for the ways out their runners make the calls themselves
 //! (the self-test), in the very process that holds the model; a `predict.py` makes them itself. The suite runs at each isolation level, as the
