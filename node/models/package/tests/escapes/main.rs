@@ -1,5 +1,5 @@
 //! Hostile packages of all three runtimes: each way out is denied, each excess contained and reported by name, and
-//! another model answers meanwhile. The table in `docs/explanation/threat-model.md` is what this suite sees.
+//! another model answers meanwhile. The table in `docs/reference/sandbox.md` is what this suite sees.
 //!
 //! Models of TorchScript and ONNX cannot make system calls, so for the ways out their runners make the calls themselves
 //! (the self-test), in the very process that holds the model; a `predict.py` makes them itself. The suite runs at each isolation level, as the
@@ -475,7 +475,7 @@ async fn only_python_reads_files_at_level_reduced_without_landlock() {
     Box::pin(check(IsolationLevel::ReducedWithoutLandlock)).await;
 }
 
-/// Runs the suite at a level, and compares the outcome with the threat model.
+/// Runs the suite at a level, and compares the outcome with the page.
 #[expect(clippy::print_stdout, reason = "the parent process reads it")]
 async fn check(level: IsolationLevel) {
     let Some(fixture) = Fixture::start(level).await else {

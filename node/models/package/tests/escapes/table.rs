@@ -165,7 +165,7 @@ pub(crate) fn markdown(rows: &[Row]) -> String {
 
 /// The page shows this very table for the full level, and for a weaker one the rows that differ.
 pub(crate) fn compare_with_the_page(level: IsolationLevel, seen: &str) {
-    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../../docs/explanation/threat-model.md");
+    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../../docs/reference/sandbox.md");
     let page = std::fs::read_to_string(&path).unwrap();
     let begin = |level| format!("<!-- escapes: {level} -->\n");
     let split = |level| {
@@ -186,6 +186,6 @@ pub(crate) fn compare_with_the_page(level: IsolationLevel, seen: &str) {
     }
     assert_eq!(
         shown, seen,
-        "docs/explanation/threat-model.md is not what the suite sees; run it with {WRITE}=1"
+        "docs/reference/sandbox.md is not what the suite sees; run it with {WRITE}=1"
     );
 }
