@@ -1,4 +1,4 @@
-//! The tours of the guides, typed word for word into the shells of three hosts.
+//! The tours of the tutorials, typed word for word into the shells of three hosts.
 
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -15,9 +15,9 @@ use fieldmark_tests::{
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::Value;
 
-const GUIDES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/guides");
-/// The guides with a tour; each continues the one before.
-const TOURS: [&str; 3] = ["researcher", "company", "operator"];
+const TUTORIALS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/tutorials");
+/// The tutorials with a tour; each continues the one before.
+const TOURS: [&str; 3] = ["vendor", "company", "operator"];
 /// Longest time for what stands between two fences.
 const BLOCK_MAX: Duration = Duration::from_secs(300);
 /// What a shell says when it has done all that was typed, and when a line of it failed.
@@ -25,13 +25,13 @@ const DONE: &str = "=== done ===";
 const FAILED: &str = "=== failed:";
 /// The folder that is made once, and that every machine then has.
 const TOUR: &str = "tour";
-/// The hub model that the researcher publishes. A mock hub serves a tiny random one under its name.
+/// The hub model that the vendor publishes. A mock hub serves a tiny random one under its name.
 const HUB_MODEL: &str = "distilbert/distilbert-base-uncased-finetuned-sst-2-english";
 
 /// Where something is typed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum At {
-    Researcher,
+    Vendor,
     Company,
     Operator,
 }
@@ -51,7 +51,7 @@ fn blocks(tours: &str) -> Vec<(At, String)> {
             block.push('\n');
         } else if line.starts_with("## ") {
             at = match line {
-                "## Three machines" | "## Ten minutes as a researcher" => Some(At::Researcher),
+                "## Three machines" | "## Ten minutes as a vendor" => Some(At::Vendor),
                 "## Ten minutes as a company" => Some(At::Company),
                 "## Ten minutes as an operator" => Some(At::Operator),
                 _ => None,
@@ -117,7 +117,7 @@ impl Shell {
         let typed = until(&what, BLOCK_MAX, || {
             let said = fs::read_to_string(&self.said)?.split_off(before);
             if said.contains(FAILED) {
-                bail!("a line of the guides does not work:\n{said}");
+                bail!("a line of the tutorials does not work:\n{said}");
             }
             if self.child.try_wait()?.is_some() {
                 bail!("a shell ended:\n{said}");
@@ -170,15 +170,11 @@ fn every_line_of_the_tours_works_as_it_stands() -> Result<()> {
     let Some(hosts) = or_skip(Hosts::new(&programs, 3)) else {
         return Ok(());
     };
-    let [researcher, company, operator] = hosts.first()?;
-    let hub = MockHub::start(researcher.programs(), researcher.folder())?;
+    let [vendor, company, operator] = hosts.first()?;
+    let hub = MockHub::start(vendor.programs(), vendor.folder())?;
     let hub_variables = prepare_hub(&hub, &programs)?;
     let mut shells = [
-        Shell::open(
-            researcher,
-            &programs,
-            hub_variables.as_deref().unwrap_or_default(),
-        )?,
+        Shell::open(vendor, &programs, hub_variables.as_deref().unwrap_or_default())?,
         Shell::open(company, &programs, &[])?,
         Shell::open(operator, &programs, &[])?,
     ];
@@ -188,16 +184,16 @@ fn every_line_of_the_tours_works_as_it_stands() -> Result<()> {
     }
     let mut tours = String::new();
     for tour in TOURS {
-        tours.push_str(&fs::read_to_string(format!("{GUIDES}/{tour}.md"))?);
+        tours.push_str(&fs::read_to_string(format!("{TUTORIALS}/{tour}.md"))?);
     }
     let (mut invite, mut typed) = (None, 0);
     for (at, block) in blocks(&tours) {
         if block.contains(HUB_MODEL) && hub_variables.is_none() {
             continue;
         }
-        let [researcher, company, operator] = &mut shells;
+        let [vendor, company, operator] = &mut shells;
         let shell = match at {
-            At::Researcher => researcher,
+            At::Vendor => vendor,
             At::Company => company,
             At::Operator => operator,
         };
@@ -208,7 +204,7 @@ fn every_line_of_the_tours_works_as_it_stands() -> Result<()> {
         invite = last_invite(&said).or(invite);
         typed += block.lines().count();
     }
-    ensure!(typed > 60, "only {typed} lines were found in the guides");
+    ensure!(typed > 60, "only {typed} lines were found in the tutorials");
 
     let [_, company, operator] = &mut shells;
     if hub_variables.is_some() {
