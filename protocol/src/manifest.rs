@@ -62,26 +62,26 @@ pub enum ManifestError {
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Manifest {
-    /// `[model]`
+    /// The model's name, file and labels.
     pub model: Model,
-    /// `[[input]]`
+    /// One section for each input tensor.
     #[serde(rename = "input")]
     pub inputs: Vec<Input>,
-    /// `[[output]]`
+    /// One section for each output tensor.
     #[serde(rename = "output")]
     pub outputs: Vec<Output>,
-    /// `[tokenizer]`: how texts become what the model takes.
+    /// Tokenisation of text inputs.
     pub tokenizer: Option<Tokenizer>,
-    /// `[language]`: how a language model is run and asked.
+    /// Settings of a language model.
     pub language: Option<Language>,
-    /// `[retrieval]`: how an embedding model is used for search.
+    /// How an embedding model is used for search.
     #[serde(default)]
     pub retrieval: Retrieval,
-    /// `[head]`: a linear model on a vector of the model that the runtime loads.
+    /// A linear model on an output vector of the model that the runtime loads.
     pub head: Option<HeadSection>,
-    /// `[sample]`, used by `check` and for public latency figures.
+    /// A sample input, for `check` and for public latency figures.
     pub sample: Option<Sample>,
-    /// `[drift]`: how inputs and answers were distributed when the release was made.
+    /// Reference distributions of inputs and predictions, for drift detection.
     pub drift: Option<Drift>,
 }
 
@@ -93,12 +93,13 @@ pub struct Model {
     pub name: String,
     /// The release's version.
     pub version: String,
+    /// `onnx`, `torchscript`, `python`, `gguf` or `transformers`.
     pub runtime: Runtime,
     /// Path of the file the runtime loads.
     pub artifact: String,
     /// For runtime `python`: the version of the interpreter, as `3.11` or `3.11.7`; none: any.
     pub python: Option<String>,
-    /// What the outputs' last dimension means, in order.
+    /// Class names, in the order of the outputs' last dimension.
     #[serde(default)]
     pub labels: Vec<String>,
     /// The label that precision, recall and AUROC describe, unless a command names another.
@@ -110,8 +111,8 @@ pub struct Model {
     /// Whether the model was refitted on private records, without differential privacy.
     #[serde(default)]
     pub refitted: bool,
-    /// Reference distribution of the answers, as weights: one per label, or one per equal bin of a
-    /// regression's target range. Boards measure drift against it.
+    /// Reference distribution of predictions, as weights: one per label, or one per equal bin of a regression's target range.
+    /// Leaderboards measure drift against it.
     #[serde(default)]
     pub reference: Vec<u32>,
 }

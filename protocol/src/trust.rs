@@ -23,11 +23,11 @@ pub struct TrustPolicy {
     /// Identities accepted as aggregators.
     #[serde(default)]
     pub aggregators: BTreeSet<PublicKey>,
-    /// Authors whose Python models may be asked about private records. Nobody can check what such a model keeps in mind. No
-    /// part of what boards are made of.
+    /// Vendors whose Python models may run on private records, although nobody can check what state such a model keeps. It does
+    /// not affect how leaderboards are computed.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub authors: BTreeSet<PublicKey>,
-    /// Authors whose releases run in trusted mode without `--trust-models`.
+    /// Vendors whose releases run in trusted mode without `--trust-models`.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub models_by: BTreeSet<PublicKey>,
     /// The reader's own identity, whose challenges have the committees that it chose. It is not stored or hashed.

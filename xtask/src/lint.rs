@@ -8,7 +8,7 @@ use crate::workspace::Workspace;
 use crate::{layers, setup};
 
 mod features;
-mod house;
+pub(crate) mod house;
 mod licences;
 mod pages;
 mod python;

@@ -17,6 +17,7 @@ use clap::{Parser, Subcommand};
 mod bench;
 mod cache;
 mod demo;
+mod docs;
 mod fuzz;
 mod gpu;
 mod layers;
@@ -49,6 +50,8 @@ enum Command {
     Test(test::Options),
     /// Check formatting, style, links, layers, features, licences, Python and clippy
     Lint,
+    /// Generate the reference pages, and build the manual as a site (needs micromamba)
+    Docs(docs::Options),
     /// Check the dependency rules between packages
     Layers,
     /// Run many seeds of a simulation scenario
@@ -77,6 +80,7 @@ fn run(command: Command) -> Result<ExitCode> {
         Command::Demo(options) => demo::run(&workspace, &options),
         Command::Test(options) => test::run(&workspace, &options),
         Command::Lint => lint::run(&workspace).map(|()| ExitCode::SUCCESS),
+        Command::Docs(options) => docs::run(&workspace, &options).map(|()| ExitCode::SUCCESS),
         Command::Layers => layers::run(&workspace).map(|()| ExitCode::SUCCESS),
         Command::Sim(options) => sim::run(&workspace, &options),
         Command::Fuzz(options) => fuzz::run(&workspace, &options),

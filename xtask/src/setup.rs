@@ -7,19 +7,21 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Instant;
 
 use anyhow::{Context, Result};
 use clap::Args;
 
 use crate::cache::{Cache, Lock};
-use crate::process::seconds;
+use crate::process::{self, seconds};
 use crate::workspace::Workspace;
 
 mod configuration;
 mod digits;
 pub(crate) mod language_models;
 mod libclang;
+pub(crate) mod mdbook;
 mod onnxruntime;
 pub(crate) mod packages;
 mod pip;
@@ -145,6 +147,16 @@ fn install(cache: &Cache, lock: &Lock, download: &dyn Download) -> Result<()> {
         seconds(started.elapsed())
     );
     Ok(())
+}
+
+/// Installs a package of conda-forge into `prefix`.
+fn conda(package: &str, prefix: &Path, scratch: &Path) -> Result<()> {
+    let mut command = Command::new("micromamba");
+    command.args(["create", "--yes", "--quiet", "--no-rc", "--override-channels"]);
+    command
+        .args(["--channel", "conda-forge", "--root-prefix"])
+        .arg(scratch.join("mamba"));
+    process::capture(command.arg("--prefix").arg(prefix).arg(package)).map(|_| ())
 }
 
 /// Bytes of a file, or of all files in a folder; links count as nothing.

@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::panic::resume_unwind;
 use std::path::PathBuf;
 use std::process::{Command, ExitCode, ExitStatus};
+use std::time::Duration;
 use std::{env, fs, thread};
 
 use anyhow::{Context as _, Result};
@@ -40,6 +41,12 @@ pub(crate) struct Options {
     /// Run both the fast and the slow tests
     #[arg(long, conflicts_with = "slow")]
     all: bool,
+    /// Only download and build
+    #[arg(long)]
+    no_run: bool,
+    /// Also lint, in the CPU time that the tests leave idle
+    #[arg(long, conflicts_with = "no_run")]
+    lint: bool,
     /// Passed on to the test runner (`cargo nextest run` where installed, else `cargo test`)
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     arguments: Vec<String>,
@@ -71,19 +78,44 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
         built?;
         tests.envs(variables?);
     }
+    if options.no_run {
+        return process::status(&mut tests).map(exit_code);
+    }
     if everything && (options.slow || options.all) && options.arguments.is_empty() {
         let mut documentation = workspace.cargo();
         documentation.args(["test", "--workspace", "--doc", "--quiet"]);
         stages.stage("doctests", || process::run(&mut documentation))?;
     }
     let skips = NamedTempFile::new().context("cannot create a temporary file")?;
+    let lint = options.lint.then(|| thread::spawn(lint_at_low_priority));
     let ended = stages.stage("tests", || process::status(tests.env(SKIPS, skips.path())))?;
     let is_ci = env::var_os("CI").is_some_and(|value| value == "true");
     let lacks_shared = !workspace.root().join(SHARED).exists();
     let may_skip = |line: &str| !is_ci || lacks_shared && line.contains(SHARED);
     let (report, code) = outcome(ended, &fs::read_to_string(skips.path())?, may_skip);
     eprintln!("{report}, in {}", seconds(stages.elapsed()));
+    if let Some(lint) = lint {
+        stages.stage("rest of the lints", || {
+            lint.join().unwrap_or_else(|panic| resume_unwind(panic))
+        })?;
+    }
     Ok(code)
+}
+
+/// Runs `cargo xtask lint` so that it delays no test.
+///
+/// Linux shares the CPU between sessions before it looks at priorities, and every model runner is a session. The lints therefore
+/// get a session of their own, with the lowest weight.
+fn lint_at_low_priority() -> Result<()> {
+    const SCRIPT: &str = "echo 19 2>/dev/null >/proc/self/autogroup; exec nice -n 19 \"$0\" lint";
+    // The test runner should get Cargo's lock first. Otherwise it waits for clippy, which only costs time.
+    thread::sleep(Duration::from_secs(20));
+    let xtask = env::args_os().next().context("the path of xtask is unknown")?;
+    process::run(
+        Command::new("setsid")
+            .args(["--wait", "sh", "-c", SCRIPT])
+            .arg(xtask),
+    )
 }
 
 /// The test runner's command.
@@ -99,7 +131,12 @@ fn command(workspace: &Workspace, options: &Options) -> Command {
         let packages = options.packages.iter().map(String::as_str).chain([FEATURES]);
         tests.args(packages.flat_map(|name| ["--package", name]));
     }
-    tests.args(["--no-fail-fast", "--tests"]).args(&options.arguments);
+    let mode = if options.no_run {
+        "--no-run"
+    } else {
+        "--no-fail-fast"
+    };
+    tests.args([mode, "--tests"]).args(&options.arguments);
     if options.slow || options.all {
         tests.args(options.arguments.iter().all(|word| word != "--").then_some("--"));
         tests.arg(if options.slow {

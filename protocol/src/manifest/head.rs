@@ -22,12 +22,12 @@ pub struct HeadSection {
     /// The output of the backbone that the head reads.
     pub output: String,
     /// Makes the head read the input of the linear layer that computes that output. For ONNX it names that tensor, for
-    /// TorchScript the layer's weight, and for Transformers it is [`LAST_LAYER`].
+    /// TorchScript the layer's weight, and for Transformers it is `last`.
     pub layer: Option<String>,
     /// Whether the head was fitted on private records without differential privacy.
     #[serde(default)]
     pub refitted: bool,
-    /// `[[head.backbone_output]]`
+    /// One section for each output tensor of the backbone.
     #[serde(rename = "backbone_output")]
     pub backbone_outputs: Vec<Output>,
 }

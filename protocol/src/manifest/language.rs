@@ -18,13 +18,13 @@ const TOKENS_MAX: u32 = 1 << 24;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Language {
-    /// Most tokens of a question and its answer that the model was trained for.
+    /// The context length that the model was trained for, in tokens.
     pub context: Option<u32>,
     /// Files of the package with `LoRA` adapters, all of which are applied.
     pub adapters: Vec<String>,
-    /// What the model is told before a text that comes alone. Conversations bring their own.
+    /// Instruction for an input that is a single text. Conversations contain their own.
     pub instruction: String,
-    /// Most tokens of the answer to such a text. Default: [`ANSWER_TOKENS`].
+    /// Maximum number of output tokens for such an input. Default: 512.
     pub answer_tokens_max: Option<u32>,
 }
 

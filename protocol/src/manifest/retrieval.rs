@@ -6,10 +6,11 @@ use serde::Deserialize;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Retrieval {
-    /// What precedes a query; `None` for the model's default prompt.
+    /// Prefix of a query. Default: the model's default prompt.
     pub query_prompt: Option<String>,
-    /// What precedes a passage; `None` for the model's default prompt.
+    /// Prefix of a passage. Default: the model's default prompt.
     pub document_prompt: Option<String>,
+    /// Similarity function. Default: `cosine`.
     pub similarity: Similarity,
 }
 

@@ -20,19 +20,19 @@ pub const SIDE_MAX: u32 = 4096;
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Input {
+    /// Name of the tensor.
     pub name: String,
     /// Open Inference Protocol datatype.
     pub datatype: String,
-    /// Sizes; -1 is chosen by the caller.
+    /// Dimensions; -1 is dynamic.
     pub shape: Vec<i64>,
-    /// Columns of a table that it takes, in this order. None: nothing is said. Of several inputs each then takes the
-    /// column of its own name.
+    /// The table columns of this input, in order. Without it, each of several inputs takes the column with its own name.
     #[serde(default)]
     pub columns: Vec<String>,
-    /// Columns of words that the model takes as numbers: the words for 0, 1, …, by column.
+    /// Ordinal encodings: for each categorical column, the categories that become 0, 1, and so on.
     #[serde(default)]
     pub categories: BTreeMap<String, Vec<String>>,
-    /// How a picture becomes this input.
+    /// Image preprocessing.
     pub picture: Option<Picture>,
 }
 
@@ -40,12 +40,13 @@ pub struct Input {
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Output {
+    /// Name of the tensor.
     pub name: String,
     /// Open Inference Protocol datatype.
     pub datatype: String,
-    /// Sizes; -1 is chosen by the caller.
+    /// Dimensions; -1 is dynamic.
     pub shape: Vec<i64>,
-    /// What it is; found from datatype, shape and values where it is not said.
+    /// What the values mean. Default: inferred from the datatype, shape and values.
     pub role: Option<Role>,
 }
 
@@ -109,21 +110,21 @@ impl Role {
 pub struct Picture {
     /// Order of the channels.
     pub colour: Colour,
-    /// How it is brought to its size; without it, to the size that is cropped or that the input takes.
+    /// The shorter side in pixels, or `[height, width]`. Default: the crop size, or else the input size.
     pub resize: Option<Resize>,
-    /// How the longer side is rounded, where `resize` says the shorter one.
+    /// Rounding of the longer side, if `resize` gives the shorter one.
     pub resize_rounding: Rounding,
-    /// Height and width that are cut out of the middle.
+    /// Height and width of the centre crop.
     pub crop: Option<[u32; 2]>,
-    /// How the border is rounded that is cut off at the top and at the left.
+    /// Rounding of the crop's top and left offsets.
     pub crop_rounding: Rounding,
-    /// How pixels are made of others.
+    /// Resampling filter.
     pub filter: Filter,
-    /// What each value, 0 to 255, is multiplied by; by default 1/255, or 1 for whole numbers.
+    /// Factor for pixel values of 0 to 255. Default: 1/255, or 1 for an integer input.
     pub scale: Option<f64>,
-    /// What is subtracted after that, for each channel in the model's order; one number is for all.
+    /// Mean to subtract after scaling: one for each channel in the model's order, or one for all.
     pub mean: Vec<f64>,
-    /// What it is divided by after that.
+    /// Standard deviation to divide by after that.
     pub deviation: Vec<f64>,
 }
 
@@ -196,9 +197,9 @@ pub enum Filter {
 pub struct Tokenizer {
     /// The file, in the format of Hugging Face's `tokenizer.json`.
     pub file: String,
-    /// Most tokens of a text; what is longer is cut. By default what the file says, or 512.
+    /// Texts are truncated to this many tokens. Default: the file's setting, or 512.
     pub length_max: Option<u32>,
-    /// What stands before every text, or before the first of two, as `query: ` does for some models of embeddings.
+    /// Prefix of every text, or of the first of a pair, such as `query: ` for some embedding models.
     #[serde(default)]
     pub prefix: String,
     /// Whether every text is padded to `length_max`, for a TorchScript module that was traced for that length only. An ONNX graph

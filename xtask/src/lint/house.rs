@@ -94,7 +94,7 @@ fn is_public_item(line: &str) -> bool {
 }
 
 /// The files with an extension below `folder`, in order, without hidden folders and build output.
-pub(super) fn files(folder: &Path, extension: &str) -> Result<Vec<PathBuf>> {
+pub(crate) fn files(folder: &Path, extension: &str) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     collect(folder, extension, &mut files)?;
     files.sort();

@@ -12,7 +12,7 @@ use anyhow::{Context, Result, bail};
 use fieldmark_tests::{LANGUAGE_MODELS, LanguageServer, SMOL_Q4, TINY, TINY_Q4};
 use serde_json::Value;
 
-use super::{Download, install};
+use super::{Download, conda, install};
 use crate::cache::Cache;
 use crate::process;
 
@@ -77,13 +77,7 @@ impl Download for LanguageModels {
         let scratch = made.parent().unwrap_or(made);
         fs::create_dir_all(made).with_context(|| format!("cannot create {}", made.display()))?;
         for (folder, package) in PROGRAMS {
-            let mut command = Command::new("micromamba");
-            command.args(["create", "--yes", "--quiet", "--no-rc", "--override-channels"]);
-            command
-                .args(["--channel", "conda-forge", "--root-prefix"])
-                .arg(scratch.join("mamba"));
-            command.arg("--prefix").arg(made.join(folder)).arg(package);
-            process::capture(&mut command)?;
+            conda(package, &made.join(folder), scratch)?;
         }
         let (smol, tiny) = (scratch.join("smol"), scratch.join("tiny.gguf"));
         download(&smol)?;

@@ -33,14 +33,17 @@ pub struct Message {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Parameters {
+    /// Sampling temperature. Default: 0.
     pub temperature: f64,
+    /// Nucleus sampling threshold.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub top_p: Option<f64>,
+    /// Random seed. Default: 1.
     pub seed: u64,
-    /// Longest answer with its reasoning; `None`: the model ends by itself.
+    /// Maximum number of output tokens, including reasoning. Default: no limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_tokens: Option<u32>,
-    /// Texts at which an answer ends.
+    /// Stop sequences.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub stop: Vec<String>,
 }

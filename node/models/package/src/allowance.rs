@@ -25,28 +25,28 @@ pub type Allowances = BTreeMap<String, Allowance>;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Allowance {
-    /// Most memory of a process.
+    /// Memory limit of a process, such as `"8GiB"`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory: Option<Bytes>,
-    /// Most seconds of CPU time over the life of a process, which is then replaced.
+    /// Total CPU time after which a process is replaced, in seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cpu_seconds: Option<u64>,
     /// Threads within one operation, 1 to 256.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub threads: Option<u32>,
-    /// Where it computes.
+    /// Compute device, such as `"cpu"` or `"cuda:0"`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub device: Option<ComputeDevice>,
-    /// Most memory of a GPU.
+    /// GPU memory limit, such as `"8GiB"`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gpu_memory: Option<Bytes>,
-    /// Longest time for one request, in seconds, 1 to 86,400.
+    /// Timeout of one request in seconds, 1 to 86,400.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub request_seconds: Option<u64>,
-    /// Of a language model: tokens of all requests that run at once.
+    /// Language models: total context size of all concurrent requests, in tokens.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub context: Option<u32>,
-    /// Of a language model: requests that run at once, 1 to 64.
+    /// Language models: number of concurrent requests, 1 to 64.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub slots: Option<u32>,
 }

@@ -11,41 +11,58 @@ use crate::{Message, Parameters};
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Definition {
+    /// How a response is scored: `accuracy`, `json`, `equal`, `tests_passed`, `judge`, or a text metric such as `exact_match`
+    /// or `f1`.
     pub(crate) metric: Metric,
-    /// A column, or a template where it holds `{{`.
+    /// The column with the ground truth, or a template if it contains `{{`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) answer: Option<String>,
+    /// How the data identifies the correct choice. `index` counts from 0, and `number` from 1.
     #[serde(default, skip_serializing_if = "AnswerIs::is_text")]
     pub(crate) answer_is: AnswerIs,
+    /// The labels that the model chooses from.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) labels: Vec<String>,
+    /// The column with a record's choices, or one column per choice.
     #[serde(default, skip_serializing_if = "Vec::is_empty", with = "one_or_several")]
     pub(crate) choices: Vec<String>,
+    /// `text` parses the generated text; `likeliest` uses the log-probabilities of the first token.
     #[serde(default)]
     pub(crate) read: Read,
+    /// A regular expression whose last match is the prediction.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) pattern: Option<String>,
+    /// The JSON schema of a response.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) schema: Option<String>,
+    /// Whether the server constrains responses to the schema.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) hold_to_schema: bool,
+    /// The LLM judge that scores responses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) judge: Option<String>,
+    /// The criteria that the judge applies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) rubric: Option<String>,
     /// The model that grades `llm-rubric` assertions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) grader: Option<String>,
+    /// The system prompt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) system: Option<String>,
+    /// A template in which `{{ column }}` inserts a column, a list of messages, or `{ messages = "column" }` for a stored
+    /// conversation.
     pub(crate) prompt: Prompt,
+    /// What the metric `equal` ignores in both texts.
     #[serde(default, skip_serializing_if = "Ignore::is_nothing")]
     pub(crate) ignore: Ignore,
     /// Present in tasks that follow lm-eval's rules.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) lm_eval: Option<Settings>,
+    /// Generation parameters.
     #[serde(default)]
     pub(crate) parameters: Parameters,
+    /// Few-shot examples, each an `[[examples]]` table of column values. They are never scored.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) examples: Vec<Map<String, Value>>,
 }
@@ -141,8 +158,11 @@ impl TryFrom<String> for Metric {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Ignore {
+    /// Letter case.
     pub(crate) case: bool,
+    /// Punctuation characters.
     pub(crate) punctuation: bool,
+    /// Digits.
     pub(crate) numbers: bool,
     /// Regular expressions.
     pub(crate) patterns: Vec<String>,
