@@ -3,7 +3,7 @@
     pip install 'fieldmark[transformers]' sentence-transformers
     FIELDMARK=target/debug/fieldmark python tests/compare/hub.py [--speech FILE.wav…] [PART-OF-A-NAME…]
 
-It prints the figures of the table in `docs/reference/models.md`, and fails if a model differs. With `--tiny`, as in `cargo xtask test`, it uses the random
+It prints the parity figures of `docs/reference/benchmarks.md`, and fails if a model differs. With `--tiny`, as in `cargo xtask test`, it uses the random
 models of `tests/python/tiny_hub.py` and downloads nothing. The reference gets one record at a time, and Fieldmark several texts.
 """
 

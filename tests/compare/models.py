@@ -4,7 +4,7 @@
     FIELDMARK=target/debug/fieldmark python tests/compare/models.py [PART-OF-A-NAME…]
 
 Models are downloaded from Hugging Face, exported to ONNX, imported with `fieldmark import` and asked with `fieldmark run`.
-Their library gets one record at a time: a text, two texts, or the picture in a file. It prints the table in `docs/reference/models.md`.
+Their library gets one record at a time: a text, two texts, or the picture in a file. It prints figures for `docs/reference/benchmarks.md`.
 """
 
 import inspect
