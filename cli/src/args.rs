@@ -1,6 +1,7 @@
 //! The command line: every command, option and example. Nothing here does anything.
 
 pub(crate) mod access;
+pub(crate) mod approvers;
 pub(crate) mod audit;
 pub(crate) mod campaigns;
 pub(crate) mod challenges;
@@ -118,21 +119,25 @@ pub(crate) enum Command {
     #[command(after_help = "Examples:\n  fieldmark demo\n  fieldmark demo --exit --keep ./demo")]
     Demo(fieldmark_demo::scenario::Options),
     /// Create a data directory with new keys
-    #[command(after_help = "Example:\n  fieldmark init --name acme --role aggregator --role contributor")]
+    #[command(after_help = "Example:\n  fieldmark init --name acme --role aggregator --role company")]
     Init(Init),
     /// Join a network with an invite
     #[command(after_help = "Example:\n  fieldmark join fieldmark://join/aefai3lb… --name acme")]
     Join(network::JoinNetwork),
-    /// Print an invite to this network or to one of its challenges
-    #[command(after_help = "Examples:\n  fieldmark invite\n  fieldmark invite digits-in-the-field")]
+    /// Print an invite to this network or to one of its series
+    #[command(
+        after_help = "Examples:\n  fieldmark invite\n  fieldmark invite fraud-2027 --for acme\n  fieldmark invite --for north --role aggregator"
+    )]
     Invite(network::Invite),
     /// List, remove or promote the members of a private network
     #[command(after_help = "Examples:\n  fieldmark members\n  fieldmark members remove acme")]
     Members(network::Members),
-    /// Manage trusted aggregators and trusted authors of models
+    /// Manage trusted aggregators and trusted vendors of models
     Trust(Trust),
-    /// Show which licences, publishers, runtimes and modes your company allows
+    /// Show which licences, vendors, runtimes and modes your company allows
     Policy(policy::Policy),
+    /// Add, list and remove the people who approve joins
+    Approver(approvers::Approver),
     /// Show, export or verify the log of what left this node
     Audit(audit::Audit),
     /// Write the identity, privacy budgets, consents, grants and audit log to an encrypted file
@@ -182,6 +187,16 @@ pub(crate) enum Command {
     /// Label served predictions in a local web page
     #[command(after_help = "Examples:\n  fieldmark label\n  fieldmark label --list --uncertain --json")]
     Label(Label),
+    /// Open the node's private web pages: requests, budgets, results and the audit log
+    #[command(after_help = "Examples:\n  fieldmark console\n  fieldmark console --read-only --no-open")]
+    Console {
+        /// Sign in with a token that can read every page and change nothing
+        #[arg(long)]
+        read_only: bool,
+        /// Only print the URL; do not open a browser
+        #[arg(long)]
+        no_open: bool,
+    },
     /// Create and join challenges, which compare models on private data
     Challenge(challenges::Challenge),
     /// Create and join federated training campaigns
@@ -260,7 +275,7 @@ pub(crate) struct Init {
     /// Identity to trust as an aggregator (repeatable)
     #[arg(long, value_name = "IDENTITY")]
     pub(crate) trust: Vec<String>,
-    /// Role of the node (repeatable) [default: contributor and provider]
+    /// Role of the node (repeatable) [default: company and vendor]
     #[arg(long, value_enum)]
     pub(crate) role: Vec<RoleArg>,
     /// Name of the network to join
@@ -276,8 +291,10 @@ pub(crate) enum RoleArg {
     /// Serves on committees
     Aggregator,
     /// Submits reports on its own datasets
+    #[value(name = "company", alias = "contributor")]
     Contributor,
     /// Serves the model files it stores to other nodes
+    #[value(name = "vendor", alias = "provider")]
     Provider,
 }
 
@@ -293,7 +310,7 @@ pub(crate) enum TrustAction {
     #[command(
         after_help = "Examples:\n  fieldmark trust add 3b6a27bcceb6a42d62a3a8d02a6f0d73653215771de243a63ac048a18b59da29\n  \
                       fieldmark trust add field-lab --challenge digits-on-tills\n  \
-                      fieldmark trust add --author 3b6a27bcceb6a42d62a3a8d02a6f0d73653215771de243a63ac048a18b59da29"
+                      fieldmark trust add --vendor 3b6a27bcceb6a42d62a3a8d02a6f0d73653215771de243a63ac048a18b59da29"
     )]
     Add(TrustAdd),
     /// Remove trusted identities
@@ -319,15 +336,15 @@ pub(crate) struct TrustAdd {
     /// Accept names without confirming their fingerprints; an impostor can choose any name
     #[arg(long)]
     pub(crate) yes: bool,
-    /// Trust the identities as authors of Python models
+    /// Trust the identities as vendors of Python models
     ///
     /// Challenges may then run their models on this node's private records. Fieldmark cannot verify that a Python model's
     /// prediction for a record depends on that record alone.
-    #[arg(long)]
+    #[arg(long = "vendor", alias = "author")]
     pub(crate) author: bool,
-    /// Run these authors' releases in trusted mode, as `challenge join --trust-models` does
+    /// Run these vendors' releases in trusted mode, as `challenge join --trust-models` does
     ///
-    /// It applies to challenges in which every release, and the prompt if there is one, is by an author that you trust in this way.
+    /// It applies to challenges in which every release, and the prompt if there is one, is by a vendor that you trust in this way.
     #[arg(long, conflicts_with = "author")]
     pub(crate) models_by: bool,
 }
@@ -337,10 +354,10 @@ pub(crate) struct TrustRemove {
     /// Names, fingerprints or keys
     #[arg(required = true, value_name = "IDENTITY")]
     pub(crate) identities: Vec<String>,
-    /// Remove the identities from the trusted authors of Python models
-    #[arg(long)]
+    /// Remove the identities from the trusted vendors of Python models
+    #[arg(long = "vendor", alias = "author")]
     pub(crate) author: bool,
-    /// Remove the identities from the authors whose releases run in trusted mode
+    /// Remove the identities from the vendors whose releases run in trusted mode
     #[arg(long, conflicts_with = "author")]
     pub(crate) models_by: bool,
 }
@@ -461,9 +478,9 @@ pub(crate) struct Endorse {
     pub(crate) identity: String,
     /// Role to endorse the identity for
     ///
-    /// A challenge that lists endorsers accepts reports from identities they endorsed as contributors.
+    /// A challenge that lists endorsers accepts reports from identities they endorsed as companies.
     /// operator.MODEL lets the identity create challenges on your restricted model MODEL.
-    #[arg(long = "as", value_name = "ROLE", default_value = "contributor")]
+    #[arg(long = "as", value_name = "ROLE", default_value = "company")]
     pub(crate) role: String,
     /// Days until the endorsement expires [default: never]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=36_500))]

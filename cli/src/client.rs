@@ -29,7 +29,9 @@ const CONNECT_MAX: Duration = Duration::from_secs(2);
 /// How long a node may take to open its data folder.
 const START_MAX: Duration = Duration::from_secs(60);
 /// Head start of a node that was started with the command, as in `fieldmark node run & fieldmark search`.
-const HEAD_START: Duration = Duration::from_millis(300);
+pub(crate) const HEAD_START: Duration = Duration::from_millis(300);
+/// The same for the start that follows `join` with a single-use invite.
+const FIRST_HEAD_START: Duration = Duration::from_secs(5);
 /// Longest time for which a command waits for what its node may be hearing of.
 const NEWS_MAX: Duration = Duration::from_secs(10);
 /// Time between two looks at what is not there yet.
@@ -85,13 +87,20 @@ fn name_user(
 impl Client {
     /// The node of the call's data folder; one that is starting is waited for.
     pub(crate) fn connect(global: &Global) -> anyhow::Result<Self> {
+        let invites = home::ReceivedInvite::all(&data_dir(global)?);
+        let has_joined = invites.first().is_some_and(|one| one.redemption.is_none());
+        Self::connect_within(global, if has_joined { FIRST_HEAD_START } else { HEAD_START })
+    }
+
+    /// As [`Client::connect`], for a node that locks its data directory within `head_start`.
+    pub(crate) fn connect_within(global: &Global, head_start: Duration) -> anyhow::Result<Self> {
         let data = data_dir(global)?;
         let began = Instant::now();
         loop {
             let waited = began.elapsed();
             match Endpoint::find(&data) {
                 Err(HomeError::NotRunning { .. })
-                    if waited < HEAD_START || (waited < START_MAX && home::is_occupied(&data)) =>
+                    if waited < head_start || (waited < START_MAX && home::is_occupied(&data)) =>
                 {
                     std::thread::sleep(LOOK);
                 }

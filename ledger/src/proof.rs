@@ -89,7 +89,9 @@ fn of_leaderboard(
         ids.push(signed.id);
         shown.insert(signed.author);
     }
-    if let Eligibility::List(listed) | Eligibility::EndorsedBy(listed) = &inputs.task.task.eligibility {
+    if let Eligibility::List(listed) | Eligibility::EndorsedBy(listed) | Eligibility::Invited(listed) =
+        &inputs.task.task.eligibility
+    {
         shown.extend(listed);
     }
     for identity in &shown {

@@ -8,22 +8,26 @@
 //! secret.key    keys a dataset's corruptions        ┘
 //! trust.toml    aggregators = ["…"]
 //! policy.toml   allowed licences, publishers, runtimes and modes; optional
+//! approvers.toml  names of approvers, and the hashes of their tokens; optional
 //! api-token     bearer token of the private API, mode 0600
+//! declined/     the invitations that were declined in the console
 //! api-address   where the running node's API listens; removed when it ends
 //! users.lock    locked by programs that a node runs for (`node run --exit-when-unused`)
 //! ledger/       RocksDB       blobs/   blob store
 //! features/     cached features of private datasets, mode 0700 (see `features/cache.rs`)
 //! heads/        fingerprints of the rows that base heads were fitted on (see `fingerprint.rs`)
 //! network.toml, peers.toml, ports.toml   how it is reached (see `home/network.rs`)
-//! network.key, invite.claim              on a private network (see `home/membership.rs`)
+//! network.key, invites/                  what invites brought (see `home/membership.rs`)
 //! ```
 //!
 //! The folder has mode 0700. Modes are checked whenever a secret is read, and a file that others can
 //! read is refused, because it may have been read already.
 
 mod address;
+mod approvers;
 mod audit;
 mod config;
+mod declined;
 mod error;
 mod files;
 mod identity;
@@ -46,6 +50,7 @@ pub use audit::now_ms;
 pub use config::{Config, FORMAT, MachinePolicy, Role};
 pub use error::HomeError;
 pub use identity::{Backup, BackupError, PASSPHRASE_CHARS_MIN, RestoreError, StateKey};
+pub use membership::ReceivedInvite;
 pub use network::{Network, Ports, parse_address};
 pub(crate) use network::{is_announceable, is_host};
 pub use policy::{PolicyGate, read_policy, supervisor};

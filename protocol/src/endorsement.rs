@@ -9,7 +9,18 @@ use crate::decode::{self, DecodeError};
 use crate::id::IdError;
 use crate::record::PAYLOAD_BYTES_MAX;
 use crate::text::{self, TextError};
-use crate::{PublicKey, wire};
+use crate::{PublicKey, RecordId, wire};
+
+/// The start of every [`invitee_role`]. Released nodes read a role under `operator.` as a permission, not as a recommendation, and
+/// no model's name starts with an underscore.
+pub const INVITEE_PREFIX: &str = "operator._invitee.";
+
+/// The role in which an operator endorses whoever redeemed an invite to the series with this first record.
+#[must_use]
+pub fn invitee_role(series: &RecordId) -> String {
+    let id = series.to_string();
+    format!("{INVITEE_PREFIX}{id:.32}")
+}
 
 /// An Endorsement payload that cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

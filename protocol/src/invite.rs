@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! fieldmark://join/ and then in base32:
-//!   version    1 byte: 1, or 2 with a ticket, which earlier programs would skip and so create a public node
+//!   version    1 byte: 1, or 2 with a ticket, which earlier programs would skip and so never redeem
 //!   message    protobuf (`Message`); fields of later versions are skipped
 //!   signature  64 bytes, by the inviter's identity, over version and message
 //!   checksum   4 bytes, the first of BLAKE3 of all before: it tells a line that was cut from one that was forged
@@ -18,6 +18,10 @@ use crate::decode::{self, DecodeError};
 use crate::key::{BadSignature, Domain, SIGNATURE_BYTES};
 use crate::text::{self, TextError};
 use crate::{PublicKey, RecordId, SecretKey};
+
+mod offer;
+
+pub use offer::{InviteeRole, Offer, Terms};
 
 /// What every invite begins with.
 pub const PREFIX: &str = "fieldmark://join/";
@@ -87,13 +91,26 @@ pub struct ChallengeInvite {
     pub aggregators: Vec<Named>,
 }
 
-/// The secret part of an invite to a private network. It is never printed.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Ticket {
+/// What opens a private network.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct PrivateNetwork {
     /// The identity from which all membership derives.
     pub founder: PublicKey,
-    /// Opens the membership handshake.
-    pub network_key: [u8; 32],
+    /// Opens the membership handshake. It is never printed.
+    pub key: [u8; 32],
+}
+
+impl std::fmt::Debug for PrivateNetwork {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "PrivateNetwork({})", self.founder.short())
+    }
+}
+
+/// The secret part of a single-use invite. It is never printed.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Ticket {
+    /// Present if the network is private.
+    pub network: Option<PrivateNetwork>,
     /// The seed of the key that signs a [`Claim`](crate::membership::Claim).
     pub secret: [u8; 32],
     /// The node that redeems it.
@@ -110,22 +127,26 @@ impl Ticket {
     }
 
     fn encode(&self) -> Vec<u8> {
-        let keys = [
-            *self.founder.as_bytes(),
-            self.network_key,
-            self.secret,
-            *self.node.as_bytes(),
-        ];
+        let network = self
+            .network
+            .iter()
+            .flat_map(|one| [*one.founder.as_bytes(), one.key]);
+        let keys = Vec::from_iter(network.chain([self.secret, *self.node.as_bytes()]));
         [keys.as_flattened(), &self.expires_at_ms.to_be_bytes()].concat()
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {
-        let (&[founder, network_key, secret, node], expiry) = bytes.as_chunks() else {
-            return None;
+        let (keys, expiry) = bytes.as_chunks::<32>();
+        let (network, secret, node) = match *keys {
+            [secret, node] => (None, secret, node),
+            [founder, key, secret, node] => {
+                let founder = PublicKey::new(founder);
+                (Some(PrivateNetwork { founder, key }), secret, node)
+            }
+            _ => return None,
         };
         Some(Self {
-            founder: PublicKey::new(founder),
-            network_key,
+            network,
             secret,
             node: PublicKey::new(node),
             expires_at_ms: u64::from_be_bytes(expiry.try_into().ok()?),
@@ -150,8 +171,10 @@ pub struct Invite {
     pub addresses: Vec<String>,
     /// What it is to, beside the network.
     pub challenge: Option<ChallengeInvite>,
-    /// Present if the network is private.
+    /// Present if the invite is single-use: on a private network, or with an offer.
     pub ticket: Option<Ticket>,
+    /// Present if the invite is for one named party.
+    pub offer: Option<Offer>,
 }
 
 /// The signed message.
@@ -178,6 +201,8 @@ struct Message {
     /// The fields of a [`Ticket`], concatenated.
     #[prost(bytes = "vec", optional, tag = "8")]
     ticket: Option<Vec<u8>>,
+    #[prost(message, optional, tag = "9")]
+    offer: Option<Offer>,
 }
 
 /// An id with its name.
@@ -190,6 +215,12 @@ struct Signpost {
 }
 
 impl Invite {
+    /// The founder of its network, if that is private.
+    #[must_use]
+    pub fn founder(&self) -> Option<PublicKey> {
+        Some(self.ticket.as_ref()?.network?.founder)
+    }
+
     /// The line, signed by the inviter's key. Of more than [`ADDRESSES_MAX`] addresses the first are taken.
     ///
     /// # Errors
@@ -264,6 +295,7 @@ impl Invite {
                 .collect(),
             is_campaign: challenge.is_some_and(|challenge| challenge.is_campaign),
             ticket: self.ticket.as_ref().map(Ticket::encode),
+            offer: self.offer.clone(),
         }
         .encode_to_vec()
     }
@@ -283,6 +315,7 @@ impl Invite {
         };
         Ok(Self {
             network: message.network,
+            offer: message.offer,
             inviter: inviter.named()?,
             addresses: message
                 .addresses
@@ -310,6 +343,7 @@ impl Invite {
             return Err(InviteError::Field("list of addresses"));
         }
         shown(&self.inviter.name)?;
+        self.offer.iter().try_for_each(Offer::check)?;
         let Some(challenge) = &self.challenge else {
             return Ok(());
         };

@@ -195,6 +195,8 @@ pub enum Eligibility {
     EndorsedBy(BTreeSet<PublicKey>),
     /// The members of the private network at the time of their report.
     Members,
+    /// These identities, and those that redeemed one of the operator's invites to the series.
+    Invited(BTreeSet<PublicKey>),
 }
 
 impl Eligibility {
@@ -204,7 +206,18 @@ impl Eligibility {
         match self {
             Self::Open => Some(true),
             Self::List(list) => Some(list.contains(identity)),
+            Self::Invited(list) => list.contains(identity).then_some(true),
             Self::EndorsedBy(_) | Self::Members => None,
+        }
+    }
+
+    /// The least version of a task with this eligibility.
+    #[must_use]
+    pub const fn least_version(&self) -> u32 {
+        if matches!(self, Self::Invited(_)) {
+            METRIC_VERSION
+        } else {
+            1
         }
     }
 
@@ -216,6 +229,7 @@ impl Eligibility {
             Self::List(_) => "list",
             Self::EndorsedBy(_) => "endorsed-by",
             Self::Members => "members",
+            Self::Invited(_) => "invited",
         }
     }
 }
@@ -443,6 +457,14 @@ impl Task {
             Eligibility::List(list) => Some(list.len() as u64),
             _ => None,
         };
+        if let Eligibility::Invited(list) = &self.eligibility {
+            range(
+                "the number of eligible contributors",
+                0,
+                ELIGIBLE_MAX as u64,
+                list.len() as u64,
+            )?;
+        }
         let least = u64::from(self.min_batch);
         if let Some(expected) = expected {
             let most = u64::from(REPORTS_MAX);

@@ -471,20 +471,31 @@ class Node:
         return text
 
     def request_access(
-        self, model: str, *, accept_license: bool, message: str = "", challenge: str | None = None, wait: int | None = None
+        self,
+        model: str,
+        *,
+        accept_license: bool,
+        message: str = "",
+        challenge: str | None = None,
+        for_challenge: str | None = None,
+        wait: int | None = None,
     ) -> Row:
         """Signs the hash of a restricted model's licence text and requests access. Returns a row of `list_access`.
 
         The node sends the request until the publisher has it, but a node started by Python stops when Python exits.
         `challenge` requests the automatic grant for a challenge's contributors. With `wait`, the call raises an error unless
-        access is granted within that many seconds.
+        access is granted within that many seconds. `for_challenge` asks the vendor to agree to a challenge that you will create.
         """
-        options = [f"--message={message}", *_option("challenge", challenge), *_option("wait", wait)]
+        options = [f"--message={message}", *_option("challenge", challenge), *_option("for", for_challenge), *_option("wait", wait)]
         return _access(self._ask("access", "request", *["--accept-license"] * accept_license, *options, "--", model))
 
-    def grant_access(self, model: str, customer: str, *, days: float = 365, reason: str = "") -> Row:
-        """Grants a customer, given by name or fingerprint, access to all versions of your model. Replaces earlier grants."""
-        return _access(self._ask("access", "grant", f"--days={days}", f"--reason={reason}", "--", model, customer))
+    def grant_access(self, model: str, customer: str, *, days: float = 365, reason: str = "", for_challenge: str | None = None) -> Row:
+        """Grants a customer, given by name or fingerprint, access to all versions of your model. Replaces earlier grants.
+
+        `for_challenge` agrees to an operator's request for that challenge, whose companies then also get the weights.
+        """
+        options = [f"--days={days}", f"--reason={reason}", *_option("for", for_challenge)]
+        return _access(self._ask("access", "grant", *options, "--", model, customer))
 
     def deny_access(self, model: str, customer: str, *, reason: str = "") -> Row:
         """Denies a customer's pending request."""
@@ -515,13 +526,17 @@ class Node:
         told = self._ask("subscribe", model, *(["--history"] if history else []))
         return Table({name: news[name] for name in ("kind", "title", "detail", "at_ms")} for news in told["news"])
 
-    def invite(self, challenge: str | None = None) -> str:
+    def invite(self, challenge: str | None = None, *, name: str | None = None, role: str | None = None) -> str:
         """Returns an invite to this network or to one of its challenges, which others pass to `fieldmark.join`.
+
+        With `name`, the invite is single-use, and makes a company eligible for your series if that admits "@invited". `role`
+        is "company" (the default), "vendor" or "aggregator".
 
         >>> fieldmark.invite("digits-in-the-field")
         'fieldmark://join/...'
         """
-        return str(self._ask("invite", *([] if challenge is None else ["--", challenge]))["invite"])
+        options = _option("for", name) + _option("role", role)
+        return str(self._ask("invite", *options, *([] if challenge is None else ["--", challenge]))["invite"])
 
     def join(
         self,
@@ -538,7 +553,7 @@ class Node:
         label: str | None = None,
         label_map: Mapping[Any, str] | None = None,
         columns: Mapping[str, str] | None = None,
-    ) -> None:
+    ) -> str | None:
         """Joins a network with an invite from `fieldmark invite`, or joins a challenge with a dataset.
 
         `data` is a file or the name of a registered dataset. A file is registered as a dataset under its own name, with a
@@ -551,13 +566,15 @@ class Node:
         `metric` selects the scores in that file, and `label` names its ground-truth column if it holds predictions.
         `label_map` and `columns` map your labels and column names to the challenge's, as in `evaluate`.
 
+        If the node's policy requires approval, returns the console address at which the request waits, and otherwise None.
+
         >>> fieldmark.join("digits-by-night", "till-9.csv", epsilon=8)
         """
         if data is None:
             # Before a node starts, because this makes a data folder for the invite's network if there is none.
             ask([*self._home, "join", what])
             self._ask("status")
-            return
+            return None
         if not isinstance(data, str | os.PathLike):
             raise FieldmarkError("data must be a file because the node rereads it later; save it with to_csv first", "usage")
         dataset = os.fspath(data)
@@ -575,7 +592,8 @@ class Node:
             budget = _option("epsilon", epsilon) + _option("delta", delta)
             self._ask("data", "add", path, "--name", dataset, *budget, *persons, *mappings)
             mappings = []
-        self._ask("challenge", "join", what, "--dataset", dataset, *mode, *mappings)
+        url: str | None = self._ask("challenge", "join", what, "--dataset", dataset, *mode, *mappings).get("approval_url")
+        return url
 
     def leaderboard(self, challenge: str, *, wait: int | None = None) -> Table:
         """Returns a challenge's leaderboard with 95% confidence intervals, waiting up to `wait` seconds for the result.
@@ -687,6 +705,8 @@ def _access(row: Row) -> Row:
         "state": row["standing"]["state"],
         "until_ms": row["standing"].get("until_ms"),
         "pending": row["pending"],
+        "for_challenge": row.get("for_challenge"),
+        "agreed_until_ms": row.get("agreed_until_ms"),
         "delivered": row["delivered"],
         "license_hash": row["licenses"][-1]["license_hash"] if row["licenses"] else None,
         "message": next((request["message"] for request in reversed(row["requests"]) if request["message"]), ""),
@@ -735,9 +755,7 @@ def _spread(release: str, published: Row) -> str:
     holders = [holder["name"] or holder["node_key"][:10] for holder in published["holders"]]
     if holders:
         return f"{release} is also available from {', '.join(holders)}."
-    if published["served"]:
-        return (
-            f"No other node has {release} yet, so it can be downloaded only while this node is running. A node started by "
-            "Python stops when Python exits; use `fieldmark node run` to keep one running."
-        )
-    return f"This node does not have the provider role, so other nodes cannot download {release} from it."
+    return (
+        f"No other node has {release} yet, so it can be downloaded only while this node is running. A node started by "
+        "Python stops when Python exits; use `fieldmark node run` to keep one running."
+    )

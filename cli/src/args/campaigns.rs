@@ -113,13 +113,16 @@ pub(crate) struct Create {
 }
 
 #[derive(Debug, Args)]
+#[command(mut_args(super::datasets::in_join))]
 pub(crate) struct Join {
     #[command(flatten)]
     pub(crate) campaign: Reference,
-    /// Registered dataset to contribute
-    #[arg(long, value_name = "NAME")]
+    /// Registered dataset to contribute, or a file to register
+    #[arg(long, value_name = "NAME|PATH")]
     pub(crate) dataset: String,
     /// Limit on the ε (epsilon) per record, over all rounds (including repeated ones) and the final comparison
+    ///
+    /// A file that is not registered yet also gets this privacy budget.
     #[arg(long = "budget", alias = "epsilon-max", value_name = "EPSILON", value_parser = text::finite)]
     pub(crate) epsilon_max: f64,
     /// Check the dataset and the budget without joining
@@ -135,6 +138,8 @@ pub(crate) struct Join {
     /// every record, which holds against hostile models.
     #[arg(long)]
     pub(crate) trust_models: bool,
+    #[command(flatten, next_help_heading = "Data options")]
+    pub(crate) registration: super::datasets::Registration,
     #[command(flatten)]
     pub(crate) runner: RunnerArgs,
 }
@@ -247,7 +252,7 @@ pub(crate) struct Plan {
     /// 2 to 5 aggregators by name or identity, leader first [default: left to fill in]
     #[arg(long, value_name = "A,B,…", value_delimiter = ',', hide_short_help = true)]
     pub(crate) committee: Vec<String>,
-    /// Companies that may join, by name or identity [default: left to fill in]
+    /// Companies that may join: names, @invited or @members [default: left to fill in]
     #[arg(long, value_name = "A,B,…", value_delimiter = ',', hide_short_help = true)]
     pub(crate) eligible: Vec<String>,
     /// Let anyone join; hostile participants can then spoil the result

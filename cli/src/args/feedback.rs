@@ -239,7 +239,7 @@ pub(crate) struct RequestSeries {
     /// Maximum number of requests in a company's report
     #[arg(long, value_name = "N", default_value_t = 1000, value_parser = text::record_count)]
     pub(crate) records_max: u32,
-    /// Companies that may contribute [default: anyone]
+    /// Companies that may contribute: names, @invited or @members [default: anyone]
     #[arg(long, value_name = "A,B", value_delimiter = ',')]
     pub(crate) eligible: Vec<String>,
     /// Measure users' ratings instead of accuracy

@@ -6,10 +6,24 @@ use clap::{Args, Subcommand};
 
 #[derive(Debug, Args)]
 pub(crate) struct Invite {
-    /// Name or ID prefix of a challenge or campaign [default: invite to the network only]
-    #[arg(value_name = "CHALLENGE")]
+    /// Name or ID prefix of a challenge, feedback series or campaign [default: invite to the network only]
+    #[arg(value_name = "SERIES")]
     pub(crate) challenge: Option<String>,
-    /// How long an invite to a private network is valid, up to 90d [default: 7d]
+    /// Create a single-use invite for this party, and suggest this name to it
+    ///
+    /// If the series is yours and has "@invited" in `eligible`, the company that redeems the invite may report to all of its windows.
+    #[arg(long = "for", value_name = "NAME")]
+    pub(crate) name: Option<String>,
+    /// Role of that party [default: company]
+    #[arg(long, requires = "name", value_parser = ["company", "vendor", "aggregator"])]
+    pub(crate) role: Option<String>,
+    /// List this node's single-use invites, and who redeemed them
+    #[arg(long, conflicts_with_all = ["challenge", "name", "role", "expires", "cancel"])]
+    pub(crate) list: bool,
+    /// Cancel an unused invite; with the ID of a redeemed one, revoke its admission to the series
+    #[arg(long, value_name = "ID|NAME", conflicts_with_all = ["challenge", "name", "role", "expires"])]
+    pub(crate) cancel: Option<String>,
+    /// How long a single-use invite is valid, up to 90d [default: 7d]
     #[arg(long, value_name = "DURATION", value_parser = super::feedback::seconds)]
     pub(crate) expires: Option<u64>,
 }
@@ -64,12 +78,15 @@ pub(crate) struct JoinNetwork {
     /// Invite printed by `fieldmark invite`; may be in several parts if it was line-wrapped [default: prompt for it]
     #[arg(value_name = "INVITE")]
     pub(crate) line: Vec<String>,
-    /// Public display name, if a new data directory is created [default: derived from the identity]
+    /// Public display name, if a new data directory is created [default: from the invite, or else the identity]
     #[arg(long)]
     pub(crate) name: Option<String>,
     /// Also trust the challenge's aggregators, or the inviter if the invite has no challenge
     #[arg(long)]
     pub(crate) trust: bool,
+    /// Require this person's approval before the node joins a series, and print their token
+    #[arg(long, value_name = "NAME", value_parser = super::approvers::name)]
+    pub(crate) approver: Option<String>,
 }
 
 #[derive(Debug, Args)]

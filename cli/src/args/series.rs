@@ -25,7 +25,7 @@ pub(crate) struct Terms {
     /// Aggregators from this window on, leader first
     #[arg(long, value_name = "A,B", value_delimiter = ',')]
     pub(crate) committee: Vec<String>,
-    /// Companies that may contribute from this window on
+    /// Companies that may contribute from this window on: names, @invited or @members
     #[arg(long, value_name = "A,B", value_delimiter = ',')]
     pub(crate) eligible: Vec<String>,
     /// Admit the companies that these identities endorsed, from this window on

@@ -1,7 +1,6 @@
 //! `challenge`: show, next, abort. `create`, `plan`, `join` and submissions have their own files.
 
 pub(super) mod create;
-mod dataset;
 mod entering;
 mod join;
 mod new;
@@ -37,7 +36,10 @@ pub(crate) fn challenge(global: &Global, args: &Challenge, out: &Output) -> anyh
         ChallengeAction::Plan(args) => plan::plan(global, args, out),
         ChallengeAction::List => series::list(global, SeriesKind::Challenge, out),
         ChallengeAction::Show(args) => show(global, SeriesKind::Challenge, &args.reference, out),
-        ChallengeAction::Join(args) => join::join(global, args, out),
+        ChallengeAction::Join(args) => {
+            super::invite::received::wait(global, &args.challenge.reference, out)?;
+            join::join(global, args, out)
+        }
         ChallengeAction::Leave(args) => series::leave(global, SeriesKind::Challenge, &args.reference, out),
         ChallengeAction::Stop(args) => series::stop(global, SeriesKind::Challenge, args, out),
         ChallengeAction::Receipt(args) => receipt(global, &args.reference, out),
@@ -83,6 +85,8 @@ fn show_text(challenge: &ChallengeDetail, data: &str) -> String {
         .map(|abort| text::fields(&[("aborted", format!("{}: {}", abort.reason, abort.detail))]));
     let mut parts = vec![summary(challenge)];
     parts.extend(challenge.progress.as_ref().map(progress_text).or(aborted));
+    parts.extend(super::invite::issued::table(&challenge.invites));
+    parts.extend(super::approvers::table(&challenge.approvals));
     parts.extend(challenge.consent.as_ref().map(entering::consent_text));
     parts.extend(challenge.contribution.iter().flat_map(own_counts));
     parts.extend(preview::terms(challenge));
@@ -254,10 +258,14 @@ fn own_counts(own: &OwnContribution) -> Vec<String> {
 
 fn eligible(challenge: &ChallengeDetail) -> String {
     match (&challenge.eligible, &challenge.endorsers) {
+        (Some(list), _) if challenge.eligibility == "invited" => match list.len() {
+            0 => "companies that the operator invites".to_owned(),
+            count => format!("companies that the operator invites, and {count} listed"),
+        },
         (Some(list), _) => format!("{} identities", list.len()),
         (None, Some(endorsers)) => {
             let named: Vec<String> = endorsers.iter().map(PublicKey::short).collect();
-            format!("contributors endorsed by {}", named.join(" or "))
+            format!("companies endorsed by {}", named.join(" or "))
         }
         (None, None) if challenge.eligibility == "members" => {
             "all members of this private network".to_owned()

@@ -69,7 +69,10 @@ pub(crate) fn feedback(global: &Global, args: &Feedback, out: &Output) -> anyhow
         FeedbackAction::Give(args) => give(global, args, out),
         FeedbackAction::Show(args) => show::show(global, args, out),
         FeedbackAction::Check(args) => check::check(global, args, out),
-        FeedbackAction::Join(args) => series::join(global, args, out),
+        FeedbackAction::Join(args) => {
+            super::invite::received::wait(global, &args.reference, out)?;
+            series::join(global, args, out)
+        }
         FeedbackAction::Leave(args) => leave(global, SeriesKind::Feedback, &args.reference, out),
         FeedbackAction::Stop(args) => stop(global, SeriesKind::Feedback, args, out),
         FeedbackAction::Token { replica } => intake::token(global, *replica, out),

@@ -1,5 +1,8 @@
 //! `invite` and `join`: how people on different machines find each other.
 
+pub(super) mod issued;
+pub(super) mod received;
+
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -9,14 +12,15 @@ use fieldmark_api::datasets::Datasets;
 use fieldmark_api::network::{ConnectTo, Connecting, InviteContents, MadeInvite, NewInvite};
 use fieldmark_api::node::Status;
 use fieldmark_libp2p::Scope;
-use fieldmark_node::home::{Home, HomeError, InitOptions, now_ms};
+use fieldmark_node::home::{Home, HomeError, InitOptions, Role, now_ms};
 use fieldmark_node::http::api::invites;
 use fieldmark_protocol::PublicKey;
-use fieldmark_protocol::invite::{ChallengeInvite, Invite, Named};
+use fieldmark_protocol::invite::{ChallengeInvite, Invite, InviteeRole, Named};
 use rustix::io::retry_on_intr;
 use serde::Serialize;
 use serde_json::json;
 
+use super::approvers::{Appointed, appoint};
 use super::reach::{self, Advice};
 use crate::args::Global;
 use crate::args::network::{self, JoinNetwork};
@@ -43,22 +47,36 @@ pub(crate) fn invite(global: &Global, args: &network::Invite, out: &Output) -> a
         None => "invite".to_owned(),
     };
     let client = Client::connect(global)?;
-    let made = if args.expires.is_some() || Home::config_of(&data_dir(global)?)?.is_private() {
-        client.post::<MadeInvite>(
-            "invite",
-            &NewInvite {
-                challenge: args.challenge.clone(),
-                expires_in_seconds: args.expires,
-            },
-        )?
-    } else {
-        client.get(&path)?
-    };
+    if args.list {
+        return issued::list(&client, out);
+    }
+    if let Some(id) = &args.cancel {
+        return issued::cancel(&client, id, out);
+    }
+    let made =
+        if args.expires.is_some() || args.name.is_some() || Home::config_of(&data_dir(global)?)?.is_private()
+        {
+            client.post::<MadeInvite>(
+                "invite",
+                &NewInvite {
+                    challenge: args.challenge.clone(),
+                    expires_in_seconds: args.expires,
+                    name: args.name.clone(),
+                    role: args.role.clone(),
+                },
+            )?
+        } else {
+            client.get(&path)?
+        };
     out.result(&made, || made.invite.clone())?;
-    if let Some(terms) = &made.contents.private {
+    made.warnings.iter().for_each(|warning| out.warning(warning));
+    let InviteContents { private, invitee, .. } = &made.contents;
+    let ticket = private.as_ref().map(|one| (one.id, one.expires_at_ms));
+    if let Some((id, expires_at_ms)) = ticket.or(invitee.as_ref().map(|one| (one.invite, one.expires_at_ms)))
+    {
         out.note(&format!(
             "Invite {} is a secret: it admits the first identity that uses it, and expires {}. This node must be online when it is used.",
-            terms.id.short(), text::when(terms.expires_at_ms)));
+            id.short(), text::when(expires_at_ms)));
     }
     out.note(match reach::widest(&made.contents.addresses) {
         Scope::Machine => {
@@ -76,6 +94,59 @@ pub(crate) fn invite(global: &Global, args: &network::Invite, out: &Output) -> a
 
 /// `join`
 pub(crate) fn join(global: &Global, args: &JoinNetwork, out: &Output) -> anyhow::Result<()> {
+    let invite = read(args)?;
+    let (mut home, made) = folder(global, args, &invite)?;
+    home.keep_ticket(&invite)?;
+    let has_new_role =
+        received::role(&invite) == InviteeRole::Aggregator && home.add_role(Role::Aggregator)?;
+    home.join_through(&invite.addresses)?;
+    let offered = offered(&invite);
+    if args.trust || received::confirms_trust(&invite, &home, out)? {
+        let mut policy = home.trust.clone();
+        policy
+            .aggregators
+            .extend(offered.iter().map(|named| named.identity));
+        super::audit::events::save_trust(&mut home, policy, out)?;
+    }
+    let client = running(global, &invite)?;
+    if has_new_role && client.is_some() {
+        out.warning("added the role \"aggregator\" to config.toml; restart the node to apply it");
+    }
+    let status = client.as_ref().and_then(|client| connected(client, &invite, out));
+    let done = Done {
+        made,
+        connecting: client.is_some(),
+        unanswered: status.as_ref().and_then(reach::unanswered),
+        connected: status.is_some_and(|status| !status.peers.is_empty()),
+        next: next(global, &invite, client.as_ref()),
+        data: data_option(global),
+    };
+    let trusted: Vec<PublicKey> = offered
+        .iter()
+        .map(|named| named.identity)
+        .filter(|identity| home.trust.aggregators.contains(identity))
+        .collect();
+    let approver = args
+        .approver
+        .as_deref()
+        .map(|name| appoint(&home, name, out))
+        .transpose()?;
+    let value = json!(Joined {
+        approver: approver.as_ref(),
+        contents: invites::contents(&invite),
+        data: std::path::absolute(home.path()).context("cannot resolve the path of the data directory")?,
+        made: done.made,
+        connecting: done.connecting,
+        connected: done.connected,
+        trusted,
+        next: &done.next,
+    });
+    let appointed = text::optional(approver.map(|one| format!("\n\n{}", one.text())));
+    out.result(&value, || told(&invite, &home, &done) + &appointed)
+}
+
+/// The invite of a `join`, if it can be used.
+fn read(args: &JoinNetwork) -> anyhow::Result<Invite> {
     let line = if args.line.is_empty() {
         ask_line()?
     } else {
@@ -98,44 +169,7 @@ pub(crate) fn join(global: &Global, args: &JoinNetwork, out: &Output) -> anyhow:
         );
         return Err(Failure::new("refused", message).into());
     }
-    let (mut home, made) = folder(global, args, &invite)?;
-    if let Some(ticket) = &invite.ticket {
-        home.keep_ticket(ticket)?;
-    }
-    home.join_through(&invite.addresses)?;
-    let offered = offered(&invite);
-    if args.trust {
-        let mut policy = home.trust.clone();
-        policy
-            .aggregators
-            .extend(offered.iter().map(|named| named.identity));
-        super::audit::events::save_trust(&mut home, policy, out)?;
-    }
-    let client = running(global, &invite)?;
-    let status = client.as_ref().and_then(|client| connected(client, &invite, out));
-    let done = Done {
-        made,
-        connecting: client.is_some(),
-        unanswered: status.as_ref().and_then(reach::unanswered),
-        connected: status.is_some_and(|status| !status.peers.is_empty()),
-        next: next(global, &invite, client.as_ref()),
-        data: data_option(global),
-    };
-    let trusted: Vec<PublicKey> = offered
-        .iter()
-        .map(|named| named.identity)
-        .filter(|identity| home.trust.aggregators.contains(identity))
-        .collect();
-    let value = json!(Joined {
-        contents: invites::contents(&invite),
-        data: std::path::absolute(home.path()).context("cannot resolve the path of the data directory")?,
-        made: done.made,
-        connecting: done.connecting,
-        connected: done.connected,
-        trusted,
-        next: &done.next,
-    });
-    out.result(&value, || told(&invite, &home, &done))
+    Ok(invite)
 }
 
 /// Asks for the invite. No more than one line is taken from the input: what follows is for others.
@@ -166,6 +200,8 @@ struct Joined<'d> {
     connected: bool,
     trusted: Vec<PublicKey>,
     next: &'d [String],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    approver: Option<&'d Appointed>,
 }
 
 /// What `join` did.
@@ -193,10 +229,17 @@ pub(super) fn data_option(global: &Global) -> String {
 /// The data folder, and whether it was made for this.
 fn folder(global: &Global, args: &JoinNetwork, invite: &Invite) -> anyhow::Result<(Home, bool)> {
     let dir = data_dir(global)?;
+    let offer = invite.offer.as_ref();
+    if offer.is_some_and(|offer| offer.is_for_members)
+        && !Home::config_of(&dir).is_ok_and(|config| config.is_private())
+    {
+        let message = "this invite is only for members of its private network; first join with an administrator's invite";
+        return Err(Failure::new("refused", message).into());
+    }
     let home = match Home::open(&dir) {
         Err(HomeError::Missing { .. }) => {
             let options = InitOptions {
-                name: args.name.clone(),
+                name: args.name.clone().or(offer.map(|offer| offer.name.clone())),
                 network: Some(invite.network.clone()),
                 ..InitOptions::default()
             };
@@ -212,7 +255,7 @@ fn folder(global: &Global, args: &JoinNetwork, invite: &Invite) -> anyhow::Resul
             dir.display(),
             quoted(&format!("{}-{there}", dir.display()))
         )
-    } else if !home.accepts(invite.ticket.as_ref()) {
+    } else if !home.accepts(invite.founder()) {
         let kind = if home.config.is_private() {
             "private"
         } else {
@@ -247,7 +290,7 @@ fn offered(invite: &Invite) -> Vec<&Named> {
 
 /// The running node, which was told to connect at once; `None` where none runs.
 fn running(global: &Global, invite: &Invite) -> anyhow::Result<Option<Client>> {
-    let told = Client::connect(global).and_then(|client| {
+    let told = Client::connect_within(global, crate::client::HEAD_START).and_then(|client| {
         let body = ConnectTo {
             addresses: invite.addresses.clone(),
         };
@@ -289,12 +332,18 @@ fn next(global: &Global, invite: &Invite, client: Option<&Client>) -> Vec<String
         next.push(format!("fieldmark node run{data}"));
     }
     match &invite.challenge {
+        _ if received::role(invite) == InviteeRole::Aggregator => {}
+        _ if received::role(invite) == InviteeRole::Vendor => {
+            next.push(format!("fieldmark publish PACKAGE{data}"))
+        }
         Some(challenge) => {
             let id: String = challenge.id.to_string().chars().take(ID_DIGITS).collect();
             let dataset = client.and_then(only_dataset).unwrap_or_else(|| "NAME".to_owned());
             let dataset = quoted(&dataset);
             next.push(if challenge.is_campaign {
                 format!("fieldmark campaign show {id}{data}")
+            } else if received::is_feedback(invite) {
+                format!("fieldmark feedback join {id}{data}")
             } else {
                 format!("fieldmark challenge join {id} --dataset {dataset}{data}")
             });
@@ -321,7 +370,13 @@ fn only_dataset(client: &Client) -> Option<String> {
 fn told(invite: &Invite, home: &Home, done: &Done) -> String {
     let challenge = invite.challenge.as_ref();
     let to = challenge.map_or_else(String::new, |to| {
-        let what = if to.is_campaign { "campaign" } else { "challenge" };
+        let what = if to.is_campaign {
+            "campaign"
+        } else if received::is_feedback(invite) {
+            "feedback series"
+        } else {
+            "challenge"
+        };
         format!("the {what} '{}' in ", to.name)
     });
     let node = match &done.unanswered {
@@ -334,12 +389,10 @@ fn told(invite: &Invite, home: &Home, done: &Done) -> String {
         None => "not running; it will connect when started".to_owned(),
     };
     let made = if done.made { " (created)" } else { "" };
-    let fields = text::fields(&[
+    let mut fields = received::terms(invite);
+    fields.extend([
         ("identity", invite.inviter.identity.to_string()),
-        (
-            "founder",
-            text::optional(invite.ticket.as_ref().map(|ticket| ticket.founder)),
-        ),
+        ("founder", text::optional(invite.founder())),
         ("addresses", invite.addresses.join(" ")),
         (
             "challenge",
@@ -348,31 +401,43 @@ fn told(invite: &Invite, home: &Home, done: &Done) -> String {
         ("data directory", format!("{}{made}", home.path().display())),
         ("node", node),
     ]);
+    let fields = text::fields(&fields);
     let trust = match challenge {
+        Some(_) if received::role(invite) != InviteeRole::Company => String::new(),
         Some(challenge) => committee(challenge, home, done),
         None if home.trust.aggregators.contains(&invite.inviter.identity) => {
             "\n\nYou trust the inviter as an aggregator.".to_owned()
         }
         None => String::new(),
     };
-    let private = if invite.ticket.is_some() { "private " } else { "" };
+    let next = if done.next.is_empty() { "" } else { "\n\nNext:\n  " };
+    let private = if invite.founder().is_some() {
+        "private "
+    } else {
+        ""
+    };
     format!(
-        "{} invites you to {to}the {private}network '{}'.\n\n{fields}{trust}\n\nNext:\n  {}",
+        "{} invites you to {to}the {private}network '{}'.\n\n{fields}{trust}{next}{}",
         named(&invite.inviter),
         invite.network,
         done.next.join("\n  ")
     )
 }
 
-/// The aggregators, and how to trust them.
-fn committee(challenge: &ChallengeInvite, home: &Home, done: &Done) -> String {
+fn committee_table(challenge: &ChallengeInvite, home: &Home) -> String {
     let trusts = |seat: &Named| home.trust.aggregators.contains(&seat.identity);
     let row = |seat: &Named| {
         let trusted = if trusts(seat) { "yes" } else { "no" };
-        vec![named(seat), seat.identity.to_string(), trusted.to_owned()]
+        vec![named(seat), seat.identity.fingerprint(), trusted.to_owned()]
     };
     let rows: Vec<Vec<String>> = challenge.aggregators.iter().map(row).collect();
-    let table = text::table(&["aggregator", "identity", "trusted"], &rows);
+    text::table(&["aggregator", "fingerprint", "trusted"], &rows)
+}
+
+/// The aggregators, and how to trust them.
+fn committee(challenge: &ChallengeInvite, home: &Home, done: &Done) -> String {
+    let trusts = |seat: &Named| home.trust.aggregators.contains(&seat.identity);
+    let table = committee_table(challenge, home);
     if challenge.aggregators.iter().any(trusts) {
         return format!("\n\n{table}");
     }

@@ -5,7 +5,7 @@ use fieldmark_api::node::Status;
 
 use crate::args::Global;
 use crate::args::network::{self, MembersAction};
-use crate::client::{Client, encoded};
+use crate::client::Client;
 use crate::output::Output;
 use crate::text;
 
@@ -23,10 +23,7 @@ pub(crate) fn members(global: &Global, args: &network::Members, out: &Output) ->
             }
             return out.result(&known, || tables(&known));
         }
-        Some(MembersAction::Cancel { id }) => {
-            let invite = client.delete::<IssuedInvite>(&format!("invites/{}", encoded(id)))?;
-            return out.result(&invite, || format!("cancelled invite {}", invite.id.short()));
-        }
+        Some(MembersAction::Cancel { id }) => return super::invite::issued::cancel(&client, id, out),
         Some(MembersAction::Remove { member, .. }) => (member, MemberChange::Remove),
         Some(MembersAction::Readmit(one)) => (one, MemberChange::Readmit),
         Some(MembersAction::Promote(one)) => (one, MemberChange::Promote),

@@ -86,6 +86,8 @@ pub(super) fn eligible(eligibility: &str, listed: &[Participant]) -> String {
     match eligibility {
         "open" => "anyone; one party can join under many identities".to_owned(),
         "members" => "all members of this private network".to_owned(),
+        "invited" if listed.is_empty() => "companies that the operator invites".to_owned(),
+        "invited" => format!("{named}, and companies that the operator invites"),
         "endorsed-by" => format!("companies endorsed by {named}"),
         _ => named,
     }
@@ -190,7 +192,7 @@ fn models(found: &JoinPreview) -> String {
     });
     format!(
         "Models; releases run on your records on this machine\n{}{}",
-        indented(&text::table(&["model", "author", "runtime"], &rows)),
+        indented(&text::table(&["model", "vendor", "runtime"], &rows)),
         withdrawn.collect::<String>()
     )
 }

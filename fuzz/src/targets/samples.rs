@@ -10,7 +10,7 @@ use fieldmark_protocol::challenge::{Challenge, Slice};
 use fieldmark_protocol::cosignature::Cosignature;
 use fieldmark_protocol::fork::EquivocationProof;
 use fieldmark_protocol::id::ContentHash;
-use fieldmark_protocol::invite::{ChallengeInvite, Invite, Named, Ticket};
+use fieldmark_protocol::invite::{ChallengeInvite, Invite, Named, Offer, PrivateNetwork, Ticket};
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::report::{Metadata, Receipt, Report};
 use fieldmark_protocol::submission::{Admission, Decision, Rule, Submission};
@@ -125,9 +125,15 @@ pub(super) fn invites() -> Vec<Vec<u8>> {
         network: "main".into(),
         inviter: named(7, "ada"),
         addresses: vec!["/ip4/127.0.0.1/udp/4001/quic-v1/p2p/12D3KooW".into()],
+        offer: Some(Offer {
+            name: "acme".into(),
+            ..Offer::default()
+        }),
         ticket: Some(Ticket {
-            founder: key(7).public(),
-            network_key: [4; 32],
+            network: Some(PrivateNetwork {
+                founder: key(7).public(),
+                key: [4; 32],
+            }),
             secret: [5; 32],
             node: key(6).public(),
             expires_at_ms: 1,

@@ -162,7 +162,7 @@ pub struct CampaignSummary {
     /// Bound and noise of each round of a head or table campaign; empty otherwise, because all rounds are then equal.
     #[serde(default)]
     pub schedule: Vec<ScheduledRound>,
-    /// Who may participate: `open` (anyone), `list`, `members` or `endorsed-by`.
+    /// Who may participate: `open` (anyone), `list`, `members`, `invited` or `endorsed-by`.
     #[serde(default)]
     pub eligibility: String,
     /// The listed participants, or the identities whose endorsement is required.

@@ -140,7 +140,7 @@ pub struct ChallengeDetail {
     pub entries: Vec<ChallengeEntry>,
     /// The aggregators, leader first.
     pub committee: Vec<ChallengeSeat>,
-    /// `open`, `list`, `members` or `endorsed-by`.
+    /// `open`, `list`, `members`, `invited` or `endorsed-by`.
     pub eligibility: String,
     /// Eligible contributors, if the challenge lists them.
     pub eligible: Option<Vec<PublicKey>>,
@@ -184,12 +184,18 @@ pub struct ChallengeDetail {
     /// Progress of the window; present only on its aggregators, until it ends.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub progress: Option<WindowProgress>,
+    /// The single-use invites to its series that this node created.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub invites: Vec<crate::invites::InviteRow>,
     /// The operator's reason, if the series was stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stopped: Option<String>,
     /// Status of this node's contribution, if it has joined.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub contribution: Option<OwnContribution>,
+    /// This node's requests for approval to join the series, newest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub approvals: Vec<crate::approvals::ApprovalRequest>,
     /// This node's standing consent to the challenge's series of windows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consent: Option<StandingConsent>,
@@ -344,6 +350,9 @@ pub struct JoinChallenge {
     /// For trusted mode: the sums that `fieldmark challenge join` computed. Without them, the node evaluates in isolated mode.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scored: Option<ScoredSums>,
+    /// If approval is required: the model servers that score the records. Without `scored`, this only requests approval.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub remote: Option<crate::approvals::RemoteScoring>,
     /// Also join every later window on the same terms, in isolated mode, while the series' total ε per record stays within this bound.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub epsilon_max: Option<f64>,

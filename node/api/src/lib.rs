@@ -8,6 +8,7 @@
 
 pub mod access;
 pub mod alerts;
+pub mod approvals;
 pub mod audit;
 pub mod boards;
 pub mod budgets;
@@ -19,6 +20,7 @@ pub mod datasets;
 pub mod failure;
 pub mod feedback;
 pub mod identities;
+pub mod invites;
 pub mod issues;
 pub mod keys;
 pub mod marketplace;

@@ -11,7 +11,7 @@ pub struct InviteTo {
     pub challenge: Option<String>,
 }
 
-/// Request to create an invite to a private network.
+/// Request to create a single-use invite.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewInvite {
@@ -19,22 +19,29 @@ pub struct NewInvite {
     pub challenge: Option<String>,
     /// How long it is valid: 7 days by default, and at most 90.
     pub expires_in_seconds: Option<u64>,
+    /// Whom it is for, which is also the suggested name of their node. Required on a public network.
+    pub name: Option<String>,
+    /// `company` (the default), `vendor` or `aggregator`. It needs `name`.
+    pub role: Option<String>,
 }
 
 /// A signed invite.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct MadeInvite {
     /// The invite string to share.
     pub invite: String,
     /// Where others can connect from: `everywhere`, `this network` or `this machine`.
     pub reachable_from: String,
+    /// What the invite cannot do, and how to fix that.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
     /// The decoded contents of the invite.
     #[serde(flatten)]
     pub contents: InviteContents,
 }
 
 /// The contents of an invite.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct InviteContents {
     /// Name of the network.
     pub network: String,
@@ -47,6 +54,24 @@ pub struct InviteContents {
     /// Present if the network is private.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub private: Option<PrivateInvite>,
+    /// Present if the invite is for one named party.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub invitee: Option<Invitee>,
+}
+
+/// What an invite offers to one named party.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct Invitee {
+    /// Identifies the invite without revealing its secret.
+    pub invite: PublicKey,
+    /// When the invite expires, in milliseconds since 1970.
+    pub expires_at_ms: u64,
+    /// The suggested name.
+    pub name: String,
+    /// `company`, `vendor` or `aggregator`.
+    pub role: String,
+    /// The terms of the series, as the inviter states them.
+    pub terms: Option<crate::invites::SeriesTerms>,
 }
 
 /// The terms of an invite to a private network.

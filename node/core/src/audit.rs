@@ -86,6 +86,19 @@ fn summary(store: &dyn Read, body: &Body) -> Result<Option<String>, StoreError> 
         }
         Body::Issue(issue) => format!("issue on {}", release_name(store, &issue.release)?),
         Body::Comment(comment) => format!("comment on issue {}", comment.issue.short()),
+        Body::Endorsement(admission)
+            if admission
+                .role
+                .starts_with(fieldmark_protocol::endorsement::INVITEE_PREFIX) =>
+        {
+            let verb = if admission.revoked {
+                "revoked the admission of"
+            } else {
+                "admitted"
+            };
+            let series = admission.role.rsplit('.').next().unwrap_or_default();
+            format!("{verb} {} to series {series}", admission.subject.short())
+        }
         Body::Endorsement(endorsement) => {
             let verb = if endorsement.revoked {
                 "revoked the endorsement of"
@@ -291,6 +304,17 @@ fn charge(
 fn event(store: &dyn Read, event: &AuditEvent) -> Result<Option<Entry>, StoreError> {
     Ok(match event {
         AuditEvent::Settings | AuditEvent::Trust { .. } => None,
+        AuditEvent::Approver { name, added } => {
+            let change = if *added { "added" } else { "removed" };
+            Some(Entry::new(
+                Action::Approver,
+                format!("{change} approver '{name}'"),
+            ))
+        }
+        AuditEvent::InvitationDeclined { series, name } => {
+            let what = format!("declined the invitation to '{name}'");
+            Some(Entry::new(Action::InvitationDeclined, what).id(series))
+        }
         AuditEvent::Backup => Some(Entry::new(
             Action::Backup,
             "started a backup of the identity key and the privacy budgets".to_owned(),

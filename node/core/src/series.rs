@@ -1,9 +1,11 @@
 //! Challenges, feedback series and campaigns: sequences of tasks under one set of terms.
 
+pub mod approval;
 pub mod campaigns;
 pub mod consent;
 pub mod contributor;
 pub mod feedback;
+pub mod invitations;
 pub mod jobs;
 pub mod monitor;
 pub mod restore;
@@ -70,6 +72,10 @@ pub enum SeriesCommand {
     /// Trusted mode: hold the cost of a Task or Campaign record for the persons of a dataset. Replies with the number of the
     /// admission.
     Hold { task: RecordId, dataset: String },
+    /// File a join for approval. Replies with the `ApprovalRequest`, which may be approved already.
+    RequestApproval(Box<approval::Application>),
+    /// Approve and join, decline, or withdraw.
+    DecideApproval(approval::Verdict),
     /// Account for what was spent between a backup and its restore. Replies with a `Reconciliation`.
     Reconcile(fieldmark_api::budgets::Reconcile),
     /// Everything that was spooled while this node was stopped has been stored.
@@ -102,7 +108,9 @@ impl SeriesCommand {
                 one_that_aborted_is_honest,
             } => contributor.refund(ctx, task, one_that_aborted_is_honest),
             Self::Join { task, dataset } => contributor.join(ctx, blobs, (task, &dataset), None),
-            Self::Leave { task } => consents.leave(ctx, contributor, task),
+            Self::Leave { task } => approval::leave(ctx, (consents, contributor), task, None),
+            Self::RequestApproval(application) => approval::request(ctx, *application),
+            Self::DecideApproval(verdict) => approval::decide(ctx, (consents, contributor, blobs), &verdict),
             Self::JoinScored { dataset, scored } => {
                 contributor.join(ctx, blobs, (scored.task, &dataset), Some(scored))
             }

@@ -191,7 +191,7 @@ fn standing(campaign: &CampaignSummary) -> Markup {
         section.result aria-label="Status" {
             p.headline {
                 @match (campaign.stage.as_str(), &campaign.result) {
-                    ("stopped", _) => { "Stopped by its author." },
+                    ("stopped", _) => { "Stopped by its operator." },
                     (_, Some(result)) => { "Resulting release: " (release(Some(result))) "." },
                     ("finished", _) if campaign.is_statistics() => { "The joint statistics are released." },
                     ("gathering", _) => {
@@ -225,7 +225,7 @@ fn figures(campaign: &CampaignSummary) -> Markup {
             @if let Some(metric) = &campaign.ranking { div { dt { "Metric" } dd { (metric.label) } } }
             @if let Some([before, after]) = campaign.rehearsed {
                 div {
-                    dt { "On the author's own data" }
+                    dt { "On the operator's own data" }
                     dd { (format!("{before:.2} → {after:.2}")) span.interval { " in a trial run" } }
                 }
             }
@@ -364,7 +364,7 @@ fn privacy(campaign: &CampaignSummary) -> Markup {
                     ". The comparison, on held-out records, costs ε = " (campaign.epsilon_comparison) ", for a total of "
                     (format_epsilon(campaign.epsilon_total))
                 }
-                ". This also holds against the campaign's author, provided that one \
+                ". This also holds against the campaign's operator, provided that one \
                 aggregator is honest. It protects " (if campaign.per_person { "persons" } else { "records" })
                 ", not companies: patterns shared by many of a company's records can be revealed."
                 @if !campaign.is_statistics() { " The comparison's " (per_person::intervals(campaign.per_person)) "." }
@@ -399,6 +399,7 @@ fn people(campaign: &CampaignSummary, identities: &Identities) -> Markup {
     };
     Region::new("people", "Participants").around(html! {
         @if campaign.participants.is_empty() { p.empty { "No participants yet." } } @else { (names(&campaign.participants)) }
+        @if campaign.eligibility == "invited" { p { "Companies that the operator invites are eligible." } }
         @if !campaign.eligible.is_empty() {
             h3 { @if campaign.eligibility == "endorsed-by" { "Open to companies endorsed by" } @else { "Eligible companies" } }
             (names(&campaign.eligible))

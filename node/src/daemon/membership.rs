@@ -1,4 +1,4 @@
-//! Connects the membership handshake and the blob port of a private network to the core's roster.
+//! Connects the membership handshake and the blob port of a private network to the core's roster, and redeems received invites.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -9,15 +9,19 @@ use fieldmark_libp2p::{Gate, NodeKey};
 use fieldmark_node_core::io::Command;
 use fieldmark_node_core::kernel::roster;
 use fieldmark_node_core::replication::membership::{Admission, Request};
+use fieldmark_node_core::series::invitations::Joinable;
 use fieldmark_protocol::PublicKey;
+use fieldmark_protocol::machine::StoreError;
 use fieldmark_protocol::membership::{Hello, Rejection};
 use zeroize::Zeroizing;
 
-use crate::home::HomeError;
+use crate::home::{HomeError, ReceivedInvite, now_ms};
 use crate::services::handle::NodeHandle;
 
 /// How often the data directory is checked for an invite.
-const CLAIM_INTERVAL: Duration = Duration::from_secs(2);
+const CLAIM_INTERVAL: Duration = Duration::from_secs(1);
+/// How long after its expiry an invite is given up: one day, because the inviter's clock decides.
+const GRACE_MS: u64 = 86_400_000;
 
 /// The gate for libp2p connections; `None` on a public network.
 pub(super) fn gate(handle: &NodeHandle) -> Result<Option<Arc<dyn Gate>>, HomeError> {
@@ -42,19 +46,60 @@ pub(super) fn blob_peers(handle: &NodeHandle) -> Option<Admits> {
     handle.home.config.is_private().then_some(admits)
 }
 
-/// Uses up an invite that a member has joined with. No handshake needs it, so it would otherwise stay valid for someone else.
-pub(super) async fn use_up_invites(handle: NodeHandle) {
-    while handle.home.config.is_private() {
-        tokio::time::sleep(CLAIM_INTERVAL).await;
-        if let Some(claim) = handle.home.claim()
-            && matches!(roster::is_member(&handle.store, &claim.identity), Ok(Some(true)))
-            && !ask(&handle, Request::Redeem(claim.clone()))
-                .await
-                .is_err_and(Rejection::is_temporary)
-        {
-            handle.home.forget_claim(&claim);
+/// Redeems the invites that `join` has stored, and notes when their series can be joined.
+pub(super) async fn redeem_invites(handle: NodeHandle) {
+    loop {
+        for before in ReceivedInvite::all(handle.home.path()) {
+            let mut invite = before.clone();
+            let is_stale = now_ms() > invite.expires_at_ms.saturating_add(GRACE_MS);
+            // A newcomer to a private network first presents its claim in the handshake.
+            if let Some(claim) = invite.claim()
+                && (!handle.home.config.is_private()
+                    || matches!(roster::is_member(&handle.store, &claim.identity), Ok(Some(true))))
+            {
+                invite.redemption = match ask(&handle, Request::Redeem(claim)).await {
+                    Ok(()) => Some(Ok(())),
+                    Err(reason) if reason.is_temporary() => {
+                        is_stale.then(|| Err(Rejection::InviteExpired.to_string()))
+                    }
+                    Err(reason) => Some(Err(reason.to_string())),
+                };
+                if let Some(Err(reason)) = &invite.redemption {
+                    tracing::warn!(invite = %invite.id.short(), %reason, "cannot redeem an invite");
+                }
+            }
+            if is_stale {
+                invite.waiting_for = None;
+            } else if invite.waiting_for.is_some() {
+                let (node, copy) = (handle.clone(), invite.clone());
+                if let Ok(Ok(what)) = tokio::task::spawn_blocking(move || lacking(&node, &copy)).await {
+                    invite.waiting_for = what.map(str::to_owned);
+                }
+            }
+            if invite != before
+                && let Err(error) = invite.save(handle.home.path())
+            {
+                tracing::warn!(%error, "cannot save the state of an invite");
+            }
         }
+        tokio::time::sleep(CLAIM_INTERVAL).await;
     }
+}
+
+/// What has yet to arrive before this node can join the series of an invite.
+fn lacking(node: &NodeHandle, invite: &ReceivedInvite) -> Result<Option<&'static str>, StoreError> {
+    let Some((record, _)) = &invite.series else {
+        return Ok(None);
+    };
+    let Some(series) = Joinable::of(&node.store, record, now_ms())? else {
+        return Ok(Some("the records of the series"));
+    };
+    let is_eligible = series.admits(&node.store, &node.home.identity.public())?;
+    Ok(match &invite.redemption {
+        None if !is_eligible => Some("the inviter's node, which must be online to redeem the invite"),
+        Some(Ok(())) if invite.admits && !is_eligible => Some("the operator's record of the admission"),
+        _ => (!series.is_synced(&node.store)?).then_some("the records of the committee and the models"),
+    })
 }
 
 struct RosterGate {

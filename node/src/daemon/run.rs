@@ -55,6 +55,8 @@ pub struct RunOptions {
     pub hub: Option<HubOptions>,
     /// Where other machines send predictions and labels.
     pub intake: Option<IntakeOptions>,
+    /// A listener with only the console.
+    pub console: Option<http::console::ConsoleOptions>,
     /// Address of the blob plane.
     pub blobs: Option<SocketAddr>,
     /// Where others reach this node beside its own addresses; added to `network.toml`'s.
@@ -156,7 +158,7 @@ pub async fn run(home: Home, options: RunOptions, on_ready: impl FnOnce(&Ready))
 /// Starts the tasks that keep the node's settings, index and caches up to date.
 fn spawn_background_tasks(tasks: &mut JoinSet<()>, handle: &NodeHandle, endpoint: &BlobEndpoint) {
     tasks.spawn(trust::follow(handle.clone()));
-    tasks.spawn(membership::use_up_invites(handle.clone()));
+    tasks.spawn(membership::redeem_invites(handle.clone()));
     tasks.spawn(crate::training::features::prune(handle.clone()));
     tasks.spawn(crate::services::search::follow(handle.clone()));
     tasks.spawn(crate::services::traffic::follow(handle.clone()));

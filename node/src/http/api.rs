@@ -5,6 +5,7 @@
 
 pub(super) mod access;
 mod alerts;
+pub(super) mod approvals;
 pub(super) mod audit;
 pub(super) mod boards;
 pub(super) mod budgets;
@@ -23,19 +24,19 @@ pub mod issues;
 pub(super) mod joining;
 mod logging;
 pub(super) mod marketplace;
-mod members;
+pub(super) mod members;
 pub mod models;
 pub(super) mod next;
 pub(super) mod node;
 mod populations;
 pub(super) mod preview;
-mod progress;
+pub(super) mod progress;
 pub(super) mod receipts;
 pub(super) mod report;
 pub(super) mod runs;
 pub mod scope;
 pub(super) mod search;
-mod series;
+pub(super) mod series;
 pub(super) mod served;
 mod served_input;
 pub(super) mod site;
@@ -61,7 +62,7 @@ pub const BODY_BYTES_MAX: usize = 1024 * 1024;
 pub const INFER_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// The routes of the private API below `/api/v1`, each with its entry in the document.
-fn routes() -> OpenApiRouter<NodeHandle> {
+pub(super) fn routes() -> OpenApiRouter<NodeHandle> {
     let infer = routes!(runs::infer).layer(DefaultBodyLimit::max(INFER_BYTES_MAX));
     OpenApiRouter::with_openapi(document::head())
         .routes(routes!(document::show))
@@ -86,7 +87,9 @@ fn routes() -> OpenApiRouter<NodeHandle> {
         .routes(routes!(endorsements::list))
         .routes(routes!(invites::invite, invites::create))
         .routes(routes!(members::list, members::change))
-        .routes(routes!(members::cancel))
+        .routes(routes!(invites::list))
+        .routes(routes!(invites::cancel))
+        .routes(routes!(invites::invitations))
         .routes(routes!(invites::dial))
 }
 
@@ -160,6 +163,9 @@ fn about_challenges() -> OpenApiRouter<NodeHandle> {
         .routes(routes!(challenges::abort))
         .routes(routes!(challenges::stop))
         .routes(routes!(series::consents))
+        .routes(routes!(approvals::list))
+        .routes(routes!(approvals::show))
+        .routes(routes!(approvals::decide))
         .routes(routes!(challenges::speed))
         .routes(routes!(preview::preview))
         .routes(routes!(preview::campaign))
@@ -214,7 +220,8 @@ pub fn router(handle: NodeHandle) -> Router {
             Guard::new(None, true),
             guard::check,
         ));
-    page.merge(guarded)
+    page.merge(super::console::routes(false))
+        .merge(guarded)
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
         .with_state(handle)
 }

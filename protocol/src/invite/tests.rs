@@ -29,6 +29,7 @@ fn to_a_network() -> Invite {
         ],
         challenge: None,
         ticket: None,
+        offer: None,
     }
 }
 
@@ -41,6 +42,46 @@ fn to_a_challenge() -> Invite {
             aggregators: vec![named(2, "field-lab"), named(3, "Nördlich & Söhne"), named(4, "")],
         }),
         ..to_a_network()
+    }
+}
+
+#[test]
+fn an_offer_is_read_back_on_both_kinds_of_network() {
+    let terms = Terms {
+        epsilon_micro: 2_000_000,
+        per_person: true,
+        ..Terms::default()
+    };
+    let offer = Offer {
+        name: "acme".into(),
+        role: 2,
+        terms: Some(terms),
+        ..Offer::default()
+    };
+    for network in [
+        None,
+        Some(PrivateNetwork {
+            founder: key(1).public(),
+            key: [4; 32],
+        }),
+    ] {
+        let ticket = Some(Ticket {
+            network,
+            secret: [5; 32],
+            node: key(6).public(),
+            expires_at_ms: 9,
+        });
+        let mut invite = Invite {
+            ticket,
+            offer: Some(offer.clone()),
+            ..to_a_challenge()
+        };
+        assert_eq!(Invite::read(&invite.line(&key(1)).unwrap()).unwrap(), invite);
+        invite.offer.as_mut().unwrap().role = 3;
+        assert_eq!(
+            Invite::read(&signed(&invite.encode(), &key(1))),
+            Err(InviteError::Field("role"))
+        );
     }
 }
 
@@ -175,6 +216,7 @@ proptest! {
         let seats = names.iter().zip(2..).map(|(name, seed)| named(seed, name));
         let invite = Invite {
             ticket: None,
+offer: None,
             network,
             inviter: named(1, &names[0]),
             addresses,

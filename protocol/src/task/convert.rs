@@ -87,6 +87,7 @@ fn eligibility_from(wire: &wire::Eligibility) -> Result<Eligibility, TaskError> 
         wire::EligibilityKind::EligibilityList => Ok(Eligibility::List(identities(wire)?)),
         wire::EligibilityKind::EligibilityEndorsedBy => Ok(Eligibility::EndorsedBy(identities(wire)?)),
         wire::EligibilityKind::EligibilityMembers => Ok(Eligibility::Members),
+        wire::EligibilityKind::EligibilityInvited => Ok(Eligibility::Invited(identities(wire)?)),
         wire::EligibilityKind::EligibilityUnspecified => Err(TaskError::Unknown {
             what: "eligibility",
             found: u64::from(wire.kind.unsigned_abs()),
@@ -117,6 +118,7 @@ pub(super) fn to_wire(task: &Task) -> wire::Task {
     let (kind, identities) = match &task.eligibility {
         Eligibility::Open => (wire::EligibilityKind::EligibilityOpen, Vec::new()),
         Eligibility::Members => (wire::EligibilityKind::EligibilityMembers, Vec::new()),
+        Eligibility::Invited(list) => (wire::EligibilityKind::EligibilityInvited, bytes(list)),
         Eligibility::List(list) => (wire::EligibilityKind::EligibilityList, bytes(list)),
         Eligibility::EndorsedBy(list) => (wire::EligibilityKind::EligibilityEndorsedBy, bytes(list)),
     };

@@ -9,8 +9,10 @@ use serde_json::json;
 use crate::modes::relay::joined;
 use crate::modes::{mentions, refused};
 
-/// Publishes a model that predicts fraud for amounts above 100, and drafts a challenge for it.
-fn create(network: &Consortium) -> Result<()> {
+mod restricted;
+
+/// Writes a model that predicts fraud for amounts above 100.
+fn package(network: &Consortium) -> Result<()> {
     let package = network.path("packages/pay");
     fs::create_dir_all(&package)?;
     let manifest = "[model]\nname = 'pay'\nversion = '1.0.0'\nruntime = 'python'\nartifact = 'predict.py'\nlabels = ['fraud', 'legit']\n\
@@ -19,7 +21,12 @@ fn create(network: &Consortium) -> Result<()> {
     fs::write(package.join("fieldmark.toml"), manifest)?;
     fs::write(package.join("README.md"), "---\nlicense: mit\n---\n# Pay\n")?;
     let code = "def predict(model, inputs):\n    return [[row[0], 100.0] for row in inputs['x'].tolist()]\n";
-    fs::write(package.join("predict.py"), code)?;
+    Ok(fs::write(package.join("predict.py"), code)?)
+}
+
+/// Publishes that model, and drafts a challenge for it.
+fn create(network: &Consortium) -> Result<()> {
+    package(network)?;
     network.publish_package("pay")?;
     let committee = network.identities()?.0.join(",");
     network.ask(
@@ -27,6 +34,7 @@ fn create(network: &Consortium) -> Result<()> {
         &format!("challenge new fraud --models pay --positive fraud --committee {committee}"),
     )?;
     let file = fs::read_to_string(network.path("fraud.toml"))?
+        .replace("\neligible =", "\n# eligible =")
         .replace("\"number\"", "'number'\nunit = 'EUR'\nmin = 0");
     fs::write(
         network.path("fraud.toml"),
@@ -36,7 +44,7 @@ fn create(network: &Consortium) -> Result<()> {
 }
 
 /// Writes 1,000 rows that cycle through these.
-fn write(network: &Consortium, file: &str, header: &str, rows: [&str; 4]) -> Result<()> {
+pub(crate) fn write(network: &Consortium, file: &str, header: &str, rows: [&str; 4]) -> Result<()> {
     let rows = rows.iter().cycle().take(1_000).enumerate();
     let rows = Vec::from_iter(rows.map(|(at, row)| format!("r{at},{row}")));
     Ok(fs::write(

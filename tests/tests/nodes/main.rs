@@ -1,8 +1,10 @@
 //! End-to-end tests of nodes: their commands, pages and API, alone and in networks.
 
 mod access;
+mod approval;
 mod audit;
 mod browser;
+mod console;
 mod contracts;
 mod entering;
 mod feedback;
@@ -12,6 +14,7 @@ mod heads;
 mod health;
 mod hosts;
 mod invite_and_identity;
+mod invited;
 mod issues_and_news;
 mod labelling_in_a_browser;
 mod leaderboard_attacks;

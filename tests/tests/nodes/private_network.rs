@@ -106,7 +106,7 @@ fn probe(one: &Participant, line: Option<&str>) -> Result<Probe> {
     );
     Ok(Probe {
         node: key("node.key")?,
-        network_key: ticket.as_ref().map(|ticket| ticket.network_key),
+        network_key: ticket.as_ref().and_then(|ticket| Some(ticket.network?.key)),
         claim: ticket.map(|ticket| {
             Claim::sign(
                 &SecretKey::from_seed(&ticket.secret),

@@ -16,7 +16,7 @@ use toml::Value;
 
 use crate::args::Global;
 use crate::args::challenges::New;
-use crate::commands::contract;
+use crate::commands::{access, contract};
 use crate::failure::Failure;
 use crate::output::Output;
 
@@ -28,10 +28,10 @@ delta = 1e-6
 records_max = 5000               # most records in one report
 window_seconds = 604800          # one week
 min_batch = 2                    # fewest reports for a result
-# eligible = [\"acme\", \"globex\"]  # who may contribute; default: anyone
+eligible = [\"@invited\"]          # whom you invite with `fieldmark invite`, and any names; without this key: anyone
 ";
 const CONTRACT: &str = "
-# The data contract. Describe the label, the classes and the columns, so that all contributors mean the same by them.
+# The data contract. Describe the label, the classes and the columns, so that all companies mean the same by them.
 # A numeric column can also have a `unit`, a `min` and a `max`.
 
 [label]
@@ -43,7 +43,8 @@ const CATEGORIES_MAX: usize = 250;
 
 /// `challenge new`
 pub(super) fn new(global: &Global, args: &New, out: &Output) -> anyhow::Result<()> {
-    let models = contract::signatures(global, &args.models, out)?;
+    let models = contract::signatures(global, &args.models, out)
+        .map_err(|error| access::challenges::explain(error, global, &args.models, &args.name))?;
     let kind = match &args.metric {
         Some(name) => Definition::named(name).and_then(Definition::structured),
         None => models

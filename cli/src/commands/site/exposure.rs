@@ -50,7 +50,10 @@ impl Exposure {
                 }
                 Some(Body::Task(task)) => {
                     keys.extend(task.committee.iter().map(|seat| seat.identity));
-                    if let Eligibility::List(listed) | Eligibility::EndorsedBy(listed) = &task.eligibility {
+                    if let Eligibility::List(listed)
+                    | Eligibility::EndorsedBy(listed)
+                    | Eligibility::Invited(listed) = &task.eligibility
+                    {
                         keys.extend(listed);
                     }
                     let external = task.statistics.extra.external.into_iter();

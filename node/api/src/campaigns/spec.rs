@@ -19,7 +19,7 @@ section! {
         /// Additive campaigns: the licence of the model, as an SPDX identifier.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub license: Option<String>,
-        /// The release to train: `name`, `name@version`, `author/name` or a record ID. For an additive campaign it is the constant
+        /// The release to train: `name`, `name@version`, `vendor/name` or a record ID. For an additive campaign it is the constant
         /// model that `campaign create` publishes; a statistics campaign has none.
         #[serde(default, skip_serializing_if = "String::is_empty")]
         pub model: String => r#""digits-cnn""#,
@@ -116,17 +116,18 @@ section! {
         /// Head campaigns: images are scaled down to this many pixels in isolated mode. Default: 1920 × 1080.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub pixels_max: Option<u32>,
-        /// Eligible participants, as identities or published names.
+        /// Eligible companies, as identities or published names. `"@invited"` adds whoever redeems an invite from
+        /// `fieldmark invite SERIES --for NAME`; `"@members"` alone means every member of a private network.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub eligible: Option<Vec<String>>,
-        /// Alternative to `eligible`: the identities whose endorsement a contributor needs.
+        /// Alternative to `eligible`: the identities whose endorsement a company needs.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub endorsed_by: Option<Vec<String>>,
         /// Whether anyone may participate. A campaign that trains a head or more than 1,900 parameters needs this, `eligible` or
         /// `endorsed_by`; others are open without any of them.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         pub open: bool,
-        /// Scores on the author's own data before and after a rehearsal, from 0 to 1.
+        /// Scores on the vendor's own data before and after a rehearsal, from 0 to 1.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub rehearsed: Option<[f64; 2]>,
         /// The data contract's label.

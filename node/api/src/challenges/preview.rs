@@ -46,7 +46,7 @@ pub struct JoinPreview {
     pub leaves: ReportSize,
     /// The aggregators that would receive a share of the report.
     pub committee: Vec<PreviewedSeat>,
-    /// Who may take part: `open` (anyone), `list`, `members` or `endorsed-by`.
+    /// Who may take part: `open` (anyone), `list`, `members`, `invited` or `endorsed-by`.
     #[serde(default)]
     pub eligibility: String,
     /// The listed participants, or the identities whose endorsement is required.

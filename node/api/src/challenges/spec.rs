@@ -19,8 +19,8 @@ section! {
         /// The baseline slice, which represents laboratory conditions. Default: none.
         #[serde(default)]
         pub clean_slice: String,
-        /// Models to compare: releases, as `name`, `name@version`, `author/name` or a record ID, and external models, which
-        /// contributors run themselves, as `ollama:NAME` or `external:NAME`.
+        /// Models to compare: releases, as `name`, `name@version`, `vendor/name` or a record ID, and external models, which
+        /// companies run themselves, as `ollama:NAME` or `external:NAME`.
         pub models: Vec<String> => r#"["digits-cnn"]"#,
         /// Aggregators, leader first: an identity, a node key, or a published name.
         pub committee: Vec<String> => r#"["field-lab", "aggregator-two"]"#,
@@ -60,16 +60,17 @@ section! {
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         pub witnesses: Vec<String>,
         /// Whose submissions enter the next window without a decision: `manual` (nobody's, the default), `eligible` (those of
-        /// eligible contributors) or `anyone`.
+        /// eligible companies) or `anyone`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub submissions: Option<String>,
-        /// Most models of one author that a window takes without a decision. Default: no limit.
+        /// Most models of one vendor that a window takes without a decision. Default: no limit.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub models_per_author: Option<u32>,
-        /// Eligible contributors, as identities or published names. Default: anyone.
+        /// Eligible companies, as identities or published names. `"@invited"` adds whoever redeems an invite from
+        /// `fieldmark invite SERIES --for NAME`; `"@members"` alone means every member of a private network. Default: anyone.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub eligible: Option<Vec<String>>,
-        /// Alternative to `eligible`: the identities or published names whose endorsement a contributor needs.
+        /// Alternative to `eligible`: the identities or published names whose endorsement a company needs.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub endorsed_by: Option<Vec<String>>,
         /// Time allowed for the committee after the window closes, in seconds. Default: ten minutes, or half of a window of
@@ -88,7 +89,7 @@ section! {
         /// For `metric = "supplied"`: the worst and the best score of a record, such as `[0, 1]`, or `[1, 0]` for an error rate.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub score_range: Option<[f64; 2]>,
-        /// For `metric = "supplied"`: how contributors are to score a record.
+        /// For `metric = "supplied"`: how companies are to score a record.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub scoring: Option<String>,
         /// In isolated mode, longer texts are truncated to this many bytes. Default: 2048 with a GGUF model, or else 4096 if a
@@ -117,7 +118,7 @@ section! {
         /// The spoken language. Default: multilingual models detect it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub language: Option<String>,
-        /// Whether each contributor's queries share a corpus, which is not protected. Default: each query has its own passages.
+        /// Whether each company's queries share a corpus, which is not protected. Default: each query has its own passages.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         pub public_corpus: bool,
         /// With `public_corpus`: models rerank this many BM25 candidates, in trusted mode. Default: they search the whole corpus.
@@ -198,7 +199,7 @@ section! {
 }
 
 section! {
-    /// What a contributor's server must report for an external model (`[[pin]]`).
+    /// What a company's server must report for an external model (`[[pin]]`).
     pub struct PinSpec {
         /// The model, as in `models`.
         pub model: String => r#""ollama:qwen3:8b""#,

@@ -340,7 +340,7 @@ pub(crate) fn members(
     });
     let mut members = Vec::new();
     for one in ledger::participants(store, &campaign.id)? {
-        if member::eligible(store, &round, &one)? == Some(true) {
+        if member::eligible(store, (&campaign.id, &round), &one)? == Some(true) {
             members.push(one);
         }
     }

@@ -205,7 +205,7 @@ pub(crate) fn admits(
     if certified.identity != metadata.contributor {
         return Ok(Some(Err(RejectionReason::Signature)));
     }
-    let eligible = eligible(store, task, &metadata.contributor)?;
+    let eligible = eligible(store, (&metadata.batch.task, task), &metadata.contributor)?;
     Ok(eligible.map(|yes| yes.then_some(()).ok_or(RejectionReason::NotEligible)))
 }
 

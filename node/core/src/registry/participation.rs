@@ -3,12 +3,14 @@
 use fieldmark_api::challenges::Included;
 use fieldmark_ledger::batch::BatchView;
 use fieldmark_ledger::endorsement::{self, Standing};
+use fieldmark_ledger::series::Series;
 use fieldmark_protocol::access::ReportProof;
 use fieldmark_protocol::aggregation::BatchId;
+use fieldmark_protocol::endorsement::invitee_role;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Column, Read, StoreError};
 use fieldmark_protocol::task::{CONTRIBUTOR_ROLE, Eligibility, Task};
-use fieldmark_protocol::{PublicKey, ReportId, groups, merkle, wire};
+use fieldmark_protocol::{PublicKey, RecordId, ReportId, groups, merkle, wire};
 use prost::Message;
 
 pub(crate) const RECEIPT: u8 = b'r';
@@ -16,25 +18,40 @@ pub(crate) const INCLUSION: u8 = b'i';
 pub(crate) const OPENING: u8 = b'n';
 
 /// Whether an identity may contribute to a task; `None` when an endorsement or its admission could still arrive.
+/// `record` is the Task record, or any other record of its series.
 pub(crate) fn eligible(
     store: &dyn Read,
-    task: &Task,
+    (record, task): (&RecordId, &Task),
     contributor: &PublicKey,
 ) -> Result<Option<bool>, StoreError> {
     let endorsers = match (&task.eligibility, task.eligibility.admits(contributor)) {
         (_, Some(admitted)) => return Ok(Some(admitted)),
         (Eligibility::EndorsedBy(endorsers), None) => endorsers,
         (Eligibility::Members, None) => return crate::kernel::roster::is_member(store, contributor),
+        (Eligibility::Invited(_), None) => return invited(store, record, contributor),
         _ => return Ok(Some(false)),
     };
-    let until = task.closes_at_ms;
-    Ok(
-        match endorsement::standing(store, endorsers, contributor, CONTRIBUTOR_ROLE, until)? {
-            Standing::Endorsed => Some(true),
-            Standing::Unknown => None,
-            _ => Some(false),
-        },
-    )
+    endorsement::standing(store, endorsers, contributor, CONTRIBUTOR_ROLE, task.closes_at_ms).map(decided)
+}
+
+/// Whether the operator has admitted an identity to the series of a record. Removal from a private network overrides that.
+fn invited(store: &dyn Read, record: &RecordId, identity: &PublicKey) -> Result<Option<bool>, StoreError> {
+    if crate::kernel::roster::is_member(store, identity)? == Some(false) {
+        return Ok(Some(false));
+    }
+    let Some(series) = Series::of(store, record)? else {
+        return Ok(None);
+    };
+    let role = invitee_role(&series.id);
+    endorsement::standing(store, &[series.operator].into(), identity, &role, u64::MAX).map(decided)
+}
+
+const fn decided(standing: Standing) -> Option<bool> {
+    match standing {
+        Standing::Endorsed => Some(true),
+        Standing::Unknown => None,
+        _ => Some(false),
+    }
 }
 
 /// The id of a contributor's report with this opening.

@@ -33,15 +33,15 @@ pub enum Request {
     Verify { peer: PublicKey, hello: Hello },
     /// Have the node that created an invite redeem it. Replies with an [`Admission`].
     Redeem(Claim),
-    /// Register an invite by its public key.
-    Invite { key: PublicKey, expires_at_ms: u64 },
-    /// Cancel an unused invite.
+    /// Register a single-use invite.
+    Invite(invites::Issued),
+    /// Cancel an unused invite, or revoke the admission to a series that a used one gave.
     Cancel(PublicKey),
     /// Change an identity's standing.
     Decide { subject: PublicKey, standing: Standing },
 }
 
-/// The state machine. It does nothing on a public network.
+/// The state machine. On a public network it only handles invites.
 #[derive(Debug, Default)]
 pub(crate) struct Membership {
     is_private: bool,
@@ -74,13 +74,11 @@ impl Membership {
         request: Request,
     ) -> Result<(), StoreError> {
         let result = match (roster::load(&ctx.view)?, request) {
+            (roster, Request::Redeem(claim)) => return invites::forward(ctx, id, roster.as_ref(), &claim),
+            (roster, Request::Invite(invite)) => invites::create(ctx, roster.as_ref(), &invite),
+            (_, Request::Cancel(key)) => invites::cancel(ctx, &key),
             (None, _) => refuse("refused", PUBLIC),
             (_, Request::Verify { peer, hello }) => Ok(Ok(Reply::of(self.verify(ctx, peer, &hello)?))),
-            (Some(roster), Request::Redeem(claim)) => return invites::forward(ctx, id, &roster, &claim),
-            (Some(roster), Request::Invite { key, expires_at_ms }) => {
-                invites::create(ctx, &roster, key, expires_at_ms)
-            }
-            (_, Request::Cancel(key)) => invites::cancel(ctx, &key),
             (Some(roster), Request::Decide { subject, standing }) => {
                 self.decide(ctx, &roster, subject, standing)
             }
@@ -101,12 +99,14 @@ impl Membership {
                 self.merge(ctx, &received.statements)?;
                 ctx.respond(inbound, rpc_response::Body::Done(wire::Done::default()));
             }
-            (Some(before), rpc_request::Body::Claim(claim)) => {
+            (before, rpc_request::Body::Claim(claim)) => {
                 let mut redemption = wire::Redemption::default();
-                match invites::redeem(ctx, &before, claim)? {
+                match invites::redeem(ctx, before.as_ref(), claim)? {
                     Ok((after, identity)) => {
-                        self.save(ctx, &before, &after)?;
-                        redemption.statements = after.credential(&identity);
+                        if let Some((before, after)) = before.zip(after) {
+                            self.save(ctx, &before, &after)?;
+                            redemption.statements = after.credential(&identity);
+                        }
                     }
                     Err(rejection) => redemption.rejection = rejection as u32,
                 }

@@ -245,6 +245,7 @@ impl Draft<'_> {
                     series.least_version(&statistics).max(EXCHANGE_VERSION)
                 })
                 .max(self.prompt_version())
+                .max(eligibility.least_version())
                 .max(statistics.extra.least_version()),
             name: self.name.clone(),
             committee,
@@ -339,22 +340,26 @@ fn release_version(release: &Release, classes: &[String]) -> u32 {
 
 /// As the only entry of `eligible`: every member of the private network.
 const MEMBERS: &str = "@members";
+/// As an entry of `eligible`: whoever redeems an invite to the series.
+pub(crate) const INVITED: &str = "@invited";
 
-/// The identities that `eligible` lists; `None` if it is absent or means all members.
+/// The identities that `eligible` lists; `None` if it is absent, or admits members or invitees.
 pub(crate) fn listed(eligible: Option<&[String]>) -> Option<&[String]> {
-    eligible.filter(|list| *list != [MEMBERS])
+    eligible.filter(|list| *list != [MEMBERS] && list.iter().all(|text| text != INVITED))
 }
 
-/// The entries of `eligible` that must each name an identity.
+/// The entries of `eligible` that must each name an identity, or be [`INVITED`].
 pub(crate) fn to_resolve<'a>(
     store: &dyn Read,
     eligible: Option<&'a [String]>,
 ) -> Result<&'a [String], StoreError> {
     let is_private = crate::kernel::roster::founder(store)?.is_some();
-    Ok(if is_private { listed(eligible) } else { eligible }.unwrap_or_default())
+    Ok(eligible
+        .filter(|list| !is_private || *list != [MEMBERS])
+        .unwrap_or_default())
 }
 
-/// Who may contribute: those on a list, the network's members, whom endorsers endorsed, or anybody.
+/// Who may contribute: those on a list, invitees, the network's members, whom endorsers endorsed, or anybody.
 ///
 /// # Errors
 /// [`SpecError`] for somebody who is not known here.
@@ -369,6 +374,10 @@ pub fn eligibility(
         (Some(list), _) if list == [MEMBERS] && crate::kernel::roster::founder(store)?.is_some() => {
             Eligibility::Members
         }
+        (Some(list), _) if list.iter().any(|text| text == INVITED) => {
+            let named = Vec::from_iter(list.iter().filter(|text| *text != INVITED).cloned());
+            Eligibility::Invited(keys(&named)?)
+        }
         (Some(list), _) => Eligibility::List(keys(list)?),
         (None, Some(list)) => Eligibility::EndorsedBy(keys(list)?),
         (None, None) => Eligibility::Open,
@@ -377,6 +386,9 @@ pub fn eligibility(
 
 /// The identity that a key, fingerprint or published name means.
 pub(crate) fn identity_of(store: &dyn Read, text: &str) -> Result<PublicKey, SpecError> {
+    if text == INVITED {
+        return scoring::invalid("eligible", "'@invited' applies only in `eligible`");
+    }
     if text == MEMBERS {
         return scoring::invalid(
             "eligible",

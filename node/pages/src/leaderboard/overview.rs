@@ -1,4 +1,4 @@
-//! The first screen of a leaderboard: on whose data it was measured, when and by whom, and how to check or join it.
+//! The facts below the scores of a leaderboard: on whose data it was measured, when and by whom, and how to check or join it.
 
 use fieldmark_api::boards::{Board, Disclosures, OtherChallenge};
 use maud::{Markup, html};
@@ -8,7 +8,7 @@ use super::disclosures::challenge_link;
 use crate::layout::PageHost;
 use crate::text;
 
-/// Most eligible identities that are named on the first screen.
+/// Most eligible identities that are named among them.
 const NAMED_MAX: usize = 8;
 
 /// What happened after the release and concerns the result: later windows, invalid keys, forks, witnesses that disagree, and
@@ -58,7 +58,7 @@ fn data(board: &Board, disclosures: &Disclosures) -> Markup {
         dd {
             @if board.in_use.is_some() { "Production traffic" } @else { "Private data" }
             @if board.phase == "released" {
-                " of " (text::plural(board.contributors, "contributor"))
+                " of " (text::plural(board.contributors, "company"))
                 @if let Some(records) = &board.records { ", about " (text::whole(records.value)) " records" }
                 @if let Some(rate) = board.unlabelled_rate() {
                     ", unlabelled fraction " span.nobreak { (rate) }
@@ -70,6 +70,7 @@ fn data(board: &Board, disclosures: &Disclosures) -> Markup {
         dd {
             @if board.eligibility == "open" { "Open to anyone." }
             @else if board.eligibility == "members" { "Eligible: the members of a private network." }
+            @else if board.eligibility == "invited" { "Eligible: companies that the operator named or invited." }
             @else if !eligible.is_empty() {
                 @if board.eligibility == "list" { "Eligible: " } @else { "Eligible if endorsed by: " }
                 @for (at, party) in named.enumerate() { @if at > 0 { ", " } bdi { (party) } }
@@ -107,7 +108,7 @@ fn other_challenges(disclosures: &Disclosures) -> Markup {
                 (disclosures.without_result) " without a result"
             }
         }
-        @if let Some(most) = most.filter(|most| *most > 1) { dd { "Up to " (most) " models or variants entered per author" } }
+        @if let Some(most) = most.filter(|most| *most > 1) { dd { "Up to " (most) " models or variants entered per vendor" } }
     }
 }
 

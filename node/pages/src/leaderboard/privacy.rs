@@ -26,10 +26,10 @@ pub(super) fn section(board: &Board) -> Markup {
                     li { "Who contributed and when. Values are hidden, but identities are public." }
                     li { "The number of reports." }
                     li {
-                        "A contributor's dataset as a whole. The guarantee covers one " (super::unit(board))
+                        "A company's dataset as a whole. The guarantee covers one " (super::unit(board))
                         @if board.per_person.is_some() { " and weakens for groups of persons." }
                         @else { " and weakens for groups of records, such as those of one person." }
-                        " The other contributors together can subtract their reports \
+                        " The other companies together can subtract their reports \
                         from a result and learn one company's totals, up to the noise."
                     }
                     li { "Latency, energy and memory, which are measured on public inputs." }
@@ -73,7 +73,8 @@ fn eligibility(board: &Board) -> Markup {
             strong { "Anyone may contribute" } ", so the minimum batch size of " (least) " gives no protection: all but \
             one could come from a single party. Privacy relies on the noise alone."
         } @else {
-            "Only listed identities may contribute. No results are released with fewer than " (least) "."
+            @if board.eligibility == "invited" { "Only invited" } @else { "Only listed" }
+            " identities may contribute. No results are released with fewer than " (least) "."
         }
     }
 }

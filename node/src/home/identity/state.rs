@@ -13,7 +13,8 @@ use chacha20poly1305::aead::{Aead as _, KeyInit as _};
 use chacha20poly1305::{XChaCha20Poly1305, XNonce};
 use fieldmark_node_core::kernel::{audit, roster};
 use fieldmark_node_core::privacy::persons;
-use fieldmark_node_core::series::{consent, contributor, restore};
+use fieldmark_node_core::replication::membership::invites;
+use fieldmark_node_core::series::{approval, consent, contributor, restore};
 use fieldmark_protocol::machine::{Batch, Column, Read, Store};
 use zeroize::Zeroizing;
 
@@ -23,8 +24,10 @@ use super::{BackupError, Home, RestoreError};
 pub(super) const MARKER: &str = "#state ";
 /// The keys that are carried. Other keys under `access/` are caches of one node. In the stream, a key outside `Column::Meta` follows
 /// the name of its column and a colon; earlier versions skip what they do not know.
-const CARRIED: [(Column, &[u8]); 9] = [
+const CARRIED: [(Column, &[u8]); 11] = [
+    (Column::Meta, approval::PREFIX),
     (Column::Meta, roster::PREFIX),
+    (Column::Meta, invites::USED_PREFIX),
     (Column::Meta, audit::PREFIX),
     (Column::Meta, b"access/case/"),
     (Column::Meta, consent::PREFIX),
@@ -36,6 +39,7 @@ const CARRIED: [(Column, &[u8]); 9] = [
 ];
 /// The keys of [`Files`] in the stream.
 const POLICY: &[u8] = b"policy.toml";
+const APPROVERS: &[u8] = b"approvers.toml";
 const SECRET: &[u8] = b"secret.key";
 const MADE_AT: &[u8] = b"made-at";
 /// Values read from the store at once.
@@ -49,6 +53,7 @@ const LINE_BYTES_MAX: u64 = 32 * 1024 * 1024;
 #[derive(Default)]
 pub(super) struct Files {
     pub(super) policy: Option<Vec<u8>>,
+    pub(super) approvers: Option<Vec<u8>>,
     /// The key of persons and sketches, and a time before the store was read. Backups without budgets have neither.
     pub(super) secret: Option<Zeroizing<[u8; 32]>>,
     pub(super) made_at_ms: Option<u64>,
@@ -96,6 +101,10 @@ impl StateKey {
         if let Some(policy) = home.settings().policy {
             push(&mut chunk, [POLICY, &policy]);
         }
+        let approvers = home.approvers_text().map_err(std::io::Error::other)?;
+        if !approvers.is_empty() {
+            push(&mut chunk, [APPROVERS, approvers.as_bytes()]);
+        }
         push(&mut chunk, [SECRET, &home.dataset_secret]);
         push(&mut chunk, [MADE_AT, &made_at_ms.to_be_bytes()]);
         for (column, prefix) in CARRIED {
@@ -132,6 +141,7 @@ impl StateKey {
                 let (key, value) = pop(&mut rest).zip(pop(&mut rest)).ok_or(BackupError::State)?;
                 match key {
                     POLICY => files.policy = Some(value.to_vec()),
+                    APPROVERS => files.approvers = Some(value.to_vec()),
                     SECRET => files.secret = value.try_into().ok().map(Zeroizing::new),
                     MADE_AT => files.made_at_ms = value.try_into().ok().map(u64::from_be_bytes),
                     _ => {}

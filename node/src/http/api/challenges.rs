@@ -97,6 +97,7 @@ pub(crate) async fn show(
         let find = if to_join { find_to_join } else { find };
         let found = find(store, &reference)?;
         Ok(ChallengeDetail {
+            approvals: fieldmark_node_core::series::approval::list(store, Some(&found.task.id), now_ms())?,
             contribution: super::joining::own(node, &found.task)?,
             consent: fieldmark_node_core::series::consent::standing(store, &found.challenge.id)?,
             ..detail(store, &found, &trust)?
@@ -105,6 +106,8 @@ pub(crate) async fn show(
     .await?;
     if !to_join {
         shown.progress = Box::pin(super::progress::of(&handle, shown.row.task)).await?;
+        let id = shown.row.id;
+        shown.invites = super::read(&handle, move |store| super::invites::of_series(store, &id)).await?;
     }
     Ok(Json(shown))
 }
@@ -145,6 +148,10 @@ pub(crate) async fn create(
         let (spec, unrunnable) = private_eval::runnable(node, &spec)?;
         let draft = Draft(&spec);
         let (task, challenge) = draft.signable(store, &operator, now_ms)?;
+        // Before the public rows are scored, which fails without access.
+        if let Some(error) = fieldmark_node_core::registry::access::objection(store, &operator, &task)? {
+            return Err(error.into());
+        }
         if !unrunnable.is_empty() {
             return Err(Refused::Mistakes(unrunnable).into());
         }
@@ -341,9 +348,8 @@ pub(crate) fn detail(
     let (entries, mode) = entries(store, &found.task, trust)?;
     let extra = &task.statistics.extra;
     let mut committee = Vec::new();
-    let mut faults = board::board(store, &found.challenge.id, trust)?
-        .committee
-        .into_iter();
+    let board = board::board(store, &found.challenge.id, trust)?;
+    let mut faults = board.committee.into_iter();
     for (at, seat) in task.committee.iter().enumerate() {
         let state = found.batch.seats.get(at);
         let mut faults = faults.next().map(|seat| seat.faults).unwrap_or_default();
@@ -361,7 +367,6 @@ pub(crate) fn detail(
             faults,
         });
     }
-    let slices = &found.challenge.challenge.slices;
     let slice = |s: &fieldmark_protocol::challenge::Slice| SliceText {
         name: s.name.clone(),
         description: s.description.clone(),
@@ -369,11 +374,11 @@ pub(crate) fn detail(
     Ok(ChallengeDetail {
         row: row(found),
         clean_slice: found.challenge.challenge.clean_slice.clone(),
-        slice_texts: slices.iter().map(slice).collect(),
+        slice_texts: found.challenge.challenge.slices.iter().map(slice).collect(),
         entries,
         committee,
         eligible: match &task.eligibility {
-            Eligibility::List(list) => Some(list.iter().copied().collect()),
+            Eligibility::List(list) | Eligibility::Invited(list) => Some(list.iter().copied().collect()),
             _ => None,
         },
         eligibility: task.eligibility.name().to_owned(),
@@ -404,6 +409,8 @@ pub(crate) fn detail(
         stopped: Series::of(store, &found.challenge.id)?.and_then(|series| Some(series.stopped?.reason)),
         contribution: None,
         progress: None,
+        invites: Vec::new(),
         consent: None,
+        approvals: Vec::new(),
     })
 }

@@ -1,26 +1,32 @@
 //! Invites for people on other machines, and connecting to the nodes that one names.
 
+mod draft;
+
+use fieldmark_api::invites::{Invitations, InviteRow, InviteRows};
 use fieldmark_api::network::{
-    ConnectTo, Connecting, InviteContents, InviteTo, InvitedTo, MadeInvite, NamedIdentity, NewInvite,
-    PrivateInvite,
+    ConnectTo, Connecting, InviteContents, InviteTo, InvitedTo, Invitee, MadeInvite, NamedIdentity,
+    NewInvite, PrivateInvite,
 };
 use fieldmark_api::node::Status;
-use fieldmark_ledger::identity;
+use fieldmark_ledger::series::Series;
 use fieldmark_libp2p::{Scope, WebAddress, scope_of};
 use fieldmark_node_core::io::Command;
 use fieldmark_node_core::replication::membership::Request;
-use fieldmark_protocol::PublicKey;
-use fieldmark_protocol::invite::{ADDRESSES_MAX, ChallengeInvite, Invite, Named, Ticket};
-use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_node_core::replication::membership::invites::{Issued, issued};
+use fieldmark_node_core::series::invitations::{describe, open};
+use fieldmark_protocol::RecordId;
+use fieldmark_protocol::invite::{ADDRESSES_MAX, Invite, Named, PrivateNetwork, Ticket};
+use fieldmark_protocol::machine::Read;
 
-use super::challenges::Found;
-use super::extract::{Json, JsonResult, Query};
+use super::extract::{Json, JsonResult, Path, Query};
+use crate::home::{ReceivedInvite, now_ms};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
+use draft::Draft;
 
 /// Most addresses that one request names.
 const DIALS_MAX: usize = 64;
-/// How long an invite to a private network is valid by default, and at most.
+/// How long a single-use invite is valid by default, and at most.
 const VALID_DAYS: u64 = 7;
 const VALID_DAYS_MAX: u64 = 90;
 /// Web addresses in an invite. They have their own room, because released versions can dial only the other addresses.
@@ -36,47 +42,101 @@ pub(crate) async fn invite(handle: NodeHandle, Query(wanted): Query<InviteTo>) -
             "this network is private; create an invite with POST",
         ));
     }
-    signed(&handle, wanted.challenge, None).await
+    let wanted = NewInvite {
+        challenge: wanted.challenge,
+        expires_in_seconds: None,
+        name: None,
+        role: None,
+    };
+    signed(&handle, wanted, None).await
 }
 
-/// Creates a secret invite to this private network, which one identity can use before it expires. Only for administrators.
+/// Creates a secret invite, which one identity can use before it expires. Only an administrator's admits to a private network.
 #[utoipa::path(post, path = "/invite", responses((status = OK, body = MadeInvite), Failure))]
 pub(crate) async fn create(handle: NodeHandle, Json(wanted): Json<NewInvite>) -> JsonResult<MadeInvite> {
     let network_key = handle.home.network_key().map_err(crate::support::invalid)?;
-    let Some((founder, network_key)) = handle.home.config.founder.zip(network_key) else {
+    let network = handle
+        .home
+        .config
+        .founder
+        .zip(network_key)
+        .map(|(founder, key)| PrivateNetwork { founder, key: *key });
+    if network.is_none() && wanted.name.is_none() {
         return Err(Failure::refused(
-            "this network is public, so its invites are not secret and cannot expire",
+            "this network is public, so its invites are not secret and cannot expire; create a single-use one with --for NAME",
         ));
-    };
+    }
     let seconds = wanted.expires_in_seconds.unwrap_or(VALID_DAYS * 86_400);
     if !(1..=VALID_DAYS_MAX * 86_400).contains(&seconds) {
         return Err(Failure::invalid(format!(
             "an invite is valid for 1 second to {VALID_DAYS_MAX} days"
         )));
     }
-    let (mut secret, expires_at_ms) = ([0; 32], crate::home::now_ms() + seconds * 1_000);
+    let (mut secret, expires_at_ms) = ([0; 32], now_ms() + seconds * 1_000);
     getrandom::fill(&mut secret).map_err(crate::support::invalid)?;
     let ticket = Ticket {
-        founder,
-        network_key: *network_key,
+        network,
         secret,
         node: handle.home.node_key.public(),
         expires_at_ms,
     };
-    let register = Request::Invite {
-        key: ticket.id(),
-        expires_at_ms,
-    };
-    let made = signed(&handle, wanted.challenge, Some(ticket)).await?;
-    handle.command(Command::Membership(register)).await?;
-    Ok(made)
+    signed(&handle, wanted, Some(ticket)).await
 }
 
-async fn signed(
-    handle: &NodeHandle,
-    challenge: Option<String>,
-    ticket: Option<Ticket>,
-) -> JsonResult<MadeInvite> {
+/// Lists the single-use invites that this node created.
+#[utoipa::path(get, path = "/invites", responses((status = OK, body = InviteRows), Failure))]
+pub(crate) async fn list(handle: NodeHandle) -> JsonResult<InviteRows> {
+    let invites = super::read(&handle, rows).await?;
+    Ok(Json(InviteRows { invites }))
+}
+
+fn rows(store: &dyn Read) -> Result<Vec<InviteRow>, Failure> {
+    let rows = issued(store)?.into_iter().map(|one| one.row(store, now_ms()));
+    Ok(rows.collect::<Result<_, _>>()?)
+}
+
+/// This node's invites to the series of a record.
+pub(crate) fn of_series(store: &dyn Read, record: &RecordId) -> Result<Vec<InviteRow>, Failure> {
+    let series = Series::of(store, record)?.map_or(*record, |series| series.id);
+    let mut invites = rows(store)?;
+    invites.retain(|one| one.series == Some(series));
+    Ok(invites)
+}
+
+/// Cancels an invite, named by at least 8 digits of its id or, if it is open, by its invitee. Cancelling a redeemed invite revokes
+/// the admission to its series.
+#[utoipa::path(delete, path = "/invites/{id}", params(("id" = String, Path)), responses((status = OK, body = InviteRow), Failure))]
+pub(crate) async fn cancel(handle: NodeHandle, Path(id): Path<String>) -> JsonResult<InviteRow> {
+    let mut invites = super::read(&handle, rows).await?;
+    invites.retain(|one| {
+        id.len() >= 8 && one.id.to_string().starts_with(&id) || one.name == id && one.state == "open"
+    });
+    let Ok([mut found]) = <[InviteRow; 1]>::try_from(invites) else {
+        return Err(Failure::not_found(format!(
+            "'{id}' is neither the ID of an invite nor the name of exactly one open invite; see `fieldmark invite --list`"
+        )));
+    };
+    handle
+        .command(Command::Membership(Request::Cancel(found.id)))
+        .await?;
+    found.state = "cancelled".to_owned();
+    Ok(Json(found))
+}
+
+/// Lists the series that this node is invited to or named in, and has not joined.
+#[utoipa::path(get, path = "/invitations", responses((status = OK, body = Invitations), Failure))]
+pub(crate) async fn invitations(handle: NodeHandle) -> JsonResult<Invitations> {
+    super::read_with(&handle, |node, store| {
+        let received = ReceivedInvite::all(node.home.path()).into_iter();
+        let invited = Vec::from_iter(received.filter_map(|one| Some(one.series?.0)));
+        let invitations = open(store, &node.home.identity.public(), &invited, now_ms())?;
+        Ok(Json(Invitations { invitations }))
+    })
+    .await
+}
+
+/// Signs an invite, and registers its ticket.
+async fn signed(handle: &NodeHandle, wanted: NewInvite, ticket: Option<Ticket>) -> JsonResult<MadeInvite> {
     let Json(status) = super::node::status(handle.clone()).await?;
     let addresses = to_join_through(handle, &status);
     if addresses.is_empty() {
@@ -84,18 +144,22 @@ async fn signed(
             "this node has no address that other nodes can reach; specify one with `fieldmark node run --announce HOST`",
         ));
     }
-    let challenge = match challenge {
-        Some(reference) => Some(super::read(handle, move |store| to_challenge(store, &reference)).await?),
-        None => None,
-    };
+    let own = handle.home.identity.public();
+    let draft = super::read(handle, move |store| Draft::new(store, &own, &wanted)).await?;
     let invite = Invite {
-        challenge,
+        challenge: draft.challenge,
+        offer: draft.offer,
         ticket,
         ..to_network(handle, addresses)
     };
     let line = invite.line(&handle.home.identity);
     let line = line.map_err(|error| Failure::invalid(error.to_string()))?;
+    if let Some(ticket) = &invite.ticket {
+        let register = Request::Invite(Issued::new(ticket.id(), ticket.expires_at_ms, draft.scope));
+        handle.command(Command::Membership(register)).await?;
+    }
     Ok(Json(MadeInvite {
+        warnings: draft.warnings,
         invite: line,
         reachable_from: status.reachable_from,
         contents: contents(&invite),
@@ -118,6 +182,7 @@ fn to_network(handle: &NodeHandle, addresses: Vec<String>) -> Invite {
         addresses,
         challenge: None,
         ticket: None,
+        offer: None,
     }
 }
 
@@ -195,40 +260,28 @@ pub fn contents(invite: &Invite) -> InviteContents {
         aggregators: challenge.aggregators.iter().map(named).collect(),
         is_campaign: challenge.is_campaign,
     });
+    let is_campaign = challenge.as_ref().is_some_and(|to| to.is_campaign);
+    let ticket = invite.ticket.as_ref();
     InviteContents {
         network: invite.network.clone(),
         inviter: named(&invite.inviter),
         addresses: invite.addresses.clone(),
-        private: invite.ticket.as_ref().map(|ticket| PrivateInvite {
-            id: ticket.id(),
-            founder: ticket.founder,
+        invitee: ticket.zip(invite.offer.as_ref()).map(|(ticket, offer)| Invitee {
+            invite: ticket.id(),
             expires_at_ms: ticket.expires_at_ms,
+            name: offer.name.clone(),
+            role: offer.role().name().to_owned(),
+            terms: offer.terms.map(|terms| describe(&terms, is_campaign)),
         }),
+        private: ticket
+            .zip(invite.founder())
+            .map(|(ticket, founder)| PrivateInvite {
+                id: ticket.id(),
+                founder,
+                expires_at_ms: ticket.expires_at_ms,
+            }),
         challenge,
     }
-}
-
-/// What somebody is invited to: a challenge, or else a campaign.
-fn to_challenge(store: &dyn Read, reference: &str) -> Result<ChallengeInvite, Failure> {
-    let (id, is_campaign, name, task) = match super::challenges::find(store, reference) {
-        Ok(Found { challenge, task, .. }) => (challenge.id, false, challenge.challenge.name, task.task),
-        Err(unknown) => {
-            let view = super::campaigns::find(store, reference).map_err(|_| unknown)?;
-            let name = view.campaign.name().to_owned();
-            (view.id, true, name, view.campaign.round)
-        }
-    };
-    let named = |identity: PublicKey| {
-        let name = identity::name(store, &identity)?.unwrap_or_default();
-        Ok::<_, StoreError>(Named { identity, name })
-    };
-    let seats = task.committee.iter().map(|seat| named(seat.identity));
-    Ok(ChallengeInvite {
-        id,
-        is_campaign,
-        name,
-        aggregators: seats.collect::<Result<_, _>>()?,
-    })
 }
 
 /// Starts connecting to the given nodes. The node's status shows whether the connections succeeded.

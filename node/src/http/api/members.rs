@@ -10,7 +10,7 @@ use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::membership::{Roster, Standing};
 
-use super::extract::{Json, JsonResult, Path};
+use super::extract::{Json, JsonResult};
 use crate::home::now_ms;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
@@ -20,10 +20,18 @@ use crate::services::handle::NodeHandle;
 pub(crate) async fn list(handle: NodeHandle) -> JsonResult<Members> {
     super::read_with(&handle, |handle, store| {
         let (network, members) = (handle.home.config.network.clone(), members(store, &load(store)?)?);
+        let valid = invites::issued(store)?
+            .into_iter()
+            .filter(|one| one.is_valid(now_ms()));
+        let invites = valid.map(|one| IssuedInvite {
+            id: one.id,
+            expires_at_ms: one.expires_at_ms,
+            used_by: one.used_by,
+        });
         Ok(Json(Members {
             network,
             members,
-            invites: invites::issued(store, now_ms())?,
+            invites: invites.collect(),
         }))
     })
     .await
@@ -65,22 +73,6 @@ return Err(Failure::refused("this administrator has admitted or removed members;
         Ok(Json(member(store, &load(store)?, subject)?))
     })
     .await
-}
-
-/// Cancels an unused invite of this node, named by its id or the start of it.
-#[utoipa::path(delete, path = "/invites/{id}", params(("id" = String, Path)), responses((status = OK, body = IssuedInvite), Failure))]
-pub(crate) async fn cancel(handle: NodeHandle, Path(id): Path<String>) -> JsonResult<IssuedInvite> {
-    let Json(Members { mut invites, .. }) = list(handle.clone()).await?;
-    invites.retain(|invite| invite.id.to_string().starts_with(&id));
-    let Ok([invite]) = <[IssuedInvite; 1]>::try_from(invites) else {
-        return Err(Failure::not_found(
-            "the id does not identify one of this node's invites; `fieldmark members` lists them",
-        ));
-    };
-    handle
-        .command(Command::Membership(Request::Cancel(invite.id)))
-        .await?;
-    Ok(Json(invite))
 }
 
 fn load(store: &dyn Read) -> Result<Roster, Failure> {

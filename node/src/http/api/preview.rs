@@ -164,7 +164,7 @@ pub(super) fn for_persons(preview: &mut JoinPreview, task: &Task) {
 }
 
 /// The part of a preview that depends on no dataset. `id` is the record that holds the task.
-pub(super) fn terms(
+pub(crate) fn terms(
     node: &NodeHandle,
     id: RecordId,
     task: &Task,
@@ -172,7 +172,9 @@ pub(super) fn terms(
 ) -> Result<JoinPreview, Failure> {
     let store: &dyn Read = &node.store;
     let mut eligible = Vec::new();
-    if let Eligibility::List(keys) | Eligibility::EndorsedBy(keys) = &task.eligibility {
+    if let Eligibility::List(keys) | Eligibility::EndorsedBy(keys) | Eligibility::Invited(keys) =
+        &task.eligibility
+    {
         for &identity in keys {
             let name = identity::name(store, &identity)?;
             eligible.push(Participant { identity, name });
@@ -307,6 +309,9 @@ fn disclosures(eligibility: &Eligibility, min_batch: u32, campaign_totals: Optio
     let others = match eligibility {
         Eligibility::List(_) => {
             "The eligible identities are public. Check that they are independent parties."
+        }
+        Eligibility::Invited(_) => {
+            "The admitted identities are public. The operator can invite more later, including identities of its own."
         }
         Eligibility::Members => {
             "Every member may take part, including later ones. An administrator can admit identities of its own."

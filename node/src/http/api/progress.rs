@@ -20,7 +20,7 @@ use crate::services::handle::NodeHandle;
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// `None` unless this node aggregates the task and it has not ended.
-pub(super) async fn of(handle: &NodeHandle, task: RecordId) -> Result<Option<WindowProgress>, Failure> {
+pub(crate) async fn of(handle: &NodeHandle, task: RecordId) -> Result<Option<WindowProgress>, Failure> {
     let own = handle.home.node_key.public();
     let found = read(handle, move |store| {
         let Some(view) = tasks::task(store, &task)?.filter(|view| view.task.seat(&own).is_some()) else {
@@ -54,6 +54,13 @@ pub(super) async fn of(handle: &NodeHandle, task: RecordId) -> Result<Option<Win
             let mut expected = match (&view.task.training, &view.task.eligibility) {
                 (Some(training), _) => campaigns::participants(store, &training.campaign)?,
                 (None, Eligibility::List(list)) => list.iter().copied().collect(),
+                (None, Eligibility::Invited(list)) => {
+                    let mut invites = super::invites::of_series(store, &view.id)?;
+                    invites.retain(|one| one.state == "redeemed" && one.role == "company");
+                    let mut all = list.clone();
+                    all.extend(invites.into_iter().filter_map(|one| Some(one.used_by?.identity)));
+                    all.into_iter().collect()
+                }
                 _ => Vec::new(),
             };
             // A list that was cut short does not show who is missing.

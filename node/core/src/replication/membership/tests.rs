@@ -28,10 +28,11 @@ fn founder() -> Node {
     for invite in [70, 71] {
         run(
             &mut node,
-            Request::Invite {
-                key: key(invite).public(),
-                expires_at_ms: 1_000,
-            },
+            Request::Invite(invites::Issued::new(
+                key(invite).public(),
+                1_000,
+                invites::InviteScope::default(),
+            )),
         );
     }
     node
@@ -125,7 +126,8 @@ fn only_readmission_undoes_a_removal_and_eligibility_follows() {
         eligibility: Eligibility::Members,
         ..Task::example()
     };
-    let is_eligible = |node: &Node| eligible(node.store(), &task, &key(40).public()).unwrap();
+    let id = fieldmark_protocol::RecordId::new([0; 32]);
+    let is_eligible = |node: &Node| eligible(node.store(), (&id, &task), &key(40).public()).unwrap();
     assert_eq!(is_eligible(&node), None);
     redeem(&mut node, 70, 40).unwrap();
     decide(&mut node, 40, Standing::Removed);

@@ -192,6 +192,7 @@ struct Terms {
 fn terms(wishes: &Wishes, base_version: u32) -> Result<Terms, ComposeError> {
     let (length, records_max) = (wishes.length, wishes.statistics.records_max);
     let least_version = wishes.statistics.extra.least_version().max(base_version);
+    let least_version = least_version.max(wishes.eligibility.least_version());
     let is_inline = wishes.head.is_none() && length <= INLINE_LENGTH_MAX && least_version < HEAD_VERSION;
     let steps = match wishes.head {
         Some(_) => gradient::steps_for(length),

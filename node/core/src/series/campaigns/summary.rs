@@ -132,7 +132,7 @@ pub fn summary(
         schedule,
         eligibility: round.eligibility.name().to_owned(),
         eligible: match &round.eligibility {
-            Eligibility::List(keys) | Eligibility::EndorsedBy(keys) => {
+            Eligibility::List(keys) | Eligibility::EndorsedBy(keys) | Eligibility::Invited(keys) => {
                 participants(store, keys.iter().copied())?
             }
             _ => Vec::new(),

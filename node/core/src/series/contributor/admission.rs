@@ -32,7 +32,7 @@ fn no<T>(message: impl Into<String>) -> Verdict<T> {
     Err(CommandError::new("refused", message))
 }
 
-/// Decides whether a report may leave, by consent, trust, mode, keys, policy and budget, and returns its recipients.
+/// Decides whether a report may leave, by consent, trust, mode, keys, policy, approval and budget, and returns its recipients.
 ///
 /// It runs for the preview, the join, each window, the charge and every upload, and reads no dataset. `payer` is
 /// `None` for a standing consent that is being given, whose windows are still to come.
@@ -61,11 +61,18 @@ pub(in crate::series) fn may_report(
         or_refuse!(checkable(ctx, task)?);
     }
     or_refuse!(payer.map_or(Ok(()), |payer| has_unit(ctx, task, payer.is_per_person)));
+    let dataset = payer.map(|payer| payer.dataset.as_str());
+    or_refuse!(crate::series::approval::check(
+        ctx,
+        consent,
+        (view, dataset),
+        (mode, runs_models)
+    )?);
     // The remaining checks decide whether to charge, and a charged report has passed them.
     if payer.map_or(Ok(false), |payer| charge::is_paid(store, view, &payer.source))? {
         return Ok(Ok(committee));
     }
-    or_refuse!(eligible(ctx, task)?);
+    or_refuse!(eligible(ctx, view)?);
     or_refuse!(crate::registry::access::earned::challenges::refusal(ctx, view)?.map_or(Ok(()), Err));
     let Some(payer) = payer else {
         let cost = charge::cost(view, false).unwrap_or(Rho::ZERO);
@@ -411,8 +418,8 @@ fn alone(release: &Release, author: PublicKey, vouched: bool) -> Verdict<()> {
 }
 
 /// Whether the task's list or its endorsers admit this identity.
-fn eligible(ctx: &Context<'_>, task: &Task) -> Checked<()> {
-    let eligible = member::eligible(&ctx.view, task, &ctx.identity())?;
+fn eligible(ctx: &Context<'_>, TaskView { id, task, .. }: &TaskView) -> Checked<()> {
+    let eligible = member::eligible(&ctx.view, (id, task), &ctx.identity())?;
     Ok(match (&task.eligibility, eligible) {
         (_, Some(true)) => Ok(()),
         (Eligibility::EndorsedBy(_), found) => {
@@ -425,6 +432,11 @@ fn eligible(ctx: &Context<'_>, task: &Task) -> Checked<()> {
                 "the task only accepts reports from identities that its endorsers have endorsed; {why}"
             ))
         }
+        (Eligibility::Invited(_), None) => no(
+            "only invited companies may report, and this identity has not redeemed an invite to this series; \
+             ask its operator for one",
+        ),
+        (Eligibility::Invited(_), _) => no("this identity's invite to the series was cancelled"),
         (Eligibility::Members, _) => no("the task only accepts reports from members of the private network"),
         _ => no("this identity is not on the task's list of eligible contributors"),
     })

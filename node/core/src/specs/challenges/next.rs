@@ -173,6 +173,7 @@ pub(crate) fn amend(store: &dyn Read, task: &mut Task, changes: &NextWindow) -> 
     };
     if let Some(participants) = participants {
         task.eligibility = eligibility(store, participants)?;
+        task.version = task.version.max(task.eligibility.least_version());
         // Closing at the previous count would shut out those who were added.
         if task.reports_expected > 0 {
             task.reports_expected = listed(task).unwrap_or(0);

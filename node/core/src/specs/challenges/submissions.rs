@@ -174,7 +174,11 @@ impl<'w> Entrants<'w> {
         let is_admitted = match rule.admits {
             Admission::Manual => return Ok((State::Pending, String::new())),
             Admission::Eligible => {
-                member::eligible(store, &self.latest.task.task, &view.author)? == Some(true)
+                member::eligible(
+                    store,
+                    (&self.latest.task.id, &self.latest.task.task),
+                    &view.author,
+                )? == Some(true)
             }
             Admission::Anyone => true,
         };

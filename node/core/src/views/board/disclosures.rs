@@ -90,7 +90,7 @@ pub(super) fn with_log(
     }
     let is_released = |other: &&OtherChallenge| other.phase == phase_name(&Phase::Released);
     let eligible = match &inputs.task.task.eligibility {
-        Eligibility::List(listed) | Eligibility::EndorsedBy(listed) => {
+        Eligibility::List(listed) | Eligibility::EndorsedBy(listed) | Eligibility::Invited(listed) => {
             listed.iter().map(|key| party(store, *key)).collect()
         }
         _ => Vec::new(),

@@ -51,7 +51,10 @@ pub(super) fn restricted(store: &dyn Read, task: &Task) -> Result<Vec<ReleaseVie
 }
 
 /// Why an operator may not name the restricted releases of a task, if it may not.
-pub(crate) fn objection(
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn objection(
     store: &dyn Read,
     operator: &PublicKey,
     task: &Task,
@@ -69,11 +72,16 @@ pub(crate) fn objection(
             format!("its task must have version {RESTRICTED_VERSION}; the operator must update fieldmark")
         } else if view.author != *operator && agreement != endorsement::Standing::Endorsed {
             let error = refused(format!(
-                "{label} is restricted, and its publisher, {}, has not agreed to this operator's challenges until the end of the window",
+                "{label} is restricted, and its vendor, {}, has not agreed to this operator's challenges until the end of the window",
                 view.author.short()
             ));
-            let operator = operator.to_string();
-            return Ok(Some(error.with(Remedy::Endorse { operator, role })));
+            let remedy = Remedy::Endorse {
+                operator: operator.to_string(),
+                role,
+                model: catalogue::shortest(store, &view)?,
+                challenge: task.name.clone(),
+            };
+            return Ok(Some(error.with(remedy)));
         } else if is_open
             && !super::takes_feedback(&access::releases(store, &access::subject(&view, *operator))?)
         {
@@ -108,7 +116,7 @@ pub(super) fn verdict(
     if now_ms >= task.closes_at_ms || batch::batch(store, view.batch())?.phase != Phase::Open {
         return deny("the challenge's window is closed");
     }
-    match participation::eligible(store, task, &subject.customer)? {
+    match participation::eligible(store, (&view.id, task), &subject.customer)? {
         Some(true) => Ok(Verdict::Grant {
             until_ms: task.closes_at_ms,
         }),
@@ -130,6 +138,9 @@ pub(crate) fn request(
     let case = Case::load(&ctx.view, &access::subject(release, ctx.identity()))?;
     let cause = match verdict(&ctx.view, ctx.now, &case.subject, &view)? {
         Verdict::Deny(cause) => Some(cause),
+        Verdict::Later if matches!(view.task.eligibility, Eligibility::Invited(_)) => {
+            Some("this identity has not redeemed an invite to it; ask its operator for one".to_owned())
+        }
         Verdict::Later | Verdict::Manual => {
             Some("none of its endorsers has endorsed this identity".to_owned())
         }
