@@ -59,9 +59,22 @@ pub(crate) fn advised(message: &str, remedy: Option<&Remedy>) -> String {
             "read it with `fieldmark challenge show`, and if you trust it and the models, join with --trust-models"
         }
         Remedy::AddDataset => "register it with `fieldmark data add`",
-        Remedy::Endorse { operator, role } => {
-            &format!("the publisher agrees with `fieldmark endorse {operator} --as {role}`")
-        }
+        Remedy::AgreeToChallenge {
+            model,
+            operator,
+            challenge,
+        } => &format!(
+            "`fieldmark access list` shows what that means; to agree, run `fieldmark access grant {model} {operator} --for {challenge}`"
+        ),
+        Remedy::Endorse {
+            operator,
+            role,
+            model,
+            challenge,
+        } => &format!(
+            "the operator asks with `fieldmark access request {model} --for {challenge} --accept-license`, or the vendor runs \
+             `fieldmark endorse {operator} --as {role}`"
+        ),
         Remedy::Join { series } => &format!("join it with `fieldmark {series} join`"),
         Remedy::Leave { series } => &format!("to stop contributing, run `fieldmark {series} leave NAME`"),
         Remedy::MapColumns => "if they have other names, add it again with --column THEIRS=OURS",
@@ -78,7 +91,8 @@ pub(crate) fn advised(message: &str, remedy: Option<&Remedy>) -> String {
             &format!("request access with `fieldmark access request {model} --accept-license`")
         }
         Remedy::RequestChallengeAccess { model, challenge } => &format!(
-            "to accept its licence and get access until the window closes, run `fieldmark access request {model} \
+            "`fieldmark access license {model}` prints its licence. To accept it and get access until the window closes, join with \
+             --accept-license, or run `fieldmark access request {model} \
              --challenge {challenge} --accept-license`"
         ),
         Remedy::RestoreIdentity => {
@@ -93,7 +107,7 @@ pub(crate) fn advised(message: &str, remedy: Option<&Remedy>) -> String {
         Remedy::Unsubscribe => "remove one with `fieldmark unsubscribe`",
         Remedy::TrustAggregator => "if you trust one of them, add it with `fieldmark trust add IDENTITY`",
         Remedy::TrustAuthor { author } => &format!(
-            "if you trust its author, run `fieldmark trust add --author {author}`, or join a challenge or a head campaign \
+            "if you trust its vendor, run `fieldmark trust add --vendor {author}`, or join a challenge or a head campaign \
              with --trust-models"
         ),
     };

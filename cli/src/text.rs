@@ -145,7 +145,11 @@ pub(crate) fn when(at_ms: u64) -> String {
 
 /// `1 site`, `3 sites`.
 pub(crate) fn plural(count: usize, one: &str) -> String {
-    format!("{count} {one}{}", if count == 1 { "" } else { "s" })
+    match (count, one) {
+        (1, _) => format!("1 {one}"),
+        (_, "company") => format!("{count} companies"),
+        _ => format!("{count} {one}s"),
+    }
 }
 
 /// So many seconds as people say it.

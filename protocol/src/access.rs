@@ -67,13 +67,15 @@ pub struct ReportProof {
     pub opening: [u8; 16],
 }
 
-/// Why a request should be granted without the publisher's decision.
+/// Why a request should be granted.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Claim {
     /// The customer reported to the model's feedback series.
     Report(ReportProof),
     /// The customer wants to contribute to the challenge with this task.
     Challenge(RecordId),
+    /// The customer plans a challenge with this name as its operator. The decision is never automatic.
+    Operator(String),
 }
 
 /// The customer requests access.
@@ -239,6 +241,7 @@ fn record(bytes: &[u8], field: &'static str) -> Result<RecordId, AccessError> {
 impl Request {
     fn to_wire(&self) -> wire::AccessRequest {
         let claim = self.claim.as_ref().map(|claim| match claim {
+            Claim::Operator(name) => access_request::Claim::PlannedChallenge(name.clone()),
             Claim::Challenge(task) => access_request::Claim::Challenge(task.to_vec()),
             Claim::Report(ReportProof {
                 receipt,
@@ -269,6 +272,10 @@ impl Request {
             None => None,
             Some(access_request::Claim::Challenge(task)) => {
                 Some(Claim::Challenge(record(&task, "challenge")?))
+            }
+            Some(access_request::Claim::PlannedChallenge(name)) => {
+                text::name("the challenge's name", &name)?;
+                Some(Claim::Operator(name))
             }
             Some(access_request::Claim::Report(proof)) => {
                 record(&proof.task, "report's task")?;
@@ -306,11 +313,21 @@ impl Request {
         })
     }
 
-    /// The basis of an automatic decision on this request.
+    /// The challenge that an operator asks for.
+    #[must_use]
+    pub fn planned_challenge(&self) -> Option<&str> {
+        match &self.claim {
+            Some(Claim::Operator(name)) => Some(name),
+            _ => None,
+        }
+    }
+
+    /// The basis of an automatic decision on this request, or [`Basis::Manual`] if there can be none.
     #[must_use]
     pub fn basis(&self) -> Basis {
         match &self.claim {
             None => Basis::FirstFeedback,
+            Some(Claim::Operator(_)) => Basis::Manual,
             Some(Claim::Challenge(task)) => Basis::Challenge { task: *task },
             Some(Claim::Report(ReportProof { receipt, .. })) => {
                 BatchId::from_wire(&receipt.task, receipt.window)

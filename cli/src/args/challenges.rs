@@ -41,6 +41,7 @@ pub(crate) enum ChallengeAction {
         after_help = "Examples:\n  fieldmark challenge join digits-in-the-field --dataset ward-7 --dry-run\n  \
                       fieldmark challenge join digits-in-the-field --dataset ward-7\n  \
                       fieldmark challenge join digits-in-the-field --dataset ward-7 --follow --budget 4\n  \
+                      fieldmark challenge join fraud-2027 --dataset payments.csv --person customer_id --accept-license\n  \
                       fieldmark challenge join support-tickets --dataset tickets.csv --trust-models\n  \
                       fieldmark challenge join support-calls --dataset calls.csv --scores scores.csv"
     )]
@@ -180,10 +181,13 @@ impl Assumptions {
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("limit").args(["budget", "epsilon_max"]).multiple(true)))]
+#[command(mut_args(super::datasets::in_join))]
 pub(crate) struct Join {
     #[command(flatten)]
     pub(crate) challenge: Reference,
     /// Registered dataset to contribute, or a file to register
+    ///
+    /// A file is registered under its own name, with the data options. Options that contradict a registered dataset are refused.
     #[arg(long, value_name = "NAME|PATH")]
     pub(crate) dataset: String,
     /// Limit on the ε (epsilon) per record, over all windows with --follow
@@ -196,8 +200,11 @@ pub(crate) struct Join {
     /// Shows what would be sent and to whom, the most it could reveal, its privacy cost, and how long it takes on this machine.
     #[arg(long)]
     pub(crate) dry_run: bool,
-    #[command(flatten)]
-    pub(crate) mapping: super::datasets::MappingArgs,
+    /// Accept the licences of the challenge's restricted models
+    ///
+    /// `fieldmark access license MODEL` prints a licence. The vendor's node then grants access until the window closes.
+    #[arg(long, alias = "accept-licence")]
+    pub(crate) accept_license: bool,
     /// Do not ask for confirmation if values are outside the data contract
     #[arg(long, hide_short_help = true)]
     pub(crate) yes: bool,
@@ -219,24 +226,22 @@ pub(crate) struct Join {
     ///
     /// Accepts the files that `evaluate --scores` does. Scores are clamped to the challenge's range, and a missing one counts as
     /// incorrect. This makes the same assumption as --trust-models.
+    ///
+    /// --id and --label then name columns of these files; with --label, the model columns are read as predictions.
     #[arg(long, value_name = "FILE", num_args = 1..)]
     pub(crate) scores: Vec<PathBuf>,
-    /// Column of the --scores files that holds the ground truth; the model columns are then read as predictions
-    #[arg(long, value_name = "COLUMN", requires = "scores", hide_short_help = true)]
-    pub(crate) label: Option<String>,
     /// Metric to read from the --scores files; for predictions, accuracy or `absolute_error`
     #[arg(long, value_name = "NAME", requires = "scores", hide_short_help = true)]
     pub(crate) metric: Option<String>,
-    /// Column or field of the --scores files that holds the record ids [default: id or record_id]
-    #[arg(long, value_name = "NAME", requires = "scores", hide_short_help = true)]
-    pub(crate) id: Option<String>,
+    #[command(flatten, next_help_heading = "Data options")]
+    pub(crate) registration: super::datasets::Registration,
     #[command(flatten)]
     pub(crate) servers: Servers,
     #[command(flatten)]
     pub(crate) runner: RunnerArgs,
 }
 
-/// The contributor's own servers.
+/// The company's own servers.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Trusted mode")]
 pub(crate) struct Servers {

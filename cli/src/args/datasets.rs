@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use clap::{Arg, Args, Subcommand};
 use fieldmark_api::persons::Period;
 
 use crate::text;
@@ -41,6 +41,16 @@ pub(crate) enum DatasetAction {
         after_help = "Example:\n  fieldmark data views digits.csv --out ward-7.csv --clean --max 16 \\\n    --severity-of low-light=3,blur=2,occlusion=3,sensor-noise=2"
     )]
     Views(Box<Views>),
+}
+
+/// In a command that joins, leaves only the most common options of [`Registration`] in `-h`.
+pub(super) fn in_join(argument: Arg) -> Arg {
+    match argument.get_id().as_str() {
+        "source" | "delta" | "order" | "population" | "period" | "target" | "text" => {
+            argument.hide_short_help(true)
+        }
+        _ => argument,
+    }
 }
 
 /// A finite number, or not-a-number.
@@ -181,13 +191,20 @@ pub(crate) struct DatasetAdd {
     /// Dataset name
     #[arg(long)]
     pub(crate) name: String,
-    /// Data source whose privacy budget the dataset uses [default: the dataset name]
-    #[arg(long)]
-    pub(crate) source: Option<String>,
     /// ε (epsilon) of the privacy budget of a new source, or of each person in a new population [default: 4]
     #[arg(long = "budget", alias = "epsilon", value_parser = text::finite)]
     pub(crate) epsilon: Option<f64>,
-    /// δ (delta) of that budget [default: 0.000001]
+    #[command(flatten)]
+    pub(crate) registration: Registration,
+}
+
+/// How a file becomes a dataset, in `data add` and in the commands that join with a file.
+#[derive(Debug, Args)]
+pub(crate) struct Registration {
+    /// Data source whose privacy budget the dataset uses [default: the dataset name]
+    #[arg(long)]
+    pub(crate) source: Option<String>,
+    /// δ (delta) of a new budget [default: 0.000001]
     #[arg(long, value_parser = text::finite)]
     pub(crate) delta: Option<f64>,
     /// Rényi order at which a new source's budget is tracked; cannot be changed later [default: zCDP, which covers all orders]

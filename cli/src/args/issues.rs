@@ -28,19 +28,19 @@ pub(crate) enum IssueAction {
         after_help = "Example:\n  fieldmark issue comment digits-cnn 3fa94c0b12 --body 'Seen here, too.'"
     )]
     Comment(Words),
-    /// Close an issue (issue author or model owner only)
+    /// Close an issue (its reporter or the vendor only)
     #[command(
         after_help = "Example:\n  fieldmark issue close digits-cnn 3fa94c0b12 --body 'Fixed in 1.2.1.'"
     )]
     Close(Words),
-    /// Reopen a closed issue (issue author or model owner only)
+    /// Reopen a closed issue (its reporter or the vendor only)
     #[command(after_help = "Example:\n  fieldmark issue reopen digits-cnn 3fa94c0b12 --body 'Still there.'")]
     Reopen(Words),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Open {
-    /// Model or release: name, name@version, author/name or ID prefix
+    /// Model or release: name, name@version, vendor/name or ID prefix
     #[arg(value_name = "MODEL")]
     pub(crate) model: String,
     /// One-line title
@@ -61,7 +61,7 @@ pub(crate) struct Open {
 
 #[derive(Debug, Args)]
 pub(crate) struct List {
-    /// Model: name, author/name or release ID prefix
+    /// Model: name, vendor/name or release ID prefix
     #[arg(value_name = "MODEL")]
     pub(crate) model: String,
     /// Show only open issues

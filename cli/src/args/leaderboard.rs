@@ -57,7 +57,7 @@ pub(crate) enum BoardFormat {
     Parquet,
     /// The provenance of every cell, as JSON
     Provenance,
-    /// Witnesses, the operator's related challenges and each author's entries, as JSON
+    /// Witnesses, the operator's related challenges and each vendor's entries, as JSON
     Disclosures,
     /// A table for a model card
     Markdown,

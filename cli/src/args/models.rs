@@ -46,9 +46,9 @@ pub(crate) enum ModelAction {
         after_help = "Examples:\n  fieldmark search handwritten digits\n  fieldmark search --task text-classification --license apache-2.0,mit --fits --sort field"
     )]
     Search(Search),
-    /// Show a release with its card and field results, a publisher, or a task
+    /// Show a release with its card and field results, a vendor, or a task
     #[command(
-        after_help = "Examples:\n  fieldmark show digits-cnn@1.0.0\n  fieldmark show --publisher ada\n  fieldmark show --task text-classification"
+        after_help = "Examples:\n  fieldmark show digits-cnn@1.0.0\n  fieldmark show --vendor ada\n  fieldmark show --task text-classification"
     )]
     Show(Show),
     /// Download a release
@@ -143,7 +143,7 @@ pub(crate) struct Publish {
 
 #[derive(Debug, Args)]
 pub(crate) struct Search {
-    /// Search terms, matched against names, summaries, tags, authors and model cards [default: list all releases]
+    /// Search terms, matched against names, summaries, tags, vendors and model cards [default: list all releases]
     #[arg(value_name = "TEXT")]
     pub(crate) text: Vec<String>,
     /// Show only releases with this tag
@@ -167,8 +167,8 @@ pub(crate) struct Search {
     /// Access terms: public, request or feedback
     #[arg(long, value_name = "LIST")]
     pub(crate) access: Vec<String>,
-    /// Publishers, by name or fingerprint
-    #[arg(long, value_name = "LIST")]
+    /// Vendors, by name or fingerprint
+    #[arg(long = "vendor", alias = "author", value_name = "LIST")]
     pub(crate) author: Vec<String>,
     /// Show only releases that fit this machine's memory and installed runtimes
     #[arg(long)]
@@ -186,11 +186,11 @@ pub(crate) struct Search {
 
 #[derive(Debug, Args)]
 pub(crate) struct Show {
-    /// Release: name, name@version, author/name or ID prefix
+    /// Release: name, name@version, vendor/name or ID prefix
     #[arg(value_name = "MODEL", required_unless_present_any = ["publisher", "task"])]
     pub(crate) reference: Option<String>,
-    /// Show a publisher instead: its name, fingerprint or identity
-    #[arg(long, value_name = "PUBLISHER", conflicts_with_all = ["reference", "task"])]
+    /// Show a vendor instead: its name, fingerprint or identity
+    #[arg(long = "vendor", alias = "publisher", value_name = "VENDOR", conflicts_with_all = ["reference", "task"])]
     pub(crate) publisher: Option<String>,
     /// Show a task's leaderboards and open challenges instead; without a value, list the tasks
     #[arg(long, value_name = "TASK", num_args = 0..=1, default_missing_value = "", conflicts_with = "reference")]
@@ -390,7 +390,7 @@ pub(crate) struct Check {
 
 #[derive(Debug, Args)]
 pub(crate) struct Pull {
-    /// Release: name (its author's latest release), name@version, author/name or ID prefix
+    /// Release: name (its vendor's latest release), name@version, vendor/name or ID prefix
     #[arg(value_name = "MODEL")]
     pub(crate) reference: String,
     /// Also copy the files to this directory, as an editable package

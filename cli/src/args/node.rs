@@ -72,7 +72,7 @@ pub(crate) struct Run {
     pub(crate) pages: Option<SocketAddr>,
     /// Serve models to huggingface_hub, llama-server and Ollama at this address [without a value: 127.0.0.1:8090]
     ///
-    /// Set HF_ENDPOINT=http://ADDR for transformers and llama-server, or pull ADDR/AUTHOR/NAME with Ollama. Releases that are not
+    /// Set HF_ENDPOINT=http://ADDR for transformers and llama-server, or pull ADDR/VENDOR/NAME with Ollama. Releases that are not
     /// stored locally are downloaded from peers on demand.
     #[arg(long, value_name = "ADDR", num_args = 0..=1, default_missing_value = "127.0.0.1:8090")]
     pub(crate) hub: Option<SocketAddr>,
@@ -92,6 +92,9 @@ pub(crate) struct Run {
     /// Applications and servers on other machines send the token that `fieldmark feedback token` prints.
     #[arg(long, value_name = "ADDR")]
     pub(crate) feedback: Option<SocketAddr>,
+    /// Also serve the console at this address; needs --tls-cert unless it is a loopback address
+    #[arg(long, value_name = "ADDR")]
+    pub(crate) console: Option<SocketAddr>,
     #[command(flatten)]
     pub(crate) tls: super::serve::TlsArgs,
     /// Listen address for model transfers to other nodes [default: the UDP port after libp2p's, on all interfaces]

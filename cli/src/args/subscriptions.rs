@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 
 #[derive(Debug, Args)]
 pub(crate) struct Subscribe {
-    /// Model: name, author/name or release ID prefix
+    /// Model: name, vendor/name or release ID prefix
     #[arg(value_name = "MODEL")]
     pub(crate) model: String,
     /// Receive alerts on your own traffic of the model instead of its news; they contain exact figures

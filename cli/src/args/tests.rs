@@ -185,6 +185,23 @@ fn renamed_flags_keep_their_old_names_as_hidden_aliases() {
 }
 
 #[test]
+fn earlier_names_of_roles_are_hidden_aliases() {
+    let parsed = |line: String| format!("{:?}", parse(&format!("fieldmark {line}")).unwrap());
+    for (name, words, old, new) in [
+        ("init", "--role provider", "provider", "vendor"),
+        ("init", "--role contributor", "contributor", "company"),
+        ("trust add", "--author ada", "author", "vendor"),
+        ("trust remove", "--author ada", "author", "vendor"),
+        ("search", "--author ada", "author", "vendor"),
+        ("show", "--publisher ada", "publisher", "vendor"),
+    ] {
+        let line = format!("{name} {words}");
+        assert_eq!(parsed(line.replace(old, new)), parsed(line));
+        assert!(!help(name, "--help").contains(old), "{name}");
+    }
+}
+
+#[test]
 fn every_visible_command_is_in_exactly_one_group() {
     let root = command();
     let visible = root.get_subcommands().filter(|inner| !inner.is_hide_set());

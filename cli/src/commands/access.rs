@@ -1,5 +1,7 @@
 //! `access`: licences, requests and grants of restricted models.
 
+pub(super) mod challenges;
+
 use std::time::{Duration, Instant};
 
 use fieldmark_api::access::{
@@ -12,7 +14,7 @@ use fieldmark_protocol::release::Access as Kind;
 use serde_json::json;
 
 use crate::args::Global;
-use crate::args::access::{Access, AccessAction, Decide, Request};
+use crate::args::access::{Access, AccessAction, Decide, Grant, Request};
 use crate::client::{Client, encoded};
 use crate::failure::Failure;
 use crate::output::Output;
@@ -29,7 +31,7 @@ pub(crate) fn access(global: &Global, args: &Access, out: &Output) -> anyhow::Re
     match &args.action {
         AccessAction::License(args) => license(&client, &args.model, out),
         AccessAction::Request(args) => request(&client, args, out),
-        AccessAction::Grant(args) => decide(&client, "grants", &args.decide, Some(args.days), out),
+        AccessAction::Grant(args) => decide(&client, "grants", &args.decide, Some(args), out),
         AccessAction::Deny(args) => decide(&client, "denials", args, None, out),
         AccessAction::Revoke(args) => decide(&client, "revocations", args, None, out),
         AccessAction::List(args) => list(&client, args.model.as_deref(), out),
@@ -48,7 +50,7 @@ fn license(client: &Client, model: &str, out: &Output) -> anyhow::Result<()> {
     let (label, name) = (&terms.label, text::plain(&terms.license));
     if license.file.is_some() && license.text.is_none() {
         let message = format!(
-            "cannot download the licence text of {label}; try again when its publisher or a mirror is online"
+            "cannot download the licence text of {label}; try again when its vendor or a mirror is online"
         );
         return Err(Failure::new("unreachable", message).into());
     }
@@ -79,10 +81,17 @@ fn request(client: &Client, args: &Request, out: &Output) -> anyhow::Result<()> 
         terms.standing,
         Standing::Public | Standing::Publisher | Standing::Mirror
     );
-    if needs_grant && !args.accept_license {
+    let purpose = args
+        .for_challenge
+        .as_ref()
+        .map(|name| format!(" --for {name}"))
+        .unwrap_or_default();
+    if (needs_grant || terms.standing == Standing::Mirror && args.for_challenge.is_some())
+        && !args.accept_license
+    {
         let message = format!(
             "a request for {} accepts its licence, '{}'; read it with `fieldmark access license {reference}`, then run \
-             `fieldmark access request {reference} --accept-license`",
+             `fieldmark access request {reference} --accept-license{purpose}`",
             terms.label,
             text::plain(&terms.license)
         );
@@ -93,17 +102,21 @@ fn request(client: &Client, args: &Request, out: &Output) -> anyhow::Result<()> 
         accept_license: true,
         message: args.message.clone().unwrap_or_default(),
         challenge: args.challenge.clone(),
+        for_challenge: args.for_challenge.clone(),
     };
     let row = client.post::<AccessRow>("access/requests", &request)?.into_read();
     let awaits_decision = args.wait.is_some() || args.challenge.is_some() || terms.access == Kind::Feedback;
     let limit = args
         .wait
         .map_or(DELIVERY, |seconds| Duration::from_secs(seconds.into()));
-    let spinner = out.spinner("waiting for the publisher");
+    let spinner = out.spinner("waiting for the vendor");
     let row = follow(client, row, limit, |row| {
         row.delivered && !(awaits_decision && row.pending)
     })?;
     spinner.finish_and_clear();
+    if args.for_challenge.is_some() {
+        return challenges::print_proposal(client, row, args, out);
+    }
     let summary = requested(&row, &terms.release, &args.model);
     match row.standing {
         Standing::Granted { .. } | Standing::LicenseNotAccepted { .. } => {}
@@ -159,13 +172,14 @@ fn decide(
     client: &Client,
     route: &str,
     args: &Decide,
-    days: Option<f64>,
+    grant: Option<&Grant>,
     out: &Output,
 ) -> anyhow::Result<()> {
     let decision = DecideAccess {
         model: args.model.clone(),
         customer: args.customer.clone(),
-        days,
+        days: grant.map(|grant| grant.days),
+        for_challenge: grant.and_then(|grant| grant.for_challenge.clone()),
         reason: args.reason.clone().unwrap_or_default(),
     };
     let row = client
@@ -191,10 +205,15 @@ fn decide(
         Standing::LicenseNotAccepted { .. } => {
             out.note("the customer must accept the licence before it can download the model")
         }
-        Standing::Granted { until_ms } if days.is_none() => {
+        Standing::Granted { until_ms } if grant.is_none() => {
             out.note(&format!("its grant continues until {}", date(until_ms)))
         }
         _ => {}
+    }
+    if let Some(end) = challenges::agreed_until(&row) {
+        out.note(&format!(
+            "you agree to its challenges {end}; keep this node running, so that their companies get the model"
+        ));
     }
     if route == "grants" {
         warn_if_not_held(client, &row, out);
@@ -251,7 +270,9 @@ fn list(client: &Client, model: Option<&str>, out: &Output) -> anyhow::Result<()
         }
         let mut rows: Vec<&AccessRow> = list.access.iter().collect();
         rows.sort_by_key(|row| (!row.pending, &row.model));
-        text::columns(rows.into_iter().map(cells))
+        let mut parts = vec![text::columns(rows.iter().copied().map(cells))];
+        parts.extend(rows.into_iter().filter_map(challenges::proposal));
+        parts.join("\n\n")
     })
 }
 
@@ -273,7 +294,7 @@ fn cells(row: &AccessRow) -> Vec<(&'static str, String)> {
         .filter(|it| !it.is_empty() && !row.pending);
     vec![
         ("model", row.model.clone()),
-        ("publisher", you(AccessRole::Publisher, publisher(row))),
+        ("vendor", you(AccessRole::Publisher, publisher(row))),
         ("customer", you(AccessRole::Customer, customer(row))),
         ("state", state(row)),
         ("accepted licence", license.unwrap_or_else(|| "none".to_owned())),
@@ -302,6 +323,12 @@ fn state(row: &AccessRow) -> String {
     if row.pending && row.standing != Standing::Requested {
         state.push_str(", new request");
     }
+    state.extend(
+        row.for_challenge
+            .as_ref()
+            .map(|name| format!(" for the challenge '{name}'")),
+    );
+    state.extend(challenges::agreed_until(row).map(|end| format!(", challenges agreed {end}")));
     if !row.delivered && row.role != AccessRole::Mirror {
         state.push_str(" (not delivered yet)");
     }

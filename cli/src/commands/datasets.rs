@@ -1,5 +1,6 @@
 //! `dataset`
 
+pub(super) mod joining;
 pub(super) mod piped;
 pub(super) mod reading;
 mod report;
@@ -8,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use fieldmark_api::challenges::Mode;
-use fieldmark_api::datasets::{AddDataset, AddedDataset, Dataset as Row, Datasets};
+use fieldmark_api::datasets::{AddedDataset, Dataset as Row, Datasets};
 use fieldmark_api::persons::Period;
 use fieldmark_node::datasets::identifiers;
 use fieldmark_node::home::Home;
@@ -37,27 +38,16 @@ pub(crate) fn dataset(global: &Global, args: &Dataset, out: &Output) -> anyhow::
 }
 
 fn add(global: &Global, args: &DatasetAdd, out: &Output) -> anyhow::Result<()> {
-    let options = args.corpus.options(&args.reading)?;
+    let options = args.registration.options()?;
     let client = Client::connect(global)?;
     let kept = data_dir(global)?.join(piped::KEPT);
     let piped = Piped::read(&args.file, &kept)?;
     let path = super::absolute(piped.as_ref().map_or(&args.file, |piped| &piped.path))?;
     let copies = piped_copies(&client, &kept)?;
     let spinner = out.spinner(&format!("reading {}", args.file.display()));
-    let reading = reading::fields(&options)?;
-    let body = AddDataset {
-        path,
-        name: args.name.clone(),
-        source: args.source.clone(),
-        epsilon: args.epsilon,
-        delta: args.delta,
-        order: args.order,
-        population: args.population.population.clone(),
-        period: args.population.period,
-        persons_max: args.persons_max,
-        rows_max: args.rows_max,
-        reading,
-    };
+    let body = args
+        .registration
+        .request(path, &args.name, args.epsilon, &options)?;
     let added = client.post::<AddedDataset>("datasets", &body)?;
     spinner.finish_and_clear();
     if let Some(kind) = DataKind::named(&added.views.kind) {
@@ -132,7 +122,7 @@ fn added_text(args: &DatasetAdd, added: &AddedDataset) -> String {
             persons.count
         )
     } else if added.known_source {
-        let shared = if args.source.as_ref().unwrap_or(&args.name) == &dataset.source {
+        let shared = if args.registration.source.as_ref().unwrap_or(&args.name) == &dataset.source {
             ""
         } else {
             "it shares records with an existing source, so "
@@ -140,6 +130,7 @@ fn added_text(args: &DatasetAdd, added: &AddedDataset) -> String {
         format!("{shared}it uses the existing privacy budget of source '{source}', {promise}")
     } else {
         let accounting = args
+            .registration
             .order
             .map(|order| format!(", accounted at Rényi order {order}"));
         let accounting = accounting.unwrap_or_default();

@@ -2,6 +2,7 @@
 
 use fieldmark_api::identities::{Endorse as Ask, Endorsed};
 use fieldmark_node::home::now_ms;
+use fieldmark_protocol::task::CONTRIBUTOR_ROLE;
 
 use crate::args::{Endorse, Global};
 use crate::client::Client;
@@ -11,9 +12,15 @@ use crate::output::Output;
 pub(crate) fn endorse(global: &Global, args: &Endorse, out: &Output) -> anyhow::Result<()> {
     let expires_at_ms = args.days.map_or(0, |days| now_ms() + days * 86_400_000);
     let identity = super::publishers::resolve(global, &args.identity, "invalid", out)?;
+    // Records keep the name under which released nodes know the role.
+    let role = if args.role == "company" {
+        CONTRIBUTOR_ROLE
+    } else {
+        &args.role
+    };
     let body = Ask {
         identity,
-        role: Some(args.role.clone()),
+        role: Some(role.to_owned()),
         expires_at_ms,
         revoked: args.revoke,
     };

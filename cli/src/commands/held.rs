@@ -29,7 +29,7 @@ fn list_text(held: &Held) -> String {
         );
     }
     let rows: Vec<Vec<String>> = held.releases.iter().map(row).collect();
-    let head = ["release", "author", "size", "status", "reference", "used by"];
+    let head = ["release", "vendor", "size", "status", "reference", "used by"];
     format!("{}\n\n{room}", text::table(&head, &rows))
 }
 

@@ -143,7 +143,7 @@ fn list(policy: &TrustPolicy, out: &Output) -> anyhow::Result<()> {
 /// The identities that `trust add` means. Without `--challenge`, names need confirmation: the node may know only an impostor.
 fn to_add(global: &Global, args: &TrustAdd, out: &Output) -> anyhow::Result<Vec<PublicKey>> {
     let role = match (args.author, args.models_by) {
-        (true, _) => " --author",
+        (true, _) => " --vendor",
         (_, true) => " --models-by",
         _ => "",
     };

@@ -121,8 +121,8 @@ fn facts(model: &ModelOverview, fits: Option<&Fits>) -> String {
     let mut rows = vec![
         ("release", format!("{}@{}", row.name, row.version)),
         ("id", row.id.to_string()),
-        ("author", model.publisher.describe(text::when)),
-        ("author key", row.author.to_string()),
+        ("vendor", model.publisher.describe(text::when)),
+        ("vendor key", row.author.to_string()),
         hub_origin(row.origin.as_ref()),
         ("licence", row.license.clone()),
         ("access", overview::access(&model.terms)),

@@ -216,14 +216,8 @@ impl Spread {
         }
         match super::pull::holders(&self.holders) {
             Some(others) => format!("It is also available from {others}."),
-            None if self.published.served => {
-                "No other node has it yet, so it can be downloaded only while this node is running.".to_owned()
-            }
-            None => {
-                "This node is not a provider, so the release cannot be downloaded from it; publish from a node created \
-                 with `fieldmark init --role provider`."
-                    .to_owned()
-            }
+            None => "No other node has it yet, so it can be downloaded only while this node is running."
+                .to_owned(),
         }
     }
 }

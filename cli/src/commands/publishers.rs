@@ -1,4 +1,4 @@
-//! Identities in commands: names and fingerprints as arguments, notes about namesakes, and `show --publisher`.
+//! Identities in commands: names and fingerprints as arguments, notes about namesakes, and `show --vendor`.
 
 use std::collections::BTreeSet;
 
@@ -60,7 +60,7 @@ pub(super) fn note_namesakes(client: &Client, identities: impl IntoIterator<Item
     }
 }
 
-/// `show --publisher`
+/// `show --vendor`
 pub(super) fn show(global: &Global, reference: &str, out: &Output) -> anyhow::Result<()> {
     let path = format!("publishers/{}", encoded(reference));
     let found = Client::connect(global)?.get::<PublisherOverview>(&path)?;
@@ -71,7 +71,7 @@ fn overview_text(found: &PublisherOverview) -> String {
     let publisher = &found.publisher;
     let (models, releases) = (found.model_count, found.release_count);
     let mut parts = vec![text::fields(&[
-        ("publisher", publisher.name.clone().unwrap_or_default()),
+        ("vendor", publisher.name.clone().unwrap_or_default()),
         ("fingerprint", publisher.fingerprint.clone()),
         ("identity", publisher.identity.to_string()),
         ("standing", publisher.notes(text::when).join("; ")),
@@ -93,7 +93,7 @@ fn overview_text(found: &PublisherOverview) -> String {
     }
     if found.models.len() < models {
         parts.push(format!(
-            "List the others with `fieldmark search --author {}`.",
+            "List the others with `fieldmark search --vendor {}`.",
             publisher.fingerprint
         ));
     }

@@ -121,7 +121,7 @@ fn releases(rows: &[ReleaseRow], machine: &Machine) -> String {
         ]
         .concat()
     };
-    let header = ["release", "author", "licence", "size", "fits", "id", "summary"];
+    let header = ["release", "vendor", "licence", "size", "fits", "id", "summary"];
     text::table(&header, &rows.iter().map(row).collect::<Vec<_>>())
 }
 
@@ -167,7 +167,7 @@ fn leaderboard(entries: &[(&ReleaseRow, &FieldEvidence)], machine: &Machine) -> 
 }
 
 /// The columns of [`evidence_cells`].
-pub(super) const EVIDENCE: [&str; 5] = ["rank", "release", "author", "score [95% CI]", "worst slice"];
+pub(super) const EVIDENCE: [&str; 5] = ["rank", "release", "vendor", "score [95% CI]", "worst slice"];
 
 pub(super) fn evidence_cells(evidence: &FieldEvidence, release: String, author: String) -> Vec<String> {
     let worst = evidence.worst_slice.as_ref();
@@ -181,7 +181,7 @@ pub(super) fn evidence_cells(evidence: &FieldEvidence, release: String, author: 
 pub(super) fn heading(board: &LeaderboardSummary) -> String {
     let contributors = text::plural(
         usize::try_from(board.contributors).unwrap_or(usize::MAX),
-        "contributor",
+        "company",
     );
     format!(
         "Leaderboard {} by {}: {}{}, {contributors}{}, released {}",
@@ -211,7 +211,7 @@ fn publishers(rows: &[ReleaseRow]) -> String {
         .collect();
     match rows.is_empty() {
         true => String::new(),
-        false => text::table(&["publisher", "fingerprint", "standing"], &rows),
+        false => text::table(&["vendor", "fingerprint", "standing"], &rows),
     }
 }
 

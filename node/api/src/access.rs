@@ -68,6 +68,9 @@ pub struct RequestAccess {
     /// A challenge that names the model. Its eligible contributors get an automatic grant that ends with its window.
     #[serde(default)]
     pub challenge: Option<String>,
+    /// The name of a challenge that this identity plans as its operator: also asks the vendor to agree to it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub for_challenge: Option<String>,
 }
 
 /// A publisher's decision on one customer's access.
@@ -81,6 +84,9 @@ pub struct DecideAccess {
     /// Length of a grant in days, from now; may be fractional. 365 by default.
     #[serde(default)]
     pub days: Option<f64>,
+    /// With a grant: agree to the operator's request for this challenge. Required while such a request is pending.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub for_challenge: Option<String>,
     /// Plain text for the customer, up to 1,000 bytes.
     #[serde(default)]
     pub reason: String,
@@ -140,6 +146,26 @@ pub struct AccessRow {
     pub decisions: Vec<AccessDecisionRow>,
     /// The licence texts that the customer accepted, oldest first.
     pub licenses: Vec<AcceptedLicense>,
+    /// The challenge for which the customer asks as its operator, while that request is pending.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub for_challenge: Option<String>,
+    /// End of the vendor's current agreement to this operator's challenges, in Unix milliseconds; 0 if it has no end.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub agreed_until_ms: Option<u64>,
+}
+
+impl AccessRow {
+    /// What granting an operator's pending request means for the vendor.
+    #[must_use]
+    pub fn agreement(&self) -> Option<String> {
+        let (model, challenge) = (&self.model, self.for_challenge.as_ref()?);
+        Some(format!(
+            "If you agree, this operator can download every version of {model} and enter it in '{challenge}' and its other challenges and \
+             series, until the grant ends. The operator decides which companies are eligible, and your node sends every version to each that \
+             accepts the licence, until the window closes, even if you revoke the operator meanwhile. Weights cannot be taken back. \
+             The agreement and the scores are public."
+        ))
+    }
 }
 
 /// What a request or decision rests on.

@@ -21,7 +21,7 @@ pub fn challenges(site: Site, page: &ChallengesPage) -> Markup {
     let body = html! {
         h1 { (title) }
         p.scenario {
-            "A challenge compares models in one real-world scenario, on the private data of many contributors. The models, \
+            "A challenge compares models in one real-world scenario, on the private data of many companies. The models, \
                 slices, committee and privacy parameters are fixed before the first report."
         }
         @if page.challenges.is_empty() {
@@ -37,7 +37,7 @@ pub fn challenges(site: Site, page: &ChallengesPage) -> Markup {
         body,
     }
     .render_described(
-        "Models compared on the private data of many contributors, with results that anyone can verify.",
+        "Models compared on the private data of many companies, with results that anyone can verify.",
     )
 }
 

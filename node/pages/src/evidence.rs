@@ -59,9 +59,9 @@ pub(crate) fn summary(evidence: &FieldEvidence, is_under_heading: bool) -> Marku
 /// Who contributed, and when.
 fn basis(board: &LeaderboardSummary) -> Markup {
     html! {
-        (text::plural(board.contributors, "contributor"))
+        (text::plural(board.contributors, "company"))
         @if board.open_to_anyone {
-            " " abbr.badge.warn title="Anyone could contribute, so all contributors may be one party." { "open to anyone" }
+            " " abbr.badge.warn title="Anyone could contribute, so all companies may be one party." { "open to anyone" }
         }
         @if board.in_production { " · production traffic" }
         " · " (text::day(board.released_at_ms))

@@ -45,6 +45,8 @@ pub(crate) enum PageHost {
     Traffic,
     /// A file with exact statistics of its owner's dataset.
     Dataset,
+    /// The private console of a node, which has its own frame.
+    Console,
 }
 
 impl PageHost {
@@ -55,7 +57,7 @@ impl PageHost {
 
     /// Whether a running node serves it.
     pub(crate) fn is_node(self) -> bool {
-        matches!(self, Self::Site(site, _) if !site.is_static)
+        self == Self::Console || matches!(self, Self::Site(site, _) if !site.is_static)
     }
 }
 
@@ -105,13 +107,13 @@ pub(crate) enum Section {
 }
 
 /// A section that screen readers name by its heading.
-pub(crate) struct Region {
+pub(crate) struct Region<'a> {
     id: &'static str,
-    title: &'static str,
+    title: &'a str,
 }
 
-impl Region {
-    pub(crate) fn new(id: &'static str, title: &'static str) -> Self {
+impl<'a> Region<'a> {
+    pub(crate) fn new(id: &'static str, title: &'a str) -> Self {
         Self { id, title }
     }
 
@@ -161,7 +163,7 @@ impl Document<'_> {
             (DOCTYPE)
             html lang="en" {
                 head { (self.head(description)) }
-                body {
+                @if self.host == PageHost::Console { body.console { (self.body) } } @else { body {
                     a.skip href="#main" { "Skip to content" }
                     (header(self.host))
                     @if let PageHost::Site(Site { isolation_off: true, .. }, _) = self.host {
@@ -172,7 +174,7 @@ impl Document<'_> {
                     (footer(self.host))
                     @if live.is_some() { script { (PreEscaped(LIVE)) } }
                     @if self.host == PageHost::Comparison { script { (PreEscaped(COMPARISON)) } }
-                }
+                } }
             }
         }
     }
@@ -186,7 +188,8 @@ impl Document<'_> {
             }
             meta name="viewport" content="width=device-width, initial-scale=1";
             meta name="color-scheme" content="light dark";
-            meta name="referrer" content="no-referrer";
+            // With this policy, browsers would send `Origin: null` with the console's forms.
+            @if self.host != PageHost::Console { meta name="referrer" content="no-referrer"; }
             // Browsers otherwise resolve the hosts that a card links to, which no content security policy prevents.
             meta http-equiv="x-dns-prefetch-control" content="off";
             @if self.refreshes && !is_static {
@@ -207,6 +210,7 @@ impl Document<'_> {
             title { (self.title) " · Fieldmark" }
             link rel="icon" href=(PreEscaped(ICON));
             style { (PreEscaped(STYLE)) }
+            @if self.host == PageHost::Console { style { (PreEscaped(crate::console::STYLE)) } }
             @if self.host == PageHost::Explanation { style { (PreEscaped(EXPLANATION_STYLE)) } }
         }
     }
@@ -241,7 +245,7 @@ pub(crate) fn isolation_off(what_follows: &str) -> Markup {
     html! { p.banner.bad role="alert" { strong { "The sandbox is disabled." } " " (what_follows) } }
 }
 
-fn mark() -> Markup {
+pub(crate) fn mark() -> Markup {
     html! {
         svg.mark viewBox="0 0 32 32" width="28" height="28" aria-hidden="true" {
             path.mark-line d="M2 21h22" {}

@@ -1,4 +1,4 @@
-//! The leaderboard: first what a buyer asks, then the scores and their trend, and the details folded away. The same sections
+//! The leaderboard: first the scores, then what a buyer asks and the trend, and the details folded away. The same sections
 //! serve a node's pages, static sites and the standalone file.
 
 use std::collections::BTreeMap;
@@ -100,9 +100,9 @@ pub(crate) fn sections(
     let is_released = board.phase == "released";
     html! {
         (overview::alerts(board, disclosures, setting))
-        @if is_released { (result::section(board)) } @else { (status(board, reports)) }
+        @if is_released { (field::section(board, setting)) (result::section(board)) } @else { (status(board, reports)) }
         (overview::facts(board, disclosures, setting))
-        @if is_released { (field::section(board, setting)) } @else { (entered(board, setting)) }
+        @if !is_released { (entered(board, setting)) }
         @if let Some(trend) = setting.trend { (trend::section(board, trend, setting)) }
         (crate::contract::section(&board.name, board.contract.as_deref()))
         section.folds aria-labelledby="details" {
@@ -238,7 +238,7 @@ fn notices(board: &Board) -> Markup {
             }
         }
         @if let Some(prompt) = &board.prompt {
-            (fold("Prompt and scorer, the same for every contributor", html! { pre tabindex="0" { (prompt) } }))
+            (fold("Prompt and scorer, the same for every company", html! { pre tabindex="0" { (prompt) } }))
         }
     }
 }
@@ -246,7 +246,7 @@ fn notices(board: &Board) -> Markup {
 fn figures(board: &Board) -> Markup {
     html! {
         dl.figures {
-            div { dt { "Contributors" } dd { (text::count(board.contributors)) } }
+            div { dt { "Companies" } dd { (text::count(board.contributors)) } }
             @let counted = if board.per_person.is_some() { "Persons (noisy count)" } else { "Source records (noisy count)" };
             (noisy_count(counted, board.records.as_ref()))
             @if let Some(in_use) = &board.in_use {

@@ -15,7 +15,7 @@ use crate::view::{ModelPage, Site};
 use crate::{campaign, evidence, identity, issues, text};
 
 mod files;
-mod results;
+pub(crate) mod results;
 
 /// Leaderboards that are summarised beside the card.
 const SUMMARIES_MAX: usize = 3;
@@ -67,7 +67,7 @@ fn head(overview: &ModelOverview) -> Markup {
         p.meta { "Published by " (identity::byline(&overview.publisher)) }
         @if row.withdrawn {
             p.banner.bad.typed {
-                strong { "Withdrawn by its author." } " Its results remain on existing leaderboards."
+                strong { "Withdrawn by its vendor." } " Its results remain on existing leaderboards."
                 @if let Some(reason) = release.withdrawn_reason.as_ref().filter(|reason| !reason.is_empty()) {
                     " Reason: " q { bdi { (reason) } }
                 }
@@ -75,7 +75,7 @@ fn head(overview: &ModelOverview) -> Markup {
         }
         (campaign::worse_banner(release.verdict.as_ref()))
         @if release.author_equivocated {
-            p.banner.bad { strong { "The publisher signed conflicting records." } " Its key may be compromised." }
+            p.banner.bad { strong { "The vendor signed conflicting records." } " Its key may be compromised." }
         }
         @if let Some(origin) = release.campaign.as_ref().filter(|_| row.tags.iter().any(|tag| tag == ADDITIVE_TAG)) {
             (on_node(html! {
@@ -92,7 +92,7 @@ fn card(overview: &ModelOverview) -> Markup {
     let release = &overview.release;
     html! {
         section.sheet aria-labelledby="card" {
-            header { h2 #card { "Model card" } span.note { "Written by the publisher and not verified" } }
+            header { h2 #card { "Model card" } span.note { "Written by the vendor and not verified" } }
             @match release.card_text.as_deref().filter(|text| !text.trim().is_empty()) {
                 Some(text) => (fieldmark_card::markdown(text)),
                 None => {
@@ -126,7 +126,7 @@ fn facts(overview: &ModelOverview) -> Markup {
                     dd { a.feed href={ "/models/" (row.id) "/feed.atom" } rel="alternate" type="application/atom+xml" { "Atom feed" } }
                 }
                 @if let Some(origin) = &row.origin {
-                    div.wide { dt { "Origin, as stated by the publisher" } dd { (origin.relation()) " " (origin.source) } }
+                    div.wide { dt { "Origin, as stated by the vendor" } dd { (origin.relation()) " " (origin.source) } }
                 }
             }
             @if let Some(card) = &release.card { (fieldmark_card::metadata(card)) }
@@ -140,7 +140,7 @@ fn terms(overview: &ModelOverview) -> Markup {
     Region::new("access", "Access and licence").around(html! {
         p.statement { (access_badge(terms.access)) " " (terms.description) }
         dl.facts {
-            div.wide { dt { "Licence, as stated by the publisher" } dd { (license(row)) } }
+            div.wide { dt { "Licence, as stated by the vendor" } dd { (license(row)) } }
             @if !terms.mirrors.is_empty() {
                 div.wide { dt { "Mirrors" } @for mirror in &terms.mirrors { dd { (identity::byline(mirror)) } } }
             }

@@ -18,7 +18,7 @@ pub fn publisher(site: Site, page: &PublisherOverview) -> Markup {
         ..Search::default()
     });
     let body = html! {
-        p.eyebrow { "Publisher" }
+        p.eyebrow { "Vendor" }
         h1 { bdi { (name.unwrap_or("Unnamed identity")) } }
         p { code { (publisher.fingerprint) } " " (identity::standing(publisher)) }
         @if !page.about.is_empty() { blockquote.about { (page.about) } }

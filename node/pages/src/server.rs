@@ -139,7 +139,7 @@ fn drift(model: &ServedModel) -> Markup {
         section {
         h2 { "Drift of " bdi { (model.title) } }
         p.note {
-            "Current inputs and predictions, compared with the reference published by the author. A feature has drifted \
+            "Current inputs and predictions, compared with the reference published by the vendor. A feature has drifted \
              when χ² or KS exceeds the level expected by chance for this sample size, or when its fraction of non-numeric \
              values changes. PSI does not trigger a drift alert, and its chance level is approximate."
         }

@@ -85,7 +85,7 @@ pub fn markdown_table(board: &Board) -> String {
         lines.extend([format!("> **Warning:** {}", literal(&doubt)), String::new()]);
     }
     lines.push(format!(
-        "| Rank | Model | Author | Field score ({}) | 95% CI |\n| --- | --- | --- | ---: | --- |",
+        "| Rank | Model | Vendor | Field score ({}) | 95% CI |\n| --- | --- | --- | ---: | --- |",
         literal(board.metric_label())
     ));
     for row in &board.models {
@@ -110,7 +110,7 @@ pub fn markdown_table(board: &Board) -> String {
     notes.extend(weights(board).map(|weights| format!("Slice weights: {weights}.")));
     notes.push(format!(
         "Measured with Fieldmark on the private data of {} (ε = {} per {}; {}). Operator: {}. Released {}. Challenge {}.",
-        text::plural(board.contributors, "contributor"),
+        text::plural(board.contributors, "company"),
         board.epsilon,
         per_person::unit(board.per_person.is_some()),
         per_person::intervals(board.per_person.is_some()),

@@ -39,11 +39,11 @@ pub fn status(site: Site, page: &StatusPage) -> Markup {
 #[must_use]
 pub fn ambiguous(site: Site, choices: &[Publisher]) -> Markup {
     let body = html! {
-        h1 { "Which publisher?" }
-        p.scenario { "The name in this address belongs to several publishers. Compare their fingerprints." }
+        h1 { "Which vendor?" }
+        p.scenario { "The name in this address belongs to several vendors. Compare their fingerprints." }
         ul.issues { @for choice in choices { li { (identity::byline(choice)) } } }
     };
-    Document::fixed("Which publisher?", PageHost::Site(site, Section::Other), body)
+    Document::fixed("Which vendor?", PageHost::Site(site, Section::Other), body)
 }
 
 /// The body of a 404, with the error message.

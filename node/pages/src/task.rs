@@ -17,7 +17,7 @@ pub fn tasks(site: Site, list: &TaskList) -> Markup {
         h1 { "Tasks" }
         p.scenario { "Leaderboards and open challenges, by the task that a model's card names." }
         @if list.tasks.is_empty() {
-            p.empty { "No release names a task yet. Publishers set it with " code { "pipeline_tag" } " in the model card." }
+            p.empty { "No release names a task yet. Vendors set it with " code { "pipeline_tag" } " in the model card." }
         }
         ul.tiles {
             @for task in &list.tasks {

@@ -65,7 +65,11 @@ pub(crate) fn percent(part: f64) -> String {
 
 /// `1 report`, `12 reports`
 pub(crate) fn plural(value: u64, one: &str) -> String {
-    format!("{} {one}{}", count(value), if value == 1 { "" } else { "s" })
+    match (value, one) {
+        (1, _) => format!("1 {one}"),
+        (_, "company") => format!("{} companies", count(value)),
+        _ => format!("{} {one}s", count(value)),
+    }
 }
 
 /// `1.4 MiB`

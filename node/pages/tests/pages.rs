@@ -299,7 +299,7 @@ fn the_headline_claims_no_more_than_the_rank_sets() {
     assert!(shown(&board).contains("has the highest field score"));
     assert!(shown(&board).contains("No significant difference from digits-vit-tiny@0.3.0."));
     board.models[0].rank = [1, 1];
-    assert!(shown(&board).contains("One contributor could have caused this lead"));
+    assert!(shown(&board).contains("One company could have caused this lead"));
     assert!(!shown(&board).contains("Significantly better"));
     board.influence = Some(fieldmark_api::boards::Fixed(1_000));
     assert!(shown(&board).contains("Significantly better than every other model."));
@@ -566,7 +566,7 @@ fn a_trend_draws_each_model_and_says_what_is_certain() {
     let page = pages::challenge(SITE, &page).into_string();
     assert_eq!(page.matches("class=\"trend-plot\"").count(), 3);
     assert!(page.contains("▼ fell ") && page.contains("▲ rose "));
-    assert!(page.contains("≠ 12 → 11 contributors, about 2,000 fewer records in "));
+    assert!(page.contains("≠ 12 → 11 companies, about 2,000 fewer records in "));
     assert!(
         page.contains("digits-linear@0.9.1, low-light: "),
         "slices have drawings of their own"

@@ -69,6 +69,11 @@ pub enum Remedy {
     // Repeat the request with another setting.
     AddModel,
     AddPersons,
+    AgreeToChallenge {
+        model: String,
+        operator: String,
+        challenge: String,
+    },
     AvoidQueue,
     ChooseAccess,
     ConfirmAbort,
@@ -96,6 +101,10 @@ pub enum Remedy {
     Endorse {
         operator: String,
         role: String,
+        #[serde(default)]
+        model: String,
+        #[serde(default)]
+        challenge: String,
     },
     Join {
         series: String,

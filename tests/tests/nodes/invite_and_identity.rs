@@ -241,7 +241,7 @@ fn naming_whom_to_trust(oak: &Participant, north: &Participant) -> Result<()> {
     let command = format!("fieldmark trust add {}", north.identity);
     for (line, code, expected) in [
         ("trust add north", USAGE, command.clone()),
-        ("trust add north --author", USAGE, format!("{command} --author")),
+        ("trust add north --author", USAGE, format!("{command} --vendor")),
         (
             "trust add north --models-by",
             USAGE,

@@ -147,7 +147,7 @@ fn field_results_need_trust(buyer: &Participant, board: &Value) -> Result<()> {
         "{} [",
         serde_json::from_value::<Fixed>(value.context("no score")?.clone())?
     );
-    let expected = ["Leaderboard tickets", "2 contributors", "1 of 1", &shown];
+    let expected = ["Leaderboard tickets", "2 companies", "1 of 1", &shown];
     mentions(&printed(buyer, "show keywords")?, &expected)?;
     mentions(&printed(buyer, "show --task text-classification")?, &expected)?;
     let first =

@@ -166,6 +166,14 @@ fn look_at_the_board(page: &mut Page<'_>, people: &People) -> Result<()> {
         .get("models")
         .and_then(Value::as_array)
         .context("no models")?;
+    for width in [TELEPHONE, 1280] {
+        page.resize(width, 900)?;
+        let top = page.eval("document.querySelector('table.field').getBoundingClientRect().top + scrollY")?;
+        ensure!(
+            top.as_f64().is_some_and(|top| top < 420.0),
+            "at a width of {width}, the table starts {top} px down"
+        );
+    }
     let names = page.texts("table.field tbody th.name")?;
     ensure!(names.len() == models.len(), "{names:?}");
     for (shown, model) in names.iter().zip(models) {

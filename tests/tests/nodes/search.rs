@@ -161,7 +161,7 @@ fn is_printed(network: &Consortium, programs: &Programs, publishers: [&str; 2]) 
         let text = String::from_utf8(command.arg(&network.people.named(ACME)?.data).output()?.stdout)?;
         let phrases = [
             "Leaderboard tickets by lab (",
-            "2 contributors",
+            "2 companies",
             "score [95% CI]",
             "trusted by you",
             "first seen",

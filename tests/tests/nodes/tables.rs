@@ -27,6 +27,9 @@ fn number(value: &Value, pointer: &str) -> Result<f64> {
         .with_context(|| format!("no number at {pointer} in {value}"))
 }
 
+/// How [`CODED`] reads its file.
+const MAPPING: &str = "--person kunde --column betrag=amount --label-map B=fraud,A=legit";
+
 /// Amounts from 70 on are fraud, and one channel in three is missing. A customer of [`CODED`] has two rows.
 fn add_data(network: &Consortium) -> Result<()> {
     let (mut plain, mut coded) = (
@@ -47,8 +50,7 @@ fn add_data(network: &Consortium) -> Result<()> {
             "k{unit};{code};{amount},25;{flag}\nk{unit};{code};{amount},5;{flag}"
         )?;
     }
-    let mapping = "--person kunde --column betrag=amount --label-map B=fraud,A=legit";
-    for (company, table, options) in [(PLAIN, plain, ""), (CODED, coded, mapping)] {
+    for (company, table, options) in [(PLAIN, plain, ""), (CODED, coded, MAPPING)] {
         fs::write(network.path(&format!("{company}.csv")), table)?;
         network.ask(
             company,
@@ -91,6 +93,16 @@ fn run(network: &Consortium, name: &str, keys: &str, steps: &[&str]) -> Result<V
             &format!("{join} --trust-models"),
             &["runs no model"],
         )?;
+        let mut join = join.clone();
+        if company == CODED && steps.len() == 1 {
+            // The join registers the file again, in a population that keeps its budget of 16.
+            network.ask(company, "data remove own")?;
+            fs::copy(network.path(&format!("{company}.csv")), network.path("own.csv"))?;
+            join = join.replace(
+                "--dataset own",
+                &format!("--dataset own.csv --fill nan {MAPPING}"),
+            );
+        }
         network.ask(company, &join)?;
     }
     let shown = network

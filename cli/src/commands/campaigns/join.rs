@@ -17,8 +17,9 @@ use crate::args::Global;
 use crate::args::campaigns::Join;
 use crate::client::{Client, data_dir};
 use crate::commands::contract::{self, Check};
+use crate::commands::datasets::joining::{self as dataset, DataChoice, Named};
 use crate::commands::sample::{self, Draw};
-use crate::commands::{host, preview};
+use crate::commands::{approvers, host, preview};
 use crate::failure::Failure;
 use crate::output::{Output, add_field};
 use crate::text;
@@ -31,6 +32,8 @@ struct Joining<'a> {
     client: Client,
     campaign: CampaignDetail,
     kind: CampaignKind,
+    /// The name of the registered dataset.
+    dataset: String,
     /// The base release of a head campaign, if this node knows it.
     base: Option<ReleaseDetail>,
     /// The classes of any campaign's base release.
@@ -39,7 +42,7 @@ struct Joining<'a> {
 
 /// `campaign join`
 pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result<()> {
-    let joining = Joining::new(global, args, out)?;
+    let mut joining = Joining::new(global, args, out)?;
     let mode = joining.mode()?;
     if joining.kind.is_table() {
         if args.trust_models || !args.runner.is_default() || args.runner.isolation.is_some() {
@@ -55,6 +58,7 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
         }
         crate::commands::isolation::check_node(&joining.client, args.runner.isolation)?;
     }
+    joining.dataset = joining.dataset_name(mode)?;
     if args.dry_run {
         return joining.dry_run(mode);
     }
@@ -68,7 +72,9 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
     more.extend(futile_comparison(&joining.campaign));
     more.iter().for_each(|warning| out.warning(warning));
     warnings.append(&mut more);
-    let joined = joining.post(mode, false)?;
+    let Some(joined) = approvers::joined::<CampaignDetail>(global, &joining.post(mode, false)?, out)? else {
+        return Ok(());
+    };
     let mut value = serde_json::to_value(&joined)?;
     add_field(&mut value, "mode", mode);
     add_field(&mut value, "warnings", warnings);
@@ -95,7 +101,7 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
         format!(
             "dataset '{}' joined campaign '{}'{how}; the node {reports} automatically. Track progress with \
              `fieldmark campaign show {} --wait`",
-            args.dataset,
+            joining.dataset,
             text::plain(&joined.summary.name),
             args.campaign.reference
         )
@@ -105,6 +111,7 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
 impl<'a> Joining<'a> {
     fn new(global: &'a Global, args: &'a Join, out: &'a Output) -> anyhow::Result<Self> {
         let client = Client::connect(global)?;
+        crate::commands::budgets::warn_if_unreconciled(&client, out);
         let campaign = find(&client, &args.campaign.reference)?;
         // If the release is unknown, joining reports that.
         let base = campaign.summary.base.as_ref();
@@ -117,6 +124,7 @@ impl<'a> Joining<'a> {
             args,
             out,
             client,
+            dataset: args.dataset.clone(),
             kind: signed(&campaign).map_or(CampaignKind::Part, |signed| signed.kind()),
             classes: base.as_ref().map(|base| base.labels.clone()).unwrap_or_default(),
             base: base.filter(|_| campaign.summary.head).map(Answer::into_read),
@@ -141,27 +149,59 @@ impl<'a> Joining<'a> {
             return Ok(Mode::Isolated);
         }
         self.out.note(
-            "using trusted mode, because you trust the author of the base model (see `fieldmark trust list`)",
+            "using trusted mode, because you trust the vendor of the base model (see `fieldmark trust list`)",
         );
         Ok(Mode::Trusted)
     }
 
-    fn post(&self, mode: Mode, dry_run: bool) -> anyhow::Result<Answer<CampaignDetail>> {
+    /// The dataset that `--dataset` names. A file is registered first, unless it does not fit the contract.
+    fn dataset_name(&self, mode: Mode) -> anyhow::Result<String> {
+        let (args, summary) = (self.args, &self.campaign.summary);
+        let data = DataChoice {
+            dataset: &args.dataset,
+            registration: &args.registration,
+            budget: Some(args.epsilon_max),
+            // The total is a rounded upper bound; the node compares exactly.
+            cost: (summary.epsilon_total * 100.0).floor() / 100.0,
+            has_scores: false,
+        };
+        let (path, name) = match dataset::find(&self.client, &data, self.out)? {
+            Named::Registered(dataset) => return Ok(dataset.name),
+            Named::Unknown => return Ok(args.dataset.clone()),
+            Named::File(path, name) => (path, name),
+        };
+        if args.dry_run {
+            let message = "--dry-run needs a registered dataset; register the file with `fieldmark data add`, or compare it with the \
+                campaign with `fieldmark data check FILE --for NAME`";
+            return Err(Failure::usage(message).into());
+        }
+        let task = signed(&self.campaign)?.round;
+        if summary.contract.is_some() {
+            contract::refuse_errors(&dataset::findings(
+                &Check::new(&task, mode),
+                &path,
+                (&task, &data),
+            ))?;
+        }
+        Ok(dataset::register(&self.client, (path, name), (&task, &data), self.out)?.name)
+    }
+
+    fn post(&self, mode: Mode, dry_run: bool) -> anyhow::Result<String> {
         let body = JoinCampaign {
-            dataset: self.args.dataset.clone(),
+            dataset: self.dataset.clone(),
             epsilon_max: self.args.epsilon_max,
             mode,
             dry_run,
         };
         let path = format!("campaigns/{}/join", self.campaign.summary.id);
-        self.client.post(&path, &body)
+        self.client.post_text(&path, &body)
     }
 
     /// Prints the preview, every mismatch, and whether the node would join.
     fn dry_run(&self, mode: Mode) -> anyhow::Result<()> {
         let (task, dataset) = (
             signed(&self.campaign)?.round,
-            registered(&self.client, &self.args.dataset)?,
+            registered(&self.client, &self.dataset)?,
         );
         let found = match self.kind.is_table() {
             true => Check::new(&task, mode),
@@ -205,7 +245,7 @@ impl<'a> Joining<'a> {
     /// Prints how the labels are mapped, and checks the dataset against the contract. Returns the warnings.
     fn check_data(&self, mode: Mode) -> anyhow::Result<Vec<String>> {
         // If the dataset is unknown, joining reports that.
-        let Ok(dataset) = registered(&self.client, &self.args.dataset) else {
+        let Ok(dataset) = registered(&self.client, &self.dataset) else {
             return Ok(Vec::new());
         };
         if self.campaign.summary.contract.is_some() {
@@ -225,7 +265,7 @@ impl<'a> Joining<'a> {
     /// Says who is in the reports and what that costs. Joining reports a dataset or a campaign that cannot be used.
     fn confirm_sample(&self, mode: Mode) -> anyhow::Result<()> {
         let path = format!("campaigns/{}", self.campaign.summary.id);
-        let found = preview::fetch(&self.client, &path, &self.args.dataset, mode);
+        let found = preview::fetch(&self.client, &path, &self.dataset, mode);
         found.map_or(Ok(()), |found| sample::confirm(&found, self.args.yes, self.out))
     }
 
@@ -233,7 +273,8 @@ impl<'a> Joining<'a> {
     fn features(&self) -> anyhow::Result<Features> {
         let campaign = signed(&self.campaign)?;
         self.post(Mode::Trusted, true)?;
-        let dataset = registered(&self.client, &self.args.dataset)?;
+        self.check_level()?;
+        let dataset = registered(&self.client, &self.dataset)?;
         let host = host::new(self.global, &self.args.runner, self.out);
         let draw = Draw::new(
             self.global,
@@ -259,11 +300,32 @@ impl<'a> Joining<'a> {
         Ok(features)
     }
 
+    /// An approver accepts the node's isolation level, so this command must not run the model at a weaker one.
+    fn check_level(&self) -> anyhow::Result<()> {
+        if !read_policy(&data_dir(self.global)?).requires_approval() {
+            return Ok(());
+        }
+        let own = crate::commands::isolation::supervisor(self.global, self.args.runner.isolation)?
+            .sandbox
+            .level();
+        let node = self
+            .client
+            .get::<fieldmark_api::node::Status>("status")?
+            .isolation;
+        let Some(level) = node.filter(|level| own < *level) else {
+            return Ok(());
+        };
+        let message = format!(
+            "an approval covers the node's isolation level, {level}, but this command has {own}; run it as the node runs"
+        );
+        Err(Failure::new("policy", message).into())
+    }
+
     fn no_known_label(&self) -> anyhow::Error {
         invalid(format!(
             "no training record of dataset '{}' has one of the campaign's classes ({}), so it would spend privacy budget and \
              add nothing; check its label column",
-            self.args.dataset,
+            self.dataset,
             listed(self.base.iter().flat_map(|base| &base.labels))
         ))
     }
@@ -275,7 +337,7 @@ impl<'a> Joining<'a> {
             .as_ref()
             .filter(|base| !base.labels.is_empty() && self.campaign.summary.contract.is_none());
         // If the dataset is unknown, joining reports that.
-        let (Some(base), Ok(dataset)) = (base, registered(&self.client, &self.args.dataset)) else {
+        let (Some(base), Ok(dataset)) = (base, registered(&self.client, &self.dataset)) else {
             return Ok(None);
         };
         let (classes, Ok(options)) = (&base.labels, ReadOptions::of_note(&dataset.reading)) else {

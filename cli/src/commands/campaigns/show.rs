@@ -55,7 +55,7 @@ fn list_text(campaigns: &[CampaignSummary]) -> String {
         vec![
             ("campaign", campaign.name.clone()),
             ("stage", stage),
-            ("author", author),
+            ("operator", author),
             ("base model", base.unwrap_or_default()),
             ("rounds", format!("{} of {}", campaign.released, campaign.rounds)),
             ("companies", format!("{}{open}", campaign.participants.len())),
@@ -129,7 +129,7 @@ pub(super) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result
     }
     if args.wait && campaign.stage == "stopped" {
         let reason = text::plain(campaign.stopped.as_deref().unwrap_or_default());
-        let message = format!("the campaign was stopped by its author: {reason}");
+        let message = format!("the campaign was stopped by its operator: {reason}");
         return Err(Failure::new("stopped", message).into());
     }
     if let Some(next) = next_command(&found).filter(|_| local.is_none()) {
@@ -335,7 +335,7 @@ fn course(campaign: &CampaignSummary) -> Vec<(&'static str, String)> {
     vec![
         ("campaign", campaign.name.clone()),
         ("id", campaign.id.to_string()),
-        ("author", format!("{} {author}", campaign.author)),
+        ("operator", format!("{} {author}", campaign.author)),
         ("about", campaign.about.clone()),
         ("stage", format!("{} {stopped}", campaign.stage)),
         ("base model", release(&campaign.base)),
@@ -405,7 +405,7 @@ fn terms(campaign: &CampaignSummary) -> Vec<(&'static str, String)> {
     );
     let rehearsed = campaign.rehearsed.map(|[before, after]| {
         let (before, after) = (text::decimal(before), text::decimal(after));
-        format!("accuracy {before} before and {after} after, as forecast from the author's own data")
+        format!("accuracy {before} before and {after} after, as forecast from the operator's own data")
     });
     let metric = campaign.ranking.as_ref().map(|metric| &metric.label);
     vec![

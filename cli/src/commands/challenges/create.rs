@@ -15,8 +15,8 @@ use crate::answer::Answer;
 use crate::args::Global;
 use crate::client::Client;
 use crate::commands::feedback::series;
-use crate::commands::releases;
 use crate::commands::spec_files::{Written, public_rows};
+use crate::commands::{access, releases};
 use crate::output::{Output, add_field, causes};
 use crate::text;
 
@@ -49,6 +49,7 @@ pub(in crate::commands) fn fetch_ranked(global: &Global, spec: &ChallengeSpec, o
         && let Ok(client) = Client::connect(global)
         && let Err(error) = run_time::fetch(&client, &Vec::from_iter(draft.releases().cloned()), out)
     {
+        let error = access::challenges::explain(error, global, &spec.models, &spec.name);
         out.warning(&format!(
             "cannot check the outputs of every model: {}",
             causes(&error)
@@ -84,7 +85,7 @@ fn pin(spec: &mut ChallengeSpec, out: &Output) {
         let Some(model) = model else { continue };
         let Some(found) = fieldmark_pipeline::pinned(&model) else {
             out.note(&format!(
-                "warning: no server on this machine reports a digest or quantisation for {name}, so contributors may run different ones; to pin \
+                "warning: no server on this machine reports a digest or quantisation for {name}, so companies may run different ones; to pin \
                  them, add a [[pin]] section with `model` and `digest`, or `engine` and `quantization`"
             ));
             continue;

@@ -59,7 +59,7 @@ pub(super) fn list(global: &Global, reference: &str, out: &Output) -> anyhow::Re
             ("manual", _) => "the operator decides on each submission".to_owned(),
             (rule, 0) => rule.to_owned(),
             (rule, most) => format!(
-                "{rule}, at most {} per author",
+                "{rule}, at most {} per vendor",
                 text::plural(most as usize, "model")
             ),
         };
@@ -76,7 +76,7 @@ pub(super) fn list(global: &Global, reference: &str, out: &Output) -> anyhow::Re
             ]
         };
         let rows: Vec<Vec<String>> = found.submissions.iter().map(row).collect();
-        let table = text::table(&["model", "author", "release", "state", "reason"], &rows);
+        let table = text::table(&["model", "vendor", "release", "state", "reason"], &rows);
         format!("rule: {rule}\n\n{table}")
     })
 }

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use fieldmark_api::approvals::{ApprovalState, PendingJoin, RemoteScoring};
 use fieldmark_api::challenges::{
     ChallengeDetail, JoinChallenge, JoinPreview, JoinedChallenge, Mode, OwnContribution, ScoredSums,
 };
@@ -14,7 +15,6 @@ use fieldmark_pipeline::{Prompting, Request};
 use fieldmark_protocol::task::Task;
 use fieldmark_supervisor::IsolationLevel;
 
-use super::dataset::{self, Named};
 use super::{entering, preview, tell};
 use crate::advice::advised;
 use crate::answer::Answer;
@@ -24,8 +24,9 @@ use crate::args::scopes::Fact;
 use crate::client::{Client, encoded};
 use crate::commands::audit::events;
 use crate::commands::contract::{self, Check};
+use crate::commands::datasets::joining::{self as dataset, DataChoice, Named};
 use crate::commands::sample::{self, Draw};
-use crate::commands::{host, isolation, releases, series};
+use crate::commands::{access, approvers, host, isolation, policy, releases, series};
 use crate::failure::Failure;
 use crate::output::{Output, add_field};
 use crate::text;
@@ -49,7 +50,7 @@ pub(super) struct Joining<'a> {
 /// `challenge join`
 pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result<()> {
     let joining = Joining::new(global, args, out)?;
-    let named = dataset::find(&joining.client, args, out)?;
+    let named = dataset::find(&joining.client, &joining.data(), out)?;
     out.warn_unused();
     if args.dry_run && args.follow {
         out.note(
@@ -69,7 +70,7 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
             Some(dataset::register(
                 &joining.client,
                 (path, name),
-                (&joining.task, args),
+                (&joining.task, &joining.data()),
                 out,
             )?)
         }
@@ -78,7 +79,18 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
     let name = dataset.as_ref().map_or(&args.dataset, |dataset| &dataset.name);
     let is_new = (joining.challenge.contribution.as_ref()).is_none_or(|own| own.state == "failed");
     if let Some(dataset) = dataset.as_ref().filter(|_| is_new) {
+        if args.accept_license {
+            let releases = &joining.task.statistics.releases;
+            access::challenges::obtain(&joining.client, joining.challenge.row.id, releases, out)?;
+        }
         shown.extend(joining.confirm_sample(dataset)?);
+    }
+    let remote = joining.remote_scoring()?.filter(|_| is_new);
+    if remote.is_some() {
+        let pending = Answer::<PendingJoin>::parse(&joining.post(name, None, remote.clone())?)?;
+        if pending.approval.state == ApprovalState::Waiting {
+            return approvers::print_waiting(global, &pending, out);
+        }
     }
     let scored = match &dataset {
         Some(dataset) if is_new && joining.mode == Mode::Trusted => {
@@ -88,15 +100,23 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
     };
     let (scored, warnings) = scored.unzip();
     let warnings = warnings.or_else(|| (!shown.is_empty()).then(|| shown.clone()));
-    let body = JoinChallenge {
-        dataset: name.clone(),
-        scored,
-        epsilon_max: args.epsilon_max.or(args.budget).filter(|_| args.follow),
+    let response = joining.post(name, scored, remote)?;
+    let Some(joined) = approvers::joined(global, &response, out)? else {
+        return Ok(());
     };
-    let path = format!("challenges/{}/join", encoded(&args.challenge.reference));
-    let joined = joining.client.post::<JoinedChallenge>(&path, &body)?;
-    let own = joining.outcome(&joined)?;
-    let mut value = serde_json::to_value(&joined)?;
+    print_joined(&joining, &joined, warnings, &shown)
+}
+
+/// Prints the result of a join. `shown` are the lines about the data that were printed before it.
+fn print_joined(
+    joining: &Joining<'_>,
+    joined: &Answer<JoinedChallenge>,
+    warnings: Option<Vec<String>>,
+    shown: &[String],
+) -> anyhow::Result<()> {
+    let (out, name) = (joining.out, &joined.dataset);
+    let own = joining.outcome(joined)?;
+    let mut value = serde_json::to_value(joined)?;
     if let Some(own) = &own {
         add_field(&mut value, "contribution", own);
     }
@@ -168,6 +188,36 @@ impl<'a> Joining<'a> {
         })
     }
 
+    fn post(
+        &self,
+        dataset: &str,
+        scored: Option<ScoredSums>,
+        remote: Option<RemoteScoring>,
+    ) -> anyhow::Result<String> {
+        let args = self.args;
+        let body = JoinChallenge {
+            dataset: dataset.to_owned(),
+            scored,
+            remote,
+            epsilon_max: args.epsilon_max.or(args.budget).filter(|_| args.follow),
+        };
+        let path = format!("challenges/{}/join", encoded(&args.challenge.reference));
+        self.client.post_text(&path, &body)
+    }
+
+    /// The servers that would receive records, if an approver has to agree first.
+    fn remote_scoring(&self) -> anyhow::Result<Option<RemoteScoring>> {
+        let hosts = self.args.servers.send_data_to.clone();
+        if hosts.is_empty()
+            || self.mode == Mode::Isolated
+            || !policy::current(self.global).requires_approval()
+        {
+            return Ok(None);
+        }
+        let isolation = self.own_isolation()?;
+        Ok(Some(RemoteScoring { hosts, isolation }))
+    }
+
     /// Reports withdrawn models and mismatches with the data contract or the largest record. Returns the lines about the data.
     fn review(&self, named: &Named) -> anyhow::Result<Vec<String>> {
         for release in &self.task.statistics.releases {
@@ -183,23 +233,21 @@ impl<'a> Joining<'a> {
 
     /// Compares the data with the task. A file is not registered for that.
     pub(super) fn findings(&self, check: &Check<'_>, named: &Named) -> Findings {
-        let path = match named {
-            Named::Registered(dataset) => return check.dataset(dataset),
-            Named::Unknown => return Findings::default(),
-            Named::File(path, _) => path,
-        };
-        let report = dataset::read_for(path, (&self.task, self.args), |options| {
-            Ok(fieldmark_node_data::check(path, options)?)
-        });
-        let (mut found, errors) = match report {
-            Ok(report) => (
-                check.file(path, &report),
-                report.errors.iter().map(ToString::to_string).collect(),
-            ),
-            Err(error) => (Findings::default(), vec![crate::output::causes(&error)]),
-        };
-        found.errors.extend(errors);
-        found
+        match named {
+            Named::Registered(dataset) => check.dataset(dataset),
+            Named::Unknown => Findings::default(),
+            Named::File(path, _) => dataset::findings(check, path, (&self.task, &self.data())),
+        }
+    }
+
+    fn data(&self) -> DataChoice<'a> {
+        DataChoice {
+            dataset: &self.args.dataset,
+            registration: &self.args.registration,
+            budget: self.args.budget,
+            cost: self.task.privacy.epsilon(),
+            has_scores: !self.args.scores.is_empty(),
+        }
     }
 
     /// What the node says of joining with a dataset.
@@ -242,7 +290,7 @@ impl<'a> Joining<'a> {
             return Err(Failure::from(refused).into());
         }
         if !self.args.trust_models && self.args.scores.is_empty() {
-            self.out.note("using trusted mode, because you trust the authors of these models (see `fieldmark trust list`)");
+            self.out.note("using trusted mode, because you trust the vendors of these models (see `fieldmark trust list`)");
         }
         let draw = Draw::new(
             self.global,
@@ -268,8 +316,8 @@ impl<'a> Joining<'a> {
     ) -> anyhow::Result<(ScoredSums, Vec<String>)> {
         let (args, servers) = (self.args, &self.args.servers);
         let mut options = fieldmark_imports::Options::default();
-        (options.metric, options.reading.id) = (args.metric.clone(), args.id.clone());
-        options.reading.label.clone_from(&args.label);
+        (options.metric, options.reading.id) = (args.metric.clone(), args.registration.reading.id.clone());
+        options.reading.label.clone_from(&args.registration.reading.label);
         let request = Request {
             limit,
             ignores_cache: servers.no_cache,

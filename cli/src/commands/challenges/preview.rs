@@ -10,10 +10,10 @@ use fieldmark_node_core::aggregation::committee::UNCERTIFIED;
 use fieldmark_node_core::series::contributor;
 use serde_json::{Value, json};
 
-use super::dataset::Named;
 use super::join::Joining;
 use super::{run_time, tell};
 use crate::commands::contract::{self, Check};
+use crate::commands::datasets::joining::Named;
 use crate::commands::preview::{describe, indented, verdict};
 use crate::commands::sample::Draw;
 use crate::failure::classify;

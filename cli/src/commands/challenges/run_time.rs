@@ -104,7 +104,7 @@ pub(in crate::commands) fn text(found: &RunTime) -> String {
         "which fits the window".to_owned()
     } else {
         format!(
-            "but the window leaves {}: only contributors with a faster machine, or who join with --trust-models, can take part",
+            "but the window leaves {}: only companies with a faster machine, or who join with --trust-models, can take part",
             span(found.available_seconds)
         )
     };

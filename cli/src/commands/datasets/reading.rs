@@ -1,14 +1,16 @@
 //! From the options of the command line to those of the reader.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
+use fieldmark_api::datasets::AddDataset;
 use fieldmark_fl::corrupt::Corruption;
 use fieldmark_node_data::{
     CorruptionRule, Decimal, ImageShape, Mapping, Range, ReadOptions, SliceRule, TargetKind,
 };
 use serde_json::{Map, Value};
 
-use crate::args::datasets::{CorpusArgs, MappingArgs, Reading};
+use crate::args::datasets::{CorpusArgs, MappingArgs, Reading, Registration};
 use crate::args::models;
 use crate::failure::Failure;
 
@@ -54,6 +56,36 @@ pub(in crate::commands) fn options(args: &Reading) -> Result<ReadOptions, Failur
             .collect::<Result<_, _>>()?,
         ..ReadOptions::default()
     })
+}
+
+impl Registration {
+    /// The reader's options.
+    pub(in crate::commands) fn options(&self) -> Result<ReadOptions, Failure> {
+        self.corpus.options(&self.reading)
+    }
+
+    /// The request that registers a file. `epsilon` is the budget of a new source or population.
+    pub(super) fn request(
+        &self,
+        path: PathBuf,
+        name: &str,
+        epsilon: Option<f64>,
+        options: &ReadOptions,
+    ) -> anyhow::Result<AddDataset> {
+        Ok(AddDataset {
+            path,
+            name: name.to_owned(),
+            source: self.source.clone(),
+            epsilon,
+            delta: self.delta,
+            order: self.order,
+            population: self.population.population.clone(),
+            period: self.population.period,
+            persons_max: self.persons_max,
+            rows_max: self.rows_max,
+            reading: fields(options)?,
+        })
+    }
 }
 
 impl CorpusArgs {

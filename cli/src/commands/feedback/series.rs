@@ -122,6 +122,7 @@ fn labels_per_report(forecast: &Forecast) -> String {
 /// `feedback join`
 pub(super) fn join(global: &Global, args: &JoinWindows, out: &Output) -> anyhow::Result<()> {
     let client = Client::connect(global)?;
+    crate::commands::budgets::warn_if_unreconciled(&client, out);
     let path = format!("challenges/{}", encoded(&args.reference));
     let (challenge, task) = crate::commands::series::to_join(&client, &args.reference)?;
     if task.recurrence.is_some() && !challenge.protected {
@@ -143,8 +144,12 @@ pub(super) fn join(global: &Global, args: &JoinWindows, out: &Output) -> anyhow:
         population: args.population.population.clone(),
         period: args.population.period,
     };
-    let enrol = || client.post::<EnrolledRelease>(&format!("{path}/enrol"), &body);
-    let enrolled = out.during("checking the series and timing its models", enrol)?;
+    let enrol = || client.post_text(&format!("{path}/enrol"), &body);
+    let response = out.during("checking the series and timing its models", enrol)?;
+    let Some(enrolled) = crate::commands::approvers::joined::<EnrolledRelease>(global, &response, out)?
+    else {
+        return Ok(());
+    };
     out.result(&enrolled, || {
         let mut joined = joined_text(&task.name, args, &enrolled);
         if let Some(terms) = challenge.contract.as_deref() {
@@ -191,7 +196,7 @@ fn joined_text(name: &str, args: &JoinWindows, enrolled: &EnrolledRelease) -> St
     };
     let mode = match enrolled.mode {
         Mode::Trusted if !args.trust_models => {
-            "trusted, because you trust the authors of these models (see `fieldmark trust list`)"
+            "trusted, because you trust the vendors of these models (see `fieldmark trust list`)"
         }
         mode => mode.name(),
     };

@@ -201,7 +201,7 @@ fn facts_text(board: &Board, disclosures: &Disclosures) -> String {
         ("phase", board.phase.clone()),
         ("abort", board.abort.clone().unwrap_or_default()),
         (
-            "contributors",
+            "companies",
             format!("{} (minimum {})", board.contributors, board.min_batch),
         ),
         ("records (with privacy noise)", estimate(board.records)),
@@ -224,7 +224,7 @@ fn facts_text(board: &Board, disclosures: &Disclosures) -> String {
             "any significant difference",
             text::yes(board.separable).to_owned(),
         ),
-        ("max. score shift by one contributor", number(board.influence)),
+        ("max. score shift by one company", number(board.influence)),
         ("checkpoint (records and policy)", board.checkpoint.to_string()),
     ])
 }

@@ -200,7 +200,7 @@ mod tests {
             text.contains("a@1 fell by 0.100 [-0.120, -0.080] from w0 to w1"),
             "{text}"
         );
-        let told = "≠ from w0 to w1: 12 → 11 contributors, about 2,000 fewer records";
+        let told = "≠ from w0 to w1: 12 → 11 companies, about 2,000 fewer records";
         assert!(
             text.contains(told) && text.contains("0.700 [0.690, 0.710] ≠"),
             "{text}"

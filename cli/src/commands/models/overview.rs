@@ -144,7 +144,7 @@ fn result(result: &FieldResult) -> String {
     };
     let newest_first: Vec<_> = result.history.iter().rev().collect();
     parts.extend(table(
-        &["window", "opened", "contributors", "score [95% CI]", "change"],
+        &["window", "opened", "companies", "score [95% CI]", "change"],
         &newest_first,
         point,
     ));

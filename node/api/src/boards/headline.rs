@@ -42,7 +42,7 @@ impl Board {
             (0, _)
                 if self.is_lead_within_influence() || self.ranking.is_some() && self.influence.is_none() =>
             {
-                "That is significant only if every contributor was honest".to_owned()
+                "That is significant only if every company was honest".to_owned()
             }
             (0, _) => "Significantly better than every other model".to_owned(),
             _ if !self.separable => "No significant difference between any two models".to_owned(),
@@ -52,7 +52,7 @@ impl Board {
         };
         let influence = match self.influence.filter(|_| self.is_lead_within_influence()) {
             Some(influence) => format!(
-                " One contributor could have caused this lead: a single report can move each score by up to {influence}."
+                " One company could have caused this lead: a single report can move each score by up to {influence}."
             ),
             None => String::new(),
         };

@@ -127,13 +127,13 @@ impl ContributorChange {
 }
 
 impl fmt::Display for ContributorChange {
-    /// `12 → 11 contributors, about 2,000 fewer records`
+    /// `12 → 11 companies, about 2,000 fewer records`
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [before, after] = self.reports;
         if before != after {
             write!(f, "{before} → ")?;
         }
-        write!(f, "{after} contributor{}", if after == 1 { "" } else { "s" })?;
+        write!(f, "{after} {}", if after == 1 { "company" } else { "companies" })?;
         let records = self.records;
         let way = if records.lo > Fixed(0) {
             "more"
@@ -190,13 +190,13 @@ mod tests {
             let records = Estimate { value, lo, hi };
             ContributorChange { reports, records }.to_string()
         };
-        let largest_left = "12 → 11 contributors, about 2,000 fewer records";
+        let largest_left = "12 → 11 companies, about 2,000 fewer records";
         assert_eq!(said([12, 11], -2_013, 150), largest_left);
-        assert_eq!(said([12, 13], 40, 150), "12 → 13 contributors");
+        assert_eq!(said([12, 13], 40, 150), "12 → 13 companies");
         assert_eq!(
             said([12, 12], 1_249_000, 150),
-            "12 contributors, about 1,200,000 more records"
+            "12 companies, about 1,200,000 more records"
         );
-        assert_eq!(said([2, 1], -57, 10), "2 → 1 contributor, about 57 fewer records");
+        assert_eq!(said([2, 1], -57, 10), "2 → 1 company, about 57 fewer records");
     }
 }

@@ -11,6 +11,7 @@
 //! | `access/case/` subject | `AccessStatements` |
 //! | `access/delivered/` subject ‖ node key | hash of the statements that this node confirmed |
 
+mod agreement;
 mod audit;
 mod case;
 mod commands;
@@ -39,7 +40,7 @@ pub use case::{Case, LICENSES_MAX};
 pub(crate) use commands::command;
 pub use commands::{Choice, Command, undecidable};
 pub use customer::customer;
-pub use earned::challenges::operator_role;
+pub use earned::challenges::{objection, operator_role};
 pub use inbox::{
     CLAIMS_MAX, CUSTOMERS_MAX, PENDING_MAX, PENDING_MS, REQUESTS_MAX, REQUESTS_WINDOW_MS, STATEMENTS_MAX,
 };

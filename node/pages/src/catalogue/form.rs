@@ -37,7 +37,7 @@ fn filters(search: &Search) -> [Filter<'_>; 9] {
         ("license", "Licence", "apache-2.0,mit", license),
         ("runtime", "Runtime", "onnx,gguf", runtime),
         ("size_max", "Maximum size", "500MB", size_max),
-        ("author", "Publisher", "ada", author),
+        ("author", "Vendor", "ada", author),
         ("tag", "Tag", "medical", tag),
         ("access", "Access", "", access),
         (

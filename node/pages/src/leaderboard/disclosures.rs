@@ -17,10 +17,10 @@ pub(super) fn folds(disclosures: &Disclosures, submitted: &[SubmissionRow], sett
         @if !disclosures.eligible.is_empty() { ul { @for party in &disclosures.eligible { li { (setting.party(party)) } } } }
     };
     html! {
-        (fold("Eligible contributors or their endorsers", eligible))
+        (fold("Eligible companies or their endorsers", eligible))
         (fold("Witnesses", witnesses(&disclosures.witnesses, setting)))
         (fold("The operator's other challenges", other_challenges(disclosures, setting)))
-        (fold("Entries per author", authors(disclosures, setting)))
+        (fold("Entries per vendor", authors(disclosures, setting)))
         (fold("Submissions", submissions(submitted, setting)))
     }
 }
@@ -94,9 +94,9 @@ fn authors(disclosures: &Disclosures, setting: &Setting<'_>) -> Markup {
         html! { th scope="row" { (setting.party(&author.party)) } td { (author.here) } td { (author.overall) } }
     });
     table(
-        "Each model or variant that an author enters is another chance to rank first by luck.",
+        "Each model or variant that a vendor enters is another chance to rank first by luck.",
         &[
-            "Author",
+            "Vendor",
             "On this leaderboard",
             "Including the operator's other challenges",
         ],
@@ -118,7 +118,7 @@ fn submissions(submitted: &[SubmissionRow], setting: &Setting<'_>) -> Markup {
     let rows: Vec<Markup> = submitted.iter().take(SUBMISSIONS_MAX).map(row).collect();
     let (shown, total) = (rows.len(), submitted.len());
     let note = format!(
-        "Models that their authors asked to enter in this series, including refused ones ({shown} of {total})."
+        "Models that their vendors asked to enter in this series, including refused ones ({shown} of {total})."
     );
-    table(&note, &["Model", "Author", "Submitted", "State", "Reason"], &rows)
+    table(&note, &["Model", "Vendor", "Submitted", "State", "Reason"], &rows)
 }

@@ -97,7 +97,7 @@ fn precision(board: &Board) -> Markup {
         }
         @if let Some(influence) = board.influence {
             p {
-                "The validity proofs limit the effect of one dishonest contributor on a field score to "
+                "The validity proofs limit the effect of one dishonest company on a field score to "
                 strong { (influence) } "."
             }
         }

@@ -27,21 +27,20 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
         setting,
         scale: scale_of(board),
     };
-    Region::new("field", "Field scores").around(html! {
-        p.note {
-            "The field score is a model's mean score over all slices. A rank set is the range of ranks a model could have, \
-            with simultaneous 95% confidence across all models."
-            @if let Some(metric) = &board.ranking { " The score is " (metric.label) "." }
-            @if board.has_baseline() { " The “" (board.clean_slice) "” slice is the lab baseline." }
-            @else if board.in_use.is_some() { " These scores come from production traffic, so there is no lab baseline." }
-        }
-        (legend(board))
+    Region::new("field", &format!("Field scores: {}", board.metric_label())).around(html! {
         table.field role="table" {
             caption.hidden { "Field scores with rank sets and 95% confidence intervals, best first" }
             thead role="rowgroup" { (heads(&table.scale, board.has_baseline())) }
             tbody role="rowgroup" {
                 @for (at, row) in board.models.iter().enumerate() { (table.line(at, row)) }
             }
+        }
+        (legend(board))
+        p.note {
+            "The field score is a model's mean score over all slices. A rank set is the range of ranks a model could have, \
+            with simultaneous 95% confidence across all models."
+            @if board.has_baseline() { " The “" (board.clean_slice) "” slice is the lab baseline." }
+            @else if board.in_use.is_some() { " These scores come from production traffic, so there is no lab baseline." }
         }
     })
 }

@@ -35,9 +35,9 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
 fn statement(board: &Board) -> &'static str {
     let mut without = board.models.iter().filter_map(|row| row.without_groups.as_ref());
     if without.any(|without| without.rank_changes) {
-        "Some rank sets change when one group of contributors is left out."
+        "Some rank sets change when one group of companies is left out."
     } else {
-        "No rank set changes when one group of contributors is left out."
+        "No rank set changes when one group of companies is left out."
     }
 }
 

@@ -14,7 +14,7 @@ pub(super) fn section(release: &ReleaseDetail) -> Markup {
             (artifacts(release))
             dl.facts {
                 div.wide { dt { "Release record" } dd { code.hash { (release.row.id) } } }
-                div.wide { dt { "Publisher's identity" } dd { code.hash { (release.row.author) } } }
+                div.wide { dt { "Vendor's identity" } dd { code.hash { (release.row.author) } } }
                 @if let Some(origin) = &release.row.origin {
                     div.wide {
                         dt { "Origin's " @if origin.source.starts_with("ollama:") { "digest" } @else { "commit" } }

@@ -36,7 +36,7 @@ pub(super) fn section(overview: &ModelOverview) -> Markup {
     })
 }
 
-fn leaderboard(result: &FieldResult) -> Markup {
+pub(crate) fn leaderboard(result: &FieldResult) -> Markup {
     let board = &result.evidence.leaderboard;
     let label = html! { strong { "Field score" } p.meta { "Rank " (result.evidence.rank_text()) } };
     let mut rows = vec![(label, evidence::cell(&result.evidence.score))];
@@ -109,7 +109,7 @@ fn windows(points: &[HistoryPoint]) -> Markup {
             div.scroll role="region" aria-label="Field score by window" tabindex="0" {
                 table.plain.unbroken {
                     thead { tr {
-                        @for title in ["Window", "Opened", "Field score", "Rank", "Contributors", "Change"] { th scope="col" { (title) } }
+                        @for title in ["Window", "Opened", "Field score", "Rank", "Companies", "Change"] { th scope="col" { (title) } }
                     } }
                     tbody {
                         @for (point, cell) in points.iter().zip(&cells) {

@@ -99,7 +99,7 @@ fn results_show_field_evidence_and_are_grouped_by_leaderboard() {
         "Rank 1–2 of 6 on digits-in-the-field",
         "Accuracy 0.890 [0.870, 0.910]",
         "Worst slice: blur 0.790 [0.770, 0.810]",
-        "12 contributors · 2026-03-04",
+        "12 companies · 2026-03-04",
         "digits-linear",
         "No field evidence",
     ];

@@ -65,18 +65,18 @@ fn what_a_buyer_asks_comes_before_the_first_fold() {
         "North University</bdi> is no longer valid",
         "later is significantly worse than its parent",
         "cosigned a different result",
+        "Field scores",
+        "Ada Labs",
         "digits-augmented@2.0.0</strong> has the highest field score",
         "0.888",
         "Ahead of digits-vit-tiny@0.3.0 by 0.017.",
-        "12 contributors, about 4,312 records",
+        "12 companies, about 4,312 records",
         "2026-03-04 06:54 UTC",
         "North University",
         "1 without a result",
         "Up to 27 models or variants",
         "fieldmark verify board.proof --window digits-in-the-field",
         "/digits-in-the-field MODEL",
-        "Field scores",
-        "Ada Labs",
     ] {
         rest = rest
             .split_once(words)
@@ -85,7 +85,7 @@ fn what_a_buyer_asks_comes_before_the_first_fold() {
     }
     for words in [
         "Witnesses",
-        "Entries per author",
+        "Entries per vendor",
         "Scores by slice",
         "key no longer valid",
     ] {

@@ -35,7 +35,7 @@ pub(crate) fn routes() -> OpenApiRouter<NodeHandle> {
 
 /// Lists requests, grants and accepted licences: one row for each model and customer.
 #[utoipa::path(get, path = "/access", params(AccessFilter), responses((status = OK, body = AccessList), Failure))]
-async fn list(handle: NodeHandle, Query(filter): Query<AccessFilter>) -> JsonResult<AccessList> {
+pub(crate) async fn list(handle: NodeHandle, Query(filter): Query<AccessFilter>) -> JsonResult<AccessList> {
     let me = handle.home.identity.public();
     read(&handle, move |store| {
         let release = filter
@@ -60,7 +60,7 @@ async fn list(handle: NodeHandle, Query(filter): Query<AccessFilter>) -> JsonRes
 ///
 /// A model name resolves to its newest release.
 #[utoipa::path(get, path = "/releases/{reference}/access", responses((status = OK, body = RequestTerms), Failure))]
-async fn terms(handle: NodeHandle, Path(reference): Path<String>) -> JsonResult<RequestTerms> {
+pub(crate) async fn terms(handle: NodeHandle, Path(reference): Path<String>) -> JsonResult<RequestTerms> {
     let view = newest(&handle, reference).await?;
     let me = handle.home.identity.public();
     read(&handle, move |store| {
@@ -87,7 +87,7 @@ async fn terms(handle: NodeHandle, Path(reference): Path<String>) -> JsonResult<
 ///
 /// The request is stored, and sent until the publisher has it. Repeating it changes nothing.
 #[utoipa::path(post, path = "/access/requests", responses((status = OK, body = AccessRow), Failure))]
-async fn request(handle: NodeHandle, Json(request): Json<RequestAccess>) -> JsonResult<AccessRow> {
+pub(crate) async fn request(handle: NodeHandle, Json(request): Json<RequestAccess>) -> JsonResult<AccessRow> {
     let view = newest(&handle, request.model).await?;
     handle.home.policy_gate().check(&view)?;
     if !request.accept_license {
@@ -102,19 +102,33 @@ async fn request(handle: NodeHandle, Json(request): Json<RequestAccess>) -> Json
     })
     .await?;
     let (release, message) = (view.id, request.message);
-    handle
-        .command(Command::Access(access::Command::Request {
+    let command = match request.for_challenge {
+        None => access::Command::Request {
             release,
             message,
             challenge,
-        }))
-        .await?;
+        },
+        Some(_) if challenge.is_some() => {
+            return Err(Failure::invalid(
+                "'challenge' and 'for_challenge' exclude each other",
+            ));
+        }
+        Some(challenge) => access::Command::Propose {
+            release,
+            message,
+            challenge,
+        },
+    };
+    handle.command(Command::Access(command)).await?;
     row(&handle, access::subject(&view, handle.home.identity.public())).await
 }
 
 /// Grants a customer access to every version of one of this identity's models, in place of any earlier grant.
 #[utoipa::path(post, path = "/access/grants", responses((status = OK, body = AccessRow), Failure))]
-async fn grant(handle: NodeHandle, Json(mut decision): Json<DecideAccess>) -> JsonResult<AccessRow> {
+pub(crate) async fn grant(
+    handle: NodeHandle,
+    Json(mut decision): Json<DecideAccess>,
+) -> JsonResult<AccessRow> {
     let days = decision.days.take().unwrap_or(GRANT_DAYS);
     let length = Duration::try_from_secs_f64(days * 86_400.0)
         .ok()
@@ -130,13 +144,13 @@ async fn grant(handle: NodeHandle, Json(mut decision): Json<DecideAccess>) -> Js
 
 /// Denies a customer's pending request. A current grant continues.
 #[utoipa::path(post, path = "/access/denials", responses((status = OK, body = AccessRow), Failure))]
-async fn deny(handle: NodeHandle, Json(decision): Json<DecideAccess>) -> JsonResult<AccessRow> {
+pub(crate) async fn deny(handle: NodeHandle, Json(decision): Json<DecideAccess>) -> JsonResult<AccessRow> {
     decide(&handle, decision, Choice::Deny).await
 }
 
 /// Ends a customer's access and stops automatic grants. The customer keeps the files that it has downloaded.
 #[utoipa::path(post, path = "/access/revocations", responses((status = OK, body = AccessRow), Failure))]
-async fn revoke(handle: NodeHandle, Json(decision): Json<DecideAccess>) -> JsonResult<AccessRow> {
+pub(crate) async fn revoke(handle: NodeHandle, Json(decision): Json<DecideAccess>) -> JsonResult<AccessRow> {
     decide(&handle, decision, Choice::Revoke).await
 }
 
@@ -154,11 +168,22 @@ async fn decide(handle: &NodeHandle, decision: DecideAccess, choice: Choice) -> 
         Ok((view, customer))
     })
     .await?;
-    let command = access::Command::Decide {
-        release: view.id,
-        customer,
-        choice,
-        reason: decision.reason,
+    let (release, reason) = (view.id, decision.reason);
+    let command = match (decision.for_challenge, choice) {
+        (None, _) => access::Command::Decide {
+            release,
+            customer,
+            choice,
+            reason,
+        },
+        (Some(challenge), Choice::Grant { duration_ms }) => access::Command::Agree {
+            release,
+            operator: customer,
+            challenge,
+            duration_ms,
+            reason,
+        },
+        (Some(_), _) => return Err(Failure::invalid("'for_challenge' applies only to grants")),
     };
     handle.command(Command::Access(command)).await?;
     row(handle, access::subject(&view, customer)).await

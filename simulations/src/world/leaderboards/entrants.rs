@@ -74,7 +74,7 @@ fn five_names_count_once_with_a_list_and_are_warned_of_without_one() {
         board
             .headline()
             .unwrap()
-            .contains("One contributor could have caused this lead")
+            .contains("One company could have caused this lead")
     };
     assert!(admits_it(&listed));
     // Guard off: no bound on a contributor's influence.

@@ -89,7 +89,14 @@ fn requested(store: &dyn Read, request: &Request, model: &str) -> Result<Entry, 
         )
         .task(task),
         Basis::Manual | Basis::FirstFeedback => {
-            Entry::new(Action::AccessRequest, format!("requested access to {model}"))
+            let purpose = request
+                .planned_challenge()
+                .map(|name| format!(" as the operator of '{name}'"))
+                .unwrap_or_default();
+            Entry::new(
+                Action::AccessRequest,
+                format!("requested access to {model}{purpose}"),
+            )
         }
     })
 }

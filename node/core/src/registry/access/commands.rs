@@ -7,8 +7,8 @@ use fieldmark_protocol::{PublicKey, RecordId};
 use fieldmark_results::Remedy;
 
 use super::{
-    Basis, Case, Outcome, Request, Standing, Subject, accept_license, decide, done, earned, releases,
-    request, standing, subject,
+    Basis, Case, Outcome, Request, Standing, Subject, accept_license, agreement, decide, done, earned,
+    releases, request, standing, subject,
 };
 use crate::kernel::context::{CommandResult, Context, invalid, not_found, or_refuse, refuse, refuse_with};
 use crate::kernel::output::CommandError;
@@ -23,6 +23,20 @@ pub enum Command {
         message: String,
         /// The task of a challenge that names the model, for access until its window closes.
         challenge: Option<RecordId>,
+    },
+    /// As an operator, accept a release's licence and ask to enter its model in a challenge with this name.
+    Propose {
+        release: RecordId,
+        message: String,
+        challenge: String,
+    },
+    /// Grant such a request, and agree to the operator's challenges for as long.
+    Agree {
+        release: RecordId,
+        operator: PublicKey,
+        challenge: String,
+        duration_ms: u64,
+        reason: String,
     },
     /// Grant, deny or revoke a customer's access to a release's model.
     Decide {
@@ -46,7 +60,10 @@ pub enum Choice {
 
 /// Carries out a user's command.
 pub(crate) fn command(ctx: &mut Context<'_>, command: Command) -> CommandResult {
-    let (Command::Request { release, .. } | Command::Decide { release, .. }) = command;
+    let (Command::Request { release, .. }
+    | Command::Propose { release, .. }
+    | Command::Agree { release, .. }
+    | Command::Decide { release, .. }) = command;
     let Some(view) = catalogue::release(&ctx.view, &release)? else {
         return not_found("release", release.short());
     };
@@ -57,6 +74,19 @@ pub(crate) fn command(ctx: &mut Context<'_>, command: Command) -> CommandResult 
         Command::Request {
             message, challenge, ..
         } => request_by_user(ctx, &view, &message, challenge),
+        Command::Propose {
+            message, challenge, ..
+        } => agreement::request(ctx, &view, &message, challenge),
+        Command::Agree {
+            operator,
+            challenge,
+            duration_ms,
+            reason,
+            ..
+        } => match undecidable(&ctx.view, &ctx.identity(), &view)? {
+            Some(error) => Ok(Err(error)),
+            None => agreement::agree(ctx, &subject(&view, operator), &challenge, duration_ms, &reason),
+        },
         Command::Decide {
             customer,
             choice,
@@ -127,6 +157,17 @@ fn decide_by_user(ctx: &mut Context<'_>, subject: &Subject, choice: Choice, reas
         return refuse("invalid", format!("your own nodes always have access to {name}"));
     }
     let case = Case::load(&ctx.view, subject)?;
+    if let (Choice::Grant { .. }, Some(challenge)) = (choice, agreement::pending(&case)) {
+        let message = format!(
+            "{customer} asks to enter {name} in the challenge '{challenge}', whose companies would also get the weights"
+        );
+        let remedy = Remedy::AgreeToChallenge {
+            model: name.clone(),
+            operator: customer,
+            challenge: challenge.to_owned(),
+        };
+        return refuse_with("conflict", message, remedy);
+    }
     let outcome = match choice {
         Choice::Grant { duration_ms } => Outcome::Grant {
             until_ms: ctx.now.saturating_add(duration_ms),
@@ -141,5 +182,6 @@ fn decide_by_user(ctx: &mut Context<'_>, subject: &Subject, choice: Choice, reas
             return refuse_with("conflict", message, Remedy::RevokeGrant { model, customer });
         }
     };
-    decide(ctx, case, (outcome, Basis::Manual), reason)
+    or_refuse!(decide(ctx, case, (outcome, Basis::Manual), reason)?);
+    agreement::limit(ctx, subject, outcome)
 }

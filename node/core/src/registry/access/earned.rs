@@ -34,6 +34,7 @@ pub(super) fn verdict(
     let releases = super::releases(store, &case.subject)?;
     match claim {
         None => first_grant(store, now_ms, case, &releases),
+        Some(Claim::Operator(_)) => Ok(Verdict::Manual),
         Some(Claim::Report(proof)) => renewal(store, now_ms, (case, &releases), proof),
         Some(Claim::Challenge(task)) => match tasks::task(store, task)? {
             Some(view) => challenges::verdict(store, now_ms, &case.subject, &view),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use fieldmark_ledger::catalogue::{Model, ReleaseView};
 use fieldmark_ledger::payload::Body as Payload;
 use fieldmark_ledger::{identity, log};
-use fieldmark_protocol::access::{AccessError, Body, Content, Statement, Subject};
+use fieldmark_protocol::access::{AccessError, Body, Claim, Content, Statement, Subject};
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_protocol::wire::rpc_response;
 use fieldmark_protocol::{Kind, PublicKey, wire};
@@ -193,7 +193,7 @@ impl Arrival<'_> {
                 }
                 let [requests, claims] = &mut summary.requests.1;
                 let (count, limit) = match request.claim {
-                    None => (requests, REQUESTS_MAX),
+                    None | Some(Claim::Operator(_)) => (requests, REQUESTS_MAX),
                     Some(_) => (claims, CLAIMS_MAX),
                 };
                 *count = count.saturating_add(1);

@@ -7,7 +7,7 @@ use fieldmark_protocol::machine::StoreError;
 use fieldmark_protocol::{PublicKey, Record, wire};
 
 use super::{
-    Basis, Case, Outcome, REQUESTS_WINDOW_MS, Subject, Verdict, decide, earned, grant, inbox, outbox,
+    Basis, Case, Claim, Outcome, REQUESTS_WINDOW_MS, Subject, Verdict, decide, earned, grant, inbox, outbox,
 };
 use crate::kernel::context::Context;
 use crate::kernel::machine::Machine;
@@ -160,7 +160,7 @@ impl Grants {
             let verdict = match &request.claim {
                 _ if own_log::silence(ctx)?.is_some() => Verdict::Later,
                 _ if !case.is_blocked() => earned::verdict(&ctx.view, ctx.now, case, request.claim.as_ref())?,
-                None => Verdict::Manual,
+                None | Some(Claim::Operator(_)) => Verdict::Manual,
                 Some(_) => Verdict::Deny("the publisher denied or revoked your access".to_owned()),
             };
             let signed = match verdict {

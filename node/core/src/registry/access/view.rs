@@ -12,7 +12,7 @@ use fieldmark_protocol::access::{Basis, Body, Outcome, Request, Statement};
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Read, StoreError};
 
-use super::{Case, outbox};
+use super::{Case, agreement, outbox};
 use crate::registry::news::{News, NewsKind, news_id};
 
 /// Cases as the identity `me` sees them, in the same order.
@@ -94,6 +94,8 @@ fn row(
         requests: requests.collect(),
         decisions: decisions.collect(),
         licenses: licenses.collect(),
+        for_challenge: agreement::pending(case).map(str::to_owned),
+        agreed_until_ms: agreement::until_ms(store, now_ms, case)?,
     })
 }
 
@@ -143,7 +145,7 @@ fn item(case: &Case, statement: &Statement, name: Option<&str>, releases: &[Rele
     let (model, customer) = (super::model(&case.subject), case.subject.customer);
     let who = fingerprinted(name, &customer);
     let (kind, did, detail, basis, until_ms) = match &statement.content().body {
-        Body::Request(request) if request.claim.is_none() => (
+        Body::Request(request) if basis_of_request(request) == AccessBasis::Manual => (
             NewsKind::AccessRequest,
             "requested",
             &request.message,

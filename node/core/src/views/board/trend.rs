@@ -357,7 +357,7 @@ mod tests {
         let told = one.contributors.map(|change| change.to_string());
         assert_eq!(
             told.as_deref(),
-            Some("12 → 11 contributors, about 2,000 fewer records")
+            Some("12 → 11 companies, about 2,000 fewer records")
         );
         assert_eq!((two.direction, two.contributors), (Direction::Fell, None));
         let blur = found.models[0].points[1].slices["blur"].score;

@@ -391,7 +391,7 @@ mod tests {
         let mut board = verify(&bytes, &Requirements::default()).unwrap().board;
         let headline = board.headline().unwrap();
         assert!(
-            headline.contains("by 0.100") && headline.contains("One contributor could have caused this lead"),
+            headline.contains("by 0.100") && headline.contains("One company could have caused this lead"),
             "{headline}"
         );
         board.influence = Some(super::super::Fixed(40_000));

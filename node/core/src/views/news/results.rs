@@ -200,7 +200,7 @@ fn aggregate(model: &Model, release: &ReleaseView, board: &Measured, previous: O
     let contributors = previous
         .and_then(|previous| contributor_change(&previous.standing(0).participation(), &now.participation()))
         .map_or_else(
-            || format!("{} contributors", now.contributors),
+            || format!("{} companies", now.contributors),
             |change| change.to_string(),
         );
     let doubt = match board.strangers.as_slice() {

@@ -96,7 +96,7 @@ fn a_result_is_told_once_for_each_release_that_stands_in_it() {
             .iter()
             .any(|item| item.title == "digits@2.0.0 was evaluated in tills: 0.900")
     );
-    assert_eq!(results[0].detail, "5 contributors");
+    assert_eq!(results[0].detail, "5 companies");
     assert_eq!(results[0].records.len(), 2, "it cites the shares");
     assert!(of_kind(&news, NewsKind::Regression).is_empty());
 }
@@ -148,7 +148,7 @@ fn a_result_names_score_and_worst_slice_and_who_is_missing_since_the_window_befo
     );
     assert_eq!(
         results[1].detail,
-        "12 → 11 contributors, about 2,000 fewer records"
+        "12 → 11 companies, about 2,000 fewer records"
     );
 }
 
@@ -196,7 +196,7 @@ fn a_release_measured_without_the_largest_hospital_is_not_called_worse() {
     let [item] = of_kind(&news, NewsKind::Regression)[..] else {
         panic!("{news:#?}")
     };
-    assert!(item.detail.contains("12 → 11 contributors"), "{}", item.detail);
+    assert!(item.detail.contains("12 → 11 companies"), "{}", item.detail);
 }
 
 #[test]

@@ -1,0 +1,291 @@
+//! The dataset that a join names with `--dataset`: a registered one, or a file, which is registered as the task needs it.
+
+use std::path::{Path, PathBuf};
+
+use fieldmark_api::datasets::{AddedDataset, Dataset, Datasets};
+use fieldmark_node::private_eval::conformance::Findings;
+use fieldmark_node_core::privacy::budgets::EPSILON_DEFAULT;
+use fieldmark_node_data::{DataKind, ReadOptions, TargetKind};
+use fieldmark_protocol::task::Task;
+use serde_json::Value;
+
+use crate::args::datasets::Registration;
+use crate::args::scopes::Fact;
+use crate::client::Client;
+use crate::commands::contract::{self, Check};
+use crate::commands::datasets::reading::fields;
+use crate::failure::{Failure, classify};
+use crate::output::Output;
+use crate::text;
+
+/// What the command line of a join says about the data.
+pub(in crate::commands) struct DataChoice<'a> {
+    /// A registered dataset's name, or a path.
+    pub(in crate::commands) dataset: &'a str,
+    pub(in crate::commands) registration: &'a Registration,
+    /// ε of the budget of a new source or population.
+    pub(in crate::commands) budget: Option<f64>,
+    /// The ε that joining costs.
+    pub(in crate::commands) cost: f64,
+    /// Whether files of scores are reported, to which `--id` and `--label` then refer.
+    pub(in crate::commands) has_scores: bool,
+}
+
+impl DataChoice<'_> {
+    fn options(&self) -> Result<ReadOptions, Failure> {
+        let mut options = self.registration.options()?;
+        if self.has_scores {
+            (options.id, options.label) = (None, None);
+        }
+        Ok(options)
+    }
+}
+
+/// What `--dataset` names.
+pub(in crate::commands) enum Named {
+    Registered(Box<Dataset>),
+    /// A file that is not registered, with the name that it would get.
+    File(PathBuf, String),
+    /// Neither; the node says so.
+    Unknown,
+}
+
+/// Finds the dataset by its name, or else by its file.
+pub(in crate::commands) fn find(
+    client: &Client,
+    args: &DataChoice<'_>,
+    out: &Output,
+) -> anyhow::Result<Named> {
+    let known = client.get::<Datasets>("datasets")?.into_read().datasets;
+    let path = Path::new(args.dataset).canonicalize().ok();
+    let by_name = known.iter().find(|dataset| dataset.name == args.dataset);
+    let by_path: Vec<&Dataset> = known
+        .iter()
+        .filter(|dataset| path.as_deref() == Some(dataset.path.as_ref()))
+        .collect();
+    let registered = match (by_name, by_path.as_slice()) {
+        (Some(dataset), _) | (None, &[dataset]) => Some(dataset),
+        (None, []) => None,
+        (None, several) => {
+            let names: Vec<&str> = several.iter().map(|dataset| dataset.name.as_str()).collect();
+            let message = format!(
+                "{} is registered as {}; pass one of these names",
+                args.dataset,
+                names.join(" and ")
+            );
+            return Err(Failure::usage(message).into());
+        }
+    };
+    if let Some(dataset) = registered {
+        out.observe(&[(Fact::Registered, true)]);
+        refuse_contradictions(dataset, args)?;
+        return Ok(Named::Registered(Box::new(dataset.clone())));
+    }
+    let Some(path) = path else {
+        if args
+            .dataset
+            .starts_with(fieldmark_node::services::traffic::dataset::PREFIX)
+        {
+            let message = "recorded traffic is a dataset for `evaluate` only; to report it, join a series with `fieldmark feedback join`";
+            return Err(Failure::usage(message).into());
+        }
+        return Ok(Named::Unknown);
+    };
+    let stem = path
+        .file_stem()
+        .unwrap_or_default()
+        .to_string_lossy()
+        .to_lowercase();
+    let stem = stem.replace(|c: char| !c.is_ascii_alphanumeric(), "-");
+    let stem: String = stem.trim_matches('-').chars().take(48).collect();
+    let stem = if stem.is_empty() { "data".to_owned() } else { stem };
+    // Another file under a taken name would replace that dataset, and share its budget.
+    let names = std::iter::once(stem.clone()).chain((2..).map(|number| format!("{stem}-{number}")));
+    let is_free = |name: &String| {
+        known
+            .iter()
+            .all(|dataset| ![&dataset.name, &dataset.source].contains(&name))
+    };
+    let name = names
+        .take(known.len() * 2 + 1)
+        .find(is_free)
+        .unwrap_or(stem.clone());
+    Ok(Named::File(path, name))
+}
+
+/// Compares a file with the task, without registering it.
+pub(in crate::commands) fn findings(
+    check: &Check<'_>,
+    path: &Path,
+    (task, args): (&Task, &DataChoice<'_>),
+) -> Findings {
+    let report = read_for(path, (task, args), |options| {
+        Ok(fieldmark_node_data::check(path, options)?)
+    });
+    let (mut found, errors) = match report {
+        Ok(report) => (
+            check.file(path, &report),
+            report.errors.iter().map(ToString::to_string).collect(),
+        ),
+        Err(error) => (Findings::default(), vec![crate::output::causes(&error)]),
+    };
+    found.errors.extend(errors);
+    found
+}
+
+/// Refuses options that differ from those that a dataset was registered with, which other tasks may be using.
+fn refuse_contradictions(dataset: &Dataset, args: &DataChoice<'_>) -> anyhow::Result<()> {
+    let (known, default) = (
+        fields(&ReadOptions::of_note(&dataset.reading)?)?,
+        fields(&ReadOptions::default())?,
+    );
+    let mut flags = Vec::new();
+    for (key, stated) in fields(&args.options()?)? {
+        // The layout has what the reader detected by itself, such as the label column.
+        let values = [
+            known.get(&key),
+            known.get("layout").and_then(|layout| layout.get(&key)),
+            default.get(&key),
+        ];
+        if !values.into_iter().flatten().any(|value| includes(value, &stated)) {
+            flags.push(match key.as_str() {
+                "mapping" => "--label-map or --column".to_owned(),
+                "image" => "--size or --channels".to_owned(),
+                "slices" => "--slice".to_owned(),
+                "corruptions" => "--severity-of".to_owned(),
+                key => format!("--{}", key.replace('_', "-")),
+            });
+        }
+    }
+    let (stated, persons) = (args.registration, dataset.persons);
+    let is_other = |name: &String| *name != dataset.source;
+    let others = [
+        ("--source", stated.source.as_ref().is_some_and(is_other)),
+        (
+            "--population",
+            stated
+                .population
+                .population
+                .as_ref()
+                .is_some_and(|name| persons.is_none() || is_other(name)),
+        ),
+        (
+            "--persons-max",
+            stated.persons_max.is_some() && stated.persons_max != persons.map(|persons| persons.persons_max),
+        ),
+        (
+            "--rows-max",
+            stated.rows_max.is_some_and(|rows| rows != dataset.rows_max()),
+        ),
+    ];
+    flags.extend(
+        others
+            .into_iter()
+            .filter(|(_, differs)| *differs)
+            .map(|(flag, _)| flag.to_owned()),
+    );
+    if flags.is_empty() {
+        return Ok(());
+    }
+    let message = format!(
+        "dataset '{0}' was registered with other options: {1}; omit them, or change the dataset by passing them to \
+         `fieldmark data add FILE --name {0}`. What it has spent stays spent",
+        dataset.name,
+        flags.join(", ")
+    );
+    Err(Failure::usage(message).into())
+}
+
+/// Whether a known value has everything that is stated.
+fn includes(known: &Value, stated: &Value) -> bool {
+    match stated {
+        Value::Null => true,
+        Value::Object(stated) => stated
+            .iter()
+            .all(|(key, value)| includes(known.get(key).unwrap_or(&Value::Null), value)),
+        _ => known == stated,
+    }
+}
+
+/// Reads a file that is not registered with the options that the task needs.
+fn read_for<T>(
+    path: &Path,
+    (task, args): (&Task, &DataChoice<'_>),
+    read: impl Fn(&ReadOptions) -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
+    let mut stated = args.options()?;
+    stated.by_row = stated.person.is_some() && stated.corruptions.is_empty();
+    let options = contract::reading(task, path, stated.clone())?;
+    let needs_labels = task.statistics.extra.contract.is_some() || !args.has_scores;
+    // Scores need nothing but the ids. Labels are kept only if all rows have one, so that both readings have the same records.
+    let is_labelled =
+        || fieldmark_node_data::open_with(path, &options).is_ok_and(|file| file.unlabelled().is_none());
+    if needs_labels || options.target == TargetKind::None || is_labelled() {
+        return read(&options);
+    }
+    read(&ReadOptions {
+        target: TargetKind::None,
+        ..stated
+    })
+}
+
+/// Registers a file, with the label column and type that the task needs.
+pub(in crate::commands) fn register(
+    client: &Client,
+    (path, name): (PathBuf, String),
+    (task, args): (&Task, &DataChoice<'_>),
+    out: &Output,
+) -> anyhow::Result<Dataset> {
+    if task.statistics.extra.per_person && args.registration.reading.person.is_none() {
+        let message = format!(
+            "'{}' requires one contribution per person; name the column of {} that identifies them with --person COLUMN",
+            task.name, args.dataset
+        );
+        return Err(Failure::usage(message).into());
+    }
+    let (needed, budget) = (args.cost, args.budget.unwrap_or(EPSILON_DEFAULT));
+    // A budget is fixed once its source exists.
+    if budget < needed {
+        let message = format!(
+            "joining costs ε = {needed}, more than the budget of ε = {budget} that {} would get; choose one with --budget",
+            args.dataset
+        );
+        return Err(Failure::new("budget", message).into());
+    }
+    let add = |options: &ReadOptions| {
+        let post = |epsilon| {
+            client.post::<AddedDataset>(
+                "datasets",
+                &args.registration.request(path.clone(), &name, epsilon, options)?,
+            )
+        };
+        match post(args.budget) {
+            // An existing source or population keeps its budget, and --budget only limits this join.
+            Err(error) if args.budget.is_some() && classify(&error).1 == "conflict" => post(None),
+            added => added,
+        }
+    };
+    let added = out
+        .during(&format!("reading {}", args.dataset), || {
+            read_for(&path, (task, args), add)
+        })?
+        .into_read();
+    if let Some(kind) = DataKind::named(&added.views.kind) {
+        out.observe(&Fact::of_data(kind));
+    }
+    let payer = match added.dataset.persons {
+        Some(persons) => format!("each of its {} persons in the population", persons.count),
+        None => "its source".to_owned(),
+    };
+    out.note(&format!(
+        "registered {} as dataset '{}', with {} records; {payer} '{}' has a privacy budget of ε = {}",
+        args.dataset, added.dataset.name, added.dataset.records, added.dataset.source, added.epsilon
+    ));
+    if added.known_source {
+        out.note("it shares that budget with earlier data; `fieldmark budget` shows what remains");
+    }
+    for warning in &added.warnings {
+        out.note(&format!("warning: {}", text::plain(warning)));
+    }
+    Ok(added.dataset)
+}
