@@ -7,6 +7,7 @@
 //! nothing. What they read from the store they read on a blocking thread.
 
 pub mod api;
+pub mod console;
 pub mod export;
 pub mod hub;
 pub mod intake;

@@ -22,7 +22,7 @@ pub struct AuditEntry {
     pub action: String,
     /// Description of the event.
     pub what: String,
-    /// ID of the report, record or release, or the SHA-256 of the policy file.
+    /// ID of the report, record or release, the digest of terms to approve, or the SHA-256 of the policy file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
     /// ID of the Task record.
@@ -57,7 +57,7 @@ pub struct AuditEntry {
     pub isolation: Option<IsolationLevel>,
     /// What caused it: `user`, `consent` (a standing consent), `file` (a file was edited) or `node` (the protocol).
     pub cause: String,
-    /// The local user, as stated by the client.
+    /// The local user, as stated by the client, or the approver.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
     /// The standing consent that caused it, or that was given or ended.
@@ -132,8 +132,22 @@ pub enum AuditEvent {
         /// The new trust policy.
         trust: TrustPolicy,
     },
+    /// An approver was added or removed.
+    Approver {
+        /// Name of the approver.
+        name: String,
+        /// False for a removal.
+        added: bool,
+    },
     /// The user is about to back up the identity.
     Backup,
+    /// An invitation was declined in the console.
+    InvitationDeclined {
+        /// ID of the first record of the series.
+        series: RecordId,
+        /// Name of the series.
+        name: String,
+    },
     /// A command is about to run with permission to send records to model servers.
     DataTransfer {
         /// The command, such as `evaluate`.

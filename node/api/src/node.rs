@@ -32,6 +32,9 @@ pub struct Ready {
     /// URL at which the node accepts predictions and labels, if enabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub feedback: Option<String>,
+    /// URL of the console's own listener, if enabled. The console is always at `/console` on the API's port.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub console: Option<String>,
     /// Address of the listener for peers that connect over HTTPS, if enabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]

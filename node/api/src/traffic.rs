@@ -10,7 +10,7 @@ use utoipa::{IntoParams, ToSchema};
 use crate::feedback::{CalibrationDrift, Served};
 
 /// Query for the report.
-#[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub struct AskTraffic {
     /// Only this model, as `name` or `name@version`. Default: all models.

@@ -65,11 +65,12 @@ fn description(board: &Board) -> String {
     sentences.join(" ")
 }
 
-/// The leaderboard as one self-contained HTML file: style inside, no script, nothing loaded, no link
-/// into a node.
-#[must_use]
-pub fn standalone(board: &Board, disclosures: &Disclosures, speeds: &BTreeMap<RecordId, Speed>) -> String {
-    let board = &with_distinct_names(board);
+/// The content of [`standalone`], for a board with distinct names.
+pub(crate) fn standalone_body(
+    board: &Board,
+    disclosures: &Disclosures,
+    speeds: &BTreeMap<RecordId, Speed>,
+) -> Markup {
     let setting = Setting {
         host: PageHost::File,
         slices: &[],
@@ -77,10 +78,18 @@ pub fn standalone(board: &Board, disclosures: &Disclosures, speeds: &BTreeMap<Re
         trend: None,
         identities: Identities::NONE,
     };
-    let body = html! {
+    html! {
         (head(board, phase::badge(&board.phase)))
         (leaderboard::sections(board, disclosures, &[], &setting, board.contributors))
-    };
+    }
+}
+
+/// The leaderboard as one self-contained HTML file: style inside, no script, nothing loaded, no link
+/// into a node.
+#[must_use]
+pub fn standalone(board: &Board, disclosures: &Disclosures, speeds: &BTreeMap<RecordId, Speed>) -> String {
+    let board = &with_distinct_names(board);
+    let body = standalone_body(board, disclosures, speeds);
     Document {
         title: &board.name,
         host: PageHost::File,

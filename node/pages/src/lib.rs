@@ -19,6 +19,7 @@ mod catalogue;
 mod challenge;
 mod challenges;
 mod comparison;
+pub mod console;
 mod contract;
 mod curves;
 mod evidence;

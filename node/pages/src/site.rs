@@ -95,7 +95,7 @@ impl<'a> Links<'a> {
 }
 
 /// Replaces or removes every root-relative `href`. Quotation marks in text are escaped, so only attributes match.
-fn replace_links(markup: &str, target: impl Fn(&str) -> Option<String>) -> String {
+pub(crate) fn replace_links(markup: &str, target: impl Fn(&str) -> Option<String>) -> String {
     let mut parts = markup.split(" href=\"/");
     let mut out = parts.next().unwrap_or_default().to_owned();
     for part in parts {

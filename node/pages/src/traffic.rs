@@ -219,9 +219,14 @@ fn untested(model: &ModelTraffic) -> &'static str {
 /// The page.
 #[must_use]
 pub fn traffic(report: &TrafficReport) -> String {
+    let body = html! { h1 { "Production traffic" } (sections(report)) };
+    Document::fixed("Production traffic", PageHost::Traffic, body).into_string()
+}
+
+/// The page below its heading.
+pub(crate) fn sections(report: &TrafficReport) -> Markup {
     let storage = &report.storage;
-    let body = html! {
-        h1 { "Production traffic" }
+    html! {
         p.note {
             "Each score has its own 95% confidence interval. Scores describe the requests that have a label or a rating, so they are \
             biased if those are not typical. Times are in UTC."
@@ -234,8 +239,7 @@ pub fn traffic(report: &TrafficReport) -> String {
             p { (text::bytes(storage.bytes)) " of " (text::bytes(storage.bytes_max)) "; requests are kept for " (text::plural(storage.days, "day")) "." }
             @for warning in &storage.warnings { p.banner { (warning) } }
         }
-    };
-    Document::fixed("Production traffic", PageHost::Traffic, body).into_string()
+    }
 }
 
 fn section(model: &ModelTraffic) -> Markup {

@@ -82,16 +82,20 @@ pub(crate) async fn serve(listener: TcpListener, node: NodeHandle, tls: Option<A
         connections_max: super::CONNECTIONS_MAX,
         ..ServerOptions::default()
     };
-    let router = Router::new()
+    let router = router(node, &options);
+    let face = Face { router, http2: false };
+    fieldmark_serving::serve(listener, face, &options, Stop::default(), Duration::ZERO).await;
+}
+
+pub(super) fn router(node: NodeHandle, options: &ServerOptions) -> Router {
+    Router::new()
         .route("/v1/predictions", post(predictions))
         .route("/v1/feedback", post(feedback))
         .route("/v1/spool", post(spool))
-        .layer(Extension(Uploads::new(&options)))
+        .layer(Extension(Uploads::new(options)))
         .layer(middleware::from_fn_with_state(node.clone(), authorize))
         .route("/healthz", get(async || "ok\n"))
-        .with_state(node);
-    let face = Face { router, http2: false };
-    fieldmark_serving::serve(listener, face, &options, Stop::default(), Duration::ZERO).await;
+        .with_state(node)
 }
 
 /// Adds the number of uploads by outcome.

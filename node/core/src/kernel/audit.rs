@@ -21,7 +21,7 @@ use fieldmark_protocol::task::Task;
 use fieldmark_protocol::{PublicKey, RecordId};
 use fieldmark_protocol::{Record, wire};
 
-pub use chain::{Head, PREFIX, last_at_ms, paged};
+pub use chain::{Head, PREFIX, last_at_ms, paged, stored_head};
 pub use entry::{Action, Cause, Entry};
 pub use settings::Settings;
 pub use verify::{Reader, Verifier, first_since, page};

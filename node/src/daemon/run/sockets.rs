@@ -11,6 +11,7 @@ use crate::daemon::network::Reached;
 use crate::daemon::{membership, reach};
 use crate::home::Home;
 use crate::http;
+use crate::http::console::ConsoleOptions;
 use crate::http::hub::HubOptions;
 use crate::http::intake::IntakeOptions;
 use crate::services::handle::{NodeHandle, Ready};
@@ -23,6 +24,7 @@ pub(super) struct Bound {
     pages: Option<(TcpListener, SocketAddr)>,
     hub: Option<((TcpListener, SocketAddr), HubOptions)>,
     intake: Option<((TcpListener, SocketAddr), IntakeOptions)>,
+    console: Option<((TcpListener, SocketAddr), ConsoleOptions)>,
 }
 
 impl Bound {
@@ -56,6 +58,10 @@ impl Bound {
             Some(intake) => Some((bind("feedback", intake.address).await?, intake.clone())),
             None => None,
         };
+        let console = match &options.console {
+            Some(console) => Some((bind("the console", console.address()).await?, console.clone())),
+            None => None,
+        };
         Ok(Self {
             endpoint,
             blobs,
@@ -63,6 +69,7 @@ impl Bound {
             pages,
             hub,
             intake,
+            console,
         })
     }
 
@@ -77,6 +84,10 @@ impl Bound {
             hub: self.hub.as_ref().map(|((_, address), _)| *address),
             feedback: self
                 .intake
+                .as_ref()
+                .map(|((_, address), options)| options.url(*address)),
+            console: self
+                .console
                 .as_ref()
                 .map(|((_, address), options)| options.url(*address)),
             web,
@@ -97,6 +108,9 @@ impl Bound {
         }
         if let Some(((listener, _), options)) = self.intake {
             tasks.spawn(http::intake::serve(listener, handle.clone(), options.tls));
+        }
+        if let Some(((listener, _), options)) = self.console {
+            tasks.spawn(http::console::serve(listener, handle.clone(), options));
         }
         self.endpoint
     }

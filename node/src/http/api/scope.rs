@@ -37,6 +37,21 @@ impl Scope {
         routes: &[("POST", "/v1/predictions"), ("POST", "/v1/spool")],
     };
 
+    /// An approver. Each has a random token ([`crate::home::Home::approver`]), so the node's API token yields none.
+    pub const APPROVAL: Self = Self {
+        name: "approval",
+        routes: &[
+            ("GET", "/api/v1/approvals"),
+            ("GET", "/api/v1/approvals/{id}"),
+            ("POST", "/api/v1/approvals/{id}/decision"),
+        ],
+    };
+
+    /// The node's owner in the console.
+    pub const CONSOLE: Self = Self::reader("console");
+    /// A visitor of the console who changes nothing.
+    pub const READ_ONLY: Self = Self::reader("read-only");
+
     /// A reader of a private network's pages.
     pub const PAGES: Self = Self::reader("pages");
     /// A client of a private network's hub.
@@ -47,7 +62,7 @@ impl Scope {
     /// The scopes that the API and the feedback listener recognise.
     const ALL: [Self; 3] = [Self::LABELLING, Self::LOGGING, Self::FORWARDING];
 
-    /// A scope whose token opens one read-only router, and is unknown everywhere else.
+    /// A scope whose token opens one router, and is unknown everywhere else.
     const fn reader(name: &'static str) -> Self {
         Self { name, routes: &[] }
     }
@@ -90,62 +105,4 @@ impl Scope {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-
-    use axum::body::Body;
-    use axum::http::{Request, StatusCode};
-    use tower::ServiceExt as _;
-
-    use super::*;
-    use crate::home::{Home, InitOptions};
-    use crate::http::api::{router, routes};
-    use crate::http::testing;
-
-    #[tokio::test(flavor = "multi_thread")]
-    async fn the_labelling_token_is_denied_on_every_other_route() {
-        let folder = tempfile::tempdir().unwrap();
-        let home = Arc::new(Home::create(&folder.path().join("home"), InitOptions::default()).unwrap());
-        let router = router(testing::start(&home));
-        let status = async |token: &str, method: &str, route: &str| {
-            let request = Request::builder()
-                .method(method)
-                .uri(format!("/api/v1{}", route.replace(['{', '}'], "")))
-                .header("host", "127.0.0.1")
-                .header("authorization", format!("Bearer {token}"));
-            router
-                .clone()
-                .oneshot(request.body(Body::empty()).unwrap())
-                .await
-                .unwrap()
-                .status()
-        };
-        let mut paths: Vec<String> = routes().into_openapi().paths.paths.into_keys().collect();
-        assert!(paths.len() > 50);
-        paths.extend(["/unknown", "/served/", "/served/../budgets"].map(str::to_owned));
-        let (token, mut allowed) = (Scope::LABELLING.token(home.token()), Vec::new());
-        for path in &paths {
-            for method in ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"] {
-                for remote in [Scope::LOGGING, Scope::FORWARDING] {
-                    assert_eq!(
-                        status(&remote.token(home.token()), method, path).await,
-                        StatusCode::FORBIDDEN
-                    );
-                }
-                let found = status(&token, method, path).await;
-                if found != StatusCode::FORBIDDEN {
-                    assert_eq!(found, status(home.token(), method, path).await);
-                    allowed.push(format!("{method} {path}"));
-                }
-            }
-        }
-        allowed.sort();
-        assert_eq!(
-            allowed,
-            ["GET /served", "GET /served/{id}/explanation", "POST /feedback"]
-        );
-        assert_eq!(status(&token, "GET", "/served?limit=5").await, StatusCode::OK);
-        let foreign = Scope::LABELLING.token("the token of another node");
-        assert_eq!(status(&foreign, "GET", "/served").await, StatusCode::UNAUTHORIZED);
-    }
-}
+mod tests;

@@ -1,5 +1,6 @@
 //! Feedback series: joining one, and what became of each window.
 
+use fieldmark_api::approvals::PendingJoin;
 use fieldmark_api::budgets::Price;
 use fieldmark_api::challenges::JoinPreview;
 use fieldmark_api::challenges::{Mode, RunTime};
@@ -13,6 +14,7 @@ use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::{SKEW_MS, Task};
 
 use self::stored::{Outlook, Stored};
+use super::approvals::filing::{self, Outcome};
 use super::challenges::{self, now_ms};
 use super::extract::{Json, JsonResult, Path};
 use crate::private_eval;
@@ -24,26 +26,16 @@ mod stored;
 /// Joins a feedback series: from now on, this node reports sampled production requests to its windows. What would fail is refused
 /// here, before anything is charged.
 #[utoipa::path(
-    post, path = "/challenges/{reference}/enrol", responses((status = OK, body = EnrolledRelease), Failure)
+    post, path = "/challenges/{reference}/enrol",
+    responses((status = OK, body = EnrolledRelease), (status = ACCEPTED, description = "Waiting for approval", body = PendingJoin), Failure)
 )]
 pub(crate) async fn enrol(
     handle: NodeHandle,
     Path(reference): Path<String>,
     Json(asked): Json<EnrolRelease>,
-) -> JsonResult<EnrolledRelease> {
+) -> Result<Outcome<EnrolledRelease>, Failure> {
     handle.refresh_trust().await?;
-    let trust = handle.home.trust_now()?;
-    let (view, standing) = super::read(&handle, move |store| {
-        let mut found = challenges::find_to_join(store, &reference)?;
-        // The last window has the terms of all that follow.
-        if let Some(last) = fieldmark_ledger::series::windows(store, &found.challenge.id)?.pop() {
-            found = challenges::held(store, last.challenge.id)?;
-        }
-        contributor::describes(&found.challenge, &found.task)?;
-        let mode = challenges::detail(store, &found, &trust)?.mode;
-        Ok((found.task, mode))
-    })
-    .await?;
+    let (view, standing) = last_window(&handle, reference).await?;
     super::committee::await_certificates(&handle, &view.task).await?;
     let mut joining = Joining {
         budget: SourceBudget {
@@ -62,7 +54,7 @@ pub(crate) async fn enrol(
     let checked = enrol(joining.clone()).await?.value::<(Enrolment, u64, Price)>();
     let (enrolment, opens_at_ms, price) = checked.ok_or_else(super::models::unexpected)?;
     let forecast = feedback::forecast(&view.task, view.task.statistics.records_max, now_ms());
-    let previewed = (view.clone(), enrolment.clone());
+    let (previewed, cost) = ((view.clone(), enrolment.clone()), price.clone());
     let (outlook, preview) =
         super::read_with(&handle, move |node, _| preview(node, previewed, price)).await?;
     let hopeless = forecast.iter().filter(|forecast| forecast.half_width.is_none());
@@ -83,10 +75,14 @@ pub(crate) async fn enrol(
     }
     warnings.extend(preview.warnings.iter().cloned());
     if !asked.dry_run {
+        let filed = filing::feedback(&handle, (&view, &enrolment), (&preview, &warnings), cost);
+        if let Some(pending) = Box::pin(filed).await? {
+            return Ok(Outcome::Pending(pending));
+        }
         joining.is_dry_run = false;
         enrol(joining).await?;
     }
-    Ok(Json(EnrolledRelease {
+    Ok(Outcome::Done(EnrolledRelease {
         enrolled: view.id,
         isolation: preview.isolation,
         preview: Some(preview),
@@ -98,6 +94,55 @@ pub(crate) async fn enrol(
         first_window_at_ms: Some(opens_at_ms),
         warnings,
     }))
+}
+
+/// The terms and the consent form of joining with the default options. Runs no model.
+pub(crate) async fn draft(
+    handle: &NodeHandle,
+    reference: String,
+    mode: Mode,
+) -> Result<filing::Draft, Failure> {
+    let (view, _) = last_window(handle, reference).await?;
+    let joining = Joining {
+        budget: SourceBudget {
+            epsilon: None,
+            delta: None,
+            order: None,
+        },
+        mode,
+        traffic: Vec::new(),
+        is_dry_run: true,
+        population: None,
+        period: None,
+    };
+    let checked = handle
+        .command(SeriesCommand::Enrol {
+            task: view.id,
+            joining,
+        })
+        .await?
+        .value::<(Enrolment, u64, Price)>();
+    let (enrolment, _, price) = checked.ok_or_else(super::models::unexpected)?;
+    let (previewed, cost) = ((view.clone(), enrolment.clone()), price.clone());
+    let (outlook, shown) = super::read_with(handle, move |node, _| preview(node, previewed, price)).await?;
+    let warnings = [outlook.warnings, shown.warnings.clone()].concat();
+    filing::draft_feedback(handle, (&view, &enrolment), (&shown, &warnings), cost).await
+}
+
+/// The task whose terms a join accepts, and the mode that the trust policy implies.
+async fn last_window(handle: &NodeHandle, reference: String) -> Result<(TaskView, Mode), Failure> {
+    let trust = handle.home.trust_now()?;
+    super::read(handle, move |store| {
+        let mut found = challenges::find_to_join(store, &reference)?;
+        // The last window has the terms of all that follow.
+        if let Some(last) = fieldmark_ledger::series::windows(store, &found.challenge.id)?.pop() {
+            found = challenges::held(store, last.challenge.id)?;
+        }
+        contributor::describes(&found.challenge, &found.task)?;
+        let mode = challenges::detail(store, &found, &trust)?.mode;
+        Ok((found.task, mode))
+    })
+    .await
 }
 
 /// What to expect of the stored requests, and the preview of a series with their persons.

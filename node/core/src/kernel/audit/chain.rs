@@ -88,7 +88,7 @@ fn line_end(hash: &str) -> String {
 }
 
 /// The stored head; `None` if it is missing or unreadable.
-pub(crate) fn stored_head(store: &dyn Read) -> Result<Option<Head>, StoreError> {
+pub fn stored_head(store: &dyn Read) -> Result<Option<Head>, StoreError> {
     let value = store.get(Column::Meta, HEAD)?;
     Ok(value.and_then(|value| String::from_utf8(value).ok()?.parse().ok()))
 }

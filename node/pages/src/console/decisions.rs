@@ -1,0 +1,184 @@
+//! The pages of a request and of an invitation: the consent form, who decided on it, and the forms for deciding.
+
+use fieldmark_api::access::{RequestTerms, Standing};
+use fieldmark_api::approvals::{
+    ApprovalDecision, ApprovalRequest, ApprovalState, ApprovalTerms, ConsentForm,
+};
+use fieldmark_api::challenges::Mode;
+use fieldmark_api::invites::Invitation;
+use maud::{Markup, html};
+
+use super::{Frame, Page, Permission, badge, consent, kind_name, party};
+use crate::text;
+
+/// An invitation, previewed with the chosen data.
+#[derive(Debug)]
+pub struct InvitationPage {
+    /// The invitation.
+    pub invitation: Invitation,
+    /// Its preview.
+    pub form: ConsentForm,
+    /// The terms of joining; absent until the data is chosen.
+    pub terms: Option<ApprovalTerms>,
+    /// Why the node would not join.
+    pub refusal: Option<String>,
+    /// Names of the registered datasets.
+    pub datasets: Vec<String>,
+    /// The chosen one; may be empty.
+    pub dataset: String,
+    /// The restricted models that this node may not download yet, each with its licence text.
+    pub licenses: Vec<(RequestTerms, Option<String>)>,
+    /// Whether joining only files a request.
+    pub needs_approval: bool,
+    /// Who declined it, and when.
+    pub declined: Option<ApprovalDecision>,
+}
+
+/// A request for approval.
+#[must_use]
+pub fn request(request: &ApprovalRequest, frame: &Frame) -> Page {
+    let is_waiting = request.state == ApprovalState::Waiting;
+    let can_approve = is_waiting && frame.visitor.may(Permission::Approve);
+    let can_withdraw = request.can_withdraw && frame.visitor.may(Permission::Withdraw);
+    let path = format!("/console/requests/{}", request.id);
+    let body = html! {
+        @if request.state == ApprovalState::Failed { p.banner.bad role="alert" { "The request was approved, but joining failed: " (request.detail) } }
+        (consent::form(&request.form, Some(&request.terms)))
+        section.panel #decision {
+            header { h2 { "Decision" } (badge(request.state.name())) }
+            ol.timeline {
+                li { "Requested" @if let Some(user) = &request.requested_by { " by " bdi { (user) } } " on " (text::time(request.requested_at_ms)) }
+                @for one in &request.decisions { (decision(one)) }
+                @if let Some(at_ms) = request.expires_at_ms.filter(|_| is_waiting) { li.none { "Expires on " (text::time(at_ms)) } }
+            }
+            @if !request.detail.is_empty() { p.sentence { (request.detail) } }
+            p.meta { "An approval covers exactly these terms, and any change needs a new one. Their digest is " code.hash { (request.digest) } }
+            @if can_approve || can_withdraw {
+                form method="post" action={ (path) "/withdraw" } {
+                    input type="hidden" name="digest" value=(request.digest);
+                    // In a one-line field, Enter would approve.
+                    label { "Reason (optional; it stays on this node)" textarea #reason name="reason" rows="2" maxlength="500" {} }
+                    div.actions {
+                        @if can_approve {
+                            button.primary #approve value="approve" formaction={ (path) "/approve" } { "Approve these terms" }
+                            button.danger #decline formaction={ (path) "/decline" } { "Decline" }
+                        } @else { button.danger #withdraw { @if is_waiting { "Withdraw the request" } @else { "Withdraw consent" } } }
+                    }
+                }
+            }
+            @if is_waiting && !can_approve { p.note.screen { "Only an approver can approve. Send them this page's address; it asks for their token." } }
+        }
+    };
+    page(
+        frame,
+        &request.form,
+        (&request.terms.kind, request.state.name()),
+        &body,
+    )
+}
+
+/// An invitation.
+#[must_use]
+pub fn invitation(shown: &InvitationPage, frame: &Frame) -> Page {
+    let (invitation, can_manage) = (&shown.invitation, frame.visitor.may(Permission::Manage));
+    let path = format!("/console/invitations/{}", invitation.series);
+    let state = if shown.declined.is_some() {
+        "declined"
+    } else {
+        "open"
+    };
+    let terms = shown
+        .terms
+        .as_ref()
+        .filter(|_| can_manage && shown.refusal.is_none());
+    let body = html! {
+        @if can_manage { (choice(shown, &path)) }
+        @if let Some(refusal) = &shown.refusal { p.banner.bad role="alert" { strong { "This node cannot join: " } (refusal) } }
+        @for (model, license) in &shown.licenses {
+            section.panel {
+                header { h2 { (model.label) " is a restricted model" } @if model.standing == Standing::Requested { (badge("requested")) } }
+                @if let Some(license) = license {
+                    pre.license tabindex="0" { (license) }
+                    @if can_manage && model.standing != Standing::Requested {
+                        form.actions method="post" action={ (path) "/license" } {
+                            button name="model" value=(model.release) { "Accept the licence and request access" }
+                        }
+                    }
+                } @else { p { "Its licence could not be fetched. Reload this page when the vendor's node is online." } }
+            }
+        }
+        (consent::form(&shown.form, shown.terms.as_ref()))
+        section.panel #decision {
+            header { h2 { "Decision" } (badge(state)) }
+            ol.timeline {
+                @if let Some(declined) = &shown.declined { (decision(declined)) }
+                li.none { "Closes on " (text::time(invitation.terms.closes_at_ms)) }
+            }
+            p.meta {
+                @if can_manage && shown.terms.is_none() && shown.refusal.is_none() { "To join, first choose a dataset above. " }
+                "Only the node's owner can join or request approval. Declining sends nothing, and the owner can still join later."
+            }
+            form.actions method="post" action={ (path) "/join" } {
+                @if let Some(terms) = terms {
+                    input type="hidden" name="dataset" value=(shown.dataset);
+                    input type="hidden" name="mode" value=(terms.mode.name());
+                    input type="hidden" name="digest" value=(terms.digest());
+                    button.primary #join { @if shown.needs_approval { "Request approval" } @else { "Join on these terms" } }
+                }
+                @if shown.declined.is_none() && frame.visitor.may(Permission::Withdraw) {
+                    button.danger #decline formaction={ (path) "/decline" } { "Decline" }
+                }
+            }
+        }
+    };
+    page(frame, &shown.form, (&invitation.terms.kind, state), &body)
+}
+
+/// The choice of dataset and mode. A challenge is scored in trusted mode by the command line only.
+fn choice(shown: &InvitationPage, path: &str) -> Markup {
+    let (kind, preview) = (&shown.invitation.terms.kind, &shown.form.preview);
+    html! {
+        @if kind != "feedback" && shown.datasets.is_empty() {
+            p.banner.screen { "No dataset is registered. Add one with " code { "fieldmark data add FILE --name NAME" } " to complete this form." }
+        } @else {
+            form.panel.actions method="get" action=(path) {
+                @if kind != "feedback" {
+                    label { "Dataset" select #dataset name="dataset" {
+                        @for name in &shown.datasets { option value=(name) selected[*name == shown.dataset] { (name) } }
+                    } }
+                }
+                @if kind != "challenge" && !preview.models.is_empty() {
+                    label { "Mode" select name="mode" {
+                        @for mode in [Mode::Isolated, Mode::Trusted] { option selected[mode == preview.mode] { (mode.name()) } }
+                    } }
+                }
+                button.primary[shown.terms.is_none()] #preview { "Preview" }
+                p.meta { "A preview sends no data and costs no budget." }
+            }
+        }
+    }
+}
+
+fn decision(decision: &ApprovalDecision) -> Markup {
+    let verb = match decision.state {
+        ApprovalState::Approved => "Approved",
+        ApprovalState::Declined => "Declined",
+        ApprovalState::Withdrawn => "Withdrawn",
+        _ => "Replaced",
+    };
+    html! {
+        li {
+            strong { (verb) " by " (decision.approver.as_deref().unwrap_or("the node's owner")) } " on " (text::time(decision.at_ms))
+            @if !decision.reason.is_empty() { small { bdi { (decision.reason) } } }
+        }
+    }
+}
+
+fn page(frame: &Frame, form: &ConsentForm, (kind, state): (&str, &str), body: &Markup) -> Page {
+    let lead = html! {
+        span { (badge(state)) " " (kind_name(kind)) " on the data of " (party(&frame.node)) }
+        span.tools.screen { a href="#decision" { "Go to the decision" } button #print type="button" hidden { "Print" } }
+    };
+    let body = html! { (body) p.signature { span { "Name" } span { "Date" } span { "Signature" } } };
+    Page::new("", &format!("Consent form: {}", form.preview.name), lead, body)
+}

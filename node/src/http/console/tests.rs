@@ -1,0 +1,227 @@
+//! Sessions, origins, methods and escaping in the console. `api/scope/tests.rs` gives every token to every route.
+
+use axum::body::{Body, to_bytes};
+use fieldmark_api::audit::AuditEvent;
+
+use super::*;
+use crate::home::{Home, InitOptions};
+use crate::http::api::{self, scope::Scope};
+use crate::http::extract::Json;
+use crate::http::testing;
+
+pub(crate) const OWN_ORIGIN: (&str, &str) = ("origin", "http://127.0.0.1:4000");
+const MARKUP: &str = "<img src=x> action=\"/console";
+
+/// A node of a private network, whose name is markup.
+pub(crate) fn start() -> (tempfile::TempDir, NodeHandle) {
+    let folder = tempfile::tempdir().unwrap();
+    let options = InitOptions {
+        private: true,
+        network: Some("pilot".into()),
+        ..InitOptions::default()
+    };
+    let mut home = Home::create(&folder.path().join("home"), options).unwrap();
+    home.config.name = MARKUP.to_owned();
+    (folder, testing::start(&Arc::new(home)))
+}
+
+/// The method and path of every route.
+pub(crate) fn table() -> Vec<(&'static str, String)> {
+    let routes = PAGES
+        .iter()
+        .map(|route| ("GET", route.0))
+        .chain(ACTIONS.iter().map(|route| ("POST", route.0)));
+    routes
+        .map(|(method, path)| (method, path.replace("{id}", "0")))
+        .collect()
+}
+
+pub(crate) async fn send(
+    router: &Router,
+    method: &str,
+    path: &str,
+    headers: &[(&str, &str)],
+    form: &str,
+) -> Response {
+    let mut request = Request::builder().method(method).uri(path);
+    for (name, value) in headers.iter().chain(&[
+        ("host", "127.0.0.1:4000"),
+        ("content-type", "application/x-www-form-urlencoded"),
+    ]) {
+        request = request.header(*name, *value);
+    }
+    tower::ServiceExt::oneshot(router.clone(), request.body(Body::from(form.to_owned())).unwrap())
+        .await
+        .unwrap()
+}
+
+/// Where signing in leads, and the cookie.
+pub(crate) async fn session(router: &Router, token: &str, next: &str) -> Option<(String, String)> {
+    let response = send(
+        router,
+        "POST",
+        "/console/sign-in",
+        &[OWN_ORIGIN],
+        &format!("token={token}&next={next}"),
+    )
+    .await;
+    let header = |name: &str| {
+        Some(
+            response
+                .headers()
+                .get(name)?
+                .to_str()
+                .ok()?
+                .split(';')
+                .next()?
+                .to_owned(),
+        )
+    };
+    header("location").zip(header("set-cookie"))
+}
+
+async fn text(response: Response) -> String {
+    String::from_utf8(to_bytes(response.into_body(), usize::MAX).await.unwrap().into()).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_changes_by_get_or_from_another_origin() {
+    let (_folder, node) = start();
+    let (router, token) = (api::router(node.clone()), Scope::CONSOLE.token(node.home.token()));
+    let (base, cookie) = session(&router, &token, "").await.unwrap();
+    let cookie = ("cookie", cookie.as_str());
+    for route in ACTIONS.iter().map(|route| route.0).chain(["sign-in", "sign-out"]) {
+        let path = format!("{base}{}", route.replace("{id}", "0"));
+        for method in ["GET", "HEAD", "PUT", "DELETE"] {
+            let status = send(&router, method, &path, &[cookie, OWN_ORIGIN], "")
+                .await
+                .status();
+            assert_eq!(
+                status,
+                if route.starts_with("sign") { 404 } else { 405 },
+                "{method} {route}"
+            );
+        }
+        let origins =
+            ["http://127.0.0.1:4001", "https://127.0.0.1:4000", "null"].map(|origin| ("origin", origin));
+        for header in origins.into_iter().chain([("accept", "*/*")]) {
+            let response = send(&router, "POST", &path, &[cookie, header], "").await;
+            assert!(
+                text(response).await.contains("only from its own pages"),
+                "{route} {header:?}"
+            );
+        }
+    }
+    assert_eq!(
+        send(&router, "GET", &base, &[cookie, ("host", "rebound.example")], "")
+            .await
+            .status(),
+        403
+    );
+    assert_eq!(send(&router, "GET", &base, &[cookie], "").await.status(), 200);
+
+    assert!(ConsoleOptions::new("0.0.0.0:1".parse().unwrap(), None).is_none());
+    let (remote, form) = (routes(true).with_state(node), format!("token={token}"));
+    assert_eq!(session(&remote, &token, "").await, None);
+    let response = send(
+        &remote,
+        "POST",
+        "/console/sign-in",
+        &[("host", "node.example"), ("origin", "https://node.example")],
+        &form,
+    )
+    .await;
+    let [base, cookie] = ["location", "set-cookie"].map(|name| response.headers()[name].to_str().unwrap());
+    assert!(cookie.ends_with(&format!(
+        "; Path={}; Max-Age=43200; HttpOnly; SameSite=Strict; Secure",
+        base.trim_end_matches('/')
+    )));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_session_needs_its_path_its_cookie_and_a_current_token() {
+    let (_folder, node) = start();
+    let (router, token) = (
+        api::router(node.clone()),
+        node.home.add_approver("dpo").unwrap().unwrap(),
+    );
+    let status = async |path: &str, cookie: &str| {
+        send(&router, "GET", path, &[("cookie", cookie)], "")
+            .await
+            .status()
+    };
+    let (page, cookie) = session(&router, &token, "audit?before=3").await.unwrap();
+    assert_eq!(sessions::split(&page).1, "audit?before=3");
+    for next in [
+        "//other.example",
+        "../../label",
+        "requests/0/approve",
+        "audit?%0A",
+    ] {
+        assert_eq!(
+            sessions::split(&session(&router, &token, next).await.unwrap().0).1,
+            ""
+        );
+    }
+    let (other, other_cookie) = session(&router, &token, "").await.unwrap();
+    assert_eq!(status(&page, &format!("{other_cookie}; {cookie}")).await, 200);
+    assert_eq!(status(&page, &other_cookie).await, 401);
+    assert_eq!(status("/console/audit", &cookie).await, 401);
+    send(
+        &router,
+        "POST",
+        &format!("{other}sign-out"),
+        &[("cookie", &other_cookie), OWN_ORIGIN],
+        "",
+    )
+    .await;
+    assert_eq!(status(&other, &other_cookie).await, 401);
+
+    let reader = Scope::READ_ONLY.token(node.home.token());
+    let (oldest, oldest_cookie) = session(&router, &reader, "").await.unwrap();
+    for _ in 0..32 {
+        session(&router, &reader, "").await.unwrap();
+    }
+    assert_eq!(status(&oldest, &oldest_cookie).await, 401);
+    assert_eq!(status(&page, &cookie).await, 200);
+    node.home.remove_approver("dpo").unwrap();
+    assert_eq!(status(&page, &cookie).await, 401);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_page_escapes_text_and_is_neither_cached_nor_framed() {
+    let (_folder, node) = start();
+    let (router, token) = (
+        api::router(node.clone()),
+        Scope::READ_ONLY.token(node.home.token()),
+    );
+    let event = AuditEvent::DataTransfer {
+        command: MARKUP.into(),
+        hosts: vec![MARKUP.into()],
+        dataset: None,
+    };
+    api::audit::event(node, Json(event)).await.unwrap();
+    let (base, cookie) = session(&router, &token, "").await.unwrap();
+    for (route, _) in PAGES {
+        let response = send(
+            &router,
+            "GET",
+            &format!("{base}{}", route.replace("{id}", "0")),
+            &[("cookie", &cookie)],
+            "",
+        )
+        .await;
+        assert_eq!(response.status().is_success(), !route.contains("{id}"), "{route}");
+        assert_eq!(response.headers()[CACHE_CONTROL], "private, no-store");
+        assert_eq!(response.headers()[REFERRER_POLICY], "same-origin");
+        let policy = response.headers()["content-security-policy"].to_str().unwrap();
+        assert!(policy.starts_with("default-src 'none'") && policy.ends_with("frame-ancestors 'none'"));
+        let page = text(response).await;
+        assert!(
+            page.contains("&lt;img src=x&gt; action=&quot;/console<")
+                && !page.contains("<img")
+                && !page.contains(&token),
+            "{route}"
+        );
+    }
+}
