@@ -1,6 +1,7 @@
 //! What each command does.
 
 pub(crate) mod access;
+pub(crate) mod approvers;
 pub(crate) mod audit;
 pub(crate) mod backup;
 pub(crate) mod bench;
@@ -8,6 +9,7 @@ pub(crate) mod budgets;
 pub(crate) mod campaigns;
 pub(crate) mod challenges;
 pub(crate) mod compress;
+pub(crate) mod console;
 mod contract;
 pub(crate) mod datasets;
 pub(crate) mod demo;

@@ -36,6 +36,8 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
             "data",
             "budget",
             "consents",
+            "console",
+            "approver",
             "simulate",
         ],
     ),

@@ -13,6 +13,7 @@ use clap::Args;
         trusted_mode = false\n\
         min_contributors = 5              # the smallest min_batch of a task\n\
         closed_eligibility = true         # no tasks that anyone may join\n\
+        approval = \"required\"             # every join waits for an approver\n\
         isolation = \"full\"                # the weakest isolation level"
 )]
 pub(crate) struct Policy {

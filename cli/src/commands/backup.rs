@@ -126,6 +126,12 @@ pub(crate) fn restore(global: &Global, args: &Restore, out: &Output) -> anyhow::
         ])
     })?;
     out.note(&after_restoring(&backup, has_budgets, &data_option(global)));
+    if home.approvers().is_ok_and(|names| !names.is_empty()) {
+        out.note(
+            "Approvers and approvals are those of the backup. Before you reconcile, check `fieldmark approver list` and \
+             `fieldmark consents`, and repeat any later removal or withdrawal.",
+        );
+    }
     Ok(())
 }
 

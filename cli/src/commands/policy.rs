@@ -88,6 +88,10 @@ pub(crate) fn policy(global: &Global, args: &Policy, out: &Output) -> anyhow::Re
                 "closed_eligibility",
                 rules.closed_eligibility.unwrap_or(false).to_string(),
             ),
+            (
+                "approval",
+                rules.approval.map_or("not required", |_| "required").to_owned(),
+            ),
             ("per_person", rules.per_person.unwrap_or(false).to_string()),
             (
                 "isolation",

@@ -44,8 +44,11 @@ pub(crate) fn consents(global: &Global, out: &Output) -> anyhow::Result<()> {
         ]
     };
     out.result(&found, || {
+        let requests = super::approvers::table(&found.approvals)
+            .map(|table| format!("\n\n{table}"))
+            .unwrap_or_default();
         if found.consents.is_empty() {
-            return "this node has no consents".to_owned();
+            return format!("this node has no consents{requests}");
         }
         let mut lines = vec![text::columns(found.consents.iter().map(row))];
         for window in found.consents.iter().filter_map(|consent| consent.skipped.last()) {
@@ -54,7 +57,7 @@ pub(crate) fn consents(global: &Global, out: &Output) -> anyhow::Result<()> {
                 window.name, window.reason
             )));
         }
-        lines.join("\n")
+        lines.join("\n") + &requests
     })
 }
 

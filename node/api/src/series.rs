@@ -29,6 +29,9 @@ pub struct SeriesRow {
 pub struct Consents {
     /// One for each series.
     pub consents: Vec<ConsentRow>,
+    /// Requests for approval, newest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub approvals: Vec<crate::approvals::ApprovalRequest>,
 }
 
 /// A challenge that this node has left.

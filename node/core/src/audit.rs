@@ -357,13 +357,23 @@ impl Audit {
             settings::log_trust(&mut log, trust, &Cause::File)?;
             self.trust = Some(trust.clone());
         }
+        // An approval precedes the charge that it allows.
+        let mut later = Vec::new();
+        for (item, user) in items {
+            match item {
+                Item::Entry(entry) if entry.fields.action == Action::ApprovalGiven.name() => {
+                    log.append(entry.or_cause(user));
+                }
+                item => later.push((item, user)),
+            }
+        }
         let mut seen = BTreeSet::new();
         for (key, user) in budgets.iter().filter(|(key, _)| seen.insert(key)) {
             for entry in budget(before, &ctx.view, key, user.as_ref())? {
                 log.append(entry.or_cause(user.clone()));
             }
         }
-        for (item, user) in items {
+        for (item, user) in later {
             match item {
                 Item::Entry(entry) => log.append(entry.or_cause(user)),
                 Item::Record(record) => log.append(self::record(&ctx.view, &record, user)?),

@@ -141,6 +141,9 @@ fn own_state(ctx: &Context<'_>, damage: &Damage) -> Result<(Batch, &'static str)
         _ if consent::lost(damage).is_some() => {
             "a consent to a series has ended; to renew it, join the series again"
         }
+        _ if damage.key.starts_with(crate::series::approval::PREFIX) => {
+            "an approval or its request was lost; join again to request it"
+        }
         _ if damage.key.starts_with(b"members/") => {
             "an invite was lost, or a membership decision that peers will send again; restart the node"
         }

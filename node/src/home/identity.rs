@@ -365,6 +365,9 @@ impl Home {
             // An empty directory lets the user try again. If this fails, the next attempt reports it.
             let _ = std::fs::remove_dir_all(&ledger);
         })?;
+        if let Some(approvers) = carried.approvers {
+            files::replace(&dir.join(super::approvers::APPROVERS), &approvers)?;
+        }
         if let Some(policy) = carried.policy {
             files::replace(&dir.join(POLICY_FILE), &policy)?;
         }

@@ -29,6 +29,9 @@ pub struct Findings {
     pub warnings: Vec<String>,
     /// How columns and labels are mapped.
     pub notes: Vec<String>,
+    /// Whether values outside the contract are only counted, for findings that are stored or that others read.
+    #[serde(skip)]
+    pub hides_values: bool,
 }
 
 impl Findings {
@@ -176,8 +179,11 @@ impl Findings {
                 "{unlabelled} of {records} records have a label outside the data contract, and are not scored"
             ));
         }
-        self.warnings
-            .extend(checks.iter().filter_map(|check| check.warning(records)));
+        self.warnings.extend(
+            checks
+                .iter()
+                .filter_map(|check| check.warning(records, self.hides_values)),
+        );
         Ok(())
     }
 
@@ -307,7 +313,7 @@ impl<'c> ColumnCheck<'c> {
                 .is_some_and(fits)
     }
 
-    fn warning(&self, records: u64) -> Option<String> {
+    fn warning(&self, records: u64, hides_values: bool) -> Option<String> {
         let (name, spec) = (&self.name, self.spec);
         if self.present == 0 {
             return Some(format!("column '{name}' has no values"));
@@ -316,11 +322,14 @@ impl<'c> ColumnCheck<'c> {
             ColumnKind::Category => format!("one of {}", listed(&spec.categories)),
             _ => format!("{} {} {}", spec.r#type, spec.values(), spec.unit),
         };
+        let values = match hides_values {
+            true => "other values".to_owned(),
+            false => format!("values such as {}", listed(&self.examples)),
+        };
         (self.mismatches > 0).then(|| {
             format!(
-                "column '{name}': {} of {records} records have values such as {}; expected: {}",
+                "column '{name}': {} of {records} records have {values}; expected: {}",
                 self.mismatches,
-                listed(&self.examples),
                 expected.trim()
             )
         })

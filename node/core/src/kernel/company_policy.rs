@@ -31,12 +31,13 @@ const HUBS: [&str; 2] = ["hf:", "ollama:"];
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rules {
-    /// Licence identifiers as in model cards, or `open`.
+    /// Allowed licences: identifiers as in model cards, or `open` for every standard open licence. Default: any.
     #[serde(alias = "licences")]
     pub licenses: Option<Vec<String>>,
-    /// Identities; for models imported here, also `hf:OWNER`, `hf:OWNER/NAME` and `ollama:NAME`.
+    /// Allowed vendors, as identities; for models imported here, also `hf:OWNER`, `hf:OWNER/NAME` and `ollama:NAME`. Default:
+    /// any.
     pub publishers: Option<Vec<String>>,
-    /// Names of runtimes.
+    /// Allowed runtimes. Default: any.
     pub runtimes: Option<Vec<String>>,
     /// Whether private records may be scored in trusted mode.
     pub trusted_mode: Option<bool>,
@@ -44,10 +45,20 @@ pub struct Rules {
     pub isolation: Option<IsolationLevel>,
     /// The smallest `min_batch` of a task that gets a report.
     pub min_contributors: Option<u32>,
-    /// Whether a task must restrict its contributors to a list or to endorsed identities.
+    /// Whether a task must restrict which companies may take part. Default: false.
     pub closed_eligibility: Option<bool>,
     /// Whether every report must come from a population, with one contribution and one budget for each person.
     pub per_person: Option<bool>,
+    /// With `"required"`, every join waits until an approver accepts its terms. Default: no approval is needed.
+    pub approval: Option<Approval>,
+}
+
+/// The value of `approval`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Approval {
+    /// Every join needs an approval.
+    Required,
 }
 
 /// The rules in force, or why they cannot be read.
@@ -256,6 +267,12 @@ impl CompanyPolicy {
             self.path
         );
         Err(CommandError::new(REFUSED, message).with(Remedy::SeeIsolation))
+    }
+
+    /// Whether joins need an approval. An unreadable policy refuses them instead.
+    #[must_use]
+    pub fn requires_approval(&self) -> bool {
+        self.rules.as_ref().is_ok_and(|rules| rules.approval.is_some())
     }
 
     /// Whether a report may come from data without persons.

@@ -32,6 +32,7 @@ mod machine;
 mod migration;
 
 pub(crate) use machine::Consents;
+pub(super) use machine::{following, stage};
 pub(crate) use migration::migrate;
 
 /// The start of the table's keys in `Column::Meta`.
@@ -65,6 +66,18 @@ pub(super) enum Scope {
     Campaign,
 }
 
+/// Why a consent is being checked, which decides the approval that it needs.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Occasion {
+    /// It is given, or the node acts on it.
+    #[default]
+    InForce,
+    /// The owner joins one window. That bypasses a standing consent's terms and limit, so its approval does not apply.
+    OneWindow,
+    /// Nothing is joined, so no approval is needed.
+    Preview,
+}
+
 /// What the owner chooses when joining.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Choice {
@@ -93,6 +106,8 @@ pub(super) struct Consent {
     /// The rows that saving this one replaces. Their keys differ if the windows were not linked yet.
     #[serde(skip)]
     replaces: Vec<RecordId>,
+    #[serde(skip)]
+    pub(super) occasion: Occasion,
 }
 
 /// A window that this node has seen.
@@ -138,6 +153,7 @@ impl Consent {
             is_ended: false,
             windows: Vec::new(),
             replaces: Vec::new(),
+            occasion: Occasion::InForce,
         };
         consent.track(store)?;
         for earlier in of_series(store, &agreed.id)? {
@@ -166,8 +182,17 @@ impl Consent {
             Some(standing) => standing,
             None => Self::new(store, view, choice)?,
         };
+        consent.occasion = Occasion::OneWindow;
         consent.join(view);
         Ok(consent)
+    }
+
+    /// The same consent, only for a preview if `is_dry_run`.
+    pub(super) const fn previewed(mut self, is_dry_run: bool) -> Self {
+        if is_dry_run {
+            self.occasion = Occasion::Preview;
+        }
+        self
     }
 
     fn inherit(&mut self, windows: Vec<Tracked>) {
@@ -557,7 +582,7 @@ fn tasks_of(store: &dyn Read, record: &RecordId) -> Result<Vec<TaskView>, StoreE
 
 /// The consents to the series of any record, ended ones included. There are several only if its windows were not yet linked
 /// when they were given.
-fn of_series(store: &dyn Read, record: &RecordId) -> Result<Vec<Consent>, StoreError> {
+pub(super) fn of_series(store: &dyn Read, record: &RecordId) -> Result<Vec<Consent>, StoreError> {
     let mut found = CONSENTS.all(store)?;
     if !found.is_empty() {
         let mut ids = BTreeSet::from([*record]);

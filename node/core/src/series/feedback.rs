@@ -126,7 +126,7 @@ pub(crate) fn enrol(ctx: &mut Context<'_>, task: RecordId, joining: Joining) -> 
             format!("the series '{name}' has no further window for requests that are served now"),
         );
     };
-    let consent = consent_to(&ctx.view, &view, enrolment.clone())?;
+    let consent = consent_to(&ctx.view, &view, enrolment.clone())?.previewed(joining.is_dry_run);
     let population = or_refuse!(population(
         ctx,
         &view.task,
@@ -268,7 +268,8 @@ fn joinable(ctx: &Context<'_>, view: &TaskView, consent: &Consent, filter: &Filt
 }
 
 /// What the machines of datasets and budgets know of a release's served predictions.
-fn stand_in(view: &TaskView, name: &str, population: Option<String>) -> Dataset {
+#[must_use]
+pub fn stand_in(view: &TaskView, name: &str, population: Option<String>) -> Dataset {
     Dataset {
         name: name.to_owned(),
         persons: population.is_some().then(DatasetPersons::default),

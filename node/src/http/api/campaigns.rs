@@ -2,6 +2,7 @@
 
 use std::fs::File;
 
+use fieldmark_api::approvals::PendingJoin;
 use fieldmark_api::campaigns::{
     CampaignDetail, CampaignPreview, CampaignSpec, Campaigns, JoinCampaign, LeftCampaign, OwnPart,
     StepCharge, StopCampaign, StoppedCampaign, VerifiedCampaign,
@@ -18,6 +19,7 @@ use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::manifest::HEAD_FILE;
 use fieldmark_protocol::release::Release;
 
+use super::approvals::filing::{self, Outcome};
 use super::challenges::now_ms;
 use super::extract::{Json, JsonResult, Path, Query};
 use crate::private_eval::tables;
@@ -207,13 +209,14 @@ pub(crate) async fn create(
 
 /// Joins a campaign. The node contributes to every step until its ε (epsilon) limit is reached.
 #[utoipa::path(
-    post, path = "/campaigns/{reference}/join", responses((status = OK, body = CampaignDetail), Failure)
+    post, path = "/campaigns/{reference}/join",
+    responses((status = OK, body = CampaignDetail), (status = ACCEPTED, description = "Waiting for approval", body = PendingJoin), Failure)
 )]
 pub(crate) async fn join(
     handle: NodeHandle,
     Path(reference): Path<String>,
     Json(join): Json<JoinCampaign>,
-) -> JsonResult<CampaignDetail> {
+) -> Result<Outcome<CampaignDetail>, Failure> {
     let view = super::read(&handle, move |store| find(store, &reference)).await?;
     crate::private_eval::check_outputs(&handle, &view.campaign.round)?;
     super::committee::await_certificates(&handle, &view.campaign.round).await?;
@@ -226,19 +229,21 @@ pub(crate) async fn join(
         epsilon_max: join.epsilon_max,
         mode: join.mode,
     };
+    handle
+        .command(Command::Campaign(Request::Check(wish.clone())))
+        .await?;
     if view.campaign.kind().is_table() {
-        handle
-            .command(Command::Campaign(Request::Check(wish.clone())))
-            .await?;
         tables::prune(&handle);
         Box::pin(tables::prepare(&handle, &view, &wish.dataset, join.dry_run)).await?;
     }
-    let request = match join.dry_run {
-        true => Request::Check(wish),
-        false => Request::Join(wish),
-    };
-    handle.command(Command::Campaign(request)).await?;
-    show(handle, Path(campaign.to_string())).await
+    if !join.dry_run {
+        if let Some(pending) = Box::pin(filing::campaign(&handle, &view, &wish)).await? {
+            tables::prune(&handle);
+            return Ok(Outcome::Pending(pending));
+        }
+        handle.command(Command::Campaign(Request::Join(wish))).await?;
+    }
+    Ok(Outcome::Done(show(handle, Path(campaign.to_string())).await?.0))
 }
 
 /// Leaves a campaign. The node contributes to no further steps.

@@ -1,8 +1,8 @@
 //! Access to the private API: its middleware around [`Guard`], and its error responses.
 
 use axum::extract::{Request, State};
-use axum::http::StatusCode;
-use axum::http::header::WWW_AUTHENTICATE;
+use axum::http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
+use axum::http::{HeaderMap, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use fieldmark_http::guard::Denial;
@@ -15,7 +15,12 @@ use crate::services::handle::NodeHandle;
 /// Middleware that admits the node's API token to every route, and a scoped token only to the routes of its scope.
 pub(crate) async fn authorize(handle: NodeHandle, request: Request, next: Next) -> Response {
     let token = handle.home.token();
-    let scope = Scope::presented(token, &request, true);
+    let scope = Scope::presented(token, &request, true).or_else(|| {
+        Guard::new(None, true)
+            .check(request.uri(), request.headers(), false)
+            .ok()?;
+        approver(&handle, request.headers()).map(|_| Scope::APPROVAL)
+    });
     match scope {
         None => check(State(Guard::new(Some(token), true)), request, next).await,
         Some(scope) if scope.allows(request.method(), request.uri().path()) => next.run(request).await,
@@ -26,6 +31,16 @@ pub(crate) async fn authorize(handle: NodeHandle, request: Request, next: Next) 
             Failure::new(StatusCode::FORBIDDEN, "forbidden", message).into_response()
         }
     }
+}
+
+/// The approver whose token a request carries.
+pub(super) fn approver(handle: &NodeHandle, headers: &HeaderMap) -> Option<String> {
+    let token = headers
+        .get(AUTHORIZATION)?
+        .to_str()
+        .ok()?
+        .strip_prefix("Bearer ")?;
+    handle.home.approver(token)
 }
 
 /// Middleware that passes a request on or rejects it.

@@ -1,5 +1,6 @@
 //! Joining a challenge, how far this node's contribution is, and how long one takes on this machine.
 
+use fieldmark_api::approvals::PendingJoin;
 use fieldmark_api::challenges::{
     ChallengeSpec, JoinChallenge, JoinedChallenge, Mode, OwnContribution, RunTime, RunTimeWith, ScoredSums,
 };
@@ -14,6 +15,7 @@ use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::StoreError;
 use fieldmark_protocol::task::Task;
 
+use super::approvals::filing::{self, Outcome};
 use super::challenges::{find_to_join, now_ms};
 use super::committee;
 use super::extract::{Json, JsonResult, Path, Query};
@@ -24,17 +26,14 @@ use crate::services::handle::NodeHandle;
 /// Joins a challenge with a dataset, within the dataset's privacy budget. The name of a series of windows refers to the open
 /// window, or to the next one to open. With `epsilon_max`, the node also joins later windows.
 #[utoipa::path(
-    post, path = "/challenges/{reference}/join", responses((status = OK, body = JoinedChallenge), Failure)
+    post, path = "/challenges/{reference}/join",
+    responses((status = OK, body = JoinedChallenge), (status = ACCEPTED, description = "Waiting for approval", body = PendingJoin), Failure)
 )]
 pub(crate) async fn join(
     handle: NodeHandle,
     Path(reference): Path<String>,
-    Json(JoinChallenge {
-        dataset,
-        scored,
-        epsilon_max,
-    }): Json<JoinChallenge>,
-) -> JsonResult<JoinedChallenge> {
+    Json(asked): Json<JoinChallenge>,
+) -> Result<Outcome<JoinedChallenge>, Failure> {
     let (found, named) = super::read(&handle, move |store| {
         let found = find_to_join(store, &reference)?;
         let is_exact = tasks::resolve_challenge(store, &reference)? == found.challenge.id;
@@ -48,6 +47,12 @@ pub(crate) async fn join(
     .await?;
     contributor::describes(&found.challenge, &found.task)?;
     committee::await_certificates(&handle, &found.task.task).await?;
+    let JoinChallenge {
+        dataset,
+        scored,
+        epsilon_max,
+        ..
+    } = asked.clone();
     let (task, name) = (found.task.id, dataset.clone());
     let is_new = own(&handle, &found.task)?.is_none_or(|own| own.state == "failed");
     if let (Some(data), None, true) = (file_of(&handle, &found.task.task, &dataset)?, &scored, is_new) {
@@ -57,9 +62,11 @@ pub(crate) async fn join(
     // The owner may have changed whom it trusts since the node started.
     handle.refresh_trust().await?;
     let challenge = found.challenge.id;
-    let reply = handle
-        .command(command((challenge, task), dataset, scored, epsilon_max)?)
-        .await?;
+    let command = command((challenge, task), dataset, scored, epsilon_max)?;
+    if let Some(pending) = Box::pin(filing::challenge(&handle, &found, &asked, is_new)).await? {
+        return Ok(Outcome::Pending(pending));
+    }
+    let reply = handle.command(command).await?;
     let before = reply.value::<Contribution>();
     let joined = reply == Reply::Joined || before.is_some();
     let consent = match epsilon_max {
@@ -73,7 +80,7 @@ pub(crate) async fn join(
             .await
             .unwrap_or_default(),
     };
-    Ok(Json(JoinedChallenge {
+    Ok(Outcome::Done(JoinedChallenge {
         challenge,
         task,
         dataset: name,

@@ -13,9 +13,13 @@ use crate::services::handle::NodeHandle;
 
 /// Lists the challenges, feedback series and campaigns that this node has agreed to report to.
 #[utoipa::path(get, path = "/consents", responses((status = OK, body = Consents), Failure))]
-pub(super) async fn consents(handle: NodeHandle) -> JsonResult<Consents> {
+pub(crate) async fn consents(handle: NodeHandle) -> JsonResult<Consents> {
     let rows = super::read(&handle, |store| Ok(consent::list(store)?)).await?;
-    Ok(Json(Consents { consents: rows }))
+    let approvals = super::approvals::list(handle).await?.0.approvals;
+    Ok(Json(Consents {
+        consents: rows,
+        approvals,
+    }))
 }
 
 /// Ends the consent to the series of a Task or Campaign record.

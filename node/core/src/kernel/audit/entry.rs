@@ -47,6 +47,8 @@ pub enum Action {
     ReportProof,
     /// A change to the members of a private network, or to an invite.
     Membership,
+    /// An invitation to a series was declined.
+    InvitationDeclined,
     /// A change to the trust policy.
     Trust,
     /// A change to the policy file.
@@ -61,6 +63,16 @@ pub enum Action {
     ConsentGiven,
     /// A standing consent ended.
     ConsentEnded,
+    /// An approver was added or removed.
+    Approver,
+    /// A join was submitted for approval.
+    ApprovalRequest,
+    /// An approver accepted its terms.
+    ApprovalGiven,
+    /// An approver declined them.
+    ApprovalDeclined,
+    /// A request or an approval was withdrawn or replaced.
+    ApprovalWithdrawn,
 }
 
 impl Action {
@@ -70,6 +82,7 @@ impl Action {
         match self {
             Self::LogStart => "log-start",
             Self::LogDamage => "log-damage",
+            Self::InvitationDeclined => "invitation-declined",
             Self::Backup => "backup",
             Self::Restore => "restore",
             Self::Report => "report",
@@ -90,6 +103,11 @@ impl Action {
             Self::Refund => "refund",
             Self::ConsentGiven => "consent-given",
             Self::ConsentEnded => "consent-ended",
+            Self::Approver => "approver",
+            Self::ApprovalRequest => "approval-request",
+            Self::ApprovalGiven => "approval-given",
+            Self::ApprovalDeclined => "approval-declined",
+            Self::ApprovalWithdrawn => "approval-withdrawn",
         }
     }
 }

@@ -135,6 +135,7 @@ pub(super) fn join(ctx: &mut Context<'_>, wish: &Enrolment, is_dry_run: bool) ->
         return refuse_with("refused", message, Remedy::IsolatedMode);
     }
     let (consent, first) = consent_to(&ctx.view, &view, wish)?;
+    let consent = consent.previewed(is_dry_run);
     let data = or_refuse!(suited(ctx, &consent, &first)?);
     or_refuse!(payable(ctx, &view, wish, &data)?);
     if let Some(error) = own_log::silence(ctx)? {

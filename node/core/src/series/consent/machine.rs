@@ -11,9 +11,9 @@ use fieldmark_protocol::machine::StoreError;
 use fieldmark_protocol::task::SKEW_MS;
 use fieldmark_protocol::{Kind, PublicKey, Record, RecordId};
 
-use super::{CONSENTS, Choice, Consent, Request, Scope, of_series};
+use super::{CONSENTS, Choice, Consent, Occasion, Request, Scope, of_series};
 use crate::kernel::audit::Cause;
-use crate::kernel::context::{CommandResult, Context, not_found, or_refuse, refuse};
+use crate::kernel::context::{Checked, CommandResult, Context, not_found, or_refuse, refuse};
 use crate::kernel::output::{Event, Reply};
 use crate::series::contributor::{self, Contributor, State};
 use crate::series::{campaigns, feedback, restore};
@@ -166,27 +166,11 @@ impl Consents {
             dataset,
             epsilon_max,
         } = request;
-        if let Err(error) = Epsilon::new(epsilon_max) {
-            return refuse("invalid", format!("invalid budget: {error}"));
-        }
-        let found = tasks::challenge(&ctx.view, &challenge)?;
-        let found = found.map(|view| tasks::task(&ctx.view, &view.challenge.task));
-        let Some(view) = found.transpose()?.flatten() else {
-            return not_found("challenge", challenge.short());
-        };
-        if view.task.recurrence.is_some() || view.task.training.is_some() {
-            let message =
-                "only challenges can be followed; join a feedback series or a campaign with its own command";
-            return refuse("refused", message);
-        }
-        let choice = Choice {
-            scope: Scope::Challenge(challenge),
-            dataset: dataset.clone(),
-            mode: Mode::Isolated,
-            epsilon_max: Some(epsilon_max),
-        };
-        let mut consent = Consent::new(&ctx.view, &view, choice)?;
-        or_refuse!(contributor::suited(ctx, &consent, &view)?);
+        let (mut consent, view) = or_refuse!(following(
+            ctx,
+            (challenge, &dataset, epsilon_max),
+            Occasion::InForce
+        )?);
         let mut reply = Reply::Recorded(Vec::new());
         let own = contributor::kept(&ctx.view, view.batch())?;
         // A report with another dataset does not prevent a consent for later windows.
@@ -240,7 +224,38 @@ impl Consents {
     }
 }
 
-fn stage(ctx: &Context<'_>, view: &TaskView) -> Result<Stage, StoreError> {
+/// The unsaved standing consent to a challenge and the task of its window, if the consent can be given.
+pub(in crate::series) fn following(
+    ctx: &Context<'_>,
+    (challenge, dataset, epsilon_max): (RecordId, &str, f64),
+    occasion: Occasion,
+) -> Checked<(Consent, TaskView)> {
+    if let Err(error) = Epsilon::new(epsilon_max) {
+        return refuse("invalid", format!("invalid budget: {error}"));
+    }
+    let found = tasks::challenge(&ctx.view, &challenge)?;
+    let found = found.map(|view| tasks::task(&ctx.view, &view.challenge.task));
+    let Some(view) = found.transpose()?.flatten() else {
+        return not_found("challenge", challenge.short());
+    };
+    if view.task.recurrence.is_some() || view.task.training.is_some() {
+        let message =
+            "only challenges can be followed; join a feedback series or a campaign with its own command";
+        return refuse("refused", message);
+    }
+    let choice = Choice {
+        scope: Scope::Challenge(challenge),
+        dataset: dataset.to_owned(),
+        mode: Mode::Isolated,
+        epsilon_max: Some(epsilon_max),
+    };
+    let mut consent = Consent::new(&ctx.view, &view, choice)?;
+    consent.occasion = occasion;
+    or_refuse!(contributor::suited(ctx, &consent, &view)?);
+    Ok(Ok((consent, view)))
+}
+
+pub(in crate::series) fn stage(ctx: &Context<'_>, view: &TaskView) -> Result<Stage, StoreError> {
     let phase = batch::batch(&ctx.view, view.batch())?.phase;
     Ok(lifecycle::stage(&view.task, phase, ctx.now))
 }

@@ -20,6 +20,7 @@ use crate::{aggregation::params, privacy::budgets, series::feedback};
 /// Who pays for a report, and at which price.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::series) struct Payer {
+    pub(super) dataset: String,
     pub(in crate::series) source: String,
     /// Whether the report has one contribution for each person.
     pub(crate) is_per_person: bool,
@@ -37,6 +38,7 @@ impl Payer {
     ) -> Result<Self, StoreError> {
         let is_sampled = data.exceeds(Sample::of(store, view.id, &view.task)?.size);
         Ok(Self {
+            dataset: data.name.clone(),
             source: data.source.clone(),
             is_per_person: data.persons.is_some(),
             is_sampled,
@@ -48,6 +50,7 @@ impl Payer {
 impl Contribution {
     pub(super) fn payer(&self) -> Payer {
         Payer {
+            dataset: self.dataset.clone(),
             source: self.source.clone(),
             is_per_person: self.is_per_person,
             is_sampled: self.is_sampled,

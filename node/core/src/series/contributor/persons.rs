@@ -162,7 +162,7 @@ pub(crate) fn hold(ctx: &mut Context<'_>, id: RecordId, dataset: &str) -> Comman
     or_refuse!(restore::reconciled(&ctx.view)?);
     if let Some(view) = tasks::task(&ctx.view, &id)? {
         or_refuse!(super::supports(&view.task, Mode::Trusted));
-        let consent = Consent::single(&ctx.view, &view, dataset, Mode::Trusted)?;
+        let consent = Consent::single(&ctx.view, &view, dataset, Mode::Trusted)?.previewed(true);
         or_refuse!(admissible(ctx, &consent, (&view, dataset), Mode::Trusted)?);
     }
     let data = datasets::dataset(&ctx.view, dataset)?;

@@ -60,7 +60,7 @@ pub(crate) fn preview(ctx: &Context<'_>, task: RecordId, dataset: &str, mode: Mo
         Ok(rho) => prices(&ctx.view, (view.id, &view.task), dataset, rho)?.unzip(),
         Err(_) => (None, None),
     };
-    let consent = Consent::single(&ctx.view, &view, dataset, mode)?;
+    let consent = Consent::single(&ctx.view, &view, dataset, mode)?.previewed(true);
     let preview = Preview {
         refusal: admissible(ctx, &consent, (&view, dataset), mode)?.err(),
         price,

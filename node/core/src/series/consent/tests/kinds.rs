@@ -16,6 +16,8 @@ use crate::driver::Driver;
 use crate::kernel::company_policy::CompanyPolicy;
 use crate::{NodeCore, compute};
 
+mod approvals;
+
 const KINDS: [&str; 4] = ["single", "challenge", "feedback", "campaign"];
 /// The states of a report, from before its window until just before its upload.
 const STATES: [&str; 5] = ["none", "joined", "reserved", "charged", "outbox"];
@@ -37,7 +39,7 @@ enum Change {
 }
 
 /// Each change, with part of the reason that the owner is given.
-const CHANGES: [(Change, &str); 8] = [
+const CHANGES: [(Change, &str); 9] = [
     (Change::Nothing, ""),
     (Change::Leave, "has left"),
     (Change::Stop, "stopped by its operator"),
@@ -45,6 +47,7 @@ const CHANGES: [(Change, &str); 8] = [
     (Change::RevokeKey, "was revoked"),
     (Change::Policy("min_contributors = 99"), "min_contributors"),
     (Change::Policy("closed_eligibility = true"), "closed_eligibility"),
+    (Change::Policy("approval = 'required'"), "requires approval"),
     (Change::SpendBudget, "budget"),
 ];
 
@@ -59,7 +62,8 @@ struct Company {
 }
 
 impl Company {
-    fn joining(kind: &str) -> Self {
+    /// A company that knows a series, and the command that joins it.
+    fn invited(kind: &str) -> (Self, Command) {
         let mut node = campaigns::tests::with_data();
         node.options.policy.keeping.inputs_max = 10;
         let (series, task) = announce(&mut node, kind);
@@ -85,18 +89,23 @@ impl Company {
                 mode,
             })),
         };
-        let mut company = Self {
+        let company = Self {
             node,
             series,
             batch: BatchId { task, window: 0 },
             results: Vec::new(),
             uploads: 0,
         };
+        (company, join)
+    }
+
+    fn joining(kind: &str) -> Self {
+        let (mut company, join) = Self::invited(kind);
         company.command(join);
         let rows = list(company.node.store()).unwrap();
         assert_eq!(
             (rows.len(), rows[0].series, rows[0].follows),
-            (1, series, kind != "single")
+            (1, company.series, kind != "single")
         );
         company
     }

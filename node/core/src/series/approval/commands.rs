@@ -1,0 +1,340 @@
+//! Requesting, giving, declining and withdrawing an approval.
+
+use fieldmark_api::approvals::{
+    ApprovalAction, ApprovalDecision, ApprovalRequest, ApprovalState, ApprovalTerms, ConsentForm,
+    DecideApproval,
+};
+use fieldmark_api::challenges::{Mode, ScoredSums, Stage};
+use fieldmark_ledger::tasks;
+use fieldmark_protocol::RecordId;
+use fieldmark_protocol::machine::StoreError;
+
+use super::{REQUESTS, Row, rows, series_of};
+use crate::kernel::audit::{Action, Cause, Entry};
+use crate::kernel::company_policy::REFUSED;
+use crate::kernel::context::{Checked, CommandResult, Context, not_found, or_refuse, refuse};
+use crate::kernel::output::{CommandError, Reply};
+use crate::kernel::own_log;
+use crate::privacy::budgets::SourceBudget;
+use crate::registry::blobs::Blobs;
+use crate::series::consent::{self, Consents, Occasion};
+use crate::series::contributor::{self, Contributor, Preview};
+use crate::series::{campaigns, feedback, restore};
+
+/// Digits of a digest that are a request's ID.
+const ID_DIGITS: usize = 16;
+const REASON_CHARS_MAX: usize = 500;
+
+/// A join that needs approval.
+#[derive(Debug, Clone)]
+pub struct Application {
+    pub terms: ApprovalTerms,
+    pub form: ConsentForm,
+    /// For a challenge in trusted mode, unless scoring itself has to wait.
+    pub scored: Option<ScoredSums>,
+}
+
+/// A decision on the request `id`.
+#[derive(Debug, Clone)]
+pub struct Verdict {
+    pub id: String,
+    /// The authenticated approver; `None` for the node's owner.
+    pub approver: Option<String>,
+    pub decision: DecideApproval,
+    /// Why the shell could not prepare the dataset for the join.
+    pub obstacle: Option<CommandError>,
+}
+
+impl Row {
+    fn entry(&self, action: Action, what: &str) -> Entry {
+        let ApprovalRequest {
+            terms, form, digest, ..
+        } = &self.request;
+        let (preview, data) = (&form.preview, &terms.data);
+        let mut entry = Entry::new(action, format!("joining '{}' was {what}", preview.name));
+        entry.fields.isolation = terms.isolation;
+        let entry = entry
+            .id(digest)
+            .task(terms.record)
+            .dataset(&data.name, &data.version)
+            .mode(terms.mode);
+        entry.privacy(
+            terms.epsilon_max.unwrap_or(preview.reveals.epsilon),
+            preview.reveals.delta,
+        )
+    }
+
+    /// Stores and logs a decision.
+    fn conclude(
+        &mut self,
+        ctx: &mut Context<'_>,
+        state: ApprovalState,
+        verdict: Option<&Verdict>,
+    ) -> Result<(), StoreError> {
+        let approver = verdict.and_then(|verdict| verdict.approver.clone());
+        let reason = verdict
+            .map_or("", |verdict| verdict.decision.reason.trim())
+            .to_owned();
+        let action = match state {
+            ApprovalState::Approved => Action::ApprovalGiven,
+            ApprovalState::Declined => Action::ApprovalDeclined,
+            _ => Action::ApprovalWithdrawn,
+        };
+        let who = approver.as_ref().map_or_else(
+            || "the node's owner".to_owned(),
+            |name| format!("approver '{name}'"),
+        );
+        let colon = if reason.is_empty() { "" } else { ": " };
+        ctx.audit(self.entry(action, &format!("{} by {who}{colon}{reason}", state.name())));
+        (self.request.state, self.request.detail, self.scored) = (state, String::new(), None);
+        self.request.decisions.push(ApprovalDecision {
+            state,
+            approver,
+            at_ms: ctx.now,
+            reason,
+        });
+        self.save(ctx);
+        // Trusted mode holds the cost for the persons that it has scored.
+        let series = series_of(&ctx.view, &self.request.terms.record)?;
+        let is_running =
+            self.request.terms.kind == "campaign" && campaigns::enrolment(&ctx.view, &series)?.is_some();
+        if matches!(state, ApprovalState::Declined | ApprovalState::Withdrawn) && !is_running {
+            contributor::persons::hold_campaign(ctx, series, 0)?;
+        }
+        Ok(())
+    }
+}
+
+/// Files a request, unless one with these terms is waiting or approved. Replies with the [`ApprovalRequest`].
+pub(in crate::series) fn request(ctx: &mut Context<'_>, application: Application) -> CommandResult {
+    let expires_at_ms = or_refuse!(deadline(ctx, &application)?);
+    let Application { terms, form, scored } = application;
+    let digest = terms.digest();
+    let id: String = digest.chars().take(ID_DIGITS).collect();
+    let mut before = REQUESTS
+        .get(&ctx.view, id.as_bytes())?
+        .filter(|row| row.request.digest == digest);
+    if let Some(row) = &mut before {
+        let shown = row.view(&ctx.view, ctx.now)?;
+        if shown.state == ApprovalState::Waiting {
+            row.scored = scored;
+            row.save(ctx);
+            return Ok(Ok(Reply::of(shown)));
+        }
+        if row.request.state == ApprovalState::Approved {
+            return Ok(Ok(Reply::of(shown)));
+        }
+    }
+    replace_waiting(ctx, &terms.record)?;
+    let request = ApprovalRequest {
+        id,
+        digest,
+        state: ApprovalState::Waiting,
+        detail: String::new(),
+        can_withdraw: true,
+        terms,
+        form,
+        requested_by: match &ctx.trail.user {
+            Some(Cause::User(name)) => name.clone(),
+            _ => None,
+        },
+        requested_at_ms: ctx.now,
+        expires_at_ms,
+        decisions: before.map(|row| row.request.decisions).unwrap_or_default(),
+    };
+    let row = Row { request, scored };
+    row.save(ctx);
+    ctx.audit(row.entry(Action::ApprovalRequest, "submitted for approval"));
+    Ok(Ok(Reply::of(row.request)))
+}
+
+/// Replaces the waiting request of a series, and drops the sums of all expired requests.
+fn replace_waiting(ctx: &mut Context<'_>, record: &RecordId) -> Result<(), StoreError> {
+    let series = series_of(&ctx.view, record)?;
+    let all = rows(&ctx.view, None)?.into_iter();
+    for mut row in all.filter(|row| row.request.state == ApprovalState::Waiting) {
+        if row.is_expired(&ctx.view, ctx.now)? {
+            (row.request.state, row.scored) = (ApprovalState::Expired, None);
+            row.save(ctx);
+        } else if series_of(&ctx.view, &row.request.terms.record)? == series {
+            row.conclude(ctx, ApprovalState::Replaced, None)?;
+        }
+    }
+    Ok(())
+}
+
+/// When a request expires, or why its challenge cannot be joined. The other kinds have their own dry runs.
+fn deadline(ctx: &Context<'_>, Application { terms, form, .. }: &Application) -> Checked<Option<u64>> {
+    let Some(view) = tasks::task(&ctx.view, &terms.record)? else {
+        return Ok(Ok(None));
+    };
+    let (task, dataset) = (&view.task, terms.data.name.as_str());
+    if let Some(series) = task.recurrence.filter(|_| terms.kind == "feedback") {
+        let later = u64::from(series.windows)
+            .saturating_sub(task.window)
+            .saturating_sub(1);
+        return Ok(Ok(Some(
+            task.closes_at_ms
+                .saturating_add(later.saturating_mul(series.period_ms)),
+        )));
+    }
+    if let Some(limit) = terms.epsilon_max {
+        or_refuse!(consent::following(
+            ctx,
+            (form.preview.challenge, dataset, limit),
+            Occasion::Preview
+        )?);
+    }
+    let stage = consent::stage(ctx, &view)?;
+    let preview = or_refuse!(contributor::preview(ctx, view.id, dataset, terms.mode)?).value::<Preview>();
+    Ok(match preview.and_then(|preview| preview.refusal) {
+        // A consent to later windows can be given without joining this one.
+        Some(error) if !terms.follows || stage == Stage::Open && error.code != "conflict" => Err(error),
+        _ => Ok((stage <= Stage::Open).then_some(task.closes_at_ms)),
+    })
+}
+
+/// Applies a decision. A join that fails leaves the approval in place, with the reason.
+pub(in crate::series) fn decide(
+    ctx: &mut Context<'_>,
+    (consents, contributor, blobs): (&mut Consents, &mut Contributor, &mut Blobs),
+    verdict: &Verdict,
+) -> CommandResult {
+    let (id, approver, decision) = (&verdict.id, &verdict.approver, &verdict.decision);
+    let Some(mut row) = REQUESTS.get(&ctx.view, id.as_bytes())? else {
+        return not_found("request", id.clone());
+    };
+    if approver.is_none() && decision.action != ApprovalAction::Withdraw {
+        return refuse(
+            REFUSED,
+            "only an approver's token can approve or decline a request",
+        );
+    }
+    if decision.digest != row.request.digest {
+        return refuse(
+            "conflict",
+            "the digest is not that of this request's terms; read the request again",
+        );
+    }
+    if decision.reason.chars().count() > REASON_CHARS_MAX {
+        return refuse(
+            "invalid",
+            format!("the reason has more than {REASON_CHARS_MAX} characters"),
+        );
+    }
+    if approver.is_some() {
+        ctx.trail.user = Some(Cause::User(approver.clone()));
+    }
+    let shown = row.view(&ctx.view, ctx.now)?;
+    let target = match decision.action {
+        ApprovalAction::Approve => ApprovalState::Approved,
+        ApprovalAction::Decline => ApprovalState::Declined,
+        ApprovalAction::Withdraw => ApprovalState::Withdrawn,
+    };
+    match (shown.state, target) {
+        _ if row.request.state == target => {}
+        (ApprovalState::Waiting, ApprovalState::Approved) => {
+            // These obstacles are temporary, so the request keeps waiting instead of failing.
+            or_refuse!(restore::reconciled(&ctx.view)?);
+            or_refuse!(own_log::silence(ctx)?.map_or(Ok(()), Err));
+            let scored = row.scored.take();
+            row.conclude(ctx, target, Some(verdict))?;
+            let joined = match &verdict.obstacle {
+                Some(error) => Err(error.clone()),
+                None => join(ctx, (consents, contributor, blobs), &shown, scored)?,
+            };
+            row.request.detail = joined.err().map(|error| error.message).unwrap_or_default();
+            row.save(ctx);
+        }
+        (ApprovalState::Waiting, _) => row.conclude(ctx, target, Some(verdict))?,
+        (_, ApprovalState::Withdrawn) if shown.can_withdraw => {
+            return leave(ctx, (consents, contributor), shown.terms.record, Some(verdict));
+        }
+        (ApprovalState::Approved, ApprovalState::Withdrawn) => {
+            return refuse(
+                "conflict",
+                "the report has already been sent, so it cannot be withdrawn",
+            );
+        }
+        (state, _) => {
+            return refuse(
+                "conflict",
+                format!(
+                    "the request is no longer waiting; its state is '{}'",
+                    state.name()
+                ),
+            );
+        }
+    }
+    Ok(Ok(Reply::Recorded(Vec::new())))
+}
+
+/// Joins on the terms of a request.
+fn join(
+    ctx: &mut Context<'_>,
+    (consents, contributor, blobs): (&mut Consents, &mut Contributor, &mut Blobs),
+    ApprovalRequest { terms, form, .. }: &ApprovalRequest,
+    scored: Option<ScoredSums>,
+) -> CommandResult {
+    let (dataset, mode) = (terms.data.name.clone(), terms.mode);
+    consents.changed();
+    match (terms.kind.as_str(), terms.epsilon_max) {
+        ("feedback", _) => {
+            let (epsilon, delta) = terms.source_budget.map(<(f64, f64)>::from).unzip();
+            let joining = feedback::Joining {
+                budget: SourceBudget {
+                    epsilon,
+                    delta,
+                    order: None,
+                },
+                mode,
+                traffic: terms.traffic.clone(),
+                is_dry_run: false,
+                population: terms.data.persons.map(|_| terms.data.source.clone()),
+                period: terms.period,
+            };
+            feedback::enrol(ctx, terms.record, joining)
+        }
+        ("campaign", Some(epsilon_max)) => {
+            let wish = campaigns::Enrolment {
+                campaign: terms.record,
+                dataset,
+                epsilon_max,
+                mode,
+            };
+            campaigns::request(ctx, campaigns::Request::Join(wish))
+        }
+        (_, Some(epsilon_max)) => {
+            let challenge = form.preview.challenge;
+            consents.request(
+                ctx,
+                contributor,
+                consent::Request::Give {
+                    challenge,
+                    dataset,
+                    epsilon_max,
+                },
+            )
+        }
+        // Only the command has the credentials of its model servers.
+        _ if mode == Mode::Trusted && scored.is_none() => Ok(Ok(Reply::Joined)),
+        _ => contributor.join(ctx, blobs, (terms.record, &dataset), scored),
+    }
+}
+
+/// Ends the consent to the series of any record, stops its unsent reports, and withdraws its requests and approvals.
+pub(in crate::series) fn leave(
+    ctx: &mut Context<'_>,
+    (consents, contributor): (&mut Consents, &mut Contributor),
+    record: RecordId,
+    verdict: Option<&Verdict>,
+) -> CommandResult {
+    let mut left = consents.leave(ctx, contributor, record)?;
+    for mut row in rows(&ctx.view, Some(&record))? {
+        if row.view(&ctx.view, ctx.now)?.can_withdraw {
+            row.conclude(ctx, ApprovalState::Withdrawn, verdict)?;
+            left = left.or_else(|_| Ok(Reply::Stopped(Vec::new())));
+        }
+    }
+    Ok(left)
+}

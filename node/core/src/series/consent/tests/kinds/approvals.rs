@@ -1,0 +1,172 @@
+//! Every kind of series under `approval = "required"`.
+
+use fieldmark_api::approvals::{ApprovalAction, ApprovalRequest, ApprovalState, DecideApproval};
+
+use super::*;
+use crate::privacy::datasets;
+use crate::series::approval::{self, Application, Verdict};
+
+/// A company whose join was refused, and that has then requested approval for terms with this change.
+fn requesting(kind: &str, change: fn(&mut Application)) -> Company {
+    let (mut company, join) = Company::invited(kind);
+    company.apply(Change::Policy("approval = 'required'"));
+    let refused = company.node.command(join).unwrap_err();
+    assert!(refused.message.contains("requires approval"), "{kind}: {refused}");
+    let (store, task) = (company.node.store(), company.batch.task);
+    let view = tasks::task(store, &task).unwrap().unwrap();
+    let data = match kind {
+        "feedback" => feedback::stand_in(&view, &format!("served.{}", view.task.name), None),
+        _ => datasets::dataset(store, "july").unwrap().unwrap(),
+    };
+    let terms = json!({
+        "kind": kind.replace("single", "challenge"), "record": if kind == "campaign" { company.series } else { task },
+        "follows": kind != "single", "data": data, "mode": "isolated", "traffic": ["net"], "send_data_to": [],
+        "epsilon_max": matches!(kind, "challenge" | "campaign").then_some(10.0),
+    });
+    let preview = json!({
+        "challenge": company.series, "task": task, "name": "", "dataset": "", "committee": [], "shows": [], "models": [],
+        "leaves": { "numbers": 0, "bytes": 0, "parts": [] },
+        "reveals": { "epsilon": 1, "delta": 0, "neighbouring": "", "odds_factor": 1, "right_guess_max": 1 },
+    });
+    let form = json!({
+        "preview": preview, "operator": view.author, "scenario": "", "scope": "", "is_checked": false,
+        "mismatches": [], "mappings": [],
+    });
+    let mut application = Application {
+        terms: serde_json::from_value(terms).unwrap(),
+        form: serde_json::from_value(form).unwrap(),
+        scored: None,
+    };
+    change(&mut application);
+    company.command(SeriesCommand::RequestApproval(Box::new(application)).into());
+    company.restarted()
+}
+
+fn request(company: &Company) -> ApprovalRequest {
+    approval::list(company.node.store(), None, company.node.now)
+        .unwrap()
+        .remove(0)
+}
+
+fn verdict(company: &Company, action: ApprovalAction) -> Command {
+    let ApprovalRequest { id, digest, .. } = request(company);
+    let decision = DecideApproval {
+        action,
+        digest,
+        reason: String::new(),
+    };
+    SeriesCommand::DecideApproval(Verdict {
+        id,
+        approver: Some("dpo".into()),
+        decision,
+        obstacle: None,
+    })
+    .into()
+}
+
+#[test]
+fn only_an_approval_that_stands_sends_a_report() {
+    use ApprovalAction::{Approve, Decline, Withdraw};
+    for kind in KINDS {
+        let waiting = requesting(kind, |_| {});
+        for (actions, state) in [
+            (&[][..], ApprovalState::Waiting),
+            (&[Decline], ApprovalState::Declined),
+            (&[Approve, Approve], ApprovalState::Approved),
+            (&[Approve, Withdraw], ApprovalState::Withdrawn),
+        ] {
+            let mut company = waiting.restarted();
+            for action in actions {
+                company.command(verdict(&company, *action));
+                company = company.restarted();
+            }
+            let (shown, is_sent) = (request(&company), state == ApprovalState::Approved);
+            assert_eq!(
+                (shown.state, company.sends(), company.is_charged()),
+                (state, is_sent, is_sent),
+                "{kind}: {}",
+                shown.detail
+            );
+        }
+    }
+}
+
+#[test]
+fn an_approval_covers_no_other_data() {
+    let changes: [fn(&mut Application); 2] = [
+        |one| one.terms.data.version.push('0'),
+        |one| one.terms.data.reading.push(' '),
+    ];
+    for kind in KINDS {
+        for change in changes {
+            let mut company = requesting(kind, change);
+            company.command(verdict(&company, ApprovalAction::Approve));
+            assert!(!company.sends() && !company.is_charged(), "{kind}");
+            assert!(
+                kind == "feedback" || request(&company).state == ApprovalState::Failed,
+                "{kind}"
+            );
+        }
+    }
+}
+
+#[test]
+fn the_approval_of_a_standing_consent_does_not_cover_a_single_join() {
+    let mut company = requesting("challenge", |_| {});
+    company.command(verdict(&company, ApprovalAction::Approve));
+    let view = tasks::task(company.node.store(), &company.batch.task)
+        .unwrap()
+        .unwrap();
+    let (operator, previous) = (SecretKey::from_seed(&[OPERATOR; 32]), Some(company.series));
+    let first = tasks::challenge(company.node.store(), &company.series)
+        .unwrap()
+        .unwrap()
+        .challenge;
+    let task = company.node.learn(
+        &operator,
+        Kind::Task,
+        Task {
+            window: 1,
+            min_batch: view.task.min_batch + 1,
+            ..view.task
+        }
+        .encode(),
+    );
+    company.node.learn(
+        &operator,
+        Kind::Challenge,
+        Challenge {
+            task,
+            previous,
+            ..first
+        }
+        .encode(),
+    );
+    assert!(of_series(company.node.store(), &task).unwrap()[0].follows());
+    let join = Command::Series(SeriesCommand::Join {
+        task,
+        dataset: "july".into(),
+    });
+    assert!(
+        company
+            .node
+            .command(join)
+            .unwrap_err()
+            .message
+            .contains("requires approval")
+    );
+}
+
+#[test]
+fn a_request_expires_with_its_window_or_series() {
+    for kind in KINDS {
+        let mut company = requesting(kind, |_| {});
+        match request(&company).expires_at_ms {
+            Some(at) => company.node.now = at,
+            None => drop(company.apply(Change::Stop)),
+        }
+        assert_eq!(request(&company).state, ApprovalState::Expired, "{kind}");
+        let approve = verdict(&company, ApprovalAction::Approve);
+        assert_eq!(company.node.command(approve).unwrap_err().code, "conflict");
+    }
+}
