@@ -46,8 +46,8 @@ fn main() -> Result<()> {
     ] {
         pilot.offer(author, customer, access, megabytes * 1_000_000)?;
         let mut curl = host.programs().leashed(Path::new("curl"));
-        curl.args(["--fail", "--proxy", &pilot.proxy_url(host), "--cacert"])
-            .arg(pilot.path("public-ca.pem"))
+        curl.args(["--fail", "--proxy", &pilot.proxies.proxy_url(host), "--cacert"])
+            .arg(pilot.proxies.path("public-ca.pem"))
             .arg("--output")
             .arg(host.folder().join("weights.bin"))
             .arg(format!("https://{}/{access}/weights.bin", Pilot::SITE));

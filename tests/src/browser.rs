@@ -113,7 +113,7 @@ impl Browser {
         let mut child = command
             .spawn()
             .with_context(|| format!("cannot start `{line}`"))?;
-        let wire = connect(&mut child, &profile.path().join(PORT_FILE));
+        let wire = connect(programs, &mut child, &profile.path().join(PORT_FILE));
         let wire = match wire {
             Ok(wire) => wire,
             Err(error) => {
@@ -168,7 +168,7 @@ fn kill(child: &mut Child) {
 }
 
 /// Waits until the browser says where it listens, and connects.
-fn connect(child: &mut Child, file: &Path) -> Result<Wire> {
+fn connect(programs: &Programs, child: &mut Child, file: &Path) -> Result<Wire> {
     let (port, path) = until("Chromium to listen", START_MAX, || {
         if let Some(ended) = child.try_wait().context("cannot watch Chromium")? {
             bail!("Chromium ended ({ended}) before it listened");
@@ -181,5 +181,5 @@ fn connect(child: &mut Child, file: &Path) -> Result<Wire> {
             .zip(lines.next());
         Ok(found.map(|(port, path)| (port, path.to_owned())))
     })?;
-    Wire::connect(port, &path)
+    Wire::connect(programs, port, &path)
 }

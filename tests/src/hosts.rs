@@ -29,7 +29,7 @@ pub use home::Home;
 pub use line::Line;
 use namespace::Namespace;
 use place::{Place, Subnet};
-pub use proxied::{Pilot, Policy};
+pub use proxied::{Pilot, Policy, Proxies};
 pub use running::Running;
 
 /// Most hosts of one network.

@@ -26,6 +26,16 @@ pub(crate) fn budget(global: &Global, args: &Budget, out: &Output) -> anyhow::Re
     }
 }
 
+/// Warns before a join whose reports a restored node would hold back.
+pub(super) fn warn_if_unreconciled(client: &Client, out: &Output) {
+    if client
+        .get::<Budgets>("budgets")
+        .is_ok_and(|found| found.needs_reconciling)
+    {
+        out.warning(RESTORED.trim_start());
+    }
+}
+
 fn show(global: &Global, args: &Budget, out: &Output) -> anyhow::Result<()> {
     let found = Client::connect(global)?.get::<Budgets>("budgets")?;
     let Some(name) = args.dataset.as_deref() else {

@@ -46,7 +46,8 @@ pub(crate) fn invite(global: &Global, args: &network::Invite, out: &Output) -> a
         Some(challenge) => format!("invite?challenge={}", encoded(challenge)),
         None => "invite".to_owned(),
     };
-    let client = Client::connect(global)?;
+    // This is the first command after an operator's first `node run &`.
+    let client = Client::connect_within(global, CONNECT_MIN)?;
     if args.list {
         return issued::list(&client, out);
     }

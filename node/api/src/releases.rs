@@ -207,7 +207,7 @@ pub struct Published {
     pub version: String,
     /// Total size of all artifacts, in bytes.
     pub size_bytes: u64,
-    /// Whether this node serves the release's blobs, which requires the provider role.
+    /// Whether this node serves the release's blobs, as every node does that publishes.
     pub served: bool,
     /// Who may download the weights.
     #[serde(default)]

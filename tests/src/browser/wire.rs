@@ -1,26 +1,41 @@
 //! Commands and their answers over the browser's web socket, one at a time. Events are not looked at.
 
-use std::net::TcpStream;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::{Value, json};
 use tungstenite::{Message, WebSocket};
 
+use crate::Programs;
+
+/// Copies between its standard streams and a local port, in the background, until both sides have closed.
+const BRIDGE: &str = "exec 3<>/dev/tcp/127.0.0.1/$0; cat <&3 & cat <&0 >&3 &";
 /// Longest wait for one answer.
 const ANSWER_MAX: Duration = Duration::from_secs(60);
 
 /// The connection to a browser.
 #[derive(Debug)]
 pub(super) struct Wire {
-    socket: WebSocket<TcpStream>,
+    socket: WebSocket<UnixStream>,
     last: u64,
 }
 
 impl Wire {
-    /// Connects to the browser that listens on `port` of this machine.
-    pub(super) fn connect(port: u16, path: &str) -> Result<Self> {
-        let stream = TcpStream::connect(("127.0.0.1", port)).context("cannot connect to Chromium")?;
+    /// Connects to the browser that listens on `port` where `programs` run, which may be another network namespace.
+    pub(super) fn connect(programs: &Programs, port: u16, path: &str) -> Result<Self> {
+        let (stream, theirs) = UnixStream::pair()?;
+        let mut bridge = programs.leashed(Path::new("/bin/bash"));
+        bridge.args(["-ec", BRIDGE, &port.to_string()]);
+        bridge
+            .stdin(OwnedFd::from(theirs.try_clone()?))
+            .stderr(Stdio::null());
+        let status = bridge.stdout(OwnedFd::from(theirs)).status()?;
+        ensure!(status.success(), "cannot connect to Chromium");
+        drop(bridge);
         stream
             .set_read_timeout(Some(ANSWER_MAX))
             .context("cannot bound the wait for Chromium")?;

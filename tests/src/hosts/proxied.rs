@@ -65,68 +65,49 @@ pub enum Policy {
     Inspect,
 }
 
-/// The running servers and the public node. They end when this is dropped, or with the thread that started them.
+impl Policy {
+    /// Where nginx forwards to the node.
+    fn path(self) -> &'static str {
+        match self {
+            Self::Tunnel => "/",
+            Self::Inspect => "/fieldmark",
+        }
+    }
+}
+
+/// nginx in front of port 4680 of the first host, and Squid. They end when this is dropped, or with the thread that started them.
 #[derive(Debug)]
-pub struct Pilot<'h> {
-    /// The owner of the public node, which is an aggregator and a provider.
-    pub lab: Participant,
+pub struct Proxies<'h> {
     policy: Policy,
     proxy: &'h Host,
     // Dropped in this order.
-    _node: Running,
     _nginx: Daemon,
     squid: Option<Daemon>,
     folder: TempDir,
 }
 
-impl<'h> Pilot<'h> {
-    /// The name of the public node, which only the proxy resolves.
-    pub const SITE: &'static str = "pilot.example.org";
-    /// Both servers close a connection that is silent for this long.
-    pub const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
-    /// How the password starts, and its `Proxy-Authorization` header.
-    pub const SECRETS: [&'static str; 2] = ["Tr0ub4dor", "c3RhZmY6VHIwdWI0ZG9y"];
-
-    /// Starts it on the hosts of [`Hosts::behind_a_proxy`].
+impl<'h> Proxies<'h> {
+    /// Starts them on the hosts of [`Hosts::behind_a_proxy`].
     ///
     /// # Errors
-    /// When a server or the node does not start.
+    /// When one does not start.
     pub fn start(hosts: &'h Hosts, policy: Policy) -> Result<Self> {
         let [ingress, proxy] = hosts.first()?;
-        let (path, access, private): (_, _, &[&str]) = match policy {
-            Policy::Tunnel => ("/", "http_port 3128\nhttp_access allow all\n", &[]),
-            Policy::Inspect => (
-                "/fieldmark",
-                include_str!("proxied/inspection.conf"),
-                &["--private"],
-            ),
+        let access = match policy {
+            Policy::Tunnel => "http_port 3128\nhttp_access allow all\n",
+            Policy::Inspect => include_str!("proxied/inspection.conf"),
         };
-        let folder = configure(path, access)?;
-        let nginx = Daemon::start(
-            ingress,
-            folder.path(),
-            &format!("{NGINX} -p \"$PWD\" -c nginx.conf"),
-            443,
-        )?;
-        let options = [
-            &["--network", "pilot", "--role", "aggregator", "--role", "provider"],
-            private,
-        ]
-        .concat();
-        let lab = Participant::init_with(ingress.programs(), ingress.folder(), "lab", &options)?;
-        fs::write(lab.data.join("network.toml"), "trusted_proxies = ['127.0.0.1']\n")?;
-        let url = format!("https://{}{path}", Self::SITE);
-        let mut pilot = Self {
-            _node: Running::start_with(&lab, &["--web", "127.0.0.1:4680", "--announce", &url])?,
-            _nginx: nginx,
-            lab,
+        let folder = configure(policy.path(), access)?;
+        let nginx = format!("{NGINX} -p \"$PWD\" -c nginx.conf");
+        let mut proxies = Self {
             policy,
             proxy,
+            _nginx: Daemon::start(ingress, folder.path(), &nginx, 443)?,
             squid: None,
             folder,
         };
-        pilot.start_proxy()?;
-        Ok(pilot)
+        proxies.start_proxy()?;
+        Ok(proxies)
     }
 
     /// Kills Squid, which cuts every connection of the companies.
@@ -172,6 +153,51 @@ impl<'h> Pilot<'h> {
             .with_env("HTTPS_PROXY", self.proxy_url(company))
             .with_env("SSL_CERT_FILE", authority)
     }
+}
+
+/// The running servers and the public node. They end when this is dropped, or with the thread that started them.
+#[derive(Debug)]
+pub struct Pilot<'h> {
+    /// The owner of the public node, which is an aggregator and a provider.
+    pub lab: Participant,
+    // Dropped in this order.
+    _node: Running,
+    /// nginx and Squid.
+    pub proxies: Proxies<'h>,
+}
+
+impl<'h> Pilot<'h> {
+    /// The name of the public node, which only the proxy resolves.
+    pub const SITE: &'static str = "pilot.example.org";
+    /// Both servers close a connection that is silent for this long.
+    pub const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+    /// How the password starts, and its `Proxy-Authorization` header.
+    pub const SECRETS: [&'static str; 2] = ["Tr0ub4dor", "c3RhZmY6VHIwdWI0ZG9y"];
+
+    /// Starts it on the hosts of [`Hosts::behind_a_proxy`].
+    ///
+    /// # Errors
+    /// When a server or the node does not start.
+    pub fn start(hosts: &'h Hosts, policy: Policy) -> Result<Self> {
+        let ([ingress], proxies) = (hosts.first()?, Proxies::start(hosts, policy)?);
+        let private: &[&str] = match policy {
+            Policy::Tunnel => &[],
+            Policy::Inspect => &["--private"],
+        };
+        let options = [
+            &["--network", "pilot", "--role", "aggregator", "--role", "provider"],
+            private,
+        ]
+        .concat();
+        let lab = Participant::init_with(ingress.programs(), ingress.folder(), "lab", &options)?;
+        fs::write(lab.data.join("network.toml"), "trusted_proxies = ['127.0.0.1']\n")?;
+        let url = format!("https://{}{}", Self::SITE, policy.path());
+        Ok(Self {
+            _node: Running::start_with(&lab, &["--web", "127.0.0.1:4680", "--announce", &url])?,
+            lab,
+            proxies,
+        })
+    }
 
     /// Creates a company's data directory, and joins with a new invite. Its node is not started.
     ///
@@ -179,11 +205,11 @@ impl<'h> Pilot<'h> {
     /// When a command fails.
     pub fn invite(&self, host: &Host, name: &str, role: &str) -> Result<Participant> {
         let options = ["--network", "pilot", "--role", role, "--role", "provider"];
-        let company = Participant::init_with(&self.programs(host), host.folder(), name, &options)?;
+        let company = Participant::init_with(&self.proxies.programs(host), host.folder(), name, &options)?;
         let invite = self.lab.ask(&["invite"])?;
         let invite = invite.get("invite").and_then(Value::as_str);
         company.ask(&["join", invite.context("no invite was printed")?])?;
-        if self.policy == Policy::Inspect {
+        if self.proxies.policy == Policy::Inspect {
             let settings = format!("outbound_only = ['{}']\n", Self::SITE);
             fs::write(company.data.join("network.toml"), settings)?;
         }
@@ -216,7 +242,7 @@ impl<'h> Pilot<'h> {
         access: &str,
         bytes: u64,
     ) -> Result<PathBuf> {
-        let package = two_class_package(&self.path("files"), access)?;
+        let package = two_class_package(&self.proxies.path("files"), access)?;
         let weights = package.join("weights.bin");
         let random = blake3::Hasher::new().update(access.as_bytes()).finalize_xof();
         io::copy(&mut random.take(bytes), &mut File::create(&weights)?)?;

@@ -18,6 +18,7 @@ mod challenge;
 mod hub;
 mod language;
 mod marketplace;
+mod pilot;
 mod proxied;
 mod reach;
 pub(crate) mod released;
@@ -25,6 +26,7 @@ mod replicas;
 mod restricted;
 mod routers;
 mod sharing;
+mod shell;
 mod tours;
 mod transfer;
 

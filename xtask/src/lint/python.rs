@@ -1,4 +1,4 @@
-//! Python: ruff reads all of it, mypy the module, what builds its wheel, and the example verifier. `pyproject.toml` has
+//! Python: ruff reads all of it, mypy the module, what builds its wheel, and two examples. `pyproject.toml` has
 //! their settings.
 
 use std::process::Command;
@@ -10,7 +10,12 @@ use crate::setup::packages::{MODULE, VERIFIER};
 use crate::workspace::Workspace;
 
 /// What mypy checks; tests have no types.
-const TYPED: [&str; 3] = ["python/fieldmark", "python/backend.py", "docs/examples/verify.py"];
+const TYPED: [&str; 4] = [
+    "python/fieldmark",
+    "python/backend.py",
+    "docs/examples/verify.py",
+    "docs/examples/pilot.py",
+];
 
 /// Checks all Python files.
 ///

@@ -1,6 +1,9 @@
 //! `budget reconcile`
 
+use std::time::{Duration, Instant};
+
 use fieldmark_api::budgets::{MissedSeries, Reconcile, Reconciliation};
+use fieldmark_api::identities::IdentityView;
 
 use crate::args::{BudgetReconcile, Global};
 use crate::client::Client;
@@ -9,6 +12,11 @@ use crate::output::Output;
 use crate::text;
 
 const PATH: &str = "budgets/reconcile";
+/// Head start of a node that was started just before the command.
+const HEAD_START: Duration = Duration::from_secs(5);
+/// Longest wait for a restored node to recover its records.
+const RECOVERY_MAX: Duration = Duration::from_secs(60);
+const POLL: Duration = Duration::from_millis(200);
 const QUESTION: &str = "Is this complete? Charge it, and let the node report again?";
 const UNCONFIRMED: &str = "Nothing was charged, and the node sends no report yet. Name each series that was joined after the backup with \
      --joined SERIES=DATASET, and confirm with --yes.";
@@ -30,7 +38,8 @@ pub(super) fn reconcile(global: &Global, args: &BudgetReconcile, out: &Output) -
         confirm: args.yes,
         force: args.force,
     };
-    let client = Client::connect(global)?;
+    let client = Client::connect_within(global, HEAD_START)?;
+    wait_for_recovery(&client, out)?;
     let mut found = client.post::<Reconciliation>(PATH, &body)?;
     if !found.is_reconciled && out.confirm(&format!("{}\n{QUESTION}", listing(&found)))? == Some(true) {
         body.confirm = true;
@@ -43,6 +52,19 @@ pub(super) fn reconcile(global: &Global, args: &BudgetReconcile, out: &Output) -
         ),
         false => format!("{}\n{UNCONFIRMED}", listing(&found)),
     })
+}
+
+/// A node that has just started is still syncing. If that takes too long, its refusal explains what to do.
+fn wait_for_recovery(client: &Client, out: &Output) -> anyhow::Result<()> {
+    let is_recovering = || anyhow::Ok(client.get::<IdentityView>("identity")?.awaited.is_some());
+    if is_recovering()? {
+        out.note("waiting for the node to recover this identity's records from its peers");
+    }
+    let started = Instant::now();
+    while started.elapsed() < RECOVERY_MAX && is_recovering()? {
+        std::thread::sleep(POLL);
+    }
+    Ok(())
 }
 
 fn listing(found: &Reconciliation) -> String {

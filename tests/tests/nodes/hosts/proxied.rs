@@ -55,7 +55,7 @@ fn run_pilot(policy: Policy) -> Result<()> {
         together(&[leader, (b, &acme), (c, &globex)], |company| {
             check_locked_down(*company)
         })?;
-        let log = fs::read_to_string(pilot.path("squid-access.log"))?;
+        let log = fs::read_to_string(pilot.proxies.path("squid-access.log"))?;
         let contacted: BTreeSet<&str> = log.lines().filter_map(|line| line.split(' ').nth(3)).collect();
         ensure!(contacted == [Pilot::SITE].into(), "{log}");
     }
@@ -91,8 +91,8 @@ fn interrupted_challenge(
         "--trust-models",
     ];
     first.run_within(&join, LIMIT)?.success()?;
-    pilot.kill_proxy();
-    pilot.start_proxy()?;
+    pilot.proxies.kill_proxy();
+    pilot.proxies.start_proxy()?;
     second.run_within(&join, LIMIT)?.success()?;
     let wait = ["leaderboard", "sides-in-use", "--wait", "200"];
     let board = first.run_within(&wait, LIMIT)?.success()?.json()?;
@@ -123,9 +123,9 @@ fn interrupted_pull(
         until("half of the model", LIMIT, || {
             Ok((pulling.is_finished() || received()? > WEIGHTS_BYTES / 2).then_some(()))
         })?;
-        pilot.kill_proxy();
+        pilot.proxies.kill_proxy();
         ensure!(received()? < WEIGHTS_BYTES, "the proxy was killed too late");
-        pilot.start_proxy()?;
+        pilot.proxies.start_proxy()?;
         let output = pulling.join().ok().context("the pull panicked")??;
         check_no_password(&format!("{output:?}"))
     })?;
@@ -195,7 +195,10 @@ fn doctor_names_the_failing_step_and_an_idle_connection_stays_open() -> Result<(
     let (before, started) = (idle.sockets("dport = :3128")?, Instant::now());
 
     let globex = pilot.invite(other, "globex", "contributor")?;
-    let (proxy, authority) = (pilot.proxy_url(other), pilot.path("public-ca.pem"));
+    let (proxy, authority) = (
+        pilot.proxies.proxy_url(other),
+        pilot.proxies.path("public-ca.pem"),
+    );
     for (variable, value, step) in [
         ("NO_PROXY", Pilot::SITE.to_owned(), "name"),
         ("HTTPS_PROXY", proxy.replace(":3128", ":3129"), "proxy"),

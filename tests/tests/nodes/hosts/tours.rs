@@ -1,28 +1,18 @@
 //! The tours of the tutorials, typed word for word into the shells of three hosts.
 
 use std::ffi::OsString;
-use std::fs::{self, File};
-use std::io::Write as _;
+use std::fs;
 use std::os::unix::fs::symlink;
-use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdin, Stdio};
-use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
-use fieldmark_tests::{
-    Host, Hosts, MockHub, Programs, or_skip, transformers_script, until, with_transformers,
-};
-use rustix::process::{Pid, Signal, kill_process_group};
+use anyhow::{Result, ensure};
+use fieldmark_tests::{Host, Hosts, MockHub, Programs, or_skip, transformers_script, with_transformers};
 use serde_json::Value;
+
+use super::shell::{Shell, bash};
 
 const TUTORIALS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/tutorials");
 /// The tutorials with a tour; each continues the one before.
 const TOURS: [&str; 3] = ["vendor", "company", "operator"];
-/// Longest time for what stands between two fences.
-const BLOCK_MAX: Duration = Duration::from_secs(300);
-/// What a shell says when it has done all that was typed, and when a line of it failed.
-const DONE: &str = "=== done ===";
-const FAILED: &str = "=== failed:";
 /// The folder that is made once, and that every machine then has.
 const TOUR: &str = "tour";
 /// The hub model that the vendor publishes. A mock hub serves a tiny random one under its name.
@@ -65,76 +55,14 @@ fn blocks(tours: &str) -> Vec<(At, String)> {
     found
 }
 
-/// Somebody's shell, and all that was started in it.
-struct Shell {
-    child: Child,
-    input: ChildStdin,
-    said: PathBuf,
-    home: PathBuf,
-}
-
-impl Shell {
-    /// Opens one in an empty home.
-    fn open(host: &Host, programs: &Programs, variables: &[(&str, OsString)]) -> Result<Self> {
-        let home = host.folder().join("home");
-        fs::create_dir_all(&home)?;
-        let said = home.join("said");
-        let screen = File::create(&said)?;
-        let folder = programs.path("");
-        let path = std::env::var("PATH").unwrap_or_default();
-        let mut child = host
-            .programs()
-            .leashed(Path::new("/bin/bash"))
-            .args(["--noprofile", "--norc"])
-            .current_dir(&home)
-            .envs(variables.iter().cloned())
-            .env("HOME", &home)
-            .env("PATH", format!("{}:{path}", folder.display()))
-            .stdin(Stdio::piped())
-            .stdout(screen.try_clone()?)
-            .stderr(screen)
-            .spawn()?;
-        let input = child.stdin.take().context("a shell has no input")?;
-        let mut shell = Self {
-            child,
-            input,
-            said,
-            home,
-        };
-        writeln!(shell.input, "trap 'echo \"{FAILED} $BASH_COMMAND\"' ERR")?;
-        Ok(shell)
-    }
-
-    /// Types a block, with the answer to what its last line asks for, and returns what all of it said.
-    fn type_in(&mut self, block: &str, answer: Option<&str>) -> Result<String> {
-        let before = fs::read_to_string(&self.said)?.len();
-        self.input.write_all(block.as_bytes())?;
-        if let Some(answer) = answer {
-            writeln!(self.input, "{answer}")?;
-        }
-        writeln!(self.input, "echo '{DONE}'")?;
-        let what = format!("the end of\n{block}");
-        let typed = until(&what, BLOCK_MAX, || {
-            let said = fs::read_to_string(&self.said)?.split_off(before);
-            if said.contains(FAILED) {
-                bail!("a line of the tutorials does not work:\n{said}");
-            }
-            if self.child.try_wait()?.is_some() {
-                bail!("a shell ended:\n{said}");
-            }
-            Ok(said.contains(DONE).then_some(said))
-        });
-        typed.with_context(|| fs::read_to_string(&self.said).unwrap_or_default())
-    }
-}
-
-impl Drop for Shell {
-    fn drop(&mut self) {
-        if let Some(group) = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw) {
-            let _ = kill_process_group(group, Signal::KILL);
-        }
-        let _ = self.child.wait();
-    }
+/// Opens a shell in an empty home.
+fn open(host: &Host, programs: &Programs, variables: &[(&str, OsString)]) -> Result<Shell> {
+    let home = host.folder().join("home");
+    fs::create_dir_all(&home)?;
+    Shell::start(
+        bash(host.programs(), programs).envs(variables.iter().cloned()),
+        &home,
+    )
 }
 
 /// The last invite that somebody's screen shows.
@@ -174,9 +102,9 @@ fn every_line_of_the_tours_works_as_it_stands() -> Result<()> {
     let hub = MockHub::start(vendor.programs(), vendor.folder())?;
     let hub_variables = prepare_hub(&hub, &programs)?;
     let mut shells = [
-        Shell::open(vendor, &programs, hub_variables.as_deref().unwrap_or_default())?,
-        Shell::open(company, &programs, &[])?,
-        Shell::open(operator, &programs, &[])?,
+        open(vendor, &programs, hub_variables.as_deref().unwrap_or_default())?,
+        open(company, &programs, &[])?,
+        open(operator, &programs, &[])?,
     ];
     let [first, others @ ..] = &shells;
     for other in others {

@@ -18,7 +18,6 @@ use fieldmark_store::BlobHash;
 
 use super::plan::Plan;
 use super::{artifact_row, known, named, sign, unexpected};
-use crate::home::Role;
 use crate::http::api::held::room;
 use crate::http::extract::{Json, JsonResult, Path};
 use crate::http::{blocking, read};
@@ -44,7 +43,7 @@ pub(crate) async fn publish(handle: NodeHandle, Json(publish): Json<Publish>) ->
         name,
         version,
         size_bytes: packed.release.size(),
-        served: handle.home.config.roles.contains(&Role::Provider),
+        served: true,
         access: packed.release.access(),
         mirrors: packed.release.mirrors().to_vec(),
         trial: packed.trial,
