@@ -486,10 +486,17 @@ class Node:
         `challenge` requests the automatic grant for a challenge's contributors. With `wait`, the call raises an error unless
         access is granted within that many seconds. `for_challenge` asks the vendor to agree to a challenge that you will create.
         """
-        options = [f"--message={message}", *_option("challenge", challenge), *_option("for", for_challenge), *_option("wait", wait)]
+        options = [
+            f"--message={message}",
+            *_option("challenge", challenge),
+            *_option("for", for_challenge),
+            *_option("wait", wait),
+        ]
         return _access(self._ask("access", "request", *["--accept-license"] * accept_license, *options, "--", model))
 
-    def grant_access(self, model: str, customer: str, *, days: float = 365, reason: str = "", for_challenge: str | None = None) -> Row:
+    def grant_access(
+        self, model: str, customer: str, *, days: float = 365, reason: str = "", for_challenge: str | None = None
+    ) -> Row:
         """Grants a customer, given by name or fingerprint, access to all versions of your model. Replaces earlier grants.
 
         `for_challenge` agrees to an operator's request for that challenge, whose companies then also get the weights.
