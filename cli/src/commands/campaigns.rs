@@ -31,8 +31,9 @@ pub(crate) fn campaign(global: &Global, args: &Campaign, out: &Output) -> anyhow
         CampaignAction::List => show::list(global, out),
         CampaignAction::Show(args) => show::show(global, args, out),
         CampaignAction::Join(args) => {
-            super::invite::received::wait(global, &args.campaign.reference, out)?;
-            join::join(global, args, out)
+            super::invite::received::when_ready(global, &args.campaign.reference, out, || {
+                join::join(global, args, out)
+            })
         }
         CampaignAction::Refit(args) => refit::refit(global, args, out),
         CampaignAction::Leave(args) => series::leave(global, SeriesKind::Campaign, &args.reference, out),

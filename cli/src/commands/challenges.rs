@@ -37,8 +37,9 @@ pub(crate) fn challenge(global: &Global, args: &Challenge, out: &Output) -> anyh
         ChallengeAction::List => series::list(global, SeriesKind::Challenge, out),
         ChallengeAction::Show(args) => show(global, SeriesKind::Challenge, &args.reference, out),
         ChallengeAction::Join(args) => {
-            super::invite::received::wait(global, &args.challenge.reference, out)?;
-            join::join(global, args, out)
+            super::invite::received::when_ready(global, &args.challenge.reference, out, || {
+                join::join(global, args, out)
+            })
         }
         ChallengeAction::Leave(args) => series::leave(global, SeriesKind::Challenge, &args.reference, out),
         ChallengeAction::Stop(args) => series::stop(global, SeriesKind::Challenge, args, out),

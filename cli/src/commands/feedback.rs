@@ -70,8 +70,9 @@ pub(crate) fn feedback(global: &Global, args: &Feedback, out: &Output) -> anyhow
         FeedbackAction::Show(args) => show::show(global, args, out),
         FeedbackAction::Check(args) => check::check(global, args, out),
         FeedbackAction::Join(args) => {
-            super::invite::received::wait(global, &args.reference, out)?;
-            series::join(global, args, out)
+            super::invite::received::when_ready(global, &args.reference, out, || {
+                series::join(global, args, out)
+            })
         }
         FeedbackAction::Leave(args) => leave(global, SeriesKind::Feedback, &args.reference, out),
         FeedbackAction::Stop(args) => stop(global, SeriesKind::Feedback, args, out),

@@ -10,8 +10,8 @@ use fieldmark_protocol::invite::{Invite, InviteeRole, Offer};
 use super::{LOOK, committee_table, named, offered, reach};
 use crate::args::Global;
 use crate::client::{Client, data_dir};
-use crate::failure::Failure;
-use crate::output::Output;
+use crate::failure::{Failure, classify};
+use crate::output::{Output, causes};
 use crate::text;
 
 /// Longest wait for the redemption and the records of a series.
@@ -86,9 +86,25 @@ pub(super) fn confirms_trust(invite: &Invite, home: &Home, out: &Output) -> anyh
     Ok(out.confirm(&question)? == Some(true))
 }
 
-/// Waits until the node has redeemed its latest invite to a series, and has that series' records. Without such an invite it returns
-/// at once. The join that follows decides about eligibility.
-pub(crate) fn wait(global: &Global, reference: &str, out: &Output) -> anyhow::Result<()> {
+/// Runs the join of a series once the node is ready for it. A node may be eligible without its invite, so a problem with that
+/// only explains a refusal.
+pub(crate) fn when_ready(
+    global: &Global,
+    reference: &str,
+    out: &Output,
+    join: impl FnOnce() -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    let Some(problem) = wait(global, reference, out)? else {
+        return join();
+    };
+    join().inspect(|()| out.warning(&problem)).map_err(|error| {
+        let message = format!("{}\nAbout your invite: {problem}", causes(&error));
+        Failure::new(classify(&error).1, message).into()
+    })
+}
+
+/// Waits until the node has redeemed its latest invite to a series, if it has one, and has that series' records. Returns what went wrong.
+fn wait(global: &Global, reference: &str, out: &Output) -> anyhow::Result<Option<String>> {
     let (dir, wanted) = (
         data_dir(global)?,
         reference.rsplit('/').next().unwrap_or_default(),
@@ -102,10 +118,7 @@ pub(crate) fn wait(global: &Global, reference: &str, out: &Output) -> anyhow::Re
     let mut is_announced = false;
     while let Some(invite) = ReceivedInvite::all(&dir).into_iter().find(is_meant) {
         let Some(what) = invite.waiting_for else {
-            if let Some(Err(reason)) = invite.redemption {
-                out.warning(&reason);
-            }
-            break;
+            return Ok(invite.redemption.and_then(Result::err));
         };
         let status = Client::connect(global)?.get::<Status>("status")?;
         let is_late = start.elapsed() >= READY_MAX;
@@ -114,13 +127,14 @@ pub(crate) fn wait(global: &Global, reference: &str, out: &Output) -> anyhow::Re
             return Err(Failure::new("refused", message).into());
         }
         if is_late {
-            out.warning(&format!("the node is still waiting for {what}; it keeps trying"));
-            break;
+            return Ok(Some(format!(
+                "the node is still waiting for {what}; it keeps trying"
+            )));
         }
         if !std::mem::replace(&mut is_announced, true) {
             out.note("Waiting for the node to redeem the invite and fetch the records of the series.");
         }
         std::thread::sleep(LOOK);
     }
-    Ok(())
+    Ok(None)
 }
