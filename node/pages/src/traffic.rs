@@ -350,6 +350,7 @@ fn plot(model: &ModelTraffic, (name, of): Metric) -> Markup {
         points
             .iter()
             .flat_map(|(_, point)| [point.lo, point.hi, point.value - PADDING, point.value + PADDING])
+            .map(|value| value.clamp(0.0, 1.0))
             .map(Fixed::from_f64),
     );
     let span_ms = last.from_ms.saturating_sub(first.from_ms).max(1) as f64;

@@ -20,7 +20,10 @@ fn activate(page: &mut Page<'_>, selector: &str, expected: &str) -> Result<()> {
         }
         page.press("Tab")?;
     }
-    bail!("the keyboard does not reach {selector}")
+    bail!(
+        "the keyboard does not reach {selector} in: {}",
+        page.text("main")?
+    )
 }
 
 /// A restricted model that globex asks for, and a challenge on a public one. Both come with markup.
@@ -61,7 +64,9 @@ fn prepare(network: &Consortium) -> Result<()> {
         "label,amount",
         ["fraud,500", "legit,3", "legit,5", "legit,20"],
     )?;
-    network.ask("acme", "data add a.csv --name payments")?;
+    network.ask("acme", "data add a.csv --name payments --budget 8")?;
+    let vendor = &network.people.named(OPERATOR)?.identity;
+    network.ask("acme", &format!("trust add --vendor {vendor}"))?;
     Ok(fs::write(
         network.path("nodes/acme/policy.toml"),
         "approval = 'required'\n",

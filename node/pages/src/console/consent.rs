@@ -2,7 +2,7 @@
 
 use fieldmark_api::approvals::{ApprovalTerms, ConsentForm};
 use fieldmark_api::budgets::{Price, format_epsilon};
-use fieldmark_api::challenges::{JoinPreview, Mode};
+use fieldmark_api::challenges::{JoinPreview, Mode, PreviewedModel};
 use fieldmark_api::persons::Period;
 use fieldmark_results::isolation::{FileAccess, IsolationLevel};
 use maud::{Markup, Render as _, html};
@@ -21,6 +21,7 @@ pub(super) fn form(form: &ConsentForm, terms: Option<&ApprovalTerms>) -> Markup 
     let hosts = terms.map_or(&[][..], |terms| &terms.send_data_to);
     let trusted = preview.committee.iter().filter(|seat| seat.trusted).count();
     let isolation = terms.map_or(preview.isolation, |terms| terms.isolation);
+    let isolation = isolation.filter(|_| preview.models.iter().any(is_release));
     let summary = [
         (
             "What leaves",
@@ -83,7 +84,7 @@ fn purpose(form: &ConsentForm) -> Markup {
             @if form.scenario.is_empty() { ", who states no purpose." } @else { ", who states this purpose:" }
         }
         @if !form.scenario.is_empty() { blockquote.about { (form.scenario) } }
-        p { (form.scope) }
+        p { (form.scope) @if form.scope.contains("window") { " A window is a period in which reports are collected." } }
         p { "You can withdraw until a report is sent. A report that was sent cannot be recalled." }
     }
 }
@@ -123,7 +124,7 @@ fn leaves(preview: &JoinPreview) -> Markup {
 
 fn recipients(preview: &JoinPreview) -> Markup {
     html! {
-        p { "The report is split into secret shares, one for each aggregator. A share reveals nothing on its own." }
+        p { "Aggregators add up the companies' reports. Each receives one secret share of yours, which reveals nothing on its own." }
         ul { @for seat in &preview.committee {
             li { (identity::link(&seat.identity, seat.name.as_deref())) " " (badge(if seat.trusted { "trusted" } else { "not trusted" })) }
         } }
@@ -193,15 +194,17 @@ fn price(price: &Price) -> Markup {
     }
 }
 
+/// Whether Fieldmark runs the model. An external one has a name and no vendor.
+fn is_release(model: &PreviewedModel) -> bool {
+    model.author.is_some() || model.name.is_none()
+}
+
 fn models(preview: &JoinPreview, isolation: Option<IsolationLevel>) -> Markup {
     if preview.models.is_empty() {
         return html! { p { "No model runs on your records. The node computes each report itself." } };
     }
     let is_confined = |level: IsolationLevel| {
-        let mut releases = preview
-            .models
-            .iter()
-            .filter(|model| model.author.is_some() || model.name.is_none());
+        let mut releases = preview.models.iter().filter(|model| is_release(model));
         releases.all(|model| {
             level.confines(FileAccess::of(
                 &model.runtime.as_deref().unwrap_or_default().into(),
@@ -226,8 +229,9 @@ fn models(preview: &JoinPreview, isolation: Option<IsolationLevel>) -> Markup {
             p { "That does not hold for a Python model, which runs its own code: you must trust its vendor." }
         }
         @if preview.mode == Mode::Trusted { p { "The models may already have run on this machine. This decision is about what leaves it." } }
+        @if !preview.models.iter().all(is_release) { p { "Models marked “your own” run outside Fieldmark, which does not isolate them." } }
         @if let Some(level) = isolation {
-            p { "The models run on your machine, at isolation level " (level.describe()) "." @if is_confined(level) { " They cannot read your files or use the network." } }
+            p { "The vendors' models run on your machine, at isolation level " (level.describe()) "." @if is_confined(level) { " They cannot read your files or use the network." } }
             @if !is_confined(level) { p.banner.bad { "These models could read your files at this level, so your records are private only if the models are honest." } }
             @else if level != IsolationLevel::Full && preview.mode == Mode::Isolated { p { "At this level, other processes on the machine can count the records." } }
         }

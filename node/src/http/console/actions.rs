@@ -1,7 +1,8 @@
 //! The console's decisions on requests, consents and access to models.
 
 use fieldmark_api::access::{AccessRow, DecideAccess};
-use fieldmark_api::approvals::{ApprovalAction, DecideApproval};
+use fieldmark_api::approvals::{ApprovalAction, ApprovalState, DecideApproval};
+use fieldmark_ledger::series::Series;
 
 use super::Visit;
 use crate::http::api;
@@ -33,6 +34,30 @@ pub(super) async fn leave(visit: &Visit) -> Result<String, Failure> {
         .iter()
         .find(|consent| consent.series.to_string() == visit.id);
     let consent = consent.ok_or_else(|| Failure::not_found("this consent has already ended"))?;
+    // Withdrawing the approval ends the consent too, and puts the visitor's name on the consent form.
+    for request in all
+        .approvals
+        .iter()
+        .filter(|one| one.state == ApprovalState::Approved && one.can_withdraw)
+    {
+        if Series::of(&visit.handle.store, &request.terms.record)?
+            .is_some_and(|series| series.id == consent.series)
+        {
+            let decision = DecideApproval {
+                action: ApprovalAction::Withdraw,
+                digest: request.digest.clone(),
+                reason: String::new(),
+            };
+            api::approvals::decide_as(
+                &visit.handle,
+                visit.frame.visitor.approver(),
+                request.id.clone(),
+                decision,
+            )
+            .await?;
+            return Ok("consents".to_owned());
+        }
+    }
     let (node, series) = (visit.node(), Path(visit.id.clone()));
     match consent.kind.as_str() {
         "campaign" => drop(api::campaigns::leave(node, series).await?),

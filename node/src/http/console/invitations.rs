@@ -46,7 +46,11 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Failure> {
         if !access.standing.allows_fetch() {
             let Json(license) =
                 api::marketplace::license(visit.node(), release(), Query(Default::default())).await?;
-            licenses.push((access, license.text));
+            let name = license
+                .file
+                .is_none()
+                .then(|| format!("Licence: {}. The vendor supplied no text.", access.license));
+            licenses.push((access, license.text.or(name)));
         }
     }
     let datasets = api::datasets::list(visit.node()).await?.0.datasets;
