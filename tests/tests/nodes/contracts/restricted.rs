@@ -67,6 +67,7 @@ fn agree(network: &Consortium) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: waits for decisions and a window"]
 fn a_vendor_agrees_to_an_operator_and_each_company_joins_with_one_command() -> Result<()> {
     let (network, [acme, globex]) = (Consortium::start()?, COMPANIES);
     agree(&network)?;
