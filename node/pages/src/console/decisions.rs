@@ -47,8 +47,10 @@ pub fn request(request: &ApprovalRequest, frame: &Frame) -> Page {
         section.panel #decision {
             header { h2 { "Decision" } (badge(request.state.name())) }
             ol.timeline {
+                // The same terms can be requested again after a decision.
+                @for one in request.decisions.iter().filter(|one| one.at_ms < request.requested_at_ms) { (decision(one)) }
                 li { "Requested" @if let Some(user) = &request.requested_by { " by " bdi { (user) } } " on " (text::time(request.requested_at_ms)) }
-                @for one in &request.decisions { (decision(one)) }
+                @for one in request.decisions.iter().filter(|one| one.at_ms >= request.requested_at_ms) { (decision(one)) }
                 @if let Some(at_ms) = request.expires_at_ms.filter(|_| is_waiting) { li.none { "Expires on " (text::time(at_ms)) } }
             }
             @if !request.detail.is_empty() { p.sentence { (request.detail) } }
