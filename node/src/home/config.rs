@@ -50,19 +50,20 @@ impl Role {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// Format of the data folder.
+    /// Format of the data directory.
     pub format: u32,
-    /// Name that others see: 1 to 64 bytes.
+    /// Public display name, 1 to 64 bytes.
     pub name: String,
-    /// Network to join: 1 to 32 of `a-z 0-9 -`. Nodes of different networks never talk.
+    /// Name of the network: 1 to 32 characters of `a-z 0-9 -`. Nodes of different networks never connect.
     pub network: String,
     /// The network's founder, if it is private.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub founder: Option<PublicKey>,
-    /// What the node does for others. Default: contributor and provider.
+    /// The node's roles. `contributor` is a company, and `provider` a vendor, which serves the model files that it has.
+    /// Default: those two.
     #[serde(default = "default_roles")]
     pub roles: Vec<Role>,
-    /// libp2p addresses to listen on. Default: lasting ports on all interfaces.
+    /// libp2p addresses to listen on. Default: persistent ports on all interfaces.
     #[serde(default = "default_listen")]
     pub listen: Vec<String>,
     /// libp2p addresses of nodes to join through. Default: none.
@@ -71,16 +72,20 @@ pub struct Config {
     /// Where the private API listens. Default: a free port on loopback.
     #[serde(default = "loopback")]
     pub api: SocketAddr,
-    /// Where the public pages listen. Default: nowhere.
+    /// Listen address of the public pages. Default: disabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pages: Option<SocketAddr>,
-    /// Where blobs are served. Default: a lasting port on all interfaces, which the value `127.0.0.1:0` means too.
+    /// Listen address of a port that serves only the console. Unless it is a loopback address, `node run` needs `--tls-cert` and
+    /// `--tls-key`. Default: the console is only on the API's port.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub console: Option<SocketAddr>,
+    /// Listen address for model downloads. Default, and the meaning of `127.0.0.1:0`: a persistent port on all interfaces.
     #[serde(default = "loopback")]
     pub blobs: SocketAddr,
-    /// Whether nodes on the same LAN find each other even where `network.toml` says no. Default: false.
+    /// Enables discovery on the local network even if `network.toml` disables it. Default: false.
     #[serde(default)]
     pub mdns: bool,
-    /// Most bytes of blobs kept. Default: 50 GiB.
+    /// Disk quota for model files and other blobs, in bytes. Default: 50 GiB.
     #[serde(default = "default_quota")]
     pub blob_bytes_max: u64,
     /// Largest ε of a task this node takes part in, 0.01 to 20. Default: 10.
@@ -89,21 +94,20 @@ pub struct Config {
     /// Largest δ of such a task, 1e-12 to 1e-3. Default: 1e-5.
     #[serde(default = "default_delta")]
     pub delta_max: f64,
-    /// Most source records that a report to such a task may count. Default: a million.
+    /// Largest `records_max` of such a task. Default: 1,000,000.
     #[serde(default = "default_records")]
     pub records_max: u32,
-    /// PEM file of certificate authorities that webhooks over https are checked against beside the system's;
-    /// relative to the data folder. Default: none.
+    /// PEM file with additional certificate authorities for HTTPS webhooks, relative to the data directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub webhook_ca: Option<PathBuf>,
-    /// Interpreter of models of the runtime `python`, a name on the `PATH` or a path. Default: `python3`.
+    /// Interpreter for Python models: a name on the `PATH`, or a path. Default: `python3`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub python: Option<PathBuf>,
-    /// What models may use on this machine: `[limits."*"]` for all, `[limits.NAME]` or `[limits."NAME@VERSION"]`
-    /// for some. Options of a command go before it. Default: nothing is said.
+    /// Resource limits: `[limits."*"]` for all models, `[limits.NAME]` or `[limits."NAME@VERSION"]` for one. Command-line
+    /// options take precedence.
     #[serde(default, skip_serializing_if = "Allowances::is_empty")]
     pub limits: Allowances,
-    /// What becomes of the predictions it serves.
+    /// Retention of served predictions.
     #[serde(default)]
     pub serving: Serving,
     /// What is permitted on this machine.
@@ -123,15 +127,15 @@ pub struct MachinePolicy {
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Serving {
-    /// Most predictions of `infer` kept with their inputs; older inputs are dropped. 0 keeps nothing, of servers either. Default: 10000.
+    /// Maximum number of `infer` predictions stored with their inputs; older inputs are deleted. 0 disables recording, also for
+    /// servers. Default: 10000.
     pub keep: u64,
-    /// Which share of them counts for the field score, 0 to 1, where no feedback window declares another.
-    /// Default: 1.
+    /// Fraction of them that is sampled for the field score, unless a feedback series sets its own rate. Default: 1.
     pub rate: f64,
     /// Days for which the traffic of `serve --feedback` is kept. Default: 30.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub days: Option<u32>,
-    /// The most bytes of that traffic; unlabelled requests are evicted first. Default: 1 GiB.
+    /// Maximum size of that traffic in bytes; unlabelled requests are evicted first. Default: 1 GiB.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes_max: Option<u64>,
 }
@@ -217,6 +221,7 @@ impl Config {
             bootstrap: Vec::new(),
             api: loopback(),
             pages: None,
+            console: None,
             blobs: loopback(),
             mdns: false,
             blob_bytes_max: default_quota(),

@@ -35,10 +35,10 @@ const CONNECTIONS_CEILING: u32 = 10_000;
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(default)]
 pub struct Network {
-    /// Where others reach this node beside the addresses of its own interfaces: an IP address, a host name, a whole
-    /// libp2p address, or the `https://` URL of `web`. For port forwards and containers. Default: none.
+    /// External addresses of this node, for port forwarding and containers: an IP address, a host name, a libp2p address, or
+    /// the `https://` URL of `web`. Default: none.
     pub announce: Vec<String>,
-    /// Where the node accepts peers over WebSocket. Default: nowhere.
+    /// Listen address for peers that connect over WebSocket. Default: disabled.
     pub web: Option<SocketAddr>,
     /// PEM certificate chain of `web`, relative to the data directory. Default: none; an ingress terminates TLS.
     pub web_certificate: Option<PathBuf>,
@@ -49,22 +49,19 @@ pub struct Network {
     pub trusted_proxies: Vec<IpNet>,
     /// The only hosts that the node contacts; it then accepts no connections. Default: no restriction.
     pub outbound_only: Option<Vec<String>>,
-    /// Whether nodes on the same LAN find each other by multicast DNS. Default: true. A node that listens on loopback
-    /// alone never asks.
+    /// Whether nodes on the local network are discovered by mDNS. Default: true, unless the node listens only on loopback.
     pub mdns: bool,
-    /// Whether the node asks its router by UPnP to let others connect to it. Default: true. One that listens on loopback
-    /// alone never asks.
+    /// Whether the node requests port forwarding by UPnP. Default: true, unless the node listens only on loopback.
     pub upnp: bool,
-    /// Most connections to other nodes. Default: 110.
+    /// Maximum number of connections to other nodes. Default: 110.
     pub connections_max: u32,
-    /// Most connections that nodes behind one address may open: an office is often behind one. Default: 32.
+    /// Maximum number of inbound connections from one IP address, which a whole office may share. Default: 32.
     pub connections_per_address_max: u32,
-    /// Most connections that nodes in one /24 (IPv4) or /48 (IPv6) may open. Default: 64.
+    /// Maximum number of inbound connections from one /24 (IPv4) or /48 (IPv6). Default: 64.
     pub connections_per_subnet_max: u32,
-    /// Most bytes a day that this node passes on between nodes behind routers, where others can reach it; 0: none. Default:
-    /// 8 GiB.
+    /// Daily quota of a public node for relaying between nodes behind NAT; 0 disables relaying. Default: 8 GiB.
     pub relay_bytes_per_day: u64,
-    /// Most bytes of models a day that it fetches for nodes which reach nobody who has them; 0: none. Default: 4 GiB.
+    /// Daily quota for downloading models on behalf of nodes that cannot reach a source; 0 disables it. Default: 4 GiB.
     pub fetch_for_others_bytes_per_day: u64,
     /// Whether model cards are fetched in the background, so that search covers them. Default: true.
     pub fetch_cards: bool,

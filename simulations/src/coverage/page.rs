@@ -10,7 +10,7 @@ const INTRODUCTION: &str = "\
 # Coverage of intervals and rank sets
 
 This page measures how often a leaderboard's 95% confidence intervals contain the true value, in simulated
-challenges without cryptography. Records are sampled from populations with known accuracy. The contributor code
+challenges without cryptography. Records are sampled from populations with known accuracy. A company's code
 measures and sums them, the exact sampler adds noise, and the leaderboard code reads the result. Every challenge
 has three models, five slices, δ = 10⁻⁶ and paired statistics.
 

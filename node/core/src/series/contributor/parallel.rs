@@ -1,4 +1,4 @@
-//! Parallel composition of a campaign's rounds and its comparison. `docs/guides/training.md` has the argument.
+//! Parallel composition of a campaign's rounds and its comparison. `docs/explanation/training.md` has the argument.
 //!
 //! A round is always charged in full, although held-out records are not in it. That charge is their credit, and a comparison is
 //! charged only for what the credit does not cover.

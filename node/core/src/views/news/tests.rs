@@ -146,10 +146,7 @@ fn a_result_names_score_and_worst_slice_and_who_is_missing_since_the_window_befo
             "digits@1.0.0 was evaluated in ward-twelve: 0.810, low-light 0.710"
         ]
     );
-    assert_eq!(
-        results[1].detail,
-        "12 → 11 companies, about 2,000 fewer records"
-    );
+    assert_eq!(results[1].detail, "12 → 11 companies, about 2,000 fewer records");
 }
 
 /// It has no item of its own: subscribers of an earlier program would hear of old results once more.
