@@ -47,7 +47,7 @@ pub(crate) fn runnable(
                 at: Some(at),
                 ..Mistake::new(
                     "models",
-                    format!("no contributor could run '{name}': {}", error.message),
+                    format!("no company could run '{name}': {}", error.message),
                 )
             }),
         }

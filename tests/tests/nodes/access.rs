@@ -202,7 +202,7 @@ fn a_model_is_requested_and_granted_while_each_party_is_offline_in_turn() -> Res
     lists_the_acceptance(acme)?;
     let bystander = market.people.named("bystander")?;
     assert_eq!(bystander.ask(&["access", "list"])?, json!({ "access": [] }));
-    refused(bystander, "access grant tumour-net acme", 1, "only the publisher")?;
+    refused(bystander, "access grant tumour-net acme", 1, "only the vendor")?;
 
     ensure!(printed(vendor, "access revoke tumour-net acme")?.contains("cannot be taken back"));
     purchasing.wait_for("access-revocation")?;

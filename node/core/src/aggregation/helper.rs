@@ -149,7 +149,7 @@ impl Helper {
                 Look::Later => {
                     return refused(
                         RefusalCode::Retry,
-                        "a contributor's certificate or endorsement has not reached this node yet",
+                        "a company's certificate or endorsement has not reached this node yet",
                     );
                 }
             }

@@ -293,7 +293,7 @@ impl CompanyPolicy {
         let finding = match rules.min_contributors {
             Some(least) if batch < least => {
                 format!(
-                    "a result may have only {batch} contributors, which the rule `min_contributors = {least}`"
+                    "a result may have only {batch} companies, which the rule `min_contributors = {least}`"
                 )
             }
             _ if rules.closed_eligibility == Some(true) && task.eligibility == Eligibility::Open => {

@@ -474,7 +474,7 @@ impl Blobs {
             for command in hopeless {
                 download.waiting.remove(&command);
                 let only = match download.providers {
-                    Some(_) => "; a restricted release is served only by its publisher and its mirrors",
+                    Some(_) => "; a restricted release is served only by its vendor and its mirrors",
                     None => "",
                 };
                 let message = format!(

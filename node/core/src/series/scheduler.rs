@@ -178,7 +178,7 @@ pub(crate) fn stop(ctx: &mut Context<'_>, record: &RecordId, reason: String) -> 
     };
     let noun = series.kind.noun();
     if series.operator != ctx.identity() {
-        let message = format!("only its operator can stop a {noun}; a contributor can leave it");
+        let message = format!("only its operator can stop a {noun}; a company can leave it");
         return refuse("refused", message);
     }
     if series.stopped.is_some() {

@@ -299,11 +299,9 @@ fn disclosures(eligibility: &Eligibility, min_batch: u32, campaign_totals: Optio
     };
     let subtraction = match min_batch {
         0 | 1 => "A result may consist of your report alone: anyone can then".to_owned(),
-        2 => {
-            "A result may have only 2 contributors: the other can then subtract its own report and".to_owned()
-        }
+        2 => "A result may have only 2 companies: the other can then subtract its own report and".to_owned(),
         count => format!(
-            "A result may have only {count} contributors: the others together can subtract their reports and"
+            "A result may have only {count} companies: the others together can subtract their reports and"
         ),
     };
     let others = match eligibility {
@@ -328,7 +326,7 @@ fn disclosures(eligibility: &Eligibility, min_batch: u32, campaign_totals: Optio
         format!("{subtraction} read your totals, up to the noise."),
         others.to_owned(),
         "Comparing results with and without your report also gives an estimate of your totals.".to_owned(),
-        format!("{participation} that you took part, and when. The number of contributors is public."),
+        format!("{participation} that you took part, and when. The number of companies is public."),
         FETCHED.to_owned(),
     ]
 }

@@ -50,7 +50,7 @@ fn what_cannot_fit_the_window_in_isolated_mode_is_refused_and_can_be_trusted() -
         &network,
         OPERATOR,
         "challenge create pets.toml",
-        &["no contributor could run 'keywords'"],
+        &["no company could run 'keywords'"],
     )
 }
 

@@ -178,7 +178,7 @@ impl Led {
         match member::admits(&ctx.view, &self.task, &report.metadata)? {
             None => no(
                 Retry,
-                "the contributor's node certificate or endorsement has not reached this node yet",
+                "the company's node certificate or endorsement has not reached this node yet",
             ),
             Some(Err(reason)) => no(Rejected, reason.name()),
             Some(Ok(())) => Ok(None),

@@ -141,7 +141,7 @@ pub fn undecidable(
     let name = &view.release.name;
     Ok(if view.author != *me {
         let owner = fingerprinted(view.author_name.as_deref(), &view.author);
-        let message = format!("only the publisher of {name}, {owner}, decides who has access to it");
+        let message = format!("only the vendor of {name}, {owner}, decides who has access to it");
         Some(CommandError::new("refused", message))
     } else if releases(store, &subject(view, *me))?.is_empty() {
         let message = format!("{name} is public");

@@ -118,7 +118,7 @@ fn renewal(
         return Ok(Verdict::Later);
     };
     if measured(&view, releases).is_none() || view.batch() != batch {
-        return deny("the report is not for the publisher's feedback series of this model");
+        return deny("the report is not for the vendor's feedback series of this model");
     }
     let until_ms = renewed_until_ms(&view.task);
     let renewals = case

@@ -136,7 +136,7 @@ impl Arrival<'_> {
             .iter()
             .any(|(_, s)| matches!(s.content().body, Body::Decision(_)));
         if is_new && !parties.contains(&me) && !has_decision {
-            return Ok(all(&statements, "a mirror needs the publisher's decision first"));
+            return Ok(all(&statements, "a mirror needs the vendor's decision first"));
         }
         let is_full = is_new && !is_ours && !statements.is_empty() && !self.has_room(ctx, cases)?;
         let replaced = is_full.then(|| replaceable(ctx, cases, &subject)).flatten();

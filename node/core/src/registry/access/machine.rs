@@ -161,7 +161,7 @@ impl Grants {
                 _ if own_log::silence(ctx)?.is_some() => Verdict::Later,
                 _ if !case.is_blocked() => earned::verdict(&ctx.view, ctx.now, case, request.claim.as_ref())?,
                 None | Some(Claim::Operator(_)) => Verdict::Manual,
-                Some(_) => Verdict::Deny("the publisher denied or revoked your access".to_owned()),
+                Some(_) => Verdict::Deny("the vendor denied or revoked your access".to_owned()),
             };
             let signed = match verdict {
                 Verdict::Manual => continue,

@@ -44,10 +44,10 @@ pub fn refusal(
         (Standing::Public | Standing::Mirror | Standing::Granted { .. }, _) => return Ok(None),
         (Standing::NotRequested, _) => "you have no grant",
         (Standing::Requested, _) => {
-            let error = refused("its publisher has not answered your request yet");
+            let error = refused("its vendor has not answered your request yet");
             return Ok(Some(error.with(Remedy::SeeAccessRequests)));
         }
-        (Standing::Denied, _) => "its publisher denied your request",
+        (Standing::Denied, _) => "its vendor denied your request",
         (Standing::LicenseNotAccepted { .. }, _) => "you have not accepted the licence of this version",
         (Standing::Ended, _) => "your grant has ended",
     };

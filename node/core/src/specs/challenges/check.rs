@@ -77,7 +77,7 @@ impl Spec for ChallengeSpec {
         let (least, found) = (skew + 1, self.window_seconds);
         checks.need((least..=longest).contains(&found), "window_seconds", || {
             format!(
-                "must be between {least} and {longest}, found {found}: contributors stop {skew} s before the window closes"
+                "must be between {least} and {longest}, found {found}: companies stop {skew} s before the window closes"
             )
         });
         checks.patience(self.patience_seconds);
@@ -186,7 +186,7 @@ impl Draft<'_> {
         if let Some(listed) = super::listed(self.eligible.as_deref()).map(<[_]>::len) {
             let is_enough = listed == 0 || listed as u64 >= u64::from(least);
             checks.need(is_enough, "eligible", || {
-                format!("the number of listed contributors is {listed}, but a result needs at least {least} reports{of_groups}")
+                format!("the number of listed companies is {listed}, but a result needs at least {least} reports{of_groups}")
             });
         }
         checks.need(expected == 0 || expected >= least, "reports_expected", || {
@@ -266,9 +266,9 @@ impl Draft<'_> {
         // A name that no release has may be that of a model on a server.
         let takes_external = self.task.is_some() || self.scoring.is_some();
         for unknown in checks.0.iter_mut().filter(|one| one.is_unknown && takes_external) {
-            unknown.message.push_str(
-                "; for a model that contributors run themselves, write ollama:NAME or external:NAME",
-            );
+            unknown
+                .message
+                .push_str("; for a model that companies run themselves, write ollama:NAME or external:NAME");
         }
         let takes_logs = self.feedback.as_ref().is_some_and(|series| series.score_logs);
         for unknown in checks.0.iter_mut().filter(|one| one.is_unknown && takes_logs) {

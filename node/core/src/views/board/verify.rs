@@ -259,7 +259,7 @@ fn proved(board: &Board, witnesses: &[Party], operator_records: usize) -> Vec<St
 
 fn not_proved(required: &Requirements) -> Vec<String> {
     let mut limits = vec![
-        "That the contributors' labels were true, or that they ran the models as stated.",
+        "That the companies' labels were true, or that they ran the models as stated.",
         "That the aggregators were honest: any one of them can change a score without being detected.",
         "That nothing else was signed: later challenges, revocations, cosignatures, or other shares by an aggregator.",
     ];

@@ -112,7 +112,7 @@ fn across_boards(
     let (newer, older) = (ours.standing(newer), theirs.standing(older));
     let differences = regression::across_boards(newer, older, &slices);
     let who = contributor_change(&older.participation(), &newer.participation()).map_or_else(
-        || ", whose contributors may differ".to_owned(),
+        || ", whose companies may differ".to_owned(),
         |change| change.caveat(),
     );
     let how =

@@ -235,7 +235,7 @@ fn releases_on_different_boards_are_compared_on_slices_of_equal_name_and_it_is_s
     );
     assert!(item.detail.starts_with("blur -0.300"), "{}", item.detail);
     assert!(
-        item.detail.contains("whose contributors may differ"),
+        item.detail.contains("whose companies may differ"),
         "{}",
         item.detail
     );

@@ -331,7 +331,7 @@ fn publishers(index: &Index, wanted: &[String], notes: &mut Vec<String>) -> Vec<
             )),
             1 => {}
             _ => notes.push(format!(
-                "{count} publishers match '{value}'; give a fingerprint to select one"
+                "{count} vendors match '{value}'; give a fingerprint to select one"
             )),
         }
     }

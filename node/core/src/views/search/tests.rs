@@ -341,7 +341,7 @@ fn unknown_values_get_a_note_and_invalid_ones_an_error() {
         ),
         (
             "'author': 'ada'",
-            "2 publishers match 'ada'; give a fingerprint to select one",
+            "2 vendors match 'ada'; give a fingerprint to select one",
         ),
     ] {
         assert_eq!(catalogue.page(&search(fields)).notes, [expected]);

@@ -134,7 +134,7 @@ fn terms(directory: &mut Directory<'_>, view: &ReleaseView) -> Result<AccessTerm
     let description = match release.access() {
         Access::Public => "Anyone can download the weights.",
         Access::Request => {
-            "Downloading the weights needs a grant from the publisher. Accept the licence and send a request."
+            "Downloading the weights needs a grant from the vendor. Accept the licence and send a request."
         }
         Access::Feedback => {
             "The first grant is automatic once you accept the licence. Reports to the model's feedback series renew it."

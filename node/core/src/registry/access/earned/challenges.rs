@@ -146,7 +146,7 @@ pub(crate) fn request(
         }
         Verdict::Grant { .. } => case
             .is_blocked()
-            .then(|| "the publisher denied or revoked your access".to_owned()),
+            .then(|| "the vendor denied or revoked your access".to_owned()),
     };
     if let Some(cause) = cause {
         let (name, label) = (&view.task.name, release.label());

@@ -330,10 +330,7 @@ fn only_a_counted_report_of_the_customer_renews() {
         changed(|proof| proof.receipt.signature[0] ^= 1),
         "receipt is invalid",
     );
-    denied(
-        changed(|proof| proof.receipt.window += 1),
-        "not for the publisher's",
-    );
+    denied(changed(|proof| proof.receipt.window += 1), "not for the vendor's");
     denied(changed(|proof| proof.opening[0] ^= 1), "another identity");
     denied(changed(|proof| proof.inclusion.path.clear()), "not part of");
     denied(changed(|proof| proof.inclusion.count = u64::MAX), "not part of");
@@ -351,7 +348,7 @@ fn only_the_publishers_series_of_the_same_model_renews() {
         market.by_vendor(&other_model),
     ] {
         let proof = market.release(task, &customer());
-        denied(market.renew(OPENS_MS, &proof), "not for the publisher's");
+        denied(market.renew(OPENS_MS, &proof), "not for the vendor's");
     }
     let mut stranger = Market::new(Access::Feedback);
     let proof = stranger.report(0);

@@ -189,7 +189,7 @@ fn a_customer_asks_only_the_publisher_and_answers_like_a_node_without_the_releas
     node.grant(id, ADA, ME);
     node.pull();
     node.fail_for(60_000);
-    assert!(node.describe().contains("only by its publisher and its mirrors"));
+    assert!(node.describe().contains("only by its vendor and its mirrors"));
     assert_eq!(answers(&mut node), before);
     node.refuses_eve(&[]);
 
