@@ -169,6 +169,15 @@ impl<'a> Check<'a> {
                 out,
             ) {
                 Ok(models) => self.models = models,
+                Err(error)
+                    if self.task.recurrence.is_none()
+                        && self.task.training.is_none()
+                        && causes(&error).contains("you have no grant") =>
+                {
+                    let message = "the data was not compared with the models, because one is restricted; `challenge join` with \
+                        --accept-license obtains access, but a dry run does not";
+                    self.skipped = Some(message.to_owned());
+                }
                 Err(error) => {
                     self.skipped = Some(format!(
                         "the data was not compared with the models: {}",

@@ -19,6 +19,8 @@ use super::structured::Bounds;
 
 /// Most values that are kept as examples of a mismatch.
 const EXAMPLES_MAX: usize = 6;
+/// The end of the warning that counts the records without a usable label.
+pub const UNLABELLED: &str = "records have a label outside the data contract, and are not scored";
 
 /// The mismatches between a dataset and a task.
 #[derive(Debug, Clone, Default, Serialize)]
@@ -175,9 +177,8 @@ impl Findings {
             }
         }
         if unlabelled > 0 {
-            self.warnings.push(format!(
-                "{unlabelled} of {records} records have a label outside the data contract, and are not scored"
-            ));
+            self.warnings
+                .push(format!("{unlabelled} of {records} {UNLABELLED}"));
         }
         self.warnings.extend(
             checks

@@ -157,7 +157,28 @@ fn remote_scoring(network: &Consortium, acme: &Participant, token: &str) -> Resu
     assert_eq!(network.charges(ACME)?, 1);
     assert_eq!(at(&network.ask(ACME, line)?, "/joined")?, true);
     assert_eq!(network.charges(ACME)?, 2);
-    Ok(())
+    aborted(network)
+}
+
+/// A request whose window is aborted holds no budget.
+fn aborted(network: &Consortium) -> Result<()> {
+    let spent = || {
+        anyhow::Ok(
+            at(
+                &network.ask(ACME, "budget")?,
+                "/budgets/0/population/epsilon_largest",
+            )?
+            .clone(),
+        )
+    };
+    network.create("mistaken", KEYS)?;
+    let before = spent()?;
+    waiting(network, "challenge join mistaken --dataset own --trust-models")?;
+    assert_ne!(spent()?, before);
+    network.ask(OPERATOR, "challenge abort mistaken --reason mistake")?;
+    fieldmark_tests::until("the release of the hold", LIMIT, || {
+        Ok((spent()? == before).then_some(()))
+    })
 }
 
 fn standing_consents(network: &Consortium, acme: &Participant, token: &str) -> Result<()> {

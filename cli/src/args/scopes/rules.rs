@@ -136,7 +136,7 @@ pub(super) const RULES: &[Rule] = &[
     rule("export", &["--npm-packages --no-test"], "with --for web", |run| run.has_value("--for", &["web"])),
     rule("publish", &["--mirror"], "with --access request or feedback", |run| run.may(Fact::Restricted)),
     rule("challenge join", &["--accept-license"],
-        "when a challenge with restricted models is joined", |run| run.may(Fact::Restricted) && !run.has("--dry-run")),
+        "when a challenge with restricted models is joined, without --dry-run", |run| run.may(Fact::Restricted) && !run.has("--dry-run")),
     rule("challenge join, campaign join", &["--delta --order --period"], "to a file that is not registered yet", |run| !run.is(Fact::Registered)),
     rule("challenge join", &["--budget"],
         "to a new file when --epsilon-max is given", |run| !(run.is(Fact::Registered) && run.has("--epsilon-max"))),

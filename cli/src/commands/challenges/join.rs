@@ -61,7 +61,7 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
         return preview::preview(&joining, &named);
     }
     // Before it costs anything.
-    let mut shown = joining.review(&named)?;
+    let shown = joining.review(&named)?;
     let dataset = match named {
         Named::Registered(dataset) => Some(*dataset),
         Named::File(path, name) => {
@@ -76,9 +76,22 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
         }
         Named::Unknown => None,
     };
-    let name = dataset.as_ref().map_or(&args.dataset, |dataset| &dataset.name);
+    let advice = dataset
+        .as_ref()
+        .and_then(|dataset| dataset::label_advice(dataset, &args.challenge.reference, &shown));
+    submit(&joining, dataset.as_ref(), shown)?;
+    if let Some(advice) = advice {
+        out.warning(&advice);
+    }
+    Ok(())
+}
+
+/// Joins or requests approval, and prints the result. `shown` are the lines about the data that were printed before.
+fn submit(joining: &Joining<'_>, dataset: Option<&Dataset>, mut shown: Vec<String>) -> anyhow::Result<()> {
+    let (global, args, out) = (joining.global, joining.args, joining.out);
+    let name = dataset.map_or(&args.dataset, |dataset| &dataset.name);
     let is_new = (joining.challenge.contribution.as_ref()).is_none_or(|own| own.state == "failed");
-    if let Some(dataset) = dataset.as_ref().filter(|_| is_new) {
+    if let Some(dataset) = dataset.filter(|_| is_new) {
         if args.accept_license {
             let releases = &joining.task.statistics.releases;
             access::challenges::obtain(&joining.client, joining.challenge.row.id, releases, out)?;
@@ -92,7 +105,7 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
             return approvers::print_waiting(global, &pending, out);
         }
     }
-    let scored = match &dataset {
+    let scored = match dataset {
         Some(dataset) if is_new && joining.mode == Mode::Trusted => {
             Some(joining.admitted_and_scored(dataset, &shown)?)
         }
@@ -104,7 +117,7 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
     let Some(joined) = approvers::joined(global, &response, out)? else {
         return Ok(());
     };
-    print_joined(&joining, &joined, warnings, &shown)
+    print_joined(joining, &joined, warnings, &shown)
 }
 
 /// Prints the result of a join. `shown` are the lines about the data that were printed before it.

@@ -5,6 +5,7 @@ use std::time::Instant;
 use fieldmark_api::challenges::{ChallengeDetail, JoinPreview, Mode};
 use fieldmark_api::datasets::Dataset;
 use fieldmark_api::failure::Refusal;
+use fieldmark_fl::privacy::Relation;
 use fieldmark_node::private_eval::conformance::Findings;
 use fieldmark_node_core::aggregation::committee::UNCERTIFIED;
 use fieldmark_node_core::series::contributor;
@@ -39,6 +40,16 @@ pub(super) fn preview(joining: &Joining<'_>, named: &Named) -> anyhow::Result<()
         found.refused = contributor::supports(&joining.task, joining.mode)
             .err()
             .map(Refusal::from);
+    }
+    // The node knows the unit of privacy only of a registered dataset.
+    let has_persons =
+        joining.task.statistics.extra.per_person || joining.args.registration.reading.person.is_some();
+    if matches!(named, Named::File(..)) && has_persons {
+        (found.per_person, found.windows_per_person) = (true, joining.task.windows_per_person());
+        found.reveals.neighbouring = Relation::AddOrRemoveOnePerson.to_string();
+        add_field(&mut value, "per_person", true);
+        add_field(&mut value, "windows_per_person", found.windows_per_person);
+        add_field(&mut value, "reveals", &found.reveals);
     }
     if let Some(message) = super::join::over_budget(joining.epsilon(&found), joining.args) {
         found.refused.get_or_insert_with(|| refusal("budget", &message));

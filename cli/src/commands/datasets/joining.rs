@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use fieldmark_api::datasets::{AddedDataset, Dataset, Datasets};
-use fieldmark_node::private_eval::conformance::Findings;
+use fieldmark_node::private_eval::conformance::{Findings, UNLABELLED};
 use fieldmark_node_core::privacy::budgets::EPSILON_DEFAULT;
 use fieldmark_node_data::{DataKind, ReadOptions, TargetKind};
 use fieldmark_protocol::task::Task;
@@ -14,6 +14,7 @@ use crate::args::scopes::Fact;
 use crate::client::Client;
 use crate::commands::contract::{self, Check};
 use crate::commands::datasets::reading::fields;
+use crate::commands::invite::quoted;
 use crate::failure::{Failure, classify};
 use crate::output::Output;
 use crate::text;
@@ -189,11 +190,41 @@ fn refuse_contradictions(dataset: &Dataset, args: &DataChoice<'_>) -> anyhow::Re
     }
     let message = format!(
         "dataset '{0}' was registered with other options: {1}; omit them, or change the dataset by passing them to \
-         `fieldmark data add FILE --name {0}`. What it has spent stays spent",
+         `{2}`, and then repeat this command. What it has spent stays spent",
         dataset.name,
-        flags.join(", ")
+        flags.join(", "),
+        add_command(dataset)
     );
     Err(Failure::usage(message).into())
+}
+
+/// The command that changes how a registered dataset is read.
+fn add_command(dataset: &Dataset) -> String {
+    format!(
+        "fieldmark data add {} --name {}",
+        quoted(&dataset.path),
+        dataset.name
+    )
+}
+
+/// The last warning of a join whose findings, `lines`, count labels outside the contract. Labels may not decide whether a report
+/// is sent, so the join has gone ahead.
+pub(in crate::commands) fn label_advice(
+    dataset: &Dataset,
+    challenge: &str,
+    lines: &[String],
+) -> Option<String> {
+    let line = lines.iter().find(|line| line.ends_with(UNLABELLED))?;
+    let repair = match lines.iter().any(|line| line.contains("--label-map")) {
+        true => format!("run `{} --label-map VALUE=CLASS,...`", add_command(dataset)),
+        false => format!("correct the labels, run `{}`", add_command(dataset)),
+    };
+    Some(format!(
+        "{}, but the report costs the full ε. Until it is sent, you can withdraw with `fieldmark challenge leave {}`; then \
+         {repair}, and join again",
+        line.trim_start_matches("warning: "),
+        quoted(challenge)
+    ))
 }
 
 /// Whether a known value has everything that is stated.

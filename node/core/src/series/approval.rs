@@ -23,7 +23,7 @@ use crate::privacy::datasets;
 mod commands;
 
 pub use commands::{Application, Verdict};
-pub(super) use commands::{decide, leave, request};
+pub(super) use commands::{decide, leave, release_expired, request};
 
 /// The start of the table's keys in `Column::Meta`.
 pub const PREFIX: &[u8] = b"approvals/";

@@ -68,7 +68,11 @@ pub(crate) async fn decide_as(
     };
     handle.command(SeriesCommand::DecideApproval(verdict)).await?;
     private_eval::tables::prune(handle);
-    Ok(show(handle.clone(), Path(request.id)).await?.0)
+    let Json(decided) = show(handle.clone(), Path(request.id)).await?;
+    if (request.state, decided.state) == (ApprovalState::Waiting, ApprovalState::Failed) {
+        tracing::warn!(request = %decided.id, reason = %decided.detail, "the request was approved, but the join failed");
+    }
+    Ok(decided)
 }
 
 /// Reads the dataset as a join does before anything is scheduled, because that takes a time that depends on the records.

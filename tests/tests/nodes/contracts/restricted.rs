@@ -92,6 +92,10 @@ fn a_vendor_agrees_to_an_operator_and_each_company_joins_with_one_command() -> R
     )?;
     let join = "challenge join fraud --dataset payments.csv --trust-models --budget 8 --person customer --population customers \
         --label outcome --label-map 1=fraud,0=legit --column betrag=amount --fill 0";
+    assert_eq!(
+        network.ask(acme, &format!("{join} --dry-run"))?["per_person"],
+        true
+    );
     refused(&network, acme, join, &["join with --accept-license"])?;
     for (stated, other, flag) in [
         ("1=fraud", "1=legit", "--label-map"),
@@ -102,7 +106,7 @@ fn a_vendor_agrees_to_an_operator_and_each_company_joins_with_one_command() -> R
             &network,
             acme,
             &join.replace(stated, other),
-            &["registered with other options", flag],
+            &["registered with other options", flag, "--name payments`"],
         )?;
     }
     for company in [acme, acme, globex] {

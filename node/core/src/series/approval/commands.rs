@@ -163,6 +163,23 @@ fn replace_waiting(ctx: &mut Context<'_>, record: &RecordId) -> Result<(), Store
     Ok(())
 }
 
+/// Expires the requests with scored sums whose window has ended early, and releases the cost held for their persons. The sums are
+/// dropped in the same write, so they are never sent. At the window's planned end, a hold lapses by itself.
+pub(in crate::series) fn release_expired(ctx: &mut Context<'_>) -> Result<(), StoreError> {
+    for mut row in rows(&ctx.view, None)? {
+        let is_held = row.request.state == ApprovalState::Waiting
+            && row.scored.is_some()
+            && row.request.expires_at_ms.is_some_and(|at| at > ctx.now);
+        if is_held && row.is_expired(&ctx.view, ctx.now)? {
+            (row.request.state, row.scored) = (ApprovalState::Expired, None);
+            row.save(ctx);
+            let series = series_of(&ctx.view, &row.request.terms.record)?;
+            contributor::persons::hold_campaign(ctx, series, 0)?;
+        }
+    }
+    Ok(())
+}
+
 /// When a request expires, or why its challenge cannot be joined. The other kinds have their own dry runs.
 fn deadline(ctx: &Context<'_>, Application { terms, form, .. }: &Application) -> Checked<Option<u64>> {
     let Some(view) = tasks::task(&ctx.view, &terms.record)? else {

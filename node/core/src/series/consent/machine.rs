@@ -29,6 +29,8 @@ pub(crate) struct Consents {
     due_at_ms: u64,
     /// Whether a record arrived that may stop unsent reports.
     needs_review: bool,
+    /// Whether a record arrived that may end the window of a request for approval.
+    needs_expiry: bool,
     /// The feedback series that take served requests, in the order of their datasets.
     sampled: Vec<feedback::Series>,
     /// Whether the requests and labels that were spooled while this node was stopped have been stored.
@@ -41,6 +43,7 @@ impl Consents {
     /// Notes a record that may add a window, stop a series, or revoke or replace a key.
     pub(crate) fn stored(&mut self, record: &Record) {
         let (kind, author) = (record.header().kind, record.header().author);
+        self.needs_expiry |= matches!(kind, Kind::Abort | Kind::Transcript | Kind::Withdrawal);
         self.needs_review |= matches!(
             kind,
             Kind::Withdrawal | Kind::NodeRevocation | Kind::NodeCertificate
@@ -83,6 +86,9 @@ impl Consents {
     ) -> Result<(), StoreError> {
         if std::mem::take(&mut self.needs_review) {
             contributor.review(ctx)?;
+        }
+        if std::mem::take(&mut self.needs_expiry) {
+            crate::series::approval::release_expired(ctx)?;
         }
         if self.due_at_ms <= ctx.now {
             (self.operators, self.sampled, self.due_at_ms) = (BTreeSet::new(), Vec::new(), u64::MAX);
