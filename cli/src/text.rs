@@ -137,7 +137,9 @@ pub(crate) fn fraction(value: Option<f64>) -> String {
 pub(crate) fn when(at_ms: u64) -> String {
     let now = now_ms();
     if at_ms > now {
-        format!("in {}", duration((at_ms - now) / 1000))
+        // The margin keeps a deadline that was just set to 7 days from being rounded down to 6.
+        let seconds = (at_ms - now) / 1000;
+        format!("in {}", duration(seconds + (seconds / 200).min(600)))
     } else {
         format!("{} ago", duration((now - at_ms) / 1000))
     }
@@ -181,6 +183,7 @@ mod tests {
     #[test]
     fn times_are_told_from_now() {
         assert!(when(0).ends_with("days ago"));
+        assert_eq!(when(now_ms() + 7 * 86_400_000 - 1000), "in 7 days");
         assert!(when(u64::MAX).starts_with("in "));
     }
 }

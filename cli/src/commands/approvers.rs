@@ -56,7 +56,15 @@ impl Appointed {
 
 /// `join --approver`: requires approval, and adds the approver unless they exist.
 pub(super) fn appoint(home: &Home, name: &str, out: &Output) -> anyhow::Result<Appointed> {
+    let was_required = read_policy(home.path()).requires_approval();
     home.require_approval()?;
+    // Only a node that has run can have joined anything.
+    if !was_required && home.blobs_dir().exists() {
+        out.warning(
+            "anything that this node joined earlier now needs approval too: it stops unsent reports, skips later windows and \
+             leaves campaigns. Repeat those joins to request approval; see `fieldmark consents`",
+        );
+    }
     Appointed::add(home, name, out)
 }
 

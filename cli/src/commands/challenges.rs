@@ -57,7 +57,9 @@ pub(crate) fn challenge(global: &Global, args: &Challenge, out: &Output) -> anyh
 /// `challenge show` and `feedback show`: a window, or the latest window of a series with the results so far.
 pub(super) fn show(global: &Global, kind: SeriesKind, reference: &str, out: &Output) -> anyhow::Result<()> {
     let client = Client::connect(global)?;
-    let mut found = client.get::<ChallengeDetail>(&format!("challenges/{}", encoded(reference)))?;
+    let mut found = client
+        .get::<ChallengeDetail>(&format!("challenges/{}", encoded(reference)))
+        .inspect_err(|_| super::invite::received::warn_if_excluded(&client, out))?;
     let mut results = String::new();
     // Programs rely on `challenge show --json` to return the window of exactly this name.
     if !(out.is_json() && kind == SeriesKind::Challenge)

@@ -1,9 +1,9 @@
 //! `invite` and `join`: how people on different machines find each other.
 
+mod input;
 pub(super) mod issued;
 pub(super) mod received;
 
-use std::io::IsTerminal as _;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -16,7 +16,6 @@ use fieldmark_node::home::{Home, HomeError, InitOptions, Role, now_ms};
 use fieldmark_node::http::api::invites;
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::invite::{ChallengeInvite, Invite, InviteeRole, Named};
-use rustix::io::retry_on_intr;
 use serde::Serialize;
 use serde_json::json;
 
@@ -37,8 +36,8 @@ const CONNECT_MIN: Duration = Duration::from_secs(2);
 const CONNECT_MAX: Duration = Duration::from_secs(12);
 /// Time between two looks for it.
 const LOOK: Duration = Duration::from_millis(200);
-/// Longest line that is read, in bytes.
-const LINE_BYTES_MAX: usize = 64 * 1024;
+/// How to rename a node.
+const RENAME: &str = "change `name` in its config.toml and restart the node";
 
 /// `invite`
 pub(crate) fn invite(global: &Global, args: &network::Invite, out: &Output) -> anyhow::Result<()> {
@@ -120,7 +119,7 @@ pub(crate) fn join(global: &Global, args: &JoinNetwork, out: &Output) -> anyhow:
         unanswered: status.as_ref().and_then(reach::unanswered),
         connected: status.is_some_and(|status| !status.peers.is_empty()),
         next: next(global, &invite, client.as_ref()),
-        data: data_option(global),
+        data: needed_data_option(global),
     };
     let trusted: Vec<PublicKey> = offered
         .iter()
@@ -143,13 +142,20 @@ pub(crate) fn join(global: &Global, args: &JoinNetwork, out: &Output) -> anyhow:
         next: &done.next,
     });
     let appointed = text::optional(approver.map(|one| format!("\n\n{}", one.text())));
-    out.result(&value, || told(&invite, &home, &done) + &appointed)
+    out.result(&value, || told(&invite, &home, &done) + &appointed)?;
+    if args.name.is_none() {
+        received::warn_if_named_otherwise(&invite, &home, out);
+    }
+    if done.connected {
+        received::warn_if_rejected(&invite, &home, out);
+    }
+    Ok(())
 }
 
 /// The invite of a `join`, if it can be used.
 fn read(args: &JoinNetwork) -> anyhow::Result<Invite> {
     let line = if args.line.is_empty() {
-        ask_line()?
+        input::ask()?
     } else {
         args.line.join(" ")
     };
@@ -171,23 +177,6 @@ fn read(args: &JoinNetwork) -> anyhow::Result<Invite> {
         return Err(Failure::new("refused", message).into());
     }
     Ok(invite)
-}
-
-/// Asks for the invite. No more than one line is taken from the input: what follows is for others.
-fn ask_line() -> anyhow::Result<String> {
-    let input = std::io::stdin();
-    if input.is_terminal() {
-        crate::output::prompt("Paste the line that `fieldmark invite` printed on the other machine: ");
-    }
-    let (mut line, mut byte) = (Vec::new(), [0]);
-    while line.len() < LINE_BYTES_MAX {
-        let read = retry_on_intr(|| rustix::io::read(&input, &mut byte));
-        if read.context("cannot read the invite")? == 0 || byte == [b'\n'] {
-            break;
-        }
-        line.extend(byte);
-    }
-    String::from_utf8(line).context("the invite is not UTF-8 text")
 }
 
 /// What `join` prints for programs.
@@ -225,6 +214,14 @@ struct Done {
 pub(super) fn data_option(global: &Global) -> String {
     let data = global.home.as_ref().map(|data| data.display().to_string());
     data.map_or_else(String::new, |data| format!(" --home {}", quoted(&data)))
+}
+
+/// As [`data_option`], but empty if the environment already names the directory.
+fn needed_data_option(global: &Global) -> String {
+    if global.home == std::env::var_os("FIELDMARK_DATA").map(PathBuf::from) {
+        return String::new();
+    }
+    data_option(global)
 }
 
 /// The data folder, and whether it was made for this.
@@ -271,7 +268,7 @@ fn folder(global: &Global, args: &JoinNetwork, invite: &Invite) -> anyhow::Resul
         "this is your own invite; send it to someone else".to_owned()
     } else if let Some(name) = args.name.as_ref().filter(|name| **name != home.config.name) {
         format!(
-            "{}: this data directory already has the name '{}', not '{name}'; remove --name",
+            "{}: this data directory already has the name '{}', not '{name}'; remove --name, or {RENAME}",
             dir.display(),
             home.config.name
         )
@@ -327,7 +324,7 @@ fn connected(client: &Client, invite: &Invite, out: &Output) -> Option<Status> {
 
 /// Commands that come next.
 fn next(global: &Global, invite: &Invite, client: Option<&Client>) -> Vec<String> {
-    let data = data_option(global);
+    let data = needed_data_option(global);
     let mut next = Vec::new();
     if client.is_none() {
         next.push(format!("fieldmark node run{data}"));
@@ -339,8 +336,12 @@ fn next(global: &Global, invite: &Invite, client: Option<&Client>) -> Vec<String
         }
         Some(challenge) => {
             let id: String = challenge.id.to_string().chars().take(ID_DIGITS).collect();
-            let dataset = client.and_then(only_dataset).unwrap_or_else(|| "NAME".to_owned());
-            let dataset = quoted(&dataset);
+            let terms = invite.offer.as_ref().and_then(|offer| offer.terms);
+            let dataset = match client.and_then(only_dataset) {
+                Some(name) => quoted(&name),
+                None if terms.is_some_and(|terms| terms.per_person) => "FILE --person COLUMN".to_owned(),
+                None => "FILE".to_owned(),
+            };
             next.push(if challenge.is_campaign {
                 format!("fieldmark campaign show {id}{data}")
             } else if received::is_feedback(invite) {

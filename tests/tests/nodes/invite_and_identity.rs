@@ -398,5 +398,23 @@ fn an_invite_to_another_network_or_a_changed_one_leaves_everything_as_it_was() -
     ] {
         ensure!(told.contains(part), "no '{part}' in\n{told}");
     }
+    refused(
+        &nowhere,
+        &["join", line, "--name", "late"],
+        FAILED,
+        "change `name`",
+    )?;
+    // A node creates this directory when it first runs.
+    fs::create_dir_all(nowhere.data.join("blobs"))?;
+    let named = ada.ask(&["invite", "--for", "late", "--role", "vendor"])?;
+    let mut command = programs.fieldmark();
+    command
+        .args(["join", text(&named, "/invite")?, "--approver", "dpo"])
+        .env("FIELDMARK_DATA", &nowhere.data);
+    let output = answer(&programs, command, LIMIT)?.success()?;
+    ensure!(!output.stdout.contains("--home"), "{output:?}");
+    for warning in ["keeps the name", "needs approval too"] {
+        ensure!(output.stderr.contains(warning), "{output:?}");
+    }
     node.stop()
 }

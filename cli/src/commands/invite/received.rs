@@ -7,7 +7,7 @@ use fieldmark_node::home::{Home, ReceivedInvite};
 use fieldmark_node::http::api::invites;
 use fieldmark_protocol::invite::{Invite, InviteeRole, Offer};
 
-use super::{LOOK, committee_table, named, offered, reach};
+use super::{CONNECT_MIN, LOOK, RENAME, committee_table, named, offered, reach};
 use crate::args::Global;
 use crate::client::{Client, data_dir};
 use crate::failure::{Failure, classify};
@@ -84,6 +84,48 @@ pub(super) fn confirms_trust(invite: &Invite, home: &Home, out: &Output) -> anyh
         committee_table(series, home)
     );
     Ok(out.confirm(&question)? == Some(true))
+}
+
+/// Warns if the data directory keeps another name than the invite suggests.
+pub(super) fn warn_if_named_otherwise(invite: &Invite, home: &Home, out: &Output) {
+    let name = &home.config.name;
+    if let Some(offer) = invite.offer.as_ref().filter(|offer| offer.name != *name) {
+        out.warning(&text::plain(&format!(
+            "the invite is for '{}', but this data directory keeps the name '{name}'; to rename it, {RENAME}",
+            offer.name
+        )));
+    }
+}
+
+/// Waits briefly for the inviter's response, and warns of a rejection. A later one is reported when the series is joined.
+pub(super) fn warn_if_rejected(invite: &Invite, home: &Home, out: &Output) {
+    let Some(ticket) = &invite.ticket else {
+        return;
+    };
+    let (id, start) = (ticket.id(), Instant::now());
+    while start.elapsed() < CONNECT_MIN {
+        let stored = ReceivedInvite::all(home.path())
+            .into_iter()
+            .find(|one| one.id == id);
+        if let Some(response) = stored.and_then(|one| one.redemption) {
+            if let Err(reason) = response {
+                out.warning(&text::plain(&format!("the invite was not redeemed: {reason}")));
+            }
+            return;
+        }
+        std::thread::sleep(LOOK);
+    }
+}
+
+/// Warns if the network rejects this node, which explains why it lacks a record.
+pub(crate) fn warn_if_excluded(client: &Client, out: &Output) {
+    if !out.is_json()
+        && let Ok(status) = client.get::<Status>("status")
+        && reach::is_rejected(&status)
+        && let Some(advice) = reach::unanswered(&status)
+    {
+        out.warning(&format!("this node cannot sync. {}", advice.describe()));
+    }
 }
 
 /// Runs the join of a series once the node is ready for it. A node may be eligible without its invite, so a problem with that
