@@ -12,6 +12,7 @@
 //! api-token     bearer token of the private API, mode 0600
 //! declined/     the invitations that were declined in the console
 //! api-address   where the running node's API listens; removed when it ends
+//! api-port      the port in approvers' links, reused after a restart
 //! users.lock    locked by programs that a node runs for (`node run --exit-when-unused`)
 //! ledger/       RocksDB       blobs/   blob store
 //! features/     cached features of private datasets, mode 0700 (see `features/cache.rs`)

@@ -1,7 +1,8 @@
 //! `approver`, and the output of joins that wait for approval.
 
-use fieldmark_api::approvals::{ApprovalRequest, PendingJoin};
+use fieldmark_api::approvals::{ApprovalRequest, ApprovalState, PendingJoin};
 use fieldmark_api::audit::AuditEvent;
+use fieldmark_api::node::Status;
 use fieldmark_node::home::{Home, read_policy};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -11,7 +12,7 @@ use super::audit::events;
 use crate::answer::Answer;
 use crate::args::Global;
 use crate::args::approvers::{Approver, ApproverAction};
-use crate::client::data_dir;
+use crate::client::{Client, data_dir};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::text;
@@ -165,6 +166,29 @@ pub(super) fn print_waiting(
         out.warning(NOBODY);
     }
     Ok(())
+}
+
+/// The console link of each waiting request, each after a line break.
+pub(super) fn links(client: &Client, requests: &[ApprovalRequest]) -> anyhow::Result<String> {
+    let is_waiting = |request: &ApprovalRequest| request.state == ApprovalState::Waiting;
+    if !requests.iter().any(is_waiting) {
+        return Ok(String::new());
+    }
+    let ready = client.get::<Status>("status")?.into_read().ready;
+    let console = ready
+        .console
+        .unwrap_or_else(|| format!("http://{}/console", ready.api));
+    let lines = requests
+        .iter()
+        .filter(|request| is_waiting(request))
+        .map(|request| {
+            let name = text::plain(&request.form.preview.name);
+            format!(
+                "\nAn approver decides on '{name}' at {console}/requests/{}",
+                request.id
+            )
+        });
+    Ok(String::from_iter(lines))
 }
 
 /// A table of requests; `None` if there are none.

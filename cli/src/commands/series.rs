@@ -27,7 +27,9 @@ struct Left {
 
 /// `consents`
 pub(crate) fn consents(global: &Global, out: &Output) -> anyhow::Result<()> {
-    let found = Client::connect(global)?.get::<Consents>("consents")?;
+    let client = Client::connect(global)?;
+    let found = client.get::<Consents>("consents")?;
+    let links = super::approvers::links(&client, &found.approvals)?;
     let row = |consent: &ConsentRow| {
         let budget = consent
             .budget
@@ -45,7 +47,7 @@ pub(crate) fn consents(global: &Global, out: &Output) -> anyhow::Result<()> {
     };
     out.result(&found, || {
         let requests = super::approvers::table(&found.approvals)
-            .map(|table| format!("\n\n{table}"))
+            .map(|table| format!("\n\n{table}{links}"))
             .unwrap_or_default();
         if found.consents.is_empty() {
             return format!("this node has no consents{requests}");

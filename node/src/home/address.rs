@@ -10,6 +10,7 @@ use std::path::Path;
 use super::{Home, HomeError, files, token_of};
 
 const ADDRESS: &str = "api-address";
+const PORT: &str = "api-port";
 /// Programs that a node runs for hold a shared lock on it.
 const USERS: &str = "users.lock";
 
@@ -91,6 +92,24 @@ impl Home {
         let users = users.open(&path).map_err(HomeError::io("open", &path))?;
         users.lock().map_err(HomeError::io("lock", &path))?;
         Ok(users)
+    }
+
+    /// The API port in the links that approvers were given.
+    pub(crate) fn kept_api_port(&self) -> Option<u16> {
+        fs::read_to_string(self.path().join(PORT))
+            .ok()?
+            .trim()
+            .parse()
+            .ok()
+    }
+
+    /// Saves that port. A failure is only logged, because `consents` prints the current links.
+    pub(crate) fn keep_api_port(&self, port: u16) {
+        if self.kept_api_port() != Some(port)
+            && let Err(error) = files::replace(&self.path().join(PORT), format!("{port}\n").as_bytes())
+        {
+            tracing::warn!(%error, "cannot save the API port; links to the console will change after a restart");
+        }
     }
 
     /// Says where the API listens.

@@ -53,6 +53,9 @@ fn waiting(network: &Consortium, line: &str) -> Result<Value> {
     assert_eq!(at(&pending, "/approval/state")?, "waiting", "{line}");
     let page = format!("/console/requests/{}", text(&pending, "/approval/id")?);
     assert!(text(&pending, "/approval_url")?.ends_with(&page), "{pending}");
+    let port = fs::read_to_string(network.people.named(ACME)?.data.join("api-port"))?;
+    let listed = network.run(ACME, "consents")?.success()?.stdout;
+    assert!(listed.contains(&format!(":{}{page}", port.trim())), "{listed}");
     Ok(at(&pending, "/approval")?.clone())
 }
 
@@ -217,6 +220,10 @@ fn standing_consents(network: &Consortium, acme: &Participant, token: &str) -> R
             )
         };
         let request = waiting(network, &line)?;
+        assert_eq!(
+            text(&request, "/form/scope")?.contains("trains no model"),
+            kind == "campaign"
+        );
         assert_eq!(
             at(&request, "/form/mismatches")?
                 .to_string()

@@ -73,6 +73,17 @@ fn prepare(network: &Consortium) -> Result<()> {
     )?)
 }
 
+/// The form of a waiting request follows the trust policy.
+fn shows_current_trust(network: &Consortium, page: &mut Page<'_>, request: &str) -> Result<()> {
+    let aggregator = &network.people.named("two")?.identity;
+    network.ask("acme", &format!("trust remove {aggregator}"))?;
+    page.goto("about:blank")?;
+    page.goto(request)?;
+    page.wait_for_text("main", "1 trusted by you")?;
+    network.ask("acme", &format!("trust add {aggregator}"))?;
+    Ok(())
+}
+
 #[test]
 #[ignore = "slow: a browser"]
 fn the_console_works_by_keyboard_on_a_narrow_screen() -> Result<()> {
@@ -95,6 +106,7 @@ fn the_console_works_by_keyboard_on_a_narrow_screen() -> Result<()> {
     activate(page, "#join", "Only an approver can approve")?;
     assert_eq!((page.count("#approve")?, network.charges(acme)?), (0, 0));
     let request = page.address()?;
+    shows_current_trust(&network, page, &request)?;
     activate(page, "#sign-out", "Sign in")?;
     page.goto(&request)?;
     page.type_text("#token", &field(acme, "approver add dpo", "token")?)?;

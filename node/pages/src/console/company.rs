@@ -160,7 +160,9 @@ fn budget(budget: &BudgetView) -> Markup {
                 @if let Some(persons) = persons {
                     div { dt { "Persons charged" } dd { (text::count(persons.persons)) } }
                     div { dt { "Median person" } dd { "ε = " (format_epsilon(persons.epsilon_median)) } }
-                    div { dt { "Persons out of budget" } dd { (text::count(persons.exhausted)) } }
+                    @if persons.epsilon_latest > 0.0 {
+                        div { dt { "Cannot afford another task" } dd { (text::plural(persons.exhausted, "person")) ", at ε = " (format_epsilon(persons.epsilon_latest)) } }
+                    }
                     @if persons.above_limit > 0 { div { dt { "Persons above the limit" } dd { (text::count(persons.above_limit)) } } }
                 }
                 @if let Some(population) = &budget.joined { div { dt { "Now charged to" } dd { (population) } } }

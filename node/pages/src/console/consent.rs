@@ -72,8 +72,21 @@ pub(super) fn form(form: &ConsentForm, terms: Option<&ApprovalTerms>) -> Markup 
                 strong { "The records themselves are sent to " (hosts.join(", ")) "." } " None of the protections below applies to these servers."
             }
         }
+        (mismatches(form))
         (figures(&summary))
         article.clauses { @for (title, body) in clauses { section { h2 { (title) } div { (body) } } } }
+    }
+}
+
+/// The first warning of the contract check, which is the last clause and easily missed.
+fn mismatches(form: &ConsentForm) -> Markup {
+    html! {
+        @if let Some(first) = form.mismatches.first() {
+            p.banner role="alert" {
+                strong { "The data check has " (text::plural(form.mismatches.len() as u64, "warning")) ": " }
+                (first) ". See “Check against the data contract” below."
+            }
+        }
     }
 }
 
@@ -249,6 +262,13 @@ fn contract(form: &ConsentForm) -> Markup {
         @else if !form.is_checked { p { (badge("not checked")) " No dataset was compared with the contract." } }
         @else if form.mismatches.is_empty() { p { span.badge.good { "passed" } " The dataset has the columns and values that the operator specified." } }
         @for line in &form.mismatches { p.banner.sentence { (line) } }
+        @if form.contract.is_some() && !form.mismatches.is_empty() {
+            p {
+                "Records with values outside the contract are still used, at the same privacy cost. "
+                @if !form.preview.models.is_empty() { "The models get those values unchanged. " }
+                "A record with a label outside it is neither scored nor trained on."
+            }
+        }
         @for line in form.mappings.iter().map(String::as_str).chain(others) { p.sentence { (line) } }
         @if let Some(contract) = &form.contract {
             @let label = [

@@ -43,14 +43,18 @@ pub fn request(request: &ApprovalRequest, frame: &Frame) -> Page {
     let path = format!("/console/requests/{}", request.id);
     let body = html! {
         @if request.state == ApprovalState::Failed { p.banner.bad role="alert" { "The request was approved, but joining failed: " (request.detail) } }
+        @else if !is_waiting { p.meta { "This form shows trust and budgets as they were when approval was requested." } }
         (consent::form(&request.form, Some(&request.terms)))
         section.panel #decision {
             header { h2 { "Decision" } (badge(request.state.name())) }
             ol.timeline {
                 // The same terms can be requested again after a decision.
-                @for one in request.decisions.iter().filter(|one| one.at_ms < request.requested_at_ms) { (decision(one)) }
-                li { "Requested" @if let Some(user) = &request.requested_by { " by " bdi { (user) } } " on " (text::time(request.requested_at_ms)) }
-                @for one in request.decisions.iter().filter(|one| one.at_ms >= request.requested_at_ms) { (decision(one)) }
+                @for one in request.decisions.iter().filter(|one| one.at_ms < request.requested_at_ms) { li.none { "Earlier request: " (decision(one)) } }
+                li {
+                    @if request.decisions.iter().any(|one| one.at_ms < request.requested_at_ms) { strong { "Requested again" } } @else { "Requested" }
+                    @if let Some(user) = &request.requested_by { " by " bdi { (user) } } " on " (text::time(request.requested_at_ms))
+                }
+                @for one in request.decisions.iter().filter(|one| one.at_ms >= request.requested_at_ms) { li { (decision(one)) } }
                 @if let Some(at_ms) = request.expires_at_ms.filter(|_| is_waiting) { li.none { "Expires on " (text::time(at_ms)) } }
             }
             @if !request.detail.is_empty() { p.sentence { (request.detail) } }
@@ -113,7 +117,7 @@ pub fn invitation(shown: &InvitationPage, frame: &Frame) -> Page {
         section.panel #decision {
             header { h2 { "Decision" } (badge(state)) }
             ol.timeline {
-                @if let Some(declined) = &shown.declined { (decision(declined)) }
+                @if let Some(declined) = &shown.declined { li { (decision(declined)) } }
                 li.none { "Closes on " (text::time(invitation.terms.closes_at_ms)) }
             }
             p.meta {
@@ -169,10 +173,8 @@ fn decision(decision: &ApprovalDecision) -> Markup {
         _ => "Replaced",
     };
     html! {
-        li {
-            strong { (verb) " by " (decision.approver.as_deref().unwrap_or("the node's owner")) } " on " (text::time(decision.at_ms))
-            @if !decision.reason.is_empty() { small { bdi { (decision.reason) } } }
-        }
+        strong { (verb) " by " (decision.approver.as_deref().unwrap_or("the node's owner")) } " on " (text::time(decision.at_ms))
+        @if !decision.reason.is_empty() { small { bdi { (decision.reason) } } }
     }
 }
 

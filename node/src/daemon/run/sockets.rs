@@ -45,7 +45,7 @@ impl Bound {
         };
         let endpoint = BlobServer::start_with(handle.blobs.clone(), &key, access, plane)?;
         let blobs = endpoint.local_addr();
-        let api = bind("the API", options.api.unwrap_or(config.api)).await?;
+        let api = bind_api(&handle.home, options.api.unwrap_or(config.api)).await?;
         let pages = match options.pages.or(config.pages) {
             Some(address) => Some(bind("the pages", address).await?),
             None => None,
@@ -114,6 +114,25 @@ impl Bound {
         }
         self.endpoint
     }
+}
+
+/// Where any port will do, a node with approvers prefers its previous one, so that their links survive a restart.
+async fn bind_api(home: &Home, address: SocketAddr) -> Result<(TcpListener, SocketAddr), NodeError> {
+    if address.port() != 0 || home.approvers().unwrap_or_default().is_empty() {
+        return bind("the API", address).await;
+    }
+    if let Some(port) = home.kept_api_port() {
+        if let Ok(bound) = bind("the API", SocketAddr::new(address.ip(), port)).await {
+            return Ok(bound);
+        }
+        tracing::warn!(
+            port,
+            "the previous API port is unavailable; `fieldmark consents` prints the new links for approvers"
+        );
+    }
+    let bound = bind("the API", address).await?;
+    home.keep_api_port(bound.1.port());
+    Ok(bound)
 }
 
 async fn bind(what: &'static str, address: SocketAddr) -> Result<(TcpListener, SocketAddr), NodeError> {

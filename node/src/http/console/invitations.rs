@@ -180,11 +180,12 @@ async fn without_data(visit: &Visit, invitation: &Invitation) -> Result<ConsentF
         let campaign = read(handle, move |store| api::campaigns::find(store, &id))
             .await?
             .campaign;
+        let outcome = filing::campaign_outcome(handle, &campaign)?;
         (
             campaign_preview(visit, String::new()).await?,
             campaign.round,
             campaign.about,
-            "all steps of the campaign",
+            format!("{outcome} The ε shown is for all steps of the campaign."),
         )
     } else {
         read_with(handle, move |node, store| {
@@ -194,17 +195,13 @@ async fn without_data(visit: &Visit, invitation: &Invitation) -> Result<ConsentF
                 preview,
                 found.task.task,
                 found.challenge.challenge.scenario,
-                "one window",
+                "The ε shown is for one window.".to_owned(),
             ))
         })
         .await?
     };
     preview.per_person = invitation.terms.unit == "person";
-    let about = (
-        invitation.operator.identity,
-        purpose,
-        format!("The ε shown is for {scope}."),
-    );
+    let about = (invitation.operator.identity, purpose, scope);
     filing::form(handle, (task, Dataset::default()), preview, about).await
 }
 

@@ -39,7 +39,14 @@ pub(super) async fn inbox(visit: &Visit) -> Result<Page, Failure> {
 }
 
 pub(super) async fn request(visit: &Visit) -> Result<Page, Failure> {
-    let Json(request) = api::approvals::show(visit.node(), Path(visit.id.clone())).await?;
+    let Json(mut request) = api::approvals::show(visit.node(), Path(visit.id.clone())).await?;
+    // Trust is not part of the terms, and a join goes by the current policy.
+    if matches!(request.state, ApprovalState::Waiting | ApprovalState::Failed) {
+        let trust = visit.handle.home.trust_now()?;
+        for seat in &mut request.form.preview.committee {
+            seat.trusted = trust.aggregators.contains(&seat.identity);
+        }
+    }
     Ok(pages::request(&request, &visit.frame))
 }
 

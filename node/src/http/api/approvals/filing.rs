@@ -15,6 +15,7 @@ use fieldmark_node_core::series::campaigns::Enrolment;
 use fieldmark_node_core::series::feedback::stand_in;
 use fieldmark_node_data::ReadOptions;
 use fieldmark_protocol::PublicKey;
+use fieldmark_protocol::campaign::Campaign;
 use fieldmark_protocol::task::Task;
 use serde::Serialize;
 
@@ -192,13 +193,32 @@ pub(crate) async fn draft_campaign(
     let data = private_eval::find(handle, &wish.dataset)?;
     let Json(shown) = preview::campaign(handle.clone(), Path(view.id.to_string()), Query(with)).await?;
     let terms = terms("campaign", &shown, &data, Some(wish.epsilon_max));
+    let outcome = campaign_outcome(handle, &view.campaign)?;
     let scope = format!(
-        "One report to each step of the campaign. The ε shown is for all steps; repeated rounds cost more, up to ε = {} in total.",
+        "{outcome} One report goes to each step of the campaign. The ε shown is for all steps; repeated rounds cost more, up to ε = {} in total.",
         wish.epsilon_max
     );
     let about = (view.author, view.campaign.about.clone(), scope);
     let form = form(handle, (view.campaign.round.clone(), data), shown, about).await?;
     Ok((terms, form))
+}
+
+/// What a campaign publishes, as sentences.
+pub(crate) fn campaign_outcome(handle: &NodeHandle, campaign: &Campaign) -> Result<String, Failure> {
+    let Some(base) = campaign.base() else {
+        return Ok("The campaign publishes joint statistics of the columns, and trains no model.".to_owned());
+    };
+    let license = fieldmark_ledger::catalogue::release(&handle.store, &base)?
+        .filter(|base| !base.release.license.is_empty())
+        .map(|base| format!(" under the licence “{}”", base.release.license))
+        .unwrap_or_default();
+    let statistics = match campaign.kind().is_table() {
+        true => " Joint statistics of the columns are published too.",
+        false => "",
+    };
+    Ok(format!(
+        "The campaign trains a model on the companies' data, and publishes it on this network{license}.{statistics}"
+    ))
 }
 
 fn terms(kind: &str, shown: &JoinPreview, data: &Dataset, epsilon_max: Option<f64>) -> ApprovalTerms {
@@ -274,6 +294,7 @@ async fn file(
         return Ok(None);
     }
     let ready = lock(&handle.ready).clone().ok_or_else(unexpected)?;
+    handle.home.keep_api_port(ready.api.port());
     let console = ready
         .console
         .unwrap_or_else(|| format!("http://{}/console", ready.api));
