@@ -372,7 +372,7 @@ mod tests {
                 "Everyone sees that you took part",
             ),
             (Eligibility::EndorsedBy(keys()), 3, false, "identities of its own"),
-            (Eligibility::Open, 50, false, "only 50 contributors"),
+            (Eligibility::Open, 50, false, "only 50 companies"),
         ] {
             let text = disclosures(
                 &eligibility,
