@@ -484,7 +484,7 @@ class Node:
 
         The node sends the request until the publisher has it, but a node started by Python stops when Python exits.
         `challenge` requests the automatic grant for a challenge's contributors. With `wait`, the call raises an error unless
-        access is granted within that many seconds. `for_challenge` asks the vendor to agree to a challenge that you will create.
+        access is granted within that many seconds. `for_challenge` asks the vendor to agree to a challenge of yours.
         """
         options = [
             f"--message={message}",
