@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use fieldmark_tests::{COMPANIES, Consortium, Node, NodeOptions, OPERATOR, Participant};
+use fieldmark_tests::{COMPANIES, Consortium, Node, NodeOptions, OPERATOR, Participant, answer};
 use serde_json::{Value, json};
 
 use crate::modes::{at, refused, with_classifier};
@@ -53,8 +53,11 @@ fn waiting(network: &Consortium, line: &str) -> Result<Value> {
     assert_eq!(at(&pending, "/approval/state")?, "waiting", "{line}");
     let page = format!("/console/requests/{}", text(&pending, "/approval/id")?);
     assert!(text(&pending, "/approval_url")?.ends_with(&page), "{pending}");
-    let port = fs::read_to_string(network.people.named(ACME)?.data.join("api-port"))?;
-    let listed = network.run(ACME, "consents")?.success()?.stdout;
+    let acme = network.people.named(ACME)?;
+    let port = fs::read_to_string(acme.data.join("api-port"))?;
+    let mut command = acme.programs().fieldmark();
+    command.args(["consents", "--home"]).arg(&acme.data);
+    let listed = answer(acme.programs(), command, LIMIT)?.success()?.stdout;
     assert!(listed.contains(&format!(":{}{page}", port.trim())), "{listed}");
     Ok(at(&pending, "/approval")?.clone())
 }
