@@ -8,29 +8,29 @@
 
 use std::collections::BTreeSet;
 
-use fieldmark_api::challenges::{Mode, SkippedWindow, StandingConsent};
-use fieldmark_api::consents::ConsentRow;
-use fieldmark_fl::budget::ChargeState;
-use fieldmark_fl::privacy::{self, Delta, Epsilon, Rho};
+use fieldmark_api::challenges::Mode;
+use fieldmark_fl::privacy::Rho;
 use fieldmark_ledger::series::Series;
-use fieldmark_ledger::tasks::{self, TaskView};
+use fieldmark_ledger::tasks::TaskView;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Batch, Column, Damage, Read, StoreError};
 use fieldmark_protocol::task::{SKEW_MS, Task};
 use fieldmark_protocol::{PublicKey, RecordId};
 use serde::{Deserialize, Serialize};
 
+use crate::aggregation::params;
 use crate::kernel::audit::{self, Action, Entry};
-use crate::kernel::context::{Checked, Context};
-use crate::kernel::output::CommandError;
+use crate::kernel::context::Context;
 use crate::kernel::table::Table;
-use crate::series::contributor::{self, State};
-use crate::series::{campaigns, feedback};
-use crate::{aggregation::params, privacy::budgets};
+use crate::series::{campaigns, contributor, feedback};
 
+mod listing;
 mod machine;
 mod migration;
+mod spending;
+mod terms;
 
+pub use listing::{list, skipped, standing};
 pub(crate) use machine::Consents;
 pub(super) use machine::{following, stage};
 pub(crate) use migration::migrate;
@@ -331,7 +331,7 @@ impl Consent {
         let is_affordable = match self.choice.scope {
             // Steps that are charged in parallel cost at least half of their sum.
             Scope::Campaign => self.allows(Rho::from_units(
-                plus(self.spent(store)?.0, window.rho).units() / 2,
+                spending::plus(self.spent(store)?.0, window.rho).units() / 2,
             )),
             _ => self.affords(store, (&view.id, window.rho), Rho::ZERO)?.is_ok(),
         };
@@ -401,116 +401,6 @@ impl Consent {
         (task.recurrence.is_some() || task.training.is_some()) && self.windows.iter().any(is_twin)
     }
 
-    fn epsilon(&self, rho: Rho) -> f64 {
-        match Delta::new(self.delta) {
-            Ok(delta) if rho > Rho::ZERO => privacy::epsilon_of(rho, delta),
-            _ => 0.0,
-        }
-    }
-
-    fn limit(&self) -> Option<Rho> {
-        let epsilon = Epsilon::new(self.choice.epsilon_max?).ok();
-        let bound = epsilon.zip(Delta::new(self.delta).ok());
-        Some(bound.map_or(Rho::ZERO, |(epsilon, delta)| privacy::rho_limit(epsilon, delta)))
-    }
-
-    /// Whether a total cost is within the owner's limit.
-    fn allows(&self, total: Rho) -> bool {
-        // The two conversions round differently, and each is a valid bound.
-        let is_within = |limit| Some(total) <= self.limit() || self.epsilon(total) <= limit;
-        self.choice.epsilon_max.is_none_or(is_within)
-    }
-
-    /// The total cost of the windows that count, and their tasks.
-    ///
-    /// A window counts from the write that joins it, and stops counting only if its report provably never left: a refund after
-    /// an abort can be charged again. A campaign repeats aborted rounds, so its steps count while they are charged.
-    fn spent(&self, store: &dyn Read) -> Result<(Rho, BTreeSet<RecordId>), StoreError> {
-        let filters = budgets::closed(budgets::filters(store))?;
-        let (mut total, mut joined) = (Rho::ZERO, BTreeSet::new());
-        let agreed = self
-            .enrolment()
-            .map(|_| tasks::task(store, &self.terms))
-            .transpose()?
-            .flatten();
-        let windows_max = agreed
-            .and_then(|agreed| agreed.task.windows_per_person())
-            .unwrap_or(1) as usize;
-        let counts_reports = self.choice.scope != Scope::Campaign;
-        for own in contributor::contributions(store)? {
-            let id = contributor::charge_id(own.batch());
-            let mut charges = filters
-                .iter()
-                .flatten()
-                .filter_map(|(_, filter)| filter.charge(&id));
-            let rho = match self.tracked(&own.task) {
-                Some(window) => window.rho.saturating_sub(own.covered.unwrap_or_default()),
-                // The step was revoked before this row was created.
-                None if own.campaign == Some(self.series) => {
-                    charges.clone().map(|charge| charge.rho).fold(Rho::ZERO, plus)
-                }
-                None => continue,
-            };
-            let was_sent = counts_reports && !own.schedule.held_back;
-            let is_charged = charges.any(|charge| charge.state != ChargeState::Refunded || was_sent);
-            if is_charged || filters.is_err() || counts_reports && own.state != State::Failed {
-                total = match self.choice.scope {
-                    // A request enters only one window, and a person only so many.
-                    Scope::Feedback(_) if !own.is_per_person || joined.len() >= windows_max => total.max(rho),
-                    _ => plus(total, rho),
-                };
-                joined.insert(own.task);
-            }
-        }
-        Ok((total, joined))
-    }
-
-    /// Whether the owner's limit allows a window at this cost, and leaves `reserve` for later ones.
-    pub(super) fn affords(
-        &self,
-        store: &dyn Read,
-        (task, cost): (&RecordId, Rho),
-        reserve: Rho,
-    ) -> Checked<()> {
-        let Some(limit) = self.choice.epsilon_max else {
-            return Ok(Ok(()));
-        };
-        let (spent, joined) = self.spent(store)?;
-        let new = self.tracked(task).filter(|_| !joined.contains(task));
-        let total = plus(plus(spent, reserve), new.map_or(Rho::ZERO, |_| cost));
-        if self.allows(total) {
-            return Ok(Ok(()));
-        }
-        let message = format!(
-            "with this window the series would cost epsilon {:.3} per record, but your limit is {limit}; join with a larger budget",
-            (self.epsilon(total) * 1e3).ceil() / 1e3
-        );
-        Ok(Err(CommandError::new("budget", message)))
-    }
-
-    /// Why the consent does not cover a window, if it does not.
-    pub(super) fn objection(&self, store: &dyn Read, view: &TaskView) -> Result<Option<String>, StoreError> {
-        if Series::of(store, &self.series)?.is_some_and(|series| series.stopped.is_some()) {
-            return Ok(Some(format!("'{}' was stopped by its operator", self.name)));
-        }
-        self.changed_terms(store, view)
-    }
-
-    fn changed_terms(&self, store: &dyn Read, view: &TaskView) -> Result<Option<String>, StoreError> {
-        Ok(match self.choice.scope {
-            _ if self.is_joined(&view.id) => None,
-            _ if !self.follows() => Some(format!("this node has left '{}'", self.name)),
-            // The terms of a step follow from the Campaign record.
-            Scope::Campaign => None,
-            _ => match tasks::task(store, &self.terms_of(view.task.window))? {
-                None => Some("the task that you agreed to is no longer in effect".to_owned()),
-                Some(agreed) => difference(&agreed.task, &view.task).map(|what| {
-                    format!("the series has changed since you joined (different {what}); join again to accept the new terms")
-                }),
-            },
-        })
-    }
-
     /// Whether its series is stopped, or is a finished campaign.
     fn is_over(&self, store: &dyn Read) -> Result<bool, StoreError> {
         match tasks_of(store, &self.series)?.last() {
@@ -518,61 +408,6 @@ impl Consent {
             _ => Ok(Series::of(store, &self.series)?.is_some_and(|series| series.stopped.is_some())),
         }
     }
-
-    fn skipped(&self) -> Vec<SkippedWindow> {
-        let skipped = |window: &Tracked| {
-            let (name, reason) = (window.name.clone(), window.skipped.clone()?);
-            Some(SkippedWindow { name, reason })
-        };
-        self.windows.iter().filter_map(skipped).collect()
-    }
-}
-
-fn plus(one: Rho, other: Rho) -> Rho {
-    Rho::from_units(one.units().saturating_add(other.units()))
-}
-
-/// Which term differs between two windows. Names, times and bin edges may change. So may the models and their noise, in a
-/// challenge and in a feedback series that follows releases (`feedback::agreed` checks those).
-fn difference(agreed: &Task, now: &Task) -> Option<&'static str> {
-    let mut now = Task {
-        name: agreed.name.clone(),
-        window: agreed.window,
-        opens_at_ms: agreed.opens_at_ms,
-        closes_at_ms: agreed.closes_at_ms,
-        ..now.clone()
-    };
-    let (old, new) = (&agreed.statistics, &mut now.statistics);
-    crate::specs::challenges::edges::disregard(&mut new.extra, &old.extra);
-    if agreed.recurrence.is_none() {
-        now.version = agreed.version;
-        new.extra.external.clone_from(&old.extra.external);
-    }
-    if agreed.recurrence.is_none_or(|series| series.follows_releases) {
-        new.releases.clone_from(&old.releases);
-        now.privacy.sigma_squared = agreed.privacy.sigma_squared;
-        now.privacy.l2_squared = agreed.privacy.l2_squared;
-    }
-    let (promised, privacy) = (agreed.privacy, now.privacy);
-    let named = [
-        ("committee", now.committee != agreed.committee),
-        ("eligibility", now.eligibility != agreed.eligibility),
-        ("min_batch", now.min_batch != agreed.min_batch),
-        (
-            "replicate groups",
-            now.replicate_groups != agreed.replicate_groups,
-        ),
-        ("records_max", now.statistics.records_max != old.records_max),
-        ("slices", now.statistics.slices != old.slices),
-        ("statistics", now.statistics != *old),
-        ("epsilon", privacy.epsilon_micro != promised.epsilon_micro),
-        ("delta", privacy.delta_pico != promised.delta_pico),
-        ("noise", privacy != promised),
-        ("closing rules", now != *agreed),
-    ];
-    named
-        .into_iter()
-        .find_map(|(what, differs)| differs.then_some(what))
 }
 
 /// The tasks of the series of any record.
@@ -600,87 +435,6 @@ pub(super) fn of_task(store: &dyn Read, task: &RecordId) -> Result<Option<Consen
     let all = CONSENTS.all(store)?.into_iter();
     let tracking = all.filter(|one| one.tracked(task).is_some());
     Ok(tracking.max_by_key(|one| (one.is_joined(task), one.follows())))
-}
-
-/// Why this node sent no report to a window, if it decided so.
-///
-/// # Errors
-/// [`StoreError`] when the store fails or is damaged.
-pub fn skipped(store: &dyn Read, batch: BatchId) -> Result<Option<String>, StoreError> {
-    Ok(of_task(store, &batch.task)?.and_then(|consent| consent.tracked(&batch.task)?.skipped.clone()))
-}
-
-/// Every consent in force, by name. A single join that ended without a report is omitted.
-///
-/// # Errors
-/// [`StoreError`] when the store fails or is damaged.
-pub fn list(store: &dyn Read) -> Result<Vec<ConsentRow>, StoreError> {
-    let mut rows = Vec::new();
-    for consent in CONSENTS.all(store)?.into_iter().filter(|one| !one.is_ended) {
-        let (spent, joined) = consent.spent(store)?;
-        let kind = match consent.choice.scope {
-            Scope::Single if joined.is_empty() => continue,
-            Scope::Single | Scope::Challenge(_) => "challenge",
-            Scope::Feedback(_) => "feedback",
-            Scope::Campaign => "campaign",
-        };
-        let (follows, mut skipped) = (consent.follows() && !consent.is_over(store)?, consent.skipped());
-        // The owner can still accept the new terms of a window that is not due yet.
-        for window in consent
-            .windows
-            .iter()
-            .filter(|one| follows && one.due_at_ms.is_some())
-        {
-            if let Some(view) = tasks::task(store, &window.task)?
-                && let Some(reason) = consent.objection(store, &view)?
-            {
-                let name = window.name.clone();
-                skipped.push(SkippedWindow { name, reason });
-            }
-        }
-        rows.push(ConsentRow {
-            series: consent.series,
-            kind: kind.to_owned(),
-            operator: consent.operator,
-            mode: consent.choice.mode,
-            follows,
-            budget: consent.choice.epsilon_max,
-            epsilon_spent: consent.epsilon(spent),
-            windows_joined: joined.len() as u64,
-            skipped,
-            name: consent.name,
-            dataset: consent.choice.dataset,
-        });
-    }
-    rows.sort_by(|one, other| one.name.cmp(&other.name));
-    Ok(rows)
-}
-
-/// This node's standing consent to the series of a challenge.
-///
-/// # Errors
-/// [`StoreError`] when the store fails or is damaged.
-pub fn standing(store: &dyn Read, challenge: &RecordId) -> Result<Option<StandingConsent>, StoreError> {
-    let Some(consent) = of_series(store, challenge)?.into_iter().find(Consent::follows) else {
-        return Ok(None);
-    };
-    let (Scope::Challenge(agreed), Some(epsilon_max)) = (&consent.choice.scope, consent.choice.epsilon_max)
-    else {
-        return Ok(None);
-    };
-    let (spent, joined) = consent.spent(store)?;
-    let each = consent.tracked(&consent.terms).map_or(0, |one| one.rho.units());
-    let left = consent.limit().unwrap_or(Rho::ZERO).saturating_sub(spent);
-    Ok(Some(StandingConsent {
-        challenge: *agreed,
-        dataset: consent.choice.dataset.clone(),
-        epsilon_max,
-        delta: consent.delta,
-        epsilon_spent: consent.epsilon(spent),
-        windows_joined: joined.len() as u64,
-        windows_left: left.units().checked_div(each).unwrap_or(0),
-        skipped: consent.skipped(),
-    }))
 }
 
 /// The audit entry for a damaged value, if it was a consent in this table or in that of earlier releases.

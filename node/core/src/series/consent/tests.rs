@@ -1,14 +1,15 @@
 //! Standing consent: which windows are joined, and what counts towards the limit.
 
-use fieldmark_api::challenges::{Mode, NextWindow};
+use fieldmark_api::challenges::{Mode, NextWindow, StandingConsent};
 use fieldmark_fl::schema::Schema;
-use fieldmark_ledger::series;
+use fieldmark_ledger::{series, tasks};
 use fieldmark_protocol::challenge::{Challenge, Slice};
 use fieldmark_protocol::machine::Store as _;
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::submission::Rule;
 use fieldmark_protocol::task::Eligibility;
 
+use super::terms::difference;
 use super::*;
 use crate::compute::{Job, JobResult, ModelJob};
 use crate::io::{
@@ -17,6 +18,8 @@ use crate::io::{
 };
 use crate::kernel::audit::Cause;
 use crate::lone_node::{Node, committee};
+use crate::privacy::budgets;
+use crate::series::contributor::State;
 use crate::{kernel::audit, recovery, specs::challenges};
 
 mod kinds;

@@ -1,5 +1,6 @@
 //! Every kind of series through every way of withdrawing a report, and through the migration.
 
+use fieldmark_fl::budget::ChargeState;
 use fieldmark_ledger::log;
 use fieldmark_ledger::payload::NodeRevocation;
 use fieldmark_ledger::payload::Withdrawal;

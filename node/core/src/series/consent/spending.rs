@@ -1,0 +1,108 @@
+//! What the windows of a consent have cost, and whether the owner's limit allows another.
+
+use std::collections::BTreeSet;
+
+use fieldmark_fl::budget::ChargeState;
+use fieldmark_fl::privacy::{self, Delta, Epsilon, Rho};
+use fieldmark_ledger::tasks;
+use fieldmark_protocol::RecordId;
+use fieldmark_protocol::machine::{Read, StoreError};
+
+use super::{Consent, Scope};
+use crate::kernel::context::Checked;
+use crate::kernel::output::CommandError;
+use crate::privacy::budgets;
+use crate::series::contributor::{self, State};
+
+impl Consent {
+    pub(super) fn epsilon(&self, rho: Rho) -> f64 {
+        match Delta::new(self.delta) {
+            Ok(delta) if rho > Rho::ZERO => privacy::epsilon_of(rho, delta),
+            _ => 0.0,
+        }
+    }
+
+    pub(super) fn limit(&self) -> Option<Rho> {
+        let epsilon = Epsilon::new(self.choice.epsilon_max?).ok();
+        let bound = epsilon.zip(Delta::new(self.delta).ok());
+        Some(bound.map_or(Rho::ZERO, |(epsilon, delta)| privacy::rho_limit(epsilon, delta)))
+    }
+
+    /// Whether a total cost is within the owner's limit.
+    pub(super) fn allows(&self, total: Rho) -> bool {
+        // The two conversions round differently, and each is a valid bound.
+        let is_within = |limit| Some(total) <= self.limit() || self.epsilon(total) <= limit;
+        self.choice.epsilon_max.is_none_or(is_within)
+    }
+
+    /// The total cost of the windows that count, and their tasks.
+    ///
+    /// A window counts from the write that joins it, and stops counting only if its report provably never left: a refund after
+    /// an abort can be charged again. A campaign repeats aborted rounds, so its steps count while they are charged.
+    pub(super) fn spent(&self, store: &dyn Read) -> Result<(Rho, BTreeSet<RecordId>), StoreError> {
+        let filters = budgets::closed(budgets::filters(store))?;
+        let (mut total, mut joined) = (Rho::ZERO, BTreeSet::new());
+        let agreed = self
+            .enrolment()
+            .map(|_| tasks::task(store, &self.terms))
+            .transpose()?
+            .flatten();
+        let windows_max = agreed
+            .and_then(|agreed| agreed.task.windows_per_person())
+            .unwrap_or(1) as usize;
+        let counts_reports = self.choice.scope != Scope::Campaign;
+        for own in contributor::contributions(store)? {
+            let id = contributor::charge_id(own.batch());
+            let mut charges = filters
+                .iter()
+                .flatten()
+                .filter_map(|(_, filter)| filter.charge(&id));
+            let rho = match self.tracked(&own.task) {
+                Some(window) => window.rho.saturating_sub(own.covered.unwrap_or_default()),
+                // The step was revoked before this row was created.
+                None if own.campaign == Some(self.series) => {
+                    charges.clone().map(|charge| charge.rho).fold(Rho::ZERO, plus)
+                }
+                None => continue,
+            };
+            let was_sent = counts_reports && !own.schedule.held_back;
+            let is_charged = charges.any(|charge| charge.state != ChargeState::Refunded || was_sent);
+            if is_charged || filters.is_err() || counts_reports && own.state != State::Failed {
+                total = match self.choice.scope {
+                    // A request enters only one window, and a person only so many.
+                    Scope::Feedback(_) if !own.is_per_person || joined.len() >= windows_max => total.max(rho),
+                    _ => plus(total, rho),
+                };
+                joined.insert(own.task);
+            }
+        }
+        Ok((total, joined))
+    }
+
+    /// Whether the owner's limit allows a window at this cost, and leaves `reserve` for later ones.
+    pub(in crate::series) fn affords(
+        &self,
+        store: &dyn Read,
+        (task, cost): (&RecordId, Rho),
+        reserve: Rho,
+    ) -> Checked<()> {
+        let Some(limit) = self.choice.epsilon_max else {
+            return Ok(Ok(()));
+        };
+        let (spent, joined) = self.spent(store)?;
+        let new = self.tracked(task).filter(|_| !joined.contains(task));
+        let total = plus(plus(spent, reserve), new.map_or(Rho::ZERO, |_| cost));
+        if self.allows(total) {
+            return Ok(Ok(()));
+        }
+        let message = format!(
+            "with this window the series would cost epsilon {:.3} per record, but your limit is {limit}; join with a larger budget",
+            (self.epsilon(total) * 1e3).ceil() / 1e3
+        );
+        Ok(Err(CommandError::new("budget", message)))
+    }
+}
+
+pub(super) fn plus(one: Rho, other: Rho) -> Rho {
+    Rho::from_units(one.units().saturating_add(other.units()))
+}
