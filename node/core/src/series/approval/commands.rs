@@ -94,11 +94,23 @@ impl Row {
             reason,
         });
         self.save(ctx);
-        // Trusted mode holds the cost for the persons that it has scored.
+        if matches!(state, ApprovalState::Declined | ApprovalState::Withdrawn) {
+            self.release_hold(ctx)?;
+        }
+        Ok(())
+    }
+
+    fn expire(&mut self, ctx: &mut Context<'_>) {
+        (self.request.state, self.scored) = (ApprovalState::Expired, None);
+        self.save(ctx);
+    }
+
+    /// Releases the cost held for the persons whose records were read. The hold of a joined campaign belongs to its consent.
+    fn release_hold(&self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
         let series = series_of(&ctx.view, &self.request.terms.record)?;
         let is_running =
             self.request.terms.kind == "campaign" && campaigns::enrolment(&ctx.view, &series)?.is_some();
-        if matches!(state, ApprovalState::Declined | ApprovalState::Withdrawn) && !is_running {
+        if !is_running {
             contributor::persons::hold_campaign(ctx, series, 0)?;
         }
         Ok(())
@@ -154,8 +166,7 @@ fn replace_waiting(ctx: &mut Context<'_>, record: &RecordId) -> Result<(), Store
     let all = rows(&ctx.view, None)?.into_iter();
     for mut row in all.filter(|row| row.request.state == ApprovalState::Waiting) {
         if row.is_expired(&ctx.view, ctx.now)? {
-            (row.request.state, row.scored) = (ApprovalState::Expired, None);
-            row.save(ctx);
+            row.expire(ctx);
         } else if series_of(&ctx.view, &row.request.terms.record)? == series {
             row.conclude(ctx, ApprovalState::Replaced, None)?;
         }
@@ -163,18 +174,16 @@ fn replace_waiting(ctx: &mut Context<'_>, record: &RecordId) -> Result<(), Store
     Ok(())
 }
 
-/// Expires the requests with scored sums whose window has ended early, and releases the cost held for their persons. The sums are
-/// dropped in the same write, so they are never sent. At the window's planned end, a hold lapses by itself.
+/// Expires the waiting requests whose campaign is over or whose scored window has ended early, and releases the cost held for their
+/// persons. Charges stay, and sums are dropped in the same write, so they are never sent. At a window's planned end, a hold lapses
+/// by itself.
 pub(in crate::series) fn release_expired(ctx: &mut Context<'_>) -> Result<(), StoreError> {
     for mut row in rows(&ctx.view, None)? {
-        let is_held = row.request.state == ApprovalState::Waiting
-            && row.scored.is_some()
-            && row.request.expires_at_ms.is_some_and(|at| at > ctx.now);
-        if is_held && row.is_expired(&ctx.view, ctx.now)? {
-            (row.request.state, row.scored) = (ApprovalState::Expired, None);
-            row.save(ctx);
-            let series = series_of(&ctx.view, &row.request.terms.record)?;
-            contributor::persons::hold_campaign(ctx, series, 0)?;
+        let is_held = row.request.terms.kind == "campaign"
+            || row.scored.is_some() && row.request.expires_at_ms.is_some_and(|at| at > ctx.now);
+        if row.request.state == ApprovalState::Waiting && is_held && row.is_expired(&ctx.view, ctx.now)? {
+            row.expire(ctx);
+            row.release_hold(ctx)?;
         }
     }
     Ok(())

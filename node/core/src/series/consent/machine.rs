@@ -29,7 +29,7 @@ pub(crate) struct Consents {
     due_at_ms: u64,
     /// Whether a record arrived that may stop unsent reports.
     needs_review: bool,
-    /// Whether a record arrived that may end the window of a request for approval.
+    /// Whether a record arrived that may end the window or campaign of a request for approval.
     needs_expiry: bool,
     /// The feedback series that take served requests, in the order of their datasets.
     sampled: Vec<feedback::Series>,

@@ -4,6 +4,7 @@ use fieldmark_api::approvals::{ApprovalAction, ApprovalRequest, ApprovalState, D
 
 use super::*;
 use crate::privacy::datasets;
+use crate::privacy::persons::Population;
 use crate::series::approval::{self, Application, Verdict};
 
 /// A company whose join was refused, and that has then requested approval for terms with this change.
@@ -168,5 +169,42 @@ fn a_request_expires_with_its_window_or_series() {
         assert_eq!(request(&company).state, ApprovalState::Expired, "{kind}");
         let approve = verdict(&company, ApprovalAction::Approve);
         assert_eq!(company.node.command(approve).unwrap_err().code, "conflict");
+    }
+}
+
+#[test]
+fn stopping_a_campaign_releases_the_hold_of_its_waiting_request() {
+    let mut company = requesting("campaign", |_| {});
+    let data = Dataset {
+        name: "own".into(),
+        source: "customers".into(),
+        ..Dataset::default()
+    };
+    company.command(Command::Privacy(PrivacyCommand::OpenPopulation {
+        dataset: data.clone(),
+        sketch: DatasetSketch::default(),
+        budget: SourceBudget {
+            epsilon: Some(20.0),
+            ..SourceBudget::default()
+        },
+        period: None,
+    }));
+    let population = |node: &Node| {
+        Population::named(node.store(), "customers", node.now)
+            .unwrap()
+            .unwrap()
+    };
+    let (node, mut writes) = (&company.node, Batch::new());
+    let mut held = population(node);
+    let terms = contributor::persons::terms(node.store(), &held, (company.series, &data), node.now);
+    let admission = held.hold(&terms.unwrap().unwrap()).unwrap();
+    held.save(&mut writes);
+    company = company.started_after(&writes);
+
+    // Only the operator's withdrawal stops the campaign.
+    for (author, is_held) in [(HELPER, true), (OPERATOR, false)] {
+        let (release, reason) = (company.series, "a mistake".to_owned());
+        company.hear(author, Kind::Withdrawal, Withdrawal { release, reason }.encode());
+        assert_eq!(population(&company.node).is_held(admission), is_held);
     }
 }
