@@ -387,6 +387,9 @@ impl Home {
         files::replace(&dir.join(TRUST), trust_text(&backup.trust).as_bytes())?;
         files::replace(&dir.join(CONFIG), config.to_toml().as_bytes())?;
         let home = Self::open(dir)?;
+        if let Some(port) = carried.api_port {
+            home.keep_api_port(port);
+        }
         let more = backup.join.len().saturating_sub(JOIN_MAX);
         home.join_through(backup.join.get(more..).unwrap_or_default())?;
         Ok(home)

@@ -40,6 +40,7 @@ const CARRIED: [(Column, &[u8]); 11] = [
 /// The keys of [`Files`] in the stream.
 const POLICY: &[u8] = b"policy.toml";
 const APPROVERS: &[u8] = b"approvers.toml";
+const API_PORT: &[u8] = b"api-port";
 const SECRET: &[u8] = b"secret.key";
 const MADE_AT: &[u8] = b"made-at";
 /// Values read from the store at once.
@@ -54,6 +55,8 @@ const LINE_BYTES_MAX: u64 = 32 * 1024 * 1024;
 pub(super) struct Files {
     pub(super) policy: Option<Vec<u8>>,
     pub(super) approvers: Option<Vec<u8>>,
+    /// The port in the approvers' links.
+    pub(super) api_port: Option<u16>,
     /// The key of persons and sketches, and a time before the store was read. Backups without budgets have neither.
     pub(super) secret: Option<Zeroizing<[u8; 32]>>,
     pub(super) made_at_ms: Option<u64>,
@@ -105,6 +108,9 @@ impl StateKey {
         if !approvers.is_empty() {
             push(&mut chunk, [APPROVERS, approvers.as_bytes()]);
         }
+        if let Some(port) = home.kept_api_port() {
+            push(&mut chunk, [API_PORT, &port.to_be_bytes()]);
+        }
         push(&mut chunk, [SECRET, &home.dataset_secret]);
         push(&mut chunk, [MADE_AT, &made_at_ms.to_be_bytes()]);
         for (column, prefix) in CARRIED {
@@ -142,6 +148,7 @@ impl StateKey {
                 match key {
                     POLICY => files.policy = Some(value.to_vec()),
                     APPROVERS => files.approvers = Some(value.to_vec()),
+                    API_PORT => files.api_port = value.try_into().ok().map(u16::from_be_bytes),
                     SECRET => files.secret = value.try_into().ok().map(Zeroizing::new),
                     MADE_AT => files.made_at_ms = value.try_into().ok().map(u64::from_be_bytes),
                     _ => {}

@@ -148,6 +148,7 @@ fn with_state() -> String {
     let dir = tempfile::tempdir().unwrap();
     let home = Home::create(dir.path(), InitOptions::default()).unwrap();
     fs::write(dir.path().join(POLICY_FILE), "trusted_mode = false").unwrap();
+    home.keep_api_port(40_123);
     key.write(&home, (&store, 1), &mut file).unwrap();
     String::from_utf8(file).unwrap()
 }
@@ -181,6 +182,7 @@ fn a_backup_carries_the_audit_log_the_grants_and_the_policy_or_fails_without_a_t
 
     let home = restore(&file.replace('\n', "\r\n")).unwrap();
     assert_eq!(home.settings().policy.unwrap(), b"trusted_mode = false");
+    assert_eq!(home.kept_api_port(), Some(40_123));
     let store = home.open_ledger().unwrap();
     let actions = actions(&store);
     assert_eq!((actions.len(), actions[501].as_str()), (502, "restore"));
