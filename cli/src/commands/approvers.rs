@@ -175,18 +175,13 @@ pub(super) fn links(client: &Client, requests: &[ApprovalRequest]) -> anyhow::Re
         return Ok(String::new());
     }
     let ready = client.get::<Status>("status")?.into_read().ready;
-    let console = ready
-        .console
-        .unwrap_or_else(|| format!("http://{}/console", ready.api));
     let lines = requests
         .iter()
         .filter(|request| is_waiting(request))
         .map(|request| {
             let name = text::plain(&request.form.preview.name);
-            format!(
-                "\nAn approver decides on '{name}' at {console}/requests/{}",
-                request.id
-            )
+            let url = ready.approval_url(&request.id);
+            format!("\nAn approver decides on '{name}' at {url}")
         });
     Ok(String::from_iter(lines))
 }

@@ -46,6 +46,17 @@ pub struct Ready {
     pub multiaddrs: Vec<String>,
 }
 
+impl Ready {
+    /// The console page of a request for approval.
+    #[must_use]
+    pub fn approval_url(&self, id: &str) -> String {
+        match &self.console {
+            Some(console) => format!("{console}/requests/{id}"),
+            None => format!("http://{}/console/requests/{id}", self.api),
+        }
+    }
+}
+
 /// A node's status.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Status {

@@ -295,13 +295,9 @@ async fn file(
     }
     let ready = lock(&handle.ready).clone().ok_or_else(unexpected)?;
     handle.home.keep_api_port(ready.api.port());
-    let console = ready
-        .console
-        .unwrap_or_else(|| format!("http://{}/console", ready.api));
-    let approval_url = format!("{console}/requests/{}", approval.id);
     Ok(Some(Box::new(PendingJoin {
         joined: false,
-        approval_url,
+        approval_url: ready.approval_url(&approval.id),
         approval,
     })))
 }
