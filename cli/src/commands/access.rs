@@ -159,12 +159,10 @@ fn requested(row: &AccessRow, release: &RecordId, typed: &str) -> String {
                 ),
             }
         ),
-        _ => match row.decisions.last().map(|decision| text::plain(&decision.reason)) {
-            Some(reason) if !reason.is_empty() => {
-                format!("{publisher} denied you access to {model}: {reason}")
-            }
-            _ => format!("{publisher} denied you access to {model}"),
-        },
+        _ => format!(
+            "{publisher} denied you access to {model}{}",
+            challenges::reason(row)
+        ),
     }
 }
 

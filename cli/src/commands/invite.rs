@@ -396,10 +396,7 @@ fn told(invite: &Invite, home: &Home, done: &Done) -> String {
         ("identity", invite.inviter.identity.to_string()),
         ("founder", text::optional(invite.founder())),
         ("addresses", invite.addresses.join(" ")),
-        (
-            "challenge",
-            challenge.map_or_else(String::new, |to| to.id.to_string()),
-        ),
+        ("challenge", text::optional(challenge.map(|to| to.id))),
         ("data directory", format!("{}{made}", home.path().display())),
         ("node", node),
     ]);
@@ -427,9 +424,8 @@ fn told(invite: &Invite, home: &Home, done: &Done) -> String {
 }
 
 fn committee_table(challenge: &ChallengeInvite, home: &Home) -> String {
-    let trusts = |seat: &Named| home.trust.aggregators.contains(&seat.identity);
     let row = |seat: &Named| {
-        let trusted = if trusts(seat) { "yes" } else { "no" };
+        let trusted = text::yes(home.trust.aggregators.contains(&seat.identity));
         vec![named(seat), seat.identity.fingerprint(), trusted.to_owned()]
     };
     let rows: Vec<Vec<String>> = challenge.aggregators.iter().map(row).collect();

@@ -10,7 +10,6 @@ mod vendor;
 
 use fieldmark_api::campaigns::Participant;
 use maud::{Markup, PreEscaped, Render, html};
-use sha2::{Digest as _, Sha256};
 
 use crate::layout::{self, Document, PageHost};
 use crate::{identity, site};
@@ -187,8 +186,7 @@ pub fn failure(title: &str, message: &str) -> Page {
 /// The console's `Content-Security-Policy`: nothing loads, forms go only to the console, and no page can frame it.
 #[must_use]
 pub fn content_security_policy() -> String {
-    let [shared, own, script] =
-        [layout::STYLE, STYLE, SCRIPT].map(|text| layout::base64(&Sha256::digest(text.as_bytes())));
+    let [shared, own, script] = [layout::STYLE, STYLE, SCRIPT].map(layout::csp_hash);
     format!(
         "default-src 'none'; style-src 'sha256-{shared}' 'sha256-{own}'; script-src 'sha256-{script}'; img-src data:; \
          form-action 'self'; base-uri 'none'; frame-ancestors 'none'"

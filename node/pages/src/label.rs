@@ -5,9 +5,8 @@
 //! holds no data, so it is served without the token. Script and style are known by their hashes.
 
 use maud::{DOCTYPE, Markup, PreEscaped, html};
-use sha2::{Digest, Sha256};
 
-use crate::layout::{EXPLANATION_STYLE, STYLE, base64};
+use crate::layout::{EXPLANATION_STYLE, STYLE, csp_hash};
 
 const SCRIPT: &str = concat!(include_str!("label_explain.js"), include_str!("label.js"));
 const LABEL_STYLE: &str = include_str!("label.css");
@@ -82,14 +81,13 @@ pub fn label() -> Markup {
 /// Its `Content-Security-Policy`: this script, these styles, this node, and nothing else.
 #[must_use]
 pub fn label_content_security_policy() -> String {
-    let hash = |text: &str| base64(&Sha256::digest(text.as_bytes()));
     format!(
         "default-src 'none'; script-src 'sha256-{}'; style-src 'sha256-{}' 'sha256-{}' 'sha256-{}'; \
          connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
-        hash(SCRIPT),
-        hash(STYLE),
-        hash(EXPLANATION_STYLE),
-        hash(LABEL_STYLE)
+        csp_hash(SCRIPT),
+        csp_hash(STYLE),
+        csp_hash(EXPLANATION_STYLE),
+        csp_hash(LABEL_STYLE)
     )
 }
 

@@ -289,28 +289,32 @@ pub fn content_security_policy() -> String {
     format!(
         "default-src 'none'; style-src 'sha256-{}'; script-src 'sha256-{}'; connect-src 'self'; img-src data:; \
          form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
-        base64(&Sha256::digest(STYLE.as_bytes())),
-        base64(&Sha256::digest(LIVE.as_bytes()))
+        csp_hash(STYLE),
+        csp_hash(LIVE)
     )
 }
 
 /// The policy of a page that carries it itself: without scripts but its own, and without `frame-ancestors`, which has
 /// no meaning there.
 fn content_security_policy_of_file(host: PageHost) -> String {
-    let hash = |text: &str| base64(&Sha256::digest(text.as_bytes()));
     let own = match host {
-        PageHost::Comparison => format!("; script-src 'sha256-{}'", hash(COMPARISON)),
-        PageHost::Explanation => format!(" 'sha256-{}'", hash(EXPLANATION_STYLE)),
+        PageHost::Comparison => format!("; script-src 'sha256-{}'", csp_hash(COMPARISON)),
+        PageHost::Explanation => format!(" 'sha256-{}'", csp_hash(EXPLANATION_STYLE)),
         _ => String::new(),
     };
     format!(
         "default-src 'none'; style-src 'sha256-{}'{own}; img-src data:; form-action 'none'; base-uri 'none'",
-        hash(STYLE)
+        csp_hash(STYLE)
     )
 }
 
+/// The hash by which a `Content-Security-Policy` allows an inline script or style sheet.
+pub(crate) fn csp_hash(text: &str) -> String {
+    base64(&Sha256::digest(text.as_bytes()))
+}
+
 /// RFC 4648 §4, with padding.
-pub(crate) fn base64(bytes: &[u8]) -> String {
+fn base64(bytes: &[u8]) -> String {
     BASE64_STANDARD.encode(bytes)
 }
 

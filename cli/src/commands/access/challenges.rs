@@ -168,7 +168,7 @@ pub(super) fn agreed_until(row: &AccessRow) -> Option<String> {
 }
 
 /// The reason of the last decision after a colon, if it has one.
-fn reason(row: &AccessRow) -> String {
+pub(super) fn reason(row: &AccessRow) -> String {
     let last = row
         .decisions
         .last()
