@@ -246,7 +246,10 @@ fn optional<'a>(key: &str, value: Option<&'a RawValue>) -> Result<Option<Cow<'a,
 }
 
 /// A message with the keys of the body in place of the command's options.
-fn with_keys(message: String) -> String {
+fn with_keys(mut message: String) -> String {
+    if let Some(at) = message.find(super::outputs::BY_ADDING) {
+        message.truncate(at);
+    }
     let phrases = [
         ("--label-map VALUE=CLASS", r#""label_map""#),
         ("--classes A,B", r#""classes""#),

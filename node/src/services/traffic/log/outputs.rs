@@ -19,6 +19,8 @@ const CLASSES_MAX: usize = 1_024;
 const SUM_ERROR_MAX: f64 = 0.05;
 /// The most classes that an error lists.
 const LISTED_MAX: usize = 10;
+/// Starts the end of an error that applies only to the command line.
+pub(super) const BY_ADDING: &str = ", by adding ";
 
 /// How the outputs in a row are read. Classes are indices into the model's labels.
 #[derive(Debug)]
@@ -206,7 +208,9 @@ impl Outputs {
         };
         let class = label_of_item(&item, &self.model)?.filter(|found| !(found.by_position && is_doubtful()));
         if class.is_none() && !labels.is_empty() {
-            return Err(not_a_class("label", label, &self.model) + "; map it with --label-map VALUE=CLASS");
+            return Err(not_a_class("label", label, &self.model)
+                + "; map it with --label-map VALUE=CLASS"
+                + &map_options(cell, mapping, labels));
         }
         Ok(Some(item))
     }
@@ -237,6 +241,7 @@ impl Outputs {
         class.map(|found| found.class).ok_or_else(|| {
             not_a_class("prediction", cell, &self.model)
                 + "; a probability needs --probabilities, and a code --label-map VALUE=CLASS"
+                + &map_options(cell, mapping, labels)
         })
     }
 
@@ -460,6 +465,25 @@ fn not_a_class(what: &str, cell: &str, model: &ServedModel) -> String {
         "the {what} '{cell:.40}' is not a class of {} ({})",
         model.title(),
         listed(&model.labels)
+    )
+}
+
+/// The options that map a cell to either of two classes, quoted for a shell; empty if the cell is mapped or unlike a class.
+pub(super) fn map_options(cell: &str, mapping: &Mapping, labels: &[String]) -> String {
+    let is_fraction = cell_number(cell).is_some_and(|value| value.fract().abs() > 0.0);
+    if labels.len() != 2 || is_fraction || !(1..=128).contains(&cell.len()) || mapping.label(cell).is_some() {
+        return String::new();
+    }
+    let escaped = |name: &str| {
+        name.replace(',', "\\,")
+            .replace('=', "\\=")
+            .replace('\'', "'\\''")
+    };
+    // With the equals sign, a value such as -1 is not taken for an option.
+    let option = |class: &String| format!("`--label-map='{}={}'`", escaped(cell), escaped(class));
+    format!(
+        "{BY_ADDING}{}",
+        Vec::from_iter(labels.iter().map(option)).join(" or ")
     )
 }
 

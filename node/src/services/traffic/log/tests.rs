@@ -126,6 +126,25 @@ fn outputs_are_read_or_refused_but_never_guessed() {
 }
 
 #[test]
+fn an_unknown_label_gets_options_to_paste() {
+    let classes = ["not fraud", "fraud"].map(str::to_owned);
+    let options =
+        |cell: &str| super::outputs::map_options(cell, &fieldmark_node_data::Mapping::default(), &classes);
+    assert_eq!(
+        options("paid"),
+        ", by adding `--label-map='paid=not fraud'` or `--label-map='paid=fraud'`"
+    );
+    assert!(options("it's a,b").ends_with(r"`--label-map='it'\''s a\,b=fraud'`"));
+    assert_eq!(options("0.75"), "");
+    let row = json!({ "probabilities": { "fraud": 0.75 }, "label": "paid" });
+    let found = outcome(&body(json!({}), row), Known::default());
+    assert!(
+        found.contains("\"label_map\"") && !found.contains("--label-map"),
+        "{found}"
+    );
+}
+
+#[test]
 fn a_stored_description_is_kept() {
     let first = body(json!({}), json!({ "probabilities": { "fraud": 0.75 } }));
     let model = parse(&first, Known::default()).unwrap().recorded.models.pop();
