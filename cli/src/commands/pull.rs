@@ -174,7 +174,7 @@ pub(super) fn here(client: &Client, reference: &str, out: &Output) -> anyhow::Re
     let mut release = client.get::<ReleaseDetail>(&format!("releases/{}", encoded(reference)))?;
     if !release.row.whole {
         out.note(&format!(
-            "{} is not available locally; downloading it",
+            "{} is not available locally; requesting a download",
             title(&release.row)
         ));
         fetch(client, &release.row, out, false)?;

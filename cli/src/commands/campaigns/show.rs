@@ -354,13 +354,19 @@ fn course(campaign: &CampaignSummary) -> Vec<(&'static str, String)> {
     ]
 }
 
+/// What contributes once to a round.
+const fn unit(campaign: &CampaignSummary) -> &'static str {
+    if campaign.per_person { "person" } else { "record" }
+}
+
 fn training(campaign: &CampaignSummary) -> String {
     let gradients = format!(
-        "{}, clip norm {}, learning rate {}, averaged over {} records",
+        "{}, clip norm {}, learning rate {}, averaged over {} {}s",
         campaign.loss,
         text::decimal(campaign.clip),
         text::decimal(campaign.learning_rate),
-        campaign.records
+        campaign.records,
+        unit(campaign)
     );
     let sums = StepKind::Sums.label(&campaign.loss);
     match (campaign.head, campaign.schedule.len().saturating_sub(1)) {
@@ -382,10 +388,15 @@ fn training(campaign: &CampaignSummary) -> String {
 /// The privacy cost, and who takes part.
 fn terms(campaign: &CampaignSummary) -> Vec<(&'static str, String)> {
     let privacy = format!(
-        "ε = {} in total, at δ = {} per {}; {}",
+        "ε = {} in total, at δ = {} per {}{}; {}",
         format_epsilon(campaign.epsilon_total),
         text::decimal(campaign.delta),
         per_person::unit(campaign.per_person),
+        if campaign.per_person {
+            ""
+        } else {
+            ", or per person in data added with --person"
+        },
         if campaign.is_statistics() {
             "intervals cover only the noise"
         } else {
@@ -400,8 +411,9 @@ fn terms(campaign: &CampaignSummary) -> Vec<(&'static str, String)> {
         names(&campaign.participants)
     );
     let influence = format!(
-        "one company can shift a round's mean by at most {:.3} times one record's maximum norm",
-        campaign.influence
+        "one company can shift a round's mean by at most {:.3} times one {}'s maximum norm",
+        campaign.influence,
+        unit(campaign)
     );
     let rehearsed = campaign.rehearsed.map(|[before, after]| {
         let (before, after) = (text::decimal(before), text::decimal(after));

@@ -69,7 +69,13 @@ const LICENSE: &str = "# The licence of the trained model.\n# license = \"apache
 
 /// A campaign with what the flags state. Its model and training settings are placeholders.
 pub(super) fn draft(args: &Args, name: String) -> CampaignSpec {
+    let purpose = if args.statistics {
+        "Computing the joint statistics"
+    } else {
+        "Training the joint model"
+    };
     CampaignSpec {
+        about: format!("{purpose} {name} on the data of all participants."),
         name,
         committee: args.committee.clone(),
         eligible: (!args.eligible.is_empty()).then(|| args.eligible.clone()),
@@ -286,6 +292,10 @@ mod tests {
         assert_eq!(to_fill_in(&spec), ["committee", "eligible"]);
         let text = render(&spec).unwrap();
         assert!(text.contains("\ncommittee = []\n"), "{text}");
+        assert_eq!(
+            read(&text).about,
+            "Training the joint model tickets on the data of all participants."
+        );
         assert!(!read(&text).open);
         assert!(read(&text.replace("# open", "open")).open);
         let eligible = read(&text.replace("# eligible", "eligible")).eligible;

@@ -54,7 +54,7 @@ fn a_head_campaign_shows_its_schedule_a_withheld_share_and_progress() {
         "trains a head with 650 parameters, on frozen features",
         "eligible anyone; one party can join under many identities",
         "your data dataset 'tickets' in isolated mode: ε = 3.00 spent, 71.0% left of a limit of ε = 6",
-        "privacy cost ε = 4.57 in total, at δ = 1e-6 per source record; confidence intervals assume independent records",
+        "privacy cost ε = 4.57 in total, at δ = 1e-6 per source record, or per person in data added with --person; confidence intervals assume independent records",
         "your report round 2: charged; isolated mode; 40 of 200 records evaluated",
         "1 class sums released, repeated 5 0.200 0.060",
         "1 class sums released 5 0.300 0.200 0.060",
@@ -71,6 +71,15 @@ fn a_head_campaign_shows_its_schedule_a_withheld_share_and_progress() {
     assert!(show_text(&found, true).contains("ε = 4.00 (3.00 released), and the comparison 2.00"));
     assert_eq!(activity(&found), "round 2: 40 of 200 records");
     assert!(list_text(&[found.summary]).contains("0 (open)"));
+}
+
+#[test]
+fn a_campaign_per_person_counts_persons() {
+    let shown = lines(&show_text(&campaign(&json!({ "per_person": true })), true)).join(" ");
+    assert!(
+        shown.contains("averaged over 800 persons") && shown.contains("per person;"),
+        "{shown}"
+    );
 }
 
 #[test]
