@@ -14,6 +14,9 @@ use crate::persons::{DatasetPersons, Period};
 pub struct Datasets {
     /// Datasets, sorted by name.
     pub datasets: Vec<Dataset>,
+    /// Names of the datasets that a standing consent or an unsent report uses; absent if that is not known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub in_use: Option<Vec<String>>,
 }
 
 /// A registered dataset. This format is stored in data directories, so fields are only ever added, with a default.

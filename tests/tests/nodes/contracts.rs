@@ -53,6 +53,32 @@ pub(crate) fn write(network: &Consortium, file: &str, header: &str, rows: [&str;
     )?)
 }
 
+/// A join replaces a mistaken label map, but not in a dry run or after its report.
+fn join_with_corrected_map(network: &Consortium, acme: &str, join: &str, mapping: &str) -> Result<()> {
+    let mistaken = mapping.replace("1=fraud", "1=legit");
+    network.ask(acme, &format!("data add a.csv --name a {mistaken}"))?;
+    let corrected = format!("{join} --label-map 1=fraud,2=fraud,0=legit");
+    let before = network.ask(acme, "data list")?;
+    mentions(
+        &network.run(acme, &format!("{corrected} --dry-run"))?,
+        &["'1' → 'fraud'"],
+    )?;
+    assert_eq!(network.ask(acme, "data list")?, before);
+    // A correct prediction adds 2, an unlabelled record 1 and an incorrect prediction 0.
+    assert_eq!(
+        joined(network, acme, &corrected)?.0.values[..2],
+        [1_000, 2 * 750 + 250]
+    );
+    refused(
+        network,
+        acme,
+        &format!("{join} {mistaken}"),
+        &["registered with other options"],
+    )?;
+    assert_eq!(network.charges(acme)?, 1);
+    Ok(())
+}
+
 #[test]
 fn mismatches_are_listed_before_any_charge_and_mapped_labels_mean_the_same() -> Result<()> {
     let (network, [acme, globex]) = (Consortium::start()?, COMPANIES);
@@ -87,6 +113,9 @@ fn mismatches_are_listed_before_any_charge_and_mapped_labels_mean_the_same() -> 
     mentions(&dry_run, &expected)?;
     assert_eq!(dry_run.json()?["refused"]["code"], "refused");
 
+    let renamed = format!("{join} --column betrag=amount,kanal=channel");
+    refused(&network, acme, &renamed, &["no record would count"])?;
+
     let mapping = "--column betrag=amount,kanal=channel --label-map 1=fraud,2=fraud,0=legit";
     let checked = network
         .run(acme, &format!("data check a.csv --for fraud {mapping}"))?
@@ -100,12 +129,7 @@ fn mismatches_are_listed_before_any_charge_and_mapped_labels_mean_the_same() -> 
             "250 of 1000",
         ],
     )?;
-    network.ask(acme, &format!("data add a.csv --name a {mapping}"))?;
-    // A correct prediction adds 2, an unlabelled record 1 and an incorrect prediction 0.
-    assert_eq!(
-        joined(&network, acme, join)?.0.values[..2],
-        [1_000, 2 * 750 + 250]
-    );
+    join_with_corrected_map(&network, acme, join, mapping)?;
     let (sums, output) = joined(&network, globex, &join.replace("a.csv", "g.csv"))?;
     assert_eq!(sums.values[..2], [1_000, 2_000]);
     mentions(&output, &["True → fraud"])?;

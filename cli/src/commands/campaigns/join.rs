@@ -164,9 +164,13 @@ impl<'a> Joining<'a> {
             // The total is a rounded upper bound; the node compares exactly.
             cost: (summary.epsilon_total * 100.0).floor() / 100.0,
             has_scores: false,
+            may_remap: !args.dry_run && self.campaign.own.is_none(),
         };
         let (path, name) = match dataset::find(&self.client, &data, self.out)? {
             Named::Registered(dataset) => return Ok(dataset.name),
+            Named::Remapped(known, options) => {
+                return Ok(dataset::remap(&self.client, (&*known, &*options), self.out)?.name);
+            }
             Named::Unknown => return Ok(args.dataset.clone()),
             Named::File(path, name) => (path, name),
         };

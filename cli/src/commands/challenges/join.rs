@@ -64,6 +64,7 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
     let shown = joining.review(&named)?;
     let dataset = match named {
         Named::Registered(dataset) => Some(*dataset),
+        Named::Remapped(known, options) => Some(dataset::remap(&joining.client, (&*known, &*options), out)?),
         Named::File(path, name) => {
             // The mode decides how the file is read.
             fieldmark_node_core::series::contributor::supports(&joining.task, joining.mode)?;
@@ -90,7 +91,7 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
 fn submit(joining: &Joining<'_>, dataset: Option<&Dataset>, mut shown: Vec<String>) -> anyhow::Result<()> {
     let (global, args, out) = (joining.global, joining.args, joining.out);
     let name = dataset.map_or(&args.dataset, |dataset| &dataset.name);
-    let is_new = (joining.challenge.contribution.as_ref()).is_none_or(|own| own.state == "failed");
+    let is_new = joining.is_new();
     if let Some(dataset) = dataset.filter(|_| is_new) {
         if args.accept_license {
             let releases = &joining.task.statistics.releases;
@@ -248,9 +249,15 @@ impl<'a> Joining<'a> {
     pub(super) fn findings(&self, check: &Check<'_>, named: &Named) -> Findings {
         match named {
             Named::Registered(dataset) => check.dataset(dataset),
+            Named::Remapped(known, options) => dataset::remapped_findings(check, known, options),
             Named::Unknown => Findings::default(),
             Named::File(path, _) => dataset::findings(check, path, (&self.task, &self.data())),
         }
+    }
+
+    /// Whether this node has no report for the window, sent or under way.
+    fn is_new(&self) -> bool {
+        (self.challenge.contribution.as_ref()).is_none_or(|own| own.state == "failed")
     }
 
     fn data(&self) -> DataChoice<'a> {
@@ -260,6 +267,7 @@ impl<'a> Joining<'a> {
             budget: self.args.budget,
             cost: self.task.privacy.epsilon(),
             has_scores: !self.args.scores.is_empty(),
+            may_remap: self.is_new(),
         }
     }
 

@@ -27,6 +27,7 @@ const TIMED_RECORDS: u32 = 16;
 pub(super) fn preview(joining: &Joining<'_>, named: &Named) -> anyhow::Result<()> {
     let (dataset, name) = match named {
         Named::Registered(dataset) => (Some(&**dataset), &dataset.name),
+        Named::Remapped(dataset, _) => (None, &dataset.name),
         Named::File(_, name) => (None, name),
         Named::Unknown => (None, &joining.args.dataset),
     };
@@ -41,16 +42,7 @@ pub(super) fn preview(joining: &Joining<'_>, named: &Named) -> anyhow::Result<()
             .err()
             .map(Refusal::from);
     }
-    // The node knows the unit of privacy only of a registered dataset.
-    let has_persons =
-        joining.task.statistics.extra.per_person || joining.args.registration.reading.person.is_some();
-    if matches!(named, Named::File(..)) && has_persons {
-        (found.per_person, found.windows_per_person) = (true, joining.task.windows_per_person());
-        found.reveals.neighbouring = Relation::AddOrRemoveOnePerson.to_string();
-        add_field(&mut value, "per_person", true);
-        add_field(&mut value, "windows_per_person", found.windows_per_person);
-        add_field(&mut value, "reveals", &found.reveals);
-    }
+    apply_options(joining, named, &mut found, &mut value);
     if let Some(message) = super::join::over_budget(joining.epsilon(&found), joining.args) {
         found.refused.get_or_insert_with(|| refusal("budget", &message));
     }
@@ -91,6 +83,29 @@ pub(super) fn preview(joining: &Joining<'_>, named: &Named) -> anyhow::Result<()
     found.warnings.retain(|warning| !lines.contains(warning));
     tell(&[found.warnings, lines].concat(), joining.out);
     Ok(())
+}
+
+/// Corrects the node's preview and its JSON for the options that only joining would store.
+fn apply_options(joining: &Joining<'_>, named: &Named, found: &mut JoinPreview, value: &mut Value) {
+    // The node knows the unit of privacy only of a registered dataset.
+    let has_persons =
+        joining.task.statistics.extra.per_person || joining.args.registration.reading.person.is_some();
+    if matches!(named, Named::File(..)) && has_persons {
+        (found.per_person, found.windows_per_person) = (true, joining.task.windows_per_person());
+        found.reveals.neighbouring = Relation::AddOrRemoveOnePerson.to_string();
+        add_field(value, "per_person", true);
+        add_field(value, "windows_per_person", found.windows_per_person);
+        add_field(value, "reveals", &found.reveals);
+    }
+    if let Named::Remapped(dataset, _) = named {
+        // The node's warnings are about the earlier map.
+        found.warnings.retain(|warning| !warning.contains("label"));
+        add_field(value, "warnings", &found.warnings);
+        joining.out.note(&format!(
+            "joining would replace the label map of dataset '{}'",
+            dataset.name
+        ));
+    }
 }
 
 fn refusal(code: &str, message: &str) -> Refusal {

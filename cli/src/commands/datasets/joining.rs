@@ -2,10 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
-use fieldmark_api::datasets::{AddedDataset, Dataset, Datasets};
+use fieldmark_api::datasets::{AddDataset, AddedDataset, Dataset, Datasets};
 use fieldmark_node::private_eval::conformance::{Findings, UNLABELLED};
 use fieldmark_node_core::privacy::budgets::EPSILON_DEFAULT;
-use fieldmark_node_data::{DataKind, ReadOptions, TargetKind};
+use fieldmark_node_data::{DataKind, ReadOptions, Report, TargetKind, boolean, cell_number};
+use fieldmark_prediction::LabelRules;
 use fieldmark_protocol::task::Task;
 use serde_json::Value;
 
@@ -30,6 +31,8 @@ pub(in crate::commands) struct DataChoice<'a> {
     pub(in crate::commands) cost: f64,
     /// Whether files of scores are reported, to which `--id` and `--label` then refer.
     pub(in crate::commands) has_scores: bool,
+    /// Whether `--label-map` may replace the map of a registered file that nothing is using.
+    pub(in crate::commands) may_remap: bool,
 }
 
 impl DataChoice<'_> {
@@ -45,6 +48,8 @@ impl DataChoice<'_> {
 /// What `--dataset` names.
 pub(in crate::commands) enum Named {
     Registered(Box<Dataset>),
+    /// A registered file, and its options with another label map, which [`remap`] stores.
+    Remapped(Box<Dataset>, Box<ReadOptions>),
     /// A file that is not registered, with the name that it would get.
     File(PathBuf, String),
     /// Neither; the node says so.
@@ -57,7 +62,10 @@ pub(in crate::commands) fn find(
     args: &DataChoice<'_>,
     out: &Output,
 ) -> anyhow::Result<Named> {
-    let known = client.get::<Datasets>("datasets")?.into_read().datasets;
+    let Datasets {
+        datasets: known,
+        in_use,
+    } = client.get::<Datasets>("datasets")?.into_read();
     let path = Path::new(args.dataset).canonicalize().ok();
     let by_name = known.iter().find(|dataset| dataset.name == args.dataset);
     let by_path: Vec<&Dataset> = known
@@ -79,8 +87,12 @@ pub(in crate::commands) fn find(
     };
     if let Some(dataset) = registered {
         out.observe(&[(Fact::Registered, true)]);
-        refuse_contradictions(dataset, args)?;
-        return Ok(Named::Registered(Box::new(dataset.clone())));
+        let is_idle = in_use.is_some_and(|names| !names.contains(&dataset.name));
+        return reuse(
+            dataset,
+            args,
+            args.may_remap && is_idle && by_path.contains(&dataset),
+        );
     }
     let Some(path) = path else {
         if args
@@ -114,6 +126,62 @@ pub(in crate::commands) fn find(
     Ok(Named::File(path, name))
 }
 
+/// A registered dataset, if the stated options agree with it or only correct its label map.
+fn reuse(dataset: &Dataset, args: &DataChoice<'_>, may_remap: bool) -> anyhow::Result<Named> {
+    let (mut options, labels) = (
+        ReadOptions::of_note(&dataset.reading)?,
+        args.options()?.mapping.labels,
+    );
+    let is_remapped = may_remap
+        && labels
+            .iter()
+            .any(|(value, class)| options.mapping.labels.get(value) != Some(class));
+    if is_remapped {
+        options.mapping.labels = labels;
+    }
+    refuse_contradictions(dataset, &options, args)?;
+    let dataset = Box::new(dataset.clone());
+    if !is_remapped {
+        return Ok(Named::Registered(dataset));
+    }
+    let next = options.clone().fresh().following(&options);
+    Ok(Named::Remapped(dataset, Box::new(next)))
+}
+
+/// Registers a dataset again under its name, so it keeps its source or population, and what that has spent.
+pub(in crate::commands) fn remap(
+    client: &Client,
+    (dataset, options): (&Dataset, &ReadOptions),
+    out: &Output,
+) -> anyhow::Result<Dataset> {
+    let body = AddDataset {
+        path: PathBuf::from(&dataset.path),
+        name: dataset.name.clone(),
+        source: None,
+        epsilon: None,
+        delta: None,
+        order: None,
+        population: None,
+        period: None,
+        persons_max: None,
+        rows_max: None,
+        reading: fields(options)?,
+    };
+    let added = out
+        .during(&format!("reading {}", dataset.path), || {
+            client.post::<AddedDataset>("datasets", &body)
+        })?
+        .into_read();
+    out.note(&format!(
+        "replaced the label map of dataset '{}'; its budget and spending are unchanged",
+        dataset.name
+    ));
+    for warning in &added.warnings {
+        out.warning(warning);
+    }
+    Ok(added.dataset)
+}
+
 /// Compares a file with the task, without registering it.
 pub(in crate::commands) fn findings(
     check: &Check<'_>,
@@ -123,6 +191,62 @@ pub(in crate::commands) fn findings(
     let report = read_for(path, (task, args), |options| {
         Ok(fieldmark_node_data::check(path, options)?)
     });
+    let mismatch = report.as_ref().ok().and_then(|report| coded_labels(task, report));
+    let mut found = compare(check, path, report);
+    found.errors.extend(mismatch.filter(|_| !args.has_scores));
+    found
+}
+
+/// Compares a registered file with the task, as it is read with these options.
+pub(in crate::commands) fn remapped_findings(
+    check: &Check<'_>,
+    dataset: &Dataset,
+    options: &ReadOptions,
+) -> Findings {
+    let path = Path::new(&dataset.path);
+    let report = fieldmark_node_data::check(path, options).map_err(anyhow::Error::from);
+    compare(check, path, report)
+}
+
+/// An error if the label column holds numbers or booleans, and no value of that type can mean a class of the contract. Only the
+/// column's type decides: refusing a text column without a known class would reveal that no record has one.
+fn coded_labels(task: &Task, report: &Report) -> Option<String> {
+    let (extra, labels) = (&task.statistics.extra, &report.summary.labels);
+    let (classes, rules) = (
+        extra.contract.as_ref()?.class_names(),
+        LabelRules::of(&report.reading),
+    );
+    let is_code = |label: &String| boolean(label).is_some() || cell_number(label).is_some();
+    let is_coded =
+        report.summary.target == TargetKind::Class && !labels.is_empty() && labels.iter().all(is_code);
+    let has_meaning = rules.by_name
+        || !rules.order.is_empty()
+        || classes.iter().any(is_code)
+        || ["0", "1"]
+            .iter()
+            .any(|code| rules.under(extra).class(code, &classes).is_some());
+    if !is_coded || has_meaning {
+        return None;
+    }
+    let option = match classes.as_slice() {
+        [] => return None,
+        [one, other] if labels.iter().all(|label| boolean(label).is_some()) => {
+            let [one, other] = [one, other].map(|class| class.replace(',', "\\,").replace('=', "\\="));
+            format!(
+                "`--label-map {}` or `--label-map {}`",
+                quoted(&format!("1={other},0={one}")),
+                quoted(&format!("1={one},0={other}"))
+            )
+        }
+        _ => "--label-map VALUE=CLASS,...".to_owned(),
+    };
+    Some(format!(
+        "the labels are numbers or booleans, but the classes are {}, so no record would count; state their meaning with {option}",
+        text::joined(&classes)
+    ))
+}
+
+fn compare(check: &Check<'_>, path: &Path, report: anyhow::Result<Report>) -> Findings {
     let (mut found, errors) = match report {
         Ok(report) => (
             check.file(path, &report),
@@ -135,11 +259,12 @@ pub(in crate::commands) fn findings(
 }
 
 /// Refuses options that differ from those that a dataset was registered with, which other tasks may be using.
-fn refuse_contradictions(dataset: &Dataset, args: &DataChoice<'_>) -> anyhow::Result<()> {
-    let (known, default) = (
-        fields(&ReadOptions::of_note(&dataset.reading)?)?,
-        fields(&ReadOptions::default())?,
-    );
+fn refuse_contradictions(
+    dataset: &Dataset,
+    reading: &ReadOptions,
+    args: &DataChoice<'_>,
+) -> anyhow::Result<()> {
+    let (known, default) = (fields(reading)?, fields(&ReadOptions::default())?);
     let mut flags = Vec::new();
     for (key, stated) in fields(&args.options()?)? {
         // The layout has what the reader detected by itself, such as the label column.
@@ -216,12 +341,18 @@ pub(in crate::commands) fn label_advice(
 ) -> Option<String> {
     let line = lines.iter().find(|line| line.ends_with(UNLABELLED))?;
     let repair = match lines.iter().any(|line| line.contains("--label-map")) {
-        true => format!("run `{} --label-map VALUE=CLASS,...`", add_command(dataset)),
-        false => format!("correct the labels, run `{}`", add_command(dataset)),
+        true => format!(
+            "join again with `--dataset {} --label-map VALUE=CLASS,...`",
+            quoted(&dataset.path)
+        ),
+        false => format!(
+            "correct the labels, run `{}`, and join again",
+            add_command(dataset)
+        ),
     };
     Some(format!(
         "{}, but the report costs the full ε. Until it is sent, you can withdraw with `fieldmark challenge leave {}`; then \
-         {repair}, and join again",
+         {repair}",
         line.trim_start_matches("warning: "),
         quoted(challenge)
     ))

@@ -1,5 +1,7 @@
 //! Private datasets this node was told of. The data stays where it is.
 
+use std::collections::BTreeMap;
+
 use fieldmark_api::datasets::{AddDataset, AddedDataset, DatasetViews, Datasets};
 use fieldmark_node_core::io::{
     Command, CommandError, Dataset, DatasetSketch, PrivacyCommand, Reply, SourceBudget,
@@ -8,6 +10,7 @@ use fieldmark_node_core::privacy::persons::Population;
 use fieldmark_node_core::series::{consent, contributor};
 use fieldmark_node_core::{privacy::budgets, privacy::datasets};
 use fieldmark_node_data::{DatasetFile, ReadOptions, Roster};
+use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_results::Profile;
 use serde_json::{Map, Value};
 
@@ -22,9 +25,28 @@ pub(crate) async fn list(handle: NodeHandle) -> JsonResult<Datasets> {
     super::read(&handle, |store| {
         Ok(Json(Datasets {
             datasets: datasets::datasets(store)?,
+            in_use: users(store).ok().map(|found| found.into_keys().collect()),
         }))
     })
     .await
+}
+
+/// A standing consent or unsent report for each dataset that has one, by the dataset's name.
+fn users(store: &dyn Read) -> Result<BTreeMap<String, String>, StoreError> {
+    let mut found = BTreeMap::new();
+    for row in consent::list(store)?.into_iter().filter(|row| row.follows) {
+        found
+            .entry(row.dataset)
+            .or_insert_with(|| format!("'{}'", row.name));
+    }
+    for own in contributor::contributions(store)? {
+        if own.waits() {
+            found
+                .entry(own.dataset)
+                .or_insert_with(|| "a report that is under way".to_owned());
+        }
+    }
+    Ok(found)
 }
 
 /// Most columns whose names are kept.
@@ -262,9 +284,7 @@ pub(crate) async fn add(handle: NodeHandle, Json(add): Json<AddDataset>) -> Json
 pub(crate) async fn remove(handle: NodeHandle, Path(name): Path<String>) -> JsonResult<Dataset> {
     let dataset = name.clone();
     super::read(&handle, move |store| {
-        let follows = consent::list(store)?.into_iter().find(|row| row.follows && row.dataset == dataset);
-        let reports = contributor::contributions(store)?.iter().any(|own| own.waits() && own.dataset == dataset);
-        let Some(user) = follows.map(|row| format!("'{}'", row.name)).or(reports.then(|| "a report that is under way".to_owned())) else {
+        let Some(user) = users(store)?.remove(&dataset) else {
             return Ok(());
         };
         let message = format!("dataset '{dataset}' is in use by {user}; leave that first (`fieldmark consents` lists what is joined)");

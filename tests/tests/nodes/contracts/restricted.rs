@@ -96,9 +96,14 @@ fn a_vendor_agrees_to_an_operator_and_each_company_joins_with_one_command() -> R
         network.ask(acme, &format!("{join} --dry-run"))?["per_person"],
         true
     );
-    refused(&network, acme, join, &["join with --accept-license"])?;
+    // This registers a mistaken map, which the join below replaces.
+    refused(
+        &network,
+        acme,
+        &join.replace("1=fraud,0=legit", "1=legit,0=fraud"),
+        &["join with --accept-license"],
+    )?;
     for (stated, other, flag) in [
-        ("1=fraud", "1=legit", "--label-map"),
         ("fill 0", "fill 1", "--fill"),
         ("customers", "clients", "--population"),
     ] {
