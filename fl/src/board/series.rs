@@ -3,6 +3,10 @@
 //! The view is kept as windows arrive, in any order: a window's scores are computed once, and the
 //! pool is a sum of integers, so adding one window costs two tables whatever the number of windows
 //! before it, and the view equals the one computed from scratch, byte for byte.
+//!
+//! A ranking metric's pool can leave out windows with too few records, which add mostly noise. The choice reads only the
+//! record counts, whose noise is independent of the metric's sums, so intervals keep their coverage. A mean score divides by
+//! those counts and would be biased by the choice, so its pool has every window.
 
 use super::{BoardError, BoardInput, NoisyCount, Participation, ScoreTable, names, tabulate, weighted_board};
 use crate::interval::{Interval, Release, Score, Weights};
@@ -76,7 +80,7 @@ impl From<ScoreTable> for WindowScores {
 pub struct SeriesTable<'a, K: Ord> {
     /// Each window's scores.
     pub windows: &'a BTreeMap<K, WindowScores>,
-    /// The table of the sum of all windows; nothing before the first.
+    /// The table of the pooled windows; nothing before the first.
     pub pooled: Option<ScoreTable>,
 }
 
@@ -101,9 +105,45 @@ pub struct Series<K: Ord> {
     template: BoardInput,
     weights: Weights,
     windows: BTreeMap<K, WindowScores>,
+    all: Pool,
+    /// The windows that have enough records for a score; unused for mean scores.
+    filled: Pool,
+}
+
+/// The sum of some windows.
+#[derive(Clone, Debug, Default)]
+struct Pool {
     sum: Vec<i128>,
     noise_variance: u128,
     contributors: u64,
+}
+
+impl Pool {
+    fn add(&mut self, window: &SeriesWindow) {
+        self.sum.resize(window.aggregate.len(), 0);
+        for (sum, value) in self.sum.iter_mut().zip(&window.aggregate) {
+            *sum = sum.saturating_add(*value);
+        }
+        self.noise_variance += u128::from(window.sigma_squared) * u128::from(window.aggregators);
+        self.contributors = self.contributors.saturating_add(window.contributors);
+    }
+
+    /// `None` before the first window.
+    fn release(&self, schema: &Schema) -> Option<Release> {
+        Release::with_noise(schema, &self.sum, self.noise_variance).ok()
+    }
+
+    fn has_records(&self, schema: &Schema) -> bool {
+        self.release(schema)
+            .is_some_and(|release| (0..schema.params().slices).any(|slice| release.shows(slice)))
+    }
+
+    /// The number of views relative to the noise.
+    fn signal_to_noise(&self, schema: &Schema) -> Option<f64> {
+        let release = self.release(schema)?;
+        let counts = (0..schema.params().slices).map(|slice| release.views(slice));
+        Some(counts.map(|views| views.value / libm::sqrt(views.variance)).sum())
+    }
 }
 
 impl<K: Ord> Series<K> {
@@ -117,7 +157,6 @@ impl<K: Ord> Series<K> {
         names("slices", layout.slices(), slices.len())?;
         Ok(Self {
             weights: Weights::equals(slices.len()),
-            sum: vec![0; layout.len()],
             template: BoardInput {
                 models,
                 slices,
@@ -129,8 +168,8 @@ impl<K: Ord> Series<K> {
             },
             schema: layout,
             windows: BTreeMap::new(),
-            noise_variance: 0,
-            contributors: 0,
+            all: Pool::default(),
+            filled: Pool::default(),
         })
     }
 
@@ -150,11 +189,14 @@ impl<K: Ord> Series<K> {
             ..self.template.clone()
         };
         let scores = WindowScores::from(weighted_board(&input, &self.weights)?);
-        for (sum, value) in self.sum.iter_mut().zip(&window.aggregate) {
-            *sum = sum.saturating_add(*value);
+        self.all.add(window);
+        if scores.ranked.is_some() {
+            let mut alone = Pool::default();
+            alone.add(window);
+            if alone.has_records(&self.schema) {
+                self.filled.add(window);
+            }
         }
-        self.noise_variance += u128::from(window.sigma_squared) * u128::from(window.aggregators);
-        self.contributors = self.contributors.saturating_add(window.contributors);
         self.windows.insert(key, scores);
         Ok(true)
     }
@@ -164,17 +206,31 @@ impl<K: Ord> Series<K> {
         self.windows.get(key)
     }
 
+    /// Whether the pool has enough records for a score on some slice.
+    pub fn has_records(&self) -> bool {
+        self.pool().has_records(&self.schema)
+    }
+
+    /// Many small windows can together outweigh their noise, and are then kept.
+    fn pool(&self) -> &Pool {
+        if self.filled.signal_to_noise(&self.schema) > self.all.signal_to_noise(&self.schema) {
+            &self.filled
+        } else {
+            &self.all
+        }
+    }
+
     /// The windows and the pool. Costs one table.
     pub fn view(&self) -> SeriesTable<'_, K> {
-        let release = Release::with_noise(&self.schema, &self.sum, self.noise_variance).ok();
+        let pool = self.pool();
         let input = BoardInput {
-            contributors: self.contributors,
+            contributors: pool.contributors,
             ..self.template.clone()
         };
         SeriesTable {
             windows: &self.windows,
-            pooled: release
-                .filter(|_| !self.windows.is_empty())
+            pooled: pool
+                .release(&self.schema)
                 .map(|release| tabulate(&release.weighted(&self.weights), &input)),
         }
     }

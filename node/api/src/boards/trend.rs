@@ -58,7 +58,7 @@ pub struct ModelTrend {
     pub points: Vec<Point>,
     /// Change from each point to the next.
     pub changes: Vec<Change>,
-    /// Score pooled over all windows that use the same measurement as the latest, if there are several.
+    /// Score pooled over the windows of the latest measurement that has records, if there are several.
     pub pooled: Option<Cell>,
 }
 

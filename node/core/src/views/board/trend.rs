@@ -30,12 +30,12 @@ use crate::registry::lifecycle::phase_name;
 /// Layouts that a cache keeps; a reader of more starts anew.
 const LAYOUTS_MAX: usize = 64;
 
-/// Released windows that were folded in before, by what they measure.
+/// Released windows that were folded in before, by their series and what they measure.
 #[derive(Debug, Default)]
 pub struct TrendCache {
     layouts: BTreeMap<ContentHash, Series<RecordId>>,
     /// The committee's records from which each task's scores were computed.
-    sources: BTreeMap<RecordId, Vec<RecordId>>,
+    sources: BTreeMap<(ContentHash, RecordId), Vec<RecordId>>,
     folded: u64,
 }
 
@@ -47,27 +47,27 @@ impl TrendCache {
     }
 
     /// Drops a window's whole pool if its result is no longer the one that was folded in, as when a forged share is displaced.
-    fn drop_if_changed(&mut self, window: &Window, batch: &BatchView) {
+    fn drop_if_changed(&mut self, layout: ContentHash, window: &Window, batch: &BatchView) {
         if self
             .sources
-            .get(&window.task.id)
+            .get(&(layout, window.task.id))
             .is_some_and(|records| *records != batch.records())
         {
-            self.sources.remove(&window.task.id);
-            self.layouts.remove(&layout(&window.task.task));
+            self.sources.remove(&(layout, window.task.id));
+            self.layouts.remove(&layout);
         }
     }
 
     /// The scores of a window, folded in now if they were not before; nothing before its release.
-    fn scores(&mut self, window: &Window, batch: &BatchView) -> Result<Option<&WindowScores>, BoardError> {
+    fn scores(
+        &mut self,
+        layout: ContentHash,
+        window: &Window,
+        batch: &BatchView,
+    ) -> Result<Option<&WindowScores>, BoardError> {
         let (id, task) = (window.task.id, &window.task.task);
-        let layout = layout(task);
         if batch.phase != Phase::Released {
             return Ok(None);
-        }
-        if self.layouts.len() >= LAYOUTS_MAX && !self.layouts.contains_key(&layout) {
-            self.layouts.clear();
-            self.sources.clear();
         }
         let known = self
             .layouts
@@ -75,7 +75,7 @@ impl TrendCache {
             .is_some_and(|held| held.window(&id).is_some());
         if !known {
             self.fold(layout, &id, task, batch)?;
-            self.sources.insert(id, batch.records());
+            self.sources.insert((layout, id), batch.records());
         }
         Ok(self.layouts.get(&layout).and_then(|held| held.window(&id)))
     }
@@ -108,22 +108,21 @@ impl TrendCache {
         Ok(())
     }
 
-    /// Pooled field scores of a layout, if several windows have it, in the task's order.
-    fn pooled(&self, task: &Task) -> Vec<Cell> {
-        let Some(series) = self.layouts.get(&layout(task)) else {
-            return Vec::new();
-        };
-        let view = series.view();
-        match view.pooled {
-            Some(table) if view.windows.len() > 1 => table.rows.iter().map(|row| cell(&row.field)).collect(),
-            _ => Vec::new(),
-        }
+    /// The newest window whose layout has records, and that layout's pooled field scores if several windows have it.
+    fn pooled(&self, layouts: &[ContentHash]) -> Option<(usize, Vec<Cell>)> {
+        let has_records = |layout: &ContentHash| self.layouts.get(layout).is_some_and(Series::has_records);
+        let newest = layouts.len().checked_sub(1)?;
+        let window = layouts.iter().rposition(has_records).unwrap_or(newest);
+        let view = self.layouts.get(layouts.get(window)?)?.view();
+        let is_several = view.windows.len() > 1;
+        let table = view.pooled.filter(|_| is_several)?;
+        Some((window, table.rows.iter().map(|row| cell(&row.field)).collect()))
     }
 }
 
-/// What a task measures, under which windows can be pooled.
-fn layout(task: &Task) -> ContentHash {
-    ContentHash::of(format!("{:?}", task.statistics).as_bytes())
+/// The key under which windows are pooled: the first window of their series, and what they measure.
+fn layout(first: &Window, window: &Window) -> ContentHash {
+    ContentHash::of(format!("{} {:?}", first.challenge.id, window.task.task.statistics).as_bytes())
 }
 
 /// The trend of the series that a challenge stands in.
@@ -137,18 +136,21 @@ pub fn trend(
     cache: &mut TrendCache,
 ) -> Result<Trend, BoardError> {
     let found = series::windows(store, challenge)?;
-    if found.is_empty() {
-        return Err(BoardError::NoChallenge(*challenge));
+    let oldest = found.first().ok_or(BoardError::NoChallenge(*challenge))?;
+    let layouts: Vec<ContentHash> = found.iter().map(|window| layout(oldest, window)).collect();
+    if cache.layouts.len() > LAYOUTS_MAX {
+        cache.layouts.clear();
+        cache.sources.clear();
     }
     let mut batches = Vec::new();
-    for window in &found {
+    for (window, key) in found.iter().zip(&layouts) {
         let batch = batch::batch(store, window.task.batch())?;
-        cache.drop_if_changed(window, &batch);
+        cache.drop_if_changed(*key, window, &batch);
         batches.push(batch);
     }
     let mut scores: Vec<Option<WindowScores>> = Vec::new();
-    for (window, batch) in found.iter().zip(&batches) {
-        scores.push(cache.scores(window, batch)?.cloned());
+    for ((window, batch), key) in found.iter().zip(&batches).zip(&layouts) {
+        scores.push(cache.scores(*key, window, batch)?.cloned());
     }
     let windows = found
         .iter()
@@ -159,10 +161,10 @@ pub fn trend(
             trusted.map(|trusted| shown(window, batch, scores.as_ref(), trusted))
         });
     let newest = found.last().map(|window| &window.task.task);
-    let pooled = newest.map(|task| cache.pooled(task)).unwrap_or_default();
+    let (pooled_at, pooled) = cache.pooled(&layouts).unwrap_or_default();
     let mut models = Vec::new();
     for (release, entries) in releases(&found) {
-        let own = entries.last().filter(|(window, _)| window + 1 == found.len());
+        let own = entries.iter().find(|(window, _)| *window == pooled_at);
         let first = entries.first().and_then(|(window, _)| found.get(*window));
         let external = first.and_then(|window| window.task.task.statistics.external(&release));
         let name = catalogue::release(store, &release)?.map(|view| view.label());
@@ -398,6 +400,8 @@ mod tests {
         assert_eq!(cache.folded(), 4);
         assert_eq!(kept, of(&field, &fourth, &mut TrendCache::default()));
         assert!(kept.models.iter().any(|model| model.pooled.is_some()));
+        let other = field.challenge("other", &[a, b], &slices, &[&[10, 10], &[10, 10]]);
+        assert_eq!(of(&field, &other, &mut cache).models[0].pooled, None);
     }
 
     #[test]

@@ -274,6 +274,16 @@ fn later_windows_refine_their_edges_and_only_equal_ones_are_pooled() {
     }
     assert_eq!(seen, [(false, false), (true, false), (true, true)]);
     task.check().unwrap();
+    // An empty window with another layout leaves the pooled score in place.
+    challenge.task = operator.say(&mut store, Record::Task, task.encode());
+    let id = operator.say(&mut store, Record::Challenge, challenge.encode());
+    let schema =
+        fieldmark_fl::schema::Schema::new(&crate::aggregation::params::schema_params(&task)).unwrap();
+    let empty = vec![0; schema.len()];
+    publish(&mut store, &mut committee, (challenge.task, &task), 2, &empty);
+    let trend = crate::views::board::trend(&store, &id, &policy, &mut Default::default()).unwrap();
+    let pooled = trend.models[0].pooled.as_ref().unwrap();
+    assert!((pooled.score.unwrap().to_f64() - 0.87).abs() < 0.02, "{pooled:?}");
     let mut last = task.statistics.extra;
     assert_eq!(
         last.ranking.as_ref().unwrap().edges[2],
@@ -281,4 +291,15 @@ fn later_windows_refine_their_edges_and_only_equal_ones_are_pooled() {
     );
     edges::disregard(&mut last, &first);
     assert_eq!(last, first);
+}
+
+#[test]
+fn an_empty_window_adds_no_noise_to_a_pooled_metric() {
+    let spec = spec(MAE);
+    let mut empty = errors(&spec, 2, 10);
+    empty.aggregate.fill(0);
+    let (_, trend) = boards(&spec, &[errors(&spec, 2, 10), empty]).unwrap();
+    let model = &trend.models[0];
+    assert!(model.points[0].field.score.is_some());
+    assert_eq!(model.pooled.as_ref(), Some(&model.points[0].field));
 }
