@@ -135,7 +135,10 @@ pub(super) fn plan(global: &Global, args: &ChallengePlan, out: &Output) -> anyho
             format!("{plan}\nNo node is running, so the models and identities in the file were not checked.")
         }
     })?;
-    Ok(file.refused(&mistakes, "invalid")?)
+    if let Err(unknown) = file.refused(&mistakes, "invalid") {
+        out.note(&format!("warning: the plan is valid, but `fieldmark challenge create` needs names that this node knows.\n{unknown}"));
+    }
+    Ok(())
 }
 
 fn heading(spec: &ChallengeSpec, plan: &Plan) -> String {
