@@ -42,7 +42,7 @@ pub(crate) mod ps;
 pub(crate) mod publish;
 mod publishers;
 pub(crate) mod pull;
-mod reach;
+pub(crate) mod reach;
 pub(crate) mod reference;
 mod releases;
 mod sample;

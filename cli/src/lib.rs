@@ -48,10 +48,36 @@ pub fn run(version: &'static str) -> ExitCode {
         }
         Err(error) => {
             let (exit, code) = failure::classify(&error);
-            out.error(code, &error);
+            let is_unknown = exit == Exit::NotFound && error.is::<failure::Failure>();
+            if is_unknown
+                && reads_network(&cli.command)
+                && let Some(why) = commands::reach::why_out_of_sync(&cli.global)
+            {
+                out.error(code, &anyhow::anyhow!("{}\n{why}", output::causes(&error)));
+            } else {
+                out.error(code, &error);
+            }
             ExitCode::from(exit.code())
         }
     }
+}
+
+/// Whether a command looks up names that other nodes publish.
+fn reads_network(command: &Command) -> bool {
+    if let Command::Model(Model { action }) | Command::OfModel(action) = command {
+        return matches!(action, ModelAction::Show(_) | ModelAction::Pull(_));
+    }
+    matches!(
+        command,
+        Command::Access(_)
+            | Command::Campaign(_)
+            | Command::Challenge(_)
+            | Command::Feedback(_)
+            | Command::Issue(_)
+            | Command::Leaderboard(_)
+            | Command::Site(_)
+            | Command::Subscribe(_)
+    )
 }
 
 /// Tells what is wrong with the words of the command line, or the help that they ask for.

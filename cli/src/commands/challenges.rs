@@ -57,9 +57,7 @@ pub(crate) fn challenge(global: &Global, args: &Challenge, out: &Output) -> anyh
 /// `challenge show` and `feedback show`: a window, or the latest window of a series with the results so far.
 pub(super) fn show(global: &Global, kind: SeriesKind, reference: &str, out: &Output) -> anyhow::Result<()> {
     let client = Client::connect(global)?;
-    let mut found = client
-        .get::<ChallengeDetail>(&format!("challenges/{}", encoded(reference)))
-        .inspect_err(|_| super::invite::received::warn_if_excluded(&client, out))?;
+    let mut found = client.get::<ChallengeDetail>(&format!("challenges/{}", encoded(reference)))?;
     let mut results = String::new();
     // Programs rely on `challenge show --json` to return the window of exactly this name.
     if !(out.is_json() && kind == SeriesKind::Challenge)
@@ -109,7 +107,8 @@ fn trusting(challenge: &ChallengeDetail, data: &str) -> String {
         "Your trust policy includes some of these aggregators, which is enough to contribute. Reading the leaderboard \
          relies on all of them; to trust the others too, run:"
     } else {
-        "Your trust policy includes none of these aggregators, so this node will not contribute. Add the ones you trust:"
+        "Your trust policy includes none of these aggregators, so this node will not contribute. Search and model pages \
+         show the results only if you trust all of them, or created the challenge. Add the ones you trust:"
     };
     format!("\n\n{why}\n  {}{data}", trust_line(strangers.into_iter()))
 }

@@ -91,6 +91,7 @@ fn overview_text(found: &PublisherOverview) -> String {
             &fieldmark_supervisor::Machine::here(),
         ));
     }
+    parts.extend(found.untrusted.note().as_deref().map(text::plain));
     if found.models.len() < models {
         parts.push(format!(
             "List the others with `fieldmark search --vendor {}`.",

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use fieldmark_api::node::{Status, Unreached};
 use fieldmark_libp2p::{Multiaddr, Scope, WebAddress, is_membership_failure, is_relayed, scope_of};
 use fieldmark_node::daemon::settings::unlisted_bootstrap;
-use fieldmark_node::home::Home;
+use fieldmark_node::home::{Endpoint, Home};
 
 use crate::args::Global;
 use crate::client::{Client, data_dir};
@@ -98,6 +98,26 @@ pub(super) fn why_alone(global: &Global, client: &Client) -> Option<Advice> {
     let status = client.get::<Status>("status").ok()?;
     let home = Home::open(&data_dir(global).ok()?).ok()?;
     alone(&status, &home.joined().unwrap_or_default())
+}
+
+/// Why the running node may lack a record that others have; nothing if it is connected, or not running.
+pub(crate) fn why_out_of_sync(global: &Global) -> Option<String> {
+    let dir = data_dir(global).ok()?;
+    let client = Client::with_timeout(Endpoint::find(&dir).ok()?, &dir, super::audit::events::WAIT_MAX);
+    let status = client.get::<Status>("status").ok()?;
+    let advice = failed_dials(&status).map_or_else(String::new, |why| format!(" {}", why.describe()));
+    if is_rejected(&status) {
+        return Some(format!("This node cannot sync.{advice}"));
+    }
+    let advice = if advice.is_empty() {
+        " Run `fieldmark doctor` to find out why."
+    } else {
+        advice.as_str()
+    };
+    status
+        .peers
+        .is_empty()
+        .then(|| format!("This node has no peers, so it may lack what others have published.{advice}"))
 }
 
 /// Whom a node without peers tried in vain, and why.

@@ -403,6 +403,9 @@ pub struct PublisherOverview {
     pub model_count: usize,
     /// Number of releases.
     pub release_count: usize,
+    /// Leaderboards with these models that were left out.
+    #[serde(default)]
+    pub untrusted: UntrustedLeaderboards,
 }
 
 /// The licence file of a release.

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use fieldmark_api::boards::{Disclosures, Party};
 use fieldmark_api::challenges::Speed;
 use fieldmark_api::challenges::SubmissionRow;
+use fieldmark_api::marketplace::trust_command;
 use fieldmark_node_core::views::board::{Board, Cell, Estimate, ModelRow, Trend};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::challenge::Slice;
@@ -13,7 +14,7 @@ use fieldmark_protocol::task::ExternalModel;
 use maud::{Markup, html};
 
 use crate::identity::Identities;
-use crate::layout::{PageHost, trust_policy};
+use crate::layout::{PageHost, on_node, trust_policy};
 use crate::phase;
 use crate::text;
 
@@ -213,6 +214,8 @@ fn has_untrusted_seat(board: &Board) -> bool {
 
 /// The same reasons, for the top of a page.
 pub(crate) fn warnings(board: &Board) -> Markup {
+    let untrusted = board.committee.iter().filter(|seat| !seat.trusted);
+    let strangers: Vec<_> = untrusted.map(|seat| seat.identity).collect();
     html! {
         @for warning in board.warnings() { p.banner.warn { span aria-hidden="true" { "⚠ " } (warning) } }
         @if has_untrusted_seat(board) {
@@ -220,6 +223,9 @@ pub(crate) fn warnings(board: &Board) -> Markup {
                 strong { span aria-hidden="true" { "⚠ " } "Not accepted by " (trust_policy()) ". " }
                 "At least one aggregator is not in the policy. A single dishonest aggregator can change any result \
                 without being detected."
+                @if !strangers.is_empty() {
+                    (on_node(html! { " If you trust this committee, run " code.typed { (trust_command(&strangers)) } }))
+                }
             }
         }
     }

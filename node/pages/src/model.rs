@@ -114,7 +114,12 @@ fn facts(overview: &ModelOverview) -> Markup {
     html! {
         aside aria-label="Summary" {
             @for result in overview.results.iter().take(SUMMARIES_MAX) { (evidence::summary(&result.evidence, false)) }
-            @if overview.results.is_empty() { p.evidence.absent { "No field evidence" } }
+            @if overview.results.is_empty() {
+                p.evidence.absent {
+                    @if overview.untrusted.count == 0 { "No field evidence" }
+                    @else { a href="#field" { "Results not shown: untrusted aggregators" } }
+                }
+            }
             dl.facts {
                 div { dt { "Access" } dd { a href="#access" { (row.access) } } }
                 div { dt { "Licence" } dd { (license(row)) } }

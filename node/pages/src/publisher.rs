@@ -6,7 +6,7 @@ use maud::{Markup, html};
 
 use crate::layout::{Document, PageHost, Section, by_host, on_node};
 use crate::view::Site;
-use crate::{catalogue, identity, text};
+use crate::{catalogue, evidence, identity, text};
 
 /// The page of one identity.
 #[must_use]
@@ -38,6 +38,7 @@ pub fn publisher(site: Site, page: &PublisherOverview) -> Markup {
                     @if !site.is_static { " · " a href=(releases) { "Search its " (text::plural(page.release_count as u64, "release")) } }
                 }
             }
+            (evidence::untrusted(&page.untrusted))
             (catalogue::entries(&page.models, false))
         }
     };

@@ -323,6 +323,7 @@ fn trust_is_marked_seat_by_seat_and_for_the_whole() {
     assert!(!accepted.contains("Not accepted by your trust policy"));
     let doubted = shown(&sample::close_board());
     assert!(doubted.contains("Not accepted by your trust policy"));
+    assert!(doubted.contains("fieldmark trust add ") && !accepted.contains("fieldmark trust add "));
     assert!(doubted.contains("not trusted") && doubted.contains("unresponsive: share missing"));
 }
 

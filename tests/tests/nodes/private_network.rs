@@ -249,6 +249,7 @@ fn outsiders_get_nothing_on_any_protocol_or_port() -> Result<()> {
     lab.ask(&["members", "remove", "globex"])?;
     has_peers(&globex, 0)?;
     is_rejected(&globex, "was removed")?;
+    refused(&globex, &["feedback", "join", "later"], "was removed")?;
     let ready = ureq::get(format!("http://{}/readyz", status::<String>(&globex, "api")?));
     let token = globex.ask(&["node", "token", "metrics"])?;
     let token = token.get("token").and_then(Value::as_str).unwrap_or_default();

@@ -117,17 +117,6 @@ pub(super) fn warn_if_rejected(invite: &Invite, home: &Home, out: &Output) {
     }
 }
 
-/// Warns if the network rejects this node, which explains why it lacks a record.
-pub(crate) fn warn_if_excluded(client: &Client, out: &Output) {
-    if !out.is_json()
-        && let Ok(status) = client.get::<Status>("status")
-        && reach::is_rejected(&status)
-        && let Some(advice) = reach::unanswered(&status)
-    {
-        out.warning(&format!("this node cannot sync. {}", advice.describe()));
-    }
-}
-
 /// Runs the join of a series once the node is ready for it. A node may be eligible without its invite, so a problem with that
 /// only explains a refusal.
 pub(crate) fn when_ready(

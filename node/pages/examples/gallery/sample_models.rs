@@ -182,6 +182,7 @@ pub(crate) fn publisher() -> PublisherOverview {
         models: rows().into_iter().take(2).collect(),
         model_count: 2,
         release_count: 5,
+        untrusted: UntrustedLeaderboards::default(),
     }
 }
 

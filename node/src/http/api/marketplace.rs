@@ -140,7 +140,10 @@ pub(crate) async fn publisher(
         releases.sort_by_key(|view| (view.withdrawn.is_some(), Reverse(view.created_at_ms)));
         releases.truncate(LISTED_MAX);
         let profile = identity::profile(store, &publisher.identity)?;
+        let ids: Vec<RecordId> = releases.iter().map(|view| view.id).collect();
+        let untrusted = node.evidence(store, reader)?.untrusted(&mut directory, &ids)?;
         Ok(Json(PublisherOverview {
+            untrusted,
             about: profile.map(|profile| profile.about).unwrap_or_default(),
             namesakes: directory.namesakes(&publisher)?,
             models: models::rows(node, store, &releases)?,
