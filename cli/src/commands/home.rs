@@ -95,6 +95,13 @@ pub(crate) fn trust(global: &Global, args: &Trust, out: &Output) -> anyhow::Resu
         TrustAction::List => return list(&policy, out),
     }
     events::save_trust(&mut home, policy.clone(), out)?;
+    if let TrustAction::Remove(args) = &args.action {
+        let removed = text::plain(&args.identities.join(", "));
+        out.note(&format!(
+            "No longer trusted: {removed}. {}",
+            after_removal(args.author, args.models_by)
+        ));
+    }
     // A node that is not running checks its reports when it starts.
     if let (TrustAction::Remove(_), Ok(endpoint)) = (&args.action, Endpoint::find(&dir)) {
         let client = Client::with_timeout(endpoint, &dir, events::WAIT_MAX);
@@ -105,7 +112,25 @@ pub(crate) fn trust(global: &Global, args: &Trust, out: &Output) -> anyhow::Resu
             Err(error) => out.warning(&format!("cannot list the reports that this stopped: {error}")),
         }
     }
+    if matches!(args.action, TrustAction::Remove(_)) && !policy.aggregators.is_empty() {
+        out.note("Still trusted:");
+    }
     list(&policy, out)
+}
+
+/// The consequence of `trust remove`.
+fn after_removal(authors: bool, models_by: bool) -> &'static str {
+    match (authors, models_by) {
+        (true, _) => "Their Python models can no longer run on your records in isolated mode.",
+        (_, true) => {
+            "Later joins no longer select trusted mode for their models. Earlier joins keep their mode until you leave; \
+             see `fieldmark consents`."
+        }
+        _ => {
+            "Search and model pages now leave out their committees' results, except for your own challenges. This node still \
+             reports to a committee that has another trusted aggregator; see `fieldmark consents`."
+        }
+    }
 }
 
 /// Authors of Python models, authors for trusted mode, or aggregators.

@@ -19,8 +19,8 @@ use crate::client::{Client, data_dir};
 use crate::output::Output;
 use crate::text;
 
-/// What is logged by default: a node that starts alone, or has no route for UDP, is no reason for libp2p to warn.
-const LOGGED: &str = "warn,libp2p_kad=error,libp2p_gossipsub=error,quinn_udp=error";
+/// What is logged by default: a node that starts alone, loses a connection, or has no route for UDP, is no reason for libp2p to warn.
+const LOGGED: &str = "warn,libp2p_kad=error,libp2p_gossipsub=error,quinn_udp=error,yamux=error";
 
 /// `node run`
 pub(crate) fn run(global: &Global, args: &Run, out: &Output) -> anyhow::Result<()> {

@@ -127,14 +127,14 @@ impl Bootstrap {
         }
     }
 
-    /// A dial failed. Returns whether somebody is to be told: no failure was since the target was last connected.
+    /// A dial failed. Returns whether to warn: only without any peer, and once since the target was last connected.
     pub(crate) fn failed(&mut self, index: usize, now: Instant, alone: bool) -> bool {
         let target = self.targets.get_mut(index);
         target.is_some_and(|target| {
             // Whoever answered at an address that names nobody may have been set up anew since, with another key.
             target.peer = target.addrs.iter().find_map(peer_of);
             target.back_off(now, alone);
-            !std::mem::replace(&mut target.told, true)
+            alone && !std::mem::replace(&mut target.told, true)
         })
     }
 
@@ -274,6 +274,7 @@ mod tests {
     fn a_failure_is_told_once_until_the_target_was_connected() {
         let mut now = Instant::now();
         let mut bootstrap = one_target(now);
+        assert!(!one_target(now).failed(0, now, false));
         assert!(bootstrap.failed(0, now, true) && !bootstrap.failed(0, now, true));
         connect(&mut bootstrap, &mut now, SECOND, true);
         assert!(bootstrap.failed(0, now, true));

@@ -6,16 +6,16 @@ use fieldmark_protocol::task::{ExternalModel, ScoreKind, Statistics, SuppliedSco
 /// The label of a model's row, if it needs one.
 pub(super) fn of(statistics: &Statistics, model: &RecordId) -> Option<&'static str> {
     match statistics.extra.score {
-        ScoreKind::Supplied => Some("computed by the contributors"),
+        ScoreKind::Supplied => Some("computed by the companies"),
         ScoreKind::Preference => None,
         _ if statistics.extra.scores_logs() => statistics.external(model).map(|_| "logged predictions"),
         _ => statistics
             .external(model)
-            .map(|_| "run by the contributors' own servers"),
+            .map(|_| "run by the companies' own servers"),
     }
 }
 
-/// How contributors are to score a record.
+/// How companies are to score a record.
 #[must_use]
 pub fn scoring(score: &SuppliedScore) -> String {
     let (worst, best) = score.ends();
@@ -30,18 +30,18 @@ pub(super) fn notices(statistics: &Statistics) -> Vec<String> {
     let extra = &statistics.extra;
     if let Some(score) = &extra.supplied {
         return vec![format!(
-            "The contributors computed these scores themselves. They are rescaled so that 0 is worst and 1 is best; raw scores run {}",
+            "The companies computed these scores themselves. They are rescaled so that 0 is worst and 1 is best; raw scores run {}",
             scoring(score)
         )];
     }
     let notice = |model: &ExternalModel| match model.pins() {
         pins if model.digest.is_empty() && model.quantization.is_empty() => format!(
-            "{} is identified by its name{} alone, so contributors may have run different weights.",
+            "{} is identified by its name{} alone, so companies may have run different weights.",
             model.title(),
             if pins.is_empty() { "" } else { " and engine" }
         ),
         pins => format!(
-            "{} is pinned to {pins}, as reported by each contributor's server; scores from a contributor's file cannot be checked against it.",
+            "{} is pinned to {pins}, as reported by each company's server; scores from a company's file cannot be checked against it.",
             model.title()
         ),
     };
