@@ -490,7 +490,7 @@ pub fn score_label(metric: &str) -> &str {
         "closeness" => "1 − absolute error / range",
         "win-rate" => "win rate",
         "preference" => "preference rate",
-        "supplied" => "computed by the companies",
+        "supplied" => "computed by the contributors",
         "exact_match" => "exact match",
         "f1" => "token F1",
         "rouge_l" => "ROUGE-L",

@@ -135,10 +135,10 @@ pub(super) fn plan(global: &Global, args: &ChallengePlan, out: &Output) -> anyho
             format!("{plan}\nNo node is running, so the models and identities in the file were not checked.")
         }
     })?;
-    if let Err(unknown) = file.refused(&mistakes, "invalid") {
-        out.note(&format!("warning: the plan is valid, but `fieldmark challenge create` needs names that this node knows.\n{unknown}"));
+    if !mistakes.is_empty() {
+        out.note("The plan holds, but `fieldmark challenge create` would refuse this file:");
     }
-    Ok(())
+    Ok(file.refused(&mistakes, "invalid")?)
 }
 
 fn heading(spec: &ChallengeSpec, plan: &Plan) -> String {

@@ -72,20 +72,13 @@ impl Market {
         self.create_as_it_is(&spec)
     }
 
-    /// Whatever is refused here is found by the plan, too. Unknown names do not fail it.
+    /// Whatever is refused here is found by the plan, too.
     fn create_as_it_is(&self, spec: &Spec) -> Result<CommandOutput> {
         let path = self.folder.path().join("spec.toml");
         fs::write(&path, spec.to_toml())?;
         let (north, path) = (self.people.named("north")?, path.to_string_lossy());
-        let plan = north.run(&["challenge", "plan", &path])?;
-        let created = north.run(&["challenge", "create", &path])?;
-        if created.code == Some(NOT_FOUND) {
-            let plan: serde_json::Value = serde_json::from_str(&plan.success()?.stdout)?;
-            assert!(plan.pointer("/mistakes/0").is_some(), "{plan}");
-        } else {
-            refused(&plan, FAILED, &["spec.toml"]);
-        }
-        Ok(created)
+        refused(&north.run(&["challenge", "plan", &path])?, FAILED, &["spec.toml"]);
+        north.run(&["challenge", "create", &path])
     }
 
     fn with_committee(&self, names: &[&str]) -> Result<Spec> {

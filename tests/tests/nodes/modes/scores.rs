@@ -69,7 +69,7 @@ fn supplied_scores_are_matched_by_id_and_clamped() -> Result<()> {
     );
     assert_eq!(
         row(&board, "external:small")?["origin"],
-        "computed by the companies"
+        "computed by the contributors"
     );
     assert!(
         board["notices"].to_string().contains("stars from the customer"),

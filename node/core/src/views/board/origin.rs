@@ -3,15 +3,15 @@
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::task::{ExternalModel, ScoreKind, Statistics, SuppliedScore};
 
-/// The label of a model's row, if it needs one.
+/// The label of a model's row, if it needs one. These are released values of the JSON field `origin`.
 pub(super) fn of(statistics: &Statistics, model: &RecordId) -> Option<&'static str> {
     match statistics.extra.score {
-        ScoreKind::Supplied => Some("computed by the companies"),
+        ScoreKind::Supplied => Some("computed by the contributors"),
         ScoreKind::Preference => None,
         _ if statistics.extra.scores_logs() => statistics.external(model).map(|_| "logged predictions"),
         _ => statistics
             .external(model)
-            .map(|_| "run by the companies' own servers"),
+            .map(|_| "run by the contributors' own servers"),
     }
 }
 
