@@ -27,6 +27,6 @@ pub use hosts::{Home, Host, Hosts, Line, Pilot, Policy, Proxies, Running, Traffi
 pub use language_models::{LANGUAGE_MODELS, LanguageServer, SMOL_Q4, TINY, TINY_Q4, gguf, gguf_package};
 pub use mock_hub::MockHub;
 pub use models::{MODELS, Packages, packages, user_cache};
-pub use python::{python3, transformers_script, with_transformers};
+pub use python::{python3, tiny_models, transformers_script, with_transformers};
 pub use server::{ProcessUsage, Server, descendants};
 pub use torchscript::{torchscript, torchscript_with_flag};

@@ -13,7 +13,7 @@ use fieldmark_fl::schema::{Measurement, Schema};
 use fieldmark_node_core::aggregation::params::schema_params;
 use fieldmark_node_data::sample_wav;
 use fieldmark_protocol::task::Task;
-use fieldmark_tests::{COMPANIES, Consortium, Programs, transformers_script, until, with_transformers};
+use fieldmark_tests::{COMPANIES, Consortium, Programs, tiny_models, until, with_transformers};
 use serde_json::{Value, json};
 
 use crate::modes::relay::joined;
@@ -50,12 +50,11 @@ fn every_kind_reaches_a_leaderboard_in_both_modes_with_the_score_of_evaluate() -
         return Ok(());
     };
     let (network, [isolated, _]) = (Consortium::with_programs(&programs, &COMPANIES)?, COMPANIES);
-    let hub = network.path("hub").display().to_string();
-    let arguments = Vec::from_iter([hub.as_str()].into_iter().chain(CASES.map(|[model, ..]| model)));
-    transformers_script(&programs, "python/tiny_hub.py", &arguments)?;
+    let hub = network.path("hub");
+    tiny_models(&programs, &hub, &CASES.map(|[model, ..]| model))?;
     write_datasets(&network.path(""))?;
     for case @ [model, keys, _, path] in CASES {
-        network.publish(model, &Path::new(&hub).join(model))?;
+        network.publish(model, &hub.join(model))?;
         network.draft(
             model,
             &format!("models = ['{model}']\nrecords_max = {RECORDS}\nwindow_seconds = 600\n{keys}"),

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use fieldmark_tests::{
-    MockHub, Node, NodeOptions, Participant, Programs, Server, TINY_Q4, answer, gguf, python3,
-    transformers_script, with_transformers,
+    MockHub, Node, NodeOptions, Participant, Programs, Server, TINY_Q4, answer, gguf, python3, tiny_models,
+    with_transformers,
 };
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -267,7 +267,7 @@ fn transformers_models_are_imported_unchanged_and_share_the_cache_with_huggingfa
     };
     let fixture = Fixture::new(programs.clone())?;
     let owner = fixture.hub.repository("tiny");
-    transformers_script(&programs, "python/tiny_hub.py", &[&owner.to_string_lossy()])?;
+    tiny_models(&programs, &owner, &[])?;
     let snapshot_download = |name: &str| -> Result<()> {
         let mut python = python3(fixture.ada.programs())?;
         let script = "import sys, huggingface_hub as hub\n\

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use fieldmark_tests::{
-    COMPANIES, Consortium, Programs, prepared, transformers_script, until, with_transformers,
+    COMPANIES, Consortium, Programs, prepared, tiny_models, transformers_script, until, with_transformers,
 };
 use serde_json::{Value, json};
 
@@ -99,7 +99,7 @@ fn scored_privately(model: &str, keys: &str, write: fn(&Path) -> Result<&'static
     };
     let (network, [isolated, trusted]) = (Consortium::with_programs(&programs, &COMPANIES)?, COMPANIES);
     let hub = network.path("hub");
-    transformers_script(&programs, "python/tiny_hub.py", &[&hub.to_string_lossy(), model])?;
+    tiny_models(&programs, &hub, &[model])?;
     network.publish("tiny", &hub.join(model))?;
     let keys = format!("models = ['tiny']\nrecords_max = {RECORDS}\nwindow_seconds = 900\n{keys}");
     network.create("reviews", &keys)?;

@@ -17,7 +17,7 @@ use crate::cache::Cache;
 use crate::process;
 
 /// Change the number when the content changes, the script included.
-const PLACE: &str = "language-models-2";
+const PLACE: &str = "language-models-3";
 const TINY_SCRIPT: &str = include_str!("../../../tests/fixtures/tiny_gguf.py");
 const TOOLS: [&str; 2] = ["micromamba", "curl"];
 /// The newest that conda-forge has, as users have them; those for a processor, because others bring CUDA.
@@ -90,7 +90,14 @@ impl Download for LanguageModels {
             (SMOL_Q4, &smol, true),
         ] {
             let file = scratch.join("Modelfile");
-            fs::write(&file, format!("FROM {}\n", source.display())).context("cannot write a Modelfile")?;
+            // With a tiny model, several threads spend most of their time waiting for each other.
+            let threads = if name == SMOL_Q4 {
+                ""
+            } else {
+                "PARAMETER num_thread 1\n"
+            };
+            fs::write(&file, format!("FROM {}\n{threads}", source.display()))
+                .context("cannot write a Modelfile")?;
             let mut create = Command::new(made.join("ollama/bin/ollama"));
             create.env("OLLAMA_HOST", server.address()).env("HOME", scratch);
             create.args(["create", name, "--file"]).arg(&file);

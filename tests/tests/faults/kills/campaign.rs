@@ -1,8 +1,10 @@
 //! Everybody who has a part in a campaign is killed while it goes on. It comes to its end, nobody is charged twice for a
 //! round, and what came of it can be computed anew, unless one bit of it changed.
 
+use std::cell::Cell;
 use std::fs;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use fieldmark_ledger_rocks::RocksStore;
@@ -55,8 +57,14 @@ fn a_campaign_goes_on_whoever_is_killed_and_can_be_computed_anew() -> Result<()>
         let round = 1 + random.below(ROUNDS - 2);
         Victim::new(&mut random, name, round, 1_500)
     });
+    // Each poll starts a process, which takes CPU time from the round, so the victims share one.
+    let (polled, rounds) = (Cell::new(Instant::now()), Cell::new(1));
     kill_all_once(&people, &mut nodes, &mut victims, |round, _, _| {
-        Ok(released(&show(stranger)?) >= *round)
+        if polled.get().elapsed() >= Duration::from_millis(150) {
+            rounds.set(released(&show(stranger)?));
+            polled.set(Instant::now());
+        }
+        Ok(rounds.get() >= *round)
     })?;
 
     let comparison = until("the result to be compared", LIMIT, || {

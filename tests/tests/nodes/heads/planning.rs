@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use fieldmark_tests::{CommandOutput, Programs, answer, transformers_script, with_transformers};
+use fieldmark_tests::{CommandOutput, Programs, answer, tiny_models, with_transformers};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -132,12 +132,7 @@ fn heads_are_planned_on_a_text_embedding_and_on_an_image_classifiers_hidden_laye
         return Ok(());
     };
     let author = Author::new(programs)?;
-    let hub = author.path("hub").to_string_lossy().into_owned();
-    transformers_script(
-        &author.programs,
-        "python/tiny_hub.py",
-        &[&hub, "sentences", "image"],
-    )?;
+    tiny_models(&author.programs, &author.path("hub"), &["sentences", "image"])?;
     let size = "--companies 5 --records 2000 --epsilon 4";
 
     author.ask("import --from hub/sentences sentences")?;

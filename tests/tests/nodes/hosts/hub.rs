@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use fieldmark_tests::{
     Host, Hosts, LANGUAGE_MODELS, Participant, Programs, Running, TINY, answer, gguf, or_skip, prepared,
-    python3, transformers_script, until,
+    python3, tiny_models, until,
 };
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::{Value, json};
@@ -262,11 +262,8 @@ fn transformers_loads_a_model_whose_provider_is_killed_in_the_middle() -> Result
         return Ok(());
     };
     let (tests, models) = (Path::new(env!("CARGO_MANIFEST_DIR")), tempfile::tempdir()?);
-    let (programs, out) = (
-        programs.with_env("PYTHONPATH", &packages),
-        models.path().to_string_lossy(),
-    );
-    transformers_script(&programs, "python/tiny_hub.py", &[&out, "text"])?;
+    let programs = programs.with_env("PYTHONPATH", &packages);
+    tiny_models(&programs, models.path(), &["text"])?;
     let original = models.path().join("text");
     pad(&original.join("model.safetensors"))?;
     let mut network = Network::start(&hosts, &original, &packages)?;

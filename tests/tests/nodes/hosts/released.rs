@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use fieldmark_tests::{
-    Host, Hosts, Participant, Programs, Running, TINY, gguf, or_skip, transformers_script, until, user_cache,
+    Host, Hosts, Participant, Programs, Running, TINY, gguf, or_skip, tiny_models, until, user_cache,
     with_transformers,
 };
 use serde_json::Value;
@@ -199,11 +199,7 @@ fn the_third_release_passes_a_transformers_model_on_without_showing_it() -> Resu
         return Ok(());
     };
     let hub = tempfile::tempdir()?;
-    transformers_script(
-        &programs,
-        "python/tiny_hub.py",
-        &[&hub.path().to_string_lossy(), "text"],
-    )?;
+    tiny_models(&programs, hub.path(), &["text"])?;
     passed_on(THIRD, &hub.path().join("text"), "transformers")
 }
 

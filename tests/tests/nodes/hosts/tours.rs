@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 
 use anyhow::{Result, ensure};
-use fieldmark_tests::{Host, Hosts, MockHub, Programs, or_skip, transformers_script, with_transformers};
+use fieldmark_tests::{Host, Hosts, MockHub, Programs, or_skip, tiny_models, with_transformers};
 use serde_json::Value;
 
 use super::shell::{Shell, bash};
@@ -80,11 +80,7 @@ fn prepare_hub(hub: &MockHub, programs: &Programs) -> Result<Option<Vec<(&'stati
         return Ok(None);
     };
     let owner = hub.repository("distilbert");
-    transformers_script(
-        &programs,
-        "python/tiny_hub.py",
-        &[&owner.to_string_lossy(), "text"],
-    )?;
+    tiny_models(&programs, &owner, &["text"])?;
     fs::rename(owner.join("text"), hub.repository(HUB_MODEL))?;
     let mut variables = hub.variables();
     variables.extend(std::env::var_os("FIELDMARK_TRANSFORMERS").map(|packages| ("PYTHONPATH", packages)));

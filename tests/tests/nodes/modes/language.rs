@@ -6,6 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use fieldmark_tests::{COMPANIES, Consortium, LanguageServer, SMOL_Q4, TINY, TINY_Q4, gguf};
+use rustix::thread::{CpuSet, sched_getcpu, sched_setaffinity};
 use serde_json::Value;
 
 use super::relay::{Sums, joined};
@@ -117,6 +118,14 @@ fn check_board(network: &Consortium, external: &str) -> Result<()> {
     Ok(())
 }
 
+/// Restricts the commands that this thread starts to one CPU, so that their `llama-server` gets one thread. With a tiny model, several
+/// threads spend most of their time waiting for each other.
+fn use_one_cpu() -> Result<()> {
+    let mut cpus = CpuSet::new();
+    cpus.set(sched_getcpu());
+    Ok(sched_setaffinity(None, &cpus)?)
+}
+
 #[test]
 #[ignore = "slow: real language models"]
 fn three_kinds_of_model_share_a_leaderboard_with_the_results_of_evaluate() -> Result<()> {
@@ -145,6 +154,9 @@ fn three_kinds_of_model_share_a_leaderboard_with_the_results_of_evaluate() -> Re
     let digests = [&WRONG_DIGEST[..12], &digest[..12]];
     refused(&network, ACME, &join(ACME, "other-weights", &trusted), &digests)?;
 
+    if released == TINY {
+        use_one_cpu()?;
+    }
     for company in COMPANIES {
         let (sums, _) = joined(&network, company, &join(company, "tickets", &trusted))?;
         let columns = sums.counts["models"].as_array().context("no models")?.iter();
