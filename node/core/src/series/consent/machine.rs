@@ -43,7 +43,10 @@ impl Consents {
     /// Notes a record that may add a window, stop a series, or revoke or replace a key.
     pub(crate) fn stored(&mut self, record: &Record) {
         let (kind, author) = (record.header().kind, record.header().author);
-        self.needs_expiry |= matches!(kind, Kind::Abort | Kind::Transcript | Kind::Withdrawal);
+        self.needs_expiry |= matches!(
+            kind,
+            Kind::Abort | Kind::Transcript | Kind::AggregateShare | Kind::Aggregate | Kind::Withdrawal
+        );
         self.needs_review |= matches!(
             kind,
             Kind::Withdrawal | Kind::NodeRevocation | Kind::NodeCertificate
