@@ -14,7 +14,7 @@ use crate::persons::{DatasetPersons, Period};
 pub struct Datasets {
     /// Datasets, sorted by name.
     pub datasets: Vec<Dataset>,
-    /// Names of the datasets that a standing consent or an unsent report uses; absent if that is not known.
+    /// Names of the datasets that a standing consent, an unsent report or a waiting approval request uses; absent if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub in_use: Option<Vec<String>>,
 }

@@ -181,6 +181,9 @@ fn aborted(network: &Consortium) -> Result<()> {
     let before = spent()?;
     waiting(network, "challenge join mistaken --dataset own --trust-models")?;
     assert_ne!(spent()?, before);
+    let datasets = network.ask(ACME, "data list")?;
+    let in_use = at(&datasets, "/in_use")?.as_array().context("not an array")?;
+    assert!(in_use.contains(&json!("own")), "{datasets}");
     network.ask(OPERATOR, "challenge abort mistaken --reason mistake")?;
     fieldmark_tests::until("the release of the hold", LIMIT, || {
         Ok((spent()? == before).then_some(()))

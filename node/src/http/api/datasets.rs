@@ -1,13 +1,14 @@
 //! Private datasets this node was told of. The data stays where it is.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use fieldmark_api::approvals::ApprovalState;
 use fieldmark_api::datasets::{AddDataset, AddedDataset, DatasetViews, Datasets};
 use fieldmark_node_core::io::{
     Command, CommandError, Dataset, DatasetSketch, PrivacyCommand, Reply, SourceBudget,
 };
 use fieldmark_node_core::privacy::persons::Population;
-use fieldmark_node_core::series::{consent, contributor};
+use fieldmark_node_core::series::{approval, consent, contributor};
 use fieldmark_node_core::{privacy::budgets, privacy::datasets};
 use fieldmark_node_data::{DatasetFile, ReadOptions, Roster};
 use fieldmark_protocol::machine::{Read, StoreError};
@@ -16,6 +17,7 @@ use serde_json::{Map, Value};
 
 use super::extract::{Json, JsonResult, Path};
 use crate::datasets::identifiers::Identifiers;
+use crate::home::now_ms;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 
@@ -25,10 +27,20 @@ pub(crate) async fn list(handle: NodeHandle) -> JsonResult<Datasets> {
     super::read(&handle, |store| {
         Ok(Json(Datasets {
             datasets: datasets::datasets(store)?,
-            in_use: users(store).ok().map(|found| found.into_keys().collect()),
+            in_use: in_use(store).ok(),
         }))
     })
     .await
+}
+
+/// The datasets that a join must not change. A waiting request names its dataset's options, so it would fail once approved.
+fn in_use(store: &dyn Read) -> Result<Vec<String>, StoreError> {
+    let waiting = approval::list(store, None, now_ms())?
+        .into_iter()
+        .filter(|request| request.state == ApprovalState::Waiting)
+        .map(|request| request.terms.data.name);
+    let names: BTreeSet<String> = users(store)?.into_keys().chain(waiting).collect();
+    Ok(names.into_iter().collect())
 }
 
 /// A standing consent or unsent report for each dataset that has one, by the dataset's name.
