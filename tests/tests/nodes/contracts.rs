@@ -113,10 +113,8 @@ fn mismatches_are_listed_before_any_charge_and_mapped_labels_mean_the_same() -> 
     mentions(&dry_run, &expected)?;
     assert_eq!(dry_run.json()?["refused"]["code"], "refused");
 
-    let renamed = format!("{join} --column betrag=amount,kanal=channel --dry-run");
-    let coded = network.run(acme, &renamed)?;
-    mentions(&coded, &["no record would count"])?;
-    assert_eq!(coded.json()?["mismatches"]["errors"], json!([]));
+    let renamed = format!("{join} --column betrag=amount,kanal=channel");
+    refused(&network, acme, &renamed, &["no record would count"])?;
 
     let mapping = "--column betrag=amount,kanal=channel --label-map 1=fraud,2=fraud,0=legit";
     let checked = network

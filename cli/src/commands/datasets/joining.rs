@@ -193,7 +193,7 @@ pub(in crate::commands) fn findings(
     });
     let mismatch = report.as_ref().ok().and_then(|report| coded_labels(task, report));
     let mut found = compare(check, path, report);
-    found.warnings.extend(mismatch.filter(|_| !args.has_scores));
+    found.errors.extend(mismatch.filter(|_| !args.has_scores));
     found
 }
 
@@ -208,8 +208,8 @@ pub(in crate::commands) fn remapped_findings(
     compare(check, path, report)
 }
 
-/// A warning if all labels are numbers or booleans, and none can mean a class of the contract. One record with a named class
-/// changes that, so it must not refuse the join.
+/// An error if the label column holds numbers or booleans, and no value of that type can mean a class of the contract. Only the
+/// column's type decides: refusing a text column without a known class would reveal that no record has one.
 fn coded_labels(task: &Task, report: &Report) -> Option<String> {
     let (extra, labels) = (&task.statistics.extra, &report.summary.labels);
     let (classes, rules) = (
