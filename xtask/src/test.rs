@@ -145,13 +145,18 @@ fn command(workspace: &Workspace, options: &Options) -> Command {
             "--include-ignored"
         });
     }
-    // End-to-end tests spend about a third of their time waiting for timers.
+    // Fast tests spend about a third of their time waiting for timers, and slow tests half.
     let cores = thread::available_parallelism().map_or(1, usize::from);
+    let threads = if options.slow {
+        2 * cores
+    } else {
+        cores + cores / 2
+    };
     for variable in THREADS
         .into_iter()
         .filter(|variable| env::var_os(variable).is_none())
     {
-        tests.env(variable, (cores + cores / 2).to_string());
+        tests.env(variable, threads.to_string());
     }
     // The tests' models are in this repository, so they may run at any isolation level.
     tests.env("FIELDMARK_ISOLATION", "best-effort");

@@ -128,8 +128,7 @@ fn outputs_are_read_or_refused_but_never_guessed() {
 #[test]
 fn an_unknown_label_gets_options_to_paste() {
     let classes = ["not fraud", "fraud"].map(str::to_owned);
-    let options =
-        |cell: &str| super::outputs::map_options(cell, &fieldmark_node_data::Mapping::default(), &classes);
+    let options = |cell: &str| outputs::map_options(cell, &Mapping::default(), &classes);
     assert_eq!(
         options("paid"),
         ", by adding `--label-map='paid=not fraud'` or `--label-map='paid=fraud'`"

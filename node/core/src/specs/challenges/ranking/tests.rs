@@ -277,8 +277,7 @@ fn later_windows_refine_their_edges_and_only_equal_ones_are_pooled() {
     // An empty window with another layout leaves the pooled score in place.
     challenge.task = operator.say(&mut store, Record::Task, task.encode());
     let id = operator.say(&mut store, Record::Challenge, challenge.encode());
-    let schema =
-        fieldmark_fl::schema::Schema::new(&crate::aggregation::params::schema_params(&task)).unwrap();
+    let schema = Schema::new(&schema_params(&task)).unwrap();
     let empty = vec![0; schema.len()];
     publish(&mut store, &mut committee, (challenge.task, &task), 2, &empty);
     let trend = crate::views::board::trend(&store, &id, &policy, &mut Default::default()).unwrap();
