@@ -161,7 +161,11 @@ impl Disclosures {
         if total > 0 {
             let newest = self.other_challenges.iter().rev().take(NAMED_MAX);
             let named: Vec<String> = newest
-                .map(|other| format!("{} ({})", other.name, other.phase))
+                .map(|other| match other.phase.as_str() {
+                    // A window has this phase before it opens, too.
+                    "open" => format!("{} (pending)", other.name),
+                    phase => format!("{} ({phase})", other.name),
+                })
                 .collect();
             let more = if total > NAMED_MAX { ", …" } else { "" };
             notes.push(format!(

@@ -8,7 +8,7 @@ use fieldmark_api::consents::ConsentRow;
 use fieldmark_api::invites::Invitation;
 use fieldmark_api::persons::Period;
 use fieldmark_api::traffic::TrafficReport;
-use fieldmark_protocol::PublicKey;
+use fieldmark_protocol::{PublicKey, RecordId};
 use maud::{Markup, Render as _, html};
 
 use super::{Page, Permission, Visitor, badge, consent, figures, kind_name, party, table};
@@ -23,6 +23,8 @@ pub struct Inbox {
     pub invitations: Vec<Invitation>,
     /// Invitations that were declined.
     pub declined: Vec<Invitation>,
+    /// The Challenge records of windows that have not opened yet, each with its opening time in Unix milliseconds.
+    pub upcoming: Vec<(RecordId, u64)>,
     /// Number of consents in force.
     pub consents: usize,
     /// Number of pending requests for this node's models.
@@ -38,16 +40,16 @@ pub fn inbox(inbox: &Inbox) -> Page {
         .partition(|request| request.state == ApprovalState::Waiting);
     let counts = [
         ("Waiting for approval", "#waiting", waiting.len()),
-        ("Open invitations", "#invitations", inbox.invitations.len()),
+        ("Invitations", "#invitations", inbox.invitations.len()),
         ("Consents", "/console/consents", inbox.consents),
         ("Model access requests", "/console/access", inbox.access_requests),
     ];
     let body = html! {
         (figures(&counts.map(|(label, path, count)| (label, html! { a href=(path) aria-label={ (label) ": " (count) } { (count) } }))))
         section #waiting { h2 { "Waiting for approval" } (requests(&waiting)) }
-        section #invitations { h2 { "Open invitations" } (invitations(&inbox.invitations)) }
+        section #invitations { h2 { "Invitations" } (invitations(&inbox.invitations, &inbox.upcoming)) }
         @if !earlier.is_empty() { section #earlier { h2 { "Earlier requests" } (requests(&earlier)) } }
-        @if !inbox.declined.is_empty() { section #declined { h2 { "Declined invitations" } (invitations(&inbox.declined)) } }
+        @if !inbox.declined.is_empty() { section #declined { h2 { "Declined invitations" } (invitations(&inbox.declined, &inbox.upcoming)) } }
     };
     Page::new(
         "",
@@ -76,9 +78,12 @@ fn requests(all: &[&ApprovalRequest]) -> Markup {
     )
 }
 
-fn invitations(all: &[Invitation]) -> Markup {
+fn invitations(all: &[Invitation], upcoming: &[(RecordId, u64)]) -> Markup {
     let rows = all.iter().map(|one| [
-        html! { a href={ "/console/invitations/" (one.series) } { (one.name) } small { (kind_name(&one.terms.kind)) } },
+        html! {
+            a href={ "/console/invitations/" (one.series) } { (one.name) } small { (kind_name(&one.terms.kind)) }
+            @if let Some((_, at_ms)) = upcoming.iter().find(|(record, _)| *record == one.record) { small { "Opens on " (text::time(*at_ms)) } }
+        },
         party(&one.operator),
         html! { "ε = " (format_epsilon(one.terms.epsilon)) small { "per " (one.terms.unit) } },
         text::time(one.terms.closes_at_ms),
@@ -104,7 +109,7 @@ pub fn consents(all: &[(ConsentRow, Option<OwnContribution>)], visitor: &Visitor
             small { (text::plural(consent.windows_joined, "report")) }
         },
         html! {
-            @if let Some(report) = report { (badge(&report.state)) small { (report.detail) } } @else { "None yet" }
+            @if let Some(report) = report { (badge(if report.state == "outbox" { "waiting to send" } else { report.state.as_str() })) small { (report.detail) } } @else { "None yet" }
             @if let Some(window) = consent.skipped.last() { small { "Skipped " (window.name) ": " (window.reason) } }
         },
         html! {
@@ -185,6 +190,7 @@ pub fn production(report: &TrafficReport) -> Page {
     let body = html! {
         section #alerts { h2 { "Alerts" } (table(["Model", "Signal", "Change", "Raised"], alerts, "No alert is active.")) }
         section { h2 { "Results" } (traffic::sections(report)) }
+        p.note { "For another metric or positive class, run " code { "fieldmark feedback show" } " with " code { "--metric" } " or " code { "--positive" } "." }
     };
     Page::new(
         "production",

@@ -47,7 +47,10 @@ pub(super) fn form(form: &ConsentForm, terms: Option<&ApprovalTerms>) -> Markup 
         ),
         (
             "Isolation level",
-            html! { (isolation.map_or("not applicable", IsolationLevel::name)) small { (preview.mode.name()) " mode" } },
+            html! {
+                (isolation.map_or("not applicable", IsolationLevel::name))
+                small { @if preview.models.is_empty() { "no model runs" } @else { (preview.mode.name()) " mode" } }
+            },
         ),
     ];
     let clauses = [

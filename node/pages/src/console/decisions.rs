@@ -58,6 +58,7 @@ pub fn request(request: &ApprovalRequest, frame: &Frame) -> Page {
                 @if let Some(at_ms) = request.expires_at_ms.filter(|_| is_waiting) { li.none { "Expires on " (text::time(at_ms)) } }
             }
             @if !request.detail.is_empty() { p.sentence { (request.detail) } }
+            @if is_waiting { (send_time(&request.form, &request.terms.kind)) }
             p.meta { "An approval covers exactly these terms, and any change needs a new one. Their digest is " code.hash { (request.digest) } }
             @if can_approve || can_withdraw {
                 form method="post" action={ (path) "/withdraw" } {
@@ -120,6 +121,7 @@ pub fn invitation(shown: &InvitationPage, frame: &Frame) -> Page {
                 @if let Some(declined) = &shown.declined { li { (decision(declined)) } }
                 li.none { "Closes on " (text::time(invitation.terms.closes_at_ms)) }
             }
+            (send_time(&shown.form, &invitation.terms.kind))
             p.meta {
                 @if can_manage && shown.terms.is_none() && shown.refusal.is_none() { "To join, first choose a dataset above. " }
                 "Only the node's owner can join or request approval. Declining sends nothing, and the owner can still join later."
@@ -160,6 +162,21 @@ fn choice(shown: &InvitationPage, path: &str) -> Markup {
                 }
                 button.primary[shown.terms.is_none()] #preview { "Preview" }
                 p.meta { "A preview sends no data and costs no budget." }
+            }
+        }
+    }
+}
+
+/// The delay of isolated mode. A preview has no estimate, because that needs a trial run of the models.
+fn send_time(form: &ConsentForm, kind: &str) -> Markup {
+    html! {
+        @if kind == "challenge" && form.preview.mode == Mode::Isolated {
+            p.note {
+                strong { "Isolated mode sends the report at a fixed later time, " }
+                "which can be minutes or hours away. It depends on the models and the challenge's limits, not on how many records you have. "
+                "The node must keep running until then. For an estimate, run "
+                code { "fieldmark challenge join " (form.preview.name) " --dataset NAME --dry-run" }
+                ". If you trust the models, joining with " code { "--trust-models" } " avoids the delay."
             }
         }
     }

@@ -9,6 +9,7 @@ use fieldmark_node_core::views::board;
 use fieldmark_pages::console::{self as pages, Inbox, Page, SeriesProgress};
 
 use super::Visit;
+use crate::home::now_ms;
 use crate::http::extract::{Json, Path, Query};
 use crate::http::{api, read, read_with};
 use crate::services::failure::Failure;
@@ -26,6 +27,15 @@ pub(super) async fn inbox(visit: &Visit) -> Result<Page, Failure> {
     {
         open.retain(|one| ![one.series, one.record].contains(&request.form.preview.challenge));
     }
+    let mut upcoming = Vec::new();
+    for one in open.iter_mut().filter(|one| one.terms.kind == "challenge") {
+        let record = one.record;
+        let window = read(&visit.handle, move |store| api::challenges::held(store, record)).await?;
+        if window.task.task.opens_at_ms > now_ms() {
+            upcoming.push((record, window.task.task.opens_at_ms));
+        }
+        one.name = window.challenge.challenge.name;
+    }
     let (declined, invitations) = open
         .into_iter()
         .partition(|one| visit.handle.home.declined(&one.series).is_some());
@@ -34,6 +44,7 @@ pub(super) async fn inbox(visit: &Visit) -> Result<Page, Failure> {
         requests: all.approvals,
         invitations,
         declined,
+        upcoming,
         consents: all.consents.len(),
     }))
 }

@@ -211,9 +211,9 @@ pub(super) fn admissible(
 fn in_time(ctx: &Context<'_>, view: &TaskView, mode: Mode) -> Checked<()> {
     let clock = ctx.shared.clocks.remark("this machine");
     if ctx.now + SKEW_MS < view.task.opens_at_ms {
-        let wait = (view.task.opens_at_ms - ctx.now).div_ceil(1_000);
+        let wait = super::schedule::span(view.task.opens_at_ms - ctx.now);
         return Ok(no(format!(
-            "the challenge is registered and opens in {wait} s; join it then{clock}"
+            "the challenge is registered and opens in about {wait}; join it then{clock}"
         )));
     }
     if ctx.now + SKEW_MS >= view.task.closes_at_ms {

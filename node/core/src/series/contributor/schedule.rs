@@ -86,7 +86,7 @@ fn latest(task: &Task) -> u64 {
 }
 
 /// A time in words, rounded up.
-fn span(ms: u64) -> String {
+pub(super) fn span(ms: u64) -> String {
     match ms.div_ceil(1_000) {
         seconds @ 0..120 => format!("{seconds} s"),
         seconds @ 120..7_200 => format!("{} minutes", seconds.div_ceil(60)),
