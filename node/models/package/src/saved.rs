@@ -168,9 +168,12 @@ impl SavedModel {
         let installed = Box::pin(versions.environment(&interpreter, builder)).await;
         let installed = installed.map_err(|error| {
             self.refused(&format!(
-                "cannot install its libraries ({versions}) for Python {}: {error}; check pip's configuration, or use --python \
-                 to specify the interpreter that saved the model",
-                interpreter.version
+                "cannot install its libraries ({versions}) for Python {}: {error}. The converter has its own environment, and \
+                 does not use installed packages. If a version has no wheel for this Python, select another with --python. If pip \
+                 cannot reach an index, run `{}` on a connected machine with the same platform and Python version, copy the \
+                 directory here, and repeat this command with PIP_NO_INDEX=1 PIP_FIND_LINKS=\"$PWD/wheels\"",
+                interpreter.version,
+                versions.download_command()
             ))
         })?;
         builder

@@ -77,6 +77,12 @@ impl Versions {
             .await
     }
 
+    /// The shell command that downloads the environment's wheels, for a machine without a package index.
+    pub(super) fn download_command(&self) -> String {
+        let packages = self.requirements().trim_end().replace('\n', "\" \"");
+        format!("pip download --only-binary :all: -d wheels \"{packages}\"")
+    }
+
     fn are_in(&self, environment: &Path) -> bool {
         let installed = names(environment);
         self.0.iter().all(|(name, version)| {
@@ -135,6 +141,9 @@ mod tests {
             !text.contains("scikit-learn<") && !text.contains("xgboost-cpu"),
             "{text}"
         );
+        let command = versions.download_command();
+        assert!(command.contains(r#"-d wheels "scikit-learn==1.4.1.post1" "xgboost==1.7.6" "#));
+        assert!(command.ends_with(r#" "onnxruntime ; python_version >= '3.14'""#));
         for json in [
             r#"{"other": "1"}"#,
             r#"{"numpy": "1\nother"}"#,
