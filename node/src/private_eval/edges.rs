@@ -85,25 +85,37 @@ pub(crate) async fn place_edges(
     Ok(())
 }
 
-/// Opens public rows, which need no labels.
+/// Opens public rows, which need no labels. Missing values reach the models as NaN.
 ///
 /// # Errors
 /// The file cannot be read.
 pub fn open_public_rows(path: &str, models: &[&Signature]) -> Result<DatasetFile, CommandError> {
-    let open = |may_lack_label| {
+    let open = |may_lack_label, fill| {
         data::found(
             path,
             ReadOptions {
                 may_lack_label,
+                fill,
                 ..ReadOptions::default()
             },
             models,
         )
     };
-    let opened = open(false).or_else(|_| open(true));
+    let filled = |fill| open(false, fill).or_else(|_| open(true, fill));
+    // A fill value turns empty columns into features, so it is set only if needed.
+    let opened = filled(None).or_else(|_| filled(Some(f64::NAN)));
     Ok(opened
-        .map_err(|error| invalid(format!("public_rows: {error:#}")))?
+        .map_err(|error| invalid(without_options(&format!("public_rows: {error:#}"))))?
         .0)
+}
+
+/// Replaces the advice to use a dataset option, because none applies to public rows.
+fn without_options(message: &str) -> String {
+    let option = message.find(" --").or_else(|| message.find("`--"));
+    match option.and_then(|at| message.get(..at)?.rsplit_once("; ")) {
+        Some((problem, _)) => format!("{problem}; edit the public rows to match the models' inputs"),
+        None => message.to_owned(),
+    }
 }
 
 /// Refuses a registered file, and one that shares records with a registered source. It compares samples, so it can miss a few.
@@ -150,7 +162,11 @@ pub async fn public_edges(
     );
     let (mut candidates, mut scores) = (Vec::new(), vec![Vec::new(); entrants.len()]);
     for entrant in entrants {
-        let fit = answers::fit(entrant, (&name, &reading.given), &question)?;
+        let fit =
+            answers::fit(entrant, (&name, &reading.given), &question).map_err(|error| CommandError {
+                message: without_options(&error.message),
+                ..error
+            })?;
         candidates.push(Candidate::new(fit, entrant.model.clone()));
     }
     // A score does not depend on the label.
@@ -180,4 +196,27 @@ pub async fn public_edges(
         })
     };
     scores.into_iter().zip(&candidates).map(edges).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn public_rows_may_have_missing_values() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("rows.csv");
+        std::fs::write(&path, "id,label,x,z\na,yes,1.5,2\nb,no,,3\nc,no,2.5,7\n").unwrap();
+        let file = open_public_rows(path.to_str().unwrap(), &[]).unwrap();
+        assert_eq!(file.summary().records, 3);
+    }
+
+    #[test]
+    fn errors_advise_no_dataset_option() {
+        assert_eq!(
+            without_options("several sheets; select one with --sheet"),
+            "several sheets; edit the public rows to match the models' inputs"
+        );
+        assert_eq!(without_options("empty; add rows"), "empty; add rows");
+    }
 }
