@@ -79,10 +79,16 @@ pub fn traffic_metrics(model: &ModelTraffic) -> Vec<(&str, String)> {
         .iter()
         .filter(|metric| metric.shown || scoring.ranking() == Some(*metric))
     {
-        fields.push((
-            metric.label.as_str(),
-            metrics::estimate(metric, model.overall.metrics.get(&metric.name)),
-        ));
+        let found = model.overall.metrics.get(&metric.name);
+        // As in scikit-learn, 0/0 is reported as 0. Its interval is nearly the whole range.
+        let is_undefined =
+            metric.name == "precision" && found.is_some_and(|found| found.value <= 0.0 && found.hi > 0.9999);
+        let shown = if is_undefined {
+            "undefined: too few positive predictions".to_owned()
+        } else {
+            metrics::estimate(metric, found)
+        };
+        fields.push((metric.label.as_str(), shown));
     }
     if !fields.is_empty() {
         fields.splice(0..0, metrics::settings(scoring));
@@ -150,9 +156,9 @@ pub fn traffic_findings(model: &ModelTraffic) -> Vec<(&'static str, String)> {
     };
     let (calibration, failed) = (&model.calibration, model.overall.failed);
     let verdict = if calibration.drifted {
-        "drifted"
+        "accuracy differs significantly from confidence (or from the vendor's reference, if any)"
     } else {
-        "no significant drift"
+        "no significant deviation"
     };
     let dropped = |what: &str, drop: Option<TrafficDrop>| {
         let drop = drop?;
@@ -442,6 +448,12 @@ mod tests {
         model.periods.truncate(1);
         model.calibration.statistic = Some(0.0);
         assert!(line(&model).contains("one period"));
+        model.calibration.drifted = true;
+        assert!(
+            traffic_findings(&model)
+                .iter()
+                .any(|(name, text)| *name == "calibration" && text.starts_with("accuracy differs"))
+        );
         model.is_free_text = true;
         assert!(line(&model).contains("free text"));
     }
@@ -464,6 +476,25 @@ mod tests {
         let page = traffic(&report);
         for expected in ["accuracy fell from 100.0%", "to 34.7%", "3 not among", "rescaled"] {
             assert!(page.contains(expected), "{expected}");
+        }
+    }
+
+    #[test]
+    fn precision_without_positive_predictions_is_undefined() {
+        let mut model = report().models.remove(0);
+        let precision = MetricInfo {
+            name: "precision".to_owned(),
+            shown: true,
+            ..MetricInfo::default()
+        };
+        model.scoring = Some(MetricSummary {
+            metrics: vec![precision],
+            ..MetricSummary::default()
+        });
+        for (hi, start) in [(0.999_999, "undefined"), (0.79, "0.000")] {
+            let value = json!({ "precision": { "value": 0.0, "lo": 0.0, "hi": hi } });
+            model.overall.metrics = serde_json::from_value(value).unwrap();
+            assert!(traffic_metrics(&model).last().unwrap().1.starts_with(start));
         }
     }
 
