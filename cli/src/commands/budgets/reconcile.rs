@@ -45,13 +45,17 @@ pub(super) fn reconcile(global: &Global, args: &BudgetReconcile, out: &Output) -
         body.confirm = true;
         found = client.post(PATH, &body)?;
     }
-    out.result(&found, || match found.is_reconciled {
-        true => format!(
-            "{}\nThe charges are made, and the node reports again.",
-            listing(&found)
-        ),
-        false => format!("{}\n{UNCONFIRMED}", listing(&found)),
-    })
+    out.result(&found, || format!("{}\n{}", listing(&found), outcome(&found)))
+}
+
+fn outcome(found: &Reconciliation) -> &'static str {
+    if !found.is_reconciled {
+        UNCONFIRMED
+    } else if found.series.iter().any(|series| series.dataset.is_some()) {
+        "The charges are made, and the node reports again."
+    } else {
+        "There was nothing to charge, and the node reports again."
+    }
 }
 
 /// A node that has just started is still syncing. If that takes too long, its refusal explains what to do.
@@ -103,4 +107,18 @@ fn listing(found: &Reconciliation) -> String {
         ));
     }
     lines.join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_charge_is_claimed_without_a_joined_series() {
+        let found = Reconciliation {
+            is_reconciled: true,
+            ..Reconciliation::default()
+        };
+        assert!(outcome(&found).starts_with("There was nothing to charge"));
+    }
 }
