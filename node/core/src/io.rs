@@ -57,6 +57,8 @@ pub enum Input {
         /// Its node key.
         peer: PublicKey,
     },
+    /// A peer refused the handshake, because this identity was removed from the private network.
+    Removed,
     /// The last connection to a peer is gone.
     Disconnected {
         /// Its node key.

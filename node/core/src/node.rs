@@ -223,6 +223,19 @@ impl Machines {
         self.contributor.start(ctx, &mut self.blobs)
     }
 
+    fn connected(&mut self, ctx: &mut Context<'_>, peer: PublicKey) -> Result<(), StoreError> {
+        self.membership.connected(peer);
+        if !self.membership.serves(ctx, &peer) {
+            return Ok(());
+        }
+        ctx.shared.is_removal_reported = false;
+        ctx.shared.connected.insert(peer);
+        self.peers.connected(ctx, peer);
+        self.grants.connected(peer);
+        self.shares.connected(ctx.now, &peer);
+        self.sync.connected(ctx, peer)
+    }
+
     fn route(
         &mut self,
         ctx: &mut Context<'_>,
@@ -242,16 +255,10 @@ impl Machines {
                 ctx.shared.listening = Some(listening);
                 Ok(())
             }
-            Input::Connected { peer } => {
-                self.membership.connected(peer);
-                if !self.membership.serves(ctx, &peer) {
-                    return Ok(());
-                }
-                ctx.shared.connected.insert(peer);
-                self.peers.connected(ctx, peer);
-                self.grants.connected(peer);
-                self.shares.connected(ctx.now, &peer);
-                self.sync.connected(ctx, peer)
+            Input::Connected { peer } => self.connected(ctx, peer),
+            Input::Removed => {
+                ctx.shared.is_removal_reported = true;
+                Ok(())
             }
             Input::Met { peer, multiaddr } => {
                 self.peers.met_at(peer, multiaddr);

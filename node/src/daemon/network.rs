@@ -14,6 +14,7 @@ use fieldmark_node_core::io::{Input, Output, Verdict};
 use fieldmark_node_core::kernel::rpc;
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::address::MULTIADDRS_MAX;
+use fieldmark_protocol::membership::Rejection;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -97,6 +98,16 @@ fn note_first_peer(event: &NetEvent, counters: &Counters) {
     }
 }
 
+/// Records a failed dial. A removed node gets no roster, so a rejected handshake is its only notice.
+fn dial_failed(addr: Option<&Multiaddr>, cause: String, counters: &Counters) -> Option<Input> {
+    tracing::debug!(?addr, cause, "dial failed");
+    let is_removed = cause.contains(&Rejection::Removed.to_string());
+    if let Some(addr) = addr {
+        counters.does_not_answer(addr, cause);
+    }
+    is_removed.then_some(Input::Removed)
+}
+
 /// What a net event is to the machines, if anything.
 fn input(event: NetEvent, counters: &Counters) -> Option<Input> {
     let peers = || lock(&counters.peers);
@@ -158,13 +169,7 @@ fn input(event: NetEvent, counters: &Counters) -> Option<Input> {
             );
             return None;
         }
-        NetEvent::DialFailed { addr, cause, .. } => {
-            tracing::debug!(?addr, cause, "dial failed");
-            if let Some(addr) = addr {
-                counters.does_not_answer(&addr, cause);
-            }
-            return None;
-        }
+        NetEvent::DialFailed { addr, cause, .. } => return dial_failed(addr.as_ref(), cause, counters),
         _ => return None,
     })
 }

@@ -23,7 +23,7 @@ impl TransitionLog {
             detail,
         }) = self.transition(output)
         {
-            if state == "aborted" {
+            if state == "aborted" || state == "unreachable" {
                 tracing::warn!(target: "fieldmark::transition", subject, id, state, detail);
             } else {
                 tracing::info!(target: "fieldmark::transition", subject, id, state, detail);

@@ -16,6 +16,7 @@ mod verifying;
 use std::collections::BTreeMap;
 
 use fieldmark_ledger::batch::{self as ledger_batch, Phase};
+use fieldmark_ledger::identity;
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Batch, StoreError};
@@ -42,6 +43,8 @@ pub const CHUNK_BYTES_MAX: usize = 4 << 20;
 pub const CHUNKS_MAX: usize = 4;
 /// Wait before a helper that did not answer is asked again, in milliseconds.
 pub const RETRY_MS: u64 = 1_000;
+/// How long a window waits for a disconnected helper before a warning, in milliseconds.
+const WARN_AFTER_MS: u64 = 10_000;
 /// Most batches led at a time.
 pub const BATCHES_MAX: usize = 64;
 
@@ -49,6 +52,8 @@ pub const BATCHES_MAX: usize = 64;
 #[derive(Debug, Default)]
 pub(crate) struct Leader {
     batches: BTreeMap<BatchId, Led>,
+    /// When to warn of each disconnected helper that a window needs; `None` after the warning.
+    warn_at: BTreeMap<PublicKey, Option<u64>>,
 }
 
 impl Machine for Leader {
@@ -102,7 +107,7 @@ impl Machine for Leader {
             }
             led.ask(ctx, batch)?;
         }
-        Ok(())
+        self.warn_of_unreachable(ctx)
     }
 
     fn deadline(&self, _ctx: &Context<'_>) -> u64 {
@@ -224,6 +229,41 @@ impl Leader {
     }
 
     // --- time -------------------------------------------------------------------------------------
+
+    /// Logs each helper that delays a window, once per outage.
+    fn warn_of_unreachable(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
+        self.warn_at.retain(|node, _| !ctx.connected(node));
+        for led in self.batches.values() {
+            for helper in led
+                .ask_at
+                .keys()
+                .filter_map(|(seat, _)| led.task.committee.get(*seat))
+            {
+                if ctx.connected(&helper.node_key) {
+                    continue;
+                }
+                let due = self
+                    .warn_at
+                    .entry(helper.node_key)
+                    .or_insert(Some(ctx.now.saturating_add(WARN_AFTER_MS)));
+                if due.take_if(|at| *at <= ctx.now).is_some() {
+                    let name = identity::name(&ctx.view, &helper.identity)?
+                        .unwrap_or_else(|| helper.identity.fingerprint());
+                    let detail = format!(
+                        "cannot reach aggregator '{name}'; its windows, including '{}', wait until it returns or they time out",
+                        led.task.name
+                    );
+                    ctx.log(Transition::new(
+                        "aggregator",
+                        helper.identity,
+                        "unreachable",
+                        detail,
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
 
     // --- answers ----------------------------------------------------------------------------------
 

@@ -219,6 +219,8 @@ pub(crate) struct Shared {
     pub(crate) open: BTreeSet<PublicKey>,
     /// Connected peers that are known to understand digests, or not to.
     pub(crate) digests: BTreeMap<PublicKey, bool>,
+    /// Whether a peer has rejected this identity as removed since the last successful handshake.
+    pub(crate) is_removal_reported: bool,
     /// What this node holds.
     pub(crate) index: RecordIndex,
     /// What was last told of it.
@@ -289,6 +291,7 @@ impl Shared {
             connected: BTreeSet::new(),
             open: BTreeSet::new(),
             digests: BTreeMap::new(),
+            is_removal_reported: false,
             index: RecordIndex::default(),
             told: None,
             listening: None,

@@ -9,6 +9,7 @@ use fieldmark_ledger::catalogue;
 use fieldmark_ledger::tasks::{ChallengeView, TaskView};
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::campaign::NO_RELEASE;
+use fieldmark_protocol::membership::Rejection;
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::{ColumnKind, Eligibility, Extra, SKEW_MS, ScoreKind, Task};
 use fieldmark_results::Remedy;
@@ -419,6 +420,10 @@ fn alone(release: &Release, author: PublicKey, vouched: bool) -> Verdict<()> {
 
 /// Whether the task's list or its endorsers admit this identity.
 fn eligible(ctx: &Context<'_>, TaskView { id, task, .. }: &TaskView) -> Checked<()> {
+    // A rejection is unsigned, so it counts only while no other peer accepts this node.
+    if ctx.shared.is_removal_reported && ctx.shared.connected.is_empty() {
+        return Ok(no(Rejection::Removed.to_string()));
+    }
     let eligible = member::eligible(&ctx.view, (id, task), &ctx.identity())?;
     Ok(match (&task.eligibility, eligible) {
         (_, Some(true)) => Ok(()),

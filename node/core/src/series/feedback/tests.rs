@@ -129,6 +129,28 @@ fn entered(node: &Node, window: u64) -> BTreeSet<ServedId> {
 }
 
 #[test]
+fn a_removed_node_cannot_join_until_a_peer_accepts_it() {
+    let mut node = enrolled();
+    let task = tasks::tasks(node.store()).unwrap()[0].id;
+    let peer = committee()[0].node_key;
+    for (input, is_refused) in [
+        (Input::Removed, true),
+        (Input::Connected { peer }, false),
+        (Input::Disconnected { peer }, false),
+        (Input::Connected { peer }, false),
+        (Input::Removed, false),
+        (Input::Disconnected { peer }, true),
+    ] {
+        node.driver.step([(node.now, input)]).unwrap();
+        let error = node.command(enrol(task, SourceBudget::default())).err();
+        assert_eq!(
+            error.map(|error| error.message.contains("was removed")),
+            is_refused.then_some(true)
+        );
+    }
+}
+
+#[test]
 fn each_counted_prediction_enters_one_window_whatever_crashes() {
     let mut node = enrolled();
     for _ in 0..40 {

@@ -58,6 +58,12 @@ fn a_window_of_two_days_survives_any_member_being_down_for_twelve_hours() {
         world.close_without(member);
         world.restart_at(member, world.task.closes_at_ms + 12 * 3_600_000);
         assert_released(&world, 3);
+        let warnings = world.shown.iter().filter_map(|(_, output)| match output {
+            Output::Transition(it) if it.state == "unreachable" => Some(it.id.clone()),
+            _ => None,
+        });
+        let helper = (member != 0).then(|| world.task.committee[member].identity.to_string());
+        assert_eq!(Vec::from_iter(warnings), Vec::from_iter(helper));
         let states = world.logged(0, "window");
         assert!(
             states.starts_with(&["open", "closing"]) && states.ends_with(&["released"]),
