@@ -66,8 +66,8 @@ fn join_with_corrected_map(network: &Consortium, acme: &str, join: &str, mapping
     assert_eq!(network.ask(acme, "data list")?, before);
     // A correct prediction adds 2, an unlabelled record 1 and an incorrect prediction 0.
     assert_eq!(
-        joined(network, acme, &corrected)?.0.values[..2],
-        [1_000, 2 * 750 + 250]
+        joined(network, acme, &corrected)?.0.values.first_chunk(),
+        Some(&[1_000, 2 * 750 + 250])
     );
     refused(
         network,

@@ -269,10 +269,8 @@ fn outsiders_get_nothing_on_any_protocol_or_port() -> Result<()> {
         probe(&copier, Some(&lines[0]))?,
         probe(&globex, Some(&lines[1]))?,
     ];
-    let (member, file) = (
-        probe(&acme, Some(&lines[0]))?,
-        fs::read(package.join("README.md"))?,
-    );
+    let member = probe(&acme, Some(&lines[0]))?;
+    let file = fs::read(package.join("README.md"))?;
     tokio::runtime::Runtime::new()?.block_on(probe_peer_ports(&lab, &member, &outsiders, &file))?;
     probe_http_ports(&lab)?;
 
