@@ -445,6 +445,9 @@ pub(in crate::commands) fn register(
     ));
     if added.known_source {
         out.note("it shares that budget with earlier data; `fieldmark budget` shows what remains");
+        if args.budget.is_some_and(|budget| budget > added.epsilon) {
+            out.warning("--budget does not raise an existing budget, and only limits this join");
+        }
     }
     for warning in &added.warnings {
         out.note(&format!("warning: {}", text::plain(warning)));

@@ -183,7 +183,10 @@ impl Summary<'_> {
             ),
             (
                 "in windows",
-                line(predictions.in_windows, " offered to a feedback series"),
+                line(
+                    predictions.in_windows,
+                    " offered to a feedback series, which takes each id only once",
+                ),
             ),
             ("labels", line(labels.accepted + labels.queued, "")),
             ("corrected", line(labels.corrected, " replaced a different label")),

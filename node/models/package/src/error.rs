@@ -97,7 +97,7 @@ pub enum PackageError {
         source: CardError,
     },
     /// A package that was started before.
-    #[error("{}: already exists and will not be overwritten; remove it to start over", path.display())]
+    #[error("{}: already exists and will not be overwritten; choose a new directory for the package, or remove its generated files to start over", path.display())]
     Exists { path: PathBuf },
     /// A file that is no longer what was hashed.
     #[error("{}: the file changed while the package was being read; try again", path.display())]

@@ -139,7 +139,7 @@ pub(crate) fn request(
     let cause = match verdict(&ctx.view, ctx.now, &case.subject, &view)? {
         Verdict::Deny(cause) => Some(cause),
         Verdict::Later if matches!(view.task.eligibility, Eligibility::Invited(_)) => {
-            Some("this identity has not redeemed an invite to it; ask its operator for one".to_owned())
+            Some("this identity has not redeemed an invite to it; ask its operator for one, also if the challenge was created again".to_owned())
         }
         Verdict::Later | Verdict::Manual => {
             Some("none of its endorsers has endorsed this identity".to_owned())
