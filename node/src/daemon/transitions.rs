@@ -23,7 +23,7 @@ impl TransitionLog {
             detail,
         }) = self.transition(output)
         {
-            if state == "aborted" || state == "unreachable" {
+            if ["aborted", "unreachable", "unsigned"].contains(&state.as_str()) {
                 tracing::warn!(target: "fieldmark::transition", subject, id, state, detail);
             } else {
                 tracing::info!(target: "fieldmark::transition", subject, id, state, detail);
@@ -34,6 +34,9 @@ impl TransitionLog {
     fn transition(&mut self, output: &Output) -> Option<Transition> {
         let (subject, id, state, detail) = match output {
             Output::Transition(transition) => return Some(transition.clone()),
+            Output::Event(Event::Unsigned { kind, detail }) => {
+                return Some(Transition::new("record", kind, "unsigned", detail));
+            }
             Output::Event(Event::Pulled { release }) => {
                 self.0.remove(release);
                 return Some(Transition::new("download", release, "completed", ""));
@@ -61,6 +64,14 @@ impl TransitionLog {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_window_that_cannot_be_signed_is_logged_with_its_cause() {
+        let (kind, detail) = ("challenge".to_owned(), "a node was revoked".to_owned());
+        let line = Transition::new("record", &kind, "unsigned", &detail);
+        let output = Output::Event(Event::Unsigned { kind, detail });
+        assert_eq!(TransitionLog::default().transition(&output), Some(line));
+    }
 
     #[test]
     fn a_state_of_a_report_is_logged_once_and_without_its_detail() {
