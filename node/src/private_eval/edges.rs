@@ -206,7 +206,7 @@ mod tests {
     fn public_rows_may_have_missing_values() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("rows.csv");
-        std::fs::write(&path, "id,label,x,z\na,yes,1.5,2\nb,no,,3\nc,no,2.5,7\n").unwrap();
+        std::fs::write(&path, "id,label,x,z\na,1,1.5,2\nb,0,,3\nc,0,2.5,7\n").unwrap();
         let file = open_public_rows(path.to_str().unwrap(), &[]).unwrap();
         assert_eq!(file.summary().records, 3);
     }

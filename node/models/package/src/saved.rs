@@ -170,10 +170,9 @@ impl SavedModel {
             self.refused(&format!(
                 "cannot install its libraries ({versions}) for Python {}: {error}. The converter has its own environment, and \
                  does not use installed packages. If a version has no wheel for this Python, select another with --python. If pip \
-                 cannot reach an index, run `{}` on a connected machine with the same platform and Python version, copy the \
-                 directory here, and repeat this command with PIP_NO_INDEX=1 PIP_FIND_LINKS=\"$PWD/wheels\"",
+                 cannot reach an index, download these requirements elsewhere (see docs/guides/converting.md): {}",
                 interpreter.version,
-                versions.download_command()
+                versions.quoted_requirements()
             ))
         })?;
         builder

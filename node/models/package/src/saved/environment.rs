@@ -77,10 +77,10 @@ impl Versions {
             .await
     }
 
-    /// The shell command that downloads the environment's wheels, for a machine without a package index.
-    pub(super) fn download_command(&self) -> String {
+    /// The requirements as shell arguments, for downloading their wheels on another machine.
+    pub(super) fn quoted_requirements(&self) -> String {
         let packages = self.requirements().trim_end().replace('\n', "\" \"");
-        format!("pip download --only-binary :all: -d wheels \"{packages}\"")
+        format!("\"{packages}\"")
     }
 
     fn are_in(&self, environment: &Path) -> bool {
@@ -141,9 +141,9 @@ mod tests {
             !text.contains("scikit-learn<") && !text.contains("xgboost-cpu"),
             "{text}"
         );
-        let command = versions.download_command();
-        assert!(command.contains(r#"-d wheels "scikit-learn==1.4.1.post1" "xgboost==1.7.6" "#));
-        assert!(command.ends_with(r#" "onnxruntime ; python_version >= '3.14'""#));
+        let quoted = versions.quoted_requirements();
+        assert!(quoted.starts_with(r#""scikit-learn==1.4.1.post1" "xgboost==1.7.6" "#));
+        assert!(quoted.ends_with(r#" "onnxruntime ; python_version >= '3.14'""#));
         for json in [
             r#"{"other": "1"}"#,
             r#"{"numpy": "1\nother"}"#,
