@@ -27,6 +27,8 @@ const SOURCES: &str = "rocksdb_lib_sources.txt";
 const GENERATED: &str = "util/build_version.cc";
 /// Files that are compiled instead of the listed ones: few, and still some for every core.
 const UNITS: usize = 12;
+/// How far it is optimised: it serves tests and what people install.
+const OPTIMISATION: u8 = 2;
 
 /// Compiles the library if the cache lacks the lockfile's version.
 ///
@@ -74,7 +76,7 @@ fn make(workspace: &Workspace, made: &Path) -> Result<()> {
             &features,
         ])
         .arg("--config")
-        .arg(format!("profile.dev.opt-level = {}", optimisation()))
+        .arg(format!("profile.dev.opt-level = {OPTIMISATION}"))
         .args(["--config", "profile.dev.debug = false"])
         .args([Path::new("--manifest-path"), &copy.join("Cargo.toml")])
         .args([Path::new("--target-dir"), &target]);
@@ -137,12 +139,7 @@ fn place(workspace: &Workspace) -> Result<String> {
     let path = workspace.root().join("Cargo.lock");
     let text = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
     let version = version(&text).with_context(|| format!("{} names no {PACKAGE}", path.display()))?;
-    Ok(format!("rocksdb-{version}-O{}", optimisation()))
-}
-
-/// The optimisation level. The default suits benchmarks and the wheel; CI builds neither, and sets a level that compiles faster.
-fn optimisation() -> String {
-    std::env::var("FIELDMARK_ROCKSDB_OPT_LEVEL").unwrap_or_else(|_| "2".to_owned())
+    Ok(format!("rocksdb-{version}-O{OPTIMISATION}"))
 }
 
 fn version(lockfile: &str) -> Option<&str> {
