@@ -352,7 +352,7 @@ pub(crate) struct Import {
     /// GGUF only: LoRA adapter to apply (repeatable)
     #[arg(long, value_name = "FILE.gguf")]
     pub(crate) lora: Vec<PathBuf>,
-    /// Names of the classes 0, 1, … of a converted model, or the allowed responses of a language model
+    /// Names of the classes 0, 1, … of a classifier, or the allowed responses of a language model
     #[arg(long, value_name = "A,B,…", value_delimiter = ',')]
     pub(crate) labels: Vec<String>,
     /// Positive class of a classifier, such as fraud

@@ -39,6 +39,14 @@ impl Folder {
                 let source = foreign::file(&model).map_or(InspectError::Unknown, Into::into);
                 return Err(fail(&model, source));
             }
+            if let Some(step) = files.iter().filter_map(|file| checkpoint_step(file)).max() {
+                let latest = folder.join(format!("checkpoint-{step}"));
+                let detail = format!(
+                    "the directory contains training checkpoints; pass one of them, such as the latest, {}",
+                    latest.display()
+                );
+                return Err(fail(folder, InspectError::Refused(detail)));
+            }
             let detail = "the directory contains neither predict.py nor exactly one .onnx file; pass a .pt, .onnx or .gguf \
                 file, export the weights to one, or write predict.py with predict(model, inputs)";
             return Err(fail(folder, InspectError::Refused(detail.to_owned())));
@@ -65,6 +73,11 @@ impl Folder {
         };
         Ok(Self { finding, files })
     }
+}
+
+/// The training step of a file in one of the checkpoints that transformers' `Trainer` writes.
+fn checkpoint_step(file: &str) -> Option<u64> {
+    file.strip_prefix("checkpoint-")?.split_once('/')?.0.parse().ok()
 }
 
 /// One line about a file that is more than text.

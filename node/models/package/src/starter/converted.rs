@@ -77,12 +77,15 @@ impl Draft {
             .outputs
             .iter_mut()
             .find(|output| output.role == Some(Role::Class));
-        let Some(output) = output.filter(|output| are_indices && output.datatype != "BYTES") else {
+        let output = output.filter(|output| output.datatype != "BYTES");
+        if !are_indices
+            || output.is_none() && self.runtime != fieldmark_protocol::runtime::Runtime::Transformers
+        {
             return Err(format!(
                 "--labels names the classes 0, 1, …, but this model already has the classes {:?}; omit it",
                 self.labels
             ));
-        };
+        }
         let distinct: std::collections::BTreeSet<_> = names.iter().filter(|name| !name.is_empty()).collect();
         if names.len() != self.labels.len() || distinct.len() != names.len() {
             return Err(format!(
@@ -90,7 +93,9 @@ impl Draft {
                 self.labels.len()
             ));
         }
-        output.role = Some(Role::Index);
+        if let Some(output) = output {
+            output.role = Some(Role::Index);
+        }
         let pairs: Vec<String> = names
             .iter()
             .enumerate()

@@ -105,6 +105,13 @@ pub(super) fn start(start: &Start, download: &Download) -> Result<Started, Packa
     let mut draft = draft(start, download, &checkpoint);
     if checkpoint.task == Task::TextGeneration {
         super::generator::describe(&mut draft, start, from)?;
+    } else {
+        draft
+            .name_classes(&start.labels)
+            .map_err(|detail| PackageError::File {
+                path: from.clone(),
+                detail,
+            })?;
     }
     draft.take_text_options(start, &artifact)?;
     draft
@@ -237,7 +244,8 @@ fn classes(draft: &mut Draft, start: &Start, config: &Value) -> (i64, Role) {
                 .push(format!("{MANIFEST_FILE}: ImageNet's labels, {why}"));
         }
     }
-    if labels.is_empty() && !beside.is_exclusive {
+    let is_unnamed = labels.is_empty();
+    if is_unnamed && (!beside.is_exclusive || !start.labels.is_empty()) {
         labels = (0..count.min(LABELS_MAX + 1))
             .map(|class| class.to_string())
             .collect();
@@ -257,8 +265,14 @@ fn classes(draft: &mut Draft, start: &Start, config: &Value) -> (i64, Role) {
         _ if is_regression || !beside.is_exclusive => Role::Unscored,
         _ => Role::Logits,
     };
-    if labels.len() == count && !matches!(role, Role::Value | Role::Unscored) {
-        draft.labels = labels;
+    if !matches!(role, Role::Value | Role::Unscored) {
+        if is_unnamed && start.labels.is_empty() {
+            let note = "labels: the model does not name its classes, so they are numbered; to name them, import it with --labels";
+            draft.notes.push(note.to_owned());
+        }
+        if labels.len() == count {
+            draft.labels = labels;
+        }
     }
     (i64::try_from(count).unwrap_or(-1), role)
 }

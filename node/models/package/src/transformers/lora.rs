@@ -39,12 +39,18 @@ pub fn refusal(folder: &Path) -> Option<String> {
         .iter()
         .any(|file| folder.join(file).is_file());
     let processor = if has_processor { "d" } else { "m.name_or_path" };
+    let naming = match class {
+        "ForSequenceClassification" => {
+            "; an adapter stores no class names, so add --labels with them, in the order of training"
+        }
+        _ => "",
+    };
     let directory = folder.display().to_string().replace('\'', r"'\''");
     Some(format!(
         "this is a PEFT (LoRA) adapter; install peft, merge the adapter into its base model with `python3 -c \"import peft, shutil, \
          sys, transformers; d = sys.argv[1]; m = peft.AutoPeftModel{class}.from_pretrained(d{labels}).merge_and_unload(); \
          shutil.copytree(d, 'merged', ignore=shutil.ignore_patterns('adapter_*', 'checkpoint-*', '.*'), copy_function=shutil.copyfile); \
          m.save_pretrained('merged'); transformers.AutoProcessor.from_pretrained({processor}).save_pretrained('merged')\" \
-         '{directory}'`, then run `fieldmark import --from merged`"
+         '{directory}'`, then run `fieldmark import --from merged`{naming}"
     ))
 }

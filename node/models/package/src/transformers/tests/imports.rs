@@ -143,3 +143,48 @@ async fn whatever_is_not_used_is_named() {
         assert!(printed.contains(expected), "{expected}: {printed}");
     }
 }
+
+#[tokio::test]
+async fn labels_name_only_classes_that_the_model_numbers() {
+    let with = |labels: &[&str]| Start {
+        labels: labels.iter().map(ToString::to_string).collect(),
+        ..Start::default()
+    };
+    let config = |names: Value| [(TRANSFORMERS_ENTRY, classifier(&json!({ "id2label": names })))];
+    let numbered = config(json!({ "0": "LABEL_0", "1": "LABEL_1" }));
+    let (_, printed) = import("tuned", &numbered, with(&[])).await.unwrap();
+    assert!(printed.contains("import it with --labels"), "{printed}");
+    let (package, _) = import("tuned", &numbered, with(&["spam", "ham"])).await.unwrap();
+    assert_eq!(package.manifest.model.labels, ["spam", "ham"]);
+    for (files, reason) in [
+        (numbered, "needs 2 different names"),
+        (
+            config(json!({ "0": "no", "1": "yes" })),
+            "already has the classes",
+        ),
+        (config(json!({ "0": "LABEL_0" })), "has none"),
+        ([encoder("BertModel", "bert")], "has none"),
+    ] {
+        let error = import("tuned", &files, with(&["spam"])).await.unwrap_err();
+        assert!(error.to_string().contains(reason), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn a_directory_of_checkpoints_is_refused_with_the_latest() {
+    let home = tempfile::tempdir().unwrap();
+    for step in [50, 100] {
+        for file in [TRANSFORMERS_ENTRY, WEIGHTS, "optimizer.pt", "training_args.bin"] {
+            put(
+                home.path(),
+                &format!("download/checkpoint-{step}/{file}"),
+                &classifier(&json!({})),
+            );
+        }
+    }
+    let error = format!("{:?}", imported(&home).await.unwrap_err());
+    assert!(
+        error.contains("training checkpoints") && error.contains("download/checkpoint-100"),
+        "{error}"
+    );
+}
