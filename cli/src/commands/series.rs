@@ -59,6 +59,12 @@ pub(crate) fn consents(global: &Global, out: &Output) -> anyhow::Result<()> {
                 window.name, window.reason
             )));
         }
+        lines.extend(
+            found
+                .consents
+                .iter()
+                .filter_map(|consent| consent.blocked.as_deref().map(text::plain)),
+        );
         lines.join("\n") + &requests
     })
 }

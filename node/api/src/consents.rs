@@ -31,6 +31,9 @@ pub struct ConsentRow {
     pub windows_joined: u64,
     /// Windows that the node did not join, such as those whose new terms wait for the owner.
     pub skipped: Vec<SkippedWindow>,
+    /// Why the series cannot continue, such as an aggregator's revoked key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub blocked: Option<String>,
 }
 
 /// A report that was stopped before it was sent.

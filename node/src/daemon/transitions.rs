@@ -23,7 +23,7 @@ impl TransitionLog {
             detail,
         }) = self.transition(output)
         {
-            if ["aborted", "unreachable", "unsigned"].contains(&state.as_str()) {
+            if ["aborted", "blocked", "unreachable", "unsigned"].contains(&state.as_str()) {
                 tracing::warn!(target: "fieldmark::transition", subject, id, state, detail);
             } else {
                 tracing::info!(target: "fieldmark::transition", subject, id, state, detail);

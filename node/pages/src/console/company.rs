@@ -101,7 +101,7 @@ pub fn consents(all: &[(ConsentRow, Option<OwnContribution>)], visitor: &Visitor
     let rows = all.iter().map(|(consent, report)| [
         html! {
             a href=[(consent.kind == "challenge" && !consent.follows).then(|| format!("/challenges/{}", consent.series))] { (consent.name) }
-            small { (kind_name(&consent.kind)) @if consent.follows { ", ongoing" } }
+            small { (kind_name(&consent.kind)) @if consent.blocked.is_some() { ", blocked" } @else if consent.follows { ", ongoing" } }
         },
         html! { (consent.dataset) small { (consent.mode.name()) " mode" } },
         html! {
@@ -111,6 +111,7 @@ pub fn consents(all: &[(ConsentRow, Option<OwnContribution>)], visitor: &Visitor
         html! {
             @if let Some(report) = report { (badge(if report.state == "outbox" { "waiting to send" } else { report.state.as_str() })) small { (report.detail) } } @else { "None yet" }
             @if let Some(window) = consent.skipped.last() { small { "Skipped " (window.name) ": " (window.reason) } }
+            @if let Some(reason) = &consent.blocked { small { (reason) } }
         },
         html! {
             @let is_sent = report.as_ref().is_some_and(|report| matches!(report.state.as_str(), "uploaded" | "counted"));

@@ -9,8 +9,23 @@ use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Read, StoreError};
 
 use super::{CONSENTS, Consent, Scope, Tracked, of_series, of_task};
+use crate::aggregation::committee::{CertifiedCommittee, KeyError};
 
 impl Consent {
+    /// Why a series that this node follows cannot continue with the committee of its latest window.
+    pub(super) fn blocked(&self, store: &dyn Read) -> Result<Option<String>, StoreError> {
+        if let Some(latest) = self.windows.last().filter(|_| self.follows())
+            && let Some(view) = tasks::task(store, &latest.task)?
+            && let Some(error) = CertifiedCommittee::check(store, &view.task)?
+                .err()
+                .filter(KeyError::is_permanent)
+            && !self.is_over(store)?
+        {
+            return Ok(Some(format!("'{}' gets no more reports: {error}", self.name)));
+        }
+        Ok(None)
+    }
+
     fn skipped(&self) -> Vec<SkippedWindow> {
         let skipped = |window: &Tracked| {
             let (name, reason) = (window.name.clone(), window.skipped.clone()?);
@@ -66,6 +81,7 @@ pub fn list(store: &dyn Read) -> Result<Vec<ConsentRow>, StoreError> {
             epsilon_spent: consent.epsilon(spent),
             windows_joined: joined.len() as u64,
             skipped,
+            blocked: consent.blocked(store)?,
             name: consent.name,
             dataset: consent.choice.dataset,
         });

@@ -14,7 +14,7 @@ use fieldmark_protocol::{Kind, PublicKey, Record, RecordId};
 use super::{CONSENTS, Choice, Consent, Occasion, Request, Scope, of_series};
 use crate::kernel::audit::Cause;
 use crate::kernel::context::{Checked, CommandResult, Context, not_found, or_refuse, refuse};
-use crate::kernel::output::{Event, Reply};
+use crate::kernel::output::{Event, Reply, Transition};
 use crate::series::contributor::{self, Contributor, State};
 use crate::series::{campaigns, feedback, restore};
 use crate::served::entry::{self, Windows};
@@ -37,6 +37,8 @@ pub(crate) struct Consents {
     is_caught_up: bool,
     /// When the inputs that were kept for a feedback window are dropped.
     drop_at_ms: u64,
+    /// The series that have been logged as blocked since the start.
+    blocked: BTreeSet<RecordId>,
 }
 
 impl Consents {
@@ -55,6 +57,7 @@ impl Consents {
             kind,
             Kind::Task | Kind::Challenge | Kind::NodeCertificate | Kind::Withdrawal
         ) && self.operators.contains(&author)
+            || kind == Kind::NodeRevocation
         {
             self.changed();
         }
@@ -145,6 +148,11 @@ impl Consents {
             consent.save(ctx);
         }
         self.operators.insert(consent.operator);
+        if let Some(reason) = consent.blocked(&ctx.view)?
+            && self.blocked.insert(consent.series)
+        {
+            ctx.log(Transition::new("series", consent.series, "blocked", reason));
+        }
         if consent.choice.scope == Scope::Campaign && consent.follows() {
             let until_ms = if consent.is_over(&ctx.view)? { 0 } else { u64::MAX };
             contributor::persons::hold_campaign(ctx, consent.series, until_ms)?;

@@ -376,3 +376,16 @@ fn a_later_window_is_skipped_once_a_key_of_its_committee_is_revoked() {
     assert!(series.open(1).concat().contains("was revoked"));
     assert_eq!(series.joined(), [0]);
 }
+
+#[test]
+fn a_series_is_listed_as_blocked_once_a_key_is_revoked_even_without_a_later_window() {
+    let mut series = Series::new();
+    series.follow(series.first, 3.0).unwrap();
+    assert_eq!(list(series.node.store()).unwrap()[0].blocked, None);
+    series.node.revoke_helper();
+    let reason = list(series.node.store()).unwrap().remove(0).blocked.unwrap();
+    assert!(
+        reason.starts_with("'cats' gets no more reports") && reason.contains("was revoked"),
+        "{reason}"
+    );
+}
