@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use fieldmark_api::budgets::Budgets;
 use fieldmark_api::datasets::{AddDataset, AddedDataset, Dataset, Datasets};
 use fieldmark_node::private_eval::conformance::{Findings, UNLABELLED};
 use fieldmark_node_core::privacy::budgets::EPSILON_DEFAULT;
@@ -36,6 +37,15 @@ pub(in crate::commands) struct DataChoice<'a> {
 }
 
 impl DataChoice<'_> {
+    /// Warns if `--budget` exceeds the ε of an existing budget.
+    fn warn_above(&self, limit: f64, out: &Output) {
+        if self.budget.is_some_and(|budget| budget > limit) {
+            out.warning(&format!(
+                "--budget does not raise the existing budget of ε = {limit}, and only limits this join"
+            ));
+        }
+    }
+
     fn options(&self) -> Result<ReadOptions, Failure> {
         let mut options = self.registration.options()?;
         if self.has_scores {
@@ -87,6 +97,16 @@ pub(in crate::commands) fn find(
     };
     if let Some(dataset) = registered {
         out.observe(&[(Fact::Registered, true)]);
+        if args.budget.is_some() {
+            let found = client.get::<Budgets>("budgets")?;
+            if let Some(own) = found
+                .budgets
+                .iter()
+                .find(|budget| budget.source == dataset.source)
+            {
+                args.warn_above(own.epsilon_limit, out);
+            }
+        }
         let is_idle = in_use.is_some_and(|names| !names.contains(&dataset.name));
         return reuse(
             dataset,
@@ -104,6 +124,12 @@ pub(in crate::commands) fn find(
         }
         return Ok(Named::Unknown);
     };
+    let name = free_name(&path, &known);
+    Ok(Named::File(path, name))
+}
+
+/// A dataset name for a file, which no known dataset or source has.
+fn free_name(path: &Path, known: &[Dataset]) -> String {
     let stem = path
         .file_stem()
         .unwrap_or_default()
@@ -119,11 +145,10 @@ pub(in crate::commands) fn find(
             .iter()
             .all(|dataset| ![&dataset.name, &dataset.source].contains(&name))
     };
-    let name = names
+    names
         .take(known.len() * 2 + 1)
         .find(is_free)
-        .unwrap_or(stem.clone());
-    Ok(Named::File(path, name))
+        .unwrap_or(stem.clone())
 }
 
 /// A registered dataset, if the stated options agree with it or only correct its label map.
@@ -445,9 +470,7 @@ pub(in crate::commands) fn register(
     ));
     if added.known_source {
         out.note("it shares that budget with earlier data; `fieldmark budget` shows what remains");
-        if args.budget.is_some_and(|budget| budget > added.epsilon) {
-            out.warning("--budget does not raise an existing budget, and only limits this join");
-        }
+        args.warn_above(added.epsilon, out);
     }
     for warning in &added.warnings {
         out.note(&format!("warning: {}", text::plain(warning)));

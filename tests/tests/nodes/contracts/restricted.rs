@@ -66,6 +66,20 @@ fn agree(network: &Consortium) -> Result<()> {
     network.ask(OPERATOR, new).map(drop)
 }
 
+/// A higher `--budget` is named in a warning, for a registered file and for a new file of the same population.
+fn keeps_its_budget(network: &Consortium, company: &str, join: &str) -> Result<()> {
+    let rows = fs::read_to_string(network.path("payments.csv"))?;
+    fs::write(network.path("newer.csv"), rows + "c200,500,web,1\n")?;
+    for file in ["payments.csv", "newer.csv"] {
+        let raised = join.replace("payments.csv", file).replace("budget 8", "budget 9");
+        mentions(
+            &network.run(company, &raised)?,
+            &["does not raise the existing budget of ε = 8,"],
+        )?;
+    }
+    Ok(())
+}
+
 #[test]
 #[ignore = "slow: waits for decisions and a window"]
 fn a_vendor_agrees_to_an_operator_and_each_company_joins_with_one_command() -> Result<()> {
@@ -122,6 +136,8 @@ fn a_vendor_agrees_to_an_operator_and_each_company_joins_with_one_command() -> R
     assert_eq!(datasets["datasets"][0]["source"], "customers");
     assert_eq!(datasets["datasets"][0]["persons"]["count"], 200);
     assert_eq!(network.charges(acme)?, 1);
+
+    keeps_its_budget(&network, acme, join)?;
 
     let shortened = network.ask(VENDOR, "access grant pay lab --days 1")?;
     assert_eq!(shortened["agreed_until_ms"], shortened["standing"]["until_ms"]);
