@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use fieldmark_node_core::served::Keeping;
 use fieldmark_node_core::served::draw::Rate;
 use fieldmark_package::Allowances;
-use fieldmark_protocol::task::RECORDS_MAX;
+use fieldmark_protocol::task::{RECORDS_MAX, Task};
 use fieldmark_protocol::{PublicKey, text};
 use serde::{Deserialize, Serialize};
 
@@ -203,6 +203,22 @@ const fn default_records() -> u32 {
 }
 
 impl Config {
+    /// A warning for each term of a task that a node with the default settings refuses.
+    pub(crate) fn beyond_defaults(task: &Task) -> impl Iterator<Item = String> + use<> {
+        let limits = [
+            ("epsilon_max", task.privacy.epsilon(), default_epsilon()),
+            ("delta_max", task.privacy.delta(), default_delta()),
+            (
+                "records_max",
+                task.statistics.records_max.into(),
+                default_records().into(),
+            ),
+        ];
+        limits.into_iter().filter(|(_, needed, limit)| needed > limit).map(|(key, needed, limit)| {
+            format!("warning: to join, companies must raise `{key}` in config.toml from its default of {limit} to {needed}")
+        })
+    }
+
     /// Default settings.
     #[must_use]
     pub fn new(name: String, network: String, mut roles: Vec<Role>) -> Self {

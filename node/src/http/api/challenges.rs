@@ -161,6 +161,7 @@ pub(crate) async fn create(
     .await?;
     Box::pin(private_eval::place_edges(&handle, &mut task, public_rows)).await?;
     let mut notes = committee::for_operator(&handle, &task).await?;
+    notes.extend(crate::home::Config::beyond_defaults(&task));
     notes.extend(edges::has_default(&task.statistics).then(|| DEFAULT_EDGES.to_owned()));
     if board::is_open_early_close(&task) && !is_risk_accepted {
         notes.push(OPEN_EARLY_CLOSE.to_owned());

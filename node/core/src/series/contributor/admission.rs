@@ -125,7 +125,7 @@ fn payable(ctx: &Context<'_>, view: &TaskView, payer: &Payer) -> Checked<Rho> {
             .filter(|epsilon| *epsilon > most)
         {
             Some(epsilon) => no(format!(
-                "the dataset exceeds records_max, and a sample of it costs epsilon {}, but your policy allows at most {most}",
+                "the dataset exceeds records_max, and a sample of it costs epsilon {}, but `epsilon_max` in config.toml allows at most {most}",
                 format_epsilon(epsilon)
             )),
             None => Ok(cost),
@@ -337,19 +337,19 @@ fn allowed(ctx: &Context<'_>, task: &Task) -> Verdict<()> {
     let (epsilon, most) = (task.privacy.epsilon(), policy.epsilon_max);
     if epsilon > most {
         return no(format!(
-            "the task requires epsilon {epsilon}, but your policy allows at most {most}"
+            "the task requires epsilon {epsilon}, but `epsilon_max` in config.toml allows at most {most}"
         ));
     }
     let (delta, most) = (task.privacy.delta(), policy.delta_max);
     if most > 0.0 && delta > most {
         return no(format!(
-            "the task requires delta {delta:e}, but your policy allows at most {most:e}"
+            "the task requires delta {delta:e}, but `delta_max` in config.toml allows at most {most:e}"
         ));
     }
     let (records, most) = (task.statistics.records_max, policy.records_max);
     if most > 0 && records > most {
         return no(format!(
-            "a report for this task covers up to {records} records, but your policy allows at most {most}"
+            "a report for this task covers up to {records} records, but `records_max` in config.toml allows at most {most}"
         ));
     }
     Ok(())
