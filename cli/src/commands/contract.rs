@@ -66,7 +66,7 @@ pub(super) fn reading(task: &Task, path: &Path, mut options: ReadOptions) -> any
         _ if options.target != TargetKind::Class => options.target,
         _ if extra.supplied.is_some() => TargetKind::None,
         Some(_) if answer.is_none() => TargetKind::None,
-        Some(prompt) if prompt.labels().is_empty() => TargetKind::Text,
+        Some(prompt) if prompt.labels().is_empty() || prompt.has_conversations() => TargetKind::Text,
         _ => TargetKind::parse(contributor::target(extra)).unwrap_or_default(),
     };
     options.label = options.label.or(answer.map(str::to_owned));

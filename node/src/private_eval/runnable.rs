@@ -144,6 +144,11 @@ fn decoder(
             "it does not generate text, and the task has no labels to classify into",
         ));
     }
+    if prompt.is_some_and(SignedPrompt::has_conversations) {
+        return Err(invalid(
+            "it does not generate text, so it cannot continue the task's conversations",
+        ));
+    }
     // What an output's scores are may follow only from the model's file.
     let extra = question.extra;
     let needs_files = release.described || extra.ranking.is_some() || extra.threshold_micro > 0;

@@ -137,13 +137,8 @@ impl Trusted<'_> {
             // Its refusal names --scores.
             contributor::supports(self.task, Mode::Isolated)?;
         }
-        let prompt = statistics
-            .extra
-            .prompt
-            .as_ref()
-            .map(SignedPrompt::parse)
-            .transpose()?
-            .map(|prompt| prompt.at_version(self.task.version));
+        let prompt = statistics.extra.prompt.as_ref().map(SignedPrompt::parse);
+        let prompt = prompt.transpose()?.map(|it| it.at_version(self.task.version));
         let is_prompted = |id: &RecordId| prompt.is_some() && host.generates_text(&id.to_string());
         let columns: Vec<bool> = statistics.releases.iter().map(is_prompted).collect();
         let part = |of_prompted: bool| {
@@ -162,6 +157,12 @@ impl Trusted<'_> {
             .transpose()?;
         spinner.finish_and_clear();
         // What does not fit is refused before the slow language models are asked.
+        if packaged.is_some() && prompt.as_ref().is_some_and(SignedPrompt::has_conversations) {
+            return Err(invalid(
+                "the challenge's prompts are conversations, but one of its models does not generate text",
+            )
+            .into());
+        }
         if packaged.is_some() || !needs_models {
             self.check_labels(prompt.as_ref(), file)?;
         }

@@ -12,6 +12,7 @@ use fieldmark_tests::{COMPANIES, CommandOutput, Consortium};
 use serde_json::Value;
 
 mod choice;
+mod conversations;
 mod isolation;
 mod kills;
 mod language;

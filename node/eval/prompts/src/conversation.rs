@@ -4,7 +4,7 @@
 
 use serde_json::Value;
 
-use crate::{Message, Record, Role, answer::without_reasoning, record::structured};
+use crate::{Message, Record, Role, Task, answer::without_reasoning, record::structured};
 
 /// Keys of a message's role.
 const ROLE_KEYS: [&str; 3] = ["role", "from", "speaker"];
@@ -12,6 +12,39 @@ const ROLE_KEYS: [&str; 3] = ["role", "from", "speaker"];
 const CONTENT_KEYS: [&str; 4] = ["content", "value", "text", "parts"];
 /// Columns with the system prompt of a conversation that has none of its own.
 const SYSTEM_COLUMNS: [&str; 2] = ["system", "system_prompt"];
+/// Columns with the tools that a conversation offered to its model.
+const TOOL_COLUMNS: [&str; 2] = ["tools", "functions"];
+
+impl Task {
+    /// A warning if any of these records is a conversation that defines tools.
+    #[must_use]
+    pub fn unsent_tools(&self, records: &[Record]) -> Option<String> {
+        self.conversation_column()?;
+        let has_tools = |record: &&Record| {
+            TOOL_COLUMNS
+                .iter()
+                .filter_map(|column| record.cell(column))
+                .any(|tools| tools != "[]")
+        };
+        let count = records.iter().filter(has_tools).count();
+        (count > 0).then(|| {
+            format!(
+                "warning: {count} of {} conversations define tools, which are not sent to the models; only traffic recorded with \
+                 --feedback-context is replayed with its tools",
+                records.len()
+            )
+        })
+    }
+
+    /// Why records are skipped if they are not [complete](Self::is_complete).
+    #[must_use]
+    pub fn incomplete_reason(&self) -> &'static str {
+        match self.conversation_column() {
+            Some(_) => "have no usable conversation (text only, without tool calls)",
+            None => "are missing a prompt field",
+        }
+    }
+}
 
 /// A prompt with its reference response.
 pub(crate) struct Conversation {

@@ -358,7 +358,9 @@ impl Task {
     }
 
     /// The column with conversations, where those are asked.
-    fn conversation_column(&self) -> Option<&str> {
+    /// The column of stored conversations, if the prompt is one.
+    #[must_use]
+    pub fn conversation_column(&self) -> Option<&str> {
         match &self.definition.prompt {
             Prompt::Column { messages } => Some(messages),
             _ => None,

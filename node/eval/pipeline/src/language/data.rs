@@ -92,6 +92,7 @@ impl Data {
             return Err(invalid(format!("{name}: no records left to evaluate; {notes}")).into());
         }
         check_comparable(&prompts, &records)?;
+        notes.extend(prompts.iter().find_map(|(_, task)| task.unsent_tools(&records)));
         Ok(Self {
             persons: person.map_or_else(Vec::new, |column| persons(&column, &records, &mut notes)),
             name,
@@ -297,10 +298,9 @@ fn usable(
     mut rows: Vec<(usize, Record)>,
     notes: &mut Vec<String>,
 ) -> Vec<(usize, Record)> {
+    let incomplete = prompts.first().map_or("", |(_, task)| task.incomplete_reason());
     let reasons: [Reason; 3] = [
-        ("are missing a prompt field", |task, record| {
-            !task.is_complete(record)
-        }),
+        (incomplete, |task, record| !task.is_complete(record)),
         ("have no ground truth", |task, record| {
             task.answer_column().is_some() && task.truth(record).is_none()
         }),

@@ -119,6 +119,14 @@ impl SignedPrompt {
         self.0.answer_column()
     }
 
+    /// Whether the answer column holds whole conversations, which only a text generator can continue.
+    #[must_use]
+    pub fn has_conversations(&self) -> bool {
+        self.0
+            .conversation_column()
+            .is_some_and(|column| self.answer_column() == Some(column))
+    }
+
     /// The labels to choose from; empty unless the task is a classification.
     #[must_use]
     pub fn labels(&self) -> &[String] {
@@ -139,7 +147,7 @@ impl SignedPrompt {
         let prompts = self.prompts(file, &host.secret(), slices, selection)?;
         let models = find(host, &request.prompting, models)?;
         let asking = Asking::new(&**host, request)?;
-        let (mut grades, mut notes) = (Vec::new(), prompts.notes());
+        let (mut grades, mut notes) = (Vec::new(), prompts.notes(&self.0));
         for model in &models {
             let graded = self.ask(host, (request, &asking), model, &prompts, &mut notes);
             asking.unload(model);
@@ -282,22 +290,26 @@ impl Prompts {
         }
     }
 
-    fn notes(&self) -> Vec<String> {
+    fn notes(&self, task: &Task) -> Vec<String> {
         let (skipped, all) = (
             self.plans.iter().filter(|plans| plans.is_none()).count(),
             self.plans.len(),
         );
         let skipped = (skipped > 0).then(|| {
             format!(
-                "warning: {skipped} of {all} records lack a prompt field or their ground truth, or are the task's few-shot \
-                 examples, and were skipped"
+                "warning: {skipped} of {all} records {}, have no ground truth, or are the task's few-shot examples, and were skipped",
+                task.incomplete_reason()
             )
         });
         let unanswerable = self.unanswerable.first().map(|first| {
             let count = self.unanswerable.len();
             format!("warning: {count} rows count as incorrect for every language model, such as {first}")
         });
-        skipped.into_iter().chain(unanswerable).collect()
+        skipped
+            .into_iter()
+            .chain(unanswerable)
+            .chain(task.unsent_tools(&self.records))
+            .collect()
     }
 }
 
