@@ -26,6 +26,11 @@ def package(model: Any, sample: Any, name: str, scratch: Path) -> Path:
     if torch is not None and isinstance(model, torch.nn.Module):
         if sample is None:
             raise FieldmarkError("a PyTorch module requires sample=: a tensor or rows of example input")
+        if not hasattr(torch.jit, "trace"):
+            raise FieldmarkError(
+                f"PyTorch {torch.__version__} cannot write TorchScript; install 'fieldmark[torch]', which selects a version that can, "
+                "or export the module with torch.onnx.export and publish that file"
+            )
         # A copy is traced, so that the caller's module stays in training if it was, and on its device.
         rows = sample.detach().cpu() if isinstance(sample, torch.Tensor) else torch.as_tensor(_numbers(sample))
         torch.jit.trace(copy.deepcopy(model).cpu().eval(), rows[:1]).save(str(scratch / "model.pt"))

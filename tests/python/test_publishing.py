@@ -23,6 +23,8 @@ from sklearn.preprocessing import FunctionTransformer, OneHotEncoder
 from xgboost import XGBClassifier, XGBRegressor
 
 import fieldmark
+
+import fieldmark
 from fieldmark import parity
 from fieldmark.graphs import ConversionError
 
@@ -142,6 +144,15 @@ class Publishing(unittest.TestCase):
         [output] = self.node.predict(rows, "network").to_pandas().items()
         expected = model.eval()(torch.as_tensor(rows.to_numpy("float32"))).detach()
         numpy.testing.assert_allclose(output[1].tolist(), expected, atol=1e-5)
+
+    @unittest.skipUnless(find_spec("torch"), "PyTorch is not installed")
+    def test_a_pytorch_without_torchscript_is_named_with_the_fix(self) -> None:
+        import torch
+
+        self.addCleanup(setattr, torch.jit, "trace", torch.jit.trace)
+        del torch.jit.trace
+        with self.assertRaisesRegex(fieldmark.FieldmarkError, r"cannot write TorchScript; install 'fieldmark\[torch\]'"):
+            self.node.publish(torch.nn.Linear(2, 2), self.rows[["age", "y"]], name="newer")
 
 
 if __name__ == "__main__":
