@@ -23,8 +23,6 @@ from sklearn.preprocessing import FunctionTransformer, OneHotEncoder
 from xgboost import XGBClassifier, XGBRegressor
 
 import fieldmark
-
-import fieldmark
 from fieldmark import parity
 from fieldmark.graphs import ConversionError
 

@@ -97,15 +97,11 @@ pub(in crate::commands) fn find(
     };
     if let Some(dataset) = registered {
         out.observe(&[(Fact::Registered, true)]);
-        if args.budget.is_some() {
-            let found = client.get::<Budgets>("budgets")?;
-            if let Some(own) = found
-                .budgets
-                .iter()
-                .find(|budget| budget.source == dataset.source)
-            {
-                args.warn_above(own.epsilon_limit, out);
-            }
+        if args.budget.is_some()
+            && let Ok(found) = client.get::<Budgets>("budgets")
+            && let Some(own) = found.budgets.iter().find(|it| it.source == dataset.source)
+        {
+            args.warn_above(own.epsilon_limit, out);
         }
         let is_idle = in_use.is_some_and(|names| !names.contains(&dataset.name));
         return reuse(
