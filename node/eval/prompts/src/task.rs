@@ -357,7 +357,6 @@ impl Task {
         }
     }
 
-    /// The column with conversations, where those are asked.
     /// The column of stored conversations, if the prompt is one.
     #[must_use]
     pub fn conversation_column(&self) -> Option<&str> {
