@@ -28,7 +28,7 @@ def package(model: Any, sample: Any, name: str, scratch: Path) -> Path:
             raise FieldmarkError("a PyTorch module requires sample=: a tensor or rows of example input")
         if not hasattr(torch.jit, "trace"):
             raise FieldmarkError(
-                f"PyTorch {torch.__version__} cannot write TorchScript; install 'fieldmark[torch]', which selects a version that can, "
+                f"PyTorch {torch.__version__} cannot write TorchScript; install 'fieldmark[torch]', whose version can, "
                 "or export the module with torch.onnx.export and publish that file"
             )
         # A copy is traced, so that the caller's module stays in training if it was, and on its device.
