@@ -71,7 +71,9 @@ fn keeps_its_budget(network: &Consortium, company: &str, join: &str) -> Result<(
     let rows = fs::read_to_string(network.path("payments.csv"))?;
     fs::write(network.path("newer.csv"), rows + "c200,500,web,1\n")?;
     for file in ["payments.csv", "newer.csv"] {
-        let raised = join.replace("payments.csv", file).replace("budget 8", "budget 9");
+        let raised = join
+            .replace("payments.csv", file)
+            .replace("budget 8", "budget 9 --progress");
         mentions(
             &network.run(company, &raised)?,
             &["does not raise the existing budget of ε = 8,"],
