@@ -33,13 +33,14 @@ unsafe impl GlobalAlloc for Counting {
 static ALLOCATOR: Counting = Counting;
 
 /// Records of the files.
-const RECORDS: u64 = 150_000;
+const RECORDS: u64 = 300_000;
 /// Bytes that may be held. The ids alone, each with its two rows, would take more than twice as much.
-const LIMIT: usize = 8 << 20;
+/// A third is for the bounded queues between the reading threads, whose fill depends on scheduling.
+const LIMIT: usize = 12 << 20;
 
 #[test]
 #[ignore = "slow: many runs or records"]
-fn three_hundred_thousand_rows_take_a_few_megabytes() {
+fn six_hundred_thousand_rows_take_a_few_megabytes() {
     let dir = tempfile::tempdir().unwrap();
     for scattered in [false, true] {
         let path = dir.path().join(format!("{scattered}.csv"));
