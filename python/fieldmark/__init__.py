@@ -47,7 +47,7 @@ __all__ = [
     "verify_audit",
     "withdraw",
 ]
-__version__ = "0.3.0"
+__version__ = "0.4.0"
 
 _here = Node()
 audit = _here.audit

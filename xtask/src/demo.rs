@@ -17,11 +17,10 @@ pub(crate) const SECONDS_MAX: f64 = 90.0;
 
 /// The program that everyone uses.
 const PROGRAM: &str = "fieldmark";
-/// Every program that the demo starts; nothing else is built for it.
-pub(crate) const PROGRAMS: [&str; 5] = [
+/// Every program that the demo starts; nothing else is built for it. Its models are ONNX, so it needs no libtorch.
+pub(crate) const PROGRAMS: [&str; 4] = [
     PROGRAM,
     "fieldmark-launcher",
-    "fieldmark-runner",
     "fieldmark-runner-onnx",
     "fieldmark-leash",
 ];
@@ -32,8 +31,8 @@ pub(crate) const PROGRAMS: [&str; 5] = [
 /// When a step fails, or the board is not as good as it has to be.
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> {
     let stages = Stages::start();
-    stages.stage("setup", || setup::ensure(workspace))?;
-    let binaries = stages.stage("build", || workspace.build_programs(&PROGRAMS))?;
+    stages.stage("setup", || setup::ensure_without_libtorch(workspace))?;
+    let binaries = stages.stage("build", || workspace.for_demo().build_programs(&PROGRAMS))?;
     let programs = binaries
         .path(PROGRAM)?
         .parent()

@@ -1,7 +1,7 @@
 //! `cargo xtask setup`: from a bare machine to a workspace that builds.
 //!
-//! It checks the system's tools and names all that are missing at once, downloads libtorch, ONNX
-//! Runtime, libclang and the demo's data into the shared cache, compiles RocksDB into it once, and writes the absolute paths into `.cargo/local.toml`.
+//! It checks the system's tools and names all that are missing at once, puts libtorch, ONNX Runtime, libclang, RocksDB and the
+//! demo's data into the shared cache, and writes the absolute paths into `.cargo/local.toml`.
 //! It needs no root and installs nothing outside the cache. When all is there it does nothing, fast,
 //! so that every other command starts with it.
 
@@ -45,6 +45,13 @@ impl Options {
     }
 }
 
+/// Which downloads a command needs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Scope {
+    Everything,
+    WithoutLibtorch,
+}
+
 /// One thing that the cache holds.
 trait Download {
     /// What it is, and roughly how much is downloaded, for the progress line.
@@ -63,7 +70,7 @@ trait Download {
 /// When a tool is missing, a download fails or a file cannot be written.
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
     let started = Instant::now();
-    let cache = fill(workspace, options)?;
+    let cache = fill(workspace, options, Scope::Everything)?;
     println!(
         "ready in {}: the cache is {}",
         seconds(started.elapsed()),
@@ -77,7 +84,15 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
 /// # Errors
 /// As [`run`].
 pub(crate) fn ensure(workspace: &Workspace) -> Result<()> {
-    fill(workspace, &Options::default()).map(|_| ())
+    fill(workspace, &Options::default(), Scope::Everything).map(|_| ())
+}
+
+/// As [`ensure`], for a build without the TorchScript runner.
+///
+/// # Errors
+/// As [`run`].
+pub(crate) fn ensure_without_libtorch(workspace: &Workspace) -> Result<()> {
+    fill(workspace, &Options::default(), Scope::WithoutLibtorch).map(|_| ())
 }
 
 /// The directory of ONNX Runtime's CPU build. It is a separate download only if `setup --gpu` has replaced the usual one.
@@ -96,18 +111,15 @@ pub(crate) fn onnx_runtime_for_wheel() -> Result<PathBuf> {
     Ok(cache.root().join(cpu.path()))
 }
 
-fn fill(workspace: &Workspace, options: &Options) -> Result<Cache> {
+fn fill(workspace: &Workspace, options: &Options, scope: Scope) -> Result<Cache> {
     let cache = Cache::locate()?;
-    let downloads: [&dyn Download; 4] = [
-        &torch::Torch { gpu: options.gpu },
-        &onnxruntime::OnnxRuntime { gpu: options.gpu },
-        &libclang::Libclang,
-        &digits::Digits,
-    ];
-    let missing: Vec<&dyn Download> = downloads
-        .into_iter()
-        .filter(|download| !download.ready(&cache))
-        .collect();
+    let torch = torch::Torch { gpu: options.gpu };
+    let onnx_runtime = onnxruntime::OnnxRuntime { gpu: options.gpu };
+    let mut missing: Vec<&dyn Download> = vec![&onnx_runtime, &libclang::Libclang, &digits::Digits];
+    if scope == Scope::Everything {
+        missing.push(&torch);
+    }
+    missing.retain(|download| !download.ready(&cache));
     tools::check(!missing.is_empty())?;
     if !missing.is_empty() {
         let lock = cache.lock()?;
@@ -117,7 +129,7 @@ fn fill(workspace: &Workspace, options: &Options) -> Result<Cache> {
     }
     configuration::write(workspace, &cache)?;
     if rocksdb::folder(workspace, &cache)?.is_none() {
-        // Needs libclang, whose place was written just now; its own place is written after it.
+        // Compiling it needs libclang, whose path was written just now; its own path is written afterwards.
         rocksdb::ensure(workspace, &cache, &cache.lock()?)?;
         configuration::write(workspace, &cache)?;
     }

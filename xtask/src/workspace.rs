@@ -33,8 +33,8 @@ pub(crate) const ENVIRONMENT: [&str; 7] = [
 #[derive(Debug)]
 pub(crate) struct Workspace {
     root: PathBuf,
-    /// Whether builds add the optimisations of `xtask/bench.toml`.
-    optimised: bool,
+    /// A Cargo configuration file that changes the development profile.
+    profile: Option<&'static str>,
 }
 
 impl Workspace {
@@ -51,7 +51,7 @@ impl Workspace {
         let root = root.with_context(|| format!("no Fieldmark workspace at or above {}", start.display()))?;
         Ok(Self {
             root: root.to_path_buf(),
-            optimised: false,
+            profile: None,
         })
     }
 
@@ -60,15 +60,24 @@ impl Workspace {
     pub(crate) fn at(root: &Path) -> Self {
         Self {
             root: root.to_path_buf(),
-            optimised: false,
+            profile: None,
         }
     }
 
     /// The same workspace, built for benchmarks.
     pub(crate) fn optimised(&self) -> Self {
+        self.with_profile("xtask/bench.toml")
+    }
+
+    /// The same workspace, built in the least time.
+    pub(crate) fn for_demo(&self) -> Self {
+        self.with_profile("xtask/demo.toml")
+    }
+
+    fn with_profile(&self, file: &'static str) -> Self {
         Self {
             root: self.root.clone(),
-            optimised: true,
+            profile: Some(file),
         }
     }
 
@@ -86,8 +95,8 @@ impl Workspace {
         let program = env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
         let mut command = Command::new(program);
         command.current_dir(&self.root);
-        if self.optimised {
-            command.args(["--config", "xtask/bench.toml"]);
+        if let Some(file) = self.profile {
+            command.args(["--config", file]);
         }
         for (name, _) in env::vars_os() {
             let shown = name.to_string_lossy();
@@ -130,10 +139,10 @@ impl Workspace {
         Self::build_with(self.cargo(), targets)
     }
 
-    /// As [`Workspace::build`], with a command that says how.
+    /// As [`Workspace::build`], with a command that says how. The duration of every crate goes to `target/cargo-timings`.
     pub(crate) fn build_with(mut command: Command, targets: &[&str]) -> Result<Binaries> {
         command
-            .args(["build", "--workspace"])
+            .args(["build", "--workspace", "--timings"])
             .args(targets)
             .arg("--message-format=json-render-diagnostics");
         let line = process::describe(&command);

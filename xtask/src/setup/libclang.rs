@@ -9,14 +9,15 @@ use super::{Download, pip};
 use crate::cache::Cache;
 
 const PLACE: &str = "libclang";
-const PACKAGE: &str = "libclang==18.1.1";
+/// It reads one C header, for which later versions, at nearly twice the size, are no better.
+const PACKAGE: &str = "libclang==14.0.6";
 const LIBRARY: &str = "libclang.so";
 
 pub(super) struct Libclang;
 
 impl Download for Libclang {
     fn title(&self) -> String {
-        "libclang (30 MB)".to_owned()
+        "libclang (14 MB)".to_owned()
     }
 
     fn path(&self) -> &str {

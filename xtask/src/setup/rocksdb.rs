@@ -1,145 +1,82 @@
-//! RocksDB's static library, compiled once into the cache.
+//! RocksDB's static library, kept once in the cache under the lockfile's version.
 //!
-//! Cargo would compile it again for every target folder and every selection of packages that unites features
-//! differently. So setup compiles it alone, keeps the library under the version of the lockfile, and every later
-//! build links that.
-//!
-//! File by file its C++ takes 20 minutes on two cores, most of them for headers that nearly every file includes.
-//! So a copy of the crate is built whose list of sources names [`UNITS`] files that include the listed ones, as
-//! RocksDB's own `make unity.cc` does. Flags and defines stay those of the crate's build script.
+//! Cargo would compile it again for every target directory and every selection of features. Setup downloads a prebuilt library
+//! where one fits this machine, and compiles it otherwise. Every later build links the one in the cache.
 
+use std::env;
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::PathBuf;
+use std::time::Instant;
 
-use anyhow::{Context, Result, bail};
-use cargo_metadata::Metadata;
+use anyhow::{Context, Result};
 
 use crate::cache::{Cache, Lock};
-use crate::process::{self, seconds};
+use crate::process::seconds;
 use crate::workspace::Workspace;
+
+mod prebuilt;
+mod source;
 
 const PACKAGE: &str = "librocksdb-sys";
 const LIBRARY: &str = "librocksdb.a";
-/// The crate's list of what it compiles, as paths in RocksDB's own folder in it.
-const SOURCES: &str = "rocksdb_lib_sources.txt";
-/// Its build script compiles this one from another place.
-const GENERATED: &str = "util/build_version.cc";
-/// Files that are compiled instead of the listed ones: few, and still some for every core.
-const UNITS: usize = 12;
-/// How far it is optimised: it serves tests and what people install.
-const OPTIMISATION: u8 = 2;
+/// If set, the prebuilt library is neither downloaded nor used.
+const COMPILE: &str = "FIELDMARK_COMPILE_ROCKSDB";
 
-/// Compiles the library if the cache lacks the lockfile's version.
+/// Downloads or compiles the library if the cache lacks the lockfile's version.
 ///
 /// # Errors
 /// When it does not compile or cannot be kept.
 pub(super) fn ensure(workspace: &Workspace, cache: &Cache, lock: &Lock) -> Result<()> {
-    let place = place(workspace)?;
-    if cache.root().join(&place).join(LIBRARY).is_file() {
+    if folder(workspace, cache)?.is_some() {
         return Ok(());
     }
-    let started = std::time::Instant::now();
-    eprintln!("RocksDB: compiling it once, some minutes on 2 cores");
+    let version = locked_version(workspace)?;
+    let started = Instant::now();
+    if let Some(place) = prebuilt_place(&version) {
+        eprintln!("RocksDB ({} MB): downloading", prebuilt::DOWNLOAD_MB);
+        match cache.install(lock, &place, |made| prebuilt::make(&version, made)) {
+            Ok(()) => {
+                eprintln!("RocksDB: ready in {}", seconds(started.elapsed()));
+                return Ok(());
+            }
+            Err(error) => eprintln!("RocksDB: cannot use the prebuilt library: {error:#}"),
+        }
+    }
+    eprintln!("RocksDB: compiling it once, which takes about 6 minutes on 2 cores");
     cache
-        .install(lock, &place, |made| make(workspace, made))
+        .install(lock, &compiled_place(&version), |made| {
+            source::make(workspace, made)
+        })
         .context("RocksDB is not set up; run `cargo xtask setup` again")?;
     eprintln!("RocksDB: compiled in {}", seconds(started.elapsed()));
     Ok(())
 }
 
-/// The folder of the library, if the cache has the lockfile's version.
+/// The directory of the library, if the cache has the lockfile's version.
 ///
 /// # Errors
 /// When the lockfile cannot be read.
 pub(super) fn folder(workspace: &Workspace, cache: &Cache) -> Result<Option<PathBuf>> {
-    let folder = cache.root().join(place(workspace)?);
-    Ok(folder.join(LIBRARY).is_file().then_some(folder))
+    let version = locked_version(workspace)?;
+    let places = [Some(compiled_place(&version)), prebuilt_place(&version)];
+    let mut folders = places.into_iter().flatten().map(|place| cache.root().join(place));
+    Ok(folders.find(|folder| folder.join(LIBRARY).is_file()))
 }
 
-fn make(workspace: &Workspace, made: &Path) -> Result<()> {
-    let staging = made.parent().unwrap_or(made);
-    let (copy, target) = (staging.join("crate"), staging.join("target"));
-    let (source, features) = locate(&workspace.metadata()?)?;
-    process::run(Command::new("cp").arg("--recursive").args([&source, &copy]))?;
-    join_sources(&copy)?;
-    // The versions of its own dependencies are the workspace's.
-    let lockfile = workspace.root().join("Cargo.lock");
-    fs::copy(&lockfile, copy.join("Cargo.lock")).context("cannot copy the lockfile")?;
-    let mut command = workspace.cargo();
-    command
-        .args([
-            "build",
-            "--quiet",
-            "--no-default-features",
-            "--features",
-            &features,
-        ])
-        .arg("--config")
-        .arg(format!("profile.dev.opt-level = {OPTIMISATION}"))
-        .args(["--config", "profile.dev.debug = false"])
-        .args([Path::new("--manifest-path"), &copy.join("Cargo.toml")])
-        .args([Path::new("--target-dir"), &target]);
-    process::run(&mut command)?;
-    let build = target.join("debug/build");
-    let outputs = fs::read_dir(&build).with_context(|| format!("cannot read {}", build.display()))?;
-    for output in outputs {
-        let library = output?.path().join("out").join(LIBRARY);
-        if library.is_file() {
-            fs::create_dir_all(made).with_context(|| format!("cannot create {}", made.display()))?;
-            fs::copy(&library, made.join(LIBRARY)).context("cannot keep the compiled library")?;
-            return Ok(());
-        }
-    }
-    bail!("{PACKAGE} compiled without leaving a {LIBRARY}")
+fn compiled_place(version: &str) -> String {
+    format!("rocksdb-{version}-O{}", source::OPTIMISATION)
 }
 
-/// The crate's folder, and the features that the workspace builds it with.
-fn locate(metadata: &Metadata) -> Result<(PathBuf, String)> {
-    let package = metadata.packages.iter().find(|package| *package.name == PACKAGE);
-    let package = package.with_context(|| format!("the workspace does not depend on {PACKAGE}"))?;
-    let nodes = metadata.resolve.iter().flat_map(|resolve| &resolve.nodes);
-    let node = nodes.into_iter().find(|node| node.id == package.id);
-    let features = node.map(|node| node.features.iter().map(ToString::to_string).collect::<Vec<_>>());
-    let folder = package.manifest_path.parent();
-    let folder = folder.with_context(|| format!("{PACKAGE} has no folder"))?;
-    Ok((folder.into(), features.unwrap_or_default().join(",")))
+fn prebuilt_place(version: &str) -> Option<String> {
+    let is_allowed = env::var_os(COMPILE).is_none_or(|value| value.is_empty());
+    is_allowed.then(|| format!("rocksdb-{version}-prebuilt"))
 }
 
-/// Has a copy of the crate compile [`UNITS`] files that include all the listed ones.
-fn join_sources(copy: &Path) -> Result<()> {
-    let list = copy.join(SOURCES);
-    let text = fs::read_to_string(&list).with_context(|| format!("cannot read {}", list.display()))?;
-    let mut names = String::new();
-    for (number, unit) in units(&text).into_iter().enumerate() {
-        let name = format!("unit_{number}.cc");
-        fs::write(copy.join("rocksdb").join(&name), unit).with_context(|| format!("cannot write {name}"))?;
-        names += &format!("{name}\n");
-    }
-    fs::write(&list, names).with_context(|| format!("cannot write {}", list.display()))
-}
-
-/// What each of the files says.
-fn units(sources: &str) -> Vec<String> {
-    let sources: Vec<&str> = sources
-        .lines()
-        .map(str::trim)
-        .filter(|source| !source.is_empty() && *source != GENERATED)
-        .collect();
-    let size = sources.len().div_ceil(UNITS).max(1);
-    let include = |source: &&str| format!("#include \"{source}\"\n");
-    sources
-        .chunks(size)
-        .map(|unit| unit.iter().map(include).collect())
-        .collect()
-}
-
-/// Where the lockfile's version is kept, relative to the cache.
-fn place(workspace: &Workspace) -> Result<String> {
+fn locked_version(workspace: &Workspace) -> Result<String> {
     let path = workspace.root().join("Cargo.lock");
     let text = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
     let version = version(&text).with_context(|| format!("{} names no {PACKAGE}", path.display()))?;
-    Ok(format!("rocksdb-{version}-O{OPTIMISATION}"))
+    Ok(version.to_owned())
 }
 
 fn version(lockfile: &str) -> Option<&str> {
@@ -150,15 +87,6 @@ fn version(lockfile: &str) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn every_source_is_included_once() {
-        let sources: Vec<String> = (0..25).map(|n| format!("db/{n}.cc")).collect();
-        let units = units(&format!("{}\n{GENERATED}\n", sources.join("\n")));
-        assert!((2..=UNITS).contains(&units.len()));
-        let expected: String = sources.iter().map(|s| format!("#include \"{s}\"\n")).collect();
-        assert_eq!(units.concat(), expected);
-    }
 
     #[test]
     fn the_version_is_the_lockfiles() {

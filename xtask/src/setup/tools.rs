@@ -1,9 +1,9 @@
 //! The system's tools that a build needs, and how to get those that are missing.
 
-use std::env;
+use std::env::{self, consts::ARCH};
 use std::process::Command;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 
 use crate::process;
 
@@ -44,6 +44,14 @@ const MAKE: Tool = Tool {
     install: "apt install make, dnf install make, or pacman -S make",
 };
 
+/// The wheel's tag is read from the binaries with `objdump`.
+const BINUTILS: Tool = Tool {
+    name: "binutils",
+    programs: &["objdump"],
+    variable: None,
+    install: "apt install binutils, dnf install binutils, or pacman -S binutils",
+};
+
 const PYTHON: Tool = Tool {
     name: "Python 3",
     programs: &["python3"],
@@ -53,13 +61,18 @@ const PYTHON: Tool = Tool {
 
 const PIP_INSTALL: &str = "apt install python3-pip, dnf install python3-pip, or pacman -S python-pip";
 
-/// Checks all tools; Python and pip only if something has to be downloaded, as asking pip takes long.
+/// Checks the platform and all tools; Python and pip only if something has to be downloaded, as asking pip takes long.
 ///
 /// # Errors
 /// Names every missing tool with its install line.
 pub(super) fn check(downloads: bool) -> Result<()> {
+    ensure!(
+        cfg!(all(target_os = "linux", target_env = "gnu")) && ["x86_64", "aarch64"].contains(&ARCH),
+        "Fieldmark needs Linux with glibc, on x86-64 or aarch64, because its sandbox and ONNX Runtime do; use a virtual \
+         machine or a container with such a system"
+    );
     let mut missing: Vec<(&str, &str)> = Vec::new();
-    for tool in [RUST, C, CPP, MAKE] {
+    for tool in [RUST, C, CPP, MAKE, BINUTILS] {
         if !found(&tool) {
             missing.push((tool.name, tool.install));
         }

@@ -57,6 +57,17 @@ const LIBRARIES: &[&str] = &[
     "libcupti.so.13",
 ];
 
+/// The numerical libraries that it needs as well on aarch64.
+const LIBRARIES_OF_AARCH64: &[&str] = &[
+    "libarm_compute.so",
+    "libarm_compute_graph.so",
+    "libgfortran.so.5",
+    "libnvpl_blas_core.so.0",
+    "libnvpl_blas_lp64_gomp.so.0",
+    "libnvpl_lapack_core.so.0",
+    "libnvpl_lapack_lp64_gomp.so.0",
+];
+
 /// Names that the build asks for, and the library that each means.
 const ALIASES: &[(&str, &str)] = &[("libtorch.so", "libtorch_cpu.so")];
 
@@ -91,9 +102,7 @@ impl Download for Torch {
 
     fn ready(&self, cache: &Cache) -> bool {
         let folder = cache.root().join(PLACE);
-        let libraries = LIBRARIES
-            .iter()
-            .all(|name| folder.join("libtorch/lib").join(name).exists());
+        let libraries = libraries().all(|name| folder.join("libtorch/lib").join(name).exists());
         libraries
             && folder.join(HEADER).exists()
             && (!self.gpu || CUDA.iter().all(|path| folder.join(path).exists()))
@@ -120,11 +129,18 @@ pub(super) fn folder(cache: &Cache) -> PathBuf {
     cache.root().join(PLACE).join("libtorch")
 }
 
+fn libraries() -> impl Iterator<Item = &'static &'static str> {
+    let further = LIBRARIES_OF_AARCH64.iter();
+    LIBRARIES
+        .iter()
+        .chain(further.filter(|_| cfg!(target_arch = "aarch64")))
+}
+
 /// Moves what the build and the runner need from the unpacked package to `site`: headers, libraries and
 /// the packages' licences.
 fn keep_cpu(package: &Path, site: &Path) -> Result<()> {
     let mut kept = vec![PathBuf::from("torch/include"), PathBuf::from("torch/version.py")];
-    for name in LIBRARIES {
+    for name in libraries() {
         kept.push(relative(&library(package, name)?, package)?);
     }
     for entry in fs::read_dir(package).with_context(|| format!("cannot read {}", package.display()))? {
@@ -147,7 +163,7 @@ fn keep_cpu(package: &Path, site: &Path) -> Result<()> {
 fn link(made: &Path) -> Result<()> {
     let lib = made.join("libtorch/lib");
     fs::create_dir_all(&lib).with_context(|| format!("cannot create {}", lib.display()))?;
-    for name in LIBRARIES {
+    for name in libraries() {
         let target = relative(&library(&made.join("site"), name)?, made)?;
         make_link(&Path::new("../..").join(target), &lib.join(name))?;
     }
@@ -189,7 +205,7 @@ mod tests {
         ];
         files.extend(CUDA.map(|path| path.replace("site/", "")));
         files.push("torch-2.11.0.dist-info/licenses/LICENSE".to_owned());
-        for name in LIBRARIES {
+        for name in libraries() {
             let folder = if name.starts_with("libcu") {
                 "nvidia/cu13/lib"
             } else {
