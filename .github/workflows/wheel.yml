@@ -19,7 +19,7 @@ jobs:
         with:
           persist-credentials: false
       - run: apt-get update && apt-get install --yes --no-install-recommends python3-pip python3-venv
-      - run: cargo xtask package
+      - run: cargo xtask package --for-release
       - name: Check that the tag matches the version
         if: github.ref_type == 'tag'
         run: ls target/package/fieldmark-"${GITHUB_REF_NAME#v}"-*.whl

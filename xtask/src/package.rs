@@ -9,7 +9,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use clap::Args;
@@ -22,6 +22,10 @@ use crate::portable::Folders;
 use crate::workspace::Workspace;
 use crate::{process, setup};
 
+mod platform;
+
+use platform::Platform;
+
 pub(crate) const PROGRAMS: [&str; 8] = [
     "fieldmark",
     "fieldmark-decoder",
@@ -33,13 +37,6 @@ pub(crate) const PROGRAMS: [&str; 8] = [
     "fieldmark-leash",
 ];
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-/// The oldest systems that the wheel is for, and the newest symbols that their libraries have.
-const TAG: &str = "py3-none-manylinux_2_34_x86_64";
-const SYMBOLS: [(&str, [u32; 3]); 3] = [
-    ("GLIBC_", [2, 34, 0]),
-    ("GLIBCXX_", [3, 4, 29]),
-    ("CXXABI_", [1, 3, 13]),
-];
 
 /// The dependencies, as lines of the wheel's metadata. Only TorchScript needs the PyTorch that its runner was compiled against.
 const REQUIREMENTS: &str = "\
@@ -78,6 +75,9 @@ pub(crate) struct Options {
     /// Package the binaries in this directory instead of building them. For testing: they may depend on this machine
     #[arg(long, value_name = "DIR")]
     binaries: Option<PathBuf>,
+    /// Fail unless the wheel can be published: it must run on glibc 2.34, and contain no path of this machine
+    #[arg(long, conflicts_with = "binaries")]
+    for_release: bool,
 }
 
 /// Builds the wheel and prints its path.
@@ -85,9 +85,10 @@ pub(crate) struct Options {
 /// # Errors
 /// When something does not build, a program would not run on other machines, or a file cannot be written.
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> {
-    setup::ensure(workspace)?;
     // The build comes last, so that everything else fails early.
-    let mut wheel = Wheel::create(&workspace.root().join(&options.out))?;
+    let platform = Platform::of_this_machine(options.for_release)?;
+    let mut wheel = Wheel::create(&workspace.root().join(&options.out), platform)?;
+    setup::ensure(workspace)?;
     wheel.add_onnx_runtime(&setup::onnx_runtime_for_wheel()?)?;
     wheel.add_licences("", workspace.root(), ["LICENSE-APACHE", "LICENSE-MIT"])?;
     let python = workspace.root().join("python");
@@ -95,24 +96,31 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
         let name = module.file_name().unwrap_or_default().to_string_lossy();
         wheel.add(&format!("fieldmark/{name}"), &read(&module)?, 0o644)?;
     }
-    let binaries = options.binaries.clone().map_or_else(|| build(workspace), Ok)?;
+    let readme = String::from_utf8(read(&python.join("README.md"))?)?;
+    let binaries = match &options.binaries {
+        Some(folder) => folder.clone(),
+        None => build(workspace, options.for_release)?,
+    };
     for name in PROGRAMS {
         wheel.add_binary(&format!("fieldmark/bin/{name}"), &binaries.join(name))?;
     }
     wheel.add_shared(&binaries.join("fieldmark"))?;
-    let path = wheel.finish(&String::from_utf8(read(&python.join("README.md"))?)?)?;
+    let path = wheel.finish(&readme)?;
     println!("{}", path.display());
     Ok(ExitCode::SUCCESS)
 }
 
 /// Builds the binaries for other machines, and returns their directory.
-fn build(workspace: &Workspace) -> Result<PathBuf> {
+fn build(workspace: &Workspace, for_release: bool) -> Result<PathBuf> {
     let folders = Folders::of(workspace)?;
+    folders.check_free_space()?;
     let binaries = folders.build(workspace, &PROGRAMS)?;
     for name in PROGRAMS {
-        folders
-            .check(&read(binaries.path(name)?)?)
-            .with_context(|| format!("{name} cannot be distributed"))?;
+        let checked = folders.check(&read(binaries.path(name)?)?);
+        match checked.with_context(|| format!("{name} should not be distributed")) {
+            Err(error) if !for_release => eprintln!("warning: {error:#}"),
+            checked => checked?,
+        }
     }
     Ok(binaries.path("fieldmark")?.with_file_name(""))
 }
@@ -126,33 +134,6 @@ fn files(folder: &Path) -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Rejects a program that would not start on the oldest systems of [`TAG`].
-fn check_symbols(program: &Path) -> Result<()> {
-    let symbols = process::capture(Command::new("objdump").arg("-T").arg(program))?;
-    for line in symbols.lines() {
-        if let Some(version) = newest(line) {
-            let symbol = line.split_whitespace().next_back().unwrap_or_default();
-            let program = program.display();
-            bail!("{program} needs `{symbol}` of {version}, which systems of the tag {TAG} lack");
-        }
-    }
-    Ok(())
-}
-
-/// A version of a symbol that is newer than [`SYMBOLS`], if there is one.
-fn newest(symbols: &str) -> Option<&str> {
-    let words = symbols.split(|letter: char| letter.is_whitespace() || "()".contains(letter));
-    words.into_iter().find(|word| {
-        SYMBOLS.iter().any(|(prefix, most)| {
-            let version = word.strip_prefix(prefix).map(|version| {
-                let mut numbers = version.split('.').map_while(|number| number.parse().ok());
-                [(); 3].map(|()| numbers.next().unwrap_or(0))
-            });
-            version.is_some_and(|version| version > *most)
-        })
-    })
-}
-
 fn read(path: &Path) -> Result<Vec<u8>> {
     fs::read(path).with_context(|| format!("cannot read {}", path.display()))
 }
@@ -162,10 +143,11 @@ struct Wheel {
     archive: ZipWriter<NamedTempFile>,
     record: String,
     folder: PathBuf,
+    platform: Platform,
 }
 
 impl Wheel {
-    fn create(folder: &Path) -> Result<Self> {
+    fn create(folder: &Path, platform: Platform) -> Result<Self> {
         fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
         let mut partial = tempfile::Builder::new();
         partial
@@ -177,6 +159,7 @@ impl Wheel {
             archive: ZipWriter::new(file),
             record: String::new(),
             folder: folder.to_owned(),
+            platform,
         })
     }
 
@@ -192,7 +175,7 @@ impl Wheel {
     }
 
     fn add_binary(&mut self, name: &str, path: &Path) -> Result<()> {
-        check_symbols(path)?;
+        self.platform.add(path)?;
         self.add(name, &read(path)?, 0o755)
     }
 
@@ -237,14 +220,15 @@ impl Wheel {
             "Metadata-Version: 2.1\nName: fieldmark\nVersion: {VERSION}\nSummary: Evaluate and improve models on private data that never \
              leaves its owners\nLicense: Apache-2.0 OR MIT\n{REQUIREMENTS}Description-Content-Type: text/markdown\n\n{readme}"
         );
-        let kind = format!("Wheel-Version: 1.0\nGenerator: xtask\nRoot-Is-Purelib: false\nTag: {TAG}\n");
+        let tag = format!("py3-none-{}", self.platform.tag());
+        let kind = format!("Wheel-Version: 1.0\nGenerator: xtask\nRoot-Is-Purelib: false\nTag: {tag}\n");
         let command = "[console_scripts]\nfieldmark = fieldmark.program:main\n";
         self.add(&format!("{folder}/METADATA"), metadata.as_bytes(), 0o644)?;
         self.add(&format!("{folder}/WHEEL"), kind.as_bytes(), 0o644)?;
         self.add(&format!("{folder}/entry_points.txt"), command.as_bytes(), 0o644)?;
         let list = format!("{}{folder}/RECORD,,\n", self.record);
         self.add(&format!("{folder}/RECORD"), list.as_bytes(), 0o644)?;
-        let path = self.folder.join(format!("fieldmark-{VERSION}-{TAG}.whl"));
+        let path = self.folder.join(format!("fieldmark-{VERSION}-{tag}.whl"));
         let named = self.archive.finish()?.persist(&path);
         named.with_context(|| format!("cannot write {}", path.display()))?;
         Ok(path)
@@ -255,28 +239,28 @@ impl Wheel {
 mod tests {
     use super::*;
 
-    #[test]
-    fn symbols_newer_than_the_tag_are_found() {
-        let line = |version| format!("0000000000000000      DF *UND*  0 ({version}) read\n");
-        assert_eq!(newest(&line("GLIBC_2.34")), None);
-        assert_eq!(newest(&line("GLIBC_2.35")), Some("GLIBC_2.35"));
-        assert_eq!(newest(&line("GLIBCXX_3.4.30")), Some("GLIBCXX_3.4.30"));
-        assert_eq!(newest(&line("GLIBC_PRIVATE")), None);
-    }
-
-    /// CI does not build the wheel, so the check runs over the development binaries.
+    /// CI does not build the wheel, so the check runs over the development binaries. On a system that is too new for a release,
+    /// they must still get a tag that it accepts.
     #[test]
     fn todays_binaries_start_on_the_oldest_systems_of_the_tag() {
         let programs = fieldmark_tests::Programs::beside_this_test().unwrap();
+        let mut platform = Platform::of_this_machine(true)
+            .or_else(|_| Platform::of_this_machine(false))
+            .unwrap();
         for name in PROGRAMS {
-            check_symbols(&programs.path(name)).unwrap();
+            platform.add(&programs.path(name)).unwrap();
         }
+        assert!(platform.tag().starts_with("manylinux_2_"), "{}", platform.tag());
+    }
+
+    fn empty_wheel(folder: &Path) -> Wheel {
+        Wheel::create(folder, Platform::of_this_machine(false).unwrap()).unwrap()
     }
 
     #[test]
     fn a_wheel_includes_onnx_runtime_with_its_notices_instead_of_requiring_it() {
         let folder = tempfile::tempdir().unwrap();
-        let mut wheel = Wheel::create(folder.path()).unwrap();
+        let mut wheel = empty_wheel(folder.path());
         wheel
             .add_onnx_runtime(&setup::onnx_runtime_for_wheel().unwrap())
             .unwrap();
@@ -302,12 +286,12 @@ mod tests {
     fn a_wheel_has_its_name_once_it_is_whole() {
         let folder = tempfile::tempdir().unwrap();
         let names = || files(folder.path()).unwrap();
-        let mut broken = Wheel::create(folder.path()).unwrap();
+        let mut broken = empty_wheel(folder.path());
         broken.add("fieldmark/__init__.py", b"", 0o644).unwrap();
         assert_ne!(names()[0].extension().unwrap(), "whl");
         drop(broken);
         assert!(names().is_empty());
-        let whole = Wheel::create(folder.path()).unwrap().finish("").unwrap();
+        let whole = empty_wheel(folder.path()).finish("").unwrap();
         assert_eq!(names(), [whole]);
     }
 }

@@ -9,7 +9,7 @@ use std::fs;
 use std::iter;
 use std::path::PathBuf;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use memchr::memmem;
 
 use crate::cache::Cache;
@@ -17,6 +17,8 @@ use crate::workspace::{Binaries, FEATURES, Workspace};
 
 /// Characters of a path that a message repeats.
 const PATH_MAX: usize = 300;
+/// Disk space that the optimised build takes.
+const BUILD_BYTES: u64 = 4_000_000_000;
 
 /// Folders of this machine that hold what programs are compiled from.
 #[derive(Debug)]
@@ -24,6 +26,8 @@ pub(crate) struct Folders {
     /// Inner folders after outer ones: compilers take the last that fits.
     shortened: Vec<String>,
     root: String,
+    /// Where Cargo writes what it compiles.
+    build: PathBuf,
 }
 
 impl Folders {
@@ -34,9 +38,10 @@ impl Folders {
     pub(crate) fn of(workspace: &Workspace) -> Result<Self> {
         let metadata = workspace.metadata()?;
         let build = metadata.build_directory.unwrap_or(metadata.target_directory);
+        let build = build.into_std_path_buf();
         let variable = |name| env::var_os(name).map(PathBuf::from);
         let folders = [
-            Some(build.into_std_path_buf()),
+            Some(build.clone()),
             Some(Cache::locate()?.root().to_owned()),
             variable("HOME"),
             variable("CARGO_HOME"),
@@ -54,7 +59,28 @@ impl Folders {
         Ok(Self {
             shortened: found.iter().map(|folder| folder.display().to_string()).collect(),
             root: workspace.root().display().to_string(),
+            build,
         })
+    }
+
+    /// Refuses a first build that would fill the disk. A later one mostly replaces files.
+    ///
+    /// # Errors
+    /// When less than [`BUILD_BYTES`] is free.
+    pub(crate) fn check_free_space(&self) -> Result<()> {
+        let disk = self
+            .build
+            .ancestors()
+            .find_map(|folder| rustix::fs::statvfs(folder).ok());
+        let free = disk.map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
+        ensure!(
+            free >= BUILD_BYTES || self.build.join("release/fieldmark").exists(),
+            "the build needs {} GB in {}, but only {:.1} GB is free; free some space, or set CARGO_TARGET_DIR to another disk",
+            BUILD_BYTES / 1_000_000_000,
+            self.build.display(),
+            free as f64 / 1e9
+        );
+        Ok(())
     }
 
     /// Builds some programs, optimised.
@@ -76,6 +102,10 @@ impl Folders {
             )
             .env("CFLAGS", map("-ffile-prefix-map").join(" "))
             .env("CXXFLAGS", map("-ffile-prefix-map").join(" "));
+        if cfg!(target_arch = "aarch64") {
+            // jemalloc aborts on pages larger than those it was built for, and aarch64 kernels have up to 64 KiB.
+            command.env("JEMALLOC_SYS_WITH_LG_PAGE", "16");
+        }
         // Features that only tests need stay out of the wheel.
         let exclude = ["--exclude", FEATURES];
         let targets = names.iter().flat_map(|name| ["--bin", name]);
@@ -181,6 +211,7 @@ mod tests {
             let folders = Folders {
                 shortened: vec![home.to_owned()],
                 root: root.to_owned(),
+                build: PathBuf::new(),
             };
             folders
                 .check(binary.as_bytes())
@@ -200,7 +231,7 @@ mod tests {
         assert!(check("/src", format!("/proc/1{home}/sockets")).is_ok());
     }
 
-    /// The wheel takes 20 minutes to build, so the check runs over the string constants of the development binaries. Paths
+    /// CI does not build the wheel, so the check runs over the string constants of the development binaries. Paths
     /// that the wheel's compiler flags would shorten are removed first.
     #[test]
     fn todays_binaries_could_be_packaged_by_root() {
