@@ -18,33 +18,40 @@ use crate::proofs;
 /// What a version left in an archive of its name.
 struct Release {
     name: &'static str,
-    /// The folder in the archive, and in that the one with the data folders.
-    folders: [&'static str; 2],
+    /// The directory in the archive, in that the one with a directory for each party, and in those the data directory.
+    folders: [&'static str; 3],
     /// The company whose answers were kept.
     company: &'static str,
-    /// A table in the archive, and what is said when the company adds it: its records may have spent a budget.
+    /// A table in the archive with its options, and the output when the company adds it: its records may have spent a budget.
     table: (&'static str, &'static str),
-    /// What it was asked beside [`ASKED`], and the file with the answer.
+    /// Commands that the company ran, and how the name of the file with each output continues after the company's.
+    common: &'static [(&'static str, &'static str)],
+    /// Its further commands, and the file with each output.
     asked: &'static [(&'static str, &'static str)],
+    /// A proof in the archive, of the leaderboard in `expected/board.json`.
+    proof: Option<&'static str>,
 }
 
-const RELEASES: [Release; 4] = [
+const RELEASES: [Release; 5] = [
     Release {
         name: "bbcf12a",
-        folders: ["released", ""],
+        folders: ["released", "", ""],
         company: "acme",
         table: ("till-9.csv", "--source till-7"),
+        common: &ASKED,
         asked: &[
             ("challenge receipt digits-on-tills", "acme-receipt"),
             ("search --sort newest", "acme-search"),
             ("leaderboard digits-on-tills", "board"),
         ],
+        proof: None,
     },
     Release {
         name: "844cc1d",
-        folders: ["844cc1d", "nodes"],
+        folders: ["844cc1d", "nodes", ""],
         company: "atlas",
         table: ("private/atlas.clean.csv", r#""source":"digits""#),
+        common: &ASKED,
         asked: &[
             ("challenge receipt digits-in-the-field", "atlas-receipt"),
             ("search --sort newest", "atlas-search"),
@@ -54,12 +61,14 @@ const RELEASES: [Release; 4] = [
             ("campaign verify digits-under-bad-light", "campaign-verify"),
             ("leaderboard digits-under-bad-light-result", "result-board"),
         ],
+        proof: None,
     },
     Release {
         name: "1143b00",
-        folders: ["1143b00", "nodes"],
+        folders: ["1143b00", "nodes", ""],
         company: "atlas",
         table: ("private/atlas.clean.csv", r#""source":"digits""#),
+        common: &ASKED,
         asked: &[
             ("challenge receipt digits-in-the-field", "atlas-receipt"),
             ("search --sort newest", "atlas-search"),
@@ -67,12 +76,14 @@ const RELEASES: [Release; 4] = [
             ("trust list", "atlas-trust"),
             ("list", "atlas-held"),
         ],
+        proof: None,
     },
     Release {
         name: "b2defcdf",
-        folders: ["b2defcdf", "nodes"],
+        folders: ["b2defcdf", "nodes", ""],
         company: "atlas",
         table: ("private/atlas.clean.csv", r#""source":"digits""#),
+        common: &ASKED,
         asked: &[
             ("audit --verify", "atlas-audit"),
             ("access list", "atlas-access"),
@@ -84,10 +95,35 @@ const RELEASES: [Release; 4] = [
             ("trust list", "atlas-trust"),
             ("list", "atlas-held"),
         ],
+        proof: Some("site/digits-in-the-field/board.proof"),
+    },
+    Release {
+        name: "932cbb1d",
+        folders: ["932cbb1d", "", "node"],
+        company: "acme",
+        table: (
+            "acme/payments.csv --person customer_id --target class",
+            r#""known_source":true"#,
+        ),
+        common: &[],
+        asked: &[
+            ("audit --verify", "audit"),
+            ("access list", "access"),
+            ("leaderboard fraud-2027", "board"),
+            ("budget", "budget"),
+            ("campaign show fraud-joint", "campaign"),
+            ("consents", "consents"),
+            ("dataset list", "datasets"),
+            ("feedback show", "feedback"),
+            ("list", "held"),
+            ("members list", "members"),
+            ("trust list", "trust"),
+        ],
+        proof: Some("lab/public/fraud-2027/board.proof"),
     },
 ];
 
-/// What every company was asked, and how its file with the answer ends.
+/// What the companies of the first four releases were asked, and how its file with the answer ends.
 const ASKED: [(&str, &str); 5] = [
     ("budget", "budget"),
     ("dataset list", "datasets"),
@@ -126,15 +162,15 @@ impl Release {
     fn opens(&self, archives: &Path) -> Result<()> {
         let folder = tempfile::tempdir()?;
         unpack(&archives.join(format!("{}.tar.gz", self.name)), folder.path())?;
-        let [root, nodes] = self.folders;
+        let [root, nodes, data] = self.folders;
         let root = folder.path().join(root);
         // Any folder's owner has the commands; whose data is opened is told by the folder.
         let programs = Programs::beside_this_test()?.with_env("LD_PRELOAD", clock_of(&root)?);
         let someone = Participant::init(&programs, folder.path(), "someone", &["contributor"])?;
-        let names = names(&root.join(nodes))?;
+        let names = names(&root.join(nodes), data)?;
         ensure!(names.iter().any(|name| name == self.company), "{names:?}");
         for name in names {
-            let home = root.join(nodes).join(&name);
+            let home = root.join(nodes).join(&name).join(data);
             let before = kept(&home)?;
             let mut person = someone.with_data(&home);
             person.name = name;
@@ -155,17 +191,19 @@ impl Release {
             node.stop()?;
             ensure!(kept(&home)? == before, "{} has other keys", person.name);
         }
-        if self.name == "b2defcdf" {
-            let proof = root.join("site/digits-in-the-field/board.proof");
-            proofs::both_accept(&programs, &proof, &expected(&root, "board")?)?;
+        if let Some(proof) = self.proof {
+            proofs::both_accept(&programs, &root.join(proof), &expected(&root, "board")?)?;
         }
         Ok(())
     }
 
     fn tells_the_same(&self, company: &Participant, root: &Path) -> Result<()> {
-        let common = ASKED.map(|(words, file)| (words, format!("{}-{file}", self.company)));
+        let common = self
+            .common
+            .iter()
+            .map(|(words, file)| (*words, format!("{}-{file}", self.company)));
         let own = self.asked.iter().map(|(words, file)| (*words, file.to_string()));
-        for (words, file) in common.into_iter().chain(own) {
+        for (words, file) in common.chain(own) {
             let words: Vec<&str> = words.split(' ').collect();
             let before = expected(root, &file)?;
             still_told(&before, &company.ask(&words)?, &file)?;
@@ -174,8 +212,14 @@ impl Release {
             }
         }
         let (table, said) = self.table;
-        let table = root.join(table);
-        let added = company.ask(&["dataset", "add", &table.to_string_lossy(), "--name", "again"])?;
+        let mut options = table.split(' ');
+        let table = root
+            .join(options.next().unwrap_or_default())
+            .display()
+            .to_string();
+        let mut add = vec!["dataset", "add", &table, "--name", "again"];
+        add.extend(options);
+        let added = company.ask(&add)?;
         ensure!(added.to_string().contains(said), "{added}");
         Ok(())
     }
@@ -236,11 +280,11 @@ fn clock_at(root: &Path, time: SystemTime) -> Result<PathBuf> {
 }
 
 /// Whose data folders are in a folder.
-fn names(folder: &Path) -> Result<Vec<String>> {
+fn names(folder: &Path, data: &str) -> Result<Vec<String>> {
     let entries = fs::read_dir(folder)?.collect::<Result<Vec<_>, _>>()?;
     let homes = entries
         .iter()
-        .filter(|entry| entry.path().join("identity.key").is_file());
+        .filter(|entry| entry.path().join(data).join("identity.key").is_file());
     Ok(homes
         .map(|home| home.file_name().to_string_lossy().into_owned())
         .collect())
@@ -296,6 +340,29 @@ fn everything_that_released_versions_left_opens() -> Result<()> {
         return Ok(());
     };
     RELEASES.iter().try_for_each(|release| release.opens(&archives))
+}
+
+#[test]
+#[ignore = "slow: released versions"]
+fn a_released_backup_is_restored_with_its_identity_and_spending() -> Result<()> {
+    let Some(archive) = shared("932cbb1d.tar.gz") else {
+        return Ok(());
+    };
+    let folder = tempfile::tempdir()?;
+    unpack(&archive, folder.path())?;
+    let acme = folder.path().join("932cbb1d/acme");
+    let programs = Programs::beside_this_test()?.with_env("FIELDMARK_PASSPHRASE", "only for this tutorial");
+    let someone = Participant::init(&programs, folder.path(), "someone", &["contributor"])?;
+    let restored = someone.with_data(&folder.path().join("restored"));
+    let output = restored.ask(&["restore", &acme.join("acme.backup").to_string_lossy()])?;
+    let spent = serde_json::json!({"spent": [{"epsilon": 8.0, "limit": 8.0, "source": "persons"}]});
+    still_told(&spent, &output, "restore")?;
+    let key = |home: &Path| fs::read(home.join("identity.key"));
+    ensure!(
+        key(&restored.data)? == key(&acme.join("node"))?,
+        "the identity has changed"
+    );
+    Ok(())
 }
 
 #[test]

@@ -12,7 +12,7 @@ use super::{
     EPSILON, LIMIT, Series, ensure_before, ensure_contains, list, sleep_until, text, wait_until_counted,
 };
 use crate::hosts::model;
-use crate::hosts::released::{FOURTH, THIRD, unpacked, wheel};
+use crate::hosts::released::{FIFTH, FOURTH, THIRD, unpacked, wheel};
 use crate::modes::at;
 
 /// Predictions of each company, of which one in eight is incorrect.
@@ -212,4 +212,16 @@ fn predictions_that_wait_for_a_window_are_reported_after_an_upgrade() -> Result<
 #[ignore = "slow: released versions"]
 fn a_released_node_reports_to_a_new_series_of_one_model() -> Result<()> {
     report_together(THIRD, Operator::New, &SERIES)
+}
+
+#[test]
+#[ignore = "slow: released versions"]
+fn the_fifth_release_reports_to_a_new_operators_series() -> Result<()> {
+    report_together(FIFTH, Operator::New, &DELAYED)
+}
+
+#[test]
+#[ignore = "slow: released versions"]
+fn a_new_node_reports_to_a_series_of_the_fifth_release() -> Result<()> {
+    report_together(FIFTH, Operator::Released, &DELAYED)
 }

@@ -24,6 +24,8 @@ const SECOND: &str = "844cc1d";
 pub(crate) const THIRD: &str = "1143b00";
 /// The last release whose contributors do not check a committee's keys.
 pub(crate) const FOURTH: &str = "b2defcdf";
+/// Version 0.3.0, the first whose wheel includes ONNX Runtime.
+pub(crate) const FIFTH: &str = "932cbb1d";
 /// Publishing loads the model, on a machine that runs other tests as well.
 const PUBLISH_MAX: Duration = Duration::from_secs(600);
 
@@ -66,12 +68,15 @@ pub(crate) fn unpacked(wheel: &Path, folder: &Path) -> Result<Programs> {
     let mut all = Command::new("chmod");
     all.args(["-R", "+x"]).arg(&programs);
     ensure!(all.status()?.success(), "the programs cannot be made executable");
-    // The library for ONNX models comes from a wheel of its own, or here with the setup of this project.
-    fs::create_dir(folder.join("fieldmark/lib"))?;
-    symlink(
-        user_cache()?.join("onnxruntime-1.23.2/lib"),
-        folder.join("fieldmark/lib/fieldmark"),
-    )?;
+    // Before 0.3.0, ONNX Runtime came from a wheel of its own. Here it comes from this project's setup.
+    let libraries = folder.join("fieldmark/lib");
+    if !libraries.exists() {
+        fs::create_dir(&libraries)?;
+        symlink(
+            user_cache()?.join("onnxruntime-1.23.2/lib"),
+            libraries.join("fieldmark"),
+        )?;
+    }
     Programs::in_folder(&programs)
 }
 
@@ -172,6 +177,18 @@ fn a_new_node_leads_a_challenge_with_the_fourth_release() -> Result<()> {
 #[ignore = "slow: released versions"]
 fn the_fourth_release_leads_a_challenge_with_new_nodes() -> Result<()> {
     finished_together(FOURTH, false)
+}
+
+#[test]
+#[ignore = "slow: released versions"]
+fn a_new_node_leads_a_challenge_with_the_fifth_release() -> Result<()> {
+    finished_together(FIFTH, true)
+}
+
+#[test]
+#[ignore = "slow: released versions"]
+fn the_fifth_release_leads_a_challenge_with_new_nodes() -> Result<()> {
+    finished_together(FIFTH, false)
 }
 
 /// The names that `search` lists.
