@@ -4,12 +4,16 @@ on:
   pull_request:
   push:
     branches: [main]
+  # These two run every slow test.
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
 
 permissions:
   contents: read
 
 concurrency:
-  group: ci-${{ github.ref }}
+  group: ci-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 
 jobs:
@@ -36,3 +40,6 @@ jobs:
         with:
           tool: cargo-nextest
       - run: .ci/run
+        if: github.event_name == 'pull_request' || github.event_name == 'push'
+      - run: .ci/run --all
+        if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
