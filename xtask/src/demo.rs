@@ -32,7 +32,9 @@ pub(crate) const PROGRAMS: [&str; 4] = [
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> {
     let stages = Stages::start();
     stages.stage("setup", || setup::ensure_without_libtorch(workspace))?;
-    let binaries = stages.stage("build", || workspace.for_demo().build_programs(&PROGRAMS))?;
+    let mut targets = vec!["--no-default-features"];
+    targets.extend(PROGRAMS.iter().flat_map(|name| ["--bin", name]));
+    let binaries = stages.stage("build", || workspace.for_demo().build(&targets))?;
     let programs = binaries
         .path(PROGRAM)?
         .parent()

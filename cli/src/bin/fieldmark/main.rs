@@ -1,5 +1,6 @@
 //! The `fieldmark` binary. Every commit recompiles it, so the commands are in the library.
 
+#[cfg(feature = "jemalloc")]
 mod allocator;
 mod entropy;
 

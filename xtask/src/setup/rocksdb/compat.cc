@@ -1,9 +1,20 @@
-// Functions that code compiled by GCC 14 calls, and that older versions of libstdc++ lack.
+// Functions that the prebuilt RocksDB calls, and that older versions of Snappy and libstdc++ lack.
 
 #include <cstring>
 #include <exception>
 #include <iostream>
 #include <string>
+
+// The Snappy in librocksdb-sys has only the overload with options.
+namespace snappy {
+class Source;
+class Sink;
+struct CompressionOptions {
+    int level = 1;
+};
+[[gnu::weak]] std::size_t Compress(Source *reader, Sink *writer, CompressionOptions options);
+[[gnu::weak]] std::size_t Compress(Source *reader, Sink *writer) { return Compress(reader, writer, CompressionOptions{}); }
+} // namespace snappy
 
 #if _GLIBCXX_RELEASE < 13
 // Since GCC 13 the library initialises the standard streams. Including <iostream> does that here.

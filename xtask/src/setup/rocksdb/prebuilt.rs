@@ -1,7 +1,7 @@
 //! conda-forge's static RocksDB, pinned by its hash.
 //!
 //! It is linked like the compiled one, so binaries need no further library. It was built with GCC 14; `compat.cc` supplies the
-//! three functions that older versions of libstdc++ lack. A trial link decides whether it fits this machine.
+//! few functions that older libraries lack. A trial link decides whether it fits this machine.
 
 use std::collections::BTreeSet;
 use std::env::{self, consts::ARCH};
