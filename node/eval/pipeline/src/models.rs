@@ -122,11 +122,10 @@ impl Models {
         self
     }
 
-    /// Gives each of them all cores unless its threads are stated, as a node does: one model works at a time.
+    /// Gives each of them one thread per CPU, up to a bound, unless its threads are stated, as a node does: one model works at a time.
     #[must_use]
     pub fn on_all_cores(mut self) -> Self {
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        self.builder.config.limits.threads = u32::try_from(cores).unwrap_or(1);
+        self.builder.config.limits.threads = fieldmark_supervisor::default_threads();
         self
     }
 
@@ -273,9 +272,10 @@ fn shown(name: &str, named: &str, others: &[Found]) -> String {
 }
 
 /// Endings of models' files: those that are taken, and others that `import` tells how to convert.
-const MODEL_ENDINGS: [&str; 19] = [
+const MODEL_ENDINGS: [&str; 20] = [
     "onnx",
     "pt",
+    "pt2",
     "pth",
     "ckpt",
     "pkl",

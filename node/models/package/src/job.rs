@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf, absolute};
 use std::process::Stdio;
 use std::time::Duration;
 
-use fieldmark_supervisor::{FileAccess, Runtime};
+use fieldmark_supervisor::{FileAccess, Runtime, default_threads};
 use tempfile::TempDir;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::process::Command;
@@ -232,7 +232,7 @@ impl<'b> Job<'b> {
         let mut allowed = config.limits.clone();
         self.builder.asked.apply(&mut allowed);
         let needed = MEMORY_BYTES.saturating_add(self.given_bytes.saturating_mul(COPIES));
-        let threads = std::thread::available_parallelism().map_or(1, usize::from);
+        let threads = self.builder.asked.threads.unwrap_or_else(default_threads);
         let mut command = Command::new(&config.launcher);
         command
             .current_dir("/")
@@ -242,7 +242,7 @@ impl<'b> Job<'b> {
                 "--memory-bytes-max={}",
                 needed.max(allowed.memory_bytes_max)
             ))
-            .arg(format!("--threads={}", threads.min(256)))
+            .arg(format!("--threads={threads}"))
             .args([option("package", &self.given()), option("work", &self.work())]);
         Ok(command)
     }

@@ -57,7 +57,7 @@ pub use fieldmark_protocol::Runtime;
 pub use fieldmark_results::isolation::{FileAccess, Isolation, IsolationLevel, Sandbox};
 pub use isolation::{IsolationPolicy, LayerProbe, isolation_from_environment, probe_isolation};
 pub use language::{Answers, Endpoint, LanguageRelease, Listener, LlamaServer, NoLlamaServer};
-pub use limits::Limits;
+pub use limits::{Limits, default_threads};
 pub use probe::{probe_gpu, probe_runtime};
 pub use runner::{Generator, Runner};
 pub use status::{EscapeCheck, Pause, RunnerState, RunnerStatus};

@@ -41,8 +41,7 @@ pub(crate) fn handle(
     };
     let mut supervisor = crate::home::supervisor(Some(home.path()), options.isolation)?;
     // A node asks one model at a time, and much at once.
-    let processors = std::thread::available_parallelism().map_or(1, usize::from);
-    supervisor.limits.threads = u32::try_from(processors).unwrap_or(1);
+    supervisor.limits.threads = fieldmark_supervisor::default_threads();
     let own = home.config.webhook_ca.as_ref().map(|path| home.path().join(path));
     let authorities = match options.webhook_ca.clone().or(own) {
         Some(path) => Authorities::with_file(&path)?,

@@ -1,5 +1,6 @@
 """Calls ONNX Runtime's own tools on model.onnx: quantization, half precision, and the format for phones."""
 
+import os
 from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
@@ -8,6 +9,7 @@ from typing import Any
 import applicability
 import numpy as np
 import onnx
+import onnxruntime
 from given import FOLDER, ORDER, RESULT, array, run
 from onnxruntime import quantization
 from onnxruntime.quantization.onnx_model import ONNXModel
@@ -22,6 +24,18 @@ LINEAR = ["Gemm", "MatMul"]
 # Between convolutions activations stay at 8 bits. Other networks lose much by that, so only their layers with weights get them.
 OF_CONVOLUTIONS = [*LINEAR, "Conv", "Add", "Relu", "Clip", "MaxPool", "AveragePool", "GlobalAveragePool", "Concat"]
 OF_OTHERS = [*LINEAR, "Conv", "Gather"]
+
+
+def limit_threads() -> None:
+    """Gives the tools' sessions the runner's thread count. ONNX Runtime would start one thread per core."""
+    create = onnxruntime.InferenceSession.__init__
+
+    def limited(session: Any, model: Any, sess_options: Any = None, *arguments: Any, **keywords: Any) -> None:
+        options = sess_options or onnxruntime.SessionOptions()
+        options.intra_op_num_threads = int(os.environ["OMP_NUM_THREADS"])
+        create(session, model, options, *arguments, **keywords)
+
+    onnxruntime.InferenceSession.__init__ = limited
 
 
 def opset(model: onnx.ModelProto) -> int:
@@ -179,4 +193,5 @@ def compress() -> None:
     applicability.compress(ORDER["do"], methods[ORDER["do"]], MODEL, Path(RESULT))
 
 
+limit_threads()
 run(ort if ORDER["do"] == "ort" else compress)

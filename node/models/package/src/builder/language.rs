@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use fieldmark_protocol::manifest::ANSWER_TOKENS;
 use fieldmark_protocol::release::Release;
-use fieldmark_supervisor::{Answers, Generator, LanguageRelease, Limits, LlamaServer, RunnerSpec};
+use fieldmark_supervisor::{
+    Answers, Generator, LanguageRelease, Limits, LlamaServer, RunnerSpec, default_threads,
+};
 
 use crate::PackageError;
 use crate::allowance::{self, Allowance};
@@ -99,9 +101,9 @@ fn context(trained: Option<u32>, said: &[&Allowance]) -> u32 {
     stated.unwrap_or(trained.unwrap_or(CONTEXT).clamp(1, CONTEXT))
 }
 
-/// The cores that this process may use; a second thread on each makes a language model slower.
+/// The default thread count, but at most one per physical core: a second thread on a core makes a language model slower.
 fn cores() -> u32 {
-    let allowed = std::thread::available_parallelism().map_or(1, usize::from);
+    let allowed = default_threads();
     let processors = std::fs::read_dir("/sys/devices/system/cpu")
         .into_iter()
         .flatten()
@@ -109,10 +111,8 @@ fn cores() -> u32 {
     let siblings =
         |processor: std::fs::DirEntry| std::fs::read(processor.path().join("topology/thread_siblings")).ok();
     let cores: BTreeSet<Vec<u8>> = processors.filter_map(siblings).collect();
-    let cores = if cores.is_empty() {
-        allowed
-    } else {
-        cores.len().min(allowed)
-    };
-    u32::try_from(cores).unwrap_or(1)
+    match u32::try_from(cores.len()) {
+        Ok(cores @ 1..) => cores.min(allowed),
+        _ => allowed,
+    }
 }

@@ -86,6 +86,13 @@ pub(crate) fn variables(threads: &str, level: IsolationMode) -> BTreeMap<String,
         "OPENBLAS_NUM_THREADS",
         "MKL_NUM_THREADS",
         "NUMEXPR_NUM_THREADS",
+        "NUMBA_NUM_THREADS",
+        // The pool of tokenizers.
+        "RAYON_NUM_THREADS",
+        "POLARS_MAX_THREADS",
+        "OPENCV_FOR_THREADS_NUM",
+        // What `n_jobs=-1` means in joblib and scikit-learn.
+        "LOKY_MAX_CPU_COUNT",
     ];
     let mut variables: BTreeMap<String, String> = counted
         .iter()

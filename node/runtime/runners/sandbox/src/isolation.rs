@@ -119,10 +119,12 @@ pub struct Plan<'a> {
     pub outside: Option<&'a str>,
     /// Whom to become, when started as root: the launcher's `--drop-to`.
     pub drop_to: Option<u32>,
-    /// Most bytes of private memory.
+    /// Most bytes of private memory, without what thread pools reserve.
     pub memory_bytes_max: u64,
     /// Most seconds of CPU time.
     pub cpu_seconds_max: u64,
+    /// Threads within one operation.
+    pub threads: u32,
     /// Most threads, where the kernel counts those of one runner (Linux 5.14).
     pub threads_max: Option<u64>,
     /// Most descriptors open at once.
@@ -157,6 +159,7 @@ impl<'a> Plan<'a> {
             drop_to: options.drop_to,
             memory_bytes_max: options.memory_bytes_max,
             cpu_seconds_max: options.cpu_seconds_max,
+            threads: options.threads,
             threads_max: Some(limits::threads_max(options.threads)),
             descriptors_max: limits::DESCRIPTORS_MAX,
             file_bytes_max: 0,

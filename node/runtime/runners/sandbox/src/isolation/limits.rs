@@ -2,8 +2,11 @@
 //!
 //! `RLIMIT_AS` is not among them: a GPU driver reserves address space it never touches. `RLIMIT_NPROC` limits threads,
 //! as forking is seccomp's matter; it is set where it counts one runner alone.
+//!
+//! `RLIMIT_DATA` counts thread stacks and BLAS buffers in full, although they are mostly untouched, so it grows with the thread
+//! count. The supervisor and the control group count resident memory, and enforce the configured limit unchanged.
 
-use super::{LayerError, Plan};
+use super::{Calls, LayerError, Plan};
 use crate::IsolationMode;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -14,6 +17,12 @@ pub(super) const DESCRIPTORS_MAX: u64 = 16;
 pub(super) const GPU_DESCRIPTORS_MAX: u64 = 1024;
 /// Threads beside those of pools: a driver's, a library's own.
 const FURTHER_THREADS: u64 = 64;
+/// Thread pools that one runner may have: each numerical library brings its own.
+const POOLS: u64 = 4;
+/// Buffers for one thread: 32 MiB in each copy of OpenBLAS. NumPy, SciPy and OpenCV each bundle one.
+const BLAS_BUFFER_BYTES: u64 = 3 * (32 << 20);
+/// The usual `RLIMIT_STACK`, from which glibc takes the size of every thread's stack.
+const STACK_BYTES: u64 = 8 << 20;
 const LAYER: &str = "limits";
 
 /// Number of this process's threads.
@@ -36,7 +45,28 @@ pub(super) fn require_one_thread() -> Result<(), LayerError> {
 
 /// Most threads of a runner with `threads` in one operation: each library in it may have a pool of that many.
 pub(super) fn threads_max(threads: u32) -> u64 {
-    u64::from(threads.saturating_mul(4).max(64)) + FURTHER_THREADS
+    u64::from(threads).saturating_mul(POOLS).max(64) + FURTHER_THREADS
+}
+
+/// Threads of a pool that is sized by the machine's `cpus`, whatever the plan says: a GPU driver's, or that of a library such as
+/// ONNX Runtime in a Python model. Isolated mode has none.
+fn machine_pool(plan: &Plan<'_>, cpus: u32) -> u64 {
+    let is_possible = plan.calls == Calls::Interpreter || !plan.devices.is_empty();
+    match is_possible && !plan.forks {
+        true => cpus.saturating_sub(plan.threads).into(),
+        false => 0,
+    }
+}
+
+/// The private memory that all threads but the first reserve.
+fn reserved_bytes(plan: &Plan<'_>, cpus: u32, stack_bytes: u64) -> u64 {
+    let further = u64::from(plan.threads.saturating_sub(1));
+    let stacks = further * POOLS + machine_pool(plan, cpus);
+    let buffers = match plan.calls {
+        Calls::Compute => 0,
+        _ => further * BLAS_BUFFER_BYTES,
+    };
+    stacks.saturating_mul(stack_bytes).saturating_add(buffers)
 }
 
 /// Whether `RLIMIT_NPROC` counts a user within one user namespace, of which every runner has its own. Before Linux
@@ -51,8 +81,16 @@ fn counted_by_namespace(release: &str) -> bool {
 
 /// Sets all limits, soft and hard, so that they cannot be raised again.
 pub(super) fn set(plan: &Plan<'_>) -> Result<String, LayerError> {
+    // Unlike `available_parallelism`, most libraries ignore a container's CPU quota.
+    let cpus = rustix::thread::sched_getaffinity(None).map_or(1, |cpus| cpus.count());
+    let stack_bytes = getrlimit(Resource::Stack).current.unwrap_or(STACK_BYTES);
+    let reserved = reserved_bytes(plan, cpus, stack_bytes.max(STACK_BYTES));
     let mut limits = vec![
-        (Resource::Data, "private memory", plan.memory_bytes_max),
+        (
+            Resource::Data,
+            "private memory",
+            plan.memory_bytes_max.saturating_add(reserved),
+        ),
         (Resource::Cpu, "CPU time", plan.cpu_seconds_max),
         (Resource::Nofile, "open descriptors", plan.descriptors_max),
         (Resource::Fsize, "file size", plan.file_bytes_max),
@@ -65,6 +103,7 @@ pub(super) fn set(plan: &Plan<'_>) -> Result<String, LayerError> {
         && plan.level == IsolationMode::Full
         && counted_by_namespace(&system.release().to_string_lossy())
     {
+        let most = most.max(machine_pool(plan, cpus) + FURTHER_THREADS);
         // What the user is allowed may be less, and cannot be raised.
         let allowed = getrlimit(Resource::Nproc).maximum;
         limits.push((Resource::Nproc, "threads", allowed.unwrap_or(most).min(most)));
@@ -84,7 +123,39 @@ pub(super) fn set(plan: &Plan<'_>) -> Result<String, LayerError> {
 
 #[cfg(test)]
 mod tests {
+    use clap::Parser;
+
     use super::*;
+    use crate::Options;
+
+    #[derive(Parser)]
+    struct Arguments {
+        #[command(flatten)]
+        options: Options,
+    }
+
+    fn reserved_mib(arguments: &str, calls: Calls, cpus: u32, stack_mib: u64) -> u64 {
+        let Arguments { options } = Arguments::parse_from(["runner", arguments]);
+        let plan = Plan {
+            calls,
+            ..Plan::new(&options)
+        };
+        reserved_bytes(&plan, cpus, stack_mib << 20) >> 20
+    }
+
+    #[test]
+    fn the_memory_limit_grows_with_threads_and_their_stacks() {
+        assert_eq!(reserved_mib("--threads=1", Calls::Compute, 256, 8), 0);
+        assert_eq!(reserved_mib("--threads=256", Calls::Compute, 2, 8), 255 * 32);
+        assert_eq!(reserved_mib("--threads=2", Calls::Compute, 2, 64), 256);
+        assert_eq!(reserved_mib("--threads=64", Calls::Interpreter, 64, 8), 63 * 128);
+    }
+
+    #[test]
+    fn python_has_room_for_one_thread_per_cpu_except_in_isolated_mode() {
+        assert_eq!(reserved_mib("--threads=1", Calls::Interpreter, 256, 8), 255 * 8);
+        assert_eq!(reserved_mib("--private", Calls::Interpreter, 256, 8), 0);
+    }
 
     #[test]
     fn threads_are_limited_with_room_for_pools() {
