@@ -29,7 +29,7 @@ def package(model: Any, sample: Any, name: str, scratch: Path) -> Path:
         if not hasattr(torch.jit, "trace"):
             raise FieldmarkError(
                 f"PyTorch {torch.__version__} cannot write TorchScript; install 'fieldmark[torch]', whose version can, "
-                "or export the module with torch.onnx.export and publish that file"
+                "or save the module with torch.export.save or torch.onnx.export and publish that file"
             )
         # A copy is traced, so that the caller's module stays in training if it was, and on its device.
         rows = sample.detach().cpu() if isinstance(sample, torch.Tensor) else torch.as_tensor(_numbers(sample))

@@ -270,7 +270,7 @@ pub(crate) struct RunnerArgs {
     /// Memory limit per runner, such as 512MiB or 4GiB [default: 2GiB, or as much as a language model needs]
     #[arg(long, value_name = "SIZE", hide_short_help = true)]
     pub(crate) memory: Option<Bytes>,
-    /// Intra-op threads [default: 1; one per core for a language model, and in `challenge join`]
+    /// Intra-op threads [default: 1; one per core, up to 32, for a language model, a conversion and `challenge join`]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=256), hide_short_help = true)]
     pub(crate) threads: Option<u32>,
     /// Compute device: auto, cpu, cuda:0, amd:0, intel:0, …
@@ -333,8 +333,8 @@ impl RunnerArgs {
 pub(crate) struct Import {
     /// hf:OWNER/NAME[@REVISION][:QUANT], ollama:NAME, a model file, or a model directory
     ///
-    /// Files are TorchScript, ONNX or GGUF; scikit-learn (joblib, pickle, skops), XGBoost and LightGBM files are converted to ONNX
-    /// in the sandbox. A directory has a predict.py, was saved by MLflow, or was downloaded from a hub. hf: names use the
+    /// Files are TorchScript, ONNX or GGUF; scikit-learn (joblib, pickle, skops), XGBoost, LightGBM and torch.export (.pt2) files
+    /// are converted to ONNX in the sandbox. A directory has a predict.py, was saved by MLflow, or was downloaded from a hub. hf: names use the
     /// Hugging Face cache, HF_TOKEN and HF_ENDPOINT; QUANT selects a GGUF file (default: Q4_K_M), or is `onnx`.
     #[arg(long, value_name = "MODEL")]
     pub(crate) from: PathBuf,

@@ -8,10 +8,12 @@ mod evaluate_kinds;
 mod evaluate_language_models;
 mod explain;
 mod export;
+mod exported_programs;
 mod frameworks;
 mod gpus;
 mod input_drift;
 mod language_models;
+mod many_cpus;
 mod resume;
 #[expect(
     clippy::unwrap_used,

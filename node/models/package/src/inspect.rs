@@ -30,6 +30,7 @@ pub use onnx::{Mend, Pooling, TextVector};
 pub(crate) use onnx::{extend, hidden_layer};
 
 use crate::PackageError;
+use crate::saved::SavedFormat;
 
 /// Most bytes of code read from one artifact.
 const CODE_BYTES_MAX: u64 = 16 << 20;
@@ -153,9 +154,13 @@ pub fn look(path: &Path) -> Result<(Finding, Mend), PackageError> {
         .and_then(|e| e.to_str())
         .map(str::to_ascii_lowercase);
     let open = || File::open(path).map_err(PackageError::io(path));
+    let is_program = || foreign::saved_format(path) == Some(SavedFormat::Program);
     let found = match ending.as_deref() {
         Some("onnx") => onnx::inspect(open()?),
-        _ if start.starts_with(b"PK") && !matches!(ending.as_deref(), Some("keras" | "skops")) => {
+        _ if start.starts_with(b"PK")
+            && !matches!(ending.as_deref(), Some("keras" | "skops"))
+            && !is_program() =>
+        {
             torchscript::inspect(open()?).map(|found| (found, Mend::default()))
         }
         _ => Err(foreign::file(path).map_or(InspectError::Unknown, Into::into)),

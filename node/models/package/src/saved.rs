@@ -1,11 +1,15 @@
-//! Converts saved scikit-learn, XGBoost and LightGBM models to ONNX, with the converter of the Python module.
+//! Converts saved scikit-learn, XGBoost and LightGBM models to ONNX, with the converter of the Python module, and likewise the
+//! programs of `torch.export` (`.pt2`).
 //!
 //! Two scripts run in the sandbox: the first reads the library versions from the file, and the second loads it in an environment
 //! with those versions. A pickle runs arbitrary code, so the result is as untrusted as any other ONNX file. It is cached as
 //! `HOME/conversions/HASH/model.onnx`, where the hash covers the file, the stated columns and the converter.
+//!
+//! PyTorch is too large to install for a conversion, so a program is loaded with the user's installation.
 
 mod environment;
 
+use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
@@ -19,11 +23,13 @@ use serde_json::json;
 use crate::inspect::foreign;
 use crate::job::{Job, JobError, option};
 use crate::python::Interpreter;
+use crate::transformers::Installation;
 use crate::{PackageError, RunnerBuilder, files, folder};
 
-const SCRIPTS: [(&str, &str); 7] = [
+const SCRIPTS: [(&str, &str); 8] = [
     ("versions.py", include_str!("saved/versions.py")),
     ("convert.py", include_str!("saved/convert.py")),
+    ("exported.py", include_str!("saved/exported.py")),
     (
         "estimators.py",
         include_str!("../../../../python/fieldmark/estimators.py"),
@@ -51,6 +57,8 @@ const FLAVORS: [(&str, &str); 3] = [
     ("xgboost", "data"),
     ("lightgbm", "data"),
 ];
+/// The file that MLflow writes into the `model_data` directory of its `pytorch` flavor.
+const MLFLOW_PROGRAM: &str = "model.pt2";
 
 /// How a model was saved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -60,6 +68,8 @@ pub(crate) enum SavedFormat {
     Skops,
     XgBoost,
     LightGbm,
+    /// An archive of `torch.export.save`.
+    Program,
 }
 
 /// A model that can be converted.
@@ -92,15 +102,22 @@ impl SavedModel {
         let mlmodel = files::read_text(&inside("MLmodel")?).ok()?;
         let parsed: serde_norway::Value = serde_norway::from_str(&mlmodel).ok()?;
         let setting = |flavor: &str, key: &str| parsed.get("flavors")?.get(flavor)?.get(key)?.as_str();
+        let program = || inside(&format!("{}/{MLFLOW_PROGRAM}", setting("pytorch", "model_data")?));
         let file = FLAVORS
             .iter()
-            .find_map(|(flavor, key)| inside(setting(flavor, key)?))?;
+            .find_map(|(flavor, key)| inside(setting(flavor, key)?))
+            .or_else(program)?;
         Some(Self {
             format: foreign::saved_format(&file)?,
             lightgbm_version: setting("lightgbm", "lgb_version").map(str::to_owned),
             file,
             mlmodel,
         })
+    }
+
+    /// Whether it is a program of `torch.export`, which takes tensors and records neither columns nor classes.
+    pub(crate) fn is_program(&self) -> bool {
+        self.format == SavedFormat::Program
     }
 
     /// Returns the converted file. `columns` has the names and categories for a model that does not record them.
@@ -158,14 +175,57 @@ impl SavedModel {
             job.write(name, text.as_bytes()).map_err(failed)?;
         }
         job.write("order.json", order.as_bytes()).map_err(failed)?;
-        script(&job, "versions.py", &interpreter, &job.given())
+        script(&job, "versions.py", &interpreter, &job.given(), [])
             .await
             .map_err(failed)?;
+        match self.is_program() {
+            true => self.convert_program(&job).await?,
+            false => self.convert_estimator(&job, &interpreter).await?,
+        }
+        Ok(job)
+    }
+
+    async fn convert_program(&self, job: &Job<'_>) -> Result<(), PackageError> {
+        let builder = job.builder;
+        let found = Installation::find(&builder.python).map_err(|error| match error {
+            PackageError::Transformers { problem, python } => self.refused(&format!(
+                "{}: {problem}; run `pip install torch`, select another interpreter with --python, or save the model with \
+                 torch.onnx.export",
+                python.display()
+            )),
+            other => other,
+        })?;
+        let Installation { interpreter, layout } = found;
+        let exporter = match layout.import_paths.is_empty() {
+            true => Ok(job.given()),
+            false => Box::pin(environment::exporter(&interpreter, builder)).await,
+        };
+        let exporter = exporter.map_err(|error| {
+            self.refused(&format!(
+                "cannot install PyTorch's ONNX exporter: {error}. Install onnxscript and onnxruntime next to PyTorch instead"
+            ))
+        })?;
+        let imports = layout.import_paths.iter().map(|path| option("import-path", path));
+        let libraries = layout
+            .library_paths
+            .iter()
+            .map(|path| option("library-path", path));
+        let packages: Vec<OsString> = imports.chain(libraries).collect();
+        builder
+            .progress
+            .say(&format!("converting {}", self.file.display()));
+        let converted = script(job, "convert.py", &interpreter, &exporter, packages).await;
+        converted.map_err(|error| self.failed(error))
+    }
+
+    async fn convert_estimator(&self, job: &Job<'_>, interpreter: &Interpreter) -> Result<(), PackageError> {
+        let builder = job.builder;
+        let failed = |error| self.failed(error);
         let listed = job.given().join("versions.json");
         job.take("versions.json", &listed).map_err(failed)?;
         let versions = environment::Versions::parse(&files::read_text(&listed)?);
         let versions = versions.ok_or_else(|| self.refused("the file records invalid library versions"))?;
-        let installed = Box::pin(versions.environment(&interpreter, builder)).await;
+        let installed = Box::pin(versions.environment(interpreter, builder)).await;
         let installed = installed.map_err(|error| {
             self.refused(&format!(
                 "cannot install its libraries ({versions}) for Python {}: {error}. The converter has its own environment, and \
@@ -178,8 +238,8 @@ impl SavedModel {
         builder
             .progress
             .say(&format!("converting {}", self.file.display()));
-        match script(&job, "convert.py", &interpreter, &installed).await {
-            Ok(()) => Ok(job),
+        match script(job, "convert.py", interpreter, &installed, []).await {
+            Ok(()) => Ok(()),
             // A cause that names an option already has its fix.
             Err(JobError::Tool { cause, .. }) if !cause.contains(" with --") => Err(self.refused(&format!(
                 "{cause}; to run the model without converting it, use the Python runtime (see docs/guides/python-models.md)"
@@ -209,12 +269,14 @@ async fn script(
     name: &str,
     interpreter: &Interpreter,
     environment: &Path,
+    further: impl IntoIterator<Item = OsString>,
 ) -> Result<(), JobError> {
-    let arguments = [
+    let mut arguments = vec![
         option("entry", Path::new(name)),
         option("interpreter", &interpreter.executable),
         option("environment", environment),
     ];
+    arguments.extend(further);
     Box::pin(job.run("the converter", &Runtime::Python, &arguments)).await
 }
 
@@ -249,6 +311,21 @@ mod tests {
             Some((SavedFormat::LightGbm, Some("4.1.0".to_owned())))
         );
         assert_eq!(find("../model.lgb"), None);
+    }
+
+    #[test]
+    fn an_mlflow_directory_of_pytorch_is_converted_only_with_a_program() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::create_dir(dir.path().join("data")).unwrap();
+        fs::write(
+            dir.path().join("MLmodel"),
+            "flavors:\n  pytorch:\n    model_data: data\n",
+        )
+        .unwrap();
+        fs::write(dir.path().join("data/model.pth"), b"\x80\x02").unwrap();
+        assert!(SavedModel::find(dir.path()).is_none());
+        fs::write(dir.path().join("data/model.pt2"), "PK").unwrap();
+        assert!(SavedModel::find(dir.path()).unwrap().is_program());
     }
 
     #[test]

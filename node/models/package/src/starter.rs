@@ -77,7 +77,7 @@ pub struct Start {
     pub document_prompt: Option<String>,
     /// The interpreter whose timm provides ImageNet's class names. Default: `python3`.
     pub python: Option<PathBuf>,
-    /// Converts saved scikit-learn, XGBoost and LightGBM models, which are refused without it.
+    /// Converts saved scikit-learn, XGBoost, LightGBM and `.pt2` models, which are refused without it.
     pub converter: Option<RunnerBuilder>,
 }
 
@@ -170,7 +170,7 @@ pub async fn start(start: &Start, config: Option<&SupervisorConfig>) -> Result<S
         }
         Artifact::File { path, .. } => {
             let (mut found, mut mend) = inspect::look(path)?;
-            let beside = Beside::read(&beside::folders(path))?;
+            let beside = Beside::read(&converted::folders(start, saved.as_ref(), path))?;
             if describe::takes_texts(&found.inputs, &beside) {
                 mend.pool(&mut found, beside.vector.as_ref());
             }
@@ -218,7 +218,7 @@ impl Start {
         {
             format!(
                 "--lora applies only to GGUF files, --instruction also to text generators, and --labels also to saved scikit-learn, \
-                 XGBoost, LightGBM and transformers models; for other models, set the labels in {MANIFEST_FILE}"
+                 XGBoost, LightGBM, .pt2 and transformers models; for other models, set the labels in {MANIFEST_FILE}"
             )
         } else if self.license.as_deref().is_some_and(says_nothing) {
             "--license expects a licence name, such as apache-2.0, mit or a custom one".to_owned()
@@ -364,6 +364,11 @@ async fn from_file(
 fn described(mut draft: Draft, start: &Start, mut beside: Beside) -> Result<Draft, PackageError> {
     beside.compares_two |= start.text_pair;
     draft.task = beside.task;
+    let refused = |detail| PackageError::File {
+        path: start.from.clone(),
+        detail,
+    };
+    draft.label_program(&start.labels).map_err(refused)?;
     let table = start.columns_of.as_deref();
     let columns = table.map(columns::in_table).transpose()?.unwrap_or_default();
     let described = draft.describe(beside, &columns);
@@ -371,12 +376,7 @@ fn described(mut draft: Draft, start: &Start, mut beside: Beside) -> Result<Draf
         path: table.unwrap_or(&start.from).to_owned(),
         detail,
     })?;
-    draft
-        .name_classes(&start.labels)
-        .map_err(|detail| PackageError::File {
-            path: start.from.clone(),
-            detail,
-        })?;
+    draft.name_classes(&start.labels).map_err(refused)?;
     Ok(draft)
 }
 

@@ -1,4 +1,4 @@
-//! The description that Fieldmark's converter (`python/fieldmark/estimators.py`) stores in the metadata of an ONNX model.
+//! The description that Fieldmark's converter (`python/fieldmark/estimators.py`, `saved/exported.py`) stores in the metadata of an ONNX model.
 
 use std::collections::BTreeMap;
 
@@ -19,6 +19,8 @@ pub struct Conversion {
     /// The index of the positive class, and the probability from which it is predicted.
     pub(crate) threshold: Option<(usize, Threshold)>,
     pub(crate) notes: Vec<String>,
+    /// Whether the original is a program of `torch.export`, which does not record its classes.
+    pub(crate) is_program: bool,
 }
 
 /// The columns of one input.

@@ -7,6 +7,8 @@ use std::fs::{self, File};
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
+use zip::ZipArchive;
+
 use super::{InspectError, safetensors};
 use crate::saved::SavedFormat;
 
@@ -25,6 +27,8 @@ enum Format {
     LightGbm,
     /// A model of the libraries of Hugging Face, in its folder.
     Network,
+    /// An archive of `torch.export.save`, or an AOTInductor package.
+    Program,
     SavedModel,
     ScikitLearn,
     Skops,
@@ -73,6 +77,7 @@ pub(crate) fn saved_format(path: &Path) -> Option<SavedFormat> {
         Format::Skops => Some(SavedFormat::Skops),
         Format::XgBoost => Some(SavedFormat::XgBoost),
         Format::LightGbm => Some(SavedFormat::LightGbm),
+        Format::Program => Some(SavedFormat::Program),
         _ => None,
     }
 }
@@ -109,6 +114,17 @@ fn folder_of(path: &Path) -> PathBuf {
     }
 }
 
+/// Whether a file is an archive of `torch.export`. A file that is not a valid archive counts by its name, and is reported as damaged.
+fn is_program(path: &Path, ending: &str) -> bool {
+    let Some(archive) = File::open(path).ok().and_then(|file| ZipArchive::new(file).ok()) else {
+        return ending == "pt2";
+    };
+    // The second name is that of PyTorch 2.7 and earlier.
+    let is_marker =
+        |name: &str| name.ends_with("/archive_format") || name == "serialized_exported_program.json";
+    archive.file_names().flatten().any(|name| is_marker(&name))
+}
+
 fn format(path: &Path) -> Option<Format> {
     let mut start = Vec::new();
     File::open(path)
@@ -126,6 +142,7 @@ fn format(path: &Path) -> Option<Format> {
         WEIGHTS.iter().any(|usual| stem.starts_with(usual)) && folder_of(path).join("config.json").is_file()
     };
     Some(match ending.as_str() {
+        _ if (start.starts_with(b"PK") || ending == "pt2") && is_program(path, &ending) => Format::Program,
         _ if start.starts_with(b"CBM1") => Format::CatBoost,
         _ if start.starts_with(b"tree\nversion=") || start.starts_with(b"tree\r\nversion=") => {
             Format::LightGbm
@@ -169,6 +186,7 @@ impl Format {
             Self::Keras => "a Keras model",
             Self::LightGbm | Self::PickledLightGbm => "a LightGBM model",
             Self::Network => "a Hugging Face checkpoint",
+            Self::Program => "a program of torch.export",
             Self::SavedModel => "a TensorFlow SavedModel",
             Self::ScikitLearn | Self::Skops => "a scikit-learn model",
             Self::TfLite => "a TensorFlow Lite model",
@@ -181,6 +199,7 @@ impl Format {
     const fn fix(self) -> &'static str {
         match self {
             Self::ScikitLearn
+            | Self::Program
             | Self::Skops
             | Self::XgBoost
             | Self::PickledXgBoost
@@ -198,8 +217,8 @@ impl Format {
                  directory, after saving weights of another format with save_pretrained (see docs/guides/converting.md)"
             }
             Self::Weights => {
-                "load the weights in the code that defines the model, and save both in one file with torch.jit.trace (see \
-                 docs/guides/converting.md)"
+                "load the weights in the code that defines the model, and save both in one file with torch.export.save, \
+                 torch.onnx.export or torch.jit.trace (see docs/guides/converting.md)"
             }
         }
     }
@@ -212,7 +231,7 @@ mod tests {
     #[test]
     fn files_of_other_frameworks_are_named_with_the_command_that_converts_them() {
         let dir = tempfile::tempdir().unwrap();
-        let cases: [(&str, &[u8], &str, &str); 13] = [
+        let cases: [(&str, &[u8], &str, &str); 14] = [
             ("risk.cbm", b"CBM1....", "CatBoost", "converting.md"),
             ("risk.txt", b"tree\nversion=v4\n", "LightGBM", "fieldmark import"),
             (
@@ -255,7 +274,8 @@ mod tests {
                 "training arguments",
                 "save_pretrained",
             ),
-            ("step.ckpt", b"\x80\x02}q\0X", "weights", "torch.jit.trace"),
+            ("step.ckpt", b"\x80\x02}q\0X", "weights", "torch.export.save"),
+            ("cut.pt2", b"PK\x03\x04", "torch.export", "fieldmark import"),
         ];
         for (name, start, what, fix) in cases {
             let path = dir.path().join(name);
@@ -275,6 +295,24 @@ mod tests {
         ] {
             fs::write(dir.path().join(name), start).unwrap();
             assert_eq!(file(&dir.path().join(name)), None, "{name}");
+        }
+    }
+
+    #[test]
+    fn an_archive_is_a_program_by_its_members_whatever_its_name() {
+        let dir = tempfile::tempdir().unwrap();
+        for (name, member, expected) in [
+            ("new.pt", "new/archive_format", Format::Program),
+            ("old.pt2", "serialized_exported_program.json", Format::Program),
+            ("checkpoint.pt2", "checkpoint/data.pkl", Format::Weights),
+        ] {
+            let path = dir.path().join(name);
+            let mut archive = zip::ZipWriter::new(File::create(&path).unwrap());
+            archive
+                .start_file(member, zip::write::SimpleFileOptions::default())
+                .unwrap();
+            archive.finish().unwrap();
+            assert_eq!(format(&path), Some(expected), "{name}");
         }
     }
 

@@ -7,7 +7,6 @@ import warnings
 from pathlib import Path
 from typing import Any
 
-import joblib
 import onnxruntime
 
 FOLDER = Path(__file__).parent
@@ -29,6 +28,8 @@ def load(path: Path, file_format: str) -> Any:
 
         # The sandbox confines these types, as it does a pickle.
         return io.load(path, trusted=io.get_untrusted_types(file=path))
+    import joblib
+
     return joblib.load(path)
 
 
@@ -38,22 +39,34 @@ def run(model: bytes, tensors: dict[str, Any]) -> list[Any]:
     return onnxruntime.InferenceSession(model, options).run(None, tensors)
 
 
-def main() -> str | None:
-    sys.modules["fieldmark"] = types.ModuleType("fieldmark")
-    sys.modules["fieldmark"].__path__ = [str(FOLDER)]
-    from fieldmark.estimators import convert
-    from fieldmark.graphs import ConversionError, MissingSchemaError
+def converted(order: dict[str, Any]) -> bytes:
+    if order["format"] == "program":
+        from fieldmark import exported
 
-    order = json.loads((FOLDER / "order.json").read_text())
+        return exported.convert(FOLDER / "model", run)
+    import joblib
+
+    from fieldmark.estimators import convert
+    from fieldmark.graphs import ConversionError
+
     try:
         model = load(FOLDER / "model", order["format"])
     except Exception as error:
         cause = f"{type(error).__name__}: {error}".partition("\n")[0][:250]
-        return f"it cannot be loaded ({cause}); it may be damaged, or need your own code or another library"
+        advice = "it may be damaged, or need your own code or another library"
+        raise ConversionError(f"it cannot be loaded ({cause}); {advice}") from error
+    # The sandbox allows no worker processes.
+    with joblib.parallel_config("sequential"):
+        return convert(model, run, stated=dict(order["columns"]))
+
+
+def main() -> str | None:
+    sys.modules["fieldmark"] = types.ModuleType("fieldmark")
+    sys.modules["fieldmark"].__path__ = [str(FOLDER)]
+    from fieldmark.graphs import ConversionError, MissingSchemaError
+
     try:
-        # The sandbox allows no worker processes.
-        with joblib.parallel_config("sequential"):
-            Path("model.onnx").write_bytes(convert(model, run, stated=dict(order["columns"])))
+        Path("model.onnx").write_bytes(converted(json.loads((FOLDER / "order.json").read_text())))
     except MissingSchemaError as error:
         return f"{error}; import it with --columns-of (see docs/guides/converting.md)"
     except ConversionError as error:

@@ -32,7 +32,22 @@ const OPTIONAL: [&str; 3] = ["imbalanced-learn", "pyarrow", "xgboost"];
 /// The runner's version, wherever it has a wheel.
 const ONNX_RUNTIME: &str =
     "onnxruntime==1.23.2 ; python_version < '3.14'\nonnxruntime ; python_version >= '3.14'\n";
+/// What `torch.onnx` needs besides PyTorch, at most in the versions that the converter was tested with.
+const EXPORTER: &str = "onnx<=1.24.0\nonnx-ir<=1.2.0\nonnxscript<=0.7.2\n";
 const VERSION_BYTES_MAX: usize = 32;
+
+/// The environment that converts programs of `torch.export`, which is built if there is none. It does not contain PyTorch.
+pub(super) async fn exporter(
+    interpreter: &Interpreter,
+    builder: &RunnerBuilder,
+) -> Result<PathBuf, PackageError> {
+    let folder = absolute(builder.home.join("environments")).map_err(PackageError::io(&builder.home))?;
+    let requirements = format!("{EXPORTER}{ONNX_RUNTIME}");
+    Environments::in_folder(folder)
+        .without_hashes()
+        .install(&requirements, interpreter, &builder.config, &builder.progress)
+        .await
+}
 
 /// The packages that a model needs, with their versions. An empty version means any.
 #[derive(Debug)]

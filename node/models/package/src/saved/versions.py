@@ -57,8 +57,21 @@ def versions(data: bytes, order: dict) -> dict[str, str]:
     return needed
 
 
+def check_program(path: Path) -> None:
+    """Exits unless the file is an intact archive of `torch.export.save`."""
+    with zipfile.ZipFile(path) as archive:
+        if any("/data/aotinductor/" in f"/{name}" for name in archive.namelist()):
+            sys.exit("it is an AOTInductor package, which contains compiled code; save the program with torch.export.save")
+        # PyTorch does not verify the checksums of weights.
+        if member := archive.testzip():
+            raise zipfile.BadZipFile(f"wrong checksum of {member}")
+
+
+ORDER = json.loads((FOLDER / "order.json").read_text())
 try:
-    content = unpacked(FOLDER / "model")
+    if ORDER["format"] == "program":
+        check_program(FOLDER / "model")
+    content = b"" if ORDER["format"] == "program" else unpacked(FOLDER / "model")
 except Exception as error:  # Each decompressor has its own types.
     sys.exit(f"the file is damaged or too large to decompress ({type(error).__name__}: {error})")
-Path("versions.json").write_text(json.dumps(versions(content, json.loads((FOLDER / "order.json").read_text()))))
+Path("versions.json").write_text(json.dumps(versions(content, ORDER)))

@@ -1,10 +1,13 @@
-//! Starts a package from a saved scikit-learn, XGBoost or LightGBM model. Only the converted file enters the package.
+//! Starts a package from a saved scikit-learn, XGBoost, LightGBM or `.pt2` model. Only the converted file enters the package.
 
-use fieldmark_protocol::manifest::Role;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use fieldmark_protocol::manifest::{Output, Role};
 
 use super::columns::{self, Column};
 use super::files::Artifact;
-use super::{Draft, Start};
+use super::{Draft, Start, beside};
 use crate::saved::SavedModel;
 use crate::{PackageError, RunnerBuilder};
 
@@ -15,6 +18,7 @@ pub(super) async fn artifact(
     builder: &RunnerBuilder,
 ) -> Result<Artifact, PackageError> {
     let columns = match &start.columns_of {
+        _ if model.is_program() => Vec::new(),
         Some(table) => columns::in_table(table)?,
         None => columns::in_signature(&model.mlmodel),
     };
@@ -30,7 +34,37 @@ pub(super) async fn artifact(
     })
 }
 
+/// The directories whose files describe `artifact`. For a program, these are the directories of the original.
+pub(super) fn folders(start: &Start, saved: Option<&SavedModel>, artifact: &Path) -> Vec<PathBuf> {
+    match saved.is_some_and(SavedModel::is_program) {
+        true if start.from.is_dir() => vec![start.from.clone()],
+        true => beside::folders(&start.from),
+        false => beside::folders(artifact),
+    }
+}
+
 impl Draft {
+    /// Takes `names` as the classes of a converted program, which needs one score for each, or a single score for two.
+    pub(super) fn label_program(&mut self, names: &[String]) -> Result<(), String> {
+        if names.is_empty() || !self.conversion.as_ref().is_some_and(|found| found.is_program) {
+            return Ok(());
+        }
+        let fits = |output: &Output| match output.shape.as_slice() {
+            [_] | [_, 1] => names.len() == 2,
+            [_, count] => usize::try_from(*count) == Ok(names.len()),
+            _ => false,
+        };
+        let distinct: BTreeSet<_> = names.iter().filter(|name| !name.is_empty()).collect();
+        if distinct.len() != names.len() || !self.outputs.iter().any(fits) {
+            let shapes: Vec<_> = self.outputs.iter().map(|output| &output.shape).collect();
+            return Err(format!(
+                "--labels needs a different name for each class, but got {names:?} for outputs of the shapes {shapes:?}"
+            ));
+        }
+        self.labels = names.to_vec();
+        Ok(())
+    }
+
     /// Takes the columns and the threshold from the converter's description. Returns whether it names any column.
     pub(super) fn take_conversion(&mut self, table: &[Column]) -> bool {
         let Some(conversion) = &self.conversion else {
@@ -86,7 +120,7 @@ impl Draft {
                 self.labels
             ));
         }
-        let distinct: std::collections::BTreeSet<_> = names.iter().filter(|name| !name.is_empty()).collect();
+        let distinct: BTreeSet<_> = names.iter().filter(|name| !name.is_empty()).collect();
         if names.len() != self.labels.len() || distinct.len() != names.len() {
             return Err(format!(
                 "--labels needs {} different names, for the classes 0, 1, … in this order, but got {names:?}",

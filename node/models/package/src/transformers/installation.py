@@ -7,7 +7,7 @@ import os
 import sys
 from pathlib import Path
 
-PACKAGES = ["torch", "transformers", "timm"]
+PACKAGES = ["torch", "transformers", "timm", "onnxscript", "onnxruntime"]
 
 
 def location(name):

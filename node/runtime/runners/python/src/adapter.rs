@@ -31,11 +31,11 @@ pub(crate) struct Adapter {
     /// Run the package with the Transformers adapter for this task, instead of its entry.
     #[arg(long, value_name = "TASK", requires = "package")]
     pub(crate) transformers: Option<String>,
-    /// Directory with installed packages, for `sys.path`.
-    #[arg(long, requires = "transformers")]
+    /// Directory with installed packages, for `sys.path`. A conversion script may also have these.
+    #[arg(long, requires = "package")]
     pub(crate) import_path: Vec<PathBuf>,
     /// Directory with shared libraries of those packages.
-    #[arg(long, requires = "transformers")]
+    #[arg(long, requires = "package")]
     library_path: Vec<PathBuf>,
 }
 

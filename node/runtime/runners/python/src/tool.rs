@@ -26,12 +26,14 @@ pub(crate) fn run(arguments: &Arguments, work: &Path) -> LayerError {
     let settings = json!({
         "entry": package.inside.join(&arguments.entry),
         "environment": environment.inside,
+        "import_paths": arguments.adapter.import_path,
         "work": work.inside,
     });
     let mut variables = grants::variables(&options.threads.to_string(), options.isolation);
     for name in ["HOME", "TMPDIR"] {
         variables.insert(name.to_owned(), work.inside.display().to_string());
     }
+    let executable = grants::interpreter(&arguments.interpreter);
     let plan = Plan {
         descriptors_max: DESCRIPTORS_MAX,
         file_bytes_max: FILE_BYTES_MAX,
@@ -39,8 +41,9 @@ pub(crate) fn run(arguments: &Arguments, work: &Path) -> LayerError {
             read_only: grants::shared()
                 .into_iter()
                 .chain([package, environment])
+                .chain(arguments.adapter.grants(&executable))
                 .collect(),
-            executable: grants::interpreter(&arguments.interpreter),
+            executable,
             writable: vec![work],
         },
         calls: Calls::Interpreter,

@@ -41,7 +41,9 @@ fn describe(start: &[u8]) -> String {
             format!("it starts with the bytes {}", listed.join(" "))
         }
     };
-    format!("the artifact is not a TorchScript archive: {found}; save it with torch.jit.save")
+    format!(
+        "the artifact is not a TorchScript archive: {found}; save it with torch.jit.save, or pass a .pt2 file to `fieldmark import`"
+    )
 }
 
 #[cfg(test)]

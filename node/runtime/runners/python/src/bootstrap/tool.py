@@ -18,7 +18,7 @@ def main(settings):
             return EXIT_ISOLATION
     sys.stdout = sys.stderr
     os.chdir(settings["work"])
-    sys.path.extend([os.path.dirname(settings["entry"]), settings["environment"]])
+    sys.path.extend([os.path.dirname(settings["entry"]), settings["environment"], *settings["import_paths"]])
     runpy.run_path(settings["entry"], run_name="__main__")
     return 0
 
