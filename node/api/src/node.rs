@@ -83,6 +83,9 @@ pub struct Status {
     /// Host and port of the HTTP proxy through which the node dials its bootstrap addresses.
     #[serde(default)]
     pub proxy: Option<String>,
+    /// If the proxy has refused its password, the time until the node may send it again, in seconds.
+    #[serde(default)]
+    pub proxy_retry_seconds: Option<u64>,
     /// The only hosts that the node contacts, if it is restricted.
     #[serde(default)]
     pub outbound_only: Option<Vec<String>>,

@@ -8,6 +8,9 @@ use ureq::config::ConfigBuilder;
 use ureq::tls::{Certificate, RootCerts, TlsConfig, TlsProvider};
 use ureq::typestate::AgentScope;
 
+/// Sent with every request: the managed firewall rules of AWS and Cloudflare refuse requests without one.
+pub const USER_AGENT: &str = concat!("fieldmark/", env!("CARGO_PKG_VERSION"));
+
 /// A client that contacts only the address that it is given: it ignores proxy variables and follows no redirects. An error
 /// status is returned as a response.
 #[must_use]
@@ -16,7 +19,7 @@ pub fn config() -> ConfigBuilder<AgentScope> {
         .proxy(None)
         .max_redirects(0)
         .http_status_as_error(false)
-        .user_agent(concat!("fieldmark/", env!("CARGO_PKG_VERSION")))
+        .user_agent(USER_AGENT)
 }
 
 fn system_roots() -> Vec<CertificateDer<'static>> {

@@ -10,6 +10,7 @@ use fieldmark_api::audit::AuditEvent;
 use fieldmark_api::consents::StoppedReport;
 use fieldmark_api::node::PeerConnection;
 pub use fieldmark_api::node::{Ready, RunnerView, Status, Unreached};
+use fieldmark_http::proxy::Login;
 use fieldmark_ledger_rocks::RocksReader;
 use fieldmark_libp2p::{
     BOOTSTRAP_MAX, Egress, Multiaddr, NodeKey, Protocol, Scope, is_relayed, peer_id_of, scope_of,
@@ -354,6 +355,7 @@ impl NodeHandle {
             bootstrap: bootstrap.iter().map(ToString::to_string).collect(),
             awaiting_first_peer: !bootstrap.is_empty() && !counters.has_met_peer.load(Ordering::Relaxed),
             proxy: bootstrap.iter().find_map(|addr| self.egress.proxy_for(addr)),
+            proxy_retry_seconds: Login::shared().refusal().map(|wait| wait.as_secs()),
             outbound_only: self.home.network.outbound_only.clone(),
             connections: peers
                 .iter()

@@ -12,6 +12,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use fieldmark_http::proxy::Login;
 use fieldmark_libp2p::{Egress, Multiaddr, WebAddress, is_listed};
 use fieldmark_node_core::subscriptions::{Cause, Post, Unsent};
 use fieldmark_protocol::webhook::{HEADER_EVENT, HEADER_KEY, HEADER_SIGNATURE, HEADER_TIMESTAMP};
@@ -20,7 +21,7 @@ use ureq::config::Config;
 use ureq::http::header::{DATE, RETRY_AFTER};
 use ureq::http::{HeaderMap, StatusCode, Uri};
 use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver};
-use ureq::unversioned::transport::{DefaultConnector, NextTimeout};
+use ureq::unversioned::transport::NextTimeout;
 use ureq::{Agent, Error, Proxy, Timeout};
 
 mod authorities;
@@ -237,7 +238,7 @@ fn send(post: &Post, authorities: &Authorities, route: &Route) -> Result<(), Uns
         .max_idle_connections(0)
         .tls_config(authorities.tls())
         .build();
-    let connector = DefaultConnector::default();
+    let connector = Login::shared().connector();
     // With a proxy, only its own name is resolved, and its address is usually private.
     let agent = if post.allow_private || config.proxy().is_some() {
         Agent::with_parts(config, connector, DefaultResolver::default())

@@ -1,7 +1,10 @@
 //! The settings for port 443 on loopback: a node with its own certificate, invites, `outbound_only`, `status` and `doctor`.
 
 use std::fs;
+use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -110,6 +113,44 @@ fn an_outbound_only_node_joins_at_a_url_that_every_invite_carries() -> Result<()
     until("the URL in a company's invite", LIMIT, || {
         Ok((field(&globex, "invite", "/addresses/0")? == address).then_some(()))
     })
+}
+
+#[test]
+fn doctor_reports_a_refused_proxy_password_without_sending_it_again() -> Result<()> {
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    let proxy = format!("http://me:expired@{}", listener.local_addr()?);
+    let passwords = Arc::new(AtomicUsize::new(0));
+    let counted = Arc::clone(&passwords);
+    std::thread::spawn(move || {
+        for mut client in listener.incoming().flatten() {
+            let lines = BufReader::new(&client).lines().map_while(Result::ok);
+            let head = lines.take_while(|line| !line.is_empty());
+            let sent = head
+                .filter(|line| line.starts_with("Proxy-Authorization"))
+                .count();
+            counted.fetch_add(sent, Ordering::Relaxed);
+            drop(client.write_all(b"HTTP/1.1 407 No\r\n\r\n"));
+        }
+    });
+    let programs = Programs::beside_this_test()?
+        .with_env("HTTPS_PROXY", proxy)
+        .with_env("NO_PROXY", "localhost");
+    let folder = tempfile::tempdir()?;
+    let acme = Participant::init(&programs, folder.path(), "acme", &[])?;
+    // Only the proxy is given these names.
+    let urls = ["a", "b", "c"].map(|name| format!("https://{name}.invalid"));
+    let options = NodeOptions {
+        bootstrap: urls.into(),
+        ..NodeOptions::default()
+    };
+    let _acme = Node::started(&acme, folder.path(), &options)?;
+    until("the refusal", LIMIT, || {
+        Ok(field(&acme, "status", "/proxy_retry_seconds")?.as_u64())
+    })?;
+    let (code, detail) = doctor(&acme, "proxy")?;
+    ensure!(code == Some(1) && detail.contains("not sent again"), "{detail}");
+    assert_eq!(passwords.load(Ordering::Relaxed), 1);
+    Ok(())
 }
 
 #[test]

@@ -13,6 +13,7 @@ use fieldmark_node::home::Home;
 use super::Check;
 use crate::client::Client;
 use crate::commands::{block_on, reach};
+use crate::text;
 
 /// Longest wait for the outcome of a node's first dial.
 const FIRST_DIAL_MAX: Duration = Duration::from_secs(5);
@@ -69,8 +70,16 @@ pub(super) fn running(status: &Status) -> anyhow::Result<Vec<Check>> {
         required: check.ok || status.awaiting_first_peer || reach::is_rejected(status),
         ..check
     }));
+    checks.extend(status.proxy_retry_seconds.map(refused_password));
+    let egress = Egress::from_env();
+    // This shell probably has the same password, and every refusal brings the account closer to a lockout.
+    let testable = |addresses: &[String]| {
+        let mut addresses = reach::parsed(addresses);
+        addresses.retain(|addr| status.proxy_retry_seconds.is_none() || egress.proxy_for(addr).is_none());
+        addresses
+    };
     if status.peers.is_empty() {
-        let probes = bootstrap(reach::parsed(&status.bootstrap), status.outbound_only.as_deref())?;
+        let probes = bootstrap(testable(&status.bootstrap), status.outbound_only.as_deref())?;
         let proxy = status
             .proxy
             .as_ref()
@@ -83,13 +92,12 @@ pub(super) fn running(status: &Status) -> anyhow::Result<Vec<Check>> {
             ..check.optional()
         }));
     }
-    let mut own = reach::parsed(&status.reachable);
+    let mut own = testable(&status.reachable);
     own.retain(|addr| WebAddress::of(addr).is_some());
     let is_in_use = status
         .connections
         .iter()
         .any(|one| one.inbound && one.transport == "https");
-    let egress = Egress::from_env();
     for (addr, result) in probe(&egress, own)? {
         // Many servers cannot reach their own public address, but a wrong response is also what peers get.
         let responds = result
@@ -102,6 +110,15 @@ pub(super) fn running(status: &Status) -> anyhow::Result<Vec<Check>> {
         });
     }
     Ok(checks)
+}
+
+fn refused_password(retry_seconds: u64) -> Check {
+    let detail = format!(
+        "the proxy refused the node's password (407); to avoid locking the account, it is not sent again for {}",
+        text::duration(retry_seconds)
+    );
+    let fix = "put valid credentials in HTTPS_PROXY where the node is started, and restart it";
+    Check::bad("proxy", detail, Some(fix))
 }
 
 /// Tests the bootstrap addresses, if a URL or a proxy is involved. One that works is enough.

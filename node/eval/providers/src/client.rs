@@ -4,9 +4,9 @@ use std::fmt;
 use std::time::{Duration, SystemTime};
 
 use fieldmark_http::client;
+use fieldmark_http::proxy::Login;
 use serde_json::Value;
 use ureq::http::HeaderMap;
-use ureq::unversioned::transport::DefaultConnector;
 use ureq::{Agent, Proxy};
 
 use crate::address::Address;
@@ -99,7 +99,7 @@ impl Client {
             key: key.filter(|key| !key.is_empty()),
             agent: Agent::with_parts(
                 config.build(),
-                DefaultConnector::default(),
+                Login::shared().connector(),
                 Remembering::default(),
             ),
         }

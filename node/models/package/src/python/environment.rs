@@ -24,6 +24,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
+use fieldmark_http::proxy;
 use fieldmark_supervisor::{FileAccess, Runtime, SupervisorConfig};
 use serde::Serialize;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
@@ -88,6 +89,12 @@ pub enum EnvironmentError {
          PIP_INDEX_URL to a listed mirror"
     )]
     Unlisted(String),
+    /// The proxy to the package index refused its password.
+    #[error(
+        "the environment was not built: {}; put valid credentials in HTTPS_PROXY",
+        proxy::REFUSED
+    )]
+    ProxyPassword,
     /// The sandbox did not start.
     #[error("cannot build the environment: {}: {cause}", program.display())]
     Start {
@@ -222,6 +229,7 @@ impl Environments {
         {
             return Err(EnvironmentError::Unlisted(host.to_owned()).into());
         }
+        check_proxy_password(&order.variables).await?;
         let mut site = Site::new(self.folder.join(format!(".{id}")), held, requirements)?;
         if self.is_partial {
             order.variables.insert("PIP_NO_DEPS".to_owned(), "1".to_owned());
@@ -383,8 +391,22 @@ async fn order(interpreter: &Interpreter) -> Order {
     Order { variables, readable }
 }
 
-/// The host of a package index that pip would contact with these variables, and that is not among `hosts`.
-fn unlisted_index<'v>(variables: &'v BTreeMap<String, String>, hosts: &[String]) -> Option<&'v str> {
+/// Tests the proxy's password once, because pip would send a refused one six times. A proxy in pip's own settings is not tested.
+async fn check_proxy_password(variables: &BTreeMap<String, String>) -> Result<(), PackageError> {
+    if variables.contains_key("PIP_PROXY") {
+        return Ok(());
+    }
+    let secure = indexes(variables).filter(|(scheme, _)| *scheme == "https");
+    let urls = Vec::from_iter(secure.map(|(_, socket)| format!("https://{socket}/")));
+    crate::blocking(move || {
+        let checked = urls.iter().try_for_each(|url| proxy::check_password(url));
+        checked.map_err(|proxy::Refused| EnvironmentError::ProxyPassword.into())
+    })
+    .await
+}
+
+/// The scheme and `HOST[:PORT]` of each package index that pip would contact with these variables.
+fn indexes(variables: &BTreeMap<String, String>) -> impl Iterator<Item = (&str, &str)> {
     let value = |name: &str, default| variables.get(name).map_or(default, String::as_str);
     let mut lists = vec![value("PIP_FIND_LINKS", "")];
     if !["1", "true", "yes", "on"].contains(&value("PIP_NO_INDEX", "").to_lowercase().as_str()) {
@@ -393,16 +415,21 @@ fn unlisted_index<'v>(variables: &'v BTreeMap<String, String>, hosts: &[String])
             value("PIP_EXTRA_INDEX_URL", ""),
         ]);
     }
-    let mut contacted = lists
+    lists
         .into_iter()
         .flat_map(str::split_whitespace)
         .filter_map(|url| {
-            let socket = url.split_once("://")?.1.split('/').next()?.rsplit('@').next()?;
-            match socket.strip_prefix('[') {
-                Some(ipv6) => ipv6.split(']').next(),
-                None => socket.split(':').next(),
-            }
-        });
+            let (scheme, rest) = url.split_once("://")?;
+            Some((scheme, rest.split('/').next()?.rsplit('@').next()?))
+        })
+}
+
+/// The host of a package index that pip would contact with these variables, and that is not among `hosts`.
+fn unlisted_index<'v>(variables: &'v BTreeMap<String, String>, hosts: &[String]) -> Option<&'v str> {
+    let mut contacted = indexes(variables).filter_map(|(_, socket)| match socket.strip_prefix('[') {
+        Some(ipv6) => ipv6.split(']').next(),
+        None => socket.split(':').next(),
+    });
     contacted.find(|host| !host.is_empty() && !hosts.iter().any(|listed| listed.eq_ignore_ascii_case(host)))
 }
 

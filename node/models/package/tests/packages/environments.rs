@@ -5,7 +5,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that panics is a test that fails")]
 
-use std::io::Write as _;
+use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -73,6 +73,10 @@ fn package(folder: &Path, version: &str, digest: &str) -> PathBuf {
 
 /// Runs a test of this file once more, with an index that is a folder, and says whether this is that second run.
 fn in_a_process_of_its_own(test: &str) -> Option<PathBuf> {
+    in_a_process_with(test, &[])
+}
+
+fn in_a_process_with(test: &str, variables: &[(&str, &str)]) -> Option<PathBuf> {
     if let Some(folder) = std::env::var_os(FOLDER) {
         return Some(PathBuf::from(folder));
     }
@@ -84,6 +88,7 @@ fn in_a_process_of_its_own(test: &str) -> Option<PathBuf> {
         .env("PIP_NO_INDEX", "1")
         .env("PIP_FIND_LINKS", folder.path())
         .env(FOLDER, folder.path())
+        .envs(variables.iter().copied())
         .status()
         .unwrap();
     assert!(status.success(), "{test}");
@@ -149,6 +154,43 @@ async fn an_environment_is_built_in_the_sandbox_once_for_equal_locks() {
         (Datatype::Fp64, vec![3.0, 7.5])
     );
     runner.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_refused_proxy_password_is_sent_once_and_never_by_pip() {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let proxy = format!("http://me:expired@{}", listener.local_addr().unwrap());
+    let requests = Arc::new(Mutex::new(0));
+    let counted = Arc::clone(&requests);
+    std::thread::spawn(move || {
+        for mut client in listener.incoming().flatten() {
+            let mut lines = BufReader::new(&client).lines().map_while(Result::ok);
+            assert!(lines.any(|line| line.is_empty()));
+            *counted.lock().unwrap() += 1;
+            client.write_all(b"HTTP/1.1 407 No\r\n\r\n").unwrap();
+        }
+    });
+    let variables = [
+        ("PIP_NO_INDEX", "0"),
+        ("PIP_INDEX_URL", "https://index.invalid/simple"),
+        ("PIP_CONFIG_FILE", "/dev/null"),
+        ("ALL_PROXY", &proxy),
+        ("https_proxy", &proxy),
+    ];
+    let test = "a_refused_proxy_password_is_sent_once_and_never_by_pip";
+    let Some(folder) = in_a_process_with(test, &variables) else {
+        assert_eq!(*requests.lock().unwrap(), 1);
+        return;
+    };
+    let (builder, _) = builder(&folder);
+    let package = package(&folder, "1.0.0", &"0".repeat(64));
+    for _ in 0..2 {
+        let error = pack(&package, &builder).await.unwrap_err();
+        assert!(
+            matches!(error, PackageError::Environment(EnvironmentError::ProxyPassword)),
+            "{error}"
+        );
+    }
 }
 
 #[tokio::test]

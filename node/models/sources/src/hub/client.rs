@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use fieldmark_http::proxy::Login;
 use fieldmark_package::origin::Access;
 use fieldmark_protocol::release::check_path;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -11,6 +12,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use ureq::http::{Response, Uri};
+use ureq::unversioned::resolver::DefaultResolver;
 use ureq::{Agent, Body, Proxy};
 
 use super::{Entry, Revision};
@@ -81,7 +83,11 @@ impl Client {
             .timeout_resolve(Some(CONNECT_TIMEOUT))
             .timeout_connect(Some(CONNECT_TIMEOUT));
         Ok(Self {
-            agent: config.build().into(),
+            agent: Agent::with_parts(
+                config.build(),
+                Login::shared().connector(),
+                DefaultResolver::default(),
+            ),
             settings: settings.clone(),
             endpoint,
             reference: reference.clone(),

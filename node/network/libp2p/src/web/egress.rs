@@ -7,6 +7,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use std::{env, io};
 
+use fieldmark_http::client::USER_AGENT;
+use fieldmark_http::proxy::{self, Attempt, Login, Refused};
 use futures::FutureExt as _;
 use futures::future::select_ok;
 use hyper_util::client::proxy::matcher::Matcher;
@@ -19,7 +21,8 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_rustls::TlsConnector;
 use tokio_tungstenite::client_async_with_config;
-use tokio_tungstenite::tungstenite::http::{HeaderValue, Uri};
+use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
+use tokio_tungstenite::tungstenite::http::{HeaderValue, Uri, header};
 
 use super::address::Target;
 use super::failure::{self, CHECK_NODE, CHECK_PROXY, ConnectError, Step};
@@ -43,6 +46,7 @@ pub struct Egress(Arc<Settings>);
 struct Settings {
     /// The proxy, and the hosts that it applies to.
     proxy: Option<(Result<Proxy, ConnectError>, Matcher)>,
+    login: Login,
     ca_file: Option<PathBuf>,
     /// Read at first use, with a note on what could not be read.
     roots: OnceLock<(Arc<RootCertStore>, String)>,
@@ -67,18 +71,24 @@ impl Egress {
                 .unwrap_or_default()
         });
         let ca_file = get("SSL_CERT_FILE").map(PathBuf::from);
-        Self::new(&proxy.to_string_lossy(), &no_proxy.to_string_lossy(), ca_file)
+        let (proxy, no_proxy) = (proxy.to_string_lossy(), no_proxy.to_string_lossy());
+        Self::with_login(&proxy, &no_proxy, ca_file, Login::shared())
     }
 
     /// Takes the values of those three variables. An invalid proxy fails every connection that needs it.
     #[must_use]
     pub fn new(proxy: &str, no_proxy: &str, ca_file: Option<PathBuf>) -> Self {
+        Self::with_login(proxy, no_proxy, ca_file, Login::default())
+    }
+
+    fn with_login(proxy: &str, no_proxy: &str, ca_file: Option<PathBuf>, login: Login) -> Self {
         // The matcher does not apply `*` to IP addresses, and does not know `*.domain`.
         let is_used = !proxy.trim().is_empty() && no_proxy.split(',').all(|host| host.trim() != "*");
         let direct = format!("localhost,127.0.0.0/8,::1,{}", no_proxy.replace("*.", "."));
         let hosts = Matcher::builder().https("proxy").no(direct).build();
         Self(Arc::new(Settings {
             proxy: is_used.then(|| (Proxy::parse(proxy.trim()), hosts)),
+            login,
             ca_file,
             roots: OnceLock::new(),
         }))
@@ -124,7 +134,7 @@ impl Egress {
     pub(super) async fn open(&self, target: &Target) -> Result<Stream, ConnectError> {
         let deadline = Instant::now() + HANDSHAKE_TIMEOUT;
         let socket = match self.proxy(target) {
-            Some(proxy) => proxy?.tunnel(target, deadline).await?,
+            Some(proxy) => proxy?.tunnel(target, &self.0.login, deadline).await?,
             None => connect(target, deadline).await?,
         };
         let Some(path) = &target.path else {
@@ -140,7 +150,12 @@ impl Egress {
                 )
             })?;
         let url = format!("wss://{}{path}", target.to_string().trim_end_matches(":443"));
-        let upgrade = client_async_with_config(url, socket, Some(stream::limits()));
+        let upgrade = async {
+            let mut request = url.into_client_request()?;
+            let agent = HeaderValue::from_static(USER_AGENT);
+            request.headers_mut().insert(header::USER_AGENT, agent);
+            client_async_with_config(request, socket, Some(stream::limits())).await
+        };
         let upgraded = until(deadline, upgrade).await;
         let (socket, _) = upgraded.map_err(|error| failure::of_upgrade(&error, target))?;
         Ok(stream::of_websocket(socket))
@@ -191,7 +206,15 @@ impl Proxy {
         proxy.ok_or_else(|| Step::Proxy.failed("HTTPS_PROXY is not a valid URL", fix))
     }
 
-    async fn tunnel(&self, target: &Target, deadline: Instant) -> Result<TcpStream, ConnectError> {
+    async fn tunnel(
+        &self,
+        target: &Target,
+        login: &Login,
+        deadline: Instant,
+    ) -> Result<TcpStream, ConnectError> {
+        if login.refusal().is_some() {
+            return Err(failure::password_refused());
+        }
         // A dial is repeated only after its other addresses have timed out, so it waits for a restarting proxy itself.
         let may_wait =
             || self.was_reached.load(Ordering::Relaxed) && Instant::now() + 2 * RESTART_PAUSE < deadline;
@@ -203,8 +226,12 @@ impl Proxy {
             }
         };
         self.was_reached.store(true, Ordering::Relaxed);
-        let mut request = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n").into_bytes();
+        let mut request =
+            format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\nUser-Agent: {USER_AGENT}\r\n")
+                .into_bytes();
+        let mut attempt = None;
         if let Some(value) = &self.authorization {
+            attempt = Some(turn(login, deadline).await?);
             request.extend([b"Proxy-Authorization: ", value.as_bytes(), b"\r\n"].concat());
         }
         request.extend(b"\r\n");
@@ -222,9 +249,29 @@ impl Proxy {
                 _ => Step::Proxy.failed(cause, CHECK_PROXY),
             }
         })?;
-        failure::of_tunnel(&String::from_utf8_lossy(&head), &self.at, target)?;
-        Ok(socket)
+        let opened = failure::of_tunnel(&String::from_utf8_lossy(&head), &self.at, target);
+        match (&opened, attempt) {
+            (Ok(()), Some(attempt)) => attempt.accepted(),
+            (Err(error), Some(attempt)) if error.step == Step::ProxyAuthentication => {
+                attempt.refused();
+                return Err(failure::password_refused());
+            }
+            // A proxy may refuse a destination before it checks the password.
+            _ => {}
+        }
+        opened.map(|()| socket)
     }
+}
+
+/// Waits until this connection may send the proxy's password.
+async fn turn(login: &Login, deadline: Instant) -> Result<Attempt, ConnectError> {
+    while Instant::now() < deadline {
+        if let Some(attempt) = login.attempt().map_err(|Refused| failure::password_refused())? {
+            return Ok(attempt);
+        }
+        sleep(proxy::POLL).await;
+    }
+    Err(Step::Proxy.failed("the proxy has not accepted any connection", CHECK_PROXY))
 }
 
 async fn connect(target: &Target, deadline: Instant) -> Result<TcpStream, ConnectError> {

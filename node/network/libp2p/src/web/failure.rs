@@ -64,6 +64,12 @@ pub(super) const CHECK_PROXY: &str = "check that HTTPS_PROXY names a running HTT
 pub(super) const CHECK_NODE: &str =
     "check the host name and port, and that the node and its ingress are running";
 
+const CHECK_LOGIN: &str = "put valid credentials in HTTPS_PROXY (http://USER:PASSWORD@HOST:PORT, percent-encoded); only Basic authentication is supported";
+
+pub(super) fn password_refused() -> ConnectError {
+    Step::ProxyAuthentication.failed(fieldmark_http::proxy::REFUSED, CHECK_LOGIN)
+}
+
 /// Interprets the proxy's response to CONNECT.
 pub(super) fn of_tunnel(head: &str, proxy: &Target, target: &Target) -> Result<(), ConnectError> {
     let status = head
@@ -85,10 +91,7 @@ pub(super) fn of_tunnel(head: &str, proxy: &Target, target: &Target) -> Result<(
 /// The step and the fix for a proxy's error response.
 fn blame(status: u16, head: &str) -> (Step, &'static str) {
     match status {
-        407 => (
-            Step::ProxyAuthentication,
-            "put valid credentials in HTTPS_PROXY (http://USER:PASSWORD@HOST:PORT, percent-encoded); only Basic authentication is supported",
-        ),
+        407 => (Step::ProxyAuthentication, CHECK_LOGIN),
         // Squid's header, and that of RFC 9209.
         _ if head.contains("ERR_DNS_FAIL") || head.contains("error=dns_") => {
             (Step::Name, "check the host name, which the proxy cannot resolve")

@@ -259,7 +259,10 @@ async fn a_check_names_the_step_that_fails() {
     let wrong_path = format!("https://{}/wrong", ingress.local_addr().unwrap());
     tokio::spawn(async move {
         let mut client = tls().accept(ingress.accept().await.unwrap().0).await.unwrap();
-        assert!(head(&mut client).await.starts_with("GET /wrong HTTP/1.1"));
+        let head = head(&mut client).await;
+        assert!(head.starts_with("GET /wrong HTTP/1.1"));
+        // Without it, managed firewalls respond with 403.
+        assert!(head.to_lowercase().contains("\r\nuser-agent: fieldmark/"));
         client.write_all(b"HTTP/1.1 404 No\r\n\r\n").await.unwrap();
     });
     let (_held, dead) = dead_end();
@@ -318,6 +321,22 @@ async fn a_check_names_the_step_that_fails() {
             "{shown}"
         );
     }
+}
+
+#[tokio::test]
+async fn concurrent_and_later_connections_send_a_refused_password_once() {
+    let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let proxy = Proxy::start(server.local_addr().unwrap()).await;
+    let egress = proxy.egress("me:expired", None);
+    let addresses = ["a", "b", "c", "d", "e", "f"].map(|name| web(&format!("https://{name}.test")));
+    for _ in 0..2 {
+        for checked in futures::future::join_all(addresses.iter().map(|addr| egress.check(addr))).await {
+            let error = checked.unwrap().unwrap_err();
+            assert_eq!(error.step, Step::ProxyAuthentication);
+            assert!(error.cause.contains("not sent again for an hour"), "{error}");
+        }
+    }
+    assert_eq!(proxy.requests.lock().unwrap().len(), 1);
 }
 
 #[tokio::test]
