@@ -149,7 +149,7 @@ class Checks:
             {"index": 2, "relevance_score": sigmoid(1), "document": {"text": "ab"}},
         ]
         assert json.load(self.send("/v2/models/matches/stats"))["model_stats"][0]["inference_count"] == 3
-        response = self.send("/v1/rerank", body | {"model": "letters", "return_documents": False})
+        response = self.send("/v2/rerank", body | {"model": "letters", "return_documents": False})
         cosines = [(2, 2 / 6**0.5), (1, 2 / 10**0.5), (0, 0.5)]
         assert json.load(response)["results"] == [{"index": at, "relevance_score": approx(score)} for at, score in cosines]
         response = self.send("/models/matches", {"inputs": {"text": "b", "text_pair": "bbb"}})
@@ -189,7 +189,7 @@ class Checks:
         text = {"name": "text", "datatype": "BYTES", "shape": [1], "data": ["a"]}
         embedding, ranking = {"model": "letters", "input": "a"}, {"model": "matches", "query": "a", "documents": ["a"]}
         for path, body, status, words in [
-            ("/v1/embeddings", embedding | {"input": [[1, 2]]}, 400, "token arrays"),
+            ("/v1/embeddings", embedding | {"input": [[1, 2]]}, 400, "check_embedding_ctx_length=False"),
             ("/v1/embeddings", embedding | {"input": ["a"] * 2049}, 400, "1 to 2048"),
             ("/v1/embeddings", embedding | {"dimensions": 4}, 400, "at most 3"),
             ("/v1/embeddings", embedding | {"prompt_name": "review"}, 400, "prompt_name"),

@@ -4,8 +4,12 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use tokio::sync::Notify;
+
+/// How long to wait for a connection to close before asking the next one. It may still be streaming a response.
+const EVICTION_WAIT: Duration = Duration::from_millis(50);
 
 /// The open connections.
 #[derive(Debug)]
@@ -56,19 +60,25 @@ impl Connections {
             if let Some(connection) = self.try_open() {
                 return connection;
             }
-            self.changed.notified().await;
+            self.evict();
+            let _ = tokio::time::timeout(EVICTION_WAIT, self.changed.notified()).await;
         }
     }
 
-    /// Counts one more if there is room, or asks the one that has been idle longest to leave.
+    /// Asks the connection that has been idle longest to close.
+    pub(crate) fn evict(&self) {
+        let mut open = self.lock();
+        let idle = open.by_number.values_mut().filter(|one| one.idle_since.is_some());
+        if let Some(one) = idle.min_by_key(|one| one.idle_since) {
+            one.idle_since = None;
+            one.leave.notify_one();
+        }
+    }
+
+    /// Counts one more if there is room.
     fn try_open(self: &Arc<Self>) -> Option<Connection> {
         let mut open = self.lock();
         if open.by_number.len() >= self.most {
-            let idle = open.by_number.values_mut().filter(|one| one.idle_since.is_some());
-            if let Some(one) = idle.min_by_key(|one| one.idle_since) {
-                one.idle_since = None;
-                one.leave.notify_one();
-            }
             return None;
         }
         open.count += 1;

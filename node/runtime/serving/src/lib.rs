@@ -15,6 +15,7 @@ mod connections;
 mod failure;
 pub mod grpc;
 mod guard;
+mod idle;
 mod listen;
 mod memory;
 mod metrics;

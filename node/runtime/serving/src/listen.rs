@@ -24,8 +24,8 @@ use tokio::task::JoinSet;
 use tokio_io_timeout::TimeoutStream;
 use tower::ServiceExt as _;
 
-use crate::ServerOptions;
 use crate::connections::{Connection, Connections};
+use crate::{ServerOptions, idle};
 
 /// Most bytes read at once from an HTTP/1.1 connection; a head must fit. Small enough for the allocator to keep for the
 /// next read, and for the processor's cache.
@@ -101,6 +101,8 @@ pub async fn serve(listener: TcpListener, face: Face, options: &ServerOptions, s
             }
             Err(error) => {
                 tracing::warn!(%error, "failed to accept a connection");
+                // The limit on open files may be lower than that on connections.
+                connections.evict();
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }
@@ -133,6 +135,7 @@ async fn converse(stream: TcpStream, face: Face, options: &ServerOptions, stop: 
         Ok(stream) => stream,
         Err(error) => return tracing::debug!(%error, "a connection ended before its first request"),
     };
+    let (stream, head_timer) = idle::watch(stream, options);
     let opened = Arc::new(opened);
     let worked_on = Arc::clone(&opened);
     let service = service_fn(move |request: Request<Incoming>| {
@@ -142,7 +145,7 @@ async fn converse(stream: TcpStream, face: Face, options: &ServerOptions, stop: 
     let mut builder = Builder::new(TokioExecutor::new());
     builder
         .http1()
-        .timer(TokioTimer::new())
+        .timer(head_timer)
         .header_read_timeout(head)
         .max_buf_size(BUFFER_BYTES)
         .max_headers(HEADERS_MAX);

@@ -43,8 +43,11 @@ pub struct ServerOptions {
     /// Connections at a time; for the next the one leaves that has been idle longest, and it waits where none is.
     /// Default: 1,024.
     pub connections_max: usize,
-    /// Longest wait for a request's head, and so for the next request on an idle connection. Default: 60 s.
+    /// Longest time for a request's head to arrive, from its first byte or from the start of a new connection. Default: 60 s.
     pub head_timeout: Duration,
+    /// Longest wait for the next request over HTTP/1.1; at least `head_timeout`. A load balancer returns 502 if the server closes a
+    /// connection that it is about to reuse, and Google Cloud's keeps them for 600 s. Default: 620 s.
+    pub idle_timeout: Duration,
     /// Where labels go. With it, every request has an id and is passed to its model's recorder. Default: nothing is recorded.
     pub feedback: Option<Arc<dyn FeedbackStore>>,
     /// The server for OpenAI requests to models that are not loaded here. Default: none.
@@ -66,6 +69,7 @@ impl Default for ServerOptions {
             body_timeout: Duration::from_secs(60),
             connections_max: 1024,
             head_timeout: Duration::from_secs(60),
+            idle_timeout: Duration::from_secs(620),
             feedback: None,
             upstream: None,
         }

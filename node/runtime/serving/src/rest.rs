@@ -81,6 +81,7 @@ fn routes() -> Router<Shared> {
         .route("/v1/completions", post(openai::infer))
         .route("/v1/embeddings", post(openai::infer))
         .route("/v1/rerank", post(openai::infer))
+        .route("/v2/rerank", post(openai::infer))
         .route("/v1/audio/transcriptions", post(tasks::transcribe))
         .route("/models/{model}", post(tasks::infer))
         .route("/v1/feedback", post(feedback::feedback))

@@ -24,6 +24,7 @@ use futures::{FutureExt as _, StreamExt as _, stream};
 use http_body_util::BodyExt as _;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
+use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tracing::field::Empty;
@@ -213,6 +214,10 @@ async fn answer(
         _ => None,
     };
     let destination = destination(shared, Some(name), task)?;
+    if task == Some(Task::Embedding) && matches!(destination, Destination::Local(_)) {
+        let json = body.clone();
+        off_thread(json.len(), move || refuse_tokens(&json)).await??;
+    }
     if let (Destination::Local(lease), Some(task)) = (&destination, task)
         && asked.needs_pipeline(lease.model(), task)
     {
@@ -257,6 +262,26 @@ async fn answer(
             upstream::pass(server, (head, body), completion, reader.lend()).await
         }
     }
+}
+
+/// Refuses token arrays. Clients make them with OpenAI's tokenizer, so `llama-server` would silently embed other words.
+fn refuse_tokens(body: &[u8]) -> Result<(), Failure> {
+    #[derive(Deserialize)]
+    struct Embeddings<'a> {
+        #[serde(borrow)]
+        input: &'a RawValue,
+    }
+    let input = serde_json::from_slice::<Embeddings<'_>>(body).map_or("", |request| request.input.get());
+    let first = input
+        .bytes()
+        .find(|byte| *byte != b'[' && !byte.is_ascii_whitespace());
+    if input.starts_with('[') && first.is_some_and(|byte| byte.is_ascii_digit()) {
+        return Err(Failure::invalid(
+            "token arrays are not supported, because each model has its own tokenizer; send strings. With LangChain's \
+             OpenAIEmbeddings, set check_embedding_ctx_length=False",
+        ));
+    }
+    Ok(())
 }
 
 impl Model {

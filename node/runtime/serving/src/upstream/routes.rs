@@ -42,6 +42,7 @@ const ROUTES: &[(&str, Api)] = &[
     ("/v1/messages/count_tokens", Api::Unrecorded),
     ("/v1/moderations", Api::Unrecorded),
     ("/v1/rerank", Api::Rerank),
+    ("/v2/rerank", Api::Rerank),
     ("/v1/score", Api::Unrecorded),
     ("/v1/audio/speech", Api::Unrecorded),
     ("/v1/images/generations", Api::Unrecorded),

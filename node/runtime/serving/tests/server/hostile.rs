@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use axum::body::Body;
+use axum::routing::get;
 use fieldmark_serving::{Face, PoolOptions, ServerOptions, Stop, grpc, rest, serve};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -116,6 +118,62 @@ async fn clients_who_keep_idle_connections_shut_nobody_out() {
         let answered = asked(listening.address).await;
         kept.push(answered.unwrap_or_else(|| panic!("client {number} is shut out")));
     }
+}
+
+#[tokio::test]
+async fn a_streaming_response_does_not_keep_idle_connections_from_making_room() {
+    let options = ServerOptions {
+        connections_max: 2,
+        ..ServerOptions::default()
+    };
+    let with_stream = |server: &Server, options: &ServerOptions| {
+        let endless = || async { Body::from_stream(futures::stream::pending::<std::io::Result<String>>()) };
+        let router = over_rest(server, options).router.route("/stream", get(endless));
+        Face { router, http2: false }
+    };
+    let listening = listening(options, with_stream).await;
+    let mut streaming = TcpStream::connect(listening.address).await.unwrap();
+    let request = b"GET /stream HTTP/1.1\r\nHost: localhost\r\n\r\n";
+    streaming.write_all(request).await.unwrap();
+    streaming.read_u8().await.unwrap();
+    let _idle = asked(listening.address).await.expect("a response");
+    assert!(asked(listening.address).await.is_some());
+}
+
+#[tokio::test]
+async fn an_idle_connection_outlasts_the_limit_for_a_head_but_a_partial_head_does_not() {
+    let options = ServerOptions {
+        head_timeout: Duration::from_secs(1),
+        ..ServerOptions::default()
+    };
+    let listening = listening(options, over_rest).await;
+    let mut idle = asked(listening.address).await.unwrap();
+    let mut partial = asked(listening.address).await.unwrap();
+    partial.write_all(b"GET /v2/health/li").await.unwrap();
+    let closed = tokio::time::timeout(Duration::from_secs(60), partial.read_to_end(&mut Vec::new()))
+        .await
+        .is_ok();
+    assert!(closed, "a partial head got the limit for idle connections");
+    // A silent connection closes after one more limit, so the idle one is now well past it.
+    assert_eq!(exchange(listening.address, b"").await, "");
+    let request = b"GET /v2/health/live HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
+    idle.write_all(request).await.unwrap();
+    let mut rest = String::new();
+    idle.read_to_string(&mut rest).await.unwrap();
+    assert!(rest.contains("HTTP/1.1 200"), "{rest}");
+}
+
+#[tokio::test]
+async fn an_idle_connection_is_closed_at_its_own_limit() {
+    let options = ServerOptions {
+        head_timeout: Duration::from_secs(1),
+        idle_timeout: Duration::from_secs(2),
+        ..ServerOptions::default()
+    };
+    let listening = listening(options, over_rest).await;
+    let (mut idle, mut rest) = (asked(listening.address).await.unwrap(), Vec::new());
+    let closed = tokio::time::timeout(Duration::from_secs(60), idle.read_to_end(&mut rest)).await;
+    assert!(closed.is_ok());
 }
 
 #[tokio::test]

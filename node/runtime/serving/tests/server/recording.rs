@@ -439,6 +439,20 @@ async fn grpc_calls_and_each_message_of_a_stream_are_recorded() {
 }
 
 #[tokio::test]
+async fn token_arrays_reach_no_model_and_the_error_names_the_langchain_setting() {
+    let (log, repository, options) = recording().await;
+    let router = rest::face(&repository, &options).router;
+    for tokens in ["[9906, 1917]", "[ [9906], [1917] ]"] {
+        let body = json!(format!(r#"{{"input": {tokens}}}"#));
+        let response = send(&router, "/v1/embeddings", &[], body).await;
+        assert_eq!(response.status(), 400);
+        assert!(text(response).await.contains("check_embedding_ctx_length=False"));
+    }
+    send(&router, "/v1/embeddings", &[], json!({ "input": ["9906"] })).await;
+    assert_eq!(log.take(), ["run"]);
+}
+
+#[tokio::test]
 async fn a_completion_has_the_request_id_and_its_text_is_recorded() {
     let (log, repository, options) = recording().await;
     let (router, plain) = (

@@ -153,6 +153,16 @@ fn chat(model: &str) -> Value {
 }
 
 #[tokio::test]
+async fn both_rerank_paths_of_cohere_are_passed_on_unchanged() {
+    let setup = Setup::plain().await;
+    for path in ["/v1/rerank", "/v2/rerank"] {
+        let response = send(&setup.router(), path, &[], json!({ "model": "qwen" })).await;
+        assert_eq!(response.status(), 200);
+        assert_eq!(setup.received.take().pop().unwrap(), format!("{path} -"));
+    }
+}
+
+#[tokio::test]
 async fn completions_are_recorded_and_connections_reused() {
     let mut setup = Setup::plain().await;
     for (model, is_stream) in [("qwen", false), ("stream", true)].repeat(10) {

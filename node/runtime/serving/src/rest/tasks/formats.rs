@@ -89,8 +89,7 @@ pub(super) fn read(
     fields.choose("stream", &["false"])?;
     Ok(match (task, file) {
         (Task::Embedding, _) => {
-            let expected = "a string or a list of strings; token arrays are not supported, because each model has its own tokenizer";
-            let texts = match fields.require("input", expected)? {
+            let texts = match fields.require("input", "a string or a list of strings")? {
                 Texts::One(text) => vec![text],
                 Texts::Many(texts) => bounded("input", texts)?,
             };
