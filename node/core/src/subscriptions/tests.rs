@@ -179,6 +179,24 @@ fn a_message_is_signed_by_the_node_over_time_and_body() {
 }
 
 #[test]
+fn only_a_teams_workflow_gets_a_card_and_it_keeps_the_other_fields() {
+    let posted = |url: &str| {
+        let mut desk = Desk::new();
+        let first = desk.publish("1.0.0");
+        let (url, allow_private) = (url.to_owned(), false);
+        desk.subscribe(first, Channel::Webhook { url, allow_private }, true);
+        serde_json::from_slice::<serde_json::Value>(&desk.posts()[0].1.body).unwrap()
+    };
+    let mut message = posted("https://flows.example.org/workflows/1/triggers/manual/paths/invoke?sig=a");
+    let fields = message.as_object_mut().unwrap();
+    assert_eq!(fields.remove("type").unwrap(), "message");
+    let card = fields.remove("attachments").unwrap()[0].take();
+    assert_eq!(card["contentType"], "application/vnd.microsoft.card.adaptive");
+    assert_eq!(card["content"]["body"][0]["inlines"][0]["text"], message["title"]);
+    assert_eq!(message, posted(URL));
+}
+
+#[test]
 fn messages_come_one_at_a_time_in_order_and_each_once() {
     let mut desk = Desk::new();
     let first = desk.publish("1.0.0");
