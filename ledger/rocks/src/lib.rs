@@ -64,7 +64,9 @@ impl RocksStore {
     /// # Errors
     /// As [`Self::open`].
     pub fn read_only(dir: &Path) -> Result<Self, OpenError> {
-        open::read_only(dir, &format::CURRENT).map(|db| Self::new(db, dir))
+        let mut store = Self::new(open::read_only(dir, &format::CURRENT)?, dir);
+        store.reader.is_secondary = true;
+        Ok(store)
     }
 
     /// Opens the store for a few commits, and closes it again. Others who open it meanwhile wait instead of failing.
@@ -82,6 +84,7 @@ impl RocksStore {
             reader: RocksReader {
                 db: Arc::new(db),
                 dir: dir.into(),
+                is_secondary: false,
             },
         }
     }
@@ -145,6 +148,8 @@ impl Store for RocksStore {
 pub struct RocksReader {
     db: Arc<DB>,
     dir: Arc<Path>,
+    /// A secondary instance does not support snapshots. It needs none, because it never catches up with the writer.
+    is_secondary: bool,
 }
 
 impl std::fmt::Debug for RocksReader {
@@ -161,7 +166,7 @@ impl RocksReader {
     pub fn snapshot(&self) -> RocksSnapshot<'_> {
         RocksSnapshot {
             reader: self,
-            snapshot: self.db.snapshot(),
+            snapshot: (!self.is_secondary).then(|| self.db.snapshot()),
         }
     }
 
@@ -257,7 +262,7 @@ impl Read for RocksReader {
 /// The store at one moment. Drop it soon: the engine keeps what it shows.
 pub struct RocksSnapshot<'a> {
     reader: &'a RocksReader,
-    snapshot: rocksdb::Snapshot<'a>,
+    snapshot: Option<rocksdb::Snapshot<'a>>,
 }
 
 impl std::fmt::Debug for RocksSnapshot<'_> {
@@ -271,7 +276,9 @@ impl std::fmt::Debug for RocksSnapshot<'_> {
 impl RocksSnapshot<'_> {
     fn options(&self) -> ReadOptions {
         let mut options = ReadOptions::default();
-        options.set_snapshot(&self.snapshot);
+        if let Some(snapshot) = &self.snapshot {
+            options.set_snapshot(snapshot);
+        }
         options
     }
 }

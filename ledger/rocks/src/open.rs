@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use fieldmark_protocol::machine::{Batch, Column, Read, Store, StoreError};
-use rocksdb::{ColumnFamilyDescriptor, DB, ErrorKind};
+use rocksdb::{ColumnFamilyDescriptor, DB, ErrorKind, InfoLogger, LogLevel, Options};
 
 use crate::format::{Format, RESTRICTED_FILES, VERSION_KEY};
 use crate::{RocksStore, owner, tuning};
@@ -113,22 +113,45 @@ fn folder_error(dir: &Path, step: &'static str) -> impl Fn(io::Error) -> OpenErr
     }
 }
 
-/// Opens an existing store for reading. A running node may move its log into tables meanwhile, which would hide
-/// commits from the reader, so an attempt counts only if the manifest did not change during it.
+/// Opens an existing store as a secondary instance, the only mode that RocksDB supports beside a writer. A running node
+/// may move its log into tables meanwhile, which would hide commits from the reader, so an attempt counts only if the
+/// manifest did not change during it.
 fn readable(dir: &Path) -> Result<DB, OpenError> {
-    let mut options = tuning::database();
-    options.create_if_missing(false);
-    // Tables that are open stay readable after a node has deleted them.
+    check_files(dir).map_err(|error| refused(dir, error))?;
+    let mut options = reader_options();
+    // Files that are open stay readable after a node has deleted them.
     options.set_max_open_files(-1);
     for _ in 0..READ_ATTEMPTS_MAX {
         let before = manifest_state(dir);
         let opened = DB::list_cf(&options, dir)
-            .and_then(|names| DB::open_cf_descriptors_read_only(&options, dir, families(names), false));
+            .and_then(|names| DB::open_cf_descriptors_as_secondary(&options, dir, dir, families(names)));
         if manifest_state(dir) == before {
             return opened.map_err(|error| refused(dir, error));
         }
     }
     Err(OpenError::Locked { dir: dir.into() })
+}
+
+/// Fails if a store without a writer has lost files; a secondary instance would silently show an older state. The caller
+/// holds the opening lock, so no writer can start during the check.
+fn check_files(dir: &Path) -> Result<(), rocksdb::Error> {
+    let options = reader_options();
+    let names = DB::list_cf(&options, dir)?;
+    // RocksDB takes the writer's lock before it looks at this option, so the error shows whether the lock was free.
+    let mut probe = reader_options();
+    probe.set_error_if_exists(true);
+    if DB::open(&probe, dir).is_err_and(|error| error.kind() == ErrorKind::InvalidArgument) {
+        DB::open_cf_descriptors_read_only(&options, dir, families(names), false)?;
+    }
+    Ok(())
+}
+
+/// Options that create no file. With its own logger, a secondary instance does not use its directory.
+fn reader_options() -> Options {
+    let mut options = tuning::database();
+    options.create_if_missing(false);
+    options.set_info_logger(InfoLogger::new_callback_logger(LogLevel::Fatal, |_, _| {}));
+    options
 }
 
 /// Name and length of the manifest, to which the engine appends before it deletes any file.
