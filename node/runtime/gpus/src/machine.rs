@@ -11,11 +11,13 @@ pub struct Machine {
     pub gpus: Vec<Gpu>,
     /// Names of the cards that no driver offers to this process.
     pub unreached: Vec<String>,
+    /// The entry of `CUDA_VISIBLE_DEVICES` that matches no device. It hides the entries after it too.
+    pub unmatched: Option<String>,
     /// Bytes of the processor's memory, or what the container may use of it.
     pub memory_bytes: Option<u64>,
 }
 
-/// One GPU whose driver runs.
+/// One GPU whose driver runs, or a MIG slice of one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gpu {
     pub device: Device,
@@ -43,9 +45,18 @@ impl Machine {
         Self::read(Path::new("/"), nvidia::report().as_deref(), visible.as_deref())
     }
 
+    /// A warning about [`Self::unmatched`], with the fix after its last semicolon.
+    #[must_use]
+    pub fn unmatched_warning(&self) -> Option<String> {
+        let entry = self.unmatched.as_ref()?;
+        Some(format!(
+            "CUDA_VISIBLE_DEVICES contains {entry:?}, which matches no GPU or MIG slice; use an index or UUID from `nvidia-smi -L`"
+        ))
+    }
+
     fn read(root: &Path, report: Option<&str>, visible: Option<&str>) -> Self {
         let (cards, of_nvidia) = (cards(root), nvidia::gpus(root, report));
-        let mut gpus = nvidia::numbered(&of_nvidia, visible);
+        let (mut gpus, unmatched) = nvidia::numbered(&of_nvidia, visible);
         gpus.extend(cards.iter().filter_map(|card| gpu(root, card)));
         let is_unreached = |card: &&Card| match card.kind {
             Device::Cuda(_) => of_nvidia.is_empty(),
@@ -58,6 +69,7 @@ impl Machine {
                 .filter(is_unreached)
                 .map(|card| card.name(root))
                 .collect(),
+            unmatched,
             memory_bytes: memory_bytes(root),
         }
     }
@@ -188,6 +200,49 @@ mod tests {
         assert_eq!(seen(Some("GPU-bb")), [small(0)]);
         assert_eq!(seen(Some("0,7,1")), [large]);
         assert!(seen(Some("")).is_empty() && seen(Some("-1")).is_empty());
+    }
+
+    /// One whole GPU and two partitioned ones. A container may not read the memory of the last.
+    const MIG_REPORT: &str = "\
+GPU-aa11, 81920, 81000, NVIDIA A100
+GPU-bb22, 81920, 81000, NVIDIA A100
+GPU-cc33, [Insufficient Permissions], [Insufficient Permissions], NVIDIA H100
+
+GPU 0: NVIDIA A100 (UUID: GPU-aa11)
+GPU 1: NVIDIA A100 (UUID: GPU-bb22)
+  MIG 1c.3g.40gb  Device  0: (UUID: MIG-dd44)
+  MIG 1g.10gb+me  Device  1: (UUID: MIG-ee55)
+GPU 2: NVIDIA H100 (UUID: GPU-cc33)
+  MIG 2g.20gb     Device  0: (UUID: MIG-ff66)
+";
+
+    #[test]
+    fn a_mig_slice_is_selected_by_its_uuid_or_by_its_gpu() {
+        let seen = |visible| told(&Machine::read(Path::new("/nowhere"), Some(MIG_REPORT), visible));
+        let slice = |name: &str, gigabytes: u64| {
+            let bytes = gigabytes * 1_000_000_000;
+            [(format!("cuda:0 NVIDIA {name}"), own(bytes, bytes))]
+        };
+        assert_eq!(seen(Some("MIG-ee55")), slice("A100 MIG 1g.10gb+me", 10));
+        for visible in ["MIG-ff", "2", "GPU-cc33", "MIG-ff66,MIG-dd44", "0,2"] {
+            assert_eq!(seen(Some(visible)), slice("H100 MIG 2g.20gb", 20), "{visible}");
+        }
+        assert_eq!(seen(None), slice("A100 MIG 1c.3g.40gb", 40));
+        let whole = ("cuda:0 NVIDIA A100".to_owned(), own(81_920 << 20, 81_000 << 20));
+        assert_eq!(seen(Some("0")), [whole]);
+    }
+
+    #[test]
+    fn an_entry_that_matches_no_device_is_reported_unless_it_hides_them_on_purpose() {
+        let unmatched = |report, visible| Machine::read(Path::new("/nowhere"), report, visible).unmatched;
+        for (visible, entry) in [("MIG-00", "MIG-00"), ("0, 7,1", "7"), ("all", "all")] {
+            assert_eq!(unmatched(Some(MIG_REPORT), Some(visible)).unwrap(), entry);
+        }
+        for visible in [None, Some(""), Some("-1"), Some("0,"), Some("MIG-dd44,MIG-ee55")] {
+            assert_eq!(unmatched(Some(MIG_REPORT), visible), None, "{visible:?}");
+        }
+        assert_eq!(unmatched(None, Some("MIG-dd44")).unwrap(), "MIG-dd44");
+        assert_eq!(unmatched(None, Some("0")), None);
     }
 
     #[test]

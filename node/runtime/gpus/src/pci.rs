@@ -15,7 +15,7 @@ const NAMES: [&str; 2] = ["usr/share/hwdata/pci.ids", "usr/share/misc/pci.ids"];
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Card {
     /// Its maker, as the first device of that maker.
-    pub(crate) kind: Device,
+    pub kind: Device,
     /// What `--device` calls it: known for those of AMD and Intel that have their node.
     pub device: Option<Device>,
     /// Its folder in sysfs, without links.

@@ -121,6 +121,7 @@ pub(crate) fn choose(machine: &Machine, spec: &RunnerSpec, limits: &Limits) -> C
         };
         choice.reasons.push(reason);
     }
+    choice.reasons.extend(machine.unmatched_warning());
     choice
 }
 

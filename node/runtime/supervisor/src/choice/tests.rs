@@ -21,6 +21,7 @@ fn machine(gpus: &[(Device, u64, u64)]) -> Machine {
     Machine {
         gpus: gpus.iter().map(gpu).collect(),
         unreached: Vec::new(),
+        unmatched: None,
         memory_bytes: Some(32 * GIB),
     }
 }
