@@ -40,7 +40,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      nodeSelector: {kubernetes.io/arch: amd64}
+      nodeSelector: {kubernetes.io/arch: amd64} # EDIT: the image's architecture, amd64 or arm64
       terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
@@ -51,7 +51,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: node
-          image: registry.example.org/fieldmark:0.3.0 # EDIT
+          image: registry.example.org/fieldmark:0.4.0 # EDIT
           command:
             - sh
             - -ec

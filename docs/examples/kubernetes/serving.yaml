@@ -24,7 +24,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      nodeSelector: {kubernetes.io/arch: amd64}
+      nodeSelector: {kubernetes.io/arch: amd64} # EDIT: the image's architecture, amd64 or arm64
       terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true

@@ -207,9 +207,7 @@ impl<'a> Plan<'a> {
         // Drivers compile their kernels on every processor.
         let processors = std::thread::available_parallelism().map_or(0, |count| count.get() as u64);
         self.threads_max = self.threads_max.map(|most| most + processors);
-        if drivers::scratch(&reach.devices).is_some() {
-            self.file_bytes_max = self.file_bytes_max.max(drivers::SCRATCH_BYTES_MAX);
-        }
+        self.file_bytes_max = self.file_bytes_max.max(drivers::file_bytes_max(&reach.devices));
         self.devices = reach.devices;
         self
     }

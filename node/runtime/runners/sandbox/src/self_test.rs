@@ -85,11 +85,12 @@ const ATTEMPTS: &[Attempt] = &[
 ];
 
 /// Makes every attempt. A GPU's driver holds descriptors of its own, which are not inherited, so that they are
-/// not looked for there.
+/// not looked for there. CUDA may create memory files.
 pub(crate) fn run(device: Device) -> Vec<RunnerEscapeCheck> {
     ATTEMPTS
         .iter()
         .filter(|(name, _)| device == Device::Cpu || *name != "inherited-descriptors")
+        .filter(|(name, _)| !matches!(device, Device::Cuda(_)) || *name != "memory-file")
         .map(|(name, attempt)| {
             let outcome = attempt();
             let denied = outcome.is_err();
@@ -165,7 +166,7 @@ fn inherited_descriptors() -> io::Result<c_long> {
 /// Succeeds, as an attempt, if the environment holds anything beyond what the launcher sets and passes on, and
 /// what a runner sets for its framework.
 fn inherited_secrets() -> io::Result<c_long> {
-    const KNOWN: [&str; 17] = [
+    const KNOWN: [&str; 18] = [
         "ORT_DISABLE_TELEMETRY",
         "HIP_VISIBLE_DEVICES",
         "HSA_OVERRIDE_GFX_VERSION",
@@ -183,6 +184,7 @@ fn inherited_secrets() -> io::Result<c_long> {
         "OPENBLAS_CORETYPE",
         "OPENBLAS_L2_SIZE",
         "PYTORCH_CUDA_ALLOC_CONF",
+        "NVIDIA_TF32_OVERRIDE",
     ];
     let unknown = std::env::vars_os()
         .filter(|(_, value)| value != crate::isolation::SCRATCH)

@@ -46,6 +46,13 @@ impl Runtime for Torch {
 
     fn warm_up(&mut self, options: &Options) -> Result<(), Failure> {
         module::check_version().map_err(|cause| Failure::new(FailureCode::Device, cause))?;
+        // A module can read uninitialised memory, where libraries may leave readings of the counter. Those would tell it how long
+        // earlier records took.
+        if options.private && !cfg!(target_arch = "x86_64") {
+            let message = "isolated mode runs TorchScript only on x86-64, where the CPU's counter can be stopped; use an ONNX \
+                           release, or trusted mode";
+            return Err(Failure::new(FailureCode::Isolation, message));
+        }
         self.forks = options.private;
         if let Device::Cuda(number) = options.device {
             self.device = tch::Device::Cuda(usize::try_from(number).unwrap_or(usize::MAX));

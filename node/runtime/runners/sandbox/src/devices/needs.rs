@@ -7,11 +7,12 @@ use std::path::{Path, PathBuf};
 /// What every loader of libraries reads. Debian's names of drivers are links through `/etc/alternatives`.
 const LOADER: [&str; 2] = ["etc/ld.so.cache", "etc/alternatives"];
 /// What NVIDIA's library reads.
-const NVIDIA: [&str; 4] = [
+const NVIDIA: [&str; 5] = [
     "proc/driver/nvidia",
     "proc/driver/nvidia-uvm",
     "proc/devices",
     "proc/modules",
+    "sys/devices/system/memory",
 ];
 /// Where WSL2 mounts the libraries and drivers of Windows.
 const WSL: &str = "usr/lib/wsl";
@@ -29,7 +30,7 @@ const DRM: [&str; 10] = [
     "sys/class/drm",
     "proc/cpuinfo",
 ];
-/// The processors and their caches, which ROCm and `OpenVINO` count.
+/// The processors and their caches, which CUDA, ROCm and `OpenVINO` count.
 const PROCESSORS: [&str; 3] = [
     "sys/devices/system/cpu",
     "sys/devices/system/node",
@@ -84,8 +85,26 @@ fn cuda(root: &Path) -> Result<Needs, String> {
                 .to_owned(),
         );
     }
-    let files = NVIDIA.map(|path| root.join(path)).into();
+    let files = nvidia_files(root);
     Ok(Needs { nodes, files })
+}
+
+/// The machine's topology, the state of NVIDIA's kernel modules, and the PCI directories of its cards. Without those in `/sys`,
+/// `cuInit` crashes on a GB300.
+fn nvidia_files(root: &Path) -> Vec<PathBuf> {
+    let fixed = NVIDIA.iter().chain(&PROCESSORS).map(|path| root.join(path));
+    let modules = named(&root.join("sys/module"), "nvidia");
+    let states = modules.iter().map(|module| module.join("initstate"));
+    let mut files: Vec<PathBuf> = fixed.chain(states).collect();
+    let cards = fieldmark_gpus::cards(root).into_iter();
+    for card in cards.filter(|card| matches!(card.kind, Device::Cuda(_))) {
+        // The driver goes through this link, which the runner's root would otherwise lack.
+        let address = card.folder.file_name().unwrap_or_default();
+        files.push(root.join("sys/bus/pci/devices").join(address));
+        files.push(card.folder);
+    }
+    files.dedup();
+    files
 }
 
 /// The one card, and for AMD's ROCm, where its node is there.
@@ -165,6 +184,27 @@ mod tests {
         assert_eq!(cuda(&linux).unwrap(), [nodes, "proc/devices"]);
         let wsl = ["dev/dxg", "usr/lib/wsl/lib/libcuda.so.1"];
         assert_eq!(cuda(&wsl).unwrap(), ["dev/dxg", "usr/lib/wsl"]);
+    }
+
+    #[test]
+    fn cuda_reads_the_topology_and_only_nvidias_cards_and_modules() {
+        let files = [
+            "dev/nvidia-uvm",
+            "sys/bus/pci/devices/1/class 0x030200",
+            "sys/bus/pci/devices/1/vendor 0x10de",
+            "sys/bus/pci/devices/2/class 0x030000",
+            "sys/bus/pci/devices/2/vendor 0x1002",
+            "sys/devices/system/memory/block_size_bytes",
+            "sys/devices/system/node/online",
+            "sys/module/ext4/initstate",
+            "sys/module/nvidia_uvm/initstate",
+            "sys/module/nvidia_uvm/parameters/uvm_debug_prints",
+        ];
+        let [_, read] = needed(Device::Cuda(0), &files).unwrap();
+        assert_eq!(
+            read,
+            "sys/devices/system/memory sys/devices/system/node sys/module/nvidia_uvm/initstate sys/bus/pci/devices/1"
+        );
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 /// An empty folder in memory, for ROCm alone: its compiler of kernels works through files.
 pub(crate) const SCRATCH: &str = "/scratch";
-/// Most bytes in it.
+/// Most bytes in it, and in one memory file of CUDA's.
 pub(super) const SCRATCH_BYTES_MAX: u64 = 256 << 20;
 /// The node of ROCm.
 pub const ROCM_NODE: &str = "/dev/kfd";
@@ -54,6 +54,12 @@ impl Driver {
     pub(super) const fn is_for_cuda(self) -> bool {
         matches!(self, Self::Nvidia | Self::Dxg)
     }
+}
+
+/// The longest file that the drivers behind these nodes write, in [`SCRATCH`] or in memory.
+pub(super) fn file_bytes_max(nodes: &[PathBuf]) -> u64 {
+    let writes = Driver::behind(nodes).iter().any(|driver| *driver != Driver::Drm);
+    if writes { SCRATCH_BYTES_MAX } else { 0 }
 }
 
 /// [`SCRATCH`], if these nodes come with it.

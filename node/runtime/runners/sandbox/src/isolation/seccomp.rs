@@ -211,6 +211,10 @@ fn allowed(calls: Calls, forks: bool, drivers: &[Driver]) -> Result<Rules, secco
         let kind = i64::from(libc::SOCK_SEQPACKET | libc::SOCK_CLOEXEC).unsigned_abs();
         let family = i64::from(libc::AF_UNIX).unsigned_abs();
         rules.insert(libc::SYS_socket, vec![when(&[(0, family), (1, kind), (2, 0)])?]);
+        // Some versions of the driver are reported to need a memory file. It adds nothing to what a GPU runner has: shared memory
+        // that only a control group counts, and executable mappings.
+        let ordinary_pages = masked(1, libc::MFD_HUGETLB.into(), 0)?;
+        rules.insert(libc::SYS_memfd_create, vec![ordinary_pages]);
     }
     if calls == Calls::Server {
         rules.entry(libc::SYS_socket).or_default().push(server::socket()?);

@@ -163,10 +163,12 @@ pub(super) const CONTROLS: &[u64] = &[
 pub(super) const CONTROL_OWNER: u64 = 0xff00;
 
 /// The library of NVIDIA's driver binds a socket of its own to an abstract name, which in this network namespace nobody else
-/// can reach, and takes away a file that is not there; refused either, it does not start.
+/// can reach, and takes away a file that is not there; refused either, it does not start. It also sizes its memory files.
 pub(super) const CUDA: &[libc::c_long] = &[
     libc::SYS_bind,
     libc::SYS_listen,
+    libc::SYS_ftruncate,
+    libc::SYS_unlinkat,
     #[cfg(target_arch = "x86_64")]
     libc::SYS_unlink,
 ];
@@ -200,6 +202,7 @@ pub(super) const INTERPRETER: &[libc::c_long] = &[
 pub(super) const WRITE: &[libc::c_long] = &[
     libc::SYS_mkdirat,
     libc::SYS_unlinkat,
+    libc::SYS_renameat,
     libc::SYS_renameat2,
     libc::SYS_ftruncate,
     libc::SYS_pwrite64,
@@ -245,7 +248,6 @@ pub(super) const INSTALL: &[libc::c_long] = &[
     libc::SYS_recvmmsg,
     libc::SYS_symlinkat,
     libc::SYS_linkat,
-    libc::SYS_renameat,
     libc::SYS_fchmod,
     libc::SYS_fchmodat,
     libc::SYS_fchdir,

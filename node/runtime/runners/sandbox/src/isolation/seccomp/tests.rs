@@ -155,6 +155,65 @@ fn a_gpu_runner_makes_the_one_kind_of_socket_that_its_driver_needs() {
 }
 
 #[test]
+fn only_a_cuda_runner_makes_memory_files_and_none_with_huge_pages() {
+    for calls in [Calls::Compute, Calls::Interpreter, Calls::Server] {
+        for driver in DRIVERS {
+            let makes = |flags: libc::c_uint| {
+                lets_through_with(calls, &[driver], libc::SYS_memfd_create, &[0, flags.into()])
+            };
+            assert_eq!(
+                makes(libc::MFD_CLOEXEC),
+                driver.is_for_cuda(),
+                "{calls:?} {driver:?}"
+            );
+            assert!(!makes(libc::MFD_CLOEXEC | libc::MFD_HUGETLB));
+        }
+        assert!(!lets_through(calls, libc::SYS_memfd_create, &[]));
+    }
+}
+
+/// aarch64 has only the second call of each pair, and its C library uses that one.
+#[test]
+#[cfg(target_arch = "x86_64")]
+fn a_legacy_call_is_allowed_only_together_with_its_form_on_aarch64() {
+    let pairs = [
+        (libc::SYS_access, libc::SYS_faccessat),
+        (libc::SYS_chmod, libc::SYS_fchmodat),
+        (libc::SYS_dup2, libc::SYS_dup3),
+        (libc::SYS_epoll_wait, libc::SYS_epoll_pwait),
+        (libc::SYS_fork, libc::SYS_clone),
+        (libc::SYS_getrlimit, libc::SYS_prlimit64),
+        (libc::SYS_link, libc::SYS_linkat),
+        (libc::SYS_lstat, libc::SYS_newfstatat),
+        (libc::SYS_mkdir, libc::SYS_mkdirat),
+        (libc::SYS_open, libc::SYS_openat),
+        (libc::SYS_pipe, libc::SYS_pipe2),
+        (libc::SYS_poll, libc::SYS_ppoll),
+        (libc::SYS_readlink, libc::SYS_readlinkat),
+        (libc::SYS_rename, libc::SYS_renameat),
+        (libc::SYS_rmdir, libc::SYS_unlinkat),
+        (libc::SYS_select, libc::SYS_pselect6),
+        (libc::SYS_stat, libc::SYS_newfstatat),
+        (libc::SYS_symlink, libc::SYS_symlinkat),
+        (libc::SYS_time, libc::SYS_clock_gettime),
+        (libc::SYS_unlink, libc::SYS_unlinkat),
+        (libc::SYS_utimes, libc::SYS_utimensat),
+        (libc::SYS_vfork, libc::SYS_clone),
+    ];
+    for calls in [Calls::Compute, Calls::Server, Calls::Interpreter, Calls::Install] {
+        for drivers in DRIVERS.chunks(1).chain([&[][..]]) {
+            let rules = allowed(calls, false, drivers).unwrap();
+            for (legacy, generic) in pairs.iter().filter(|(legacy, _)| rules.contains_key(legacy)) {
+                assert!(
+                    rules.contains_key(generic),
+                    "{calls:?} {drivers:?}: call {legacy}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
 fn no_socket_is_asked_about_the_network_and_no_debugger_let_in() {
     for calls in [Calls::Compute, Calls::Interpreter, Calls::Server] {
         let controls = |command| lets_through_with(calls, &DRIVERS, libc::SYS_ioctl, &[3, command]);
