@@ -82,7 +82,14 @@ pub(crate) fn failed(device: Device, cause: &str) -> Failure {
             "NVIDIA driver 580 or later, and the Python package onnxruntime-gpu[cuda,cudnn] (see docs/guides/gpus.md)"
         }
     };
-    let cause = cause.split_whitespace().collect::<Vec<_>>().join(" ");
+    // ONNX Runtime surrounds CUDA's error with source locations and signatures.
+    let mut parts = cause.split(" ; ");
+    let of_cuda = parts.find_map(|part| part.get(part.find("CUDA failure")?..));
+    let cause = of_cuda
+        .unwrap_or(cause)
+        .split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ");
     let message = format!(
         "{device} is unavailable: {cause}; ONNX models need {fix} in the environment where fieldmark is installed"
     );
@@ -98,7 +105,9 @@ pub(crate) fn execution(settings: &Settings) -> Option<ExecutionProviderDispatch
     Some(match settings.device {
         Device::Cpu | Device::Auto => return None,
         Device::Cuda(_) => {
-            let provider = CUDA::default().with_device_id(i32::try_from(number).unwrap_or(i32::MAX));
+            // TF32 keeps 10 bits of the mantissa, so scores would depend on the device.
+            let provider = CUDA::default().with_tf32(false);
+            let provider = provider.with_device_id(i32::try_from(number).unwrap_or(i32::MAX));
             bytes.into_iter().fold(provider, CUDA::with_memory_limit).build()
         }
         Device::Amd(_) => MIGraphX::default()
@@ -153,6 +162,15 @@ pub(crate) fn set(name: &str, value: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn cudas_error_is_reported_without_source_locations() {
+        let cause = "/src/info.cc:66 Parse Failed: CUDA failure 802: system not yet initialized ; GPU=-1 ; file=/src/info.cc";
+        let message = failed(Device::Cuda(0), cause).message;
+        let expected =
+            "cuda:0 is unavailable: CUDA failure 802: system not yet initialized; ONNX models need";
+        assert!(message.starts_with(expected), "{message}");
+    }
 
     #[test]
     fn nvidias_packages_are_found_where_pip_puts_them_for_the_cuda_of_the_provider() {

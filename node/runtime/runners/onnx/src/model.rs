@@ -204,6 +204,11 @@ mod tests {
         })
     }
 
+    #[test]
+    fn the_convolution_that_warms_up_cudnn_is_a_valid_model() {
+        assert_eq!(warm_up::convolve(environment(), &Settings::default()), Ok(()));
+    }
+
     fn model(bytes: &[u8], inputs: &[&str], outputs: &[&str]) -> Result<OnnxModel, Failure> {
         let session = session(environment(), &Settings::default(), bytes).unwrap();
         let own = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();

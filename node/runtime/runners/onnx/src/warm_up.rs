@@ -1,7 +1,7 @@
 //! Opens ONNX Runtime and runs a model of our own once, with one thread, while files can still be opened.
 
 use crate::load::{Settings, session};
-use fieldmark_sandbox::Library;
+use fieldmark_sandbox::{Device, Library};
 use ort::environment::Environment;
 use ort::value::Tensor;
 use std::path::Path;
@@ -18,26 +18,24 @@ pub(crate) fn number(field: u8, value: u8) -> Vec<u8> {
 }
 
 /// The model `y = x · x`, a product of FP32 matrices of any size: a heavy kernel, so that its choice is made.
-/// Every part is shorter than 128 bytes.
 pub(crate) fn product() -> Vec<u8> {
-    let value = |name: &[u8]| {
-        let free = |name: &[u8]| field(1, &field(2, name));
-        let shape = field(2, &[free(b"n"), free(b"n")].concat());
+    binary(b"MatMul", b"nn", b"nn")
+}
+
+/// The model `y = operator(x, x)` of FP32 tensors. Each letter of a shape names a free dimension. Every part is shorter than 128 bytes.
+fn binary(operator: &[u8], input_shape: &[u8], output_shape: &[u8]) -> Vec<u8> {
+    let value = |name: &[u8], shape: &[u8]| {
+        let free = |letter: &u8| field(1, &field(2, &[*letter]));
+        let shape = field(2, &shape.iter().flat_map(free).collect::<Vec<u8>>());
         let tensor = field(1, &[number(1, 1), shape].concat());
         [field(1, name), field(2, &tensor)].concat()
     };
-    let node = [
-        field(1, b"x"),
-        field(1, b"x"),
-        field(2, b"y"),
-        field(4, b"MatMul"),
-    ]
-    .concat();
+    let node = [field(1, b"x"), field(1, b"x"), field(2, b"y"), field(4, operator)].concat();
     let graph = [
         field(1, &node),
-        field(2, b"product"),
-        field(11, &value(b"x")),
-        field(12, &value(b"y")),
+        field(2, b"warm-up"),
+        field(11, &value(b"x", input_shape)),
+        field(12, &value(b"y", output_shape)),
     ]
     .concat();
     [number(1, 8), field(7, &graph), field(8, &number(2, 13))].concat()
@@ -74,17 +72,40 @@ pub(crate) fn require_one_thread() -> Result<(), String> {
     }
 }
 
-/// Runs the product once.
+/// Runs the product once, and on CUDA also a convolution.
 pub(crate) fn run(environment: &Environment, settings: &Settings) -> Result<(), String> {
+    if compute(environment, settings, &product(), &[2, 2])? != [7.0, 10.0, 15.0, 22.0] {
+        return Err("the warm-up multiplication returned a wrong result".to_owned());
+    }
+    match settings.device {
+        Device::Cuda(_) => convolve(environment, settings),
+        _ => Ok(()),
+    }
+}
+
+/// Convolves a tensor with itself. cuDNN loads its engines only now, so a broken installation fails before a request does.
+pub(crate) fn convolve(environment: &Environment, settings: &Settings) -> Result<(), String> {
+    let model = binary(b"Conv", b"ccnn", b"cccc");
+    // Winograd and FFT convolutions are not exact.
+    match compute(environment, settings, &model, &[1, 1, 2, 2])?.as_slice() {
+        [sum] if (sum - 30.0).abs() < 0.01 => Ok(()),
+        _ => Err("the warm-up convolution returned a wrong result".to_owned()),
+    }
+}
+
+/// The output of `model` for the numbers 1 to 4 in the given shape.
+fn compute(
+    environment: &Environment,
+    settings: &Settings,
+    model: &[u8],
+    shape: &[i64],
+) -> Result<Vec<f32>, String> {
     let told = |error: ort::Error| error.message().to_owned();
-    let mut session = session(environment, settings, &product()).map_err(told)?;
-    let input = Tensor::from_array(([2_i64, 2], vec![1.0_f32, 2.0, 3.0, 4.0])).map_err(told)?;
+    let mut session = session(environment, settings, model).map_err(told)?;
+    let input = Tensor::from_array((shape.to_vec(), vec![1.0_f32, 2.0, 3.0, 4.0])).map_err(told)?;
     let outputs = session.run(vec![("x", input)]).map_err(told)?;
-    let product = outputs
+    let output = outputs
         .get("y")
         .and_then(|value| value.try_extract_tensor::<f32>().ok());
-    match product {
-        Some((_, [7.0, 10.0, 15.0, 22.0])) => Ok(()),
-        _ => Err("the warm-up multiplication returned a wrong result".to_owned()),
-    }
+    Ok(output.map(|(_, values)| values.to_vec()).unwrap_or_default())
 }

@@ -9,7 +9,7 @@ use fieldmark_sandbox::isolation::Grant;
 use crate::{bootstrap, grants};
 
 /// Settings that the libraries read when they are imported.
-const VARIABLES: [(&str, &str); 7] = [
+const VARIABLES: [(&str, &str); 8] = [
     ("HF_HUB_OFFLINE", "1"),
     ("HF_HUB_DISABLE_PROGRESS_BARS", "1"),
     // By default, transformers downloads and loads kernels from the hub if the package `kernels` is installed.
@@ -19,6 +19,8 @@ const VARIABLES: [(&str, &str); 7] = [
     ("TOKENIZERS_PARALLELISM", "false"),
     // A generation config can request torch.compile, which runs a compiler.
     ("TORCH_COMPILE_DISABLE", "1"),
+    // PyTorch lets cuDNN use TF32, with which scores would depend on the device.
+    ("NVIDIA_TF32_OVERRIDE", "0"),
     // There is no /etc/passwd to look it up in.
     ("USER", "fieldmark"),
 ];

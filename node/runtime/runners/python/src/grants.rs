@@ -99,6 +99,8 @@ pub(crate) fn variables(threads: &str, level: IsolationMode) -> BTreeMap<String,
         .map(|name| ((*name).to_owned(), threads.to_owned()))
         .collect();
     variables.insert("OMP_WAIT_POLICY".to_owned(), "passive".to_owned());
+    // PyTorch 2.14 otherwise runs some eager operators through Triton's compiler, which cannot start in the sandbox.
+    variables.insert("TORCH_DISABLE_NATIVE_JIT".to_owned(), "1".to_owned());
     variables.insert("LC_ALL".to_owned(), "C.UTF-8".to_owned());
     if level != IsolationMode::Off {
         // At the reduced levels programs are visible but cannot run. `ctypes.util.find_library` fails if it sees a compiler.

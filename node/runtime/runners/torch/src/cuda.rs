@@ -20,6 +20,9 @@ const SETTINGS: &str = "PYTORCH_CUDA_ALLOC_CONF";
 pub(crate) fn open(options: &Options) -> Result<Reach, Failure> {
     // First whether there is a device at all: that is the likelier want, and the better message.
     gpu_reach(options)?;
+    // libtorch lets cuDNN use TF32, with which scores would depend on the device.
+    // SAFETY: before the layers this process has one thread, which they verify.
+    unsafe { std::env::set_var("NVIDIA_TF32_OVERRIDE", "0") };
     // Behind the layers only real paths exist, and it opens further libraries beside itself.
     let named = options.libraries.as_ref().map(|folder| folder.join(LIBRARY));
     let named = named.map(|path| path.canonicalize().unwrap_or(path));
