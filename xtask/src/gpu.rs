@@ -3,11 +3,15 @@
 //! It gets the CUDA libraries where there is NVIDIA's driver, builds the binaries, and starts the supervisor's example `gpu`, which
 //! prints the table of `docs/reference/benchmarks.md`. Without a GPU that has the processor's column alone, which is no failure.
 //! Then an end-to-end test joins a challenge in trusted mode on the GPU and on the CPU, and compares the noiseless sums.
+//!
+//! Without NVIDIA's driver, the stub-driver test ([`stub`]) runs first.
+
+mod stub;
 
 use std::path::Path;
 use std::process::{Command, ExitCode};
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use fieldmark_tests::SMOL_Q4;
 
 use crate::process;
@@ -33,7 +37,14 @@ pub(crate) fn run(workspace: &Workspace) -> Result<ExitCode> {
         false => setup::ensure(workspace)?,
     }
     let programs = workspace.build(&[PROGRAMS, &["--example", "gpu"]].concat())?;
-    let mut check = Command::new(programs.path(LAUNCHER)?.with_file_name("examples/gpu"));
+    let binaries = programs
+        .path(LAUNCHER)?
+        .parent()
+        .context("the launcher is in no directory")?;
+    if !has_cuda {
+        stub::run(workspace, binaries)?;
+    }
+    let mut check = Command::new(binaries.join("examples/gpu"));
     if let Some(folder) = language_models::ensure()? {
         check.env("FIELDMARK_GGUF", folder.join(SMOL_Q4).with_extension("gguf"));
         // The user's goes first: that of the tests is built for the processor.

@@ -1,7 +1,7 @@
-//! Commands on a made-up machine with one GPU of AMD, whose nodes are those of `/dev/null`. No driver takes part.
+//! Commands on imitated machines: one with an AMD GPU and no driver, and one with an NVIDIA GPU and a stub driver (`tests/gpu`).
 //!
 //! What this guards: a node that a model cannot open, or gets unasked; a GPU that does not work and ends a command instead of being
-//! passed over; one that was named and is silently left out.
+//! passed over; one that was named and is silently left out; one that `doctor` calls usable although CUDA does not start.
 //!
 //! Only root can make nodes; for others these say so and end.
 
@@ -55,19 +55,55 @@ def predict(model, inputs):
     return [" ".join(seen)]
 "#;
 
-/// Runs a command on that machine; nothing where it cannot be made.
+const NVIDIA_MACHINE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/gpu/machine.sh");
+const RENT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/exports/rent.onnx");
+const RENTS: &str = "rooms,age,label\n10,20,73\n20,20,148\n30,20,223\n";
+
+/// Runs a command on the AMD machine; nothing where it cannot be made.
 fn typed(folder: &Path, words: &[&str]) -> Result<Option<CommandOutput>> {
-    let programs = Programs::beside_this_test()?;
+    typed_on(
+        &["-ec", MACHINE, "sh"],
+        &Programs::beside_this_test()?,
+        folder,
+        words,
+    )
+}
+
+/// The same on the NVIDIA machine, where `cuInit` returns `status` and `CUDA_VISIBLE_DEVICES` is `visible`.
+fn typed_on_nvidia(
+    folder: &Path,
+    status: &str,
+    visible: &str,
+    words: &[&str],
+) -> Result<Option<CommandOutput>> {
+    let programs = Programs::beside_this_test()?.with_env("CUDA_VISIBLE_DEVICES", visible);
+    let directory = folder.join("machine");
+    typed_on(
+        &[NVIDIA_MACHINE, &directory.to_string_lossy(), status],
+        &programs,
+        folder,
+        words,
+    )
+}
+
+/// Runs a command on the machine that `sh` makes with the arguments `machine`.
+fn typed_on(
+    machine: &[&str],
+    programs: &Programs,
+    folder: &Path,
+    words: &[&str],
+) -> Result<Option<CommandOutput>> {
     let on_machine = |words: &[&str], program: &Path| {
         let mut command = programs.leashed(Path::new("unshare"));
         command
-            .args(["--mount", "sh", "-ec", MACHINE, "sh"])
+            .args(["--mount", "sh"])
+            .args(machine)
             .arg(program)
             .args(words);
         command
             .current_dir(folder)
             .env("FIELDMARK_DATA", folder.join("data"));
-        answer(&programs, command, WORK_MAX)
+        answer(programs, command, WORK_MAX)
     };
     let tried = on_machine(&[], Path::new("true"))?;
     if tried.code != Some(0) {
@@ -113,12 +149,8 @@ fn a_python_model_gets_the_gpu_that_was_named_and_otherwise_none() -> Result<()>
 #[test]
 fn a_chosen_gpu_that_fails_is_passed_over_with_a_word_and_a_named_one_is_not() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let model = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/exports/rent.onnx");
-    fs::write(
-        folder.path().join("rents.csv"),
-        "rooms,age,label\n10,20,73\n20,20,148\n30,20,223\n",
-    )?;
-    let evaluate = ["evaluate", model, "--dataset", "rents.csv"];
+    fs::write(folder.path().join("rents.csv"), RENTS)?;
+    let evaluate = ["evaluate", RENT, "--dataset", "rents.csv"];
     let Some(chosen) = typed(folder.path(), &evaluate)? else {
         return Ok(());
     };
@@ -145,16 +177,8 @@ fn doctor_names_the_gpu_and_what_each_runtime_lacks_for_it() -> Result<()> {
         return Ok(());
     };
     let told = told.json()?;
-    let said = |name: &str, field: &str| {
-        let mut checks = told["checks"].as_array().into_iter().flatten();
-        let check = checks.find(|check| check["name"] == name && check["required"] == false);
-        check
-            .and_then(|check| check.get(field))
-            .and_then(Value::as_str)
-            .unwrap_or_default()
-            .to_owned()
-    };
-    let gpu = "AMD GPU 1002:ffff, 8.00 GiB of memory, 8.00 GiB free; usable by transformers, python";
+    let said = |name: &str, field: &str| reported(&told, name, field);
+    let gpu = "AMD GPU 1002:ffff, 8.00 GiB of memory, 8.00 GiB free; usable by python";
     assert_eq!(said("GPU amd:0", "detail"), gpu, "{told}");
     assert!(
         said("GPU amd:0 for torchscript", "fix").contains("ONNX"),
@@ -165,5 +189,58 @@ fn doctor_names_the_gpu_and_what_each_runtime_lacks_for_it() -> Result<()> {
         "{told}"
     );
     assert!(said("GPU amd:0 for gguf", "fix").contains("llama"), "{told}");
+    assert!(!said("GPU amd:0 for transformers", "detail").is_empty(), "{told}");
+    Ok(())
+}
+
+/// A field of an optional check in `doctor`'s report; empty if there is none.
+fn reported(report: &Value, name: &str, field: &str) -> String {
+    let mut checks = report
+        .get("checks")
+        .and_then(Value::as_array)
+        .into_iter()
+        .flatten();
+    let check = checks.find(|check| check["name"] == name && check["required"] == false);
+    let text = check.and_then(|check| check.get(field)).and_then(Value::as_str);
+    text.unwrap_or_default().to_owned()
+}
+
+#[test]
+#[ignore = "slow: starts many processes"]
+fn doctor_calls_a_mig_slice_usable_only_if_cuda_starts() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    for (status, verdict, warning) in [
+        ("0", "; usable by python", ""),
+        ("999", "; no runtime can use it", "cuInit returned CUDA error 999"),
+    ] {
+        let Some(doctor) = typed_on_nvidia(folder.path(), status, "MIG-aaaa", &["doctor", "--json"])? else {
+            return Ok(());
+        };
+        let report = doctor.json()?;
+        let gpu = reported(&report, "GPU cuda:0", "detail");
+        assert!(
+            gpu.starts_with("NVIDIA A100 MIG 1g.10gb") && gpu.ends_with(verdict),
+            "{report}"
+        );
+        assert_eq!(
+            reported(&report, "GPU cuda:0 for python", "detail"),
+            warning,
+            "{report}"
+        );
+    }
+    Ok(())
+}
+
+#[test]
+fn auto_reports_a_visible_device_that_does_not_exist() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    fs::write(folder.path().join("rents.csv"), RENTS)?;
+    let evaluate = ["evaluate", RENT, "--dataset", "rents.csv"];
+    let Some(evaluated) = typed_on_nvidia(folder.path(), "0", "MIG-ffff", &evaluate)? else {
+        return Ok(());
+    };
+    let notes = evaluated.success()?.stderr;
+    let expected = "rent runs on the CPU: CUDA_VISIBLE_DEVICES contains \"MIG-ffff\", which matches no GPU";
+    assert!(notes.contains(expected), "{notes}");
     Ok(())
 }

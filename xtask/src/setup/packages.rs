@@ -64,6 +64,14 @@ pub(crate) const OLDEST_TRANSFORMERS: Packages = Packages {
     prefix: "oldest-transformers",
 };
 
+/// ONNX Runtime for CUDA 13, whose NVIDIA libraries are those of [`TRANSFORMERS`].
+pub(crate) const ONNX_RUNTIME_GPU: Packages = Packages {
+    variable: "FIELDMARK_ONNX_RUNTIME_GPU",
+    title: "onnxruntime-gpu for the stub-driver test (350 MB on disk)",
+    requirements: "tests/gpu/requirements.txt",
+    prefix: "onnxruntime-gpu",
+};
+
 /// ONNX Runtime and what reads data for it, beside which `evaluate` is measured.
 pub(crate) const EVALUATION: Packages = Packages {
     variable: "FIELDMARK_EVALUATION",

@@ -1,11 +1,13 @@
 //! The checks of `llama-server`, transformers and GPUs. None is required: every model runs on the processor.
 
+mod probes;
+
 use std::path::Path;
 
 use fieldmark_package::transformers::Installation;
-use fieldmark_protocol::runtime::Runtime;
 use fieldmark_supervisor::{Gpu, LlamaServer, Machine, Memory, SupervisorConfig, WSL_NODE, probe_gpu};
 
+use self::probes::Probes;
 use super::Check;
 use crate::commands::block_on;
 use crate::text;
@@ -37,31 +39,20 @@ pub(super) fn transformers() -> Check {
     }
 }
 
-/// Each GPU, and which of the installed runtimes reach it, by `config`; without one no runner starts.
+/// Each GPU, and which of the installed runtimes can start it. Without `config`, none can.
 pub(super) fn gpus(config: Option<&SupervisorConfig>) -> anyhow::Result<Vec<Check>> {
     let machine = Machine::here();
     let mut checks = Vec::new();
-    for gpu in &machine.gpus {
-        let (mut reaching, mut others) = (Vec::new(), Vec::new());
-        for (config, facts) in config
-            .iter()
-            .flat_map(|config| Runtime::known().iter().map(move |facts| (config, facts)))
-        {
-            if !config.runners.contains_key(facts.runner) {
-                continue;
-            }
-            match block_on(Box::pin(probe_gpu(config, facts.runtime.clone(), gpu.device)))? {
-                Ok(()) => reaching.push(facts.name),
-                Err(cause) => {
-                    let own = format!("{} is unavailable: ", gpu.device);
-                    let name = format!("GPU {} for {}", gpu.device, facts.name);
-                    others.push(failed(&name, cause.strip_prefix(&own).unwrap_or(&cause)));
-                }
+    match config {
+        Some(config) if !machine.gpus.is_empty() => {
+            let probes = Probes::new(config)?;
+            for gpu in &machine.gpus {
+                checks.extend(probed(gpu, config, &probes)?);
             }
         }
-        checks.push(described(gpu, &reaching));
-        checks.append(&mut others);
+        _ => checks.extend(machine.gpus.iter().map(|gpu| described(gpu, &[]))),
     }
+    checks.extend(machine.unmatched_warning().map(|warning| failed("GPU", &warning)));
     for name in &machine.unreached {
         let fix = "install its driver; in a container, pass through the device nodes (Docker: --gpus all, or --device \
              /dev/dri --device /dev/kfd)";
@@ -78,6 +69,27 @@ pub(super) fn gpus(config: Option<&SupervisorConfig>) -> anyhow::Result<Vec<Chec
         let detail = format!("{none}; models run on the CPU{}", memory.unwrap_or_default());
         checks.push(Check::good("GPU", detail).optional());
     }
+    Ok(checks)
+}
+
+/// The line of one GPU, followed by a warning for each runtime that cannot start it.
+fn probed(gpu: &Gpu, config: &SupervisorConfig, probes: &Probes) -> anyhow::Result<Vec<Check>> {
+    let (mut reaching, mut checks) = (Vec::new(), Vec::new());
+    for (runtime, spec) in &probes.specs {
+        let started = match spec.clone() {
+            Ok(spec) => block_on(Box::pin(probe_gpu(config, spec, gpu.device)))?,
+            Err(cause) => Err(cause),
+        };
+        match started {
+            Ok(()) => reaching.push(*runtime),
+            Err(cause) => {
+                let own = format!("{} is unavailable: ", gpu.device);
+                let name = format!("GPU {} for {runtime}", gpu.device);
+                checks.push(failed(&name, cause.strip_prefix(&own).unwrap_or(&cause)));
+            }
+        }
+    }
+    checks.insert(0, described(gpu, &reaching));
     Ok(checks)
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use fieldmark_supervisor::{Adapter, PythonRelease, RunnerSpec};
 use serde::Deserialize;
 
 use crate::python::Interpreter;
@@ -78,6 +79,24 @@ impl Installation {
     #[must_use]
     pub fn version(&self) -> &str {
         &self.layout.version
+    }
+
+    /// A runner that imports these packages and starts PyTorch on its device, without a model. `package` is any directory that it
+    /// may read.
+    #[must_use]
+    pub fn device_check(self, name: &str, package: &Path) -> RunnerSpec {
+        let adapter = Adapter {
+            task: "device-check",
+            import_paths: self.layout.import_paths,
+            library_paths: self.layout.library_paths,
+        };
+        let release = PythonRelease {
+            package: package.to_owned(),
+            entry: String::new(),
+            environment: None,
+            interpreter: self.interpreter.executable,
+        };
+        RunnerSpec::transformers(name, release, adapter)
     }
 
     /// Whether transformers is known to have no model class of this name.

@@ -123,7 +123,9 @@ def _device(settings):
     try:
         torch.zeros(1, device=device)
     except (AssertionError, RuntimeError) as error:
-        raise Failure(DEVICE, f"{settings['device']} is unavailable to PyTorch {torch.__version__}: {error}") from None
+        cause = f"PyTorch {torch.__version__} cannot start it: " + str(error).strip().partition("\n")[0][:400]
+        fix = "install a PyTorch build that supports this GPU and its driver (see docs/guides/gpus.md)"
+        raise Failure(DEVICE, f"{settings['device']} is unavailable: {cause}; {fix}") from None
     if settings["gpu_memory_bytes_max"]:
         backend = getattr(torch, device.type)
         total = backend.get_device_properties(device).total_memory
@@ -403,7 +405,18 @@ class ImageEmbedding(ImageTask):
         return {"embedding": self.rows(inputs, select)}
 
 
+class DeviceCheck:
+    """The task of `fieldmark doctor`: one product on the device, which also starts its BLAS library. It serves no requests."""
+
+    LIBRARIES, predict = "", None
+
+    def __init__(self, folder: str, device: "torch.device") -> None:
+        ones = torch.ones(16, 16, device=device)
+        (ones @ ones).cpu()
+
+
 TASKS = {
+    "device-check": DeviceCheck,
     "text-classification": TextClassification,
     "feature-extraction": Embedding,
     "image-classification": ImageClassification,
