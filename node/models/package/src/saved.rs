@@ -187,7 +187,7 @@ impl SavedModel {
 
     async fn convert_program(&self, job: &Job<'_>) -> Result<(), PackageError> {
         let builder = job.builder;
-        let found = Installation::find(&builder.python).map_err(|error| match error {
+        let found = Installation::with_torch(&builder.python).map_err(|error| match error {
             PackageError::Transformers { problem, python } => self.refused(&format!(
                 "{}: {problem}; run `pip install torch`, select another interpreter with --python, or save the model with \
                  torch.onnx.export",
@@ -196,7 +196,7 @@ impl SavedModel {
             other => other,
         })?;
         let Installation { interpreter, layout } = found;
-        let exporter = match layout.import_paths.is_empty() {
+        let exporter = match layout.has("onnxscript") && layout.has("onnxruntime") {
             true => Ok(job.given()),
             false => Box::pin(environment::exporter(&interpreter, builder)).await,
         };

@@ -14,6 +14,9 @@ use crate::{PackageError, files};
 /// detection models that they save.
 const VERSION_MIN: (u32, u32) = (5, 1);
 
+/// Returns what an installation lacks.
+type Check = fn(&Layout) -> Result<(), String>;
+
 /// An interpreter that has the packages.
 #[derive(Debug, Clone)]
 pub struct Installation {
@@ -37,15 +40,27 @@ impl Installation {
     /// # Errors
     /// [`PackageError::Transformers`] if a package is missing or has an unsupported version.
     pub fn find(python: &Path) -> Result<Self, PackageError> {
+        Self::first(python, Layout::check)
+    }
+
+    /// As [`Self::find`], but only torch is required, to convert `.pt2` files.
+    pub(crate) fn with_torch(python: &Path) -> Result<Self, PackageError> {
+        Self::first(python, |layout| match layout.has("torch") {
+            true => Ok(()),
+            false => Err("PyTorch is not installed".to_owned()),
+        })
+    }
+
+    fn first(python: &Path, check: Check) -> Result<Self, PackageError> {
         let own = std::env::current_exe()
             .ok()
             .and_then(|program| own_python(&program));
         let own = own.filter(|own| python == Path::new("python3") && own.is_file());
-        own.and_then(|own| Self::of(&own).ok())
-            .map_or_else(|| Self::of(python), Ok)
+        own.and_then(|own| Self::of(&own, check).ok())
+            .map_or_else(|| Self::of(python, check), Ok)
     }
 
-    fn of(python: &Path) -> Result<Self, PackageError> {
+    fn of(python: &Path, check: Check) -> Result<Self, PackageError> {
         let interpreter = Interpreter::find(python)?;
         let failed = |problem: String| PackageError::Transformers {
             python: python.to_owned(),
@@ -71,7 +86,7 @@ impl Installation {
                 stderr.lines().last().unwrap_or_default()
             ))
         })?;
-        layout.check().map_err(failed)?;
+        check(&layout).map_err(failed)?;
         Ok(Self { interpreter, layout })
     }
 
@@ -128,9 +143,14 @@ impl Installation {
 }
 
 impl Layout {
+    /// Whether one of the packages that `installation.py` looks for is installed.
+    pub(crate) fn has(&self, package: &str) -> bool {
+        self.packages.contains_key(package)
+    }
+
     fn check(&self) -> Result<(), String> {
         let mut required = ["transformers", "torch"].into_iter();
-        if let Some(missing) = required.find(|name| !self.packages.contains_key(*name)) {
+        if let Some(missing) = required.find(|name| !self.has(name)) {
             return Err(format!(
                 "Transformers models need the package {missing}, which is not installed"
             ));
