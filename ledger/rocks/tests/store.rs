@@ -315,6 +315,37 @@ fn a_damaged_folder_is_refused_with_what_to_do() {
     }
 }
 
+/// RocksDB opens only 16 tables at first, and blob files only on use.
+#[test]
+fn a_reader_notices_the_loss_of_any_one_of_many_files() {
+    let whole = tempfile::tempdir().unwrap();
+    for key in 0..3_u8 {
+        let mut store = RocksStore::open(whole.path()).unwrap();
+        for column in Column::ALL {
+            write(&mut store, column, &[0xff, key], &[key; 2048]);
+        }
+    }
+    // Opening moves the log into tables.
+    drop(RocksStore::open(whole.path()).unwrap());
+    let entries = std::fs::read_dir(whole.path()).unwrap();
+    let names: Vec<String> = entries
+        .map(|entry| entry.unwrap().file_name().into_string().unwrap())
+        .collect();
+    let ending_in = |ending: &'static str| names.iter().filter(move |name| name.ends_with(ending));
+    assert!(
+        ending_in(".sst").count() > 16 && ending_in(".blob").count() > 0,
+        "{names:?}"
+    );
+    for lost in ending_in(".sst").chain(ending_in(".blob")) {
+        let copy = tempfile::tempdir().unwrap();
+        for name in names.iter().filter(|name| *name != lost) {
+            std::fs::copy(whole.path().join(name), copy.path().join(name)).unwrap();
+        }
+        let error = RocksStore::read_only(copy.path()).expect_err(lost);
+        assert!(matches!(error, OpenError::Damaged { .. }), "{lost}: {error:?}");
+    }
+}
+
 #[test]
 fn a_store_that_was_never_finished_is_made_again() {
     let dir = tempfile::tempdir().unwrap();
