@@ -108,6 +108,12 @@ class ExportedPrograms(unittest.TestCase):
         torch.testing.assert_close(self.outputs("mixed", x=rows), {"output": module(rows)})
         self.assert_accuracy("mixed.pt2", module)
 
+    def test_an_example_that_cannot_reveal_mixed_records_keeps_its_batch_size(self) -> None:
+        # The export makes a constant of the first index, so that every record of a larger batch would read the first.
+        module = Function(lambda ids: ids.float()[torch.arange(ids.shape[0]), ids.argmax(1)])
+        save("pooled.pt2", module, torch.ones(1, 4, dtype=torch.long))
+        self.assertIn("the batch size is fixed at 1", " ".join(self.ask("import", "--from", "pooled.pt2")["notes"]))
+
     def test_programs_without_reproducible_outputs_are_refused(self) -> None:
         save("training.pt2", nn.Dropout(), torch.rand(3, 2))
         self.assert_refused(r"training mode; call model\.eval", "training.pt2")

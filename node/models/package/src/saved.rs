@@ -205,7 +205,7 @@ impl SavedModel {
                 "cannot install PyTorch's ONNX exporter: {error}. Install onnxscript and onnxruntime next to PyTorch instead"
             ))
         })?;
-        let imports = layout.import_paths.iter().map(|path| option("import-path", path));
+        let imports = layout.package_paths().map(|path| option("import-path", path));
         let libraries = layout
             .library_paths
             .iter()

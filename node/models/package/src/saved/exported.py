@@ -122,7 +122,9 @@ def convert(path: Path, run: Runner) -> bytes:
         notes = []
         if size := _fixed_batch_size(original, trials[0]):
             with suppress(Exception):
-                return _checked(original, _rebatched(trials) + _shortened(original), run, batch_size=size)
+                rebatched = _rebatched(trials)
+                if all(map(_varies, rebatched[0].outputs)):
+                    return _checked(original, rebatched + _shortened(original), run, batch_size=size)
             notes = [f"the batch size is fixed at {size}; for a variable one, export the model with dynamic_shapes"]
         return _checked(original, trials + _shortened(original), run, notes=notes)
     except (ConversionError, MemoryError):
@@ -181,6 +183,12 @@ def _rebatched(trials: list[Trial]) -> list[Trial]:
     return [Trial(inputs, outputs), Trial([tensor[:1] for tensor in inputs], [tensor[:1] for tensor in outputs])]
 
 
+def _varies(output: torch.Tensor) -> bool:
+    """Returns whether the records have clearly different values. Otherwise no trial could show that a batch mixes them up."""
+    values = output.numpy()
+    return not numpy.isclose(values, values[:1], rtol=0, atol=4 * _tolerance(values), equal_nan=True).all()
+
+
 def _shortened(original: Original) -> list[Trial]:
     """Returns a trial with smaller dynamic dimensions, if the program has any and accepts that size."""
     inputs = list(original.example)
@@ -225,12 +233,15 @@ def _strip(graph: Any) -> None:
                 _strip(attribute.g)
 
 
+def _tolerance(expected: Any) -> float:
+    if expected.dtype.kind != "f":
+        return 0.0
+    largest = float(numpy.abs(expected[numpy.isfinite(expected)]).max(initial=1e-3))
+    return largest * (_HALF_TOLERANCE if expected.dtype == "float16" else _TOLERANCE)
+
+
 def _compare(name: str, expected: Any, found: Any) -> None:
     if expected.shape != found.shape:
         raise ConversionError(f"output '{name}' has the shape {found.shape}, but the original's has {expected.shape}")
-    tolerance = 0.0
-    if expected.dtype.kind == "f":
-        largest = float(numpy.abs(expected[numpy.isfinite(expected)]).max(initial=1e-3))
-        tolerance = largest * (_HALF_TOLERANCE if expected.dtype == "float16" else _TOLERANCE)
-    if wrong := (~numpy.isclose(found, expected, rtol=0, atol=tolerance, equal_nan=True)).sum():
+    if wrong := (~numpy.isclose(found, expected, rtol=0, atol=_tolerance(expected), equal_nan=True)).sum():
         raise ConversionError(f"output '{name}' differs from the original's in {wrong} of {expected.size} values")

@@ -148,6 +148,17 @@ impl Layout {
         self.packages.contains_key(package)
     }
 
+    /// The import paths that untrusted code may read. A project directory with an editable installation is not among them.
+    pub(crate) fn package_paths(&self) -> impl Iterator<Item = &PathBuf> {
+        self.import_paths.iter().filter(|path| {
+            let has_package = self
+                .packages
+                .values()
+                .any(|package| package.parent() == Some(path.as_path()));
+            has_package || path.ends_with("site-packages") || path.ends_with("dist-packages")
+        })
+    }
+
     fn check(&self) -> Result<(), String> {
         let mut required = ["transformers", "torch"].into_iter();
         if let Some(missing) = required.find(|name| !self.has(name)) {
@@ -179,4 +190,23 @@ pub(super) fn own_python(program: &Path) -> Option<PathBuf> {
             .join("bin")
             .join(versioned.file_name()?),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_conversion_cannot_read_a_project_on_the_import_path() {
+        let layout = Layout {
+            import_paths: ["/project", "/target", "/venv/site-packages"]
+                .map(PathBuf::from)
+                .into(),
+            library_paths: Vec::new(),
+            packages: [("torch".to_owned(), PathBuf::from("/target/torch"))].into(),
+            version: String::new(),
+        };
+        let readable: Vec<_> = layout.package_paths().collect();
+        assert_eq!(readable, ["/target", "/venv/site-packages"].map(Path::new));
+    }
 }
