@@ -64,9 +64,7 @@ impl RocksStore {
     /// # Errors
     /// As [`Self::open`].
     pub fn read_only(dir: &Path) -> Result<Self, OpenError> {
-        let mut store = Self::new(open::read_only(dir, &format::CURRENT)?, dir);
-        store.reader.is_secondary = true;
-        Ok(store)
+        open::read_only(dir, &format::CURRENT).map(|db| Self::new(db, dir))
     }
 
     /// Opens the store for a few commits, and closes it again. Others who open it meanwhile wait instead of failing.
@@ -84,7 +82,6 @@ impl RocksStore {
             reader: RocksReader {
                 db: Arc::new(db),
                 dir: dir.into(),
-                is_secondary: false,
             },
         }
     }
@@ -148,8 +145,6 @@ impl Store for RocksStore {
 pub struct RocksReader {
     db: Arc<DB>,
     dir: Arc<Path>,
-    /// A secondary instance does not support snapshots. It needs none, because it never catches up with the writer.
-    is_secondary: bool,
 }
 
 impl std::fmt::Debug for RocksReader {
@@ -166,7 +161,7 @@ impl RocksReader {
     pub fn snapshot(&self) -> RocksSnapshot<'_> {
         RocksSnapshot {
             reader: self,
-            snapshot: (!self.is_secondary).then(|| self.db.snapshot()),
+            snapshot: self.db.snapshot(),
         }
     }
 
@@ -262,7 +257,7 @@ impl Read for RocksReader {
 /// The store at one moment. Drop it soon: the engine keeps what it shows.
 pub struct RocksSnapshot<'a> {
     reader: &'a RocksReader,
-    snapshot: Option<rocksdb::Snapshot<'a>>,
+    snapshot: rocksdb::Snapshot<'a>,
 }
 
 impl std::fmt::Debug for RocksSnapshot<'_> {
@@ -276,9 +271,7 @@ impl std::fmt::Debug for RocksSnapshot<'_> {
 impl RocksSnapshot<'_> {
     fn options(&self) -> ReadOptions {
         let mut options = ReadOptions::default();
-        if let Some(snapshot) = &self.snapshot {
-            options.set_snapshot(snapshot);
-        }
+        options.set_snapshot(&self.snapshot);
         options
     }
 }

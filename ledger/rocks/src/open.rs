@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use fieldmark_protocol::machine::{Batch, Column, Read, Store, StoreError};
-use rocksdb::{ColumnFamilyDescriptor, DB, ErrorKind, InfoLogger, LogLevel, Options};
+use rocksdb::{ColumnFamilyDescriptor, DB, ErrorKind};
 
 use crate::format::{Format, RESTRICTED_FILES, VERSION_KEY};
 use crate::{RocksStore, owner, tuning};
@@ -113,65 +113,22 @@ fn folder_error(dir: &Path, step: &'static str) -> impl Fn(io::Error) -> OpenErr
     }
 }
 
-/// Opens an existing store as a secondary instance, the only mode that RocksDB supports beside a writer. A running node
-/// may move its log into tables meanwhile, which would hide commits from the reader, so an attempt counts only if the
-/// manifest did not change during it.
+/// Opens an existing store for reading. A running node may move its log into tables meanwhile, which would hide
+/// commits from the reader, so an attempt counts only if the manifest did not change during it.
 fn readable(dir: &Path) -> Result<DB, OpenError> {
-    let expected = tables_without_writer(dir).map_err(|error| refused(dir, error))?;
-    let options = reader_options();
+    let mut options = tuning::database();
+    options.create_if_missing(false);
+    // Tables that are open stay readable after a node has deleted them.
+    options.set_max_open_files(-1);
     for _ in 0..READ_ATTEMPTS_MAX {
         let before = manifest_state(dir);
         let opened = DB::list_cf(&options, dir)
-            .and_then(|names| DB::open_cf_descriptors_as_secondary(&options, dir, dir, families(names)));
-        if manifest_state(dir) != before {
-            continue;
+            .and_then(|names| DB::open_cf_descriptors_read_only(&options, dir, families(names), false));
+        if manifest_state(dir) == before {
+            return opened.map_err(|error| refused(dir, error));
         }
-        let db = opened.map_err(|error| refused(dir, error))?;
-        // After the loss of a file, a secondary instance silently falls back to an older state.
-        if expected.is_some_and(|expected| tables(&db).ok() != Some(expected)) {
-            let detail = "a file that its manifest lists is missing".to_owned();
-            return Err(OpenError::Damaged {
-                dir: dir.into(),
-                detail,
-            });
-        }
-        return Ok(db);
     }
     Err(OpenError::Locked { dir: dir.into() })
-}
-
-/// The tables that the manifest lists; `None` unless the writer's lock is known to be free. A running node has checked its files
-/// itself. The caller holds the opening lock, so no writer can start meanwhile.
-fn tables_without_writer(dir: &Path) -> Result<Option<BTreeSet<String>>, rocksdb::Error> {
-    let options = reader_options();
-    let names = DB::list_cf(&options, dir)?;
-    // RocksDB takes the writer's lock before it looks at this option, so the error shows whether the lock was free.
-    let mut probe = reader_options();
-    probe.set_error_if_exists(true);
-    if !DB::open(&probe, dir).is_err_and(|error| error.kind() == ErrorKind::InvalidArgument) {
-        return Ok(None);
-    }
-    tables(&DB::open_cf_descriptors_read_only(
-        &options,
-        dir,
-        families(names),
-        false,
-    )?)
-    .map(Some)
-}
-
-fn tables(db: &DB) -> Result<BTreeSet<String>, rocksdb::Error> {
-    Ok(db.live_files()?.into_iter().map(|file| file.name).collect())
-}
-
-/// Options that create no file. With its own logger, a secondary instance does not use its directory.
-fn reader_options() -> Options {
-    let mut options = tuning::database();
-    options.create_if_missing(false);
-    // Every table is opened at once: a lost one is noticed, and the others stay readable after a node has deleted them.
-    options.set_max_open_files(-1);
-    options.set_info_logger(InfoLogger::new_callback_logger(LogLevel::Fatal, |_, _| {}));
-    options
 }
 
 /// Name and length of the manifest, to which the engine appends before it deletes any file.

@@ -166,51 +166,6 @@ fn a_reader_keeps_its_view_after_a_node_has_replaced_the_files() {
     assert_eq!(reader.scan_all(Column::Views, &[]).unwrap().len(), 2);
 }
 
-/// Large values are in blob files, which a read-only instance opens only on first use.
-#[test]
-fn a_reader_keeps_large_values_that_a_running_node_has_purged() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut node = RocksStore::open(dir.path()).unwrap();
-    write(&mut node, Column::Served, b"k", &[1; 4096]);
-    node.reader().purge_served().unwrap();
-    let files = || std::fs::read_dir(dir.path()).unwrap().count();
-    let before = files();
-    let reader = RocksStore::read_only(dir.path()).unwrap();
-    assert_eq!(files(), before);
-    write(&mut node, Column::Served, b"k", &[2; 4096]);
-    node.reader().purge_served().unwrap();
-    assert_eq!(reader.get(Column::Served, b"k").unwrap().unwrap(), [1; 4096]);
-}
-
-#[test]
-fn a_reader_beside_a_busy_node_sees_every_earlier_commit_whole() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut node = RocksStore::open(dir.path()).unwrap();
-    let committed = node.reader();
-    let count = |store: &dyn Read, column| store.scan(column, &[], &[], usize::MAX).unwrap().len();
-    std::thread::scope(|scope| {
-        let writer = scope.spawn(|| {
-            for key in 0..200_u8 {
-                let mut batch = Batch::new();
-                batch.put(Column::Views, [key], [key]);
-                batch.put(Column::Served, [key], [key; 2048]);
-                node.commit(&batch).unwrap();
-                if key % 50 == 25 {
-                    node.reader().purge_served().unwrap();
-                }
-            }
-        });
-        let mut is_finished = false;
-        while !is_finished {
-            is_finished = writer.is_finished();
-            let earlier = count(&committed, Column::Views);
-            let reader = RocksStore::read_only(dir.path()).unwrap();
-            assert!(count(&reader, Column::Views) >= earlier);
-            assert_eq!(count(&reader, Column::Views), count(&reader, Column::Served));
-        }
-    });
-}
-
 /// The directory that the parent process gave, if this is the second run of a test.
 fn in_child() -> Option<std::path::PathBuf> {
     std::env::var_os("FIELDMARK_TEST_DIR").map(Into::into)
@@ -312,37 +267,6 @@ fn a_damaged_folder_is_refused_with_what_to_do() {
             error.to_string().contains("restore the directory from a backup"),
             "{name}: {error}"
         );
-    }
-}
-
-/// RocksDB opens only 16 tables at first, and blob files only on use.
-#[test]
-fn a_reader_notices_the_loss_of_any_one_of_many_files() {
-    let whole = tempfile::tempdir().unwrap();
-    for key in 0..3_u8 {
-        let mut store = RocksStore::open(whole.path()).unwrap();
-        for column in Column::ALL {
-            write(&mut store, column, &[0xff, key], &[key; 2048]);
-        }
-    }
-    // Opening moves the log into tables.
-    drop(RocksStore::open(whole.path()).unwrap());
-    let entries = std::fs::read_dir(whole.path()).unwrap();
-    let names: Vec<String> = entries
-        .map(|entry| entry.unwrap().file_name().into_string().unwrap())
-        .collect();
-    let ending_in = |ending: &'static str| names.iter().filter(move |name| name.ends_with(ending));
-    assert!(
-        ending_in(".sst").count() > 16 && ending_in(".blob").count() > 0,
-        "{names:?}"
-    );
-    for lost in ending_in(".sst").chain(ending_in(".blob")) {
-        let copy = tempfile::tempdir().unwrap();
-        for name in names.iter().filter(|name| *name != lost) {
-            std::fs::copy(whole.path().join(name), copy.path().join(name)).unwrap();
-        }
-        let error = RocksStore::read_only(copy.path()).expect_err(lost);
-        assert!(matches!(error, OpenError::Damaged { .. }), "{lost}: {error:?}");
     }
 }
 

@@ -8,7 +8,6 @@ fn version_of(dir: &Path, format: &Format) -> u32 {
     let store = RocksReader {
         db: Arc::new(open(dir, format).unwrap()),
         dir: dir.into(),
-        is_secondary: false,
     };
     let bytes = store.get(Column::Meta, VERSION_KEY).unwrap().unwrap();
     u32::from_be_bytes(bytes.try_into().unwrap())
@@ -57,7 +56,6 @@ fn each_step_runs_once_and_leaves_its_version() {
     let store = RocksReader {
         db: Arc::new(open(dir.path(), &NEXT).unwrap()),
         dir: dir.path().into(),
-        is_secondary: false,
     };
     assert_eq!(store.get(Column::Meta, b"runs").unwrap(), Some(vec![1]));
 }
@@ -92,7 +90,6 @@ fn a_newer_version_is_refused_even_with_unknown_columns() {
         reader: RocksReader {
             db: Arc::new(db),
             dir: dir.path().into(),
-            is_secondary: false,
         },
     };
     store.commit(&stamped(Batch::new(), 7)).unwrap();
@@ -120,7 +117,6 @@ fn data_without_a_version_is_not_taken_for_a_new_store() {
         reader: RocksReader {
             db: Arc::new(db),
             dir: dir.path().into(),
-            is_secondary: false,
         },
     };
     let mut batch = Batch::new();
