@@ -103,7 +103,9 @@ class ExportedPrograms(unittest.TestCase):
     def test_a_model_that_mixes_records_keeps_its_batch_size(self) -> None:
         module = Function(lambda x: x - x.mean())
         save("mixed.pt2", module, torch.rand(3, 2))
-        self.assertIn("the batch size is fixed at 3", " ".join(self.ask("import", "--from", "mixed.pt2")["notes"]))
+        notes = " ".join(self.ask("import", "--from", "mixed.pt2")["notes"])
+        self.assertIn("the batch size is fixed at 3", notes)
+        self.assertIn("depends on the other records", notes)
         rows = torch.rand(3, 2)
         torch.testing.assert_close(self.outputs("mixed", x=rows), {"output": module(rows)})
         self.assert_accuracy("mixed.pt2", module)
@@ -112,11 +114,16 @@ class ExportedPrograms(unittest.TestCase):
         # The export makes a constant of the first index, so that every record of a larger batch would read the first.
         module = Function(lambda ids: ids.float()[torch.arange(ids.shape[0]), ids.argmax(1)])
         save("pooled.pt2", module, torch.ones(1, 4, dtype=torch.long))
-        self.assertIn("the batch size is fixed at 1", " ".join(self.ask("import", "--from", "pooled.pt2")["notes"]))
+        notes = " ".join(self.ask("import", "--from", "pooled.pt2")["notes"])
+        self.assertIn("the batch size is fixed at 1", notes)
+        self.assertIn("scored as a regression, unless", notes)
+        self.assertNotIn("depends on the other records", notes)
 
     def test_programs_without_reproducible_outputs_are_refused(self) -> None:
         save("training.pt2", nn.Dropout(), torch.rand(3, 2))
         self.assert_refused(r"training mode; call model\.eval", "training.pt2")
+        save("scalar.pt2", Function(lambda x: x.sum(1).squeeze()), torch.rand(1, 2))
+        self.assert_refused(r"no batch dimension; use squeeze\(-1\)", "scalar.pt2")
         save("random.pt2", Function(lambda x: x + torch.rand_like(x)), torch.rand(3, 2))
         self.assert_refused("output 'output' differs from the original's", "random.pt2")
 
@@ -136,7 +143,7 @@ class ExportedPrograms(unittest.TestCase):
         venv.create("empty")
         Path("python").write_text(f'#!/bin/sh\nunset PYTHONPATH\nexec "{Path.cwd()}/empty/bin/python" "$@"\n')
         Path("python").chmod(0o755)
-        self.assert_refused("PyTorch is not installed; run `pip install torch`", "model.pt2", "--python=./python")
+        self.assert_refused("PyTorch is not installed; install the package torch", "model.pt2", "--python=./python")
 
 
 if __name__ == "__main__":

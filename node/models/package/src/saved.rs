@@ -189,7 +189,7 @@ impl SavedModel {
         let builder = job.builder;
         let found = Installation::with_torch(&builder.python).map_err(|error| match error {
             PackageError::Transformers { problem, python } => self.refused(&format!(
-                "{}: {problem}; run `pip install torch`, select another interpreter with --python, or save the model with \
+                "{}: {problem}; install the package torch, select another interpreter with --python, or save the model with \
                  torch.onnx.export",
                 python.display()
             )),

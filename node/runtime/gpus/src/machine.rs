@@ -50,7 +50,7 @@ impl Machine {
     pub fn unmatched_warning(&self) -> Option<String> {
         let entry = self.unmatched.as_ref()?;
         Some(format!(
-            "CUDA_VISIBLE_DEVICES contains {entry:?}, which matches no GPU or MIG slice; use an index or UUID from `nvidia-smi -L`"
+            "CUDA_VISIBLE_DEVICES contains {entry:?}, which matches no GPU or MIG slice; use the index or UUID of one (see docs/guides/gpus.md)"
         ))
     }
 

@@ -119,13 +119,17 @@ def convert(path: Path, run: Runner) -> bytes:
             # A model may reject values that its example does not have.
             with suppress(RuntimeError, IndexError):
                 trials.append(original.trial([_varied(tensor) for tensor in original.example]))
-        notes = []
+        if not any(output.dim() for output in trials[0].outputs):
+            raise ConversionError(
+                "its output has no batch dimension; use squeeze(-1) instead of squeeze(), or export two records"
+            )
+        notes = _warnings(original, trials)
         if size := _fixed_batch_size(original, trials[0]):
             with suppress(Exception):
                 rebatched = _rebatched(trials)
-                if all(map(_varies, rebatched[0].outputs)):
-                    return _checked(original, rebatched + _shortened(original), run, batch_size=size)
-            notes = [f"the batch size is fixed at {size}; for a variable one, export the model with dynamic_shapes"]
+                if all(map(_varies, rebatched[0].inputs + rebatched[0].outputs)):
+                    return _checked(original, rebatched + _shortened(original), run, batch_size=size, notes=notes)
+            notes.append(f"the batch size is fixed at {size}; for a variable one, export the model with dynamic_shapes")
         return _checked(original, trials + _shortened(original), run, notes=notes)
     except (ConversionError, MemoryError):
         raise
@@ -170,6 +174,25 @@ def _varied(example: torch.Tensor) -> torch.Tensor:
     return example + torch.randn_like(example) * (example.abs().nanmean() or 1)
 
 
+def _warnings(original: Original, trials: list[Trial]) -> list[str]:
+    """Returns notes on properties of the program that can make its scores misleading."""
+    first, notes = trials[0], []
+    if len(first.outputs) == 1 and first.outputs[0].shape[1:] in ((), (1,)) and first.outputs[0].is_floating_point():
+        notes.append(
+            "a single output value is scored as a regression, unless the model is imported with --labels NEGATIVE,POSITIVE"
+        )
+    if len({tensor.shape[:1] for tensor in first.inputs + first.outputs}) == 1:
+        # The first record stays, and the others change.
+        with suppress(RuntimeError, IndexError):
+            pairs = zip(first.inputs, trials[-1].inputs, strict=True)
+            other = original.trial([torch.cat([kept[:1], varied[1:]]) for kept, varied in pairs])
+            if any(_varies(torch.cat([one[:1], two[:1]])) for one, two in zip(first.outputs, other.outputs, strict=True)):
+                notes.append(
+                    "a prediction depends on the other records of its batch, so scores depend on the order of the rows"
+                )
+    return notes
+
+
 def _fixed_batch_size(original: Original, trial: Trial) -> int | None:
     """Returns the first size of all inputs and outputs, if they share one and it is not dynamic."""
     sizes = {len(tensor) if tensor.dim() else None for tensor in trial.inputs + trial.outputs}
@@ -183,9 +206,9 @@ def _rebatched(trials: list[Trial]) -> list[Trial]:
     return [Trial(inputs, outputs), Trial([tensor[:1] for tensor in inputs], [tensor[:1] for tensor in outputs])]
 
 
-def _varies(output: torch.Tensor) -> bool:
+def _varies(tensor: torch.Tensor) -> bool:
     """Returns whether the records have clearly different values. Otherwise no trial could show that a batch mixes them up."""
-    values = output.numpy()
+    values = tensor.numpy()
     return not numpy.isclose(values, values[:1], rtol=0, atol=4 * _tolerance(values), equal_nan=True).all()
 
 

@@ -151,9 +151,10 @@ impl Layout {
     /// The import paths that untrusted code may read. A project directory with an editable installation is not among them.
     pub(crate) fn package_paths(&self) -> impl Iterator<Item = &PathBuf> {
         self.import_paths.iter().filter(|path| {
-            let has_package = self
-                .packages
-                .values()
+            let needed = ["torch", "onnxscript", "onnxruntime"].map(|name| self.packages.get(name));
+            let has_package = needed
+                .iter()
+                .flatten()
                 .any(|package| package.parent() == Some(path.as_path()));
             has_package || path.ends_with("site-packages") || path.ends_with("dist-packages")
         })
