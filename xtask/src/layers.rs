@@ -181,7 +181,7 @@ const LAYERS: &[Layer] = &[
     layer(
         PACKAGE,
         "node/models/package",
-        &[BASE, DATASETS, RUNTIME, &[STORE, SKIP]],
+        &[BASE, DATASETS, RUNTIME, &[HTTP, STORE, SKIP]],
     ),
     layer(SOURCES, "node/models/sources", &[&[PROTOCOL, HTTP, PACKAGE]]),
     // It compares variants with their original.
@@ -219,7 +219,7 @@ const LAYERS: &[Layer] = &[
     ),
     layer(API, "node/api", &[&[PROTO, PROTOCOL, RESULTS]]),
     layer(CORE, "node/core", &[BASE, &[API, LEDGER]]),
-    layer(NET, "node/network/libp2p", &[&[PROTOCOL, SKIP]]),
+    layer(NET, "node/network/libp2p", &[&[PROTOCOL, HTTP, SKIP]]),
     layer(SWARM, "node/network/swarm", &[]),
     layer(BLOBS, "node/network/blobs", &[&[STORE, NET, SWARM]]),
     layer(PAGES, "node/pages", &[BASE, PURE_NODE, &[CARD, EVAL, EXPLAIN]]),
