@@ -32,7 +32,7 @@ const SAVE_MODELS: &str = "
 import sys, joblib
 from sklearn.linear_model import LogisticRegression
 for index, path in enumerate(sys.argv[1:]):
-    joblib.dump(LogisticRegression(C=index + 1).fit([[0, 1], [1, 0]], ['no', 'yes']), path)
+    joblib.dump(LogisticRegression(C=index + 1).fit([[0, 1], [3, 0], [4, 2]], ['no', 'yes', 'yes']), path)
 ";
 
 /// A data directory whose Python environments are kept between runs.

@@ -67,6 +67,13 @@ fn intercept() -> Result<OwnedFd> {
             1,
         )?,
         instruction(libc::BPF_RET, libc::SECCOMP_RET_USER_NOTIF, 0)?,
+        // OpenMP aborts if it cannot move to a CPU that it was told about, so that call succeeds without an effect.
+        instruction(
+            libc::BPF_JMP | libc::BPF_JEQ,
+            libc::SYS_sched_setaffinity.try_into()?,
+            1,
+        )?,
+        instruction(libc::BPF_RET, libc::SECCOMP_RET_ERRNO, 0)?,
         instruction(libc::BPF_RET, libc::SECCOMP_RET_ALLOW, 0)?,
     ];
     let program = libc::sock_fprog {

@@ -103,7 +103,8 @@ pub(super) fn set(plan: &Plan<'_>) -> Result<String, LayerError> {
         && plan.level == IsolationMode::Full
         && counted_by_namespace(&system.release().to_string_lossy())
     {
-        let most = most.max(machine_pool(plan, cpus) + FURTHER_THREADS);
+        let pools = u64::from(plan.threads) * POOLS + machine_pool(plan, cpus);
+        let most = most.max(pools + FURTHER_THREADS);
         // What the user is allowed may be less, and cannot be raised.
         let allowed = getrlimit(Resource::Nproc).maximum;
         limits.push((Resource::Nproc, "threads", allowed.unwrap_or(most).min(most)));
