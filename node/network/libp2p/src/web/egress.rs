@@ -212,16 +212,21 @@ impl Proxy {
         login: &Login,
         deadline: Instant,
     ) -> Result<TcpStream, ConnectError> {
-        if login.refusal().is_some() {
-            return Err(failure::password_refused());
-        }
         // A dial is repeated only after its other addresses have timed out, so it waits for a restarting proxy itself.
         let may_wait =
             || self.was_reached.load(Ordering::Relaxed) && Instant::now() + 2 * RESTART_PAUSE < deadline;
-        let mut socket = loop {
+        let (mut socket, attempt) = loop {
+            // The turn comes first, so that a waiting connection does not occupy the proxy.
+            let attempt = match self.authorization {
+                Some(_) => Some(turn(login, deadline).await?),
+                None => None,
+            };
             match connect(&self.at, deadline).await {
-                Ok(socket) => break socket,
-                Err(_) if may_wait() => sleep(RESTART_PAUSE).await,
+                Ok(socket) => break (socket, attempt),
+                Err(_) if may_wait() => {
+                    drop(attempt);
+                    sleep(RESTART_PAUSE).await;
+                }
                 Err(error) => return Err(Step::Proxy.failed(error.cause, CHECK_PROXY)),
             }
         };
@@ -229,9 +234,7 @@ impl Proxy {
         let mut request =
             format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\nUser-Agent: {USER_AGENT}\r\n")
                 .into_bytes();
-        let mut attempt = None;
         if let Some(value) = &self.authorization {
-            attempt = Some(turn(login, deadline).await?);
             request.extend([b"Proxy-Authorization: ", value.as_bytes(), b"\r\n"].concat());
         }
         request.extend(b"\r\n");
