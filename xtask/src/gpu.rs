@@ -61,6 +61,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<ExitCode> {
         "--test",
         "nodes",
         "--",
+        "--include-ignored",
         "--nocapture",
         "--exact",
         TRUSTED,
