@@ -208,6 +208,8 @@ fn settings(arguments: &Arguments) -> Vec<(String, String)> {
     let settings = settings.into_iter();
     let others = [
         ("GGML_NO_BACKTRACE", "1".to_owned()),
+        // Threads are not pinned, so LLVM's OpenMP need not visit every CPU at each start. It aborts if their IDs are inconsistent.
+        ("KMP_TOPOLOGY_METHOD", "flat".to_owned()),
         ("MKL_NUM_THREADS", options.threads.to_string()),
         ("OPENBLAS_NUM_THREADS", options.threads.to_string()),
         // Errors alone: the last of them is told when it ends.
