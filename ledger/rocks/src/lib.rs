@@ -12,6 +12,7 @@
 pub mod format;
 pub mod tuning;
 
+mod checkpoint;
 mod open;
 mod owner;
 
@@ -24,6 +25,7 @@ use rocksdb::{
     WriteBatch, WriteOptions,
 };
 
+use checkpoint::Checkpoint;
 pub use open::OpenError;
 pub use owner::{owner, user_name};
 
@@ -64,7 +66,10 @@ impl RocksStore {
     /// # Errors
     /// As [`Self::open`].
     pub fn read_only(dir: &Path) -> Result<Self, OpenError> {
-        open::read_only(dir, &format::CURRENT).map(|db| Self::new(db, dir))
+        let (db, checkpoint) = open::read_only(dir, &format::CURRENT)?;
+        let mut store = Self::new(db, dir);
+        store.reader.checkpoint = Some(Arc::new(checkpoint));
+        Ok(store)
     }
 
     /// Opens the store for a few commits, and closes it again. Others who open it meanwhile wait instead of failing.
@@ -82,6 +87,7 @@ impl RocksStore {
             reader: RocksReader {
                 db: Arc::new(db),
                 dir: dir.into(),
+                checkpoint: None,
             },
         }
     }
@@ -140,11 +146,13 @@ impl Store for RocksStore {
     }
 }
 
-/// Shared read access to an open store; a clone costs two reference counts.
+/// Shared read access to an open store; a clone is cheap.
 #[derive(Clone)]
 pub struct RocksReader {
     db: Arc<DB>,
     dir: Arc<Path>,
+    /// The files of a read-only store. Declared after `db`, so that they are deleted after it is closed.
+    checkpoint: Option<Arc<Checkpoint>>,
 }
 
 impl std::fmt::Debug for RocksReader {
@@ -172,6 +180,8 @@ impl RocksReader {
     /// [`StoreError`] when the engine fails.
     pub fn purge_served(&self) -> Result<(), StoreError> {
         let failed = |error| engine("rewrite the served traffic", &self.dir, error);
+        // This deletes the links that killed readers left.
+        drop(open::opening_lock(&self.dir));
         // The write-ahead log is deleted once every column is flushed.
         for column in Column::ALL {
             self.db.flush_cf(family(&self.db, column)?).map_err(failed)?;

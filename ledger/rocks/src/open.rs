@@ -9,6 +9,7 @@ use std::sync::Arc;
 use fieldmark_protocol::machine::{Batch, Column, Read, Store, StoreError};
 use rocksdb::{ColumnFamilyDescriptor, DB, ErrorKind};
 
+use crate::checkpoint::{self, Checkpoint};
 use crate::format::{Format, RESTRICTED_FILES, VERSION_KEY};
 use crate::{RocksStore, owner, tuning};
 
@@ -85,24 +86,30 @@ pub(crate) fn open(dir: &Path, format: &Format) -> Result<DB, OpenError> {
     writable(dir, format)
 }
 
-/// Opens `dir` without the engine's exclusive lock.
-pub(crate) fn read_only(dir: &Path, format: &Format) -> Result<DB, OpenError> {
+/// Opens a checkpoint of `dir`, which needs no exclusive lock. The checkpoint must outlive the database.
+pub(crate) fn read_only(dir: &Path, format: &Format) -> Result<(DB, Checkpoint), OpenError> {
     let _opening = opening_lock(dir)?;
-    if let Ok(db) = readable(dir)
-        && has_version(&db, format.version())
-    {
-        return Ok(db);
-    }
+    let failure = match readable(dir) {
+        Ok(opened) if has_version(&opened.0, format.version()) => return Ok(opened),
+        other => other.err(),
+    };
     // Creates or migrates the store, or reports what is wrong with it.
-    drop(writable(dir, format)?);
-    readable(dir)
+    match (writable(dir, format).map(drop), failure) {
+        (Ok(()), _) => readable(dir),
+        (Err(OpenError::Locked { .. }), Some(error)) | (Err(error), _) => Err(error),
+    }
 }
 
 /// Creates `dir` and waits until no other process is opening it, so that a reader never sees a half-made store, and a
 /// reader that creates one never locks out a node. `None` on file systems that cannot lock a directory.
+/// It also deletes what killed readers left.
 pub(crate) fn opening_lock(dir: &Path) -> Result<Option<File>, OpenError> {
     fs::create_dir_all(dir).map_err(folder_error(dir, "create"))?;
-    Ok(File::open(dir).ok().filter(|folder| folder.lock().is_ok()))
+    let lock = File::open(dir).ok().filter(|folder| folder.lock().is_ok());
+    if lock.is_some() {
+        checkpoint::remove_abandoned(dir);
+    }
+    Ok(lock)
 }
 
 fn folder_error(dir: &Path, step: &'static str) -> impl Fn(io::Error) -> OpenError {
@@ -113,29 +120,22 @@ fn folder_error(dir: &Path, step: &'static str) -> impl Fn(io::Error) -> OpenErr
     }
 }
 
-/// Opens an existing store for reading. A running node may move its log into tables meanwhile, which would hide
-/// commits from the reader, so an attempt counts only if the manifest did not change during it.
-fn readable(dir: &Path) -> Result<DB, OpenError> {
+/// Opens a checkpoint of an existing store.
+fn readable(dir: &Path) -> Result<(DB, Checkpoint), OpenError> {
+    let checkpoint = (0..READ_ATTEMPTS_MAX)
+        .find_map(|_| Checkpoint::take(dir).transpose())
+        .ok_or_else(|| OpenError::Locked { dir: dir.into() })?
+        .map_err(folder_error(dir, "make a temporary copy of the store in"))?;
     let mut options = tuning::database();
     options.create_if_missing(false);
-    // Tables that are open stay readable after a node has deleted them.
+    // Tables that are open stay readable after a node has deleted them, even if the checkpoint has only symbolic links.
     options.set_max_open_files(-1);
-    for _ in 0..READ_ATTEMPTS_MAX {
-        let before = manifest_state(dir);
-        let opened = DB::list_cf(&options, dir)
-            .and_then(|names| DB::open_cf_descriptors_read_only(&options, dir, families(names), false));
-        if manifest_state(dir) == before {
-            return opened.map_err(|error| refused(dir, error));
-        }
-    }
-    Err(OpenError::Locked { dir: dir.into() })
-}
-
-/// Name and length of the manifest, to which the engine appends before it deletes any file.
-fn manifest_state(dir: &Path) -> Option<(String, u64)> {
-    let name = fs::read_to_string(dir.join("CURRENT")).ok()?;
-    let length = fs::metadata(dir.join(name.trim_end())).ok()?.len();
-    Some((name, length))
+    let copy = checkpoint.path();
+    let db = DB::list_cf(&options, copy)
+        .and_then(|names| DB::open_cf_descriptors_read_only(&options, copy, families(names), false))
+        .map_err(|error| refused(dir, error))?;
+    checkpoint.remove_logs();
+    Ok((db, checkpoint))
 }
 
 fn has_version(db: &DB, version: u32) -> bool {

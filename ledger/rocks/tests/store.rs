@@ -166,6 +166,87 @@ fn a_reader_keeps_its_view_after_a_node_has_replaced_the_files() {
     assert_eq!(reader.scan_all(Column::Views, &[]).unwrap().len(), 2);
 }
 
+/// Large values are in blob files, which RocksDB opens only on first use.
+#[test]
+fn each_reader_keeps_its_large_values_while_a_node_purges_them() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut node = RocksStore::open(dir.path()).unwrap();
+    let mut readers = Vec::new();
+    for value in 0..4 {
+        write(&mut node, Column::Served, b"k", &[value; 40_000]);
+        node.reader().purge_served().unwrap();
+        readers.push((value, RocksStore::read_only(dir.path()).unwrap()));
+    }
+    for (value, reader) in readers {
+        assert_eq!(
+            reader.get(Column::Served, b"k").unwrap().unwrap(),
+            [value; 40_000]
+        );
+    }
+    assert_eq!(subdirectories(dir.path()), 0);
+}
+
+fn subdirectories(dir: &Path) -> usize {
+    let entries = std::fs::read_dir(dir).unwrap();
+    entries
+        .filter(|entry| entry.as_ref().unwrap().path().is_dir())
+        .count()
+}
+
+#[test]
+fn a_purge_deletes_the_links_of_a_killed_reader() {
+    if let Some(dir) = in_child() {
+        let _reader = RocksStore::read_only(&dir).unwrap();
+        std::process::abort();
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let node = RocksStore::open(dir.path()).unwrap();
+    child("a_purge_deletes_the_links_of_a_killed_reader", dir.path());
+    assert_eq!(subdirectories(dir.path()), 1);
+    node.reader().purge_served().unwrap();
+    assert_eq!(subdirectories(dir.path()), 0);
+}
+
+#[test]
+fn a_reader_beside_a_node_reports_a_lost_table() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut node = RocksStore::open(dir.path()).unwrap();
+    write(&mut node, Column::Views, b"k", b"1");
+    node.reader().purge_served().unwrap();
+    std::fs::remove_file(file(dir.path(), |name| name.ends_with(".sst"))).unwrap();
+    let error = RocksStore::read_only(dir.path()).unwrap_err();
+    assert!(matches!(error, OpenError::Damaged { .. }), "{error}");
+}
+
+#[test]
+fn a_reader_beside_a_busy_node_sees_every_earlier_commit_whole() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut node = RocksStore::open(dir.path()).unwrap();
+    let committed = node.reader();
+    let count = |store: &dyn Read, column| store.scan(column, &[], &[], usize::MAX).unwrap().len();
+    std::thread::scope(|scope| {
+        let writer = scope.spawn(|| {
+            for key in 0..200_u8 {
+                let mut batch = Batch::new();
+                batch.put(Column::Views, [key], [key]);
+                batch.put(Column::Served, [key], [key; 2048]);
+                node.commit(&batch).unwrap();
+                if key % 50 == 25 {
+                    node.reader().purge_served().unwrap();
+                }
+            }
+        });
+        let mut is_finished = false;
+        while !is_finished {
+            is_finished = writer.is_finished();
+            let earlier = count(&committed, Column::Views);
+            let reader = RocksStore::read_only(dir.path()).unwrap();
+            assert!(count(&reader, Column::Views) >= earlier);
+            assert_eq!(count(&reader, Column::Views), count(&reader, Column::Served));
+        }
+    });
+}
+
 /// The directory that the parent process gave, if this is the second run of a test.
 fn in_child() -> Option<std::path::PathBuf> {
     std::env::var_os("FIELDMARK_TEST_DIR").map(Into::into)

@@ -1,14 +1,10 @@
 //! Tests of `open`: what a caller notices.
 
 use super::*;
-use crate::RocksReader;
 use crate::format::CURRENT;
 
 fn version_of(dir: &Path, format: &Format) -> u32 {
-    let store = RocksReader {
-        db: Arc::new(open(dir, format).unwrap()),
-        dir: dir.into(),
-    };
+    let store = RocksStore::new(open(dir, format).unwrap(), dir);
     let bytes = store.get(Column::Meta, VERSION_KEY).unwrap().unwrap();
     u32::from_be_bytes(bytes.try_into().unwrap())
 }
@@ -53,10 +49,7 @@ fn each_step_runs_once_and_leaves_its_version() {
     for _ in 0..2 {
         assert_eq!(version_of(dir.path(), &NEXT), 2);
     }
-    let store = RocksReader {
-        db: Arc::new(open(dir.path(), &NEXT).unwrap()),
-        dir: dir.path().into(),
-    };
+    let store = RocksStore::new(open(dir.path(), &NEXT).unwrap(), dir.path());
     assert_eq!(store.get(Column::Meta, b"runs").unwrap(), Some(vec![1]));
 }
 
@@ -86,12 +79,7 @@ fn a_newer_version_is_refused_even_with_unknown_columns() {
     let mut names: Vec<&str> = Column::ALL.iter().map(|c| c.name()).collect();
     names.extend(["default", "of_the_future"]);
     let db = DB::open_cf(&tuning::database(), dir.path(), names).unwrap();
-    let mut store = RocksStore {
-        reader: RocksReader {
-            db: Arc::new(db),
-            dir: dir.path().into(),
-        },
-    };
+    let mut store = RocksStore::new(db, dir.path());
     store.commit(&stamped(Batch::new(), 7)).unwrap();
     drop(store);
     let error = open(dir.path(), &CURRENT).unwrap_err();
@@ -113,12 +101,7 @@ fn a_newer_version_is_refused_even_with_unknown_columns() {
 fn data_without_a_version_is_not_taken_for_a_new_store() {
     let dir = tempfile::tempdir().unwrap();
     let db = open(dir.path(), &CURRENT).unwrap();
-    let mut store = RocksStore {
-        reader: RocksReader {
-            db: Arc::new(db),
-            dir: dir.path().into(),
-        },
-    };
+    let mut store = RocksStore::new(db, dir.path());
     let mut batch = Batch::new();
     batch.put(Column::Budgets, *b"source", *b"spent");
     batch.delete(Column::Meta, VERSION_KEY);
@@ -137,7 +120,7 @@ fn a_reader_migrates_an_old_store_and_refuses_a_newer_one() {
     };
     let dir = tempfile::tempdir().unwrap();
     drop(open(dir.path(), &CURRENT).unwrap());
-    assert!(has_version(&read_only(dir.path(), &NEXT).unwrap(), 2));
+    assert!(has_version(&read_only(dir.path(), &NEXT).unwrap().0, 2));
     let refused = read_only(dir.path(), &CURRENT);
     assert!(matches!(refused, Err(OpenError::Newer { found: 2, .. })));
 }
