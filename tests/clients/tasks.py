@@ -149,7 +149,8 @@ class Checks:
             {"index": 2, "relevance_score": sigmoid(1), "document": {"text": "ab"}},
         ]
         assert json.load(self.send("/v2/models/matches/stats"))["model_stats"][0]["inference_count"] == 3
-        response = self.send("/v2/rerank", body | {"model": "letters", "return_documents": False})
+        # LangChain's CohereRerank sends `max_tokens_per_doc` as null.
+        response = self.send("/v2/rerank", body | {"model": "letters", "return_documents": False, "max_tokens_per_doc": None})
         cosines = [(2, 2 / 6**0.5), (1, 2 / 10**0.5), (0, 0.5)]
         assert json.load(response)["results"] == [{"index": at, "relevance_score": approx(score)} for at, score in cosines]
         response = self.send("/models/matches", {"inputs": {"text": "b", "text_pair": "bbb"}})

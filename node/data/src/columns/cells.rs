@@ -397,7 +397,8 @@ impl Columns {
                     _ => number(&text, self.decimal),
                 };
                 let number = number.filter(|n| n.is_finite());
-                let fix = "enter a number or remove the record; for classification, omit --target";
+                let fix = "enter a number or remove the record; for classification, omit --target, and import a model that returns \
+                           one number with --labels";
                 number
                     .map(Target::Value)
                     .ok_or_else(|| wrong(&text, "a finite number", fix))

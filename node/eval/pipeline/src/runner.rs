@@ -213,13 +213,7 @@ impl Fit {
         if preparation.is_by_position() && (2..=COLUMNS_TOLD_MAX).contains(&given.columns.len()) {
             notes.push(format!(
                 "{name} has no column names: columns are passed in the order of the data: {}",
-                given
-                    .columns
-                    .iter()
-                    .take(8)
-                    .cloned()
-                    .collect::<Vec<_>>()
-                    .join(", ")
+                given.columns.join(", ")
             ));
         }
         Ok(Self {
