@@ -151,7 +151,7 @@ impl Store for RocksStore {
 pub struct RocksReader {
     db: Arc<DB>,
     dir: Arc<Path>,
-    /// The files of a read-only store. Declared after `db`, so that they are deleted after it is closed.
+    /// The files of a read-only store. Declared after `db`, so that they outlive it.
     checkpoint: Option<Arc<Checkpoint>>,
 }
 
@@ -180,8 +180,6 @@ impl RocksReader {
     /// [`StoreError`] when the engine fails.
     pub fn purge_served(&self) -> Result<(), StoreError> {
         let failed = |error| engine("rewrite the served traffic", &self.dir, error);
-        // This deletes the links that killed readers left.
-        drop(open::opening_lock(&self.dir));
         // The write-ahead log is deleted once every column is flushed.
         for column in Column::ALL {
             self.db.flush_cf(family(&self.db, column)?).map_err(failed)?;

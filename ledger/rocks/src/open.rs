@@ -102,14 +102,9 @@ pub(crate) fn read_only(dir: &Path, format: &Format) -> Result<(DB, Checkpoint),
 
 /// Creates `dir` and waits until no other process is opening it, so that a reader never sees a half-made store, and a
 /// reader that creates one never locks out a node. `None` on file systems that cannot lock a directory.
-/// It also deletes what killed readers left.
 pub(crate) fn opening_lock(dir: &Path) -> Result<Option<File>, OpenError> {
     fs::create_dir_all(dir).map_err(folder_error(dir, "create"))?;
-    let lock = File::open(dir).ok().filter(|folder| folder.lock().is_ok());
-    if lock.is_some() {
-        checkpoint::remove_abandoned(dir);
-    }
-    Ok(lock)
+    Ok(File::open(dir).ok().filter(|folder| folder.lock().is_ok()))
 }
 
 fn folder_error(dir: &Path, step: &'static str) -> impl Fn(io::Error) -> OpenError {
@@ -120,21 +115,43 @@ fn folder_error(dir: &Path, step: &'static str) -> impl Fn(io::Error) -> OpenErr
     }
 }
 
-/// Opens a checkpoint of an existing store.
+/// Opens a checkpoint of an existing store. A running node may move its log into tables meanwhile, which would hide commits from
+/// the reader, so an attempt counts only if the manifest did not change during it.
 fn readable(dir: &Path) -> Result<(DB, Checkpoint), OpenError> {
-    let checkpoint = (0..READ_ATTEMPTS_MAX)
-        .find_map(|_| Checkpoint::take(dir).transpose())
-        .ok_or_else(|| OpenError::Locked { dir: dir.into() })?
-        .map_err(folder_error(dir, "make a temporary copy of the store in"))?;
+    for _ in 0..READ_ATTEMPTS_MAX {
+        let before = checkpoint::manifest(dir);
+        let opened = match &before {
+            Some((manifest, _)) => open_checkpoint(dir, manifest),
+            None => Err(OpenError::Damaged {
+                dir: dir.into(),
+                detail: "its CURRENT file or its manifest cannot be read".into(),
+            }),
+        };
+        if checkpoint::manifest(dir) == before {
+            return opened;
+        }
+    }
+    Err(OpenError::Locked { dir: dir.into() })
+}
+
+fn open_checkpoint(dir: &Path, manifest: &str) -> Result<(DB, Checkpoint), OpenError> {
+    let mut checkpoint =
+        Checkpoint::take(dir, manifest).map_err(folder_error(dir, "take a checkpoint of"))?;
     let mut options = tuning::database();
     options.create_if_missing(false);
-    // Tables that are open stay readable after a node has deleted them, even if the checkpoint has only symbolic links.
+    // Tables that are open stay readable after a node has deleted them.
     options.set_max_open_files(-1);
-    let copy = checkpoint.path();
-    let db = DB::list_cf(&options, copy)
-        .and_then(|names| DB::open_cf_descriptors_read_only(&options, copy, families(names), false))
-        .map_err(|error| refused(dir, error))?;
-    checkpoint.remove_logs();
+    let links = checkpoint.path();
+    let db = DB::list_cf(&options, links)
+        .and_then(|names| DB::open_cf_descriptors_read_only(&options, links, families(names), false))
+        .map_err(|error| match refused(dir, error) {
+            OpenError::Damaged { dir, detail } => OpenError::Damaged {
+                detail: detail.replace(&*links.to_string_lossy(), &dir.to_string_lossy()),
+                dir,
+            },
+            other => other,
+        })?;
+    checkpoint.release_copies();
     Ok((db, checkpoint))
 }
 

@@ -183,28 +183,6 @@ fn each_reader_keeps_its_large_values_while_a_node_purges_them() {
             [value; 40_000]
         );
     }
-    assert_eq!(subdirectories(dir.path()), 0);
-}
-
-fn subdirectories(dir: &Path) -> usize {
-    let entries = std::fs::read_dir(dir).unwrap();
-    entries
-        .filter(|entry| entry.as_ref().unwrap().path().is_dir())
-        .count()
-}
-
-#[test]
-fn a_purge_deletes_the_links_of_a_killed_reader() {
-    if let Some(dir) = in_child() {
-        let _reader = RocksStore::read_only(&dir).unwrap();
-        std::process::abort();
-    }
-    let dir = tempfile::tempdir().unwrap();
-    let node = RocksStore::open(dir.path()).unwrap();
-    child("a_purge_deletes_the_links_of_a_killed_reader", dir.path());
-    assert_eq!(subdirectories(dir.path()), 1);
-    node.reader().purge_served().unwrap();
-    assert_eq!(subdirectories(dir.path()), 0);
 }
 
 #[test]
@@ -216,6 +194,7 @@ fn a_reader_beside_a_node_reports_a_lost_table() {
     std::fs::remove_file(file(dir.path(), |name| name.ends_with(".sst"))).unwrap();
     let error = RocksStore::read_only(dir.path()).unwrap_err();
     assert!(matches!(error, OpenError::Damaged { .. }), "{error}");
+    assert!(!error.to_string().contains("fieldmark-reader-"), "{error}");
 }
 
 #[test]
