@@ -116,8 +116,19 @@ class ExportedPrograms(unittest.TestCase):
         save("pooled.pt2", module, torch.ones(1, 4, dtype=torch.long))
         notes = " ".join(self.ask("import", "--from", "pooled.pt2")["notes"])
         self.assertIn("the batch size is fixed at 1", notes)
-        self.assertIn("scored as a regression, unless", notes)
+        self.assertIn("otherwise scored as a regression", notes)
         self.assertNotIn("depends on the other records", notes)
+
+    def test_a_statistic_of_one_record_does_not_become_that_of_a_batch(self) -> None:
+        pixels = torch.tensor([[0, 3, 9, 16]], dtype=torch.uint8)
+        save("scaled.pt2", Function(lambda x: x.float() / x.float().max()), pixels)
+        save("filled.pt2", Function(lambda x: torch.where(x.isnan(), x.nansum(0, keepdim=True), x)), torch.rand(1, 4))
+        for name in ("scaled.pt2", "filled.pt2"):
+            self.assertIn("the batch size is fixed at 1", " ".join(self.ask("import", "--from", name)["notes"]))
+
+    def test_a_model_that_reads_earlier_records_is_named(self) -> None:
+        save("running.pt2", Function(lambda x: x.cumsum(0)), torch.rand(3, 2))
+        self.assertIn("depends on the other records", " ".join(self.ask("import", "--from", "running.pt2")["notes"]))
 
     def test_programs_without_reproducible_outputs_are_refused(self) -> None:
         save("training.pt2", nn.Dropout(), torch.rand(3, 2))

@@ -127,7 +127,8 @@ def convert(path: Path, run: Runner) -> bytes:
         if size := _fixed_batch_size(original, trials[0]):
             with suppress(Exception):
                 rebatched = _rebatched(trials)
-                if all(map(_varies, rebatched[0].inputs + rebatched[0].outputs)):
+                if all(map(_varies, rebatched[0].inputs + rebatched[0].outputs)) and not _reduces_to_scalar(original):
+                    rebatched = _rebatched(trials + _unusual(original))
                     return _checked(original, rebatched + _shortened(original), run, batch_size=size, notes=notes)
             notes.append(f"the batch size is fixed at {size}; for a variable one, export the model with dynamic_shapes")
         return _checked(original, trials + _shortened(original), run, notes=notes)
@@ -145,6 +146,11 @@ def _load(path: Path) -> ExportedProgram:
     except MemoryError:
         raise
     except Exception as error:
+        if "ModuleNotFoundError" in _cause(error):
+            raise ConversionError(
+                f"{_cause(error)}; the converter reads only site-packages and PyTorch's own directory, so install the "
+                "package next to PyTorch"
+            ) from error
         raise ConversionError(
             f"PyTorch {torch.__version__} cannot load it ({_cause(error)}); select the PyTorch that saved it with --python, "
             "and export on the CPU, without custom operators or classes"
@@ -174,23 +180,58 @@ def _varied(example: torch.Tensor) -> torch.Tensor:
     return example + torch.randn_like(example) * (example.abs().nanmean() or 1)
 
 
+def _unusual(original: Original) -> list[Trial]:
+    """Returns trials with what `_varied` never makes: other integers, and missing values if the program looks for them."""
+    has_nan = any("nan" in str(node.target) for node in original.program.graph.nodes)
+
+    def changed(tensor: torch.Tensor) -> torch.Tensor:
+        if not tensor.is_floating_point():
+            return tensor if tensor.dtype == torch.bool else tensor // 2
+        is_missing = torch.arange(tensor.numel()).reshape(tensor.shape) % 3 == 0
+        return _varied(tensor).masked_fill(is_missing & has_nan, torch.nan)
+
+    with suppress(RuntimeError, IndexError):
+        return [original.trial([changed(tensor) for tensor in original.example])]
+    return []
+
+
+def _reduces_to_scalar(original: Original) -> bool:
+    """Returns whether a step such as `x.max()` makes one number of an input. In a larger batch it would read all records."""
+    from_inputs = set(original.names)
+    for node in original.program.graph.nodes:
+        if any(source.name in from_inputs for source in node.all_input_nodes):
+            value = node.meta.get("val")
+            if isinstance(value, torch.Tensor) and not value.dim():
+                return True
+            from_inputs.add(node.name)
+    return False
+
+
 def _warnings(original: Original, trials: list[Trial]) -> list[str]:
     """Returns notes on properties of the program that can make its scores misleading."""
     first, notes = trials[0], []
     if len(first.outputs) == 1 and first.outputs[0].shape[1:] in ((), (1,)) and first.outputs[0].is_floating_point():
         notes.append(
-            "a single output value is scored as a regression, unless the model is imported with --labels NEGATIVE,POSITIVE"
+            "its single output value is a classifier's if it is imported with --labels NEGATIVE,POSITIVE, and is otherwise "
+            "scored as a regression"
         )
     if len({tensor.shape[:1] for tensor in first.inputs + first.outputs}) == 1:
-        # The first record stays, and the others change.
         with suppress(RuntimeError, IndexError):
-            pairs = zip(first.inputs, trials[-1].inputs, strict=True)
-            other = original.trial([torch.cat([kept[:1], varied[1:]]) for kept, varied in pairs])
-            if any(_varies(torch.cat([one[:1], two[:1]])) for one, two in zip(first.outputs, other.outputs, strict=True)):
+            # A recurrent layer that runs along the batch leaves one end independent.
+            if any(_depends_on_others(original, first, trials[-1], record) for record in (0, -1)):
                 notes.append(
                     "a prediction depends on the other records of its batch, so scores depend on the order of the rows"
                 )
     return notes
+
+
+def _depends_on_others(original: Original, trial: Trial, other: Trial, record: int) -> bool:
+    """Returns whether a record's outputs change when the rest of its batch is taken from another trial."""
+    inputs = [tensor.clone() for tensor in other.inputs]
+    for tensor, kept in zip(inputs, trial.inputs, strict=True):
+        tensor[record] = kept[record]
+    pairs = zip(trial.outputs, original.trial(inputs).outputs, strict=True)
+    return any(_varies(torch.stack([one[record], two[record]])) for one, two in pairs)
 
 
 def _fixed_batch_size(original: Original, trial: Trial) -> int | None:

@@ -34,7 +34,8 @@ packages = {name: path for name in PACKAGES if (path := location(name))}
 parents = [path.parent for path in packages.values()]
 paths = [entry for entry in entries if entry in parents or any(entry.glob("*.dist-info")) or any(entry.glob("*.egg-info"))]
 # Packages of conda link to libraries in the lib directory of their environment.
-libraries = [path.parents[1] for path in paths if len(path.parents) > 2 and (path.parents[2] / "conda-meta").is_dir()]
+sites = [path for path in paths if path.name == "site-packages" and len(path.parents) > 2]
+libraries = [path.parents[1] for path in sites if (path.parents[2] / "conda-meta").is_dir()]
 answer = {
     "import_paths": list(dict.fromkeys(paths + parents)),
     "library_paths": libraries,
