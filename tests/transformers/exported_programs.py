@@ -122,7 +122,7 @@ class ExportedPrograms(unittest.TestCase):
     def test_a_statistic_of_one_record_does_not_become_that_of_a_batch(self) -> None:
         pixels = torch.tensor([[0, 3, 9, 16]], dtype=torch.uint8)
         save("scaled.pt2", Function(lambda x: x.float() / x.float().max()), pixels)
-        save("filled.pt2", Function(lambda x: torch.where(x.isnan(), x.nansum(0, keepdim=True), x)), torch.rand(1, 4))
+        save("filled.pt2", Function(lambda x: x.where(x.isfinite(), x.where(x == x, 0).mean(0))), torch.rand(1, 4))
         for name in ("scaled.pt2", "filled.pt2"):
             self.assertIn("the batch size is fixed at 1", " ".join(self.ask("import", "--from", name)["notes"]))
 

@@ -7,14 +7,15 @@
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{self, Path};
 
 use rustix::fs::{MemfdFlags, memfd_create};
+use rustix::process::{Resource, getrlimit, setrlimit};
 use tempfile::TempDir;
 
-/// Most blob files that are kept open. RocksDB opens one on first use, which fails for any other that a node has since deleted.
-const BLOBS_KEPT_MAX: usize = 256;
+/// The limit on open files that a reader asks for. The usual 1,024 are too few for a store of several gigabytes.
+const OPEN_FILES: u64 = 1 << 16;
 
 /// Links to the immutable files of a store, and to copies of those that a writer appends to.
 pub(crate) struct Checkpoint {
@@ -24,9 +25,15 @@ pub(crate) struct Checkpoint {
 }
 
 impl Checkpoint {
-    /// The result is consistent only if the [`manifest`] is the same before this call and after the tables are opened.
+    /// The result is consistent only if the [`manifest`] is the same before and after this call.
     pub(crate) fn take(store: &Path, manifest: &str) -> io::Result<Self> {
-        let create = |parent: &Path| TempDir::with_prefix_in("fieldmark-reader-", parent);
+        // RocksDB opens a blob file on first use, which fails if a node has deleted it since, unless it is kept open.
+        let blobs_max = raise_open_files() / 4;
+        let mut private = tempfile::Builder::new();
+        private
+            .prefix("fieldmark-reader-")
+            .permissions(fs::Permissions::from_mode(0o700));
+        let create = |parent: &Path| private.tempdir_in(parent);
         let mut taken = Self {
             dir: create(Path::new("/dev/shm"))
                 .or_else(|_| create(&std::env::temp_dir()))
@@ -37,15 +44,15 @@ impl Checkpoint {
         for name in ["CURRENT", manifest] {
             taken.copy(&store.join(name), &taken.path().join(name))?;
         }
+        if !taken.path().join("CURRENT").exists() {
+            return Err(io::Error::other("/proc is not mounted"));
+        }
         // A log that is begun after this listing holds only later commits, and a listed one is complete unless it is the last.
-        let mut entries = fs::read_dir(path::absolute(store)?)?.collect::<io::Result<Vec<_>>>()?;
-        // The oldest blob files are the first to be deleted.
-        entries.sort_by_key(fs::DirEntry::file_name);
-        for entry in entries {
+        for entry in fs::read_dir(path::absolute(store)?)?.collect::<io::Result<Vec<_>>>()? {
             let (from, to) = (entry.path(), taken.path().join(entry.file_name()));
             let added = match from.extension().and_then(|extension| extension.to_str()) {
                 Some("log") => taken.copy(&from, &to),
-                Some("blob") if taken.blobs.len() < BLOBS_KEPT_MAX => {
+                Some("blob") if (taken.blobs.len() as u64) < blobs_max => {
                     File::open(&from).and_then(|file| keep(file, &to, &mut taken.blobs))
                 }
                 Some("sst" | "blob") => symlink(&from, &to),
@@ -82,9 +89,23 @@ fn keep(file: File, link: &Path, kept: &mut Vec<File>) -> io::Result<()> {
     Ok(())
 }
 
+/// Returns the limit that is then in force.
+fn raise_open_files() -> u64 {
+    let mut limit = getrlimit(Resource::Nofile);
+    let (before, wanted) = (
+        limit.current.unwrap_or(u64::MAX),
+        OPEN_FILES.min(limit.maximum.unwrap_or(u64::MAX)),
+    );
+    limit.current = Some(wanted.max(before));
+    setrlimit(Resource::Nofile, limit).map_or(before, |()| wanted.max(before))
+}
+
 /// Name and length of the manifest, to which the engine appends before it deletes any file.
-pub(crate) fn manifest(store: &Path) -> Option<(String, u64)> {
-    let name = fs::read_to_string(store.join("CURRENT")).ok()?;
-    let name = Some(name.trim_end()).filter(|name| name.starts_with("MANIFEST-") && !name.contains('/'))?;
-    Some((name.to_owned(), fs::metadata(store.join(name)).ok()?.len()))
+pub(crate) fn manifest(store: &Path) -> io::Result<(String, u64)> {
+    let name = fs::read_to_string(store.join("CURRENT"))?.trim_end().to_owned();
+    if !name.starts_with("MANIFEST-") || name.contains('/') {
+        return Err(io::ErrorKind::InvalidData.into());
+    }
+    let length = fs::metadata(store.join(&name))?.len();
+    Ok((name, length))
 }

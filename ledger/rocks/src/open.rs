@@ -116,27 +116,34 @@ fn folder_error(dir: &Path, step: &'static str) -> impl Fn(io::Error) -> OpenErr
 }
 
 /// Opens a checkpoint of an existing store. A running node may move its log into tables meanwhile, which would hide commits from
-/// the reader, so an attempt counts only if the manifest did not change during it.
+/// the reader, so an attempt counts only if the manifest did not change while the files were copied.
 fn readable(dir: &Path) -> Result<(DB, Checkpoint), OpenError> {
+    let failed = |error: io::Error| match error.kind() {
+        io::ErrorKind::NotFound | io::ErrorKind::InvalidData => OpenError::Damaged {
+            dir: dir.into(),
+            detail: "its CURRENT file or its manifest is missing or invalid".into(),
+        },
+        _ => folder_error(dir, "take a checkpoint of")(error),
+    };
     for _ in 0..READ_ATTEMPTS_MAX {
         let before = checkpoint::manifest(dir);
-        let opened = match &before {
-            Some((manifest, _)) => open_checkpoint(dir, manifest),
-            None => Err(OpenError::Damaged {
-                dir: dir.into(),
-                detail: "its CURRENT file or its manifest cannot be read".into(),
-            }),
-        };
-        if checkpoint::manifest(dir) == before {
-            return opened;
+        let expected = before.as_ref().ok().cloned();
+        let is_unchanged = || checkpoint::manifest(dir).ok() == expected;
+        let taken = before.and_then(|(manifest, _)| Checkpoint::take(dir, &manifest));
+        if is_unchanged() {
+            // Opening fails if the node has deleted a table since.
+            let opened = taken
+                .map_err(failed)
+                .and_then(|taken| open_checkpoint(dir, taken));
+            if opened.is_ok() || is_unchanged() {
+                return opened;
+            }
         }
     }
     Err(OpenError::Locked { dir: dir.into() })
 }
 
-fn open_checkpoint(dir: &Path, manifest: &str) -> Result<(DB, Checkpoint), OpenError> {
-    let mut checkpoint =
-        Checkpoint::take(dir, manifest).map_err(folder_error(dir, "take a checkpoint of"))?;
+fn open_checkpoint(dir: &Path, mut checkpoint: Checkpoint) -> Result<(DB, Checkpoint), OpenError> {
     let mut options = tuning::database();
     options.create_if_missing(false);
     // Tables that are open stay readable after a node has deleted them.

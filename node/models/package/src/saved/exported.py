@@ -123,12 +123,14 @@ def convert(path: Path, run: Runner) -> bytes:
             raise ConversionError(
                 "its output has no batch dimension; use squeeze(-1) instead of squeeze(), or export two records"
             )
-        notes = _warnings(original, trials)
+        unusual = _unusual(original)
+        notes = _warnings(original, trials, unusual)
         if size := _fixed_batch_size(original, trials[0]):
             with suppress(Exception):
                 rebatched = _rebatched(trials)
                 if all(map(_varies, rebatched[0].inputs + rebatched[0].outputs)) and not _reduces_to_scalar(original):
-                    rebatched = _rebatched(trials + _unusual(original))
+                    # A separate batch, whose large outputs do not widen the tolerance of the others.
+                    rebatched += _rebatched(trials[:1] + unusual)
                     return _checked(original, rebatched + _shortened(original), run, batch_size=size, notes=notes)
             notes.append(f"the batch size is fixed at {size}; for a variable one, export the model with dynamic_shapes")
         return _checked(original, trials + _shortened(original), run, notes=notes)
@@ -182,43 +184,59 @@ def _varied(example: torch.Tensor) -> torch.Tensor:
 
 def _unusual(original: Original) -> list[Trial]:
     """Returns trials with what `_varied` never makes: other integers, and missing values if the program looks for them."""
-    has_nan = any("nan" in str(node.target) for node in original.program.graph.nodes)
+    has_nan = any(
+        re.search("nan|isfinite", str(node.target)) or len(node.args) == 2 and node.args[0] is node.args[1] and _is_mask(node)
+        for graph in _graphs(original)
+        for node in graph.nodes
+    )
 
-    def changed(tensor: torch.Tensor) -> torch.Tensor:
+    def changed(tensor: torch.Tensor, third: int) -> torch.Tensor:
         if not tensor.is_floating_point():
             return tensor if tensor.dtype == torch.bool else tensor // 2
-        is_missing = torch.arange(tensor.numel()).reshape(tensor.shape) % 3 == 0
+        is_missing = torch.arange(tensor.numel()).reshape(tensor.shape) % 3 == third
         return _varied(tensor).masked_fill(is_missing & has_nan, torch.nan)
 
-    with suppress(RuntimeError, IndexError):
-        return [original.trial([changed(tensor) for tensor in original.example])]
-    return []
+    trials = []
+    for third in range(3 if has_nan else 1):
+        with suppress(RuntimeError, IndexError):
+            trials.append(original.trial([changed(tensor, third) for tensor in original.example]))
+    return trials
+
+
+def _is_mask(node: torch.fx.Node) -> bool:
+    return getattr(node.meta.get("val"), "dtype", None) == torch.bool
+
+
+def _graphs(original: Original) -> list[torch.fx.Graph]:
+    """Returns the main graph, and then those of blocks such as `torch.no_grad()`."""
+    return [module.graph for module in original.program.graph_module.modules() if isinstance(module, torch.fx.GraphModule)]
 
 
 def _reduces_to_scalar(original: Original) -> bool:
     """Returns whether a step such as `x.max()` makes one number of an input. In a larger batch it would read all records."""
-    from_inputs = set(original.names)
-    for node in original.program.graph.nodes:
-        if any(source.name in from_inputs for source in node.all_input_nodes):
-            value = node.meta.get("val")
-            if isinstance(value, torch.Tensor) and not value.dim():
-                return True
-            from_inputs.add(node.name)
+    for index, graph in enumerate(_graphs(original)):
+        from_inputs = {node.name for node in graph.nodes if node.op == "placeholder"} if index else set(original.names)
+        for node in graph.nodes:
+            if any(source.name in from_inputs for source in node.all_input_nodes):
+                value = node.meta.get("val")
+                if isinstance(value, torch.Tensor) and not value.dim():
+                    return True
+                from_inputs.add(node.name)
     return False
 
 
-def _warnings(original: Original, trials: list[Trial]) -> list[str]:
+def _warnings(original: Original, trials: list[Trial], unusual: list[Trial]) -> list[str]:
     """Returns notes on properties of the program that can make its scores misleading."""
     first, notes = trials[0], []
     if len(first.outputs) == 1 and first.outputs[0].shape[1:] in ((), (1,)) and first.outputs[0].is_floating_point():
         notes.append(
-            "its single output value is a classifier's if it is imported with --labels NEGATIVE,POSITIVE, and is otherwise "
-            "scored as a regression"
+            "the model returns a single value: it is read as a class score if the model is imported with --labels "
+            "NEGATIVE,POSITIVE, and is otherwise scored as a regression"
         )
     if len({tensor.shape[:1] for tensor in first.inputs + first.outputs}) == 1:
         with suppress(RuntimeError, IndexError):
             # A recurrent layer that runs along the batch leaves one end independent.
-            if any(_depends_on_others(original, first, trials[-1], record) for record in (0, -1)):
+            if any(_depends_on_others(original, one, trials[-1], end) for one in [first, *unusual] for end in (0, -1)):
                 notes.append(
                     "a prediction depends on the other records of its batch, so scores depend on the order of the rows"
                 )
