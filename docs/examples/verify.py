@@ -223,8 +223,8 @@ def of_counts(metric: str, classes: list[list[float]], least: float) -> float:
     return total / len(classes)
 
 
-def of_histogram(metric: str, counts: list[float], least: float) -> float:
-    """Returns the midpoint of the areas that the order within the bins allows."""
+def of_histogram(metric: str, counts: list[float], least: float, rows_min: float | None) -> float:
+    """Returns the midpoint of the areas that the order within the bins allows. Only a paired task has `rows_min`."""
 
     def precision(fp: float, tp: float) -> float:
         return max(tp, 0) / (max(tp, 0) + fp) if fp > 0 else 1
@@ -233,7 +233,9 @@ def of_histogram(metric: str, counts: list[float], least: float) -> float:
     area = fp = tp = 0.0
     for n, p in zip(reversed(negatives), reversed(positives), strict=True):
         height = 1 - divide(fp + n / 2, sum(negatives), least)
-        if metric == "average-precision":
+        if metric == "average-precision" and rows_min is not None:
+            height = min(max((tp + p / 2) / max(fp + tp + (n + p) / 2, rows_min), 0), 1)
+        elif metric == "average-precision":
             worst = sum(weight * precision(fp + n, tp + part * p) for weight, part in ((1 / 8, 0), (1 / 2, 1 / 4), (3 / 8, 1)))
             height = (worst + precision(fp, tp + p)) / 2
         area, fp, tp = area + divide(p, sum(positives), least) * height, fp + n, tp + p
@@ -250,6 +252,9 @@ class Ranking:
         low, high = (end >> 1 ^ -(end & 1) for end in (Message(statistics.data(12)).integer(number, 64) for number in (1, 2)))
         self.width = width = (high - low) / 1e6
         self.bounds = {"accuracy": 1, "log-loss": 23 * log(2), "brier": 2, "mae": width, "rmse": width**2, "r2": width**2}
+        self.pairing = Message(ranking.data(6)) if ranking.repeated(6) else None
+        if self.pairing and (most := self.pairing.integer(2, 64) / 1e6):
+            self.bounds = {name: min(bound, most**2 if name == "rmse" else most) for name, bound in self.bounds.items()}
         ranges = {
             "mcc": (-1, 1),
             "log-loss": (0, 23 * log(2)),
@@ -268,7 +273,8 @@ class Ranking:
             shape = ("terms", 7, 1, 4096) if is_mean else ("terms", 14, 2, 4096)
         elif metric in ("auroc", "average-precision"):
             require(ranking.repeated(3), "no bin edges")
-            shape = "histogram", 2 * (len(varints(Message(ranking.repeated(3)[0]).data(1))) + 1), 1, 1
+            edges = len(varints(Message(ranking.repeated(3)[0]).data(1)))
+            shape = ("histogram", 2 * edges, 1, 4) if self.pairing else ("histogram", 2 * edges + 2, 1, 1)
         elif metric in self.bounds:
             shape = ("means", 14, 2, 4096) if metric == "r2" else ("means", 7, 1, 4096)
         elif metric == "ece":
@@ -282,7 +288,35 @@ class Ranking:
             shape = ("labels", 4 * labels, labels, 1) if labels else shape
         self.shape, self.cells, self.tables, self.steps = shape
 
-    def value(self, sums: list[float], least: float, model: int) -> float:
+    def strata(self) -> list[tuple[int, list[float]]]:
+        """Returns the first cell of each stratum, and the scores of its cells."""
+        if self.shape == "histogram":
+            scores, bins = self.pairing.data(1) if self.pairing else b"", self.cells // 2
+            require(len(scores) == self.cells, "the cell scores do not match the knots")
+            return [(at, [score / 255 for score in scores[at : at + bins]]) for at in (0, bins)]
+        if self.shape in ("means", "terms"):
+            knots = [0.0, *(4.0**power for power in range(-5, 1))]
+            return [(at, knots) for at in range(0, 7 if self.metric == "r2" else self.cells, 7)]
+        return [(at, [0.0, 1.0]) for at in range(0, self.cells, 3 if self.shape == "classes" else 2)]
+
+    def corrected(self, tables: list[list[float]], contrasts: list[float], model: int) -> list[float]:
+        """Returns a model's table with the mean total of all models in each stratum, and with the released contrast."""
+        table, models = list(tables[model]), len(tables)
+        for index, (start, scores) in enumerate(self.strata()):
+            centred = [score - sum(scores) / len(scores) for score in scores]
+            cells, norm = [one[start : start + len(scores)] for one in tables], sum(score * score for score in centred)
+            released = contrasts[index * models :][:models]
+            errors = [
+                contrast - sum(score * cell for score, cell in zip(centred, own, strict=True))
+                for contrast, own in zip(released, cells, strict=True)
+            ]
+            shift = (sum(map(sum, cells)) / models - sum(cells[model])) / len(scores)
+            tilt = (errors[model] - sum(errors) / models) / norm if norm > 1e-9 else 0
+            for at, score in enumerate(centred, start):
+                table[at] += shift + tilt * score
+        return table
+
+    def value(self, sums: list[float], least: float, model: int, rows_min: float | None = None) -> float:
         """Returns the metric, or raises ZeroDivisionError if it divides by a count below `least`."""
         n = sum(sums) - sum(sums[2::3]) if self.shape == "classes" else sum(sums[: self.cells // self.tables])
         each = divide(1, n, least)
@@ -291,7 +325,7 @@ class Ranking:
             a, *b = (sum(term[knot] * 4.0 ** (knot - 6) for knot in range(1, 7)) / sum(term) for term in terms)
             return divide(a, b[0] if self.metric in ("wer", "cer") else a + b[0], 0) if b else a
         if self.shape == "histogram":
-            area = of_histogram(self.metric, sums, least)
+            area = of_histogram(self.metric, sums, least, rows_min)
             tied = 0.5 if self.metric == "auroc" else each * sum(sums[self.cells // 2 :])
             return tied if self.has_constant_base and model == 0 else area
         if self.shape == "calibration":
@@ -346,8 +380,16 @@ class Layout:
         self.ranking, self.ranking_start = Ranking(statistics) if statistics.repeated(20) else None, self.length
         if ranking := self.ranking:
             self.length += m * s * ranking.cells
-            weight = isqrt(4 * (r * r + m * s * w * w) // (m * s * ranking.tables))
+            counts, has_contrasts = r * r + m * s * w * w, ranking.pairing is not None and m > 1
+            weight = isqrt((5 if has_contrasts else 4) * counts // (m * s * ranking.tables))
             self.ranking_amplitude = max(1, weight // ranking.steps) * ranking.steps
+            self.contrasts_start, self.contrasts, self.contrast_unit = self.length, 0, 0.0
+            if has_contrasts:
+                strata, is_clipped = len(ranking.strata()), ranking.shape == "histogram" and m > 3
+                tables = 1 if ranking.shape == "classes" or ranking.metric == "r2" else ranking.tables
+                radius = sqrt(1 - 1 / m if is_clipped else m * m // 4 / m)
+                self.contrasts, self.contrast_unit = strata * m, radius / (isqrt(10 * counts // (s * tables)) // 2 * 2)
+                self.length += s * strata * (2 * m + pairs + is_clipped)
 
     def total(self, shares: list[bytes], groups: int) -> list[int]:
         """Adds the shares of all aggregators and replicate groups."""
@@ -372,10 +414,19 @@ class Layout:
             low, high = self.ranking.range if self.ranking else (0, 1)
             return None if isnan(value) else floor(min(max(value, low), high) * 1e6 + 0.5) / 1e6
 
-        def ranked(ranking: Ranking, copy: int) -> float:
-            sums = total[self.ranking_start + copy * ranking.cells :][: ranking.cells]
+        def table(ranking: Ranking, copy: int) -> list[float]:
+            return [one / self.ranking_amplitude for one in total[self.ranking_start + copy * ranking.cells :][: ranking.cells]]
+
+        def ranked(ranking: Ranking, at: int) -> float:
+            tables = [table(ranking, one * self.slices + at) for one in range(self.models)]
+            sums, deviation = tables[model], sigma / self.ranking_amplitude
+            if self.contrasts:
+                released = total[self.contrasts_start + at * self.contrasts :][: self.contrasts]
+                sums = ranking.corrected(tables, [one * self.contrast_unit for one in released], model)
             try:
-                return ranking.value([one / self.ranking_amplitude for one in sums], 6 * sigma / self.ranking_amplitude, model)
+                if ranking.pairing:
+                    return ranking.value(sums, 6 * deviation / sqrt(self.models), model, max(3 * deviation, 1e-9))
+                return ranking.value(sums, 6 * deviation, model)
             except ZeroDivisionError:
                 return nan
 
@@ -386,7 +437,7 @@ class Layout:
             )
             copy = model * self.slices + at
             if self.ranking:
-                values.append(ranked(self.ranking, copy))
+                values.append(ranked(self.ranking, at))
             else:
                 values.append(0.5 + total[1 + copy] / (2 * self.amplitude) / max(views, 1))
                 is_shown &= is_estimable
@@ -401,7 +452,7 @@ def verify(data: bytes) -> dict[str, Any]:
     operator_records = proof.check_chain(challenge.log)
     task_id = challenge.body().data(3)
     task = proof.get(task_id, TASK).body()
-    require(1 <= task.integer(2) <= 10, "unknown task version")
+    require(1 <= task.integer(2) <= 11, "unknown task version")
     seats, statistics, groups = [Message(seat) for seat in task.repeated(3)], Message(task.data(4)), max(1, task.integer(22))
     require(2 <= len(seats) == len({seat.data(1) for seat in seats}) <= 5, "a committee has 2 to 5 different aggregators")
 

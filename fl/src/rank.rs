@@ -22,6 +22,11 @@ use crate::schema::pairs_of;
 use libm::sqrt;
 use serde::{Deserialize, Serialize};
 
+mod spread;
+
+pub(crate) use spread::Z_POWER;
+pub use spread::{Spread, pooled};
+
 /// Probability with which any rank set may be wrong.
 pub const FAMILY_ERROR: f64 = 0.05;
 
@@ -48,6 +53,53 @@ pub struct Comparison {
     /// Whether the worst-case correlation was assumed, for want of squared differences or because of
     /// the reader's weights.
     pub conservative: bool,
+    /// The causes of the interval's width.
+    #[serde(skip)]
+    pub spread: Spread,
+}
+
+impl Comparison {
+    /// With a symmetric interval of `z` standard deviations.
+    pub(crate) fn new((first, second): (u16, u16), difference: f64, spread: Spread, z: f64) -> Self {
+        let [low, high] = [-1.0, 1.0].map(|sign| Micro::from_f64(difference + sign * spread.half_width(z)));
+        Self {
+            first,
+            second,
+            difference: Micro::from_f64(difference),
+            interval: Interval { low, high },
+            conservative: false,
+            spread,
+        }
+    }
+
+    /// The comparison of `one` with `other`, in that order.
+    pub fn between(all: &[Self], one: u16, other: u16) -> Option<Self> {
+        let pair = *all
+            .iter()
+            .find(|pair| (pair.first, pair.second) == (one.min(other), one.max(other)))?;
+        let turn = |value: Micro| Micro(value.0.saturating_neg());
+        let turned = Self {
+            first: one,
+            second: other,
+            difference: turn(pair.difference),
+            interval: Interval {
+                low: turn(pair.interval.high),
+                high: turn(pair.interval.low),
+            },
+            ..pair
+        };
+        Some(if pair.first == one { pair } else { turned })
+    }
+
+    /// Whether its interval excludes zero.
+    pub fn is_significant(&self) -> bool {
+        better(self).is_some()
+    }
+}
+
+/// The standard deviations with which the intervals of all pairs of so many models hold together.
+pub fn simultaneous_deviations(models: u16) -> f64 {
+    upper_quantile(FAMILY_ERROR / (2.0 * pairs_of(models).count().max(1) as f64))
 }
 
 /// Rank sets of all models.
@@ -65,7 +117,7 @@ pub struct Ranking {
 pub fn rank(release: &Release) -> Ranking {
     let models = release.schema().params().models;
     let pairs: Vec<_> = pairs_of(models).collect();
-    let z = upper_quantile(FAMILY_ERROR / (2.0 * pairs.len().max(1) as f64));
+    let z = simultaneous_deviations(models);
     let compared = pairs
         .iter()
         .filter_map(|&(first, second)| compare(release, first, second, z));
@@ -141,6 +193,11 @@ fn compare(release: &Release, first: u16, second: u16, z: f64) -> Option<Compari
             high: clamp(bounds.1),
         },
         conservative,
+        spread: Spread {
+            noise: sqrt(numerator.variance) / records.value,
+            sampling: sqrt(variance / records.value),
+            ..Spread::default()
+        },
     })
 }
 

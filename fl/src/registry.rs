@@ -8,12 +8,15 @@ use fieldmark_protocol::task;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+mod contrasts;
 mod counts;
 mod curve;
 mod definitions;
 mod exact;
+pub mod knots;
 mod layout;
 mod observation;
+mod paired;
 pub mod released;
 mod structured;
 mod tally;
@@ -22,12 +25,14 @@ mod tests;
 mod uncertainty;
 
 pub use crate::metrics::guide::Better;
+pub use contrasts::{PairedSum, Pairing};
 pub use curve::{BINS_DEFAULT, Curves, Histogram, balanced_edges, default_edges, quantile_edges};
 pub use definitions::*;
 pub use observation::{ClassObservation, LABELS_MAX, LabelSet, Observation};
 pub use structured::*;
 pub use tally::{Comparison, Tally};
 
+pub(crate) use contrasts::{Contrasts, Placement, product_weight, quantised};
 pub(crate) use layout::Layout;
 
 /// What models predict.
@@ -182,6 +187,16 @@ impl Definition {
         matches!(self.formula, Formula::Curve(_))
     }
 
+    /// Whether a private task can have paired sums for it. The calibration error is not smooth enough.
+    pub fn can_be_paired(&self) -> bool {
+        !matches!(self.formula, Formula::Calibration)
+    }
+
+    /// Whether it is a function of one mean error, which a paired task can cap.
+    pub fn has_errors(&self) -> bool {
+        matches!(self.formula, Formula::Means([_], _)) && self.better == Better::Lower
+    }
+
     /// Whether it describes the positive class, if there is one.
     pub fn uses_positive(&self) -> bool {
         matches!(self.formula, Formula::OneClass(_) | Formula::Curve(_))
@@ -202,6 +217,9 @@ pub struct Ranked {
     /// Whether the first model gives every record the same score.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     has_constant_base: bool,
+    /// Present if reports also hold how the models differ on each record.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pairing: Option<Pairing>,
 }
 
 impl Ranked {
@@ -211,7 +229,28 @@ impl Ranked {
             index: ALL.iter().position(|metric| metric.name == name),
             setting,
             has_constant_base: false,
+            pairing: None,
         }
+    }
+
+    /// The metric of a task's ranking, in this setting.
+    pub fn stated(ranking: &task::Ranking, setting: Setting) -> Self {
+        Self {
+            has_constant_base: ranking.has_constant_base,
+            pairing: ranking.pairing.as_ref().map(Pairing::of),
+            ..Self::new(&ranking.metric, setting)
+        }
+    }
+
+    /// What is measured, without how: values of tasks that agree in this can be compared.
+    pub fn quantity(self) -> (Self, Option<u64>) {
+        (
+            Self {
+                pairing: None,
+                ..self
+            },
+            self.pairing.and_then(|pairing| pairing.error_max_micro),
+        )
     }
 
     /// The ranking metric of a task; `None` if it ranks by its mean score.
@@ -219,8 +258,8 @@ impl Ranked {
         let ranking = extra.ranking.as_ref()?;
         if let Some((info, structure)) = KindInfo::of(extra).zip(extra.structure()) {
             let range_micro = Some((0, i64::from(structure.bound) * 1_000_000));
-            return Some(Self::new(
-                &ranking.metric,
+            return Some(Self::stated(
+                ranking,
                 Setting {
                     kind: info.kind,
                     range_micro,
@@ -237,15 +276,12 @@ impl Ranked {
             },
             classes: narrow(extra.classes.len()),
             positive: extra.positive,
-            bins: ranking.edges.first().map_or(0, |edges| narrow(edges.len() + 1)),
+            bins: narrow(ranking.bins()),
             range_micro: extra
                 .target_range
                 .map(|range| (range.low_micro, range.high_micro)),
         };
-        Some(Self {
-            has_constant_base: ranking.has_constant_base,
-            ..Self::new(&ranking.metric, setting)
-        })
+        Some(Self::stated(ranking, setting))
     }
 
     /// The metric, if the task states everything that it needs.
@@ -267,6 +303,8 @@ impl Ranked {
                 "a range"
             }
             _ if metric.is_binned() && setting.bins < 2 => "bin edges",
+            _ if self.pairing.is_some() && !metric.can_be_paired() => "unpaired sums",
+            _ if self.quantity().1.is_some() && !metric.has_errors() => "a task without error_max",
             _ => return Ok(metric),
         };
         Err(MetricError::Needs {
@@ -281,6 +319,9 @@ impl Ranked {
     }
 
     pub(crate) fn layout(&self) -> Option<Layout> {
-        Some(Layout::new(self.metric().ok()?, self.setting))
+        Some(Layout {
+            pairing: self.pairing,
+            ..Layout::new(self.metric().ok()?, self.setting)
+        })
     }
 }

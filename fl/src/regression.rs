@@ -109,7 +109,8 @@ pub fn across_boards(newer: Standing<'_>, older: Standing<'_>, slices: &[(u16, u
     // The same companies rarely have the same volume twice, so volume alone hides no difference.
     let turnover = Turnover::between(&older.participation(), &newer.participation())
         .filter(|_| older.contributors != newer.contributors);
-    let [ours, theirs] = [newer, older].map(|one| one.release.schema().params().statistics.extra.ranked);
+    let [ours, theirs] =
+        [newer, older].map(|one| Some(one.release.schema().params().statistics.extra.ranked?.quantity()));
     if ours.or(theirs).is_some() {
         let comparable = slices.iter().filter(|_| ours == theirs && turnover.is_none());
         return comparable

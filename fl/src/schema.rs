@@ -24,6 +24,8 @@
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+use crate::registry::PairedSum;
+
 mod block;
 mod choice;
 mod measure;
@@ -123,6 +125,13 @@ pub enum EntryKind {
     },
     /// A sum of the ranking metric.
     Ranked { model: u16, slice: u16, cell: u16 },
+    /// A sum of how the models differ, in a paired task.
+    Paired {
+        part: PairedSum,
+        slice: u16,
+        stratum: u16,
+        cell: u16,
+    },
     /// A cell of a statistic beyond scores.
     Cell {
         table: ExtraTable,
@@ -214,7 +223,8 @@ impl Schema {
     /// with more than one slice or step) `square[m]`, (if paired) `difference[a][b]` for a < b,
     /// (if calibration) `confidence[m]`, (if views may be missing) `views[s]`, (if collected)
     /// `wins[a][b]` and `wins[b][a]` for a < b, then the tables of [`ExtraTable::ALL`] that are
-    /// collected, each model by model, slice by slice, cell by cell, and likewise the sums of the ranking metric.
+    /// collected, each model by model, slice by slice, cell by cell, and likewise the sums of the ranking metric. A paired task ends with
+    /// its contrasts, products and overflows, each slice by slice and stratum by stratum.
     ///
     /// # Errors
     /// A parameter outside its limits is named with its limits; statistics that do not fit
@@ -310,6 +320,19 @@ impl Schema {
                 inside(model, models)? * slices + inside(slice, slices)?,
                 usize::from(cell),
             ),
+            EntryKind::Paired {
+                part,
+                slice,
+                stratum,
+                cell,
+            } => {
+                let strata = self.block(Family::Paired(part))?.copies / slices;
+                (
+                    Family::Paired(part),
+                    inside(slice, slices)? * strata + inside(stratum, strata)?,
+                    usize::from(cell),
+                )
+            }
             EntryKind::Square { model } => (Family::Squares, inside(model, models)?, 0),
             EntryKind::Difference { first, second } => (Family::Differences, pair(first, second, models)?, 0),
             EntryKind::Confidence { model } => (Family::Confidence, inside(model, models)?, 0),
@@ -416,6 +439,12 @@ fn entries(block: &Block, params: &SchemaParams) -> Vec<Entry> {
         Family::Ranked => EntryKind::Ranked {
             model: narrow(copy / slices),
             slice: narrow(copy % slices),
+            cell: narrow(cell),
+        },
+        Family::Paired(part) => EntryKind::Paired {
+            part,
+            slice: narrow(copy / (block.copies / slices)),
+            stratum: narrow(copy % (block.copies / slices)),
             cell: narrow(cell),
         },
         Family::Squares => EntryKind::Square { model: narrow(copy) },

@@ -102,6 +102,7 @@ impl std::fmt::Debug for VerifyState {
 
 /// What the reports of a task hold.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "there is one for each task")]
 pub enum Form {
     /// Sums of what records say about models.
     Statistics(Schema),

@@ -51,7 +51,7 @@ mod trusted;
 
 pub use answers::{Answers, answers};
 pub(crate) use edges::place_edges;
-pub use edges::{open_public_rows, public_edges};
+pub use edges::{open_public_rows, public_scores};
 use heads::Step;
 use judge::Question;
 pub use runnable::kind_of;

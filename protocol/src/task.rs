@@ -24,7 +24,7 @@ mod training;
 
 pub use contract::{CONTRACT_BYTES_MAX, ColumnKind, Contract, ContractClass, ContractColumn, EDGES_MAX};
 pub use kinds::{ScoreKind, Statistic};
-pub use ranking::Ranking;
+pub use ranking::{Pairing, Ranking};
 pub use recurrence::{EXCHANGE_VERSION, FIELD_SLICE, PERIOD_MS, Recurrence, WINDOWS_MAX};
 pub use scoring::{ENGINES, ExternalModel, PROMPT_BYTES_MAX, PromptTask, SCORING_BYTES_MAX, SuppliedScore};
 pub use statistics::{
@@ -39,7 +39,9 @@ pub const PROTOCOL_VERSION: u32 = 1;
 /// Newest version of tasks. Those of version 2 are of models that programs of version 1 would measure differently; see
 /// [`crate::release::Release::task_version`]. For feedback windows of version 3 see [`EXCHANGE_VERSION`], for campaigns
 /// [`TRAINING_VERSION`] and [`HEAD_VERSION`], for models of pairs and of several labels [`crate::manifest::DESCRIPTION_VERSION`].
-pub const TASK_VERSION_MAX: u32 = 10;
+pub const TASK_VERSION_MAX: u32 = 11;
+/// Version of tasks whose ranking metric has paired sums.
+pub const PAIRED_VERSION: u32 = 11;
 /// Version of tasks that require one contribution per person or score a structured kind, and of series that score logged predictions.
 pub const PERSON_VERSION: u32 = 10;
 /// Version of tasks with a ranking metric, a threshold or a data contract, and of those whose inputs, labels or outputs earlier

@@ -13,6 +13,7 @@ use super::{NoisyCount, WindowScores};
 use crate::interval::{Interval, Micro};
 use crate::normal::upper_quantile;
 use crate::rank::FAMILY_ERROR;
+use crate::registry::Ranked;
 use serde::{Deserialize, Serialize};
 
 /// Which way a score went.
@@ -104,7 +105,7 @@ pub fn field_change(
     newer: &WindowScores,
     after: usize,
 ) -> Option<FieldChange> {
-    if older.ranked != newer.ranked {
+    if older.ranked.map(Ranked::quantity) != newer.ranked.map(Ranked::quantity) {
         return None;
     }
     let (old, new) = ((*older.across.get(before)?)?, (*newer.across.get(after)?)?);

@@ -10,7 +10,7 @@
 
 use super::{BoardError, BoardInput, NoisyCount, Participation, ScoreTable, names, tabulate, weighted_board};
 use crate::interval::{Interval, Release, Score, Weights};
-use crate::rank::RankSet;
+use crate::rank::{Comparison, RankSet};
 use crate::registry::Ranked;
 use crate::schema::{Schema, SchemaParams};
 use serde::{Deserialize, Serialize};
@@ -38,6 +38,9 @@ pub struct WindowScores {
     pub slices: Vec<Vec<Score>>,
     /// Ranks that each model can have.
     pub ranks: Vec<RankSet>,
+    /// All pairwise differences of field scores.
+    #[serde(skip)]
+    pub comparisons: Vec<Comparison>,
     /// Interval of each field score for comparisons with other windows.
     pub across: Vec<Option<Interval>>,
     /// Records in all reports together.
@@ -68,6 +71,7 @@ impl From<ScoreTable> for WindowScores {
             slices: table.rows.iter().map(scores).collect(),
             ranks: table.rows.iter().map(|row| row.rank).collect(),
             across: table.rows.iter().map(|row| row.across).collect(),
+            comparisons: table.comparisons,
             records: table.records,
             contributors: table.contributors,
             ranked: table.ranked,

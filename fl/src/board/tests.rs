@@ -58,7 +58,7 @@ fn the_same_input_gives_the_same_bytes() {
     let before = without_later_intervals(std::str::from_utf8(&bytes).unwrap());
     assert_eq!(blake3::hash(before.as_bytes()).to_hex().as_str(), GOLDEN);
     let read: ScoreTable = serde_json::from_slice(&bytes).unwrap();
-    assert_eq!(read, board(&input()).unwrap());
+    assert_eq!(serde_json::to_vec(&read).unwrap(), bytes);
 }
 
 /// A table as it was before rows had intervals for the worst slice and for comparisons with other windows.

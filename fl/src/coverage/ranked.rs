@@ -1,25 +1,24 @@
-//! The coverage of every metric in the registry, when it ranks a private task.
+//! The coverage and the width of every metric in the registry, when it ranks a private task.
 //!
 //! The true value is the metric's exact value on a finite population, from which challenges sample with replacement.
 
-use super::{DELTA, Population, StudyError};
-use crate::interval::{Interval, Micro, Release, field_score};
 use crate::normal::quantile;
-use crate::rank::rank;
-use crate::registry::{
-    self, BINS_DEFAULT, Definition, Kind, Observation, Ranked, Setting, Tally, default_edges, quantile_edges,
-};
-use crate::rehearsal::{Noise, below};
-use crate::schema::{Details, Extra, RecordOutcome, Schema, SchemaParams, Statistics, ViewOutcome};
+use crate::registry::{self, BINS_DEFAULT, Definition, Kind, Observation, Setting};
+use crate::rehearsal::below;
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
+use super::StudyError;
+
+mod study;
+
+pub use study::{Counts, Design, Study};
+
 /// The records and ε of each studied setting.
 pub const SETTINGS: [(u32, f64); 3] = [(5_000, 4.0), (25_000, 1.0), (25_000, 4.0)];
-const AGGREGATORS: u8 = 2;
 const POPULATION: u32 = 5_000;
 /// Separate records from which bin edges are taken.
-const PUBLIC_RECORDS: usize = 500;
+const PUBLIC_RECORDS: u32 = 500;
 /// How far each model separates the classes, in standard deviations. Two are nearly equal, which tests the rank sets.
 const SKILLS: [f32; 3] = [2.0, 2.0, 1.2];
 
@@ -175,114 +174,57 @@ impl Scenario {
                         if is_count { libm::ceil(target / 2.0) } else { 1.0 },
                         1.0 / (1.0 + libm::exp((-evidence(true)).into())),
                     );
-                    Observation::of_terms([size * (1.0 - hits), size * hits].repeat(4))
+                    Observation::of_terms(
+                        [1.0 - hits, hits, hits / 2.0, 1.0 - hits / 2.0]
+                            .map(|part| size * part)
+                            .repeat(2),
+                    )
                 }
             }
         })
     }
-}
 
-/// What was counted in one setting.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counts {
-    /// By model: challenges in which it had an interval, and those in which that contained the true value.
-    pub models: [(u64, u64); 3],
-    /// Challenges in which the intervals of all differences contained the true ones, so that all rank sets were correct.
-    pub ranks: u64,
-    /// The sum of the intervals' widths.
-    pub widths: Micro,
-}
+    /// The most that the interval of a difference may be wider than a paired test on the pooled records without noise, in the last
+    /// of the [`SETTINGS`]. `None` where the reader is conservative by design.
+    pub fn ratio_max(&self, metric: &Definition) -> Option<f64> {
+        let is_resolved = self.has_public_records || self.distortion == RARE.distortion;
+        (is_resolved && metric.can_be_paired()).then_some(match (metric.name, self.kind) {
+            ("r2", _) => 3.8,
+            ("rmse", _) => 3.0,
+            ("average-precision", _) => 2.8,
+            ("accuracy", _) => 1.2,
+            (_, Kind::Labels) => 2.4,
+            ("specificity", _) if self.classes > 2 => 2.3,
+            ("precision" | "f1" | "f1-macro", _) if self.classes > 2 => 1.9,
+            ("cer", _) => 2.3,
+            ("log-loss" | "auroc" | "wer", _) => 1.65,
+            _ => 1.5,
+        })
+    }
 
-/// One metric in one scenario, ready to be sampled.
-#[derive(Clone, Debug)]
-pub struct Study {
-    schema: Schema,
-    population: Population,
-    truths: [f64; 3],
-}
-
-impl Study {
-    /// Draws the population, which is always the same.
+    /// The study of a metric with the default choices of a task. Its population is always the same.
     ///
     /// # Errors
     /// The metric does not apply to the scenario.
-    pub fn new(metric: &'static Definition, scenario: &Scenario) -> Result<Self, StudyError> {
-        let extra = Extra {
-            ranked: Some(Ranked::new(metric.name, scenario.setting())),
-            ..Extra::PLAIN
-        };
-        let schema = Schema::new(&SchemaParams {
-            models: 3,
-            slices: 1,
-            cap: 1_000_000,
-            statistics: Statistics {
-                extra,
-                ..Statistics::default()
-            },
-        })?;
-        let mut rng = ChaCha8Rng::seed_from_u64(0);
-        let public: Vec<_> = (0..PUBLIC_RECORDS).map(|_| scenario.record(&mut rng)).collect();
-        let edges = [0, 1, 2].map(|model: usize| {
-            let scores = public.iter().filter_map(|row| match row.get(model)? {
-                Observation::Class(class) if scenario.has_public_records => Some(class.score),
-                _ => None,
-            });
-            quantile_edges(scores.collect(), BINS_DEFAULT).unwrap_or_else(|| default_edges(BINS_DEFAULT))
-        });
-        let mut exact = Tally::new(scenario.setting(), [metric], 3);
-        let mut population = Population::default();
-        for _ in 0..POPULATION {
-            let row = scenario.record(&mut rng);
-            exact.begin_record();
-            exact.add(&row);
-            let view = |(seen, edges): (Observation, &Vec<i32>)| {
-                vec![Some(ViewOutcome {
-                    observation: seen.binned(edges),
-                    ..ViewOutcome::default()
-                })]
-            };
-            let details = Details {
-                views: row.into_iter().zip(&edges).map(view).collect(),
-                ..Details::default()
-            };
-            population.push(&schema, RecordOutcome::detailed(details))?;
-        }
-        let exact = exact.compare(metric);
-        let truths = [0, 1, 2].map(|model| exact.estimate(model).map_or(f64::NAN, |found| found.value));
-        Ok(Self {
-            schema,
-            population,
-            truths,
-        })
+    pub fn study(&self, metric: &'static Definition) -> Result<Study, StudyError> {
+        self.study_with(metric, metric.can_be_paired())
     }
 
-    /// Runs challenges in one of the [`SETTINGS`].
+    /// The same with or without paired sums.
     ///
     /// # Errors
-    /// ε or the number of records is out of range.
-    pub fn run(&self, (records, epsilon): (u32, f64), challenges: u64) -> Result<Counts, StudyError> {
-        let noise = Noise::calibrated(self.schema.l2_sensitivity_squared(), epsilon, DELTA, AGGREGATORS)?;
-        let sampler = noise.sampler()?;
-        let contains =
-            |interval: Interval, truth: f64| (interval.low..=interval.high).contains(&Micro::from_f64(truth));
-        let truth = |model: u16| self.truths.get(usize::from(model)).copied().unwrap_or_default();
-        let mut rng = ChaCha8Rng::seed_from_u64(noise.sigma_squared ^ u64::from(records));
-        let mut counts = Counts::default();
-        for _ in 0..challenges {
-            let sum = self.population.sample(&self.schema, records, &mut rng)?;
-            let vector = sampler.perturb(&self.schema.release(&sum), &mut rng);
-            let release = Release::with_noise(&self.schema, &vector, noise.variance())?;
-            for (model, (estimated, covered)) in (0..).zip(&mut counts.models) {
-                if let Some(interval) = field_score(&release, model).full() {
-                    *estimated += 1;
-                    *covered += u64::from(contains(interval, truth(model)));
-                    counts.widths.0 += interval.high.0 - interval.low.0;
-                }
-            }
-            let mut pairs = rank(&release).comparisons.into_iter();
-            counts.ranks +=
-                u64::from(pairs.all(|pair| contains(pair.interval, truth(pair.first) - truth(pair.second))));
-        }
-        Ok(counts)
+    /// As [`Self::study`].
+    pub fn study_with(&self, metric: &'static Definition, is_paired: bool) -> Result<Study, StudyError> {
+        let mut rng = ChaCha8Rng::seed_from_u64(0);
+        let mut draw = |records: u32| Vec::from_iter((0..records).map(|_| self.record(&mut rng).to_vec()));
+        let (public, rows) = (draw(PUBLIC_RECORDS), draw(POPULATION));
+        let design = Design {
+            metric,
+            setting: self.setting(),
+            public: if self.has_public_records { &public } else { &[] },
+            is_paired,
+            error_max: None,
+        };
+        Study::new(&design, &rows)
     }
 }

@@ -269,6 +269,14 @@ impl Release {
         self.half_sum(EntryKind::Confidence { model })
     }
 
+    /// A sum over records as a multiple of the most that one adds. A centred sum is signed.
+    pub(crate) fn fraction(&self, kind: EntryKind) -> Option<Estimate> {
+        self.half_sum(kind).map(|half| Estimate {
+            value: 2.0 * half.value,
+            variance: 4.0 * half.variance,
+        })
+    }
+
     fn half_sum(&self, kind: EntryKind) -> Option<Estimate> {
         let (entry, value) = self.entry(kind)?;
         let unit = 2.0 * entry.amplitude() as f64;

@@ -43,8 +43,12 @@ pub(super) fn plus([a, b]: Pair, [c, d]: Pair) -> Pair {
 pub(super) struct Area {
     /// What a step of tied records adds, and the derivatives of that by each of its counts.
     pub(super) tied: fn(&Step) -> (f64, Step),
+    /// As `tied`, if half of a step counts as above it, and no quotient divides by fewer records than the argument.
+    halved: fn(&Step, f64) -> (f64, Step),
     /// The least and the most that a bin adds, over all orders of its records.
     ordered: fn(&Step) -> Pair,
+    /// Whether it rests on the few records with the highest scores.
+    pub(super) is_top_heavy: bool,
     /// Whether the local interval is symmetric, like DeLong's.
     pub(super) is_symmetric: bool,
 }
@@ -63,10 +67,12 @@ pub(super) static ROC: Area = Area {
             },
         )
     },
+    halved: |step, _| (ROC.tied)(step),
     ordered: |step| {
         let ([negatives, positives], [above, _], [n, p]) = (step.own, step.above, step.all);
         [above + negatives, above].map(|ahead| positives / p * (1.0 - ahead / n))
     },
+    is_top_heavy: false,
     is_symmetric: true,
 };
 
@@ -87,6 +93,27 @@ pub(super) static PRECISION_RECALL: Area = Area {
             },
         )
     },
+    halved: |step, least| {
+        let ([_, positives], [fp, tp], [_, p]) = (
+            step.own,
+            plus(step.above, step.own.map(|count| count / 2.0)),
+            step.all,
+        );
+        let rows = (tp + fp).max(least);
+        let (precision, slope) = ((tp / rows).clamp(0.0, 1.0), positives / (p * rows));
+        let (area, above) = (
+            positives / p * precision,
+            [-slope * precision, slope * (1.0 - precision)],
+        );
+        (
+            area,
+            Step {
+                own: plus(above.map(|slope| slope / 2.0), [0.0, precision / p]),
+                above,
+                all: [0.0, -area / p],
+            },
+        )
+    },
     ordered: |step| {
         let ([negatives, positives], [fp, tp], [_, p]) = (step.own, step.above, step.all);
         // At worst the negatives come first. Precision is then concave, so trapezoids bound its mean from below.
@@ -94,6 +121,7 @@ pub(super) static PRECISION_RECALL: Area = Area {
         let worst = 0.125 * last(0.0) + 0.5 * last(0.25) + 0.375 * last(1.0);
         [worst, precision([fp, tp + positives])].map(|precision| positives / p * precision)
     },
+    is_top_heavy: true,
     is_symmetric: false,
 };
 
@@ -105,24 +133,54 @@ fn precision([fp, tp]: Pair) -> f64 {
     }
 }
 
+/// The bins of a histogram, from the highest score down.
+fn steps(counts: &[f64]) -> impl Iterator<Item = Step> {
+    let (negatives, positives) = counts.split_at(counts.len() / 2);
+    let start = Step {
+        all: [negatives.iter().sum(), positives.iter().sum()],
+        ..Step::default()
+    };
+    negatives
+        .iter()
+        .zip(positives)
+        .rev()
+        .scan(start, |step, (negatives, positives)| {
+            *step = step.next([*negatives, *positives]);
+            Some(*step)
+        })
+}
+
 impl Area {
     /// The least and the most that the area can be, given the counts of a histogram. `None` if a class is lost in noise.
     pub(super) fn bounds(&self, counts: &[f64], least: f64) -> Option<(f64, f64)> {
-        let (negatives, positives) = counts.split_at(counts.len() / 2);
-        let all = [negatives.iter().sum(), positives.iter().sum()];
-        let (mut step, mut bounds) = (
-            Step {
-                all,
-                ..Step::default()
-            },
-            [0.0; 2],
-        );
-        for (negatives, positives) in negatives.iter().zip(positives).rev() {
-            step = step.next([*negatives, *positives]);
-            bounds = plus(bounds, (self.ordered)(&step));
-        }
+        let bounds = steps(counts).fold([0.0; 2], |bounds, step| plus(bounds, (self.ordered)(&step)));
         let least = least * sqrt(counts.len() as f64 / 4.0);
-        all.iter().all(|count| *count > least).then(|| bounds.into())
+        steps(counts)
+            .next()?
+            .all
+            .iter()
+            .all(|count| *count > least)
+            .then(|| bounds.into())
+    }
+
+    /// What each cell of a paired histogram adds, from the highest score down, and the derivatives of that.
+    pub(super) fn halved(&self, counts: &[f64], rows_min: f64) -> impl Iterator<Item = (f64, Step)> {
+        steps(counts).map(move |step| (self.halved)(&step, rows_min))
+    }
+
+    /// The derivative of a paired histogram's area by each count.
+    pub(super) fn gradient(&self, counts: &[f64], rows_min: f64) -> Vec<f64> {
+        let slopes = Vec::from_iter(self.halved(counts, rows_min).map(|(_, slopes)| slopes));
+        // A count is part of the totals, and is above every lower cell.
+        let mut shared = slopes.iter().fold([0.0; 2], |sum, slopes| plus(sum, slopes.all));
+        let (mut negatives, mut positives) = (Vec::new(), Vec::new());
+        for slopes in slopes.iter().rev() {
+            let [negative, positive] = plus(shared, slopes.own);
+            negatives.push(negative);
+            positives.push(positive);
+            shared = plus(shared, slopes.above);
+        }
+        [negatives, positives].concat()
     }
 }
 
@@ -186,6 +244,8 @@ pub struct Histogram {
     pub(crate) counts: Vec<f64>,
     /// The standard deviation of the noise in each count.
     pub(crate) deviation: f64,
+    /// Whether the counts are at knots, and not between edges.
+    pub(crate) has_knots: bool,
 }
 
 impl Histogram {
@@ -198,7 +258,16 @@ impl Histogram {
     /// Each bin's range of log-odds and its counts. The outer bins are taken to be 1 wide.
     fn bins(&self, edges_micro: &[i32]) -> Vec<(Pair, Pair)> {
         let (negatives, positives) = self.counts.split_at(self.counts.len() / 2);
-        let inner = edges_micro.iter().map(|edge| f64::from(*edge) / 1e6);
+        let stated = || edges_micro.iter().map(|edge| f64::from(*edge) / 1e6);
+        let inner = match self.has_knots {
+            true => Vec::from_iter(
+                stated()
+                    .zip(stated().skip(1))
+                    .map(|(low, high)| f64::midpoint(low, high)),
+            ),
+            false => stated().collect(),
+        };
+        let inner = inner.iter().copied();
         let lows = inner
             .clone()
             .take(1)
@@ -209,10 +278,27 @@ impl Histogram {
         lows.zip(highs).map(Pair::from).zip(counts).collect()
     }
 
+    /// Whether neither class is lost in noise.
+    pub(super) fn has_both_classes(&self) -> bool {
+        ROC.bounds(
+            &self.counts,
+            super::uncertainty::DENOMINATOR_DEVIATIONS * self.deviation,
+        )
+        .is_some()
+    }
+
+    /// The bins that are clear of their noise. `None` unless they have most of the records.
+    pub(super) fn filled(&self, edges_micro: &[i32]) -> Option<Vec<(Pair, Pair)>> {
+        let mut filled = self.bins(edges_micro);
+        filled.retain(|(_, [n, p])| n + p > 4.0 * self.deviation);
+        let total: f64 = filled.iter().map(|(_, [n, p])| n + p).sum();
+        (2.0 * total > self.counts.iter().sum()).then_some(filled)
+    }
+
     /// The curves, with each bin at its middle. `None` if a class is lost in noise.
     pub fn curves(&self, edges_micro: &[i32]) -> Option<Curves> {
         let least = super::uncertainty::DENOMINATOR_DEVIATIONS * self.deviation;
-        ROC.bounds(&self.counts, least)?;
+        self.has_both_classes().then_some(())?;
         let bins = self.bins(edges_micro);
         let all = bins.iter().map(|(_, counts)| *counts).reduce(plus)?;
         let steps = bins
@@ -224,8 +310,11 @@ impl Histogram {
 
     /// Edges for a later window, at the quantiles of this one. `None` if it has too few records for its noise.
     pub fn next_edges(&self, edges_micro: &[i32], bins: u16) -> Option<Vec<i32>> {
-        let clear = |(range, [n, p]): (Pair, Pair)| (n + p > 4.0 * self.deviation).then_some((range, n + p));
-        let filled: Vec<(Pair, f64)> = self.bins(edges_micro).into_iter().filter_map(clear).collect();
+        let filled = Vec::from_iter(
+            self.filled(edges_micro)?
+                .into_iter()
+                .map(|(range, [n, p])| (range, n + p)),
+        );
         let total: f64 = filled.iter().map(|(_, count)| count).sum();
         let quantile = |level: f64| {
             let mut rest = level * total;
@@ -234,7 +323,7 @@ impl Histogram {
                 (rest <= 0.0).then(|| micro(high + (high - low) * rest / count))
             })
         };
-        (2.0 * total > self.counts.iter().sum()).then(|| levels(bins).map(quantile).collect())?
+        levels(bins).map(quantile).collect()
     }
 }
 
@@ -250,7 +339,7 @@ fn levels(bins: u16) -> impl Iterator<Item = f64> {
     clippy::cast_possible_truncation,
     reason = "rounded first, and float casts saturate"
 )]
-fn micro(score: f64) -> i32 {
+pub(super) fn micro(score: f64) -> i32 {
     libm::floor(score * 1e6) as i32
 }
 

@@ -4,14 +4,16 @@
 //! is split between neighbouring knots, so that its mean is exact and the bound is close.
 
 use super::counts::{ClassCounts, macro_average};
-use super::{Definition, Formula, Kind, Observation, Setting, Term};
+use super::{Definition, Formula, Kind, Observation, Pairing, Setting, Term};
 use crate::schema::SUM_STEPS;
 
 /// The knots of a mean, as fractions of its bound. Most losses are far below their bound.
-const KNOTS: [f64; 7] = [0.0, 1.0 / 1024.0, 1.0 / 256.0, 1.0 / 64.0, 1.0 / 16.0, 0.25, 1.0];
+pub(super) const KNOTS: [f64; 7] = [0.0, 1.0 / 1024.0, 1.0 / 256.0, 1.0 / 64.0, 1.0 / 16.0, 0.25, 1.0];
 /// The target is spread over equally spaced knots by a quadratic B-spline, which adds a constant to its variance.
 const SPLINE_SPANS: usize = KNOTS.len() - 2;
 const CALIBRATION_BINS: usize = 10;
+/// Steps in which a paired task splits a score between two knots. More would need bits that 16 models do not leave.
+const KNOT_STEPS: u32 = 4;
 
 /// The cells of the tables. Metrics of one shape share their sums.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,6 +38,9 @@ pub(crate) struct Layout {
     pub(super) metric: &'static Definition,
     pub(super) setting: Setting,
     pub(super) shape: Shape,
+    pub(crate) pairing: Option<Pairing>,
+    /// In a paired histogram, no precision rests on fewer records.
+    pub(super) rows_min: f64,
 }
 
 impl Layout {
@@ -53,6 +58,8 @@ impl Layout {
             metric,
             setting,
             shape,
+            pairing: None,
+            rows_min: 1e-9,
         }
     }
 
@@ -96,6 +103,7 @@ impl Layout {
     pub(crate) fn steps(&self) -> u32 {
         match self.shape {
             Shape::Means(_) | Shape::Calibration => SUM_STEPS,
+            Shape::Histogram if self.pairing.is_some() => KNOT_STEPS,
             _ => 1,
         }
     }
@@ -115,15 +123,32 @@ impl Layout {
             .map_or((0.0, 1.0), |(low, high)| (low as f64 / 1e6, high as f64 / 1e6))
     }
 
-    /// Adds a record to the integers of a report. Whatever a metric computes, no table grows by more than [`Self::steps`].
+    /// The largest value of a term, given as a function of the width of the range.
+    fn bound(&self, of_width: fn(f64) -> f64) -> f64 {
+        let (low, high) = self.range();
+        match self.pairing.as_ref().and_then(|pairing| pairing.error_max_micro) {
+            None => of_width(high - low),
+            Some(most) if self.setting.kind == Kind::Value => of_width((high - low).min(most as f64 / 1e6)),
+            Some(most) => of_width(high - low).min(most as f64 / 1e6),
+        }
+    }
+
+    /// Adds a record to the integers of a report.
     pub(crate) fn add(&self, seen: &Observation, values: &mut [u64]) {
+        self.round(seen, |cell, steps| {
+            values.get_mut(cell).into_iter().for_each(|value| *value += steps)
+        });
+    }
+
+    /// As [`Self::place`], in steps. Whatever a metric computes, no table grows by more than [`Self::steps`].
+    pub(super) fn round(&self, seen: &Observation, mut add: impl FnMut(usize, u64)) {
         let mut added = vec![0.0; self.tables()];
         let steps = |mass| crate::schema::steps_of(mass, self.steps());
         self.place(seen, |cell, mass| {
-            if let (Some(value), Some(added)) = (values.get_mut(cell), added.get_mut(self.table_of(cell))) {
+            if let Some(added) = added.get_mut(self.table_of(cell)).filter(|_| cell < self.cells()) {
                 let before = steps(*added);
                 *added += libm::fmax(mass, 0.0);
-                *value += steps(*added) - before;
+                add(cell, steps(*added) - before);
             }
         });
     }
@@ -162,10 +187,15 @@ impl Layout {
             }
             (Shape::Histogram, Observation::Class(class)) => {
                 let is_positive = Some(class.truth) == self.setting.positive;
-                add(
-                    usize::from(is_positive) * usize::from(self.setting.bins) + class.bin,
-                    1.0,
-                );
+                let start = usize::from(is_positive) * usize::from(self.setting.bins);
+                if self.pairing.is_none() {
+                    return add(start + class.bin, 1.0);
+                }
+                let (below, upper) = (start + class.bin.saturating_sub(1), f64::from(class.upper));
+                add(below, 1.0 - upper);
+                if upper > 0.0 {
+                    add(below + 1, upper);
+                }
             }
             (Shape::Calibration, Observation::Class(class)) => {
                 let (confidence, is_correct) = class.top;
@@ -190,9 +220,8 @@ impl Layout {
 
     /// The factor by which a record's largest term exceeds its bound; at least 1.
     pub(super) fn excess(&self, seen: &Observation) -> f64 {
-        let (low, high) = self.range();
         let factors = self.terms().iter().filter_map(|term| match term {
-            Term::Mean { of, bound } => Some(of(seen)? / bound(high - low)),
+            Term::Mean { of, bound } => Some(of(seen)? / self.bound(*bound)),
             Term::TargetVariance => None,
         });
         factors.fold(1.0, f64::max)
@@ -215,7 +244,7 @@ impl Layout {
         };
         if let Term::Mean { of, bound } = term {
             // NaN counts as the bound.
-            let value = libm::fmin(of(&seen)? / bound(high - low), 1.0).max(0.0);
+            let value = libm::fmin(of(&seen)? / self.bound(*bound), 1.0).max(0.0);
             let below = KNOTS.partition_point(|knot| *knot < value).saturating_sub(1);
             let (from, to) = (KNOTS.get(below)?, KNOTS.get(below + 1)?);
             let upper = (value - from) / (to - from);
@@ -237,9 +266,10 @@ impl Layout {
             }
             Formula::OneClass(rate) => macro_average(&self.classes(sums, records, least), rate),
             Formula::AllClasses(value) => value(&self.classes(sums, records, least)),
-            Formula::Curve(area) => area
-                .bounds(sums, least)
-                .map(|(low, high)| f64::midpoint(low, high)),
+            Formula::Curve(area) => area.bounds(sums, least).map(|(low, high)| match self.pairing {
+                Some(_) => area.halved(sums, self.rows_min).map(|(area, _)| area).sum(),
+                None => f64::midpoint(low, high),
+            }),
             Formula::Means(terms, value) => {
                 let tables = terms.iter().zip(sums.chunks(KNOTS.len()));
                 value(
@@ -265,7 +295,7 @@ impl Layout {
         let mean =
             |of: [f64; KNOTS.len()]| table.iter().zip(of).map(|(mass, of)| mass * of).sum::<f64>() / records;
         if let Term::Mean { bound, .. } = term {
-            return Some(mean(KNOTS) * bound(high - low));
+            return Some(mean(KNOTS) * self.bound(*bound));
         }
         let knots = std::array::from_fn(|knot| knot as f64);
         let centre = mean(knots);

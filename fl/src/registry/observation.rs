@@ -38,7 +38,10 @@ pub struct ClassObservation {
     pub predicted: Option<u16>,
     /// The log-odds of the positive class, or its decision value. Never NaN.
     pub score: f32,
+    /// The number of edges or knots up to the score.
     pub(super) bin: usize,
+    /// How far the score is from the knot below it to the next, from 0 to 1.
+    pub(super) upper: f32,
     /// The probability of the true class.
     pub(super) likelihood: f64,
     /// The highest probability, and whether it is that of the true class.
@@ -96,6 +99,7 @@ impl Observation {
             predicted,
             score: positive.map_or(0.0, |positive| Self::log_odds(logits, positive)),
             bin: 0,
+            upper: 0.0,
             likelihood,
             top: (1.0 / total, top == Some(truth.into())),
             brier: (squares / (total * total) - 2.0 * likelihood + 1.0).max(0.0) * brier_scale(logits.len()),
@@ -113,6 +117,7 @@ impl Observation {
                 f32::INFINITY
             },
             bin: 0,
+            upper: 0.0,
             likelihood: 0.0,
             top: (1.0, false),
             brier: 2.0 * brier_scale(classes),
@@ -138,11 +143,16 @@ impl Observation {
         if odds.is_nan() { 0.0 } else { odds as f32 + 0.0 }
     }
 
-    /// The observation with its score placed among the bin edges that a private task states for its model.
+    /// The observation with its score placed among the bin edges or knots that a private task states for its model.
     #[must_use]
+    #[expect(
+        clippy::cast_possible_truncation,
+        reason = "a fraction that is rounded further"
+    )]
     pub fn binned(mut self, edges_micro: &[i32]) -> Self {
         if let Self::Class(class) = &mut self {
             class.bin = edges_micro.partition_point(|edge| f64::from(*edge) <= f64::from(class.score) * 1e6);
+            class.upper = super::knots::between(edges_micro, f64::from(class.score) * 1e6).1 as f32;
         }
         self
     }

@@ -1,13 +1,14 @@
 //! The ranking metric of a private task, read from its released vector.
 //!
-//! The vector has separate sums for each model and slice, and says nothing about how they are correlated. Intervals of a mean over
-//! slices and of a difference between models therefore assume the worst correlation, and are marked conservative.
+//! The vector says nothing about how slices are correlated, nor models unless the task is paired. Intervals then assume the worst
+//! correlation, and are marked conservative.
 
 use super::layout::{Layout, Shape};
+use super::paired::Corrected;
 use super::uncertainty::Reading;
 use super::{ALL, Definition, Formula, Histogram};
 use crate::interval::{Interval, Micro, NotEstimable, Release, Score, Weights};
-use crate::rank::Comparison;
+use crate::rank::{Comparison, Spread};
 use crate::schema::{EntryKind, pairs_of};
 
 /// One metric of a released vector.
@@ -33,7 +34,10 @@ impl<'r> Reader<'r> {
     pub fn related(self) -> impl Iterator<Item = Self> {
         let setting = self.layout.setting;
         ALL.iter().filter_map(move |metric| {
-            let layout = Layout::new(metric, setting);
+            let layout = Layout {
+                pairing: self.layout.pairing,
+                ..Layout::new(metric, setting)
+            };
             (metric.check(&setting).is_ok() && layout.shape == self.layout.shape)
                 .then_some(Self { layout, ..self })
         })
@@ -47,8 +51,37 @@ impl<'r> Reader<'r> {
         Some((sums.collect(), libm::sqrt(count(0)?.variance) / steps))
     }
 
+    /// Whether the task has paired sums.
+    pub fn is_paired(&self) -> bool {
+        self.layout.pairing.is_some()
+    }
+
+    /// All models' tables on a slice; `None` unless the task is paired.
+    fn corrected(&self, slice: u16) -> Option<Corrected> {
+        self.layout.pairing.as_ref()?;
+        let tables = (0..self.release.schema().params().models).map(|model| Some(self.sums(model, slice)?.0));
+        Some(Corrected::new(
+            self.release,
+            self.layout,
+            slice,
+            tables.collect::<Option<_>>()?,
+            self.sums(0, slice)?.1,
+        ))
+    }
+
+    /// The slices that count, with their weights.
+    fn shares(&self) -> impl Iterator<Item = (u16, f64)> {
+        let equal = Weights::equals(self.release.schema().slices());
+        (0..)
+            .zip(self.release.weights().unwrap_or(&equal).shares())
+            .filter(|(_, share)| *share > 0.0)
+    }
+
     /// Of one slice, or else the weighted mean of all.
     fn reading(&self, model: u16, slice: Option<u16>, z: f64) -> Option<Reading> {
+        if let Some(corrected) = slice.and_then(|slice| self.corrected(slice)) {
+            return corrected.reading(&corrected.linearised(model.into())?, z);
+        }
         if let Some(slice) = slice {
             let (sums, deviation) = self.sums(model, slice)?;
             let is_constant = model == 0
@@ -65,10 +98,7 @@ impl<'r> Reader<'r> {
                 _ => Reading::new(&self.layout, &sums, deviation, z),
             };
         }
-        let equal = Weights::equals(self.release.schema().slices());
-        let shares = (0..).zip(self.release.weights().unwrap_or(&equal).shares());
-        shares
-            .filter(|(_, share)| *share > 0.0)
+        self.shares()
             .try_fold(Reading::default(), |mean, (slice, share)| {
                 Some(mean.plus(share, self.reading(model, Some(slice), z)?))
             })
@@ -109,7 +139,7 @@ impl<'r> Reader<'r> {
         }
     }
 
-    /// How far the exact value can be from the binned one; `None` for a metric without bins.
+    /// How far the exact value can be from the binned one, or in a paired task the allowance for that; `None` for a metric without bins.
     pub fn binning_error(&self, model: u16, slice: Option<u16>) -> Option<Micro> {
         self.metric()
             .is_binned()
@@ -118,10 +148,20 @@ impl<'r> Reader<'r> {
 
     /// The histogram of a model's scores on one slice; `None` for a metric without bins.
     pub fn histogram(&self, model: u16, slice: u16) -> Option<Histogram> {
-        let (counts, deviation) = self.sums(model, slice)?;
-        self.metric()
-            .is_binned()
-            .then_some(Histogram { counts, deviation })
+        let (counts, deviation) = match self.corrected(slice) {
+            // The totals of the classes are more precise than a cell.
+            Some(corrected) => (
+                corrected.table(model.into())?.to_vec(),
+                corrected.shared_deviation().max(self.sums(model, slice)?.1 / 2.0),
+            ),
+            None => self.sums(model, slice)?,
+        };
+        let has_knots = self.is_paired();
+        self.metric().is_binned().then_some(Histogram {
+            counts,
+            deviation,
+            has_knots,
+        })
     }
 
     /// The first model's value minus the second's, for each pair that can be estimated.
@@ -129,15 +169,45 @@ impl<'r> Reader<'r> {
         let models = self.release.schema().params().models;
         let readings: Vec<_> = (0..models).map(|model| self.reading(model, None, z)).collect();
         let of = |model: u16| *readings.get(usize::from(model))?;
+        let linearise = |(slice, share)| {
+            let corrected = self.corrected(slice)?;
+            let all = Vec::from_iter((0..models.into()).map(|model| corrected.linearised(model)));
+            Some((share, corrected, all))
+        };
+        let slices: Option<Vec<_>> = self.shares().map(linearise).collect();
+        let paired = |first: u16, second: u16| {
+            slices.as_ref()?.iter().try_fold(
+                (0.0, Spread::default()),
+                |(mean, spread), (share, corrected, all)| {
+                    let [one, other] = [first, second].map(|model| all.get(usize::from(model))?.as_ref());
+                    let (difference, own) = corrected.difference(one?, other?, z)?;
+                    Some((mean + share * difference, spread.with_slice(*share, &own)))
+                },
+            )
+        };
+        let is_exact = self.layout.tables() == 1 && self.shares().count() == 1;
         let compare = |(first, second)| {
-            let difference = of(first)?.plus(-1.0, of(second)?);
-            let [low, high] = difference.interval().map(Micro::from_f64);
+            let apart = of(first)?.plus(-1.0, of(second)?);
+            if let Some((difference, spread)) = paired(first, second) {
+                return Some(Comparison {
+                    conservative: !is_exact,
+                    ..Comparison::new((first, second), difference, spread, z)
+                });
+            }
+            let [low, high] = apart.interval().map(Micro::from_f64);
+            let [noise, sampling] = [apart.noise, apart.sampling].map(|[down, up]| down.max(up) / z);
             Some(Comparison {
                 first,
                 second,
-                difference: Micro::from_f64(difference.value),
+                difference: Micro::from_f64(apart.value),
                 interval: Interval { low, high },
                 conservative: true,
+                spread: Spread {
+                    noise,
+                    sampling,
+                    binning: 0.0,
+                    bias: apart.bias,
+                },
             })
         };
         pairs_of(models).filter_map(compare).collect()

@@ -361,17 +361,28 @@ proptest! {
 }
 
 #[test]
-fn the_intervals_of_every_metric_cover_the_true_value() {
-    use crate::coverage::ranked::{SETTINGS, Study, cases};
+fn the_intervals_of_every_metric_cover_the_true_value_and_are_narrow() {
+    use crate::coverage::ranked::{SETTINGS, cases};
     // The seeds are fixed. `simulate --coverage` runs enough challenges to check 93%.
     for (metric, scenario) in cases() {
-        let counts = Study::new(metric, &scenario)
+        let unpaired = scenario
+            .study_with(metric, false)
             .unwrap()
             .run(SETTINGS[2], 40)
             .unwrap();
-        let (estimated, covered) = counts.models[0];
+        let (estimated, covered) = unpaired.models[0];
         assert!(
-            estimated == 40 && covered >= 34 && counts.ranks >= 34,
+            estimated == 40 && covered >= 34 && unpaired.ranks >= 34,
+            "{}: {unpaired:?}",
+            metric.name
+        );
+        let counts = scenario.study(metric).unwrap().run(SETTINGS[2], 40).unwrap();
+        let (estimated, covered) = counts.models[0];
+        let is_narrow = scenario
+            .ratio_max(metric)
+            .is_none_or(|most| counts.ratios[0] <= most);
+        assert!(
+            estimated == 40 && covered >= 34 && counts.ranks >= 34 && is_narrow,
             "{} with {}: {counts:?}",
             metric.name,
             scenario.name

@@ -23,10 +23,20 @@ pub(super) struct Reading {
 impl Reading {
     /// Reads sums that each have noise of this standard deviation, for an interval of `z` standard deviations.
     pub(super) fn new(layout: &Layout, sums: &[f64], deviation: f64, z: f64) -> Option<Self> {
-        let value = layout.value(sums, DENOMINATOR_DEVIATIONS * deviation)?;
+        Self::with_noise(layout, sums, [deviation; 2], z)
+    }
+
+    /// The same with one standard deviation for the denominators, and one for the value.
+    pub(super) fn with_noise(
+        layout: &Layout,
+        sums: &[f64],
+        [of_counts, deviation]: [f64; 2],
+        z: f64,
+    ) -> Option<Self> {
+        let value = layout.value(sums, DENOMINATOR_DEVIATIONS * of_counts)?;
         // A denominator that barely passes may have passed by chance, which biases the values that are shown.
         let is_clear = layout
-            .value(sums, 1.5 * DENOMINATOR_DEVIATIONS * deviation)
+            .value(sums, 1.5 * DENOMINATOR_DEVIATIONS * of_counts)
             .is_some();
         let z = if is_clear { z } else { 1.4 * z };
         if layout.shape == Shape::Calibration {
@@ -133,7 +143,7 @@ pub(super) fn score_interval(
 }
 
 /// Central differences of the metric by each sum.
-fn gradient(layout: &Layout, sums: &[f64], step: impl Fn(f64) -> f64) -> Option<Vec<f64>> {
+pub(super) fn gradient(layout: &Layout, sums: &[f64], step: impl Fn(f64) -> f64) -> Option<Vec<f64>> {
     let mut moved = sums.to_vec();
     let slope = |(cell, &sum): (usize, &f64)| {
         let mut at = |shifted: f64| {

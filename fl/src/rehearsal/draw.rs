@@ -1,6 +1,7 @@
 //! One window of a challenge on paper, drawn record by record.
 
 use super::answers::Pool;
+use super::moments::released_mean;
 use super::population::Population;
 use super::{NoiseSampler, Rehearsed, Site};
 use crate::cast::to_u32;
@@ -139,7 +140,12 @@ impl Rehearsed {
                 let mean = pool.map_or_else(|| population.mean(site), |pool| pool.mean.clone());
                 #[expect(clippy::cast_possible_truncation, reason = "float casts saturate")]
                 for ((sum, entry), mean) in expected.iter_mut().zip(self.schema.entries()).zip(mean) {
-                    *sum += libm::round(entry.weight as f64 * f64::from(self.counted(site)) * mean) as i128;
+                    *sum += match entry.kind {
+                        EntryKind::Paired { .. } => {
+                            libm::round(released_mean(entry, self.counted(site).into(), mean))
+                        }
+                        _ => libm::round(entry.weight as f64 * f64::from(self.counted(site)) * mean),
+                    } as i128;
                 }
             }
             let released = self.schema.release(&Measurement::new(&self.schema, report)?);

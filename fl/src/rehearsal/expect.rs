@@ -4,7 +4,7 @@ use super::Rehearsed;
 use super::moments::Totals;
 use crate::interval::{Interval, Micro, Release, ReleaseError, field_score, slice_score};
 use crate::normal::{Z95, cdf, upper_quantile};
-use crate::rank::{Comparison, FAMILY_ERROR, rank};
+use crate::rank::{Comparison, FAMILY_ERROR, Z_POWER, rank};
 use crate::registry::released::Reader;
 use crate::schema::pairs_of;
 use libm::sqrt;
@@ -14,8 +14,6 @@ use serde::{Deserialize, Serialize};
 
 /// The power with which models of adjacent rank count as separable.
 pub const NEEDED_CHANCE: f64 = 0.8;
-/// Standard normal point of the 80% chance that "told apart" means.
-const Z_NEEDED: f64 = 0.841_621_233_572_914_3;
 /// Draws of who takes part, where that is uncertain.
 const ATTENDANCES: u32 = 200;
 
@@ -191,6 +189,11 @@ impl Rehearsed {
             let found = compared.iter().find(|one| (one.first, one.second) == pair);
             let apart = Apart::of(&release, found?, spread);
             Some(match Reader::of(&release) {
+                Some(ranked) if ranked.is_paired() => Apart {
+                    difference: apart.difference * ranked.metric().sign(),
+                    deviation: found?.spread.deviation(),
+                    ..apart
+                },
                 Some(ranked) => apart.by_metric(ranked, pair, self.assumed.model_correlation),
                 None => apart,
             })
@@ -213,7 +216,7 @@ impl Rehearsed {
                 )
             })),
             difference: over(|apart| apart.half * Z95 / apart.deviations),
-            told_apart: over(|apart| apart.half + Z_NEEDED * apart.deviation),
+            told_apart: over(|apart| apart.half + Z_POWER * apart.deviation),
             pairs: apart
                 .iter()
                 .map(|((first, second), apart)| PairChance {

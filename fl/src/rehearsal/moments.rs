@@ -183,7 +183,10 @@ impl Rates<'_> {
                 let row = self.row(model.into());
                 f64::from(CONFIDENCE_MAX) * row.iter().sum::<f64>() / row.len().max(1) as f64
             }
-            EntryKind::Wins { .. } | EntryKind::Cell { .. } | EntryKind::Ranked { .. } => 0.0,
+            EntryKind::Wins { .. }
+            | EntryKind::Cell { .. }
+            | EntryKind::Ranked { .. }
+            | EntryKind::Paired { .. } => 0.0,
         }
     }
 }

@@ -11,11 +11,16 @@ use super::draw::uniform;
 use super::{RATE_MARGIN, Rehearsed, Site};
 use crate::cast::to_u64;
 use crate::normal::{cdf, quantile};
-use crate::registry::{Definition, Kind, Layout, Observation, Setting, default_edges, quantile_edges};
+use crate::registry::knots::Reference;
+use crate::registry::{
+    Definition, Kind, Layout, Observation, Placement, Setting, default_edges, quantile_edges,
+};
 use crate::schema::EntryKind;
 use libm::{exp, log, sqrt};
 use rand_chacha::ChaCha8Rng;
 use std::collections::BTreeMap;
+
+mod contrasts;
 
 /// Points of the grid. Each stratum, which is a class or a value of the target, has every n-th.
 const POINTS: usize = 1024;
@@ -36,6 +41,8 @@ pub(super) struct Population<'r> {
     edges: Vec<i32>,
     /// By quality, what each point adds to the cells.
     tables: BTreeMap<u64, Vec<u64>>,
+    /// In a paired task, by quality: the placements of each point.
+    placements: BTreeMap<u64, Vec<Vec<Placement>>>,
 }
 
 /// A model's standard normal error at a point.
@@ -76,8 +83,12 @@ impl<'r> Population<'r> {
             setting,
             strata: (0..count).map(stratum).collect(),
             rare,
-            edges: default_edges(setting.bins),
+            edges: match ranked.pairing {
+                Some(_) => Reference::assumed().knots(setting.bins).unwrap_or_default(),
+                None => default_edges(setting.bins),
+            },
             tables: BTreeMap::new(),
+            placements: BTreeMap::new(),
         };
         if assumed.has_quantile_edges {
             let seen = population.observations(assumed.score);
@@ -90,7 +101,11 @@ impl<'r> Population<'r> {
                         _ => None,
                     },
                 );
-            population.edges = quantile_edges(scores.collect(), setting.bins).unwrap_or_default();
+            let edges = match ranked.pairing {
+                Some(_) => Reference::of_scores(scores.map(f64::from)).knots(setting.bins),
+                None => quantile_edges(scores.collect(), setting.bins),
+            };
+            population.edges = edges.unwrap_or_default();
         }
         Some(population)
     }
@@ -177,6 +192,16 @@ impl<'r> Population<'r> {
         points.map(observe).collect()
     }
 
+    fn quality(&self, site: &Site, model: usize, slice: usize) -> f64 {
+        match site.dishonest {
+            true if model + 1 == self.rehearsed.schema.models() => 1.0,
+            // Every prediction of a regression is then at an end of the range.
+            true if self.setting.kind == Kind::Value => -1e6,
+            true => 0.0,
+            false => self.rehearsed.rate(site, model, slice),
+        }
+    }
+
     /// The vector, without weights, of a site that has `count(model × slices + slice, point)` records at each point. Only the sums of
     /// the ranking metric are set.
     fn sums(&mut self, site: &Site, count: impl Fn(usize, usize) -> f64) -> Vec<f64> {
@@ -200,13 +225,7 @@ impl<'r> Population<'r> {
             if !site.has_view(slice) {
                 continue;
             }
-            let quality = match site.dishonest {
-                true if model + 1 == schema.models() => 1.0,
-                // Every prediction of a regression is then at an end of the range.
-                true if self.setting.kind == Kind::Value => -1e6,
-                true => 0.0,
-                false => rehearsed.rate(site, model, slice),
-            };
+            let quality = self.quality(site, model, slice);
             let table = self.tables.remove(&quality.to_bits()).unwrap_or_else(|| {
                 let mut table = vec![0; POINTS * cells];
                 for (seen, row) in self
@@ -239,7 +258,10 @@ impl<'r> Population<'r> {
             Some(share * (cumulative.get(at)? - cumulative.get(..at)?.last().unwrap_or(&0.0)))
         };
         let weights: Vec<f64> = (0..POINTS).map_while(weight).collect();
-        self.sums(site, |_, point| weights.get(point).copied().unwrap_or(0.0))
+        let mut mean = self.sums(site, |_, point| weights.get(point).copied().unwrap_or(0.0));
+        self.prepare_placements(site);
+        self.add_mean_contrasts(site, &weights, &mut mean);
+        mean
     }
 
     /// Draws a site's records and adds them to its report.
@@ -247,6 +269,10 @@ impl<'r> Population<'r> {
         let Rehearsed { schema, assumed, .. } = self.rehearsed;
         let mut counts = vec![0_u32; schema.models() * schema.slices() * POINTS];
         let mut points = vec![0; schema.slices()];
+        self.prepare_placements(site);
+        schema.centre_paired(self.rehearsed.counted(site).into(), report);
+        let placements = Vec::from_iter((0..schema.slices()).map(|slice| self.placements_on(site, slice)));
+        let mut placed: Vec<Vec<&[Placement]>> = vec![Vec::new(); schema.slices()];
         for _ in 0..self.rehearsed.counted(site) {
             let record = uniform(rng);
             let [models_agree, views_agree] =
@@ -261,6 +287,18 @@ impl<'r> Population<'r> {
                 drawn
                     .filter_map(|(counts, point)| counts.get_mut(*point))
                     .for_each(|count| *count += 1);
+                for ((placed, by_model), point) in placed.iter_mut().zip(&placements).zip(&points) {
+                    placed.extend(
+                        by_model
+                            .get(model)
+                            .and_then(|own| own.get(*point))
+                            .map(Vec::as_slice),
+                    );
+                }
+            }
+            for (slice, placed) in placed.iter_mut().enumerate() {
+                schema.add_contrasts(&self.layout, slice, placed, report);
+                placed.clear();
             }
         }
         let sums = self.sums(site, |copy, point| {

@@ -15,6 +15,7 @@ use fieldmark_protocol::release::INPUT_BINS_MAX;
 
 use super::choice::{ScoreKind, Statistic};
 use super::{CONFIDENCE_MAX, SchemaParams, pairs};
+use crate::registry::PairedSum;
 
 /// Steps of a score that is not just right or wrong, and of a bin's confidence: even, so that a view
 /// that is missing can stand exactly in the middle.
@@ -36,6 +37,8 @@ const DIFFERENCES_SHARE_PERCENT: u64 = 13;
 const WINS_SHARE_PERCENT: u64 = 25;
 /// The same for the sums of the ranking metric, which matter most.
 const RANKED_SHARE_PERCENT: u64 = 400;
+/// The same for the tables, the contrasts, the products and the overflows of a paired task.
+const PAIRED_SHARES_PERCENT: [u64; 4] = [500, 1000, 360, 40];
 /// Weights are scaled up to a squared sensitivity of the counts near this, so that rounding
 /// weights to integers costs nothing; only where a task collects more than the plain statistics.
 const FINE_SENSITIVITY: u64 = 1 << 38;
@@ -243,6 +246,8 @@ pub enum Family {
     ExtraTable(ExtraTable),
     /// The sums of the ranking metric, by model and slice.
     Ranked,
+    /// How the models differ, by slice and stratum.
+    Paired(PairedSum),
 }
 
 impl Family {
@@ -294,6 +299,15 @@ impl Block {
     /// Its part where one record is exchanged for another. Both count as one record. A centred sum can go from one
     /// end of its range to the other, twice as far; in a table everything can leave one cell for another.
     pub fn l2_squared_exchanged(&self) -> u64 {
+        if self.family == Family::Paired(PairedSum::Products) {
+            // Two outer products have no negative inner product, except by the rounding of each entry.
+            let rounding = 8 * (self.cells as u64).isqrt() + 8;
+            let amplitudes = u64::from(self.per_record_max).saturating_mul(self.touched as u64);
+            return self
+                .l2_squared()
+                .saturating_mul(2)
+                .saturating_add(rounding.saturating_mul(amplitudes));
+        }
         let factor = match self.family {
             Family::Records => 0,
             Family::Views => 1,
@@ -440,20 +454,51 @@ fn shapes(params: &SchemaParams) -> Vec<Shape> {
     shapes
 }
 
-/// The block of the ranking metric. Each of its copies consists of one or more tables.
-fn ranked(params: &SchemaParams, counts: u64) -> Option<Shape> {
-    let layout = params.statistics.extra.ranked?.layout()?;
-    let copies = usize::from(params.models) * usize::from(params.slices);
-    let touched = copies * layout.tables();
-    Some(Shape {
+/// The blocks of the ranking metric. Each copy of the first consists of one or more tables.
+fn ranked(params: &SchemaParams, counts: u64) -> Vec<Shape> {
+    let Some(layout) = params.statistics.extra.ranked.and_then(|ranked| ranked.layout()) else {
+        return Vec::new();
+    };
+    let (models, slices) = (usize::from(params.models), usize::from(params.slices));
+    let has_contrasts = layout.pairing.is_some() && models > 1 && layout.stratified_tables() > 0;
+    let [tables, contrasts, products, overflow] = PAIRED_SHARES_PERCENT;
+    let percent = if has_contrasts {
+        tables
+    } else {
+        RANKED_SHARE_PERCENT
+    };
+    let touched = models * slices * layout.tables();
+    let mut shapes = vec![Shape {
         family: Family::Ranked,
-        copies,
+        copies: models * slices,
         touched,
         cells: layout.cells(),
         per_record_max: layout.steps(),
-        weight: share(counts, RANKED_SHARE_PERCENT, touched, layout.steps()),
+        weight: share(counts, percent, touched, layout.steps()),
         centred: false,
-    })
+    }];
+    // A record is in one stratum of each table. Its values there have a norm of at most the amplitude, which is all steps.
+    let touched = slices * layout.stratified_tables();
+    let paired = |part, cells, percent| Shape {
+        family: Family::Paired(part),
+        copies: slices * layout.strata().count(),
+        touched,
+        cells,
+        per_record_max: 2 * u32::try_from(share(counts, percent, touched, 2)).unwrap_or(1),
+        weight: 1,
+        centred: part != PairedSum::Overflow,
+    };
+    if has_contrasts {
+        shapes.push(paired(PairedSum::Contrasts, models, contrasts));
+        shapes.push(paired(PairedSum::Products, models + pairs(models), products));
+        shapes.extend(
+            layout
+                .radii(models)
+                .clips()
+                .then(|| paired(PairedSum::Overflow, 1, overflow)),
+        );
+    }
+    shapes
 }
 
 /// The weight with which `copies` tables of this bound take `percent` of the counts' squared

@@ -11,6 +11,7 @@ use super::outcome::{Details, RecordOutcome};
 use super::{Schema, ScoreKind};
 use thiserror::Error;
 
+mod contrasts;
 mod summary;
 mod tables;
 
@@ -176,8 +177,13 @@ impl Schema {
         let summary = Summary::of(self, record, outcome)?;
         if let Some(details) = &outcome.details {
             self.check_details(record, details)?;
+            self.add_paired(details, sums);
         }
-        for block in self.blocks() {
+        for block in self
+            .blocks()
+            .iter()
+            .filter(|block| !matches!(block.family, Family::Paired(_)))
+        {
             let Some(values) = sums.get_mut(block.start..block.start + block.entries()) else {
                 continue;
             };

@@ -9,6 +9,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::challenges::Speed;
 
+mod differences;
 mod disclosures;
 mod fixed;
 mod headline;
@@ -17,6 +18,7 @@ mod ranking;
 mod trend;
 mod verification;
 
+pub use differences::PairDifference;
 pub use disclosures::{AuthorEntries, Disclosures, OtherChallenge, Party, Role, Witness, WorseResult};
 pub use fixed::Fixed;
 pub use provenance::{CellOf, EntryOf, GroupOf, Noise, Provenance};
@@ -152,6 +154,9 @@ pub struct Board {
     pub expected: Expectation,
     /// One row per model, best field score first.
     pub models: Vec<ModelRow>,
+    /// The difference between every two models that can be compared, in the order of the rows.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub differences: Vec<PairDifference>,
     /// Caveats that apply to every leaderboard.
     pub caveats: Vec<String>,
     /// Notices specific to this leaderboard.

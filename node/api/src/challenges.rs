@@ -21,7 +21,8 @@ pub use entering::{
 };
 pub use modes::{Allowance, LocalCounts, Mode, ModelFailures, RunTime, RunTimeWith, ScoredSums};
 pub use plan::{
-    EpsilonRow, GroupsCost, Neighbours, Plan, PlanRow, PlannedSites, SiteSpec, StatisticRow, Verdict,
+    EpsilonRow, GroupsCost, Neighbours, Plan, PlanRow, PlannedSites, SiteSpec, SmallestGap, StatisticRow,
+    Verdict,
 };
 pub use preview::{
     JoinPreview, PreviewWith, PreviewedModel, PreviewedSeat, ReportPart, ReportSize, Revealed,

@@ -19,6 +19,7 @@ use crate::phase;
 use crate::text;
 
 mod committee;
+mod differences;
 mod disclosures;
 mod evidence;
 mod field;
@@ -101,7 +102,7 @@ pub(crate) fn sections(
     let is_released = board.phase == "released";
     html! {
         (overview::alerts(board, disclosures, setting))
-        @if is_released { (field::section(board, setting)) (result::section(board)) } @else { (status(board, reports)) }
+        @if is_released { (field::section(board, setting)) (result::section(board)) (differences::section(board, setting)) } @else { (status(board, reports)) }
         (overview::facts(board, disclosures, setting))
         @if !is_released { (entered(board, setting)) }
         @if let Some(trend) = setting.trend { (trend::section(board, trend, setting)) }
@@ -121,7 +122,7 @@ pub(crate) fn sections(
 
 fn results_in_detail(board: &Board, setting: &Setting<'_>) -> Markup {
     html! {
-        (fold("Scores by slice", slices::section(board, setting)))
+        (fold(if board.has_slices() { "Scores by slice" } else { "Calibration" }, slices::section(board, setting)))
         (fold("Lab vs. field ranking", moves::section(board)))
         (fold("Comparison with parent release", parents::section(board, setting)))
         (fold("Leave-one-group-out analysis", groups::section(board, setting)))
@@ -145,6 +146,7 @@ pub(crate) fn simulated(board: &Board, setting: &Setting<'_>) -> Markup {
             (result::section(board))
             (figures(board))
             (field::section(board, setting))
+            (differences::section(board, setting))
             (slices::section(board, setting))
             (groups::section(board, setting))
             (metrics::section(board, setting))
@@ -183,7 +185,7 @@ fn entered(board: &Board, setting: &Setting<'_>) -> Markup {
             ul.tags { @for row in &board.models { li { (setting.model(row)) (setting.publisher(board, row)) } } }
             p.note { "Every entered model stays on the leaderboard, even if it is withdrawn later." }
         }
-        section aria-labelledby="slices" {
+        @if board.has_slices() { section aria-labelledby="slices" {
             h2 #slices { "Slices" }
             dl.slices-list {
                 @for name in &board.slices {
@@ -193,7 +195,7 @@ fn entered(board: &Board, setting: &Setting<'_>) -> Markup {
                     }
                 }
             }
-        }
+        } }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use fieldmark_fl::registry::{Observation, default_edges, quantile_edges};
+use fieldmark_fl::registry::{Observation, knots};
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::privacy::datasets;
 use fieldmark_node_core::specs::challenges::edges;
@@ -61,21 +61,16 @@ pub(crate) async fn place_edges(
     } else {
         0
     };
-    let mut found = public_edges(
+    let scores = public_scores(
         &entrants,
         blocking(open).await?,
         (extra, task.version),
         bins - fixed,
     )
     .await?;
-    for edges in &mut found {
-        edges.extend(default_edges(fixed + 1));
-        edges.sort_unstable();
-    }
     if let Some(ranking) = &mut task.statistics.extra.ranking {
         // External models cannot be run, and keep their edges.
-        found.extend(ranking.edges.iter().skip(found.len()).cloned());
-        ranking.edges = found;
+        knots::place(ranking, &scores, fixed);
     }
     if task.training.is_none() {
         let late_ms = now_ms().saturating_sub(task.opens_at_ms);
@@ -141,16 +136,16 @@ fn check_public(node: &NodeHandle, file: &DatasetFile) -> Result<(), CommandErro
     Err(CommandError::new("refused", message))
 }
 
-/// Each model's edges, at the quantiles of its scores as a task with these choices and this version reads them.
+/// Each model's scores, as a task with these choices and this version reads them. There must be one for each of its `bins`.
 ///
 /// # Errors
 /// The rows are too few or do not fit a model, or a model fails.
-pub async fn public_edges(
+pub async fn public_scores(
     entrants: &[Entrant],
     file: DatasetFile,
     (extra, version): (&Extra, u32),
     bins: u16,
-) -> Result<Vec<Vec<i32>>, CommandError> {
+) -> Result<Vec<Vec<f32>>, CommandError> {
     let (name, slices) = (file.path().display().to_string(), file.summary().slices.clone());
     let selection = Selection::limited(
         Some(ROWS_MAX),
@@ -189,13 +184,15 @@ pub async fn public_edges(
         Ok(())
     };
     reading.predict(&candidates, &slices, &|_| {}, take).await?;
-    let edges = |(scores, candidate): (Vec<f32>, &Candidate)| {
+    let enough = |(scores, candidate): (Vec<f32>, &Candidate)| {
         let (model, rows) = (&candidate.fit.name, scores.len());
-        quantile_edges(scores, bins).filter(|_| rows >= usize::from(bins)).ok_or_else(|| {
-            invalid(format!("public_rows: {model} scores {rows} rows of {name}, but {bins} are needed; use a few hundred"))
+        Some(scores).filter(|_| rows >= usize::from(bins)).ok_or_else(|| {
+            invalid(format!(
+                "public_rows: {model} scores {rows} rows of {name}, but {bins} are needed; use a few hundred"
+            ))
         })
     };
-    scores.into_iter().zip(&candidates).map(edges).collect()
+    scores.into_iter().zip(&candidates).map(enough).collect()
 }
 
 #[cfg(test)]

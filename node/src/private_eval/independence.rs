@@ -15,12 +15,14 @@ mod tables;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use fieldmark_fl::registry::{self, Ranked, default_edges};
+use fieldmark_fl::registry::{self, Definition, Ranked, default_edges, knots};
 use fieldmark_node_core::io::Dataset;
 use fieldmark_node_data::{ReadOptions, TargetKind, open_with};
 use fieldmark_pipeline::{Entrant, Request};
 use fieldmark_protocol::RecordId;
-use fieldmark_protocol::task::{Extra, Ranking, SCORER_VERSION, ScoreKind, Statistic, TargetRange, Task};
+use fieldmark_protocol::task::{
+    Extra, Pairing, Ranking, SCORER_VERSION, ScoreKind, Statistic, TargetRange, Task,
+};
 use tempfile::TempDir;
 
 use super::audit::{TRIGGER, fails_on_it};
@@ -287,10 +289,23 @@ pub(super) fn ranked(base: &Extra, multi_label: bool, models: usize) -> Vec<Extr
             structure: None,
             edges: vec![default_edges(32); if metric.is_binned() { models } else { 0 }],
             has_constant_base: false,
+            pairing: None,
         }),
         ..base.clone()
     });
-    all.filter(|extra| Ranked::of(extra).unwrap().metric().is_ok())
+    // A paired task has every sum of an unpaired one, and only a histogram is filled differently.
+    let with_paired = |unpaired: Extra| {
+        let mut paired = unpaired.clone();
+        knots::set_pairing(paired.ranking.as_mut().unwrap(), Some(Pairing::default()));
+        let metric = Definition::named(unpaired.metric()).unwrap();
+        [
+            Some(paired),
+            Some(unpaired).filter(|_| metric.is_binned() || !metric.can_be_paired()),
+        ]
+    };
+    all.flat_map(with_paired)
+        .flatten()
+        .filter(|extra| Ranked::of(extra).unwrap().metric().is_ok())
         .collect()
 }
 

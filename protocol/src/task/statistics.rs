@@ -7,11 +7,11 @@ use std::collections::BTreeSet;
 
 use super::contract::Contract;
 use super::kinds::{ScoreKind, Statistic};
-use super::ranking::Ranking;
+use super::ranking::{Pairing, Ranking};
 use super::scoring::{ExternalModel, PromptTask, SuppliedScore};
 use super::{
-    METRIC_VERSION, PERSON_VERSION, RECORDS_MAX, RELEASES_MAX, SCORER_VERSION, SLICES_MAX, TaskError,
-    WINDOWS_MAX, range,
+    METRIC_VERSION, PAIRED_VERSION, PERSON_VERSION, RECORDS_MAX, RELEASES_MAX, SCORER_VERSION, SLICES_MAX,
+    TaskError, WINDOWS_MAX, range,
 };
 use crate::text;
 use crate::{RecordId, wire};
@@ -238,9 +238,18 @@ impl Extra {
         self.collected.contains(&Statistic::Logged)
     }
 
+    /// The choices of its ranking metric's paired sums, if it has them.
+    #[must_use]
+    pub fn pairing(&self) -> Option<&Pairing> {
+        self.ranking.as_ref()?.pairing.as_ref()
+    }
+
     /// The lowest task version that can express these choices.
     #[must_use]
     pub fn least_version(&self) -> u32 {
+        if self.pairing().is_some() {
+            return PAIRED_VERSION;
+        }
         if self.per_person || self.scores_logs() || self.structure().is_some() {
             return PERSON_VERSION;
         }

@@ -55,10 +55,11 @@ target is at least 93%.
 
 *full* is the minimum over models and settings. If a value was estimable in less than a quarter of the challenges,
 its misses are divided by that quarter. *±* is the mean half width with 25,000 records at ε = 4, in the metric's
-unit. Regression targets range from 0 to 100.
+unit. Regression targets range from 0 to 100. *width* is the median half width of a difference in that setting, as a
+multiple of that of a paired test on the pooled records without noise, for the worst pair. It must not exceed *limit*.
 
-| metric | scenario | estimable | full | differences | ± | |
-| --- | --- | --: | --: | --: | --: | --- |
+| metric | scenario | estimable | full | differences | ± | width | limit | |
+| --- | --- | --: | --: | --: | --: | --: | --: | --- |
 ";
 
 impl Coverage {
@@ -81,15 +82,18 @@ impl Coverage {
         ));
         page.push_str(&table(self.settings.iter()));
         page.push_str(METRICS);
+        let ratio = |ratio: Option<f64>| ratio.map_or_else(|| "–".to_owned(), |ratio| format!("{ratio:.2}"));
         for row in &self.metrics {
             page.push_str(&format!(
-                "| `{}` | {} | {} | {} | {} | {:.3} | {} |\n",
+                "| `{}` | {} | {} | {} | {} | {:.3} | {} | {} | {} |\n",
                 row.metric,
                 row.scenario,
                 percent(row.estimable),
                 percent(row.full),
                 percent(row.differences),
                 row.half_width,
+                ratio(row.width_ratio),
+                ratio(row.width_ratio_max),
                 if row.passed { "" } else { "✗" }
             ));
         }

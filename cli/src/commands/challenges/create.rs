@@ -126,20 +126,23 @@ pub(in crate::commands) fn announce(
     out: &Output,
 ) -> anyhow::Result<()> {
     let mut value = serde_json::to_value(created)?;
-    let mut series = String::new();
+    let mut outlook = String::new();
     if let Some(forecast) = &created.forecast {
         let join = series::join_command(&spec.name, forecast, !run_time::is_replayed(spec));
-        series = format!(
+        outlook = format!(
             "\n\n{}\n\nCompanies join with:\n  {join}",
             series::outlook(forecast, run_time)
         );
         add_field(&mut value, "name", &spec.name);
         add_field(&mut value, "run_time", run_time);
         add_field(&mut value, "join", join);
+    } else if let Some(gap) = created.plan.smallest_gap {
+        outlook =
+            format!("\n{gap}, if every expected report is full and the plan's default assumptions hold");
     }
     out.result(&value, || {
         format!(
-            "challenge '{}' is {} for {}\nchallenge  {}\ntask       {}{series}",
+            "challenge '{}' is {} for {}\nchallenge  {}\ntask       {}{outlook}",
             spec.name,
             match spec.opens_in_seconds {
                 0 => "open".to_owned(),

@@ -167,7 +167,7 @@ fn plan_text(spec: &ChallengeSpec, plan: &Plan) -> String {
         .map_or("--score, --gap and --prevalence", |_| "--score and --gap");
     let assumed = match &plan.assumptions {
         Some(words) => format!(
-            " of {}. The metric is then about {:.4}, and comparisons are conservative. Change the assumptions with \
+            " of {}. The metric is then about {:.4}. Change the assumptions with \
              {options}. The plan is for one window",
             text::plain(words),
             plan.score
@@ -180,6 +180,7 @@ fn plan_text(spec: &ChallengeSpec, plan: &Plan) -> String {
     };
     let cells = |row| expected_cells(row, compares, is_ranked);
     let mut parts = vec![heading(spec, plan), plan.verdict.words.clone()];
+    parts.extend(plan.smallest_gap.map(|gap| gap.to_string()));
     let epsilons = epsilons_table(&plan.epsilons, compares, is_ranked);
     let mut note = format!("± values are half-widths of 95% confidence intervals{assumed}");
     if let Some(sites) = &plan.sites {

@@ -168,7 +168,7 @@ mod tests {
             "m",
             "external:m --metric auroc --positive fraud",
         ];
-        assert_eq!(options.map(version), [1, 9, 10, 10]);
+        assert_eq!(options.map(version), [1, 9, 10, 11]);
     }
 
     #[test]

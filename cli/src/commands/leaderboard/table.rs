@@ -1,7 +1,7 @@
 //! A leaderboard as text: the headline, its tables, and the facts and notices below them.
 
 use fieldmark_api::boards::{
-    Board, BoardWithSpeed, Cell, Disclosures, Estimate, Fixed, MetricCell, ModelRow, Without,
+    Board, BoardWithSpeed, Cell, Disclosures, Estimate, Fixed, MetricCell, ModelRow, PairDifference, Without,
 };
 use fieldmark_pages::ranks;
 
@@ -74,6 +74,22 @@ fn metric(cell: Option<&MetricCell>) -> String {
     }
 }
 
+/// Each model against the best, and what is known if the first two are not separated; nothing without a comparison.
+fn differences_text(board: &Board) -> Option<String> {
+    let row = |(model, pair): (&ModelRow, &PairDifference)| {
+        vec![
+            model.name.clone(),
+            pair.behind().join(" "),
+            pair.verdict(board.ranking.as_ref()).to_owned(),
+        ]
+    };
+    let rows = Vec::from_iter(board.against_best().map(row));
+    let difference = format!("minus {} [95% CI]", text::plain(&board.first()?.name));
+    let mut lines = vec![text::table(&["model", &difference, "verdict"], &rows)];
+    lines.extend(board.undecided().map(|undecided| text::plain(&undecided)));
+    (!rows.is_empty()).then(|| lines.join("\n\n"))
+}
+
 /// Releases beside those that they were made from; nothing where no parent is on the board.
 fn parents_text(board: &Board) -> Option<String> {
     let row = |model: &ModelRow| {
@@ -126,15 +142,21 @@ fn groups_text(board: &Board) -> Option<String> {
 fn models_text(found: &BoardWithSpeed) -> String {
     let board = &found.board;
     let has_strengths = board.strengths.is_some();
+    let slices = if board.has_slices() {
+        board.slices.as_slice()
+    } else {
+        &[]
+    };
     let is_timed = found.speed.as_ref().is_some_and(|speeds| !speeds.is_empty());
-    let header: Vec<&str> = ["rank", "model", "field score", "95% CI", "worst slice [95% CI]"]
+    let header: Vec<&str> = ["rank", "model", "field score", "95% CI"]
         .into_iter()
-        .chain(board.slices.iter().map(String::as_str))
+        .chain(board.has_slices().then_some("worst slice [95% CI]"))
+        .chain(slices.iter().map(String::as_str))
         .chain(has_strengths.then_some("strength"))
         .chain(["local p50", "local energy"].into_iter().filter(|_| is_timed))
         .collect();
     let full = |model: &ModelRow| {
-        let mut cells = row(model, &board.slices);
+        let mut cells = row(model, slices);
         // Before a release, and without one, every rank is possible, which reads like a result.
         if let Some(rank) = cells.first_mut().filter(|_| board.phase != "released") {
             "–".clone_into(rank);
@@ -159,6 +181,7 @@ pub(in crate::commands) fn board_text(found: &BoardWithSpeed, disclosures: &Disc
     }
     parts.extend(board.headline().map(|headline| text::plain(&headline)));
     parts.push(models_text(found));
+    parts.extend(differences_text(board));
     parts.extend(metrics_text(board));
     parts.extend(parents_text(board));
     parts.extend(groups_text(board));
@@ -254,10 +277,13 @@ fn row(model: &ModelRow, slices: &[String]) -> Vec<String> {
     let mut cells = vec![
         ranks(model.rank),
         format!("{}{origin}{withdrawn}", model.name),
-        number(model.field.score),
+        match &model.field.hidden {
+            Some(reason) if slices.is_empty() => format!("hidden: {reason}"),
+            _ => number(model.field.score),
+        },
         interval,
-        worst(model),
     ];
+    cells.extend((!slices.is_empty()).then(|| worst(model)));
     cells.extend(slices.iter().map(by_slice));
     cells
 }
@@ -393,6 +419,37 @@ mod tests {
             "{text}"
         );
         assert_eq!(lines[4], "m@1 has a field score of 0.500 [0.400, 0.600].");
+    }
+
+    #[test]
+    fn data_without_slices_has_no_worst_one() {
+        let model = json!({ "score": 0.5, "worst_slice": "clean", "slices": { "clean": Cell::default() } });
+        let text = text_of(json!({}), model.clone());
+        assert!(!text.contains("clean") && !text.contains("worst"), "{text}");
+        assert!(text_of(json!({ "slices": ["clean", "blur"] }), model).contains("worst slice"));
+    }
+
+    #[test]
+    fn models_that_are_not_separated_get_a_bound_and_the_records_needed() {
+        let (best, other) = ("1".repeat(64), "2".repeat(64));
+        let pair = json!({
+            "first": best, "second": other, "difference": { "value": 0.004, "lo": -0.002, "hi": 0.01001 },
+            "conservative": false, "records_needed": 120_000,
+        });
+        let mut found = one_model(json!({ "differences": [pair] }), json!({ "score": 0.5 }));
+        let second = one_model(
+            json!({}),
+            json!({ "release": other, "name": "n@1", "score": 0.496 }),
+        );
+        found.board.models.extend(second.board.models);
+        let text = board_text(&found, &Disclosures::default());
+        for words in [
+            "minus m@1 [95% CI]",
+            "-0.0040 [-0.0100, +0.0020]  no significant difference",
+            "m@1 and n@1 differ by at most 0.0101. About 120000 records",
+        ] {
+            assert!(text.contains(words), "{words}: {text}");
+        }
     }
 
     #[test]

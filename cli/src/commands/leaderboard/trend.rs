@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use fieldmark_api::boards::{Cell, Change, Direction, Disclosures, Fixed, ModelTrend, Trend};
+use fieldmark_api::boards::{Cell, Change, Direction, Disclosures, Fixed, ModelTrend, PairDifference, Trend};
 use fieldmark_api::per_person::later_windows;
 
 use crate::text;
@@ -36,6 +36,21 @@ pub(super) fn other_windows(disclosures: &Disclosures) -> Option<String> {
     has_results.then(|| "earlier windows of this series also have results; show them with --trend".to_owned())
 }
 
+/// Each model against the best over all windows; nothing before two windows have compared them.
+fn differences_text(trend: &Trend) -> Option<String> {
+    let row = |([best, other], pair): ([&str; 2], &PairDifference)| {
+        let (verdict, windows) = (pair.verdict(trend.ranking.as_ref()), text::optional(pair.windows));
+        vec![
+            format!("{other} minus {best}"),
+            pair.behind().join(" "),
+            verdict.to_owned(),
+            windows,
+        ]
+    };
+    let rows = Vec::from_iter(trend.against_best().map(row));
+    (!rows.is_empty()).then(|| text::table(&["pooled", "difference [95% CI]", "verdict", "windows"], &rows))
+}
+
 /// The table, what is certain, and where contributors differ.
 pub(in crate::commands) fn trend_text(trend: &Trend) -> String {
     let trend = &distinguished(trend);
@@ -52,10 +67,11 @@ pub(in crate::commands) fn trend_text(trend: &Trend) -> String {
         .flat_map(|model| rows(model, first..windows.len()))
         .collect();
     let mut lines = vec![text::table(&header, &rows), String::new()];
+    lines.extend(differences_text(trend).map(|table| table + "\n"));
     if let Some(metric) = &trend.ranking {
         lines.push(format!("metric: {}", text::plain(&metric.label)));
     }
-    if is_pooled {
+    if is_pooled || !trend.differences.is_empty() {
         lines.push("the pooled interval assumes that each window has different records".to_owned());
     }
     lines.extend(later_windows(trend.per_person.as_ref(), false));

@@ -1,13 +1,14 @@
 //! `simulate --models`: what one's own models answer to one's own data, measured as the challenge measures it.
 
 use fieldmark_fl::corrupt::Corruption;
+use fieldmark_fl::registry::knots;
 use fieldmark_node::private_eval::{self, Answers};
 use fieldmark_node_core::series::contributor;
 use fieldmark_node_core::specs::challenges::{ChallengeSpec, Draft, edges};
 use fieldmark_node_data::{DataKind, DatasetFile, ReadOptions, SliceRule, TargetKind, alike, open_with};
 use fieldmark_pipeline::models::Models;
 use fieldmark_pipeline::{Host, data as source};
-use fieldmark_protocol::task::{Extra, Ranking, TASK_VERSION_MAX};
+use fieldmark_protocol::task::{Extra, TASK_VERSION_MAX};
 
 use crate::args::Global;
 use crate::args::models::RunnerArgs;
@@ -59,8 +60,14 @@ pub(crate) fn answers(
     let public = public.transpose()?.zip(edges::bins(&extra));
     let (answers, more) = models.ask(async |entrants| {
         if let Some((rows, bins)) = public {
-            let edges = private_eval::public_edges(entrants, rows, (&extra, TASK_VERSION_MAX), bins).await?;
-            extra.ranking = extra.ranking.take().map(|ranking| Ranking { edges, ..ranking });
+            let scores =
+                private_eval::public_scores(entrants, rows, (&extra, TASK_VERSION_MAX), bins).await?;
+            if let Some(ranking) = &mut extra.ranking {
+                // A rehearsal reads its sums with the cell scores of the file's task.
+                let pairing = ranking.pairing.clone();
+                knots::place(ranking, &scores, 0);
+                ranking.pairing = pairing;
+            }
         }
         let advance = |done| bar.inc(done as u64);
         private_eval::answers(entrants, (data, file, column), (&slices, &extra), &KEY, advance).await

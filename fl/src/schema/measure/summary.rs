@@ -89,7 +89,7 @@ impl Summary {
                     .and_then(|d| d.wins(self.score, winner, loser))
                     .unwrap_or(0)
             }
-            EntryKind::Cell { .. } | EntryKind::Ranked { .. } => 0,
+            EntryKind::Cell { .. } | EntryKind::Ranked { .. } | EntryKind::Paired { .. } => 0,
         }
     }
 

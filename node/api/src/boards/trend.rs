@@ -7,7 +7,7 @@ use fieldmark_protocol::RecordId;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{Cell, Estimate, Fixed, RankingMetric};
+use super::{Cell, Estimate, Fixed, PairDifference, RankingMetric};
 
 /// Results across all windows of a challenge.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -24,6 +24,37 @@ pub struct Trend {
     pub per_person: Option<crate::per_person::PerPerson>,
     /// Models from all windows, starting with those of the latest window.
     pub models: Vec<ModelTrend>,
+    /// For every two models of the latest result: their difference over all windows that compared them, if there are several. It
+    /// assumes that each window has different records.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub differences: Vec<PairDifference>,
+}
+
+impl Trend {
+    /// The pooled differences of the model that is ahead of the most others, with the names of both models.
+    pub fn against_best(&self) -> impl Iterator<Item = ([&str; 2], &PairDifference)> {
+        let ahead = |id: &RecordId| self.differences.iter().filter(|pair| pair.first == *id).count();
+        let best = self
+            .differences
+            .iter()
+            .rev()
+            .map(|pair| pair.first)
+            .max_by_key(ahead);
+        let name = |id: RecordId| {
+            Some(
+                self.models
+                    .iter()
+                    .find(|model| model.release == id)?
+                    .name
+                    .as_str(),
+            )
+        };
+        let own = self
+            .differences
+            .iter()
+            .filter(move |pair| Some(pair.first) == best);
+        own.filter_map(move |pair| Some(([name(pair.first)?, name(pair.second)?], pair)))
+    }
 }
 
 /// One window.

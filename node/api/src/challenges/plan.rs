@@ -78,6 +78,28 @@ pub struct Neighbours {
     pub chance: f64,
 }
 
+/// The smallest difference between two models that a challenge detects with a power of 80%, under the plan's assumptions.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct SmallestGap {
+    /// With the committee's noise.
+    pub private: f64,
+    /// From the same sums without noise.
+    pub without_noise: f64,
+}
+
+impl std::fmt::Display for SmallestGap {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self {
+            private,
+            without_noise,
+        } = self;
+        write!(
+            f,
+            "smallest detectable gap: {private:.4} ({without_noise:.4} without privacy noise)"
+        )
+    }
+}
+
 /// Expected results of a challenge, computed before it is signed.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Plan {
@@ -96,6 +118,9 @@ pub struct Plan {
     /// With a ranking metric, what is assumed of the models. Scores and half-widths are then in the unit of that metric.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub assumptions: Option<String>,
+    /// Absent if no two models will be compared.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub smallest_gap: Option<SmallestGap>,
     /// Half-widths of 95% confidence intervals, and rank sets, for several numbers of source records.
     pub expected: Vec<PlanRow>,
     /// The statistics collected, and the noise that each adds.

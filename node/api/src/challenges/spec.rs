@@ -152,14 +152,18 @@ section! {
         /// Minimum and maximum regression target.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub target_range: Option<[f64; 2]>,
+        /// For rmse, mae, log-loss or brier: the most that one record's error counts. It changes the metric, and narrows its
+        /// confidence intervals. Default: no limit.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub error_max: Option<f64>,
         /// Whether additional statistics are broken down by slice. Default: false.
         #[serde(default)]
         pub by_slice: bool,
         /// Whether records may lack views in some slices. Default: false.
         #[serde(default)]
         pub missing_views: bool,
-        /// Whether to collect squared sums for paired confidence intervals. Default: true, unless views may be missing or
-        /// there is a ranking metric.
+        /// Whether to collect sums for paired confidence intervals. Default: true, except for a mean score whose views may be
+        /// missing, and for a ranking metric whose sums would not fit a report.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub paired: Option<bool>,
         /// Whether to collect confidence sums for calibration. Default: true for classification with no missing views and no

@@ -14,6 +14,10 @@ use crate::kernel::output::Computation;
 
 /// What the reports of a task hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "it is copied into a job, which does far more work"
+)]
 pub enum Form {
     /// Sums of what records say about models.
     Statistics(SchemaParams),

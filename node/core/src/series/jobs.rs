@@ -11,6 +11,7 @@ use crate::series::campaigns::{Finished, Lesson};
 
 /// Work with models and datasets.
 #[derive(Debug, Clone)]
+#[expect(clippy::large_enum_variant, reason = "one runs at a time")]
 pub enum ModelJob {
     /// Run the task's models on their public samples, as they will run on a dataset. Reads none of its rows.
     Trial {

@@ -21,8 +21,8 @@ use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::submission::{Admission, Rule};
 use fieldmark_protocol::task::{
-    Aggregator, EXCHANGE_VERSION, Eligibility, METRIC_VERSION, Privacy, RESTRICTED_VERSION, SCORER_VERSION,
-    ScoreKind, Statistics, Task, TaskError,
+    Aggregator, EXCHANGE_VERSION, Eligibility, Extra, METRIC_VERSION, Privacy, RESTRICTED_VERSION,
+    SCORER_VERSION, ScoreKind, Statistics, Task, TaskError,
 };
 use fieldmark_protocol::{PublicKey, RecordId};
 
@@ -155,18 +155,22 @@ impl SpecError {
 }
 
 impl Draft<'_> {
-    fn schema(&self) -> Result<Schema, SpecError> {
+    fn params(&self, extra: &Extra) -> SchemaParams {
         let count = |n: usize| u16::try_from(n).unwrap_or(u16::MAX);
-        Ok(Schema::new(&SchemaParams {
+        SchemaParams {
             models: count(self.models.len()),
             slices: count(self.slice.len()),
             cap: self.records_max,
             statistics: SchemaStatistics {
                 paired: self.is_paired(),
                 calibration: self.has_confidence(),
-                extra: params::extra_params(&self.extra()?),
+                extra: params::extra_params(extra),
             },
-        })?)
+        }
+    }
+
+    fn schema(&self) -> Result<Schema, SpecError> {
+        Ok(Schema::new(&self.params(&self.extra()?))?)
     }
 
     fn rule(&self) -> Rule {

@@ -19,6 +19,7 @@ use crate::registry::lifecycle::phase_name;
 use crate::specs::challenges::{per_person, ranking};
 
 mod calibration;
+mod differences;
 mod disclosures;
 mod groups;
 mod in_use;
@@ -231,10 +232,12 @@ pub fn weighted(
             (metrics.unwrap_or_default(), without.unwrap_or_default()),
             strengths.map(|(_, each)| each).unwrap_or_default(),
         ),
+        differences: Vec::new(),
         caveats: CAVEATS.map(str::to_owned).into(),
         inputs: inputs.ids(),
         publication: publication(store, &inputs, policy)?,
     };
+    board.differences = differences::of_window(&task.statistics, table.as_ref(), &board.models);
     if let Some(release) = sum {
         in_use::complete(&mut board, task, &release);
         ranked::complete(&mut board, &inputs, &release.weighted(&weights));
@@ -380,14 +383,7 @@ fn against_parent(
 
 /// The field score of one model less that of another, with its simultaneous interval.
 pub(crate) fn between(pairs: &[Comparison], one: u16, other: u16) -> Option<(Micro, interval::Interval)> {
-    let is_theirs = |pair: &&Comparison| (pair.first, pair.second) == (one.min(other), one.max(other));
-    let pair = pairs.iter().find(is_theirs)?;
-    if pair.first == one {
-        return Some((pair.difference, pair.interval));
-    }
-    let turn = |value: Micro| Micro(value.0.saturating_neg());
-    let (low, high) = (turn(pair.interval.high), turn(pair.interval.low));
-    Some((turn(pair.difference), interval::Interval { low, high }))
+    Comparison::between(pairs, one, other).map(|pair| (pair.difference, pair.interval))
 }
 
 /// What a full window would give: every expected report with as many records as it may count.

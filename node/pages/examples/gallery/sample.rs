@@ -233,6 +233,7 @@ pub(crate) fn board() -> Board {
             slice: fixed(0.031),
         },
         models: models(),
+        differences: Vec::new(),
         caveats: vec!["privacy".to_owned(), "visibility".to_owned()],
         notices: vec!["Anyone may contribute, so the minimum batch size gives no protection.".into()],
         inputs: (0..19).map(|n| id(&format!("input {n}"))).collect(),

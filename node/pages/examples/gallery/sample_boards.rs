@@ -221,6 +221,7 @@ pub(crate) fn trend() -> Trend {
         }
     };
     Trend {
+        differences: Vec::new(),
         challenge: id("challenge"),
         windows: (0..4).map(window).collect(),
         ranking: None,

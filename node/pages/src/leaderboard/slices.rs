@@ -24,7 +24,7 @@ struct Table<'a> {
     range: (f64, f64),
 }
 
-/// The table with its words.
+/// The table with its words. Without slices, only its calibration gaps remain.
 pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
     let table = Table {
         board,
@@ -32,6 +32,13 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
         range: range_of(board),
     };
     let calibrated = board.models.iter().any(|row| row.calibration_gap.is_some());
+    if !board.has_slices() {
+        return if calibrated {
+            table.gaps(setting)
+        } else {
+            html! {}
+        };
+    }
     Region::new("slices", "Slices").around(html! {
         p.note {
             "Score per slice; stronger shading means a worse score. ▼ marks each model's worst slice. Each cell has its own \
@@ -84,6 +91,22 @@ impl Table<'_> {
                 @if calibrated { td.gap { (self.gap(row.calibration_gap.as_ref())) } }
             }
         }
+    }
+
+    fn gaps(&self, setting: &Setting<'_>) -> Markup {
+        Region::new("calibration", "Calibration").around(html! {
+            div.scroll role="region" aria-labelledby="calibration" tabindex="0" {
+                table.slices {
+                    thead { tr {
+                        th.name scope="col" { "Model" }
+                        th.gap scope="col" { "Calibration gap" span.key { " mean confidence − score" } }
+                    } }
+                    tbody { @for row in &self.board.models {
+                        tr { th.name scope="row" { (setting.model(row)) } td.gap { (self.gap(row.calibration_gap.as_ref())) } }
+                    } }
+                }
+            }
+        })
     }
 
     fn worst(&self, row: &ModelRow) -> Markup {

@@ -60,7 +60,8 @@ pub(super) fn section(board: &Board, trend: &Trend, setting: &Setting<'_>) -> Ma
         @if points().next().is_none() { p.empty { "No window has been released yet." } }
         @else {
             div.trend { @for model in &trend.models { (chart.row(model, &by_slice, setting)) } }
-            @if trend.models.iter().any(|model| model.pooled.is_some()) {
+            (super::differences::pooled(trend))
+            @if !trend.differences.is_empty() || trend.models.iter().any(|model| model.pooled.is_some()) {
                 p { "Intervals over several windows assume that each window has different records." }
             }
         }

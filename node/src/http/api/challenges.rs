@@ -396,7 +396,7 @@ pub(crate) fn detail(
         contract: fieldmark_api::contract::DataContract::of(task),
         task_payload: hex::encode(task.encode()),
         mode,
-        paired: task.statistics.paired,
+        paired: task.statistics.paired || task.statistics.extra.pairing().is_some(),
         calibration: task.statistics.calibration,
         recurrence: task.recurrence.map(|recurrence| Recurring {
             period_seconds: recurrence.period_ms as f64 / 1e3,

@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
-use fieldmark_fl::registry::{self, Ranked, default_edges};
+use fieldmark_fl::registry::{self, PairedSum, Ranked, default_edges, knots};
 use fieldmark_fl::schema::{EntryKind, Schema};
 use fieldmark_ledger::payload::NodeRevocation;
 use fieldmark_ledger::store::MemoryStore;
@@ -15,7 +15,7 @@ use fieldmark_protocol::proof::{Entry, Proof};
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::submission::Rule;
 use fieldmark_protocol::task::{
-    ExternalModel, PromptTask, Ranking, SCORER_VERSION, ScoreKind, Statistic, Step, SuppliedScore,
+    ExternalModel, Pairing, PromptTask, Ranking, SCORER_VERSION, ScoreKind, Statistic, Step, SuppliedScore,
     TargetRange, Task, Training,
 };
 use fieldmark_protocol::trust::TrustPolicy;
@@ -53,6 +53,12 @@ fn sums(task: &Task) -> Result<Vec<i128>> {
             i128::from(entry.amplitude())
                 * i128::from(10 + (cell * cell * 7 + cell * model * 11 + slice * 5) % 53)
         }
+        EntryKind::Paired {
+            part: PairedSum::Contrasts,
+            stratum,
+            cell,
+            ..
+        } => i128::from(entry.amplitude()) * (i128::from((cell + stratum) % 3) * 4 - 3),
         _ => 0,
     };
     let groups = (0..task.replicate_groups).flat_map(|_| schema.entries().iter().map(sum));
@@ -206,6 +212,7 @@ fn both_verifiers_compute_the_same_scores_for_every_ranking_metric() -> Result<(
         let edges = vec![default_edges(8); if metric.is_binned() { 3 } else { 0 }];
         extra.ranking = Some(Ranking {
             has_constant_base: metric.is_binned(),
+            pairing: None,
             metric: metric.name.to_owned(),
             multi_label,
             edges,
@@ -220,7 +227,20 @@ fn both_verifiers_compute_the_same_scores_for_every_ranking_metric() -> Result<(
             (extra.score, extra.target_range, extra.missing_views) = (ScoreKind::Graded, None, true);
             extra.collected = [Statistic::Unlabelled].into();
         }
-        if Ranked::of(&extra).is_some_and(|ranked| ranked.metric().is_ok()) {
+        let mut paired = extra.clone();
+        if let Some(ranking) = &mut paired.ranking {
+            ranking.has_constant_base = false;
+            let error_max_micro = if metric.has_errors() { 300_000 } else { 0 };
+            knots::set_pairing(
+                ranking,
+                Some(Pairing {
+                    scores: Vec::new(),
+                    error_max_micro,
+                }),
+            );
+        }
+        let is_valid = |extra: &_| Ranked::of(extra).is_some_and(|ranked| ranked.metric().is_ok());
+        for extra in [extra, paired].into_iter().filter(is_valid) {
             let (proof, board) = released(|task| {
                 task.statistics.extra = extra;
                 task.training = metric.is_binned().then_some(Training {

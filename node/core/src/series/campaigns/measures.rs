@@ -3,10 +3,12 @@
 use fieldmark_api::campaigns::CampaignSpec;
 use fieldmark_api::challenges::Mistake;
 use fieldmark_fl::registry::Definition;
+use fieldmark_fl::schema::SchemaParams;
 use fieldmark_protocol::task::{Extra, ScoreKind, Statistics};
 
 use super::draft::contract_sections;
 use super::table;
+use crate::aggregation::params::{extra_params, statistics_params};
 use crate::specs::challenges::ranking::{self, Keys};
 use crate::specs::challenges::{SpecError, target_range};
 use crate::specs::spec_file::Refused;
@@ -82,6 +84,17 @@ pub(super) fn add_measures(
     }
     extra = comparison_metric(spec, classes, extra).map_err(|mistake| Refused::Mistakes(vec![mistake]))?;
     statistics.paired = extra.contract.is_none() && extra.ranking.is_none();
+    // The base of an additive campaign is constant, so nothing is gained by pairing with it.
+    if spec.kind.is_none() {
+        let mut params = SchemaParams {
+            models: 2,
+            ..statistics_params(statistics)
+        };
+        ranking::pair(&mut extra, 0, |paired| {
+            params.statistics.extra = extra_params(paired);
+            ranking::fits(&params, 1)
+        });
+    }
     statistics.extra = extra;
     Ok(())
 }

@@ -29,10 +29,9 @@ impl Draft<'_> {
         }
     }
 
-    /// Whether squared sums are collected.
+    /// Whether squared sums of a mean score are collected. A ranking metric has paired sums of its own.
     pub(super) fn is_paired(&self) -> bool {
-        self.paired
-            .unwrap_or(!self.may_lack_views() && self.keys().definition().is_none())
+        self.keys().definition().is_none() && self.paired.unwrap_or(!self.may_lack_views())
     }
 
     /// Whether confidence sums are collected.
@@ -85,6 +84,7 @@ impl Draft<'_> {
             extra.collected.insert(Statistic::Failures);
         }
         super::feedback::collect(self, &mut extra);
+        self.pair(&mut extra)?;
         // Only now, so that requiring persons adds no statistic and no noise.
         extra.per_person = self.per_person;
         extra.windows_per_person = self.windows_per_person.unwrap_or(0);

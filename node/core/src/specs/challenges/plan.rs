@@ -4,9 +4,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use fieldmark_api::challenges::SmallestGap;
 use fieldmark_fl::cast::to_u64;
 use fieldmark_fl::metrics::guide;
 use fieldmark_fl::privacy::{self, Delta};
+use fieldmark_fl::registry::PairedSum;
 use fieldmark_fl::rehearsal::{Answers, Assumed, Expected, NEEDED_CHANCE, Noise, Rehearsed, Site, least};
 use fieldmark_fl::schema::{ENTRIES_MAX, Family, Schema};
 use fieldmark_protocol::task::{EPSILON_MICRO, REPLICATE_GROUPS_MAX, REPORTS_MAX};
@@ -84,6 +86,7 @@ impl Draft<'_> {
             score,
             gap,
             assumptions: self.assumptions(&rehearsed),
+            smallest_gap: smallest_gap(&rehearsed)?,
             view_correlation: options.assumed.view_correlation,
             expected,
             statistics: statistics(&schema),
@@ -420,6 +423,18 @@ fn planned(rehearsed: &Rehearsed, sites: &[SiteSpec]) -> Result<PlannedSites, Sp
     })
 }
 
+/// `None` if no two models will be compared.
+fn smallest_gap(rehearsed: &Rehearsed) -> Result<Option<SmallestGap>, SpecError> {
+    let mut exact = rehearsed.clone();
+    exact.noise.count = 0;
+    let (private, exact) = (rehearsed.expect()?, exact.expect()?);
+    let is_compared = !private.pairs.is_empty() && !Expected::is_hidden(private.told_apart);
+    Ok(is_compared.then_some(SmallestGap {
+        private: private.told_apart,
+        without_noise: exact.told_apart,
+    }))
+}
+
 fn is_separable(expected: &Expected) -> bool {
     expected.neighbours() >= NEEDED_CHANCE
 }
@@ -489,6 +504,10 @@ pub fn statistics(schema: &Schema) -> Vec<StatisticRow> {
         group("calibration", &[Family::Confidence]),
         group("views", &[Family::Views]),
         group("metric", &[Family::Ranked]),
+        group(
+            "differences",
+            &[PairedSum::Contrasts, PairedSum::Products, PairedSum::Overflow].map(Family::Paired),
+        ),
     ];
     let further = guide::costs(schema);
     let further = further

@@ -2,12 +2,13 @@
 
 use fieldmark_api::boards::{Fixed, RankingMetric, score_label};
 use fieldmark_fl::registry::{
-    self, ACCURACY, BINS_DEFAULT, Definition, Kind, KindInfo, Needs, Ranked, default_edges,
+    self, ACCURACY, BINS_DEFAULT, Definition, Kind, KindInfo, Needs, Ranked, default_edges, knots,
 };
 use fieldmark_fl::rehearsal::{Assumed, Expected, Noise, Rehearsed, Site};
-use fieldmark_fl::schema::Schema;
+use fieldmark_fl::schema::{ENTRIES_MAX, Schema, SchemaParams};
 use fieldmark_protocol::release::{ClassScores, Release, TensorSpec};
-use fieldmark_protocol::task::{BINS_MAX, Extra, Ranking, Task};
+use fieldmark_protocol::submission::Admission;
+use fieldmark_protocol::task::{BINS_MAX, Extra, Pairing, Ranking, Task};
 
 use super::scoring::invalid;
 use super::{Draft, SpecError, edges, structure};
@@ -78,6 +79,7 @@ impl Keys<'_> {
             edges: vec![default_edges(bins); if is_binned { models } else { 0 }],
             structure: None,
             has_constant_base: false,
+            pairing: None,
         });
         let Some(Err(error)) = Ranked::of(extra).map(|ranked| ranked.metric()) else {
             return Ok(());
@@ -89,6 +91,30 @@ impl Keys<'_> {
         };
         invalid("metric", format!("{error}; {fix}"))
     }
+}
+
+/// Adds paired sums, if the task's metric can have them. `fits` says whether a report has room for such a task.
+pub(crate) fn pair(extra: &mut Extra, error_max_micro: u64, fits: impl FnOnce(&Extra) -> bool) {
+    let mut paired = extra.clone();
+    let can_be_paired =
+        |ranking: &&mut Ranking| Definition::named(&ranking.metric).is_some_and(Definition::can_be_paired);
+    if let Some(ranking) = paired.ranking.as_mut().filter(can_be_paired) {
+        knots::set_pairing(
+            ranking,
+            Some(Pairing {
+                scores: Vec::new(),
+                error_max_micro,
+            }),
+        );
+        if fits(&paired) {
+            *extra = paired;
+        }
+    }
+}
+
+/// Whether so many replicate groups of this layout fit a share.
+pub(crate) fn fits(params: &SchemaParams, groups: u32) -> bool {
+    Schema::new(params).is_ok_and(|schema| schema.len().saturating_mul(groups as usize) <= ENTRIES_MAX)
 }
 
 /// The names of the ranking metrics other than accuracy, with or without those of structured kinds.
@@ -114,6 +140,51 @@ impl Draft<'_> {
             multi_label: self.multi_label,
             has_public_rows: self.public_rows.is_some(),
         }
+    }
+
+    /// Adds paired sums, unless the file declines them. Unless it asks for them, they are left out where they would not fit.
+    pub(super) fn pair(&self, extra: &mut Extra) -> Result<(), SpecError> {
+        let has_errors = self.keys().definition().is_some_and(Definition::has_errors);
+        let error_max_micro = match self.error_max {
+            None => 0,
+            Some(_) if !has_errors => {
+                return invalid(
+                    "error_max",
+                    "applies only to rmse, mae, log-loss and brier; remove it",
+                );
+            }
+            Some(_) if self.paired == Some(false) => {
+                return invalid("error_max", "needs paired sums; remove `paired = false`");
+            }
+            Some(most @ 1e-6..=1e9) => Fixed::from_f64(most).0.unsigned_abs(),
+            Some(most) => {
+                return invalid(
+                    "error_max",
+                    format!("expected a number from 0.000001 to a billion, found {most}"),
+                );
+            }
+        };
+        if self.paired != Some(false) {
+            let is_required = self.paired.is_some() || self.error_max.is_some();
+            pair(extra, error_max_micro, |paired| {
+                is_required || self.has_room(paired)
+            });
+        }
+        Ok(())
+    }
+
+    /// Whether a report has room for these sums. Later windows keep them, so a series that gains models by itself needs spare room.
+    fn has_room(&self, extra: &Extra) -> bool {
+        const MODELS_EXPECTED: u16 = 8;
+        let follows = self
+            .feedback
+            .as_ref()
+            .is_some_and(|series| super::feedback::recurrence(series).follows_releases);
+        let mut params = self.params(extra);
+        if follows || self.rule().admits != Admission::default() {
+            params.models = params.models.max(MODELS_EXPECTED);
+        }
+        fits(&params, self.replicate_groups)
     }
 
     /// Whether it has a ranking metric or a threshold.
@@ -156,6 +227,11 @@ pub fn describe(extra: &Extra) -> Option<RankingMetric> {
     let lower_is_better = metric.is_some_and(|metric| metric.sign() < 0.0);
     let applied = threshold.filter(|_| metric.is_none_or(|metric| metric.needs == Needs::Prediction));
     label.extend(applied.map(|threshold| format!(" at threshold {}", threshold.to_f64())));
+    let error_max = extra
+        .pairing()
+        .map(|pairing| pairing.error_max_micro)
+        .filter(|most| *most > 0);
+    label.extend(error_max.map(|most| format!(" with errors capped at {}", most as f64 / 1e6)));
     label.extend(lower_is_better.then_some(" (lower is better)"));
     let (min, max) = metric.map_or((0.0, 1.0), |metric| metric.range);
     let [min, max] = [min, max].map(|end| end.is_finite().then(|| Fixed::from_f64(end)));

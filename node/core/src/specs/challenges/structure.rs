@@ -57,7 +57,6 @@ impl Draft<'_> {
             ("multi_label", self.multi_label),
             ("groups", !self.groups.is_empty()),
             ("bins", self.bins.is_some()),
-            ("paired", self.paired == Some(true)),
             ("calibration", self.calibration == Some(true)),
         ];
         for (key, is_stated) in own.into_iter().chain(shared) {
@@ -231,7 +230,7 @@ pub(super) fn suits(info: &KindInfo, structure: &Structure, release: &Release) -
 mod tests {
     use fieldmark_fl::registry::STRUCTURED;
     use fieldmark_protocol::RecordId;
-    use fieldmark_protocol::task::{Eligibility, PERSON_VERSION, Task};
+    use fieldmark_protocol::task::{Eligibility, PAIRED_VERSION, Task};
 
     use super::*;
     use crate::specs::challenges::{ChallengeSpec, PlanOptions, ranking};
@@ -278,7 +277,7 @@ mod tests {
             let extra = &task.statistics.extra;
             assert_eq!(
                 (task.version, extra.structure().unwrap().bound),
-                (PERSON_VERSION, bound)
+                (PAIRED_VERSION, bound)
             );
             assert_eq!(ranking::label(extra), label);
         }

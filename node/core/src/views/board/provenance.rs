@@ -151,7 +151,9 @@ impl Maker<'_> {
             let own = |kind: EntryKind| matches!(kind, EntryKind::Correct { model: of, .. } if of == model);
             cells.extend(self.scores(model, release));
             let compared = |kind: EntryKind| match kind {
-                _ if statistics.extra.ranking.is_some() => matches!(kind, EntryKind::Ranked { .. }),
+                _ if statistics.extra.ranking.is_some() => {
+                    matches!(kind, EntryKind::Ranked { .. } | EntryKind::Paired { .. })
+                }
                 EntryKind::Correct { .. } | EntryKind::Square { .. } => true,
                 EntryKind::Difference { first, second } => first == model || second == model,
                 _ => false,
@@ -172,10 +174,21 @@ impl Maker<'_> {
                 cells.push(self.cell(Some(release), column, "calibration-gap", gap));
             }
             for metric in metrics.get(usize::from(model)).into_iter().flatten() {
-                cells.push(self.cell(Some(release), metric.column(), "metric", |kind| uses(kind, model)));
+                cells.push(self.cell(Some(release), metric.column(), "metric", |kind| {
+                    uses(kind, model) || self.corrects(kind).is_some()
+                }));
             }
         }
         cells
+    }
+
+    /// The slice on which an entry corrects the tables of every model, in a paired task.
+    fn corrects(&self, kind: EntryKind) -> Option<u16> {
+        self.inputs.task.task.statistics.extra.pairing()?;
+        match kind {
+            EntryKind::Ranked { slice, .. } | EntryKind::Paired { slice, .. } => Some(slice),
+            _ => None,
+        }
     }
 
     /// A model's field score and slice scores.
@@ -189,7 +202,7 @@ impl Maker<'_> {
             {
                 Some(slice)
             }
-            _ => None,
+            _ => self.corrects(kind),
         };
         let [mean, rate] = if is_ranked {
             ["metric"; 2]

@@ -72,15 +72,19 @@ pub(super) fn complete(board: &mut Board, inputs: &BoardInputs, release: &Releas
     board.majority_share = majority_share(release, IMBALANCED_MAJORITY).map(Fixed::from_f64);
     let mut notices = Vec::from_iter(board.imbalance().filter(|_| !board.is_misleading()));
     if let Some(ranked) = Reader::of(release) {
-        notices.push(
-            "Comparisons and rank sets are conservative: this metric has no paired statistics, so they assume the worst \
-             correlation between models. The effect of a dishonest contributor on it is not bounded."
-                .to_owned(),
-        );
+        let comparisons = match ranked.is_paired() {
+            true => "The effect of a dishonest contributor on this metric is not bounded.",
+            false => {
+                "Comparisons and rank sets are conservative: this metric has no paired statistics, so they assume the worst \
+                 correlation between models. The effect of a dishonest contributor on it is not bounded."
+            }
+        };
+        notices.push(comparisons.to_owned());
         let errors =
             (0..release.schema().params().models).filter_map(|model| ranked.binning_error(model, None));
-        notices.extend(errors.max().map(fixed).map(|error| {
-            format!("The metric is computed from binned scores. Its intervals include the binning error, which is at most ±{error}.")
+        notices.extend(errors.max().map(fixed).map(|error| match ranked.is_paired() {
+            true => format!("The metric is computed from binned scores. A model's interval allows up to ±{error} for that."),
+            false => format!("The metric is computed from binned scores. Its intervals include the binning error, which is at most ±{error}."),
         }));
     }
     board.notices.extend(notices);

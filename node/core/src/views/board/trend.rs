@@ -179,7 +179,12 @@ pub fn trend(
             release,
         });
     }
+    let released = found
+        .iter()
+        .zip(&scores)
+        .filter_map(|(window, scores)| Some((&window.task.task.statistics, scores.as_ref()?)));
     Ok(Trend {
+        differences: super::differences::over_windows(&Vec::from_iter(released)),
         challenge: *challenge,
         ranking: newest.and_then(|task| crate::specs::challenges::ranking::describe(&task.statistics.extra)),
         per_person: newest.and_then(crate::specs::challenges::per_person),

@@ -9,7 +9,7 @@ use fieldmark_fl::regression;
 use fieldmark_fl::schema::{Details, RecordOutcome, ViewOutcome};
 use fieldmark_ledger::store::MemoryStore;
 use fieldmark_protocol::Kind as Record;
-use fieldmark_protocol::task::METRIC_VERSION;
+use fieldmark_protocol::task::{METRIC_VERSION, PAIRED_VERSION};
 
 use super::*;
 use crate::series::campaigns::{CampaignSpec, comparison_metric};
@@ -98,17 +98,28 @@ fn every_metric_of_models_can_rank_a_challenge_and_a_campaign() {
         let (task, _) = Draft(&spec)
             .task_and_challenge(Vec::new(), Vec::new(), Draft(&spec).stand_ins(), 0)
             .unwrap();
-        assert_eq!(
-            (task.version, task.statistics.extra.metric()),
-            (METRIC_VERSION, name)
-        );
+        let version = if name == "ece" {
+            METRIC_VERSION
+        } else {
+            PAIRED_VERSION
+        };
+        assert_eq!((task.version, task.statistics.extra.metric()), (version, name));
+        let unpaired = Draft(&ChallengeSpec {
+            paired: Some(false),
+            ..spec.clone()
+        })
+        .extra()
+        .unwrap();
+        assert_eq!(unpaired.least_version(), METRIC_VERSION);
         let campaign = CampaignSpec {
             metric: spec.metric,
             positive: spec.positive,
             target_range: spec.target_range,
             ..CampaignSpec::example()
         };
-        let compared = comparison_metric(&campaign, &spec.classes, Extra::default()).unwrap();
+        let mut compared = comparison_metric(&campaign, &spec.classes, Extra::default()).unwrap();
+        assert_eq!(Ranked::of(&compared), Ranked::of(&unpaired));
+        pair(&mut compared, 0, |_| true);
         assert_eq!(Ranked::of(&compared), Ranked::of(&task.statistics.extra));
     }
     for keys in ["", "metric = 'accuracy'", "metric = 'brier-score'"] {
@@ -122,6 +133,12 @@ fn keys_that_do_not_fit_the_metric_are_refused() {
         (
             "metric = 'auroc'",
             "metric: auroc needs a positive class; name it",
+        ),
+        ("metric = 'f1'\nerror_max = 1", "error_max: applies only to rmse"),
+        ("metric = 'brier'\nerror_max = 0", "error_max: expected a number"),
+        (
+            "metric = 'brier'\nerror_max = 1\npaired = false",
+            "error_max: needs paired",
         ),
         ("metric = 'rmse'", "state its `target_range`"),
         ("metric = 'f1'\ntarget_range = [0, 1]", "f1 needs a classifier"),
@@ -145,6 +162,44 @@ fn keys_that_do_not_fit_the_metric_are_refused() {
             "{keys}: {found:?}"
         );
     }
+}
+
+#[test]
+fn paired_sums_are_left_out_only_where_they_do_not_fit_and_were_not_asked_for() {
+    let with = |models: usize, paired| {
+        let models = (0..models).map(|at| format!("m{at}")).collect();
+        ChallengeSpec {
+            models,
+            paired,
+            ..spec(&format!("metric = 'auroc'\n{CLASSES}"))
+        }
+    };
+    let is_paired = |models| Draft(&with(models, None)).extra().unwrap().pairing().is_some();
+    assert_eq!([8, 14].map(is_paired), [true, false]);
+    assert!(Draft(&with(14, None)).schema().is_ok() && Draft(&with(14, Some(true))).schema().is_err());
+}
+
+#[test]
+fn a_capped_error_is_named_and_detects_smaller_gaps() {
+    let rmse = "metric = 'rmse'\ntarget_range = [0, 1000]";
+    let gap = |keys: &str| {
+        let spec = ChallengeSpec {
+            epsilon: 0.2,
+            ..spec(&format!("{rmse}\n{keys}"))
+        };
+        Draft(&spec)
+            .plan(&PlanOptions::default())
+            .unwrap()
+            .smallest_gap
+            .unwrap()
+    };
+    let (capped, whole) = (gap("error_max = 250"), gap(""));
+    assert!(
+        capped.without_noise < capped.private && capped.private < whole.private / 2.0,
+        "{capped:?} {whole:?}"
+    );
+    let extra = Draft(&spec(&format!("{rmse}\nerror_max = 250"))).extra().unwrap();
+    assert_eq!(label(&extra), "RMSE with errors capped at 250 (lower is better)");
 }
 
 #[test]
@@ -200,7 +255,16 @@ fn a_leaderboard_of_errors_puts_the_lowest_first() {
             .unwrap()
             .starts_with("b has the best MAE (lower is better)")
     );
-    assert!(board.influence.is_none() && board.notices.concat().contains("conservative"));
+    // The two slices may have the same records.
+    assert!(board.influence.is_none() && board.differences[0].conservative);
+    let [pooled] = trend.differences[..] else {
+        panic!("{trend:?}")
+    };
+    assert_eq!((pooled.first, pooled.windows), (best.release, Some(3)));
+    assert!(
+        (pooled.difference.value.to_f64() + 65.0).abs() < 0.5,
+        "{pooled:?}"
+    );
     // Another contributor can explain any change.
     let directions = Vec::from_iter(trend.models[0].changes.iter().map(|change| change.direction));
     assert_eq!(directions, [Direction::Rose, Direction::Unclear]);
@@ -240,7 +304,7 @@ fn a_leaderboard_of_accuracy_shows_imbalance_and_the_binning_error() {
 }
 
 #[test]
-fn later_windows_refine_their_edges_and_only_equal_ones_are_pooled() {
+fn later_windows_refine_their_edges_and_only_equal_ones_pool_their_scores() {
     let spec = spec(&format!("metric = 'auroc'\n{CLASSES}"));
     let (mut store, mut operator) = (MemoryStore::new(), Signer::identity(1));
     let mut committee = [2, 3].map(|seed| Signer::aggregator(seed, &mut store));
@@ -264,6 +328,7 @@ fn later_windows_refine_their_edges_and_only_equal_ones_are_pooled() {
         let board = crate::views::board::board(&store, &id, &policy).unwrap();
         assert_eq!(board.models[0].curves.len(), 2);
         let trend = crate::views::board::trend(&store, &id, &policy, &mut Default::default()).unwrap();
+        assert_eq!(trend.differences.len(), seen.len().min(1));
         seen.push((binning_error(&board) < 0.02, trend.models[0].pooled.is_some()));
         let ask = NextWindow {
             add,
@@ -284,10 +349,8 @@ fn later_windows_refine_their_edges_and_only_equal_ones_are_pooled() {
     let pooled = trend.models[0].pooled.as_ref().unwrap();
     assert!((pooled.score.unwrap().to_f64() - 0.87).abs() < 0.02, "{pooled:?}");
     let mut last = task.statistics.extra;
-    assert_eq!(
-        last.ranking.as_ref().unwrap().edges[2],
-        default_edges(BINS_DEFAULT)
-    );
+    let edges = |extra: &Extra, model: usize| extra.ranking.as_ref().unwrap().edges[model].clone();
+    assert_eq!(edges(&last, 2), edges(&first, 0));
     edges::disregard(&mut last, &first);
     assert_eq!(last, first);
 }
