@@ -379,6 +379,8 @@ pub(crate) struct Evaluate {
     #[command(flatten)]
     pub(crate) metrics: metrics::MetricArgs,
     #[command(flatten)]
+    pub(crate) caps: metrics::CapArgs,
+    #[command(flatten)]
     pub(crate) reading: datasets::Reading,
     #[command(flatten)]
     pub(crate) runner: models::RunnerArgs,

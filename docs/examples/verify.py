@@ -381,14 +381,20 @@ class Layout:
         if ranking := self.ranking:
             self.length += m * s * ranking.cells
             counts, has_contrasts = r * r + m * s * w * w, ranking.pairing is not None and m > 1
-            weight = isqrt((5 if has_contrasts else 4) * counts // (m * s * ranking.tables))
-            self.ranking_amplitude = max(1, weight // ranking.steps) * ranking.steps
-            self.contrasts_start, self.contrasts, self.contrast_unit = self.length, 0, 0.0
+            # With several rows of a person, the negative and the positive stratum each have their own scale.
+            rows = Message(ranking.pairing.data(3)) if ranking.pairing and ranking.pairing.repeated(3) else None
+            parts = [(rows.integer(1), rows.integer(3)), (rows.integer(2), 100 - rows.integer(3))] if rows else [(1, 100)] * 2
+            budgets = [(most, counts * percent // 100) for most, percent in parts]
+            factor, copies = 5 if has_contrasts else 4, m * s * ranking.tables
+            weights = [max(1, isqrt(factor * budget // copies) // (most * ranking.steps)) for most, budget in budgets]
+            self.cell_weights = [weights[2 * cell >= ranking.cells] * ranking.steps for cell in range(ranking.cells)]
+            self.contrasts_start, self.contrast_units = self.length, []
             if has_contrasts:
                 strata, is_clipped = len(ranking.strata()), ranking.shape == "histogram" and m > 3
                 tables = 1 if ranking.shape == "classes" or ranking.metric == "r2" else ranking.tables
                 radius = sqrt(1 - 1 / m if is_clipped else m * m // 4 / m)
-                self.contrasts, self.contrast_unit = strata * m, radius / (isqrt(10 * counts // (s * tables)) // 2 * 2)
+                units = [most * radius / (isqrt(10 * budget // (s * tables)) // 2 * 2) for most, budget in budgets]
+                self.contrast_units = [units[at // m % 2] for at in range(strata * m)]
                 self.length += s * strata * (2 * m + pairs + is_clipped)
 
     def total(self, shares: list[bytes], groups: int) -> list[int]:
@@ -415,18 +421,22 @@ class Layout:
             return None if isnan(value) else floor(min(max(value, low), high) * 1e6 + 0.5) / 1e6
 
         def table(ranking: Ranking, copy: int) -> list[float]:
-            return [one / self.ranking_amplitude for one in total[self.ranking_start + copy * ranking.cells :][: ranking.cells]]
+            cells = total[self.ranking_start + copy * ranking.cells :]
+            return [one / weight for one, weight in zip(cells, self.cell_weights, strict=False)]
 
         def ranked(ranking: Ranking, at: int) -> float:
             tables = [table(ranking, one * self.slices + at) for one in range(self.models)]
-            sums, deviation = tables[model], sigma / self.ranking_amplitude
-            if self.contrasts:
-                released = total[self.contrasts_start + at * self.contrasts :][: self.contrasts]
-                sums = ranking.corrected(tables, [one * self.contrast_unit for one in released], model)
+            sums, deviation, of_negatives = tables[model], sigma / self.cell_weights[-1], sigma / self.cell_weights[0]
+            if units := self.contrast_units:
+                released = total[self.contrasts_start + at * len(units) :]
+                sums = ranking.corrected(tables, [one * unit for one, unit in zip(released, units, strict=False)], model)
             try:
-                if ranking.pairing:
-                    return ranking.value(sums, 6 * deviation / sqrt(self.models), model, max(3 * deviation, 1e-9))
-                return ranking.value(sums, 6 * deviation, model)
+                if not ranking.pairing:
+                    return ranking.value(sums, 6 * deviation, model)
+                least, rows_min, half = 6 * deviation / sqrt(self.models), max(3 * deviation, 3 * of_negatives, 1e-9), len(sums) // 2
+                further = 6 * max(of_negatives - deviation, 0) / sqrt(self.models * (half if ranking.shape == "histogram" else 1))
+                ranking.value([one - further for one in sums[:half]] + sums[half:], least, model, rows_min)
+                return ranking.value(sums, least, model, rows_min)
             except ZeroDivisionError:
                 return nan
 

@@ -8,6 +8,7 @@ use fieldmark_protocol::task;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+mod caps;
 mod contrasts;
 mod counts;
 mod curve;
@@ -25,6 +26,7 @@ mod tests;
 mod uncertainty;
 
 pub use crate::metrics::guide::Better;
+pub use caps::Caps;
 pub use contrasts::{PairedSum, Pairing};
 pub use curve::{BINS_DEFAULT, Curves, Histogram, balanced_edges, default_edges, quantile_edges};
 pub use definitions::*;
@@ -243,14 +245,22 @@ impl Ranked {
     }
 
     /// What is measured, without how: values of tasks that agree in this can be compared.
-    pub fn quantity(self) -> (Self, Option<u64>) {
+    pub fn quantity(self) -> (Self, Caps) {
         (
             Self {
                 pairing: None,
                 ..self
             },
-            self.pairing.and_then(|pairing| pairing.error_max_micro),
+            self.caps(),
         )
+    }
+
+    /// How the task limits what one record or person counts.
+    pub fn caps(&self) -> Caps {
+        self.pairing.map_or_else(Caps::default, |pairing| Caps {
+            error_max_micro: pairing.error_max_micro,
+            person_rows: pairing.person_rows,
+        })
     }
 
     /// The ranking metric of a task; `None` if it ranks by its mean score.
@@ -304,7 +314,10 @@ impl Ranked {
             }
             _ if metric.is_binned() && setting.bins < 2 => "bin edges",
             _ if self.pairing.is_some() && !metric.can_be_paired() => "unpaired sums",
-            _ if self.quantity().1.is_some() && !metric.has_errors() => "a task without error_max",
+            _ if self.caps().error_max_micro.is_some() && !metric.has_errors() => "a task without error_max",
+            _ if self.caps().person_rows.is_some() && !metric.takes_person_rows(setting) => {
+                "a task with one row for each person"
+            }
             _ => return Ok(metric),
         };
         Err(MetricError::Needs {

@@ -17,12 +17,14 @@ mod expect;
 mod moments;
 mod noise;
 mod population;
+mod similarity;
 
 pub use answers::{Answers, Division, Pool};
 pub(crate) use draw::below;
 pub use draw::{Attendance, Window, uniform};
 pub use expect::{Expected, NEEDED_CHANCE, PairChance, least, mean};
 pub use noise::{Noise, NoiseSampler};
+pub use similarity::{leading_gap, score_correlation};
 
 /// Rates are kept this far from 0 and 1.
 const RATE_MARGIN: f64 = 0.005;

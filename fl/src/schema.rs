@@ -35,7 +35,7 @@ mod tests;
 
 pub use block::{Block, ExtraTable, Family, LOG_LOSS_MAX, SQUARE_STEPS, STEPS, SUM_STEPS};
 pub use choice::{BINS_MAX, CLASSES_MAX, Collected, Extra, GROUPS_MAX, ScoreKind, Statistic};
-pub use measure::{MeasureError, Measurement};
+pub use measure::{MeasureError, Measurement, RankedRows};
 pub(crate) use measure::{bin_of, steps_of};
 pub use outcome::{Details, Preferred, RecordOutcome, ViewOutcome};
 
@@ -473,14 +473,17 @@ fn entries(block: &Block, params: &SchemaParams) -> Vec<Entry> {
             }
         }
     };
-    let entry = |kind| Entry {
-        kind,
-        per_record_max: block.per_record_max,
-        weight: block.weight,
-        centred: block.centred,
+    let entry = |(copy, cell)| {
+        let (per_record_max, weight) = block.scale(copy, cell);
+        Entry {
+            kind: kind(copy, cell),
+            per_record_max,
+            weight,
+            centred: block.centred,
+        }
     };
     let places = (0..block.copies).flat_map(|copy| (0..block.cells).map(move |cell| (copy, cell)));
-    places.map(|(copy, cell)| entry(kind(copy, cell))).collect()
+    places.map(entry).collect()
 }
 
 /// All pairs of different models, in the order of the vector.

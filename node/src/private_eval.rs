@@ -12,7 +12,7 @@ use fieldmark_ledger::tasks;
 use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_core::privacy::datasets::{self, Pinned};
 use fieldmark_node_core::series::campaigns::Lesson;
-use fieldmark_node_data::{DatasetFile, ImageLimits, ReadOptions};
+use fieldmark_node_data::{DatasetFile, ImageLimits, Quota, ReadOptions, Roster};
 use fieldmark_pipeline::Fit;
 use fieldmark_prediction::DatasetSchema;
 use fieldmark_protocol::RecordId;
@@ -50,8 +50,8 @@ mod trial;
 mod trusted;
 
 pub use answers::{Answers, answers};
-pub(crate) use edges::place_edges;
 pub use edges::{open_public_rows, public_scores};
+pub(crate) use edges::{place_edges, similarity};
 use heads::Step;
 use judge::Question;
 pub use runnable::kind_of;
@@ -182,6 +182,18 @@ pub(crate) fn input_warnings(node: &NodeHandle, task: &Task, data: &Dataset) -> 
         .flatten()
         .map(|text| format!("warning: {text}"))
         .collect()
+}
+
+/// The persons of a dataset, with the records that a task may take from each. It blocks.
+pub(crate) fn roster(task: &Task, file: &DatasetFile, secret: &[u8; 32]) -> Result<Roster, CommandError> {
+    let statistics = &task.statistics;
+    let question = Question::new(&statistics.slices, &statistics.extra, task.version).reading(file.reading());
+    let is_positive = |target: &_| question.is_positive(target);
+    let quota = statistics.extra.person_rows().map(|rows| Quota {
+        records: [rows.negatives, rows.positives].map(|most| most as usize),
+        is_positive: &is_positive,
+    });
+    file.roster_with(secret, quota).map_err(invalid)
 }
 
 fn interrupted() -> CommandError {

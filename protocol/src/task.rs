@@ -24,7 +24,7 @@ mod training;
 
 pub use contract::{CONTRACT_BYTES_MAX, ColumnKind, Contract, ContractClass, ContractColumn, EDGES_MAX};
 pub use kinds::{ScoreKind, Statistic};
-pub use ranking::{Pairing, Ranking};
+pub use ranking::{PERSON_ROWS_MAX, Pairing, PersonRows, Ranking};
 pub use recurrence::{EXCHANGE_VERSION, FIELD_SLICE, PERIOD_MS, Recurrence, WINDOWS_MAX};
 pub use scoring::{ENGINES, ExternalModel, PROMPT_BYTES_MAX, PromptTask, SCORING_BYTES_MAX, SuppliedScore};
 pub use statistics::{
@@ -428,6 +428,16 @@ impl Task {
                 range("the protocol version", least, most, self.version.into())?;
             }
         }
+        self.check_purpose()?;
+        self.check_structure()?;
+        if let Some(training) = &self.training {
+            training.check(self)?;
+        }
+        range("the window's length in milliseconds", 1, WINDOW_MS_MAX, length)
+    }
+
+    /// Some choices belong only to a series, to a campaign, or to neither.
+    fn check_purpose(&self) -> Result<(), TaskError> {
         let extra = &self.statistics.extra;
         if self.recurrence.is_none() && extra.scores_logs() && !extra.external.is_empty() {
             return Err(TaskError::Needs {
@@ -439,11 +449,13 @@ impl Task {
         if !is_comparison && extra.ranking.as_ref().is_some_and(|one| one.has_constant_base) {
             return Err(TaskError::Missing("campaign for its constant base"));
         }
-        self.check_structure()?;
-        if let Some(training) = &self.training {
-            training.check(self)?;
+        if extra.person_rows().is_some() && (self.recurrence.is_some() || self.training.is_some()) {
+            return Err(TaskError::Needs {
+                what: "several rows of a person",
+                needs: "a challenge on datasets",
+            });
         }
-        range("the window's length in milliseconds", 1, WINDOW_MS_MAX, length)
+        Ok(())
     }
 
     /// Every group must be able to have the minimum batch.

@@ -142,7 +142,7 @@ const LAYERS: &[Layer] = &[
     layer(PROTOCOL, "protocol", &[&[PROTO]]),
     layer(LEDGER, "ledger", &[&[PROTO, PROTOCOL]]),
     layer(ROCKS, "ledger/rocks", &[&[PROTO, PROTOCOL, LEDGER]]),
-    layer(FL, "fl", &[&[PROTO, PROTOCOL]]),
+    layer(FL, "fl", &[&[PROTO, PROTOCOL, SKIP]]),
     layer(ACCOUNTING, "fl/accounting", &[&[FL]]),
     layer(RESULTS, "node/results", &[&[PROTOCOL]]),
     layer(HTTP, "node/http", &[]),

@@ -110,7 +110,7 @@ fn request(args: &Evaluate) -> Result<Request, Failure> {
         preprocessed_for: None,
         is_free_text: false,
         replays_chats: false,
-        metrics: args.metrics.options(),
+        metrics: args.caps.added_to(args.metrics.options()),
         kinds: args.kinds.options(),
         wants_worst: options.html.is_some(),
         limit: args.limit,

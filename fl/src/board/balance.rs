@@ -27,7 +27,10 @@ pub fn majority_share(release: &Release, limit: f64) -> Option<f64> {
         read(&|cell| EntryKind::Ranked { model, slice, cell }),
     );
     let setting = extra.ranked.map(|ranked| ranked.setting).unwrap_or_default();
-    if setting.kind != Kind::Class || setting.bins == 0 && ranked.len() != 4 {
+    let is_weighted = extra
+        .ranked
+        .is_some_and(|ranked| ranked.caps().person_rows.is_some());
+    if is_weighted || setting.kind != Kind::Class || setting.bins == 0 && ranked.len() != 4 {
         ranked.clear();
     }
     // Each table with its number of classes, and of adjacent cells that belong to one class.

@@ -3,7 +3,7 @@
 //! The true value is the metric's exact value on a finite population, from which challenges sample with replacement.
 
 use crate::normal::quantile;
-use crate::registry::{self, BINS_DEFAULT, Definition, Kind, Observation, Setting};
+use crate::registry::{self, BINS_DEFAULT, Caps, Definition, Kind, Observation, Setting};
 use crate::rehearsal::below;
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
@@ -31,6 +31,10 @@ pub struct Scenario {
     /// The factor and the offset that turn calibrated log-odds into the models'.
     distortion: (f32, f32),
     has_public_records: bool,
+    /// By how much the public records' log-odds are higher.
+    shift: f32,
+    /// The negative and positive rows that count of persons with ten rows, if there are persons.
+    person_rows: Option<[u32; 2]>,
 }
 
 const RARE: Scenario = Scenario {
@@ -39,6 +43,15 @@ const RARE: Scenario = Scenario {
     classes: 2,
     distortion: (1.0, 0.0),
     has_public_records: true,
+    shift: 0.0,
+    person_rows: None,
+};
+
+/// For every metric of a positive class.
+const PERSONS: Scenario = Scenario {
+    name: "ten rows per person",
+    person_rows: Some([10, 2]),
+    ..RARE
 };
 
 /// Scenarios for every metric that applies to them.
@@ -64,7 +77,12 @@ const GENERAL: [Scenario; 4] = [
 ];
 
 /// Further scenarios for binned metrics.
-const BINNED: [Scenario; 5] = [
+const BINNED: [Scenario; 6] = [
+    Scenario {
+        name: "shifted public records",
+        shift: -1.5,
+        ..RARE
+    },
     Scenario {
         name: "small probabilities",
         distortion: (1.0, -9.0),
@@ -105,7 +123,8 @@ pub fn cases() -> Vec<(&'static Definition, Scenario)> {
         let all = GENERAL
             .into_iter()
             .chain(structured)
-            .chain(BINNED.into_iter().filter(|_| metric.is_binned()));
+            .chain(BINNED.into_iter().filter(|_| metric.is_binned()))
+            .chain([PERSONS].into_iter().filter(|_| metric.uses_positive()));
         all.filter(|scenario| metric.check(&scenario.setting()).is_ok())
             .map(move |scenario| (metric, scenario))
     };
@@ -189,6 +208,10 @@ impl Scenario {
     pub fn ratio_max(&self, metric: &Definition) -> Option<f64> {
         let is_resolved = self.has_public_records || self.distortion == RARE.distortion;
         (is_resolved && metric.can_be_paired()).then_some(match (metric.name, self.kind) {
+            ("average-precision", _) if self.person_rows.is_some() => 7.5,
+            ("precision" | "recall" | "specificity" | "f1", _) if self.person_rows.is_some() => 2.3,
+            ("average-precision", _) if self.shift != 0.0 => 3.2,
+            ("auroc", _) if self.shift != 0.0 => 1.85,
             ("r2", _) => 3.8,
             ("rmse", _) => 3.0,
             ("average-precision", _) => 2.8,
@@ -216,14 +239,23 @@ impl Scenario {
     /// As [`Self::study`].
     pub fn study_with(&self, metric: &'static Definition, is_paired: bool) -> Result<Study, StudyError> {
         let mut rng = ChaCha8Rng::seed_from_u64(0);
-        let mut draw = |records: u32| Vec::from_iter((0..records).map(|_| self.record(&mut rng).to_vec()));
-        let (public, rows) = (draw(PUBLIC_RECORDS), draw(POPULATION));
+        let mut draw =
+            |from: Self, records: u32| Vec::from_iter((0..records).map(|_| from.record(&mut rng).to_vec()));
+        let distortion = (self.distortion.0, self.distortion.1 + self.shift);
+        let (public, rows) = (
+            draw(Self { distortion, ..*self }, PUBLIC_RECORDS),
+            draw(*self, POPULATION),
+        );
         let design = Design {
             metric,
             setting: self.setting(),
             public: if self.has_public_records { &public } else { &[] },
             is_paired,
-            error_max: None,
+            caps: Caps {
+                error_max_micro: None,
+                person_rows: self.person_rows.filter(|_| is_paired),
+            },
+            slices: 1,
         };
         Study::new(&design, &rows)
     }

@@ -31,6 +31,7 @@ pub fn score_histogram(release: &Release, model: u16, slice: Option<u16>) -> Opt
     let edge = |at: usize| i32::try_from(Micro::from_f64(libm::log(at as f64 / (bins - at) as f64)).0).ok();
     let histogram = Histogram {
         has_knots: false,
+        negatives_factor: 1.0,
         counts: cells.iter().map(|cell| cell.value).collect(),
         deviation: libm::sqrt(cells.first()?.variance),
     };

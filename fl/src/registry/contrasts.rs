@@ -18,6 +18,10 @@ use crate::schema::MODELS_MAX;
 pub struct Pairing {
     /// The most that one record's error counts, in millionths.
     pub error_max_micro: Option<u64>,
+    /// The most negative and positive rows of a person, if they contribute several.
+    pub person_rows: Option<[u32; 2]>,
+    /// The negative rows' share of the squared sensitivity then, in percent.
+    pub(crate) negatives_percent: u32,
     /// The scores of a histogram's cells, in steps of 1/255. Serde implements no longer arrays.
     scores: [[u8; BINS_MAX as usize / 2]; 4],
 }
@@ -26,6 +30,8 @@ impl Pairing {
     pub(super) fn of(stated: &task::Pairing) -> Self {
         let mut pairing = Self {
             error_max_micro: Some(stated.error_max_micro).filter(|most| *most > 0),
+            person_rows: stated.person_rows.map(|rows| [rows.negatives, rows.positives]),
+            negatives_percent: stated.person_rows.map_or(0, |rows| rows.negatives_percent),
             ..Self::default()
         };
         let cells = pairing.scores.as_flattened_mut().iter_mut();
@@ -81,7 +87,12 @@ impl Layout {
         self.strata().last().map_or(0, |last| last.table + 1)
     }
 
-    pub(super) fn cell_score(&self, cell: usize) -> f64 {
+    /// The most rows of a person in each of the two strata, if they contribute several.
+    pub(crate) fn person_rows(&self) -> Option<[u32; 2]> {
+        self.pairing.as_ref()?.person_rows
+    }
+
+    pub(crate) fn cell_score(&self, cell: usize) -> f64 {
         match self.shape {
             Shape::Histogram => self.pairing.as_ref().map_or(0.0, |pairing| {
                 f64::from(pairing.scores.as_flattened().get(cell).copied().unwrap_or(0)) / 255.0

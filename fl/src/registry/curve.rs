@@ -244,6 +244,8 @@ pub struct Histogram {
     pub(crate) counts: Vec<f64>,
     /// The standard deviation of the noise in each count.
     pub(crate) deviation: f64,
+    /// The factor by which it is larger in those of negative records.
+    pub(crate) negatives_factor: f64,
     /// Whether the counts are at knots, and not between edges.
     pub(crate) has_knots: bool,
 }
@@ -280,8 +282,11 @@ impl Histogram {
 
     /// Whether neither class is lost in noise.
     pub(super) fn has_both_classes(&self) -> bool {
+        let mut counts = self.counts.clone();
+        let negatives = counts.iter_mut().take(self.counts.len() / 2);
+        negatives.for_each(|count| *count /= self.negatives_factor);
         ROC.bounds(
-            &self.counts,
+            &counts,
             super::uncertainty::DENOMINATOR_DEVIATIONS * self.deviation,
         )
         .is_some()
@@ -290,7 +295,7 @@ impl Histogram {
     /// The bins that are clear of their noise. `None` unless they have most of the records.
     pub(super) fn filled(&self, edges_micro: &[i32]) -> Option<Vec<(Pair, Pair)>> {
         let mut filled = self.bins(edges_micro);
-        filled.retain(|(_, [n, p])| n + p > 4.0 * self.deviation);
+        filled.retain(|(_, [n, p])| n / self.negatives_factor + p > 4.0 * self.deviation);
         let total: f64 = filled.iter().map(|(_, [n, p])| n + p).sum();
         (2.0 * total > self.counts.iter().sum()).then_some(filled)
     }
@@ -305,7 +310,11 @@ impl Histogram {
             .into_iter()
             .rev()
             .map(|([low, high], counts)| (f64::midpoint(low, high), counts));
-        Some(Curves::new(steps, all, 3.0 * least))
+        Some(Curves::new(
+            steps,
+            all,
+            3.0 * least * self.negatives_factor.max(1.0),
+        ))
     }
 
     /// Edges for a later window, at the quantiles of this one. `None` if it has too few records for its noise.

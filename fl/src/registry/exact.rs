@@ -17,9 +17,21 @@ fn descending(bits: u32) -> u32 {
     }
 }
 
-fn counts(rows: &[u64]) -> Pair {
-    let positives = rows.iter().map(|row| row & 1).sum::<u64>() as f64;
-    [rows.len() as f64 - positives, positives]
+/// The record of a row.
+#[expect(clippy::cast_possible_truncation, reason = "unpacks bits")]
+fn record(row: u64) -> usize {
+    (row as u32 >> 1) as usize
+}
+
+fn counts(rows: &[u64], weight: impl Fn(u64) -> f64) -> Pair {
+    let of = |row: &u64| {
+        if row & 1 == 1 {
+            [0.0, weight(*row)]
+        } else {
+            [weight(*row), 0.0]
+        }
+    };
+    rows.iter().map(of).fold([0.0; 2], plus)
 }
 
 impl Scores {
@@ -38,12 +50,12 @@ impl Scores {
     }
 
     /// Sorts the rows and counts both classes; `None` if one is absent.
-    pub(super) fn sort(&mut self) -> Option<Pair> {
+    fn sort(&mut self, weight: impl Fn(u64) -> f64) -> Option<Pair> {
         self.0.sort_unstable();
-        Some(counts(&self.0)).filter(|all| !all.contains(&0.0))
+        Some(counts(&self.0, weight)).filter(|all| !all.contains(&0.0))
     }
 
-    fn steps(&self, all: Pair) -> impl Iterator<Item = (&[u64], Step)> {
+    fn steps(&self, all: Pair, weight: impl Fn(u64) -> f64) -> impl Iterator<Item = (&[u64], Step)> {
         let mut step = Step {
             all,
             ..Step::default()
@@ -51,61 +63,74 @@ impl Scores {
         self.0
             .chunk_by(|one, other| one >> 32 == other >> 32)
             .map(move |tied| {
-                step = step.next(counts(tied));
+                step = step.next(counts(tied, &weight));
                 (tied, step)
             })
     }
 
-    /// The area of sorted rows, and the influence of each record. The squares of these add up to its variance. If records
-    /// are persons, an influence is that of leaving the person out, which is larger for one who has much of a class.
+    /// The area, the influence of each record, and the size of both classes. The squares of the influences add up to the area's
+    /// variance. If records are persons, `rows_max` is as how many rows those of each class count at most. An influence is then that
+    /// of leaving the person out, which is larger for one who has much of a class.
     #[expect(
         clippy::cast_possible_truncation,
-        reason = "unpacks bits; single precision suffices for a variance"
+        reason = "single precision suffices for a variance"
     )]
-    pub(super) fn area(&self, area: &Area, all: Pair, records: u32, are_persons: bool) -> (f64, Vec<f32>) {
+    pub(super) fn area(
+        &mut self,
+        area: &Area,
+        records: u32,
+        rows_max: Option<[u32; 2]>,
+    ) -> Option<(f64, Vec<f32>, Pair)> {
+        let of_class =
+            |row: u64, [negatives, positives]: [u32; 2]| if row & 1 == 1 { positives } else { negatives };
+        let mut sizes = vec![[0_u32; 2]; rows_max.map_or(0, |_| records as usize)];
+        for row in self.0.iter().take_while(|_| rows_max.is_some()) {
+            if let Some([negatives, positives]) = sizes.get_mut(record(*row)) {
+                *(if row & 1 == 1 { positives } else { negatives }) += 1;
+            }
+        }
+        // The rows that the person has of this row's class, and as how many they count.
+        let size = |row: u64| {
+            let own = of_class(row, *sizes.get(record(row))?);
+            Some([own, own.min(of_class(row, rows_max?))].map(f64::from))
+        };
+        let weight = |row: u64| size(row).map_or(1.0, |[own, counted]| counted / own);
+        let all = self.sort(weight)?;
         // A row acts through the totals and through every step below its own.
         let (mut value, mut indirect) = (0.0, [0.0; 2]);
-        for (_, step) in self.steps(all) {
+        for (_, step) in self.steps(all, weight) {
             let (part, slopes) = (area.tied)(&step);
             value += part;
             indirect = plus(indirect, plus(slopes.above, slopes.all));
         }
-        let unbiased = all.map(|count| libm::sqrt(count / (count - 1.0).max(1.0)));
-        let mut sizes = vec![[0_u32; 2]; if are_persons { records as usize } else { 0 }];
-        for row in self.0.iter().take_while(|_| are_persons) {
-            if let Some([negatives, positives]) = sizes.get_mut((*row as u32 >> 1) as usize) {
-                *(if row & 1 == 1 { positives } else { negatives }) += 1;
-            }
-        }
-        let without = |all: f64, own: u32| all / (all - f64::from(own)).max(1.0);
         let mut influences = vec![0.0; records as usize];
-        for (tied, step) in self.steps(all) {
+        for (tied, step) in self.steps(all, weight) {
             let (_, slopes) = (area.tied)(&step);
             indirect = plus(indirect, slopes.above.map(|slope| -slope));
             let [negative, positive] = plus(indirect, slopes.own);
-            for row in tied {
-                let record = (*row as u32 >> 1) as usize;
-                let scale = sizes
-                    .get(record)
-                    .map_or(unbiased, |own| [without(all[0], own[0]), without(all[1], own[1])]);
-                let own = if row & 1 == 1 {
-                    positive * scale[1]
+            for &row in tied {
+                let (slope, all) = if row & 1 == 1 {
+                    (positive, all[1])
                 } else {
-                    negative * scale[0]
+                    (negative, all[0])
                 };
-                if let Some(influence) = influences.get_mut(record) {
-                    *influence += own as f32;
+                let scale = match size(row) {
+                    Some([_, counted]) => weight(row) * all / (all - counted).max(1.0),
+                    None => libm::sqrt(all / (all - 1.0).max(1.0)),
+                };
+                if let Some(influence) = influences.get_mut(record(row)) {
+                    *influence += (slope * scale) as f32;
                 }
             }
         }
-        (value, influences)
+        Some((value, influences, all))
     }
 
     pub(super) fn curves(&mut self) -> Option<Curves> {
-        let all = self.sort()?;
+        let all = self.sort(|_| 1.0)?;
         let score = |row: &u64| f64::from(f32::from_bits(descending((row >> 32) as u32)));
         let steps = self
-            .steps(all)
+            .steps(all, |_| 1.0)
             .filter_map(|(tied, step)| Some((score(tied.first()?), step.own)));
         Some(Curves::new(steps, all, 0.0))
     }

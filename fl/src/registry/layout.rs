@@ -126,10 +126,16 @@ impl Layout {
     /// The largest value of a term, given as a function of the width of the range.
     fn bound(&self, of_width: fn(f64) -> f64) -> f64 {
         let (low, high) = self.range();
-        match self.pairing.as_ref().and_then(|pairing| pairing.error_max_micro) {
-            None => of_width(high - low),
-            Some(most) if self.setting.kind == Kind::Value => of_width((high - low).min(most as f64 / 1e6)),
-            Some(most) => of_width(high - low).min(most as f64 / 1e6),
+        let most = self.pairing.as_ref().and_then(|pairing| pairing.error_max_micro);
+        of_width(high - low).min(self.term_max(of_width, most))
+    }
+
+    /// The most that a term counts if errors are capped.
+    pub(super) fn term_max(&self, of_width: fn(f64) -> f64, error_max_micro: Option<u64>) -> f64 {
+        match error_max_micro.map(|most| most as f64 / 1e6) {
+            None => f64::INFINITY,
+            Some(most) if self.setting.kind == Kind::Value => of_width(most),
+            Some(most) => most,
         }
     }
 
@@ -141,7 +147,7 @@ impl Layout {
     }
 
     /// As [`Self::place`], in steps. Whatever a metric computes, no table grows by more than [`Self::steps`].
-    pub(super) fn round(&self, seen: &Observation, mut add: impl FnMut(usize, u64)) {
+    pub(crate) fn round(&self, seen: &Observation, mut add: impl FnMut(usize, u64)) {
         let mut added = vec![0.0; self.tables()];
         let steps = |mass| crate::schema::steps_of(mass, self.steps());
         self.place(seen, |cell, mass| {

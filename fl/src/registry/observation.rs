@@ -157,7 +157,7 @@ impl Observation {
         self
     }
 
-    pub(super) fn class(&self) -> Option<&ClassObservation> {
+    pub(crate) fn class(&self) -> Option<&ClassObservation> {
         match self {
             Self::Class(class) => Some(class),
             _ => None,

@@ -26,6 +26,10 @@ struct Sums {
     scores: Vec<f64>,
     /// The squared norm of `scores`.
     norm: f64,
+    /// The most rows that one unit has in it.
+    rows: f64,
+    /// The variance of the noise in a cell, before the correction.
+    cell_variance: f64,
     /// The variance of the noise in a contrast.
     contrast_variance: f64,
     products: BTreeMap<(usize, usize), f64>,
@@ -74,6 +78,8 @@ pub(super) struct Corrected {
     tables: Vec<Vec<f64>>,
     /// The standard deviation of the noise in a cell, before the correction.
     deviation: f64,
+    /// The factor by which it is larger in the cells of a person's negative rows.
+    negatives_factor: f64,
     strata: Vec<Sums>,
 }
 
@@ -84,7 +90,7 @@ pub(super) struct Linearised {
     gradient: Vec<f64>,
     /// The gradient's line in each stratum.
     lines: Vec<[f64; 2]>,
-    /// The squared norm of what the lines leave of the gradient.
+    /// The variance of the noise in what the lines leave of the gradient.
     rest: f64,
     binning: Binning,
 }
@@ -135,10 +141,10 @@ impl Corrected {
         mut layout: Layout,
         slice: u16,
         mut tables: Vec<Vec<f64>>,
-        deviation: f64,
+        (deviation, negatives_factor): (f64, f64),
     ) -> Self {
         let (models, radii) = (tables.len(), layout.radii(tables.len()));
-        layout.rows_min = (CLEAR_DEVIATIONS * deviation).max(1e-9);
+        layout.rows_min = (CLEAR_DEVIATIONS * deviation * negatives_factor.max(1.0)).max(1e-9);
         let mut strata = Vec::new();
         for (index, stratum) in (0..).zip(layout.strata()) {
             let read = |part| -> (Vec<f64>, f64) {
@@ -163,12 +169,20 @@ impl Corrected {
             let mut scores = Vec::from_iter(stratum.cells.clone().map(|cell| layout.cell_score(cell)));
             let mean = scores.iter().sum::<f64>() / scores.len() as f64;
             scores.iter_mut().for_each(|score| *score -= mean);
-            let square = radii.kept * radii.kept;
+            let (rows, factor) = match layout.person_rows() {
+                Some([negatives, _]) if index == 0 => (f64::from(negatives), negatives_factor),
+                Some([_, positives]) => (f64::from(positives), 1.0),
+                None => (1.0, 1.0),
+            };
+            let radius = rows * radii.kept;
+            let square = radius * radius;
             let places = (0..models).flat_map(|row| (row..models).map(move |column| (row, column)));
             let mut sums = Sums {
                 stratum,
                 norm: dot(&scores, &scores),
                 scores,
+                rows,
+                cell_variance: (factor * deviation) * (factor * deviation),
                 contrast_variance: square * contrast_variance,
                 products: places
                     .zip(products)
@@ -179,15 +193,15 @@ impl Corrected {
             };
             let records = correct(
                 &sums,
-                &Vec::from_iter(contrasts.iter().map(|sum| radii.kept * sum)),
+                &Vec::from_iter(contrasts.iter().map(|sum| radius * sum)),
                 &mut tables,
             );
             let (overflow, doubt) = (overflow.iter().sum::<f64>(), sqrt(overflow_variance));
             let length: f64 = (0..models)
                 .filter_map(|model| sums.products.get(&(model, model)))
                 .sum();
-            if overflow > CLEAR_DEVIATIONS * doubt || length > CROWDED * square * records {
-                sums.overflow = overflow.max(0.0) * (radii.longest - radii.kept);
+            if overflow > CLEAR_DEVIATIONS * doubt || length > CROWDED * square * records / rows {
+                sums.overflow = rows * overflow.max(0.0) * (radii.longest - radii.kept);
             }
             strata.push(sums);
         }
@@ -195,6 +209,7 @@ impl Corrected {
             layout,
             tables,
             deviation,
+            negatives_factor,
             strata,
         }
     }
@@ -212,12 +227,25 @@ impl Corrected {
         self.deviation / sqrt(self.models())
     }
 
+    /// Whether the metric's denominators exceed `least` even with the further noise in a person's negative rows.
+    fn withstands_negatives(&self, table: &[f64], least: f64) -> bool {
+        let (mut lowered, cells) = (table.to_vec(), table.len() / 2);
+        let summed = if self.layout.shape == Shape::Histogram {
+            cells
+        } else {
+            1
+        };
+        let further = least * (self.negatives_factor - 1.0) / sqrt(summed as f64);
+        lowered.iter_mut().take(cells).for_each(|count| *count -= further);
+        self.negatives_factor <= 1.0 || self.layout.value(&lowered, least).is_some()
+    }
+
     /// `None` if the metric divides by a count that is lost in noise.
     pub(super) fn linearised(&self, model: usize) -> Option<Linearised> {
         let (table, rows_min) = (self.table(model)?, self.layout.rows_min);
-        let value = self
-            .layout
-            .value(table, DENOMINATOR_DEVIATIONS * self.shared_deviation())?;
+        let least = DENOMINATOR_DEVIATIONS * self.shared_deviation();
+        let value = self.layout.value(table, least)?;
+        self.withstands_negatives(table, least).then_some(())?;
         let (gradient, binning) = match self.layout.metric.formula {
             Formula::Curve(area) => (
                 area.gradient(table, rows_min),
@@ -229,13 +257,12 @@ impl Corrected {
             ),
         };
         let lines = Vec::from_iter(self.strata.iter().map(|sums| sums.line(&gradient)));
-        let explained: f64 = self
-            .strata
-            .iter()
-            .zip(&lines)
-            .map(|(sums, line)| sums.squares(*line))
-            .sum();
-        let rest = (dot(&gradient, &gradient) - explained).max(0.0);
+        let variance = self.deviation * self.deviation;
+        let by_stratum = self.strata.iter().zip(&lines).map(|(sums, line)| {
+            let own = sums.cells(&gradient);
+            (sums.cell_variance - variance) * dot(own, own) - sums.cell_variance * sums.squares(*line)
+        });
+        let rest = (variance * dot(&gradient, &gradient) + by_stratum.sum::<f64>()).max(0.0);
         Some(Linearised {
             model,
             value,
@@ -248,8 +275,7 @@ impl Corrected {
 
     /// The variance of the noise in a line's product with one model's table.
     fn line_variance(&self, sums: &Sums, line @ [_, slope]: [f64; 2]) -> f64 {
-        let shared = self.shared_deviation();
-        shared * shared * sums.squares(line)
+        sums.cell_variance / self.models() * sums.squares(line)
             + sums.contrast_variance * slope * slope * (1.0 - 1.0 / self.models())
     }
 
@@ -259,16 +285,16 @@ impl Corrected {
         let of_lines: f64 = by_stratum()
             .map(|(sums, line)| self.line_variance(sums, *line))
             .sum();
-        let variance = self.deviation * self.deviation * own.rest + of_lines;
+        let variance = own.rest + of_lines;
         // The noise in each cell that would move the value as far.
         let equivalent = sqrt(variance / dot(&own.gradient, &own.gradient).max(f64::MIN_POSITIVE));
         let equivalent = equivalent.max(self.shared_deviation());
-        let reading = Reading::with_noise(
-            &self.layout,
-            self.table(own.model)?,
-            [self.shared_deviation(), equivalent],
-            z,
-        )?;
+        // A denominator that barely passes may have passed by chance.
+        let table = self.table(own.model)?;
+        let is_clear =
+            self.withstands_negatives(table, 1.5 * DENOMINATOR_DEVIATIONS * self.shared_deviation());
+        let z = if is_clear { z } else { 1.4 * z };
+        let reading = Reading::with_noise(&self.layout, table, [self.shared_deviation(), equivalent], z)?;
         let Binning {
             range,
             allowance,
@@ -283,8 +309,24 @@ impl Corrected {
                 + allowance
                 + shrinkage * own.value.abs() / 2.0
                 + core::f64::consts::SQRT_2 * clipped,
+            sampling: reading.sampling.map(|distance| distance * self.dependence(own)),
             ..reading
         })
+    }
+
+    /// The largest factor by which dependence between a person's rows can raise the sampling error of a model's own value.
+    fn dependence(&self, own: &Linearised) -> f64 {
+        if self.layout.person_rows().is_none() {
+            return 1.0;
+        }
+        let (mut independent, mut dependent) = (0.0, 0.0);
+        for sums in &self.strata {
+            let counts = sums.cells(self.table(own.model).unwrap_or_default());
+            let cells = counts.iter().zip(sums.cells(&own.gradient));
+            let variance: f64 = cells.map(|(count, slope)| count.max(1.0) * slope * slope).sum();
+            (independent, dependent) = (independent + variance, dependent + sqrt(sums.rows * variance));
+        }
+        (dependent / sqrt(independent)).max(1.0)
     }
 
     /// Whether the metric is nearly linear within the noise. A root or a quotient of a mean near zero is not.
@@ -308,19 +350,29 @@ impl Corrected {
         if !(self.is_linear(one) && self.is_linear(other)) {
             return None;
         }
-        let (cell_variance, models) = (self.deviation * self.deviation, self.models());
-        let mut noise = cell_variance * (one.rest + other.rest);
-        let (mut by_table, mut doubt, mut clipped) = (vec![0.0; self.layout.tables()], 0.0, 0.0);
-        for (sums, (&[mean, a], &[other_mean, b])) in
-            self.strata.iter().zip(one.lines.iter().zip(&other.lines))
+        let (models, has_persons) = (self.models(), self.layout.person_rows().is_some());
+        let mut noise = one.rest + other.rest;
+        let (mut by_table, mut doubt, mut clipped) = (vec![0.0; self.layout.tables() + 1], 0.0, 0.0);
+        for (index, (sums, (&[mean, a], &[other_mean, b]))) in self
+            .strata
+            .iter()
+            .zip(one.lines.iter().zip(&other.lines))
+            .enumerate()
         {
-            noise += cell_variance * sums.squares([mean - other_mean, a - b]) / models;
+            noise += sums.cell_variance * sums.squares([mean - other_mean, a - b]) / models;
             noise += sums.contrast_variance * (a * a + b * b - (a - b) * (a - b) / models);
             let (slope, residual) = self.common_slope(sums, [one, other]);
             let squares = sums.squared_differences(one.model, other.model).max(0.0);
-            *by_table.get_mut(sums.stratum.table)? += self
-                .of_two_cells(sums, [one, other], squares)
-                .unwrap_or(slope * slope * squares + residual);
+            let (linear, residual) = (slope * slope * squares, sums.rows * residual);
+            let variance = match self.layout.shape {
+                Shape::Histogram => linear + residual,
+                _ if has_persons => libm::pow(sqrt(linear) + sqrt(2.0 * residual), 2.0),
+                _ => self
+                    .of_two_cells(sums, [one, other], squares)
+                    .unwrap_or(linear + residual),
+            };
+            // A person is in both strata, which are then correlated like separate tables.
+            *by_table.get_mut(if has_persons { index } else { sums.stratum.table })? += variance;
             doubt += libm::pow(slope, 4.0) * 4.0 * sums.product_variance;
             clipped += core::f64::consts::SQRT_2 * slope.abs() * sums.overflow;
         }
@@ -343,7 +395,6 @@ impl Corrected {
 
     /// The exact sampling variance from a stratum of two cells with the scores 0 and 1, in which two models differ on `apart` records.
     fn of_two_cells(&self, sums: &Sums, both: [&Linearised; 2], apart: f64) -> Option<f64> {
-        (self.layout.shape != Shape::Histogram).then_some(())?;
         let two = |values: &[f64]| <[f64; 2]>::try_from(sums.cells(values)).ok();
         let [one, other] = both.map(|own| Some((two(self.table(own.model)?)?, two(&own.gradient)?)));
         let (([zeros, a], [a0, a1]), ([_, b], [b0, b1])) = (one?, other?);

@@ -9,7 +9,7 @@ use super::uncertainty::Reading;
 use super::{ALL, Definition, Formula, Histogram};
 use crate::interval::{Interval, Micro, NotEstimable, Release, Score, Weights};
 use crate::rank::{Comparison, Spread};
-use crate::schema::{EntryKind, pairs_of};
+use crate::schema::{EntryKind, Family, pairs_of};
 
 /// One metric of a released vector.
 #[derive(Clone, Copy, Debug)]
@@ -30,6 +30,11 @@ impl<'r> Reader<'r> {
         self.layout.metric
     }
 
+    /// Whether its sums weight the classes in a way that this metric ignores, so that precision and the like would be wrong.
+    pub fn distorts_prevalence(&self) -> bool {
+        self.layout.person_rows().is_some() && self.metric().ignores_prevalence(&self.layout.setting)
+    }
+
     /// Every metric that follows from the same sums, including this one.
     pub fn related(self) -> impl Iterator<Item = Self> {
         let setting = self.layout.setting;
@@ -38,17 +43,26 @@ impl<'r> Reader<'r> {
                 pairing: self.layout.pairing,
                 ..Layout::new(metric, setting)
             };
-            (metric.check(&setting).is_ok() && layout.shape == self.layout.shape)
+            let is_distorted = self.distorts_prevalence() && !metric.ignores_prevalence(&setting);
+            (metric.check(&setting).is_ok() && layout.shape == self.layout.shape && !is_distorted)
                 .then_some(Self { layout, ..self })
         })
     }
 
-    /// The sums in records, and the standard deviation of the noise in each.
+    /// The sums in records, and the standard deviation of the noise in each; with several rows of a person, in those of positive rows.
     fn sums(&self, model: u16, slice: u16) -> Option<(Vec<f64>, f64)> {
         let steps = f64::from(self.layout.steps());
         let count = |cell| self.release.count(EntryKind::Ranked { model, slice, cell });
-        let sums = (0..).map_while(count).map(|sum| sum.value / steps);
-        Some((sums.collect(), libm::sqrt(count(0)?.variance) / steps))
+        let sums = Vec::from_iter((0..).map_while(count));
+        let deviation = libm::sqrt(sums.last()?.variance) / steps;
+        Some((sums.iter().map(|sum| sum.value / steps).collect(), deviation))
+    }
+
+    /// The factor by which the noise in a cell of negative rows is larger than in other cells.
+    fn negatives_factor(&self) -> f64 {
+        let block = self.release.schema().block(Family::Ranked);
+        let factor = block.and_then(|block| Some(block.weight as f64 / block.negatives?.1 as f64));
+        factor.unwrap_or(1.0)
     }
 
     /// Whether the task has paired sums.
@@ -65,7 +79,7 @@ impl<'r> Reader<'r> {
             self.layout,
             slice,
             tables.collect::<Option<_>>()?,
-            self.sums(0, slice)?.1,
+            (self.sums(0, slice)?.1, self.negatives_factor()),
         ))
     }
 
@@ -134,7 +148,9 @@ impl<'r> Reader<'r> {
                 .interval(),
             ),
             full: rounded([low, high]),
-            conservative: is_mean || !matches!(self.layout.shape, Shape::Binary(_)),
+            conservative: is_mean
+                || !matches!(self.layout.shape, Shape::Binary(_))
+                || self.layout.person_rows().is_some(),
             bound: low <= least || high >= most,
         }
     }
@@ -160,6 +176,7 @@ impl<'r> Reader<'r> {
         self.metric().is_binned().then_some(Histogram {
             counts,
             deviation,
+            negatives_factor: self.negatives_factor(),
             has_knots,
         })
     }
@@ -185,7 +202,8 @@ impl<'r> Reader<'r> {
                 },
             )
         };
-        let is_exact = self.layout.tables() == 1 && self.shares().count() == 1;
+        let is_exact =
+            self.layout.tables() == 1 && self.shares().count() == 1 && self.layout.person_rows().is_none();
         let compare = |(first, second)| {
             let apart = of(first)?.plus(-1.0, of(second)?);
             if let Some((difference, spread)) = paired(first, second) {

@@ -13,7 +13,7 @@ use fieldmark_protocol::PersonId;
 use super::exact::Scores;
 use super::layout::{Layout, Shape};
 use super::uncertainty::{Reading, score_interval};
-use super::{Curves, Definition, Formula, Kind, Needs, Observation, Setting, Term};
+use super::{Caps, Curves, Definition, Formula, Kind, Needs, Observation, Setting, Term};
 use crate::normal::Z95;
 use crate::paired::{
     Difference, Estimate, effective_persons, rank_sets, records_needed, student, unseen_variance,
@@ -48,6 +48,9 @@ pub struct Tally {
     person: Option<PersonId>,
     /// The first target, which is subtracted from all so that their variance is accurate.
     origin: Option<f64>,
+    caps: Caps,
+    /// With a cap on a person's rows: the binary table of each record and model.
+    tables: Vec<[f64; 4]>,
 }
 
 /// Sums of one group. Local means are unbounded, so they are kept as a count, a sum and a sum of squares.
@@ -105,7 +108,24 @@ impl Tally {
             persons: BTreeMap::new(),
             person: None,
             origin: None,
+            caps: Caps::default(),
+            tables: Vec::new(),
         }
+    }
+
+    /// The same for one metric under the caps of a task. A person's rows beyond a cap share its weight.
+    pub fn capped(setting: Setting, metric: Option<&'static Definition>, models: usize, caps: Caps) -> Self {
+        Self {
+            caps,
+            ..Self::new(setting, metric, models)
+        }
+    }
+
+    /// Each pass over the groups starts elsewhere, so that periodic data is spread evenly.
+    fn group_of(&self, record: usize) -> usize {
+        let pass = (record as u64 / self.groups as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+        let start = (pass ^ pass >> 29).wrapping_mul(0xBF58_476D_1CE4_E5B9) >> 48;
+        (record + usize::try_from(start).unwrap_or(0)) % self.groups
     }
 
     /// Begins the next record. Rows of one record are not treated as independent.
@@ -127,10 +147,7 @@ impl Tally {
         });
         if std::mem::take(&mut self.starts_record) {
             self.record = known.unwrap_or(self.records);
-            // Each pass over the groups starts elsewhere, so that periodic data is spread evenly.
-            let pass = (u64::from(self.record) / self.groups as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15);
-            let start = (pass ^ pass >> 29).wrapping_mul(0xBF58_476D_1CE4_E5B9) >> 48;
-            self.group = (self.record as usize + usize::try_from(start).unwrap_or(0)) % self.groups;
+            self.group = self.group_of(self.record as usize);
             self.records = self.records.max(self.record.saturating_add(1));
             self.sources += 1;
         }
@@ -145,7 +162,12 @@ impl Tally {
             }
             for (layout, sums) in &mut self.sums {
                 let start = (model * self.groups + self.group) * width(layout);
-                let sums = sums.get_mut(start..start + width(layout)).unwrap_or_default();
+                let mut sums = sums.get_mut(start..start + width(layout)).unwrap_or_default();
+                if self.caps.person_rows.is_some() && matches!(layout.shape, Shape::Binary(_)) {
+                    self.tables.resize(self.records as usize * self.models, [0.0; 4]);
+                    let own = self.tables.get_mut(self.record as usize * self.models + model);
+                    sums = own.map(<[f64; 4]>::as_mut_slice).unwrap_or_default();
+                }
                 if layout.terms().is_empty() {
                     layout.place(seen, |cell, mass| {
                         sums.get_mut(cell).into_iter().for_each(|sum| *sum += mass)
@@ -153,7 +175,10 @@ impl Tally {
                 }
                 for (term, [count, sum, squares]) in layout.terms().iter().zip(sums.as_chunks_mut().0) {
                     let value = match term {
-                        Term::Mean { of, .. } => of(seen),
+                        Term::Mean { of, bound } => {
+                            let most = layout.term_max(*bound, self.caps.error_max_micro);
+                            of(seen).map(|value| if value > most { most } else { value })
+                        }
                         Term::TargetVariance => seen
                             .target()
                             .map(|target| target - *self.origin.get_or_insert(target)),
@@ -190,17 +215,38 @@ impl Tally {
         }
     }
 
+    /// A model's binary tables by group, if a person's rows are capped.
+    fn weighted_tables(&self, model: usize) -> Option<Vec<f64>> {
+        let rows_max = self.caps.person_rows.filter(|_| !self.tables.is_empty())?;
+        let mut groups = vec![[0.0; 4]; self.groups];
+        for (record, table) in self.tables.iter().skip(model).step_by(self.models).enumerate() {
+            let classes = groups
+                .get_mut(self.group_of(record))?
+                .chunks_mut(2)
+                .zip(table.chunks(2));
+            for ((sums, own), most) in classes.zip(rows_max) {
+                let weight = (f64::from(most) / own.iter().sum::<f64>()).min(1.0);
+                sums.iter_mut()
+                    .zip(own)
+                    .for_each(|(sum, rows)| *sum += weight * rows);
+            }
+        }
+        Some(groups.into_flattened())
+    }
+
     fn estimated(&mut self, layout: &Layout, model: usize) -> Option<Estimated> {
         if let Formula::Curve(area) = layout.metric.formula {
-            let scores = self.scores.get_mut(model)?;
-            let all = scores.sort()?;
-            let (value, errors) = scores.area(area, all, self.records, !self.persons.is_empty());
+            let rows_max = (!self.persons.is_empty()).then(|| self.caps.person_rows.unwrap_or([u32::MAX; 2]));
+            let (value, errors, all) = self.scores.get_mut(model)?.area(area, self.records, rows_max)?;
             return Some(Estimated::new(value, errors, all.to_vec()));
         }
         let (_, sums) = self.sums.iter().find(|(other, _)| other.shape == layout.shape)?;
+        let weighted = self.weighted_tables(model);
+        let sums = weighted
+            .as_deref()
+            .or(sums.get(model * self.groups * width(layout)..))?;
         let groups = sums
             .chunks(width(layout))
-            .skip(model * self.groups)
             .take(self.groups.min(self.records as usize));
         let mut totals = vec![0.0; width(layout)];
         for group in groups.clone() {

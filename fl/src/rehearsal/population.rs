@@ -21,6 +21,7 @@ use rand_chacha::ChaCha8Rng;
 use std::collections::BTreeMap;
 
 mod contrasts;
+mod persons;
 
 /// Points of the grid. Each stratum, which is a class or a value of the target, has every n-th.
 const POINTS: usize = 1024;
@@ -248,7 +249,7 @@ impl<'r> Population<'r> {
         vector
     }
 
-    /// What one record of a site adds on average.
+    /// What one record or person of a site adds on average.
     pub(super) fn mean(&mut self, site: &Site) -> Vec<f64> {
         let weight = |point: usize| {
             let ((share, cumulative), at) = (
@@ -258,36 +259,48 @@ impl<'r> Population<'r> {
             Some(share * (cumulative.get(at)? - cumulative.get(..at)?.last().unwrap_or(&0.0)))
         };
         let weights: Vec<f64> = (0..POINTS).map_while(weight).collect();
+        let weights = self.of_person(weights);
         let mut mean = self.sums(site, |_, point| weights.get(point).copied().unwrap_or(0.0));
         self.prepare_placements(site);
         self.add_mean_contrasts(site, &weights, &mut mean);
         mean
     }
 
+    /// Draws a record, and passes each model's point on every slice to `take`. `points` has one place for each slice.
+    fn draw_record(&self, points: &mut [usize], rng: &mut ChaCha8Rng, mut take: impl FnMut(usize, &[usize])) {
+        let Rehearsed { schema, assumed, .. } = self.rehearsed;
+        let record = uniform(rng);
+        let [models_agree, views_agree] =
+            [assumed.model_correlation, assumed.view_correlation].map(|chance| uniform(rng) < chance);
+        for model in 0..schema.models() {
+            match (model > 0 && models_agree, views_agree) {
+                (true, _) => {}
+                (false, true) => points.fill(self.point(record, uniform(rng))),
+                (false, false) => points.fill_with(|| self.point(record, uniform(rng))),
+            }
+            take(model, points);
+        }
+    }
+
     /// Draws a site's records and adds them to its report.
     pub(super) fn draw(&mut self, site: &Site, report: &mut [u64], rng: &mut ChaCha8Rng) {
-        let Rehearsed { schema, assumed, .. } = self.rehearsed;
+        let schema = &self.rehearsed.schema;
+        schema.centre_paired(self.rehearsed.counted(site).into(), report);
+        if let Some([rows, _]) = self.layout.person_rows() {
+            return self.draw_persons(site, rows, report, rng);
+        }
         let mut counts = vec![0_u32; schema.models() * schema.slices() * POINTS];
         let mut points = vec![0; schema.slices()];
         self.prepare_placements(site);
-        schema.centre_paired(self.rehearsed.counted(site).into(), report);
         let placements = Vec::from_iter((0..schema.slices()).map(|slice| self.placements_on(site, slice)));
         let mut placed: Vec<Vec<&[Placement]>> = vec![Vec::new(); schema.slices()];
         for _ in 0..self.rehearsed.counted(site) {
-            let record = uniform(rng);
-            let [models_agree, views_agree] =
-                [assumed.model_correlation, assumed.view_correlation].map(|chance| uniform(rng) < chance);
-            for (model, counts) in counts.chunks_mut(schema.slices() * POINTS).enumerate() {
-                match (model > 0 && models_agree, views_agree) {
-                    (true, _) => {}
-                    (false, true) => points.fill(self.point(record, uniform(rng))),
-                    (false, false) => points.fill_with(|| self.point(record, uniform(rng))),
-                }
-                let drawn = counts.chunks_mut(POINTS).zip(&points);
+            self.draw_record(&mut points, rng, |model, points| {
+                let drawn = counts.chunks_mut(POINTS).skip(model * points.len()).zip(points);
                 drawn
                     .filter_map(|(counts, point)| counts.get_mut(*point))
                     .for_each(|count| *count += 1);
-                for ((placed, by_model), point) in placed.iter_mut().zip(&placements).zip(&points) {
+                for ((placed, by_model), point) in placed.iter_mut().zip(&placements).zip(points) {
                     placed.extend(
                         by_model
                             .get(model)
@@ -295,7 +308,7 @@ impl<'r> Population<'r> {
                             .map(Vec::as_slice),
                     );
                 }
-            }
+            });
             for (slice, placed) in placed.iter_mut().enumerate() {
                 schema.add_contrasts(&self.layout, slice, placed, report);
                 placed.clear();

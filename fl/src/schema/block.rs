@@ -15,7 +15,7 @@ use fieldmark_protocol::release::INPUT_BINS_MAX;
 
 use super::choice::{ScoreKind, Statistic};
 use super::{CONFIDENCE_MAX, SchemaParams, pairs};
-use crate::registry::PairedSum;
+use crate::registry::{Layout, PairedSum};
 
 /// Steps of a score that is not just right or wrong, and of a bin's confidence: even, so that a view
 /// that is missing can stand exactly in the middle.
@@ -280,6 +280,8 @@ pub struct Block {
     pub weight: u64,
     /// Whether the released value is `weight · (2v − per_record_max · n)`.
     pub centred: bool,
+    /// If a person adds to both strata: the `per_record_max` and the `weight` of the negative one.
+    pub negatives: Option<(u32, u64)>,
 }
 
 impl Block {
@@ -288,12 +290,31 @@ impl Block {
         self.copies * self.cells
     }
 
+    /// The `per_record_max` and the `weight` of an entry.
+    pub fn scale(&self, copy: usize, cell: usize) -> (u32, u64) {
+        let is_negative = match self.family {
+            Family::Ranked => cell < self.cells / 2,
+            _ => copy.is_multiple_of(2),
+        };
+        let negatives = self.negatives.filter(|_| is_negative);
+        negatives.unwrap_or((self.per_record_max, self.weight))
+    }
+
+    /// The sum of this function of the amplitude, over all that one record can add to.
+    fn over_amplitudes(&self, of: impl Fn(u64) -> u64) -> u64 {
+        let scales = self
+            .negatives
+            .into_iter()
+            .chain([(self.per_record_max, self.weight)]);
+        scales
+            .map(|(most, weight)| of(weight.saturating_mul(most.into())))
+            .fold(0, u64::saturating_add)
+            .saturating_mul(self.touched as u64)
+    }
+
     /// Its exact part of the squared sensitivity.
     pub fn l2_squared(&self) -> u64 {
-        let amplitude = self.weight.saturating_mul(u64::from(self.per_record_max));
-        amplitude
-            .saturating_mul(amplitude)
-            .saturating_mul(self.touched as u64)
+        self.over_amplitudes(|amplitude| amplitude.saturating_mul(amplitude))
     }
 
     /// Its part where one record is exchanged for another. Both count as one record. A centred sum can go from one
@@ -302,7 +323,7 @@ impl Block {
         if self.family == Family::Paired(PairedSum::Products) {
             // Two outer products have no negative inner product, except by the rounding of each entry.
             let rounding = 8 * (self.cells as u64).isqrt() + 8;
-            let amplitudes = u64::from(self.per_record_max).saturating_mul(self.touched as u64);
+            let amplitudes = self.over_amplitudes(|amplitude| amplitude);
             return self
                 .l2_squared()
                 .saturating_mul(2)
@@ -342,16 +363,17 @@ impl Shape {
         }
     }
 
-    fn placed(self, start: usize) -> Block {
+    fn into_block(self) -> Block {
         Block {
             family: self.family,
-            start,
+            start: 0,
             copies: self.copies,
             touched: self.touched,
             cells: self.cells,
             per_record_max: self.per_record_max,
             weight: self.weight,
             centred: self.centred,
+            negatives: None,
         }
     }
 }
@@ -381,18 +403,18 @@ pub(super) fn square_max(params: &SchemaParams) -> u32 {
 
 /// The blocks of a layout, in the order of the vector.
 pub(super) fn blocks(params: &SchemaParams) -> Vec<Block> {
-    let mut blocks: Vec<Block> = Vec::new();
+    let weights = Weights::of(params);
+    let mut blocks = Vec::from_iter(shapes(params, &weights).into_iter().map(Shape::into_block));
+    blocks.extend(ranked(params, weights.counts));
     let mut start = 0;
-    for shape in shapes(params) {
-        let block = shape.placed(start);
+    for block in &mut blocks {
+        block.start = start;
         start += block.entries();
-        blocks.push(block);
     }
     blocks
 }
 
-fn shapes(params: &SchemaParams) -> Vec<Shape> {
-    let weights = Weights::of(params);
+fn shapes(params: &SchemaParams, weights: &Weights) -> Vec<Shape> {
     let (models, slices) = (usize::from(params.models), usize::from(params.slices));
     let (statistics, extra) = (&params.statistics, &params.statistics.extra);
     let (steps, squares) = (score_steps(params), square_max(params));
@@ -449,16 +471,34 @@ fn shapes(params: &SchemaParams) -> Vec<Shape> {
         .into_iter()
         .filter(|table| extra.collected.has(table.statistic()));
     shapes.extend(collected.map(|table| table.block(params, weights.counts)));
-    shapes.extend(ranked(params, weights.counts));
     shapes.retain(|shape| shape.copies > 0);
     shapes
 }
 
-/// The blocks of the ranking metric. Each copy of the first consists of one or more tables.
-fn ranked(params: &SchemaParams, counts: u64) -> Vec<Shape> {
+/// The blocks of the ranking metric. If a person adds to both strata, those divide each block's share.
+fn ranked(params: &SchemaParams, counts: u64) -> Vec<Block> {
     let Some(layout) = params.statistics.extra.ranked.and_then(|ranked| ranked.layout()) else {
         return Vec::new();
     };
+    let shapes =
+        |percent: u64, rows| ranked_shapes(params, &layout, counts * percent / 100, rows).into_iter();
+    let Some(([negatives, positives], pairing)) = layout.person_rows().zip(layout.pairing) else {
+        return shapes(100, 1).map(Shape::into_block).collect();
+    };
+    let percent = u64::from(pairing.negatives_percent.min(100));
+    let both = |(negative, positive): (Shape, Shape)| Block {
+        negatives: Some((negative.per_record_max, negative.weight)),
+        ..positive.into_block()
+    };
+    shapes(percent, negatives)
+        .zip(shapes(100 - percent, positives))
+        .map(both)
+        .collect()
+}
+
+/// The same for a unit with up to so many rows in a stratum. Each copy of the first block consists of one or more tables.
+fn ranked_shapes(params: &SchemaParams, layout: &Layout, counts: u64, rows: u32) -> Vec<Shape> {
+    let steps = layout.steps().saturating_mul(rows);
     let (models, slices) = (usize::from(params.models), usize::from(params.slices));
     let has_contrasts = layout.pairing.is_some() && models > 1 && layout.stratified_tables() > 0;
     let [tables, contrasts, products, overflow] = PAIRED_SHARES_PERCENT;
@@ -473,8 +513,8 @@ fn ranked(params: &SchemaParams, counts: u64) -> Vec<Shape> {
         copies: models * slices,
         touched,
         cells: layout.cells(),
-        per_record_max: layout.steps(),
-        weight: share(counts, percent, touched, layout.steps()),
+        per_record_max: steps,
+        weight: share(counts, percent, touched, steps),
         centred: false,
     }];
     // A record is in one stratum of each table. Its values there have a norm of at most the amplitude, which is all steps.

@@ -9,12 +9,15 @@
 use super::block::Family;
 use super::outcome::{Details, RecordOutcome};
 use super::{Schema, ScoreKind};
+use crate::registry::Layout;
 use thiserror::Error;
 
 mod contrasts;
+mod persons;
 mod summary;
 mod tables;
 
+pub use persons::RankedRows;
 use summary::Summary;
 pub(crate) use tables::{bin_of, steps_of};
 
@@ -174,25 +177,51 @@ impl Schema {
     /// # Errors
     /// As [`Schema::measure`], naming the record by the given index; nothing is added then, and the sums can take others.
     pub fn add(&self, record: usize, outcome: &RecordOutcome, sums: &mut [u64]) -> Result<(), MeasureError> {
+        self.add_unranked(record, outcome, sums)?;
+        if let Some((details, layout)) = outcome.details.as_ref().zip(self.layout()) {
+            if layout.person_rows().is_some() {
+                let mut rows = RankedRows::default();
+                rows.push(self.params().statistics.extra.ranked, details);
+                rows.append(&details.other_rows);
+                self.add_rows(&rows, sums);
+            } else {
+                self.add_ranked(&layout, details, sums);
+                self.add_paired(&layout, details, sums);
+            }
+        }
+        Ok(())
+    }
+
+    /// The sums of the ranking metric, if there is one.
+    fn layout(&self) -> Option<Layout> {
+        self.params().statistics.extra.ranked?.layout()
+    }
+
+    /// As [`Schema::add`], without the sums of the ranking metric. For a person, [`Schema::add_rows`] may then add those once.
+    ///
+    /// # Errors
+    /// As [`Schema::add`].
+    pub fn add_unranked(
+        &self,
+        record: usize,
+        outcome: &RecordOutcome,
+        sums: &mut [u64],
+    ) -> Result<(), MeasureError> {
         let summary = Summary::of(self, record, outcome)?;
         if let Some(details) = &outcome.details {
             self.check_details(record, details)?;
-            self.add_paired(details, sums);
+            self.centre_paired(1, sums);
         }
         for block in self
             .blocks()
             .iter()
-            .filter(|block| !matches!(block.family, Family::Paired(_)))
+            .filter(|block| !matches!(block.family, Family::Ranked | Family::Paired(_)))
         {
             let Some(values) = sums.get_mut(block.start..block.start + block.entries()) else {
                 continue;
             };
             if let (Family::ExtraTable(table), Some(details)) = (block.family, &outcome.details) {
                 self.add_table(table, block, details, values);
-                continue;
-            }
-            if let (Family::Ranked, Some(details)) = (block.family, &outcome.details) {
-                self.add_ranked(details, values);
                 continue;
             }
             let entries = self.entries().iter().skip(block.start);

@@ -66,6 +66,8 @@ pub struct Details {
     pub is_unlabelled: bool,
     /// Whether a view comes from a prediction log instead of a run of the model.
     pub is_logged: bool,
+    /// The person's other rows, in a task that takes several.
+    pub other_rows: super::RankedRows,
 }
 
 /// What one model made of one view. Numbers are finite.

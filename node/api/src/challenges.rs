@@ -21,8 +21,8 @@ pub use entering::{
 };
 pub use modes::{Allowance, LocalCounts, Mode, ModelFailures, RunTime, RunTimeWith, ScoredSums};
 pub use plan::{
-    EpsilonRow, GroupsCost, Neighbours, Plan, PlanRow, PlannedSites, SiteSpec, SmallestGap, StatisticRow,
-    Verdict,
+    EpsilonRow, GroupsCost, Neighbours, Plan, PlanRow, PlannedSites, Similarity, SiteSpec, SmallestGap,
+    StatisticRow, Verdict,
 };
 pub use preview::{
     JoinPreview, PreviewWith, PreviewedModel, PreviewedSeat, ReportPart, ReportSize, Revealed,

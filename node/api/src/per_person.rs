@@ -40,7 +40,7 @@ pub const fn unit(per_person: bool) -> &'static str {
 #[must_use]
 pub const fn intervals(per_person: bool) -> &'static str {
     match per_person {
-        true => "confidence intervals are for the mean over persons",
+        true => "confidence intervals assume independent persons",
         false => "confidence intervals assume independent records",
     }
 }

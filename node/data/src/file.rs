@@ -18,7 +18,7 @@ use crate::error::{DataError, io_error};
 use crate::format;
 use crate::images::Decoding;
 use crate::options::ReadOptions;
-use crate::persons::{RecordSet, Roster};
+use crate::persons::{Quota, RecordSet, Roster};
 use crate::roles::{has_part, is_id};
 use crate::row::{Buffers, Row};
 use crate::rows::Rows;
@@ -171,8 +171,16 @@ impl DatasetFile {
     /// # Errors
     /// The dataset has changed, or a temporary file cannot be written.
     pub fn roster(&self, secret: &[u8; 32]) -> Result<Roster, DataError> {
+        self.roster_with(secret, None)
+    }
+
+    /// The same with each person's records by class, if there is a quota.
+    ///
+    /// # Errors
+    /// As [`Self::roster`].
+    pub fn roster_with(&self, secret: &[u8; 32], quota: Option<Quota<'_>>) -> Result<Roster, DataError> {
         let mut rows = format::open_decoding(&self.path, &self.options, Decoding::Skipped)?;
-        let roster = Roster::read(&self.path, &mut *rows, secret, self.options.sort_bytes())?;
+        let roster = Roster::read(&self.path, &mut *rows, secret, self.options.sort_bytes(), quota)?;
         match rows.version()? == self.summary().version {
             true => Ok(roster),
             false => Err(DataError::Changed {

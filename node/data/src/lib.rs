@@ -105,7 +105,7 @@ pub use mapping::{Mapping, boolean, column_names};
 pub use matrix::{Matrix, matrix};
 pub use npy::holds_pickle;
 pub use options::{CorruptionRule, ImageShape, RULES_MAX, Range, ReadOptions, SliceRule};
-pub use persons::{PERSON_RECORDS_MAX, Person, PersonKey, RecordKey, RecordSet, Roster};
+pub use persons::{PERSON_RECORDS_MAX, Person, PersonKey, Quota, RecordKey, RecordSet, Roster};
 pub use profile::{ColumnProfile, Profile, Spread};
 pub use raw::{RawTable, is_json, literal_tables, located_table, raw_table};
 pub use request::{RequestRows, request_rows};

@@ -1,7 +1,7 @@
 //! The persons of a dataset: the keyed hash of an identifier, and each person's records in an order that follows from those
 //! records alone. Persons are sorted in a temporary file, so memory does not grow with their number.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,14 +13,32 @@ use crate::error::{DataError, Location, io_error};
 use crate::row::Row;
 use crate::rows::Rows;
 use crate::sort::{Sorted, Sorter};
+use crate::source::Target;
 use crate::spool;
 use crate::value::{is_no_number, whole_number};
 
-/// Most records of one person that a task uses.
+/// Most records of one person that a task uses, unless it has a [`Quota`].
 pub const PERSON_RECORDS_MAX: usize = 8;
 
-/// Person (16 bytes) ‖ rank of the record (8) ‖ its [`RecordKey`] (16).
-const ENTRY: usize = 40;
+/// Person (16 bytes) ‖ rank of the record (8) ‖ its class in a [`Quota`] (1) ‖ its [`RecordKey`] (16).
+const ENTRY: usize = 41;
+/// The class of a record that is neither negative (0) nor positive (1).
+const UNLABELLED: u8 = 2;
+
+/// How many records of each class a task takes from a person.
+#[derive(Clone, Copy)]
+pub struct Quota<'a> {
+    /// Negative, then positive records.
+    pub records: [usize; 2],
+    /// Whether a target is positive, if it is either. This must depend on the target alone.
+    pub is_positive: &'a dyn Fn(&Target) -> Option<bool>,
+}
+
+impl fmt::Debug for Quota<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Quota").field(&self.records).finish()
+    }
+}
 
 /// Turns identifiers into persons.
 #[derive(Clone)]
@@ -100,21 +118,27 @@ impl RecordKey {
     }
 }
 
-/// Some records of a dataset. Clones share them.
+/// Some records of a dataset, each with whether it is its person's first. Clones share them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct RecordSet(Arc<HashSet<RecordKey>>);
-
-impl FromIterator<RecordKey> for RecordSet {
-    fn from_iter<I: IntoIterator<Item = RecordKey>>(records: I) -> Self {
-        Self(Arc::new(records.into_iter().collect()))
-    }
-}
+pub struct RecordSet(Arc<HashMap<RecordKey, bool>>);
 
 impl RecordSet {
+    /// From the records of each person.
+    pub fn of_persons<R: IntoIterator<Item = RecordKey>>(persons: impl IntoIterator<Item = R>) -> Self {
+        let marked = |own: R| own.into_iter().enumerate().map(|(at, record)| (record, at == 0));
+        Self(Arc::new(persons.into_iter().flat_map(marked).collect()))
+    }
+
     /// Whether it has the record with this id.
     #[must_use]
     pub fn contains(&self, record_id: &str) -> bool {
-        self.0.contains(&RecordKey::of(record_id))
+        self.0.contains_key(&RecordKey::of(record_id))
+    }
+
+    /// Whether the record with this id is its person's first.
+    #[must_use]
+    pub fn is_first(&self, record_id: &str) -> bool {
+        self.0.get(&RecordKey::of(record_id)) == Some(&true)
     }
 
     /// The number of records.
@@ -130,7 +154,7 @@ impl RecordSet {
     /// A text that differs between sets, for the names of checkpoints.
     #[must_use]
     pub fn digest(&self) -> String {
-        let keys = self.0.iter().map(|key| u128::from_le_bytes(key.0));
+        let keys = self.0.keys().map(|key| u128::from_le_bytes(key.0));
         format!(" {:x}", keys.fold(0, u128::wrapping_add))
     }
 }
@@ -139,7 +163,8 @@ impl RecordSet {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Person {
     pub id: PersonId,
-    /// The up to [`PERSON_RECORDS_MAX`] records with the smallest keyed hashes, smallest first.
+    /// The up to [`PERSON_RECORDS_MAX`] records with the smallest keyed hashes, smallest first. With a [`Quota`], those of each
+    /// class; a person without any has one other record.
     pub records: Vec<RecordKey>,
     /// The number of all their records.
     pub count: u64,
@@ -150,6 +175,8 @@ pub struct Person {
 pub struct Roster {
     path: PathBuf,
     entries: Sorted<ENTRY>,
+    /// The records of a [`Quota`].
+    quota: Option<[usize; 2]>,
     /// Rows without a person, which are left out.
     pub rows_without_person: u64,
 }
@@ -160,6 +187,7 @@ impl Roster {
         rows: &mut dyn Rows,
         secret: &[u8; 32],
         sort_bytes: usize,
+        quota: Option<Quota<'_>>,
     ) -> Result<Self, DataError> {
         let (key, ranks) = (
             PersonKey::new(secret),
@@ -177,9 +205,16 @@ impl Roster {
                 continue;
             };
             let record = RecordKey::of(&row.record_id);
+            let class = [quota.map_or(0, |quota| {
+                (quota.is_positive)(&row.target).map_or(UNLABELLED, u8::from)
+            })];
             let rank: [u8; 8] = if is_ranked_by_content {
                 // An id may be the row's number, which depends on other persons' rows.
                 (row.location, row.record_id) = (Location::Row(0), String::new());
+                // So does the spelling of a label such as `1.0`.
+                if let Some(whole) = row.target.class().and_then(whole_number) {
+                    row.target = Target::Class(whole.to_owned());
+                }
                 content.clear();
                 spool::encode(&row, &mut content);
                 leading(&blake3::keyed_hash(&ranks, &content))
@@ -187,15 +222,27 @@ impl Roster {
                 leading(&blake3::keyed_hash(&ranks, &record.0))
             };
             let mut entry = [0; ENTRY];
-            let parts = person.as_bytes().iter().chain(&rank).chain(&record.0);
+            let parts = person
+                .as_bytes()
+                .iter()
+                .chain(&rank)
+                .chain(&class)
+                .chain(&record.0);
             entry.iter_mut().zip(parts).for_each(|(byte, part)| *byte = *part);
             entries.push(entry).map_err(failed)?;
         }
         Ok(Self {
             path: path.to_owned(),
             entries: entries.finish().map_err(failed)?,
+            quota: quota.map(|quota| quota.records),
             rows_without_person,
         })
+    }
+
+    /// Whether it was read with a [`Quota`].
+    #[must_use]
+    pub fn has_quota(&self) -> bool {
+        self.quota.is_some()
     }
 
     /// Passes every person to `visit`.
@@ -204,7 +251,9 @@ impl Roster {
     /// Those of `visit`, or the temporary file cannot be read.
     pub fn each<E: From<DataError>>(&self, mut visit: impl FnMut(Person) -> Result<(), E>) -> Result<(), E> {
         let failed = |error| io_error(&self.path, "sort the persons of", error);
-        let (mut ranked, mut count, mut copies) = (Vec::<(u64, RecordKey)>::new(), 0, 0_u64);
+        let [negatives, positives] = self.quota.unwrap_or([PERSON_RECORDS_MAX, 0]);
+        let mut classes = [negatives, positives, 1].map(|most| (most, Vec::<(u64, RecordKey)>::new()));
+        let (mut count, mut copies) = (0, 0_u64);
         let mut entries = self.entries.iter().map_err(failed)?;
         let mut next = entries.next().transpose().map_err(failed)?;
         while let Some(entry) = next {
@@ -220,17 +269,27 @@ impl Roster {
                 0 => rank.try_into().unwrap_or_default(),
                 _ => leading(&blake3::hash(&[rank, &copies.to_be_bytes()].concat())),
             };
-            ranked.push((
+            let record = (
                 u64::from_be_bytes(rank),
                 RecordKey(entry.last_chunk().copied().unwrap_or_default()),
-            ));
-            ranked.sort_unstable();
-            ranked.truncate(PERSON_RECORDS_MAX);
+            );
+            if let Some((most, ranked)) = entry
+                .get(24)
+                .and_then(|class| classes.get_mut(usize::from(*class)))
+            {
+                ranked.insert(ranked.partition_point(|other| *other < record), record);
+                ranked.truncate(*most);
+            }
             (count, copies) = (count + 1, if shares(24) { copies + 1 } else { 0 });
             if !shares(16) {
+                let [mut ranked, positives, unlabelled] =
+                    classes.each_mut().map(|(_, own)| std::mem::take(own));
+                ranked.extend(positives);
+                ranked.sort_unstable();
+                let ranked = if ranked.is_empty() { unlabelled } else { ranked };
                 visit(Person {
                     id: PersonId::new(entry.first_chunk().copied().unwrap_or_default()),
-                    records: ranked.drain(..).map(|(_, record)| record).collect(),
+                    records: ranked.into_iter().map(|(_, record)| record).collect(),
                     count: std::mem::take(&mut count),
                 })?;
             }

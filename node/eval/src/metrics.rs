@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use fieldmark_fl::paired::Estimate;
-use fieldmark_fl::registry::{AUROC, Comparison, Needs, Observation, Tally};
+use fieldmark_fl::registry::{AUROC, Caps, Comparison, Needs, Observation, Tally};
 use fieldmark_protocol::PersonId;
 use fieldmark_results::{Curves, Evaluated, MetricSummary, MetricValue, Overall};
 use fieldmark_scorers::ACCURACY;
@@ -17,6 +17,8 @@ use crate::verdict::{CHECK_INPUT, comparisons};
 pub struct Metrics {
     plan: MetricPlan,
     overall: Tally,
+    /// The requested metric over all rows, if it has caps.
+    capped: Option<Tally>,
     /// `None` for a slice of all rows. Empty unless a metric is requested.
     slices: Vec<Option<Tally>>,
     /// The person of the current record, if the requested metric needs a row of theirs.
@@ -50,14 +52,14 @@ impl Metrics {
     /// `is_whole` says of each slice whether it consists of all rows.
     #[must_use]
     pub fn new(plan: MetricPlan, is_whole: impl Iterator<Item = bool>) -> Self {
-        let of_slice =
-            |is_whole: bool| (!is_whole).then(|| Tally::new(plan.setting, plan.ranking, plan.models.len()));
+        let of_slice = |is_whole: bool| (!is_whole).then(|| plan.tally());
         let slices = is_whole
             .filter(|_| plan.ranking.is_some())
             .map(of_slice)
             .collect();
         let overall = Tally::new(plan.setting, plan.metrics(), plan.models.len());
         Self {
+            capped: (plan.caps != Caps::default()).then(|| plan.tally()),
             plan,
             overall,
             slices,
@@ -71,6 +73,7 @@ impl Metrics {
         self.overall.begin_record_of(person);
         self.slices
             .iter_mut()
+            .chain([&mut self.capped])
             .flatten()
             .for_each(|tally| tally.begin_record_of(person));
         self.person = person.filter(|_| {
@@ -84,6 +87,7 @@ impl Metrics {
     pub fn add(&mut self, row: &[Observation], slices: impl IntoIterator<Item = usize>, is_generated: bool) {
         if !is_generated {
             self.overall.add(row);
+            self.capped.iter_mut().for_each(|tally| tally.add(row));
             self.person
                 .into_iter()
                 .for_each(|person| self.chosen.offer(person, row));
@@ -100,21 +104,28 @@ impl Metrics {
     pub fn finish(self) -> MetricResults {
         let (plan, mut overall, mut slices) = (self.plan, self.overall, self.slices);
         let (mut summary, mut notes, mut ranks) = (plan.summary.clone(), plan.notes(), Vec::new());
-        let mut models = self.chosen.measure(&plan);
+        if plan.caps.person_rows.is_some() && self.chosen.is_empty() {
+            notes.push(
+                "warning: no row has a person, so every row counts in full; name their column with --person"
+                    .to_owned(),
+            );
+        }
+        let (mut models, mut capped) = (self.chosen.measure(&plan), self.capped);
         let provides = |model: usize, needs: Needs| {
             plan.models
                 .get(model)
                 .is_some_and(|model| model.provides >= needs)
         };
         for metric in plan.metrics() {
-            let (comparison, mut info) = (overall.compare(metric), plan.describe(metric));
+            let is_ranking = plan.ranking == Some(metric);
+            let tally = capped.as_mut().filter(|_| is_ranking).unwrap_or(&mut overall);
+            let (comparison, mut info) = (tally.compare(metric), plan.describe(metric));
             let values = Vec::from_iter(
                 (0..models.len()).map(|at| value(&comparison, at).filter(|_| provides(at, metric.needs))),
             );
             for (model, value) in models.iter_mut().zip(&values) {
                 model.values.extend(value.map(|value| (info.name.clone(), value)));
             }
-            let is_ranking = plan.ranking == Some(metric);
             if info.shown || is_ranking {
                 let is_defined = |at: usize| matches!(values.get(at), Some(Some(_)));
                 info.comparisons = comparisons(models.len(), |first, second| {

@@ -1,8 +1,8 @@
-//! One random row of each person, on which a metric has the value that a leaderboard estimates.
+//! One random row of each person, on which a metric has the value that a leaderboard estimates if it takes one row.
 
 use std::collections::BTreeMap;
 
-use fieldmark_fl::registry::{Observation, Tally};
+use fieldmark_fl::registry::Observation;
 use fieldmark_protocol::PersonId;
 
 use crate::metrics::finite;
@@ -35,11 +35,15 @@ impl OneRowEach {
         }
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.persons.is_empty()
+    }
+
     /// The metrics of each model, with nothing but [`ModelMetrics::per_person`].
     pub(crate) fn measure(self, plan: &MetricPlan) -> Vec<ModelMetrics> {
         let mut models = vec![ModelMetrics::default(); plan.models.len()];
         if let Some(metric) = plan.ranking.filter(|_| !self.chosen.is_empty()) {
-            let mut tally = Tally::new(plan.setting, [metric], models.len());
+            let mut tally = plan.tally();
             for row in self.chosen.chunks(models.len().max(1)) {
                 tally.begin_record();
                 tally.add(row);

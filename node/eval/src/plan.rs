@@ -1,6 +1,6 @@
 //! Decides, before any model runs, which metrics of the registry a local command computes and which class is positive.
 
-use fieldmark_fl::registry::{self, Better, Definition, Kind, Needs, Setting};
+use fieldmark_fl::registry::{self, Better, Caps, Definition, Kind, Needs, Setting, Tally};
 use fieldmark_results::{CommandError, IMBALANCED_MAJORITY, MetricInfo, MetricOptions, MetricSummary};
 
 /// What is shown unasked if labels are imbalanced or a positive class is stated.
@@ -45,6 +45,8 @@ pub struct MetricPlan {
     pub setting: Setting,
     /// The requested metric, or the default of a structured kind.
     pub ranking: Option<&'static Definition>,
+    /// They apply to that metric alone.
+    pub(crate) caps: Caps,
     /// The metrics that are shown beside it.
     pub shown: Vec<&'static Definition>,
     /// Its `metrics` are still empty.
@@ -102,6 +104,10 @@ impl MetricPlan {
                 ..Setting::default()
             },
             ranking,
+            caps: Caps {
+                error_max_micro: options.error_max_micro,
+                person_rows: options.person_rows,
+            },
             shown: Vec::new(),
             summary: MetricSummary {
                 ranked_by: ranking.map(|metric| metric.name.to_owned()),
@@ -160,6 +166,19 @@ impl MetricPlan {
             })?;
             require(&format!("--metric {}", metric.name), metric.needs)?;
         }
+        if self.caps.error_max_micro.is_some() && !self.ranking.is_some_and(Definition::has_errors) {
+            return Err(CommandError::usage(
+                "--error-max applies only to --metric rmse, mae, log-loss and brier; remove it",
+            ));
+        }
+        let takes_rows = |metric: &'static Definition| {
+            *metric != registry::ACCURACY && metric.takes_person_rows(&self.setting)
+        };
+        if self.caps.person_rows.is_some() && !self.ranking.is_some_and(takes_rows) {
+            return Err(CommandError::usage(
+                "--rows-per-person and --positives-per-person need a positive class, and a --metric such as auroc, average-precision or f1",
+            ));
+        }
         self.summary
             .threshold
             .filter(|_| targets.kind.structured().is_none())
@@ -174,16 +193,23 @@ impl MetricPlan {
         })
     }
 
+    /// An empty tally of the requested metric.
+    pub(crate) fn tally(&self) -> Tally {
+        Tally::capped(self.setting, self.ranking, self.models.len(), self.caps)
+    }
+
     /// How a metric is displayed.
     #[must_use]
     pub fn describe(&self, metric: &'static Definition) -> MetricInfo {
+        let mut label = match &self.summary.positive {
+            _ if !metric.uses_positive() => metric.title.to_owned(),
+            Some(class) => format!("{} ({class})", metric.title),
+            None => format!("{} (macro average)", metric.title),
+        };
+        label.extend((self.ranking == Some(metric)).then(|| self.caps.qualifier()));
         MetricInfo {
             name: metric.name.to_owned(),
-            label: match &self.summary.positive {
-                _ if !metric.uses_positive() => metric.title.to_owned(),
-                Some(class) => format!("{} ({class})", metric.title),
-                None => format!("{} (macro average)", metric.title),
-            },
+            label,
             lower_is_better: metric.better == Better::Lower,
             percentage: metric.needs == Needs::Prediction && metric.range == (0.0, 1.0),
             shown: self.shown.contains(&metric),

@@ -109,7 +109,7 @@ pub fn per_person_title(scoring: Option<&MetricSummary>) -> &'static str {
 pub fn persons_note(found: &Evaluated) -> Option<String> {
     Some(format!(
         "Scores and comparisons use all rows; their confidence intervals treat the rows of each person as dependent (persons: {}). \
-         A leaderboard estimates the score under \"{}\", in which every person has the same weight.",
+         Under \"{}\" every person has the same weight, as on a leaderboard that takes one row of each.",
         text::count(found.persons?),
         per_person_title(found.scoring.as_ref())
     ))

@@ -148,8 +148,8 @@ pub struct LocalScores {
     /// Result over all unmodified records; absent if there are none, or if the regression target is constant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub overall: Option<Overall>,
-    /// The metric of `overall` with the same weight for every person, as a leaderboard estimates it: the mean over persons or, for
-    /// a requested metric other than accuracy, its value on one random row of each person.
+    /// The metric of `overall` with the same weight for every person, as on a leaderboard that takes one row of each: the mean over
+    /// persons or, for a requested metric other than accuracy, its value on one random row of each person.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub per_person: Option<MetricValue>,
     /// Balanced accuracy: the mean of the per-class accuracies.

@@ -20,12 +20,16 @@ pub struct Curves {
     pub calibration: Vec<[f64; 2]>,
 }
 
-/// `--metric`, `--positive` and `--threshold`.
+/// `--metric`, `--positive` and `--threshold`, and the caps of a challenge on that metric.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MetricOptions {
     pub metric: Option<String>,
     pub positive: Option<String>,
     pub threshold: Option<Threshold>,
+    /// The most that one record's error counts, in millionths.
+    pub error_max_micro: Option<u64>,
+    /// As how many rows a person's negative and positive rows count at most.
+    pub person_rows: Option<[u32; 2]>,
 }
 
 /// The metrics that were computed, and their settings.

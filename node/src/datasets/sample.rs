@@ -6,7 +6,7 @@ use fieldmark_api::persons::SampleCounts;
 use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_core::privacy::persons::{Gate, PERSONS_AT_ONCE, Population};
 use fieldmark_node_core::series::contributor::{self, Sample};
-use fieldmark_node_data::{DataError, DatasetFile, Person, RecordSet, Roster};
+use fieldmark_node_data::{DataError, Person, RecordSet, Roster};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::Read;
 
@@ -73,7 +73,7 @@ impl Drawing {
         })
     }
 
-    /// Draws the records: one of each person, or up to `training_max` of each who is not held out.
+    /// Draws the records: one of each person, up to `training_max` of each who is not held out, or those of the roster's quota.
     ///
     /// # Errors
     /// The store or a temporary file cannot be read.
@@ -113,15 +113,15 @@ impl Drawing {
             Ok(())
         })?;
         counts.drawn = drawn.len() as u64;
-        let records = drawn.into_iter().flat_map(|(_, person): (u64, Person)| {
-            let most = if is_person_held_out(&person.id) {
-                1
-            } else {
-                training_max
+        let records = drawn.into_iter().map(|(_, person): (u64, Person)| {
+            let most = match roster.has_quota() {
+                true => usize::MAX,
+                false if is_person_held_out(&person.id) => 1,
+                false => training_max,
             };
             person.records.into_iter().take(most)
         });
-        Ok((records.collect(), counts))
+        Ok((RecordSet::of_persons(records), counts))
     }
 }
 
@@ -144,22 +144,21 @@ impl std::fmt::Debug for Drawn<'_> {
 }
 
 impl Drawn<'_> {
-    /// As [`Drawing::draw`], from a file.
+    /// As [`Drawing::draw`].
     ///
     /// # Errors
-    /// The file has changed, the admission has lapsed, or the store fails.
+    /// The admission has lapsed, or the store fails.
     pub fn records(
         &self,
-        file: &DatasetFile,
+        roster: &Roster,
         data: &Dataset,
-        secret: &[u8; 32],
         training_max: usize,
     ) -> Result<(RecordSet, SampleCounts), CommandError> {
         let drawing = match self.admission {
             Some(_) => Drawing::new(self.store, data, self.sample, self.admission)?,
             None => Drawing::preview(self.store, data, self.sample, self.sample.scope)?,
         };
-        drawing.draw(self.store, &file.roster(secret).map_err(invalid)?, training_max)
+        drawing.draw(self.store, roster, training_max)
     }
 }
 

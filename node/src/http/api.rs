@@ -160,6 +160,7 @@ fn about_challenges() -> OpenApiRouter<NodeHandle> {
         .routes(routes!(joining::leave))
         .routes(routes!(joining::run_time))
         .routes(routes!(joining::planned_run_time))
+        .routes(routes!(challenges::similarity))
         .routes(routes!(challenges::abort))
         .routes(routes!(challenges::stop))
         .routes(routes!(series::consents))

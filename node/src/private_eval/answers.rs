@@ -4,12 +4,16 @@
 //! A contributor counts a failed answer as a wrong one. Here the failure is told with its record, so that it is known before others
 //! meet it.
 
+use std::collections::BTreeMap;
+
+use fieldmark_fl::registry::Ranked;
 use fieldmark_fl::schema::{Details, RecordOutcome, ViewOutcome};
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::series::contributor;
 use fieldmark_node_data::{DatasetFile, Source, View, alike};
 use fieldmark_pipeline::{Candidate, Entrant, Fit, Output, Predicted, Reading, Selection};
 use fieldmark_prediction::{DatasetSchema, Decoder};
+use fieldmark_protocol::PersonId;
 use fieldmark_protocol::task::{Extra, TASK_VERSION_MAX};
 
 use super::conformance::note;
@@ -24,7 +28,7 @@ const LISTED_MAX: usize = 12;
 #[derive(Debug, Clone, PartialEq)]
 pub struct Answers {
     /// One for each source record, in the order of the data. Records without a view in any slice are left out, as a contributor
-    /// leaves them out.
+    /// leaves them out. If the task takes several rows of a person, there is one for each person.
     pub outcomes: Vec<RecordOutcome>,
     /// What each of these records has in the column that was asked for; empty where it has nothing.
     pub column: Option<Vec<String>>,
@@ -76,7 +80,7 @@ pub async fn answers(
     };
     let asked = entrants.iter().zip(&indexes).filter(|_| question.needs_models());
     let candidates: Vec<Candidate> = asked.map(candidate).collect::<Result<_, CommandError>>()?;
-    let (mut outcomes, mut values) = (Vec::new(), Vec::new());
+    let (mut units, mut values) = (Units::default(), Vec::new());
     let bounds = candidates
         .first()
         .and_then(|first| Bounds::of(extra, &first.fit.decoder));
@@ -89,8 +93,7 @@ pub async fn answers(
                     slices.len(),
                 ))),
             };
-            if let Some(outcome) = outcome {
-                outcomes.push(outcome);
+            if outcome.is_some_and(|outcome| units.add(extra, source, outcome)) {
                 values.extend(place.as_ref().map(|place| place.value(source)));
             }
             advance(1);
@@ -104,8 +107,44 @@ pub async fn answers(
         notes.extend(fit.notes.iter().cloned());
         notes.append(&mut fit.finish()?);
     }
-    let column = place.map(|_| values);
+    notes.extend(units.warning(extra, name));
+    let (outcomes, column) = (units.outcomes, place.map(|_| values));
     Ok((Answers { outcomes, column }, notes))
+}
+
+/// The outcomes of records, or of persons if a task takes several rows of each.
+#[derive(Debug, Default)]
+struct Units {
+    outcomes: Vec<RecordOutcome>,
+    /// The index of each person's outcome.
+    persons: BTreeMap<PersonId, usize>,
+}
+
+impl Units {
+    /// Adds a record, and returns whether it begins a new unit.
+    fn add(&mut self, extra: &Extra, source: &Source, outcome: RecordOutcome) -> bool {
+        let person = source.person.filter(|_| extra.person_rows().is_some());
+        let first = person.and_then(|person| {
+            self.outcomes
+                .get_mut(*self.persons.get(&person)?)?
+                .details
+                .as_mut()
+        });
+        if let Some((first, row)) = first.zip(outcome.details.as_ref()) {
+            first.other_rows.push(Ranked::of(extra), row);
+            return false;
+        }
+        self.persons
+            .extend(person.map(|person| (person, self.outcomes.len())));
+        self.outcomes.push(outcome);
+        true
+    }
+
+    fn warning(&self, extra: &Extra, name: &str) -> Option<String> {
+        (extra.person_rows().is_some() && self.persons.is_empty()).then(|| {
+            format!("warning: {name} has no persons, so each row counts as one; register it with --person, and name that dataset")
+        })
+    }
 }
 
 /// Refuses a label that a classifier does not know, unless the task's contract leaves it out.

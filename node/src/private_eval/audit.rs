@@ -30,7 +30,7 @@ use super::{answers, pace};
 use crate::home::now_ms;
 
 /// What the task promises.
-const EPSILON: f64 = 4.0;
+pub(super) const EPSILON: f64 = 4.0;
 const DELTA: f64 = 1e-6;
 /// Records of the smaller dataset.
 const RECORDS: u32 = 401;
@@ -330,7 +330,7 @@ async fn found(curious: &Curious, way: Way) -> f64 {
 }
 
 /// The same for two vectors before their noise, which is calibrated to this squared sensitivity.
-fn empirical_epsilon(with: &[i128], without: &[i128], sensitivity_squared: u64) -> f64 {
+pub(super) fn empirical_epsilon(with: &[i128], without: &[i128], sensitivity_squared: u64) -> f64 {
     let (epsilon, delta) = (Epsilon::new(EPSILON).unwrap(), Delta::new(DELTA).unwrap());
     let NoiseScale { sigma_squared } = calibrate(sensitivity_squared, epsilon, delta).unwrap();
     let noise = DiscreteGaussian::new(Ratio::from(sigma_squared)).unwrap();

@@ -2,7 +2,9 @@
 
 use std::path::Path;
 
-use fieldmark_fl::registry::{Observation, knots};
+use fieldmark_api::challenges::Similarity;
+use fieldmark_fl::registry::{Definition, Observation, knots};
+use fieldmark_fl::rehearsal::{leading_gap, score_correlation};
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::privacy::datasets;
 use fieldmark_node_core::specs::challenges::edges;
@@ -19,13 +21,60 @@ use crate::services::handle::NodeHandle;
 /// Most rows that are scored. More would not improve the quantiles.
 const ROWS_MAX: u32 = 2_000;
 
-/// Places a task's bin edges on public rows, if any are named. Its window keeps its length.
+/// What models made of public rows.
+#[derive(Debug)]
+pub struct PublicScores {
+    /// Each model's log-odds.
+    pub scores: Vec<Vec<f32>>,
+    /// The class of each row, if it is known.
+    is_positive: Vec<Option<bool>>,
+}
+
+impl PublicScores {
+    fn similarity(&self, extra: &Extra) -> Option<Similarity> {
+        Some(Similarity {
+            rows: self.is_positive.len(),
+            correlation: score_correlation(&self.scores)?,
+            gap: Definition::named(extra.metric())
+                .and_then(|metric| leading_gap(metric, &self.scores, &self.is_positive)),
+        })
+    }
+}
+
+/// Places a task's bin edges on public rows, if any are named, and says how alike its models are there. Its window keeps its length.
 pub(crate) async fn place_edges(
     node: &NodeHandle,
     task: &mut Task,
     rows: Option<String>,
-) -> Result<(), CommandError> {
-    let Some(path) = rows else { return Ok(()) };
+) -> Result<Option<Similarity>, CommandError> {
+    let Some(path) = rows else { return Ok(None) };
+    let (found, fixed) = scored(node, task, path).await?;
+    if let Some(ranking) = &mut task.statistics.extra.ranking {
+        // External models cannot be run, and keep their edges.
+        knots::place(ranking, &found.scores, fixed);
+    }
+    if task.training.is_none() {
+        let late_ms = now_ms().saturating_sub(task.opens_at_ms);
+        task.opens_at_ms += late_ms;
+        task.closes_at_ms = task.closes_at_ms.saturating_add(late_ms);
+    }
+    Ok(found.similarity(&task.statistics.extra))
+}
+
+/// How alike a task's models are on public rows.
+pub(crate) async fn similarity(
+    node: &NodeHandle,
+    task: &Task,
+    path: String,
+) -> Result<Option<Similarity>, CommandError> {
+    Ok(scored(node, task, path)
+        .await?
+        .0
+        .similarity(&task.statistics.extra))
+}
+
+/// The scores of a task's models on public rows, and how many of its edges stay the default ones.
+async fn scored(node: &NodeHandle, task: &Task, path: String) -> Result<(PublicScores, u16), CommandError> {
     let extra = &task.statistics.extra;
     let bins =
         edges::bins(extra).ok_or_else(|| invalid("only a binned metric, such as auroc, uses public rows"))?;
@@ -68,16 +117,7 @@ pub(crate) async fn place_edges(
         bins - fixed,
     )
     .await?;
-    if let Some(ranking) = &mut task.statistics.extra.ranking {
-        // External models cannot be run, and keep their edges.
-        knots::place(ranking, &scores, fixed);
-    }
-    if task.training.is_none() {
-        let late_ms = now_ms().saturating_sub(task.opens_at_ms);
-        task.opens_at_ms += late_ms;
-        task.closes_at_ms = task.closes_at_ms.saturating_add(late_ms);
-    }
-    Ok(())
+    Ok((scores, fixed))
 }
 
 /// Opens public rows, which need no labels. Missing values reach the models as NaN.
@@ -145,7 +185,7 @@ pub async fn public_scores(
     file: DatasetFile,
     (extra, version): (&Extra, u32),
     bins: u16,
-) -> Result<Vec<Vec<f32>>, CommandError> {
+) -> Result<PublicScores, CommandError> {
     let (name, slices) = (file.path().display().to_string(), file.summary().slices.clone());
     let selection = Selection::limited(
         Some(ROWS_MAX),
@@ -166,8 +206,13 @@ pub async fn public_scores(
     }
     // A score does not depend on the label.
     let label = Target::Class(extra.classes.first().cloned().unwrap_or_default());
+    let mut is_positive = Vec::new();
     let take = |predicted: &Predicted| {
-        for (_, outputs) in predicted.records() {
+        for (source, outputs) in predicted.records() {
+            is_positive.extend(std::iter::repeat_n(
+                question.is_positive(&source.target),
+                source.views.len(),
+            ));
             for ((outputs, candidate), scores) in outputs
                 .chunks(slices.len().max(1))
                 .zip(&candidates)
@@ -192,7 +237,14 @@ pub async fn public_scores(
             ))
         })
     };
-    scores.into_iter().zip(&candidates).map(enough).collect()
+    Ok(PublicScores {
+        scores: scores
+            .into_iter()
+            .zip(&candidates)
+            .map(enough)
+            .collect::<Result<_, _>>()?,
+        is_positive,
+    })
 }
 
 #[cfg(test)]

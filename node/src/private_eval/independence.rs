@@ -9,6 +9,7 @@ mod datasets;
 mod formats;
 mod heads;
 mod kinds;
+mod persons;
 mod scores;
 mod tables;
 
@@ -17,7 +18,7 @@ use std::sync::Arc;
 
 use fieldmark_fl::registry::{self, Definition, Ranked, default_edges, knots};
 use fieldmark_node_core::io::Dataset;
-use fieldmark_node_data::{ReadOptions, TargetKind, open_with};
+use fieldmark_node_data::{DatasetFile, ReadOptions, RecordSet, TargetKind, open_with};
 use fieldmark_pipeline::{Entrant, Request};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::task::{
@@ -127,12 +128,23 @@ impl Lone {
     }
 
     async fn report(&self, task: &Task, mode: &Mode, data: &Dataset) -> Vec<u64> {
+        self.drawn_report(task, mode, data, None).await
+    }
+
+    async fn drawn_report(
+        &self,
+        task: &Task,
+        mode: &Mode,
+        data: &Dataset,
+        only: Option<RecordSet>,
+    ) -> Vec<u64> {
         let mut sums = empty_sums(&self.node, task).unwrap();
+        let drawn = |file| only.clone().into_iter().fold(file, DatasetFile::restricted_to);
         match mode {
             Mode::Isolated(prepared) => add_dataset(
                 &self.node,
                 (task, prepared),
-                (data, prepared.open(&self.node, data).await.unwrap()),
+                (data, drawn(prepared.open(&self.node, data).await.unwrap())),
                 &mut sums,
                 || {},
             )
@@ -142,7 +154,7 @@ impl Lone {
                 let titles: Vec<String> = entrants.iter().map(|one| one.signature.title.clone()).collect();
                 let (id, request) = (RecordId::new([0; 32]), Request::default());
                 let job = Trusted {
-                    only: None,
+                    only: only.as_ref(),
                     id,
                     task,
                     titles: &titles,
@@ -151,7 +163,7 @@ impl Lone {
                 };
                 let (file, prompted) = (super::file(&self.node, data).await.unwrap(), Prompted::default());
                 sums = job
-                    .sums(entrants, &prompted, (&file, &[0; 32]), None, &|_| {})
+                    .sums(entrants, &prompted, (&drawn(file), &[0; 32]), None, &|_| {})
                     .await
                     .unwrap()
                     .0;

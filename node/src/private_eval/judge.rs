@@ -7,7 +7,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use fieldmark_fl::schema::{Details, Preferred, RecordOutcome, ViewOutcome};
+use fieldmark_fl::schema::{Details, Preferred, RankedRows, RecordOutcome, ViewOutcome};
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::served::text;
 use fieldmark_node_data::{Preference, Source, Target, whole_number};
@@ -331,6 +331,7 @@ impl<'a> Question<'a> {
                 .collect(),
             is_unlabelled: false,
             is_logged: false,
+            other_rows: RankedRows::default(),
             preferred: self.preferred(source, titles),
         }))
     }

@@ -87,7 +87,7 @@ pub(super) fn room_min(task: &Task, steps: usize) -> Duration {
 
 fn left_per_step(task: &Task, steps: usize) -> Duration {
     let steps = u32::try_from(steps).unwrap_or(u32::MAX);
-    left(task) / task.statistics.records_max.saturating_mul(steps).max(1)
+    left(task) / task.statistics.scored_max().saturating_mul(steps).max(1)
 }
 
 fn left(task: &Task) -> Duration {
@@ -148,7 +148,7 @@ impl Images {
     ) -> Result<Self, CommandError> {
         let stated = task.map_or(0, |task| task.statistics.extra.pixels_max);
         let share = task.map_or(Duration::MAX, |task| {
-            left(task) / 2 / task.statistics.records_max.max(1)
+            left(task) / 2 / task.statistics.scored_max().max(1)
         });
         let of = move |pixels_max: u32| {
             let (decoder, pixels_max) = (find_decoder().map_err(storage)?, u64::from(pixels_max));
@@ -205,7 +205,7 @@ pub(super) fn report(
     };
     let record = reading + models.iter().sum::<Duration>();
     let start = if read.is_some() { START } else { Duration::ZERO };
-    let whole = start + record.saturating_mul(statistics.records_max);
+    let whole = start + record.saturating_mul(statistics.scored_max());
     u64::try_from(whole.as_millis()).unwrap_or(u64::MAX)
 }
 
@@ -221,6 +221,15 @@ pub(super) fn drawing(data: &Dataset, records_max: u32) -> u64 {
         _ => nanos::ROW.saturating_add(data.features.saturating_mul(nanos::CELL)),
     };
     planned_ms(row.saturating_mul(data.rows_max()))
+}
+
+/// Further milliseconds for that if the task takes a person's rows by class, so that every label is matched.
+pub(super) fn matching(data: &Dataset, statistics: &Statistics) -> u64 {
+    let classes = statistics
+        .extra
+        .person_rows()
+        .map_or(0, |_| statistics.extra.classes.len() as u64);
+    (classes * nanos::CLASS).saturating_mul(data.rows_max()) / 1_000_000
 }
 
 /// Milliseconds that a round of a head campaign takes at most from cached features, after so many `released` rounds.

@@ -199,6 +199,7 @@ pub(super) async fn add_dataset(
     sums: &mut Sums,
     advance: impl Fn(),
 ) -> Result<(), CommandError> {
+    sums.drawn = file.restriction().cloned();
     let given = super::without_sizes(DatasetSchema::of(&file), data);
     let (statistics, options) = (&task.statistics, file.reading().clone());
     let question = Question::new(&statistics.slices, &statistics.extra, task.version).reading(&options);

@@ -1,10 +1,15 @@
 //! Adds up the outcomes of records to the values of a report. Both modes end here.
 
+use std::collections::BTreeMap;
+
 use fieldmark_api::challenges::{LocalCounts, ModelFailures};
-use fieldmark_fl::schema::{Details, Measurement, RecordOutcome, Schema, ViewOutcome};
+use fieldmark_fl::schema::{
+    Details, MeasureError, Measurement, RankedRows, RecordOutcome, Schema, ViewOutcome,
+};
 use fieldmark_node_core::aggregation::params::statistics_params;
 use fieldmark_node_core::io::CommandError;
-use fieldmark_node_data::Source;
+use fieldmark_node_data::{RecordSet, Source};
+use fieldmark_protocol::PersonId;
 use fieldmark_protocol::task::Statistics;
 
 use super::invalid;
@@ -16,6 +21,10 @@ pub(super) struct Sums {
     schema: Schema,
     titles: Vec<String>,
     values: Vec<u64>,
+    /// Present if the task takes several rows of a person: whether each was counted, and their rows so far.
+    persons: Option<BTreeMap<PersonId, (bool, RankedRows)>>,
+    /// The records that were drawn. A person's first one stands for them in all but the ranking metric.
+    pub(super) drawn: Option<RecordSet>,
     /// For the owner of the data only.
     pub(super) counts: LocalCounts,
 }
@@ -31,6 +40,8 @@ impl Sums {
         Ok(Self {
             values: vec![0; schema.len()],
             schema,
+            persons: statistics.extra.person_rows().map(|_| BTreeMap::new()),
+            drawn: None,
             titles: titles.to_vec(),
             counts: LocalCounts {
                 models: titles.iter().map(failures).collect(),
@@ -41,9 +52,28 @@ impl Sums {
 
     /// Adds a record from its views: those of each model in turn, by slice.
     pub(super) fn add(&mut self, question: &Question<'_>, source: &Source, views: &[Option<ViewOutcome>]) {
-        if let Some(outcome) = question.outcome(source, views, &self.titles) {
-            self.add_outcome(&outcome, views.chunks(question.slices.len().max(1)));
+        let Some(outcome) = question.outcome(source, views, &self.titles) else {
+            return;
+        };
+        let by_model = views.chunks(question.slices.len().max(1));
+        let Some((persons, person)) = self.persons.as_mut().zip(source.person) else {
+            return self.add_outcome(&outcome, by_model);
+        };
+        let (mut is_counted, mut rows) = persons.remove(&person).unwrap_or_default();
+        if !is_counted
+            && self
+                .drawn
+                .as_ref()
+                .is_none_or(|drawn| drawn.is_first(&source.record_id))
+        {
+            is_counted = self.count(&outcome, by_model, Schema::add_unranked);
         }
+        if let Some(details) = &outcome.details {
+            rows.push(self.schema.params().statistics.extra.ranked, details);
+        }
+        self.persons
+            .get_or_insert_default()
+            .insert(person, (is_counted, rows));
     }
 
     /// Adds a record that exceeds the task's largest. It counts as unlabelled, for all models alike.
@@ -59,9 +89,20 @@ impl Sums {
         outcome: &RecordOutcome,
         by_model: impl Iterator<Item = &'v [Option<ViewOutcome>]>,
     ) {
+        self.count(outcome, by_model, Schema::add);
+    }
+
+    /// The same with the function that adds it. Returns whether it was added.
+    fn count<'v>(
+        &mut self,
+        outcome: &RecordOutcome,
+        by_model: impl Iterator<Item = &'v [Option<ViewOutcome>]>,
+        add: impl Fn(&Schema, usize, &RecordOutcome, &mut [u64]) -> Result<(), MeasureError>,
+    ) -> bool {
         // More records than the task counts were not declared.
         let has_room = self.counts.records < u64::from(self.schema.cap());
-        if has_room && self.schema.add(0, outcome, &mut self.values).is_ok() {
+        let is_added = has_room && add(&self.schema, 0, outcome, &mut self.values).is_ok();
+        if is_added {
             self.counts.records += 1;
             let mut views = outcome
                 .details
@@ -83,10 +124,21 @@ impl Sums {
                 model.failed += u64::from(views.iter().flatten().any(|view| view.failed));
             }
         }
+        is_added
     }
 
     /// The values of the report.
-    pub(super) fn finish(self) -> Result<(Vec<u64>, LocalCounts), CommandError> {
+    pub(super) fn finish(mut self) -> Result<(Vec<u64>, LocalCounts), CommandError> {
+        // A person whose first record is in no slice counts without it.
+        let absent = RecordOutcome::detailed(Details {
+            is_unlabelled: false,
+            ..Details::unlabelled(self.schema.models(), self.schema.slices())
+        });
+        for (is_counted, rows) in self.persons.take().into_iter().flat_map(BTreeMap::into_values) {
+            if is_counted || self.count(&absent, std::iter::empty(), Schema::add_unranked) {
+                self.schema.add_rows(&rows, &mut self.values);
+            }
+        }
         let measurement = Measurement::new(&self.schema, self.values).map_err(invalid)?;
         Ok((measurement.values().to_vec(), self.counts))
     }

@@ -91,7 +91,8 @@ pub(super) async fn trial(node: &NodeHandle, batch: BatchId, dataset: &Pinned) -
     let size = contributor::Sample::of(&node.store, batch.task, &task)
         .map_err(storage)?
         .size;
-    let work_ms = prepared.work_ms.saturating_add(pace::drawing(&data, size));
+    let drawing = pace::drawing(&data, size).saturating_add(pace::matching(&data, &task.statistics));
+    let work_ms = prepared.work_ms.saturating_add(drawing);
     node.state::<Tried>().keep(batch, prepared);
     Ok(work_ms)
 }
@@ -130,7 +131,10 @@ pub(crate) async fn run_time(
     }
     let task = &task;
     let mut prepared = prepare(node, task, data.map(Declared::of).as_ref()).await?;
-    let drawing = data.map_or(0, |data| pace::drawing(data, task.statistics.records_max));
+    let drawing = data.map_or(0, |data| {
+        pace::drawing(data, task.statistics.records_max)
+            .saturating_add(pace::matching(data, &task.statistics))
+    });
     prepared.work_ms = prepared.work_ms.saturating_add(drawing);
     let available = available_ms(task, now_ms());
     let allowance = |(id, timed): (&RecordId, &Timed)| {

@@ -94,7 +94,8 @@ impl Trusted<'_> {
     /// # Errors
     /// Those of [`Drawn::records`].
     pub fn draw(&self, drawn: Drawn<'_>, secret: &[u8; 32]) -> Result<RecordSet, CommandError> {
-        Ok(drawn.records(&self.open()?, self.dataset, secret, 1)?.0)
+        let roster = super::roster(self.task, &self.open()?, secret)?;
+        Ok(drawn.records(&roster, self.dataset, 1)?.0)
     }
 
     /// The file with all its records.
@@ -256,6 +257,7 @@ impl Trusted<'_> {
             .and_then(|first| Bounds::of(question.extra, &first.fit.decoder));
         let sums = loop {
             let (mut sums, mut at) = (Sums::new(&self.task.statistics, self.titles)?, 0);
+            sums.drawn = self.only.cloned();
             let take = |predicted: &Predicted| {
                 for (source, outputs) in predicted.records() {
                     if bounds.is_some_and(|bounds| !bounds.admits(source)) {

@@ -97,9 +97,9 @@ pub(crate) async fn restrict(
             format!("dataset '{}' has grown since it was charged", data.name),
         ));
     };
-    let (node, data) = (node.clone(), data.clone());
+    let (node, data, task) = (node.clone(), data.clone(), task.clone());
     blocking(move || {
-        let roster = file.roster(&node.home.dataset_secret).map_err(invalid)?;
+        let roster = crate::private_eval::roster(&task, &file, &node.home.dataset_secret)?;
         if let Some(admission) = own.admission {
             admit(&node, &roster, &data.source, admission)?;
         }

@@ -230,9 +230,8 @@ fn cached_or_computed(
     }
     if let Some(drawn) = drawn {
         let (records, _) = drawn.records(
-            &file,
+            &file.roster(&host.secret())?,
             dataset,
-            &host.secret(),
             base.records_each(dataset) as usize,
         )?;
         file = file.restricted_to(records);

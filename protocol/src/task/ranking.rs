@@ -28,6 +28,45 @@ pub struct Pairing {
     pub scores: Vec<u8>,
     /// The most that one record's error counts, in millionths; 0: as much as the metric and the range allow.
     pub error_max_micro: u64,
+    /// Present if a person contributes several rows to the metric.
+    pub person_rows: Option<PersonRows>,
+}
+
+/// The most rows of one class that a task can take from a person.
+pub const PERSON_ROWS_MAX: u32 = 64;
+
+/// The most rows of each class that a person contributes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PersonRows {
+    pub negatives: u32,
+    pub positives: u32,
+    /// The negative rows' share of the squared sensitivity, in percent.
+    pub negatives_percent: u32,
+}
+
+impl PersonRows {
+    fn check(self, extra: &Extra) -> Result<(), TaskError> {
+        if !extra.per_person || extra.positive.is_none() {
+            return Err(TaskError::Needs {
+                what: "several rows of a person",
+                needs: "persons and a positive class",
+            });
+        }
+        for rows in [self.negatives, self.positives] {
+            range(
+                "a person's rows of one class",
+                1,
+                PERSON_ROWS_MAX.into(),
+                rows.into(),
+            )?;
+        }
+        range(
+            "the negative rows' percentage",
+            1,
+            99,
+            self.negatives_percent.into(),
+        )
+    }
 }
 
 impl Ranking {
@@ -60,6 +99,7 @@ impl Ranking {
                 TARGET_MICRO_MAX.unsigned_abs(),
                 pairing.error_max_micro,
             )?;
+            pairing.person_rows.map_or(Ok(()), |rows| rows.check(extra))?;
             if self.has_constant_base {
                 return Err(TaskError::Needs {
                     what: "a constant base",
@@ -101,6 +141,11 @@ impl Ranking {
             pairing: wire.pairing.as_ref().map(|pairing| Pairing {
                 scores: pairing.scores.clone(),
                 error_max_micro: pairing.error_max_micro,
+                person_rows: pairing.person_rows.map(|rows| PersonRows {
+                    negatives: rows.negatives,
+                    positives: rows.positives,
+                    negatives_percent: rows.negatives_percent,
+                }),
             }),
             structure: wire.structure.clone().map(Structure::from_wire).map(Box::new),
             edges: wire.edges.iter().map(|edges| edges.micro.clone()).collect(),
@@ -115,6 +160,11 @@ impl Ranking {
             pairing: self.pairing.as_ref().map(|pairing| wire::Pairing {
                 scores: pairing.scores.clone(),
                 error_max_micro: pairing.error_max_micro,
+                person_rows: pairing.person_rows.map(|rows| wire::PersonRows {
+                    negatives: rows.negatives,
+                    positives: rows.positives,
+                    negatives_percent: rows.negatives_percent,
+                }),
             }),
             structure: self.structure.as_deref().cloned().map(Structure::into_wire),
             edges: self

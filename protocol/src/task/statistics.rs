@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::contract::Contract;
 use super::kinds::{ScoreKind, Statistic};
-use super::ranking::{Pairing, Ranking};
+use super::ranking::{Pairing, PersonRows, Ranking};
 use super::scoring::{ExternalModel, PromptTask, SuppliedScore};
 use super::{
     METRIC_VERSION, PAIRED_VERSION, PERSON_VERSION, RECORDS_MAX, RELEASES_MAX, SCORER_VERSION, SLICES_MAX,
@@ -163,6 +163,14 @@ impl Statistics {
         self.extra.check()
     }
 
+    /// The most records that a report scores, whatever their labels.
+    #[must_use]
+    pub fn scored_max(&self) -> u32 {
+        let each = |rows: PersonRows| rows.negatives.saturating_add(rows.positives);
+        self.records_max
+            .saturating_mul(self.extra.person_rows().map_or(1, each))
+    }
+
     pub(super) fn from_wire(wire: wire::Statistics) -> Result<Self, TaskError> {
         let release = |r: &Vec<u8>| {
             RecordId::from_slice(r).map_err(|source| TaskError::Id {
@@ -242,6 +250,12 @@ impl Extra {
     #[must_use]
     pub fn pairing(&self) -> Option<&Pairing> {
         self.ranking.as_ref()?.pairing.as_ref()
+    }
+
+    /// The rows that a person contributes, if they are several.
+    #[must_use]
+    pub fn person_rows(&self) -> Option<PersonRows> {
+        self.pairing()?.person_rows
     }
 
     /// The lowest task version that can express these choices.

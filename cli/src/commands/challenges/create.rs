@@ -136,9 +136,8 @@ pub(in crate::commands) fn announce(
         add_field(&mut value, "name", &spec.name);
         add_field(&mut value, "run_time", run_time);
         add_field(&mut value, "join", join);
-    } else if let Some(gap) = created.plan.smallest_gap {
-        outlook =
-            format!("\n{gap}, if every expected report is full and the plan's default assumptions hold");
+    } else if let Some(gap) = created.plan.gap_text() {
+        outlook = format!("\n{gap}, if every expected report is full and the plan's other assumptions hold");
     }
     out.result(&value, || {
         format!(

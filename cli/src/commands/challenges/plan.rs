@@ -1,8 +1,10 @@
 //! `challenge plan`: what a challenge will show, before anything is signed.
 
+use std::path::Path;
+
 use anyhow::Context as _;
 use fieldmark_api::challenges::{
-    ChallengeSpec, EpsilonRow, GroupsCost, Plan, PlanRow, PlannedSites, Stage, StatisticRow,
+    ChallengeSpec, EpsilonRow, GroupsCost, Plan, PlanRow, PlannedSites, Similarity, Stage, StatisticRow,
 };
 use fieldmark_api::per_person;
 use fieldmark_fl::rehearsal::Assumed;
@@ -18,7 +20,7 @@ use crate::args::scopes::Fact;
 use crate::client::Client;
 use crate::commands::feedback::series;
 use crate::failure::Failure;
-use crate::output::{Output, add_field};
+use crate::output::{Output, add_field, causes};
 use crate::text;
 
 impl Assumptions {
@@ -101,9 +103,8 @@ pub(super) fn plan(global: &Global, args: &ChallengePlan, out: &Output) -> anyho
     if mistakes.iter().any(|mistake| !mistake.is_unknown) {
         file.refused(&mistakes, "invalid")?;
     }
-    let plan = Draft(spec)
-        .plan(&options)
-        .with_context(|| format!("{}: cannot plan the challenge", path.display()))?;
+    let knowing = client.as_ref().filter(|_| is_asked && mistakes.is_empty());
+    let plan = planned(knowing, (spec, args), options, out)?;
     let is_timed = is_asked && mistakes.is_empty() && spec.task.is_none() && spec.scoring.is_none();
     let forecast = match spec.feedback {
         Some(_) => offers::planned(spec)?,
@@ -139,6 +140,56 @@ pub(super) fn plan(global: &Global, args: &ChallengePlan, out: &Output) -> anyho
         out.note("The plan holds, but `fieldmark challenge create` would refuse this file:");
     }
     Ok(file.refused(&mistakes, "invalid")?)
+}
+
+/// The plan, with the models' correlation on the public rows unless one is stated. `client` is a node that knows the models.
+fn planned(
+    client: Option<&Client>,
+    (spec, args): (&ChallengeSpec, &ChallengePlan),
+    mut options: PlanOptions,
+    out: &Output,
+) -> anyhow::Result<Plan> {
+    let path = &args.spec.spec;
+    let public_rows = similarity(client, (spec, path), out);
+    if let Some(found) = public_rows.filter(|_| args.assumed.model_correlation.is_none()) {
+        options.assumed.model_correlation = found.correlation;
+    }
+    let plan = Draft(spec)
+        .plan(&options)
+        .with_context(|| format!("{}: cannot plan the challenge", path.display()))?;
+    let plan = Plan { public_rows, ..plan };
+    plan.gap_warning().iter().for_each(|warning| out.note(warning));
+    Ok(plan)
+}
+
+/// How alike the models are on the file's public rows, if it names any. If they cannot be run, a note says why.
+fn similarity(
+    client: Option<&Client>,
+    (spec, path): (&ChallengeSpec, &Path),
+    out: &Output,
+) -> Option<Similarity> {
+    let rows = path.with_file_name(spec.public_rows.as_ref().filter(|_| spec.models.len() > 1)?);
+    let ask = || {
+        let client = client.context("that needs a running node that knows the models")?;
+        let found = rows
+            .canonicalize()
+            .with_context(|| format!("cannot read {}", rows.display()))?;
+        let spec = ChallengeSpec {
+            public_rows: Some(found.to_string_lossy().into_owned()),
+            ..spec.clone()
+        };
+        run_time::fetch(client, &Vec::from_iter(Draft(&spec).releases().cloned()), out)?;
+        out.during("scoring the public rows", || {
+            client.post::<Option<Similarity>>("challenge-similarities", &spec)
+        })
+    };
+    let note = |error: &anyhow::Error| {
+        out.note(&format!(
+            "the models were not run on the public rows: {}",
+            causes(error)
+        ))
+    };
+    ask().inspect_err(note).ok()?.into_read()
 }
 
 fn heading(spec: &ChallengeSpec, plan: &Plan) -> String {
@@ -180,7 +231,7 @@ fn plan_text(spec: &ChallengeSpec, plan: &Plan) -> String {
     };
     let cells = |row| expected_cells(row, compares, is_ranked);
     let mut parts = vec![heading(spec, plan), plan.verdict.words.clone()];
-    parts.extend(plan.smallest_gap.map(|gap| gap.to_string()));
+    parts.extend(plan.gap_text());
     let epsilons = epsilons_table(&plan.epsilons, compares, is_ranked);
     let mut note = format!("± values are half-widths of 95% confidence intervals{assumed}");
     if let Some(sites) = &plan.sites {

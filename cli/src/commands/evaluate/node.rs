@@ -28,6 +28,7 @@ pub(super) fn asked(
     out: &Output,
 ) -> anyhow::Result<Option<Evaluated>> {
     if !args.runner.is_default()
+        || args.caps.added_to(MetricOptions::default()) != MetricOptions::default()
         || args.kinds.options() != KindOptions::default()
         || !reading::is_default(&args.reading)?
         || args

@@ -60,12 +60,11 @@ pub(crate) fn answers(
     let public = public.transpose()?.zip(edges::bins(&extra));
     let (answers, more) = models.ask(async |entrants| {
         if let Some((rows, bins)) = public {
-            let scores =
-                private_eval::public_scores(entrants, rows, (&extra, TASK_VERSION_MAX), bins).await?;
+            let found = private_eval::public_scores(entrants, rows, (&extra, TASK_VERSION_MAX), bins).await?;
             if let Some(ranking) = &mut extra.ranking {
                 // A rehearsal reads its sums with the cell scores of the file's task.
                 let pairing = ranking.pairing.clone();
-                knots::place(ranking, &scores, 0);
+                knots::place(ranking, &found.scores, 0);
                 ranking.pairing = pairing;
             }
         }

@@ -5,25 +5,30 @@ use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
 
 use super::super::{DELTA, Population, StudyError};
-use crate::cast::to_u64;
 use crate::interval::{Interval, Micro, Release, field_score};
 use crate::rank::{rank, simultaneous_deviations};
-use crate::registry::{Definition, Observation, Ranked, Setting, Tally, default_edges, knots};
+use crate::registry::{
+    Caps, Comparison, Definition, Observation, Ranked, Setting, Tally, default_edges, knots,
+};
 use crate::rehearsal::Noise;
 use crate::schema::{Details, Extra, RecordOutcome, Schema, SchemaParams, Statistics, ViewOutcome, pairs_of};
 
 const AGGREGATORS: u8 = 2;
+
+/// One observation for each model.
+type Row = Vec<Observation>;
 
 /// The choices of a studied task.
 #[derive(Clone, Copy, Debug)]
 pub struct Design<'a> {
     pub metric: &'static Definition,
     pub setting: Setting,
-    /// Public rows, each with an observation for every model.
-    pub public: &'a [Vec<Observation>],
+    pub public: &'a [Row],
     pub is_paired: bool,
-    /// The most that an error of a regression counts.
-    pub error_max: Option<f64>,
+    /// With a cap on a person's rows, each run of as many rows as it takes negative ones is a person.
+    pub caps: Caps,
+    /// Records are dealt out among so many slices.
+    pub slices: u16,
 }
 
 impl Design<'_> {
@@ -34,8 +39,12 @@ impl Design<'_> {
             ..Ranking::default()
         };
         let pairing = Pairing {
-            error_max_micro: self.error_max.map_or(0, |most| to_u64(most * 1e6)),
-            ..Pairing::default()
+            scores: Vec::new(),
+            error_max_micro: self.caps.error_max_micro.unwrap_or(0),
+            person_rows: self
+                .caps
+                .person_rows
+                .map(|rows| self.metric.person_rows(&self.setting, rows)),
         };
         knots::set_pairing(&mut ranking, self.is_paired.then_some(pairing));
         let scores = |model: usize| {
@@ -50,15 +59,54 @@ impl Design<'_> {
         ranking
     }
 
-    /// The observation as the exact metric counts it.
-    fn capped(&self, seen: Observation) -> Observation {
-        match (seen, self.error_max) {
-            (Observation::Value { target, predicted }, Some(most)) => Observation::Value {
-                target,
-                predicted: predicted.clamp(target - most, target + most),
-            },
-            _ => seen,
+    /// The units of a population, each with its slice and its rows.
+    fn units<'r>(&self, rows: &'r [Row]) -> impl Iterator<Item = (usize, &'r [Row])> + use<'r> {
+        let each = self.caps.person_rows.map_or(1, |[rows, _]| rows as usize);
+        (0..self.slices.into()).cycle().zip(rows.chunks_exact(each))
+    }
+
+    /// The rows of a unit that a report takes: the first of each class.
+    fn taken<'r>(&self, unit: &'r [Row]) -> impl Iterator<Item = &'r Row> + use<'r> {
+        let ([mut negatives, mut positives], positive) =
+            (self.caps.person_rows.unwrap_or([1; 2]), self.setting.positive);
+        unit.iter().filter(move |row| {
+            let truth = row.first().and_then(Observation::class).map(|class| class.truth);
+            let left = if truth == positive {
+                &mut positives
+            } else {
+                &mut negatives
+            };
+            left.checked_sub(1).map(|fewer| *left = fewer).is_some()
+        })
+    }
+
+    /// The exact comparison on each slice, of the rows that reports take or of all.
+    fn exact(&self, rows: &[Row], is_taken: bool) -> Vec<Comparison> {
+        let caps = Caps {
+            person_rows: None,
+            ..self.caps
+        };
+        let tally = Tally::capped(
+            self.setting,
+            Some(self.metric),
+            rows.first().map_or(0, Vec::len),
+            caps,
+        );
+        let mut slices = vec![tally; self.slices.into()];
+        for (slice, unit) in self.units(rows) {
+            let Some(tally) = slices.get_mut(slice) else {
+                continue;
+            };
+            tally.begin_record();
+            match is_taken {
+                true => self.taken(unit).for_each(|row| tally.add(row)),
+                false => unit.iter().for_each(|row| tally.add(row)),
+            }
         }
+        slices
+            .iter_mut()
+            .map(|tally| tally.compare(self.metric))
+            .collect()
     }
 }
 
@@ -86,54 +134,64 @@ pub struct Study {
 }
 
 impl Study {
-    /// Measures the population. Each row has an observation for every model.
+    /// Measures the population.
     ///
     /// # Errors
     /// The metric does not apply, or there are too many models.
-    pub fn new(design: &Design<'_>, rows: &[Vec<Observation>]) -> Result<Self, StudyError> {
+    pub fn new(design: &Design<'_>, rows: &[Row]) -> Result<Self, StudyError> {
         let models = rows.first().map_or(0, Vec::len);
         let ranking = design.ranking(models);
         let extra = Extra {
             ranked: Some(Ranked::stated(&ranking, design.setting)),
+            missing_views: design.slices > 1,
             ..Extra::PLAIN
         };
         let schema = Schema::new(&SchemaParams {
             models: u16::try_from(models).unwrap_or(u16::MAX),
-            slices: 1,
+            slices: design.slices,
             cap: 25_000,
             statistics: Statistics {
                 extra,
                 ..Statistics::default()
             },
         })?;
-        let mut exact = Tally::new(design.setting, [design.metric], models);
-        let mut population = Population::default();
-        for row in rows {
-            exact.begin_record();
-            exact.add(&Vec::from_iter(row.iter().map(|seen| design.capped(*seen))));
-            let view = |(model, seen): (usize, &Observation)| {
-                vec![Some(ViewOutcome {
+        let details = |slice: usize, row: &Row| {
+            let views = |(model, seen): (usize, &Observation)| {
+                let view = ViewOutcome {
                     observation: seen.binned(ranking.edges.get(model).map_or(&[], Vec::as_slice)),
                     ..ViewOutcome::default()
-                })]
+                };
+                Vec::from_iter((0..schema.slices()).map(|own| (own == slice).then_some(view)))
             };
-            let details = Details {
-                views: row.iter().enumerate().map(view).collect(),
+            Details {
+                views: row.iter().enumerate().map(views).collect(),
                 ..Details::default()
-            };
-            population.push(&schema, RecordOutcome::detailed(details))?;
+            }
+        };
+        let mut population = Population::default();
+        for (slice, unit) in design.units(rows) {
+            let mut rows = design.taken(unit).map(|row| details(slice, row));
+            let mut first = rows.next().unwrap_or_default();
+            rows.for_each(|row| first.other_rows.push(extra.ranked, &row));
+            population.push(&schema, RecordOutcome::detailed(first))?;
         }
-        let exact = exact.compare(design.metric);
+        let (taken, pooled) = (design.exact(rows, true), design.exact(rows, false));
+        let (units, slices) = (design.units(rows).count() as f64, f64::from(design.slices));
         let deviation = |(first, second): (u16, u16)| {
-            let found = exact.difference(first.into(), second.into());
-            found.map_or(f64::NAN, |found| {
-                found.standard_error * libm::sqrt(rows.len() as f64)
-            })
+            let of_slice = |slice: &Comparison| slice.difference(first.into(), second.into());
+            let errors = pooled
+                .iter()
+                .map(|slice| of_slice(slice).map_or(f64::NAN, |found| found.standard_error));
+            errors.fold(0.0, libm::hypot) / slices * libm::sqrt(units)
+        };
+        let truth = |model| {
+            let values = taken
+                .iter()
+                .map(|slice| slice.estimate(model).map_or(f64::NAN, |found| found.value));
+            values.sum::<f64>() / slices
         };
         Ok(Self {
-            truths: (0..models)
-                .map(|model| exact.estimate(model).map_or(f64::NAN, |found| found.value))
-                .collect(),
+            truths: (0..models).map(truth).collect(),
             deviations: pairs_of(schema.params().models).map(deviation).collect(),
             schema,
             population,
@@ -152,7 +210,7 @@ impl Study {
         })
     }
 
-    /// Runs challenges with up to 25,000 records.
+    /// Runs challenges with up to 25,000 records or persons.
     ///
     /// # Errors
     /// ε or the number of records is out of range.

@@ -16,18 +16,25 @@ const SETTING: Setting = Setting {
 
 /// A paired task with two slices, and its knots.
 fn task(metric: &Definition, setting: Setting, models: usize, error_max_micro: u64) -> (Schema, Vec<i32>) {
+    let pairing = task::Pairing {
+        error_max_micro,
+        ..task::Pairing::default()
+    };
+    task_with(metric, setting, models, pairing)
+}
+
+fn task_with(
+    metric: &Definition,
+    setting: Setting,
+    models: usize,
+    pairing: task::Pairing,
+) -> (Schema, Vec<i32>) {
     let mut ranking = task::Ranking {
         metric: metric.name.to_owned(),
         edges: vec![default_edges(setting.bins); if metric.is_binned() { models } else { 0 }],
         ..task::Ranking::default()
     };
-    knots::set_pairing(
-        &mut ranking,
-        Some(task::Pairing {
-            scores: Vec::new(),
-            error_max_micro,
-        }),
-    );
+    knots::set_pairing(&mut ranking, Some(pairing));
     let extra = Extra {
         ranked: Some(Ranked::stated(&ranking, setting)),
         missing_views: true,
@@ -49,24 +56,47 @@ fn task(metric: &Definition, setting: Setting, models: usize, error_max_micro: u
     )
 }
 
-/// The released vector of records that each have the same observations on both slices.
-fn vector((schema, knots): &(Schema, Vec<i32>), rows: &[Vec<Observation>]) -> Vec<i128> {
+/// A record that has the same observations on both slices.
+fn details(knots: &[i32], row: &[Observation]) -> Details {
     let view = |seen: &Observation| {
-        vec![
-            Some(ViewOutcome {
-                observation: seen.binned(knots),
-                ..ViewOutcome::default()
-            });
-            2
-        ]
+        let view = ViewOutcome {
+            observation: seen.binned(knots),
+            ..ViewOutcome::default()
+        };
+        vec![Some(view); 2]
     };
-    let outcome = |row: &Vec<Observation>| {
-        RecordOutcome::detailed(Details {
-            views: row.iter().map(view).collect(),
-            ..Details::default()
-        })
-    };
-    schema.release(&schema.measure(&Vec::from_iter(rows.iter().map(outcome))).unwrap())
+    Details {
+        views: row.iter().map(view).collect(),
+        ..Details::default()
+    }
+}
+
+/// The released vector of such records.
+fn vector((schema, knots): &(Schema, Vec<i32>), rows: &[Vec<Observation>]) -> Vec<i128> {
+    let outcomes = rows
+        .iter()
+        .map(|row| RecordOutcome::detailed(details(knots, row)));
+    schema.release(&schema.measure(&Vec::from_iter(outcomes)).unwrap())
+}
+
+/// Checks in integers that adding one unit, or exchanging it for another, stays within the sensitivity of every block.
+fn assert_bounded(schema: &Schema, [one, other]: &[Vec<i128>; 2]) {
+    assert!(schema.paired_blocks().count() >= 2);
+    for block in schema.blocks() {
+        let own = || (block.start..block.start + block.entries()).map(|at| (one[at], other[at]));
+        let added: i128 = own().map(|(one, _)| one * one).sum();
+        let exchanged: i128 = own().map(|(one, other)| (one - other).pow(2)).sum();
+        assert!(
+            added <= block.l2_squared().into(),
+            "{:?} {block:?}",
+            schema.params()
+        );
+        assert!(
+            exchanged <= block.l2_squared_exchanged().into(),
+            "{:?} {block:?}",
+            schema.params()
+        );
+    }
 }
 
 /// Even the true class may differ between models here, which no real record does.
@@ -108,18 +138,34 @@ proptest! {
             for &kind in metric.kinds {
                 let setting = Setting { kind, positive: (has_positive || metric.is_binned()).then_some(1), ..SETTING };
                 let task = task(metric, setting, models, 0);
-                let [one, other] = [&records[0], &records[1]].map(|record| {
+                let vectors = [&records[0], &records[1]].map(|record| {
                     vector(&task, &[record[..models].iter().map(|drawn| observation(kind, *drawn)).collect()])
                 });
-                prop_assert!(task.0.paired_blocks().count() >= 2);
-                for block in task.0.blocks() {
-                    let own = || (block.start..block.start + block.entries()).map(|at| (one[at], other[at]));
-                    let added: i128 = own().map(|(one, _)| one * one).sum();
-                    let exchanged: i128 = own().map(|(one, other)| (one - other).pow(2)).sum();
-                    prop_assert!(added <= block.l2_squared().into(), "{} {block:?}", metric.name);
-                    prop_assert!(exchanged <= block.l2_squared_exchanged().into(), "{} {block:?}", metric.name);
-                }
+                assert_bounded(&task.0, &vectors);
             }
+        }
+    }
+
+    #[test]
+    fn no_person_and_no_exchange_exceeds_the_sensitivity_of_any_block(
+        persons in [prop::collection::vec((record(), 1_usize..12), 1..6), prop::collection::vec((record(), 1_usize..12), 1..6)],
+        models in 2_usize..8,
+        rows_max in [1_u32..12, 1_u32..4],
+        agrees in any::<bool>(),
+    ) {
+        for metric in ALL.iter().filter(|metric| metric.check(&SETTING).is_ok() && metric.takes_person_rows(&SETTING)) {
+            let person_rows = Some(metric.person_rows(&SETTING, rows_max));
+            let (schema, knots) = task_with(metric, SETTING, models, task::Pairing { person_rows, ..task::Pairing::default() });
+            let vectors = persons.each_ref().map(|rows| {
+                let mut rows = rows.iter().flat_map(|(record, copies)| {
+                    let seen = |own: &(u16, u16, f32)| observation(Kind::Class, (if agrees { record[0].0 } else { own.0 }, own.1, own.2));
+                    std::iter::repeat_n(details(&knots, &Vec::from_iter(record[..models].iter().map(seen))), *copies)
+                });
+                let mut first = rows.next().unwrap();
+                rows.for_each(|row| first.other_rows.push(schema.params().statistics.extra.ranked, &row));
+                schema.release(&schema.measure(&[RecordOutcome::detailed(first)]).unwrap())
+            });
+            assert_bounded(&schema, &vectors);
         }
     }
 }

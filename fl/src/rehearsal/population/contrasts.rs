@@ -38,7 +38,7 @@ impl Population<'_> {
         mean.iter_mut()
             .zip(middles)
             .for_each(|(mean, middle)| *mean += middle as f64);
-        let radius = self.layout.radii(schema.models()).kept;
+        let kept = self.layout.radii(schema.models()).kept;
         for slice in 0..schema.slices() {
             let placements = self.placements_on(site, slice);
             for (table, group) in (0..self.layout.stratified_tables())
@@ -47,6 +47,11 @@ impl Population<'_> {
                 let Some((stratum, moments)) = self.moments(&placements, (table, group), weights) else {
                     continue;
                 };
+                let rows = self
+                    .layout
+                    .person_rows()
+                    .and_then(|rows| rows.get(stratum).copied());
+                let radius = kept * f64::from(rows.unwrap_or(1));
                 for (part, block) in schema.paired_blocks() {
                     let (values, unit) = match part {
                         PairedSum::Contrasts => (&moments.contrasts, radius),
@@ -54,8 +59,9 @@ impl Population<'_> {
                         PairedSum::Overflow => continue,
                     };
                     let sums = mean.iter_mut().skip(schema.paired_start(block, slice, stratum));
-                    sums.zip(values)
-                        .for_each(|(sum, value)| *sum += f64::from(block.per_record_max / 2) * value / unit);
+                    sums.zip(values).for_each(|(sum, value)| {
+                        *sum += f64::from(block.scale(stratum, 0).0 / 2) * value / unit
+                    });
                 }
             }
         }

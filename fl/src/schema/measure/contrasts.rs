@@ -6,22 +6,14 @@ use super::steps_of;
 use crate::registry::{Contrasts, Layout, PairedSum, Placement, quantised};
 
 impl Schema {
-    pub(super) fn add_paired(&self, details: &Details, sums: &mut [u64]) {
-        let layout = self
-            .params()
-            .statistics
-            .extra
-            .ranked
-            .and_then(|ranked| ranked.layout());
-        let Some(layout) = layout.filter(|_| self.block(Family::Paired(PairedSum::Contrasts)).is_some())
-        else {
+    pub(super) fn add_paired(&self, layout: &Layout, details: &Details, sums: &mut [u64]) {
+        if self.paired_blocks().next().is_none() {
             return;
-        };
-        self.centre_paired(1, sums);
+        }
         for slice in 0..self.slices() {
             let of_model = |model| Some(layout.placements(&details.view(model, slice)?.observation));
             if let Some(placements) = (0..self.models()).map(of_model).collect::<Option<Vec<_>>>() {
-                self.add_contrasts(&layout, slice, &placements, sums);
+                self.add_contrasts(layout, slice, &placements, sums);
             }
         }
     }
@@ -33,8 +25,12 @@ impl Schema {
             .map(|(_, block)| block)
             .filter(|block| block.centred)
         {
-            let values = sums.iter_mut().skip(block.start).take(block.entries());
-            values.for_each(|value| *value += records * u64::from(block.per_record_max / 2));
+            let values = sums
+                .iter_mut()
+                .zip(self.entries())
+                .skip(block.start)
+                .take(block.entries());
+            values.for_each(|(value, entry)| *value += records * u64::from(entry.per_record_max / 2));
         }
     }
 
@@ -51,22 +47,32 @@ impl Schema {
             let Some((stratum, _)) = placement else { continue };
             let score = |own: &[Placement]| own.get(table).copied().flatten().map_or(0.0, |(_, score)| score);
             let scores = by_model.iter().map(|own| score(own.as_ref()));
-            let contrasts = Contrasts::new(scores, layout.radii(self.models()));
-            for (part, block) in self.paired_blocks() {
-                let values = sums
-                    .iter_mut()
-                    .skip(self.paired_start(block, slice, *stratum))
-                    .take(block.cells);
-                let add =
-                    |(value, steps): (&mut u64, i32)| *value = value.saturating_add_signed(steps.into());
-                let steps = block.per_record_max / 2;
-                match part {
-                    PairedSum::Contrasts => values.zip(quantised(contrasts.values(), steps)).for_each(add),
-                    PairedSum::Products => values.zip(quantised(contrasts.products(), steps)).for_each(add),
-                    PairedSum::Overflow => {
-                        values.for_each(|value| *value += steps_of(contrasts.overflow, block.per_record_max))
-                    }
-                }
+            self.add_scores(layout, (slice, *stratum), scores, sums);
+        }
+    }
+
+    /// Adds the contrasts of the models' scores, each from 0 to 1, to a stratum of a slice.
+    pub(super) fn add_scores(
+        &self,
+        layout: &Layout,
+        (slice, stratum): (usize, usize),
+        scores: impl Iterator<Item = f64>,
+        sums: &mut [u64],
+    ) {
+        let contrasts = Contrasts::new(scores, layout.radii(self.models()));
+        for (part, block) in self.paired_blocks() {
+            let values = sums
+                .iter_mut()
+                .skip(self.paired_start(block, slice, stratum))
+                .take(block.cells);
+            let add = |(value, steps): (&mut u64, i32)| *value = value.saturating_add_signed(steps.into());
+            let (most, _) = block.scale(stratum, 0);
+            match part {
+                PairedSum::Contrasts => values.zip(quantised(contrasts.values(), most / 2)).for_each(add),
+                PairedSum::Products => values
+                    .zip(quantised(contrasts.products(), most / 2))
+                    .for_each(add),
+                PairedSum::Overflow => values.for_each(|value| *value += steps_of(contrasts.overflow, most)),
             }
         }
     }

@@ -1,23 +1,19 @@
 //! What a record adds to tables: the cell that each of its views falls into, and sums in steps.
 
+use super::super::Family;
 use super::super::block::{Block, ExtraTable, STEPS, SUM_STEPS};
 use super::super::outcome::{Details, ViewOutcome};
 use super::super::{LOG_LOSS_MAX, Schema, Statistic};
 use crate::cast::{to_u64, to_usize};
+use crate::registry::Layout;
 
 impl Schema {
     /// Adds a record's views to the sums of the ranking metric.
-    pub(super) fn add_ranked(&self, details: &Details, values: &mut [u64]) {
-        let Some(layout) = self
-            .params()
-            .statistics
-            .extra
-            .ranked
-            .and_then(|ranked| ranked.layout())
-        else {
-            return;
-        };
-        for (copy, cells) in values.chunks_mut(layout.cells()).enumerate() {
+    pub(super) fn add_ranked(&self, layout: &Layout, details: &Details, sums: &mut [u64]) {
+        let values = self
+            .block(Family::Ranked)
+            .and_then(|block| sums.get_mut(block.start..block.start + block.entries()));
+        for (copy, cells) in values.unwrap_or_default().chunks_mut(layout.cells()).enumerate() {
             if let Some(view) = details.view(copy / self.slices(), copy % self.slices()) {
                 layout.add(&view.observation, cells);
             }

@@ -100,6 +100,45 @@ impl std::fmt::Display for SmallestGap {
     }
 }
 
+/// How alike the models of a challenge are on its public rows.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct Similarity {
+    /// The number of rows that were scored.
+    pub rows: usize,
+    /// The mean rank correlation between two models, weighted towards probable positives.
+    pub correlation: f64,
+    /// By how much the best model leads the next; absent unless the rows have labels of both classes.
+    pub gap: Option<f64>,
+}
+
+impl Plan {
+    /// The smallest detectable gap, and the correlation that it rests on.
+    #[must_use]
+    pub fn gap_text(&self) -> Option<String> {
+        let (gap, correlation) = (self.smallest_gap?, self.model_correlation);
+        let source = match self.public_rows {
+            Some(found) if (found.correlation - correlation).abs() < 1e-9 => "on the public rows",
+            _ => "assumed",
+        };
+        Some(format!(
+            "{gap}, at a correlation of {correlation:.2} between models ({source})"
+        ))
+    }
+
+    /// A warning if the two best models differ by less on the public rows than the challenge will detect.
+    #[must_use]
+    pub fn gap_warning(&self) -> Option<String> {
+        let (found, least) = (self.public_rows?, self.smallest_gap?.private);
+        found.gap.filter(|gap| *gap < least).map(|gap| {
+            format!(
+                "warning: on the {} public rows, the two best models differ by {gap:.4}, which is less than the {least:.4} that \
+                 this challenge detects; so few rows give only a rough gap, but consider more records or a larger epsilon",
+                found.rows
+            )
+        })
+    }
+}
+
 /// Expected results of a challenge, computed before it is signed.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Plan {
@@ -115,6 +154,12 @@ pub struct Plan {
     pub gap: f64,
     /// Assumed correlation between views of a record.
     pub view_correlation: f64,
+    /// Correlation between models: assumed, or that of `public_rows`.
+    #[serde(default)]
+    pub model_correlation: f64,
+    /// Present if the models were run on the challenge's public rows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub public_rows: Option<Similarity>,
     /// With a ranking metric, what is assumed of the models. Scores and half-widths are then in the unit of that metric.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub assumptions: Option<String>,

@@ -35,6 +35,14 @@ section! {
         /// limit.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub windows_per_person: Option<u32>,
+        /// With `per_person` and a metric of a `positive` class: the usual number of a person's rows, up to 64. So many negative rows
+        /// of each person count. Default: one negative and one positive row if the metric does not depend on the prevalence, as
+        /// auroc and recall do not; otherwise one random row.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub rows_per_person: Option<u32>,
+        /// The same for their positive rows. Default: 2, but at most `rows_per_person`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub positives_per_person: Option<u32>,
         /// Maximum number of source records per report.
         pub records_max: u32 => "260",
         /// Length of the window in seconds, from its opening.

@@ -27,7 +27,7 @@ fn chosen(table: &str) -> BTreeMap<PersonId, f64> {
         Ok::<_, DataError>(())
     };
     file.roster(&SECRET).unwrap().each(first).unwrap();
-    let file = file.restricted_to(records.into_iter().collect());
+    let file = file.restricted_to(RecordSet::of_persons([records]));
     let sources = file.records_with(&SECRET).unwrap().map(Result::unwrap);
     sources
         .map(|source| {

@@ -299,6 +299,7 @@ mod tests {
             metric: Some(metric.into()),
             positive: positive.map(Into::into),
             threshold: threshold.parse().ok(),
+            ..MetricOptions::default()
         };
         let found = compared("data", &mut samples, &options).map_err(|error| error.message)?;
         Ok(format!(

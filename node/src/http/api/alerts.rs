@@ -176,6 +176,7 @@ fn measure(
         metric: ask.metric.clone(),
         positive: ask.positive.clone(),
         threshold: ask.threshold,
+        ..MetricOptions::default()
     };
     let mut info = MetricInfo {
         label: ask.metric.clone().unwrap_or_default(),

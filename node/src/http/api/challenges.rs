@@ -3,7 +3,7 @@
 use fieldmark_api::challenges::{
     AbortChallenge, AbortedChallenge, ChallengeAbort, ChallengeDetail, ChallengeEntry, ChallengeMistakes,
     ChallengeRow, ChallengeSeat, ChallengeSpec, Challenges, CreatedChallenge, Mode, ModelSpeed, ModelSpeeds,
-    Recurring, ShowWindow, SliceText,
+    Plan, Recurring, ShowWindow, Similarity, SliceText,
 };
 use fieldmark_api::series::{SeriesRow, StoppedSeries};
 use fieldmark_ledger::batch::{self, BatchView};
@@ -19,7 +19,7 @@ use fieldmark_node_core::specs::spec_file::Refused;
 use fieldmark_node_core::views::board;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::Read;
-use fieldmark_protocol::task::{Eligibility, ExternalModel};
+use fieldmark_protocol::task::{Eligibility, ExternalModel, Task};
 use fieldmark_protocol::trust::TrustPolicy;
 
 use super::committee;
@@ -131,6 +131,34 @@ pub(crate) async fn check(
     .await
 }
 
+/// Runs the models of an unsigned challenge on its public rows. Returns null if they cannot be compared there.
+#[utoipa::path(post, path = "/challenge-similarities", responses((status = OK, body = Option<Similarity>), Failure))]
+pub(crate) async fn similarity(
+    handle: NodeHandle,
+    Json(spec): Json<ChallengeSpec>,
+) -> JsonResult<Option<Similarity>> {
+    let Some(path) = spec.public_rows.clone() else {
+        return Ok(Json(None));
+    };
+    let task = unsigned_task(&handle, spec).await?;
+    Ok(Json(
+        Box::pin(private_eval::similarity(&handle, &task, path)).await?,
+    ))
+}
+
+/// The task that a challenge would have if it were signed now.
+pub(super) async fn unsigned_task(handle: &NodeHandle, spec: ChallengeSpec) -> Result<Task, Failure> {
+    super::read_with(handle, move |node, store| {
+        let (spec, _) = private_eval::runnable(node, &spec)?;
+        let mistakes = Draft(&spec).mistakes();
+        if !mistakes.is_empty() {
+            return Err(Refused::Mistakes(mistakes).into());
+        }
+        Ok(Draft(&spec).resolve(store, now_ms()).map_err(Refused::from)?.0)
+    })
+    .await
+}
+
 const DEFAULT_EDGES: &str = "warning: this window uses the default bin edges, so its binning error may be large. Later windows take \
     their edges from its result. To fit the edges of releases from the start, name a few hundred public rows with `public_rows` or --public-rows";
 
@@ -144,7 +172,7 @@ pub(crate) async fn create(
     let is_risk_accepted = spec.allow_open_early_close;
     let public_rows = spec.public_rows.clone();
     let traffic = fieldmark_node_core::series::feedback::Traffic::of(&spec);
-    let (mut task, challenge, plan) = super::read_with(&handle, move |node, store| {
+    let (mut task, challenge, spec) = super::read_with(&handle, move |node, store| {
         let (spec, unrunnable) = private_eval::runnable(node, &spec)?;
         let draft = Draft(&spec);
         let (task, challenge) = draft.signable(store, &operator, now_ms)?;
@@ -155,12 +183,21 @@ pub(crate) async fn create(
         if !unrunnable.is_empty() {
             return Err(Refused::Mistakes(unrunnable).into());
         }
-        let plan = draft.plan(&PlanOptions::default()).map_err(Refused::from)?;
-        Ok((task, challenge, plan))
+        Ok((task, challenge, spec))
     })
     .await?;
-    Box::pin(private_eval::place_edges(&handle, &mut task, public_rows)).await?;
+    let public_rows = Box::pin(private_eval::place_edges(&handle, &mut task, public_rows)).await?;
+    let mut options = PlanOptions::default();
+    if let Some(found) = public_rows {
+        options.assumed.model_correlation = found.correlation;
+    }
+    let plan = super::read(&handle, move |_| {
+        Ok(Draft(&spec).plan(&options).map_err(Refused::from)?)
+    })
+    .await?;
+    let plan = Plan { public_rows, ..plan };
     let mut notes = committee::for_operator(&handle, &task).await?;
+    notes.extend(plan.gap_warning().filter(|_| task.recurrence.is_none()));
     notes.extend(crate::home::Config::beyond_defaults(&task));
     notes.extend(edges::has_default(&task.statistics).then(|| DEFAULT_EDGES.to_owned()));
     if board::is_open_early_close(&task) && !is_risk_accepted {

@@ -8,8 +8,6 @@ use fieldmark_api::series::LeftChallenge;
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_node_core::io::{Command, CommandError, Dataset, Reply, SeriesCommand};
 use fieldmark_node_core::series::contributor::{self, Contribution, State as Step};
-use fieldmark_node_core::specs::challenges::Draft;
-use fieldmark_node_core::specs::spec_file::Refused;
 use fieldmark_node_core::{privacy::datasets, registry::blobs, series::consent};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::StoreError;
@@ -200,15 +198,7 @@ pub(crate) async fn planned_run_time(
     handle: NodeHandle,
     Json(spec): Json<ChallengeSpec>,
 ) -> JsonResult<RunTime> {
-    let (task, _) = super::read_with(&handle, move |node, store| {
-        let (spec, _) = private_eval::runnable(node, &spec)?;
-        let mistakes = Draft(&spec).mistakes();
-        if !mistakes.is_empty() {
-            return Err(Refused::Mistakes(mistakes).into());
-        }
-        Ok(Draft(&spec).resolve(store, now_ms()).map_err(Refused::from)?)
-    })
-    .await?;
+    let task = super::challenges::unsigned_task(&handle, spec).await?;
     timed(&handle, &task, None).await
 }
 

@@ -51,6 +51,7 @@ pub(crate) async fn traffic_report(
         metric: ask.metric,
         positive: ask.positive,
         threshold: ask.threshold,
+        ..MetricOptions::default()
     };
     let settings = Settings {
         types: ask

@@ -220,6 +220,7 @@ pub(crate) async fn evaluate(handle: NodeHandle, Json(evaluate): Json<Evaluate>)
             metric: evaluate.metric,
             positive: evaluate.positive,
             threshold: evaluate.threshold,
+            ..fieldmark_results::MetricOptions::default()
         },
         ..Run::default()
     };

@@ -83,6 +83,13 @@ impl Question<'_> {
         })
     }
 
+    /// Whether a target is the task's positive class; `None` if it is none of its classes.
+    pub(in crate::private_eval) fn is_positive(&self, target: &Target) -> Option<bool> {
+        let (label, classes) = (target.class()?, &self.extra.classes);
+        let class = self.rules.class(whole_number(label).unwrap_or(label), classes)?;
+        Some(class == classes.get(usize::from(self.extra.positive?))?)
+    }
+
     /// The outcome of a model that gave no usable prediction: the worst, in every metric.
     pub(in crate::private_eval) fn failed(&self, decoder: &Decoder, source: &Source) -> ViewOutcome {
         ViewOutcome {

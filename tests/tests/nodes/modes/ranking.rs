@@ -83,6 +83,9 @@ fn a_challenge_ranks_by_auroc_where_accuracy_ties() -> Result<()> {
         &["private data source"],
     )?;
     draft("perfect", "public")?;
+    let plan = network.ask(OPERATOR, "challenge plan risk.toml")?;
+    assert_eq!(at(&plan, "/model_correlation")?, 0.0);
+    assert_eq!(at(&plan, "/public_rows/rows")?, RECORDS);
     network.create_drafted("risk")?;
 
     fs::write(network.path("scores.csv"), "id,reversed,perfect\nr1000,1,1\n")?;

@@ -15,8 +15,8 @@ use fieldmark_protocol::proof::{Entry, Proof};
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::submission::Rule;
 use fieldmark_protocol::task::{
-    ExternalModel, Pairing, PromptTask, Ranking, SCORER_VERSION, ScoreKind, Statistic, Step, SuppliedScore,
-    TargetRange, Task, Training,
+    ExternalModel, Extra, Pairing, PersonRows, PromptTask, Ranking, SCORER_VERSION, ScoreKind, Statistic,
+    Step, SuppliedScore, TargetRange, Task, Training,
 };
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{Kind, Record, RecordId, SecretKey};
@@ -183,6 +183,31 @@ fn both_verifiers_compute_the_same_scores_for_every_layout() -> Result<()> {
     Ok(())
 }
 
+/// A task as it is, with paired sums, and with several rows of a person.
+fn with_paired(extra: Extra, metric: &registry::Definition) -> [Extra; 3] {
+    let paired = |person_rows: Option<PersonRows>| {
+        let mut paired = extra.clone();
+        paired.per_person = person_rows.is_some();
+        if let Some(ranking) = &mut paired.ranking {
+            ranking.has_constant_base = false;
+            let pairing = Pairing {
+                scores: Vec::new(),
+                error_max_micro: if metric.has_errors() { 300_000 } else { 0 },
+                person_rows,
+            };
+            knots::set_pairing(ranking, Some(pairing));
+        }
+        paired
+    };
+    let rows = PersonRows {
+        negatives: 3,
+        positives: 2,
+        negatives_percent: 30,
+    };
+    let (records, persons) = (paired(None), paired(Some(rows)));
+    [extra, records, persons]
+}
+
 #[test]
 #[ignore = "slow: downloads Python packages"]
 fn both_verifiers_compute_the_same_scores_for_every_ranking_metric() -> Result<()> {
@@ -227,23 +252,12 @@ fn both_verifiers_compute_the_same_scores_for_every_ranking_metric() -> Result<(
             (extra.score, extra.target_range, extra.missing_views) = (ScoreKind::Graded, None, true);
             extra.collected = [Statistic::Unlabelled].into();
         }
-        let mut paired = extra.clone();
-        if let Some(ranking) = &mut paired.ranking {
-            ranking.has_constant_base = false;
-            let error_max_micro = if metric.has_errors() { 300_000 } else { 0 };
-            knots::set_pairing(
-                ranking,
-                Some(Pairing {
-                    scores: Vec::new(),
-                    error_max_micro,
-                }),
-            );
-        }
         let is_valid = |extra: &_| Ranked::of(extra).is_some_and(|ranked| ranked.metric().is_ok());
-        for extra in [extra, paired].into_iter().filter(is_valid) {
+        for extra in with_paired(extra, metric).into_iter().filter(is_valid) {
             let (proof, board) = released(|task| {
+                let is_comparison = metric.is_binned() && !extra.per_person;
                 task.statistics.extra = extra;
-                task.training = metric.is_binned().then_some(Training {
+                task.training = is_comparison.then_some(Training {
                     campaign: RecordId::new([1; 32]),
                     step: Step::Comparison,
                 });

@@ -90,10 +90,14 @@ pub(super) fn add_measures(
             models: 2,
             ..statistics_params(statistics)
         };
-        ranking::pair(&mut extra, 0, |paired| {
-            params.statistics.extra = extra_params(paired);
-            ranking::fits(&params, 1)
-        });
+        ranking::pair(
+            &mut extra,
+            fieldmark_protocol::task::Pairing::default(),
+            |paired| {
+                params.statistics.extra = extra_params(paired);
+                ranking::fits(&params, 1)
+            },
+        );
     }
     statistics.extra = extra;
     Ok(())

@@ -88,6 +88,8 @@ impl Draft<'_> {
             assumptions: self.assumptions(&rehearsed),
             smallest_gap: smallest_gap(&rehearsed)?,
             view_correlation: options.assumed.view_correlation,
+            model_correlation: options.assumed.model_correlation,
+            public_rows: None,
             expected,
             statistics: statistics(&schema),
             verdict: told.verdict(&rehearsed, &sites, options)?,

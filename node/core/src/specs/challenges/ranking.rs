@@ -2,13 +2,13 @@
 
 use fieldmark_api::boards::{Fixed, RankingMetric, score_label};
 use fieldmark_fl::registry::{
-    self, ACCURACY, BINS_DEFAULT, Definition, Kind, KindInfo, Needs, Ranked, default_edges, knots,
+    self, ACCURACY, BINS_DEFAULT, Caps, Definition, Kind, KindInfo, Needs, Ranked, default_edges, knots,
 };
 use fieldmark_fl::rehearsal::{Assumed, Expected, Noise, Rehearsed, Site};
 use fieldmark_fl::schema::{ENTRIES_MAX, Schema, SchemaParams};
 use fieldmark_protocol::release::{ClassScores, Release, TensorSpec};
 use fieldmark_protocol::submission::Admission;
-use fieldmark_protocol::task::{BINS_MAX, Extra, Pairing, Ranking, Task};
+use fieldmark_protocol::task::{BINS_MAX, Extra, PERSON_ROWS_MAX, Pairing, PersonRows, Ranking, Task};
 
 use super::scoring::invalid;
 use super::{Draft, SpecError, edges, structure};
@@ -94,18 +94,12 @@ impl Keys<'_> {
 }
 
 /// Adds paired sums, if the task's metric can have them. `fits` says whether a report has room for such a task.
-pub(crate) fn pair(extra: &mut Extra, error_max_micro: u64, fits: impl FnOnce(&Extra) -> bool) {
+pub(crate) fn pair(extra: &mut Extra, pairing: Pairing, fits: impl FnOnce(&Extra) -> bool) {
     let mut paired = extra.clone();
     let can_be_paired =
         |ranking: &&mut Ranking| Definition::named(&ranking.metric).is_some_and(Definition::can_be_paired);
     if let Some(ranking) = paired.ranking.as_mut().filter(can_be_paired) {
-        knots::set_pairing(
-            ranking,
-            Some(Pairing {
-                scores: Vec::new(),
-                error_max_micro,
-            }),
-        );
+        knots::set_pairing(ranking, Some(pairing));
         if fits(&paired) {
             *extra = paired;
         }
@@ -164,13 +158,59 @@ impl Draft<'_> {
                 );
             }
         };
+        let person_rows = self.person_rows(extra)?;
         if self.paired != Some(false) {
-            let is_required = self.paired.is_some() || self.error_max.is_some();
-            pair(extra, error_max_micro, |paired| {
-                is_required || self.has_room(paired)
-            });
+            let is_required = self.paired.is_some()
+                || self.error_max.is_some()
+                || self.rows_per_person.or(self.positives_per_person).is_some();
+            let pairing = Pairing {
+                scores: Vec::new(),
+                error_max_micro,
+                person_rows,
+            };
+            pair(extra, pairing, |paired| is_required || self.has_room(paired));
         }
         Ok(())
+    }
+
+    /// The rows that the ranking metric takes from a person, if they are several.
+    fn person_rows(&self, extra: &Extra) -> Result<Option<PersonRows>, SpecError> {
+        let metric = self.keys().definition().zip(Ranked::of(extra));
+        let metric = metric.filter(|(metric, ranked)| metric.takes_person_rows(&ranked.setting));
+        let obstacle = match metric {
+            _ if !self.per_person => Some("applies to persons only; add `per_person = true`, or remove it"),
+            _ if self.feedback.is_some() => {
+                Some("a feedback window takes one request of each person; remove it")
+            }
+            _ if self.paired == Some(false) => Some("needs paired sums; remove `paired = false`"),
+            None => Some("needs a `positive` class and a metric such as auroc, average-precision or f1"),
+            Some(_) => None,
+        };
+        for (key, rows) in [
+            ("rows_per_person", self.rows_per_person),
+            ("positives_per_person", self.positives_per_person),
+        ] {
+            match (rows, obstacle) {
+                (Some(_), Some(obstacle)) => return invalid(key, obstacle),
+                (None | Some(1..=PERSON_ROWS_MAX), _) => {}
+                (Some(rows), None) => {
+                    return invalid(
+                        key,
+                        format!("must be between 1 and {PERSON_ROWS_MAX}, found {rows}"),
+                    );
+                }
+            }
+        }
+        Ok(metric
+            .filter(|_| obstacle.is_none())
+            .and_then(|(metric, Ranked { setting, .. })| {
+                // One row of each class would change the prevalence.
+                let usual = metric.ignores_prevalence(&setting).then_some([1, 1]);
+                Some(metric.person_rows(
+                    &setting,
+                    Caps::rows(self.rows_per_person, self.positives_per_person).or(usual)?,
+                ))
+            }))
     }
 
     /// Whether a report has room for these sums. Later windows keep them, so a series that gains models by itself needs spare room.
@@ -227,11 +267,7 @@ pub fn describe(extra: &Extra) -> Option<RankingMetric> {
     let lower_is_better = metric.is_some_and(|metric| metric.sign() < 0.0);
     let applied = threshold.filter(|_| metric.is_none_or(|metric| metric.needs == Needs::Prediction));
     label.extend(applied.map(|threshold| format!(" at threshold {}", threshold.to_f64())));
-    let error_max = extra
-        .pairing()
-        .map(|pairing| pairing.error_max_micro)
-        .filter(|most| *most > 0);
-    label.extend(error_max.map(|most| format!(" with errors capped at {}", most as f64 / 1e6)));
+    label.extend(Ranked::of(extra).map(|ranked| ranked.caps().qualifier()));
     label.extend(lower_is_better.then_some(" (lower is better)"));
     let (min, max) = metric.map_or((0.0, 1.0), |metric| metric.range);
     let [min, max] = [min, max].map(|end| end.is_finite().then(|| Fixed::from_f64(end)));
@@ -288,7 +324,13 @@ pub fn assumptions(extra: &Extra, assumed: &Assumed) -> String {
         }
         _ => format!("{classes} equally frequent classes"),
     };
-    format!("{metric} for models with an AUROC of {score}, on {labels}")
+    let rows = extra
+        .person_rows()
+        .map_or_else(String::new, |rows| match rows.negatives {
+            1 => " and one row for each person (state `rows_per_person` if they have more)".to_owned(),
+            rows => format!(" and {rows} independent rows for each person"),
+        });
+    format!("{metric} for models with an AUROC of {score}, on {labels}{rows}")
 }
 
 /// An expected half-width: a percentage, or a number in the unit of a ranking metric.

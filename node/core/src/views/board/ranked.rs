@@ -115,12 +115,17 @@ fn curves(
             .map(|point| point.map(|at| Fixed::from_f64(at).to_f64()))
             .collect()
     };
+    let is_distorted = Reader::of(release).is_some_and(|ranked| ranked.distorts_prevalence());
     let shown = all.into_iter().map(|(slice, found)| SliceCurves {
         slice,
         curves: Curves {
             roc: rounded(&found.roc),
-            precision_recall: rounded(&found.precision_recall),
-            calibration: if has_probabilities {
+            precision_recall: if is_distorted {
+                Vec::new()
+            } else {
+                rounded(&found.precision_recall)
+            },
+            calibration: if has_probabilities && statistics.extra.person_rows().is_none() {
                 rounded(&found.calibration)
             } else {
                 Vec::new()

@@ -119,7 +119,7 @@ fn every_metric_of_models_can_rank_a_challenge_and_a_campaign() {
         };
         let mut compared = comparison_metric(&campaign, &spec.classes, Extra::default()).unwrap();
         assert_eq!(Ranked::of(&compared), Ranked::of(&unpaired));
-        pair(&mut compared, 0, |_| true);
+        pair(&mut compared, Pairing::default(), |_| true);
         assert_eq!(Ranked::of(&compared), Ranked::of(&task.statistics.extra));
     }
     for keys in ["", "metric = 'accuracy'", "metric = 'brier-score'"] {
@@ -200,6 +200,57 @@ fn a_capped_error_is_named_and_detects_smaller_gaps() {
     );
     let extra = Draft(&spec(&format!("{rmse}\nerror_max = 250"))).extra().unwrap();
     assert_eq!(label(&extra), "RMSE with errors capped at 250 (lower is better)");
+}
+
+#[test]
+fn persons_contribute_rows_of_each_class() {
+    let of = |keys: &str| spec(&format!("{CLASSES}\nper_person = true\n{keys}"));
+    for (keys, expected) in [
+        ("metric = 'auroc'", Some([1, 1, 30])),
+        ("metric = 'recall'", Some([1, 1, 30])),
+        ("metric = 'auroc'\nrows_per_person = 10", Some([10, 2, 15])),
+        (
+            "metric = 'f1'\nrows_per_person = 10\npositives_per_person = 3",
+            Some([10, 3, 50]),
+        ),
+        ("metric = 'specificity'", Some([1, 1, 85])),
+        ("metric = 'f1'", None),
+        ("metric = 'average-precision'", None),
+        ("metric = 'auroc'\npaired = false", None),
+    ] {
+        let rows = Draft(&of(keys)).extra().unwrap().person_rows();
+        assert_eq!(
+            rows.map(|rows| [rows.negatives, rows.positives, rows.negatives_percent]),
+            expected,
+            "{keys}"
+        );
+    }
+    for keys in [
+        "rows_per_person = 10",
+        "metric = 'brier'\nrows_per_person = 10",
+        "metric = 'auroc'\nrows_per_person = 65",
+        "metric = 'auroc'\nrows_per_person = 10\npaired = false",
+    ] {
+        assert_eq!(
+            Draft(&of(keys)).extra().unwrap_err().key(),
+            "rows_per_person",
+            "{keys}"
+        );
+    }
+    let [one, ten] =
+        ["paired = true", "rows_per_person = 10"].map(|keys| of(&format!("metric = 'auroc'\n{keys}")));
+    assert_eq!(
+        label(&Draft(&ten).extra().unwrap()),
+        "AUROC of 'fraud' on up to 10 negative and 2 positive rows per person"
+    );
+    let [one, ten] = [one, ten].map(|spec| {
+        Draft(&spec)
+            .plan(&PlanOptions::default())
+            .unwrap()
+            .smallest_gap
+            .unwrap()
+    });
+    assert!(ten.private < one.private / 2.0, "{one:?} {ten:?}");
 }
 
 #[test]
