@@ -24,7 +24,7 @@ pub(crate) use draw::below;
 pub use draw::{Attendance, Window, uniform};
 pub use expect::{Expected, NEEDED_CHANCE, PairChance, least, mean};
 pub use noise::{Noise, NoiseSampler};
-pub use similarity::{leading_gap, score_correlation};
+pub use similarity::{score_correlation, sorted_values};
 
 /// Rates are kept this far from 0 and 1.
 const RATE_MARGIN: f64 = 0.005;

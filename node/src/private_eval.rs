@@ -51,7 +51,7 @@ mod trusted;
 
 pub use answers::{Answers, answers};
 pub use edges::{open_public_rows, public_scores};
-pub(crate) use edges::{place_edges, similarity};
+pub(crate) use edges::{place_edges, postpone, similarity};
 use heads::Step;
 use judge::Question;
 pub use runnable::kind_of;

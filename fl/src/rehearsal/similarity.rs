@@ -46,12 +46,12 @@ pub fn score_correlation(scores: &[Vec<f32>]) -> Option<f64> {
     Some(mean(pairs).clamp(0.0, 1.0))
 }
 
-/// By how much the best model leads the next in a curve metric, on the rows whose class is known. `None` without both classes.
-pub fn leading_gap(
+/// The models' values of a curve metric in ascending order, on the rows whose class is known. `None` without both classes.
+pub fn sorted_values(
     metric: &'static Definition,
     scores: &[Vec<f32>],
     is_positive: &[Option<bool>],
-) -> Option<f64> {
+) -> Option<Vec<f64>> {
     scores
         .iter()
         .all(|own| own.len() == is_positive.len())
@@ -77,7 +77,7 @@ pub fn leading_gap(
     let values = (0..scores.len()).map(|model| Some(comparison.estimate(model)?.value));
     let mut values = values.collect::<Option<Vec<_>>>()?;
     values.sort_unstable_by(f64::total_cmp);
-    values.last_chunk().map(|[next, best]| best - next)
+    Some(values)
 }
 
 #[cfg(test)]
@@ -96,14 +96,20 @@ mod tests {
     }
 
     #[test]
-    fn the_gap_needs_both_classes() {
+    fn values_need_both_classes() {
         let scores = [
             vec![1.0, 2.0, 3.0, 4.0, 0.0],
             vec![1.0, 3.0, 2.0, 4.0, 9.0],
             vec![4.0, 3.0, 2.0, 1.0, 0.0],
         ];
         let classes = [Some(false), Some(false), Some(true), Some(true), None];
-        assert!((leading_gap(&AUROC, &scores, &classes).unwrap() - 0.25).abs() < 1e-9);
-        assert_eq!(leading_gap(&AUROC, &scores, &[Some(false); 5]), None);
+        let values = sorted_values(&AUROC, &scores, &classes).unwrap();
+        assert!(
+            values
+                .iter()
+                .zip([0.0, 0.75, 1.0])
+                .all(|(found, exact)| (found - exact).abs() < 1e-9)
+        );
+        assert_eq!(sorted_values(&AUROC, &scores, &[Some(false); 5]), None);
     }
 }

@@ -36,6 +36,12 @@ pub const fn unit(per_person: bool) -> &'static str {
     if per_person { "person" } else { "source record" }
 }
 
+/// What a task counts.
+#[must_use]
+pub const fn units(per_person: bool) -> &'static str {
+    if per_person { "persons" } else { "records" }
+}
+
 /// What a task's confidence intervals mean, as a clause.
 #[must_use]
 pub const fn intervals(per_person: bool) -> &'static str {

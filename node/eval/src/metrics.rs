@@ -102,11 +102,11 @@ impl Metrics {
     /// Computes one metric at a time, because the comparison by an area takes memory for each record.
     #[must_use]
     pub fn finish(self) -> MetricResults {
-        let (plan, mut overall, mut slices) = (self.plan, self.overall, self.slices);
+        let (mut plan, mut overall, mut slices) = (self.plan, self.overall, self.slices);
         let (mut summary, mut notes, mut ranks) = (plan.summary.clone(), plan.notes(), Vec::new());
-        if plan.caps.person_rows.is_some() && self.chosen.is_empty() {
+        if self.chosen.is_empty() && plan.caps.person_rows.take().is_some() {
             notes.push(
-                "warning: no row has a person, so every row counts in full; name their column with --person"
+                "warning: no row has a person, so every row counts in full; evaluate models on a dataset with --person"
                     .to_owned(),
             );
         }

@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use fieldmark_api::challenges::Similarity;
-use fieldmark_fl::registry::{Definition, Observation, knots};
-use fieldmark_fl::rehearsal::{leading_gap, score_correlation};
+use fieldmark_fl::registry::{AUROC, Definition, Observation, knots};
+use fieldmark_fl::rehearsal::{mean, score_correlation, sorted_values};
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::privacy::datasets;
 use fieldmark_node_core::specs::challenges::edges;
@@ -32,11 +32,24 @@ pub struct PublicScores {
 
 impl PublicScores {
     fn similarity(&self, extra: &Extra) -> Option<Similarity> {
+        let values = |metric| sorted_values(metric, &self.scores, &self.is_positive);
+        let auroc = values(&AUROC).map(|all| mean(all.into_iter()));
+        // If the models put the positive class last, the labels are coded in another way.
+        let is_labelled = auroc.is_some_and(|auroc| auroc > 0.5);
+        let ranked = Definition::named(extra.metric())
+            .filter(|_| is_labelled)
+            .and_then(values);
+        let classes = self
+            .is_positive
+            .iter()
+            .flatten()
+            .map(|is_positive| f64::from(u8::from(*is_positive)));
         Some(Similarity {
             rows: self.is_positive.len(),
             correlation: score_correlation(&self.scores)?,
-            gap: Definition::named(extra.metric())
-                .and_then(|metric| leading_gap(metric, &self.scores, &self.is_positive)),
+            auroc,
+            prevalence: is_labelled.then(|| mean(classes)),
+            gap: ranked.and_then(|all| all.last_chunk().map(|[next, best]| best - next)),
         })
     }
 }
@@ -53,12 +66,17 @@ pub(crate) async fn place_edges(
         // External models cannot be run, and keep their edges.
         knots::place(ranking, &found.scores, fixed);
     }
+    postpone(task);
+    Ok(found.similarity(&task.statistics.extra))
+}
+
+/// Moves a window that has opened while its task was prepared, so that it keeps its length.
+pub(crate) fn postpone(task: &mut Task) {
     if task.training.is_none() {
         let late_ms = now_ms().saturating_sub(task.opens_at_ms);
         task.opens_at_ms += late_ms;
         task.closes_at_ms = task.closes_at_ms.saturating_add(late_ms);
     }
-    Ok(found.similarity(&task.statistics.extra))
 }
 
 /// How alike a task's models are on public rows.

@@ -137,7 +137,15 @@ pub(in crate::commands) fn announce(
         add_field(&mut value, "run_time", run_time);
         add_field(&mut value, "join", join);
     } else if let Some(gap) = created.plan.gap_text() {
-        outlook = format!("\n{gap}, if every expected report is full and the plan's other assumptions hold");
+        let assumed = created
+            .plan
+            .assumptions
+            .as_deref()
+            .map(|words| format!(", and is for the {}", text::plain(words)));
+        outlook = format!(
+            "\n{gap}\nThat assumes full reports{}.",
+            assumed.unwrap_or_default()
+        );
     }
     out.result(&value, || {
         format!(

@@ -142,7 +142,7 @@ pub(super) fn plan(global: &Global, args: &ChallengePlan, out: &Output) -> anyho
     Ok(file.refused(&mistakes, "invalid")?)
 }
 
-/// The plan, with the models' correlation on the public rows unless one is stated. `client` is a node that knows the models.
+/// The plan, with what the public rows show unless an option states it. `client` is a node that knows the models.
 fn planned(
     client: Option<&Client>,
     (spec, args): (&ChallengeSpec, &ChallengePlan),
@@ -151,8 +151,14 @@ fn planned(
 ) -> anyhow::Result<Plan> {
     let path = &args.spec.spec;
     let public_rows = similarity(client, (spec, path), out);
-    if let Some(found) = public_rows.filter(|_| args.assumed.model_correlation.is_none()) {
-        options.assumed.model_correlation = found.correlation;
+    if let Some(found) = public_rows {
+        let (stated, shown) = (&args.assumed, Draft(spec).informed(options.assumed, found));
+        options.assumed = Assumed {
+            score: stated.score.unwrap_or(shown.score),
+            prevalence: stated.prevalence.unwrap_or(shown.prevalence),
+            model_correlation: stated.model_correlation.unwrap_or(shown.model_correlation),
+            ..shown
+        };
     }
     let plan = Draft(spec)
         .plan(&options)
@@ -179,17 +185,17 @@ fn similarity(
             ..spec.clone()
         };
         run_time::fetch(client, &Vec::from_iter(Draft(&spec).releases().cloned()), out)?;
-        out.during("scoring the public rows", || {
-            client.post::<Option<Similarity>>("challenge-similarities", &spec)
-        })
+        let ask = || client.post::<Option<Similarity>>("challenge-similarities", &spec);
+        let found = out.during("scoring the public rows", ask)?.into_read();
+        found.context("a model gives all of them the same score, or fails on some")
     };
     let note = |error: &anyhow::Error| {
         out.note(&format!(
-            "the models were not run on the public rows: {}",
+            "the models were not compared on the public rows: {}",
             causes(error)
         ))
     };
-    ask().inspect_err(note).ok()?.into_read()
+    ask().inspect_err(note).ok()
 }
 
 fn heading(spec: &ChallengeSpec, plan: &Plan) -> String {

@@ -227,7 +227,12 @@ fn facts_text(board: &Board, disclosures: &Disclosures) -> String {
             "companies",
             format!("{} (minimum {})", board.contributors, board.min_batch),
         ),
-        ("records (with privacy noise)", estimate(board.records)),
+        (
+            board
+                .per_person
+                .map_or("records (with privacy noise)", |_| "persons (with privacy noise)"),
+            estimate(board.records),
+        ),
         ("unlabelled", unlabelled.unwrap_or_default()),
         ("unlabelled fraction", text::optional(board.unlabelled_rate())),
         ("previous window", text::optional(board.previous)),

@@ -49,7 +49,7 @@ impl PairDifference {
 
     /// What is known although the difference is not significant; `None` if it is.
     #[must_use]
-    pub fn undecided(&self, [first, second]: [&str; 2]) -> Option<String> {
+    pub fn undecided(&self, [first, second]: [&str; 2], units: &str) -> Option<String> {
         let Estimate { lo, hi, .. } = self.difference;
         if lo.0 > 0 || hi.0 < 0 {
             return None;
@@ -58,9 +58,9 @@ impl PairDifference {
         let most = (hi.to_f64().max(-lo.to_f64()) * 1e4).ceil() / 1e4;
         let needed = match self.records_needed {
             Some(records) => {
-                format!("About {records} records in all would detect a gap of the estimated size.")
+                format!("About {records} {units} in all would detect a gap of the estimated size.")
             }
-            None => "The estimated gap is too small for more records to detect it.".to_owned(),
+            None => format!("A gap of the estimated size is too small to detect even with more {units}."),
         };
         Some(format!(
             "{first} and {second} differ by at most {most:.4}. {needed}"
@@ -83,7 +83,10 @@ impl Board {
     #[must_use]
     pub fn undecided(&self) -> Option<String> {
         let (second, pair) = self.against_best().next()?;
-        pair.undecided([&self.first()?.name, &second.name])
+        pair.undecided(
+            [&self.first()?.name, &second.name],
+            crate::per_person::units(self.per_person.is_some()),
+        )
     }
 
     /// Whether the records are divided into slices. A task always has one, which is then all of them.

@@ -107,7 +107,11 @@ pub struct Similarity {
     pub rows: usize,
     /// The mean rank correlation between two models, weighted towards probable positives.
     pub correlation: f64,
-    /// By how much the best model leads the next; absent unless the rows have labels of both classes.
+    /// The models' mean AUROC; absent unless the rows have labels of both classes.
+    pub auroc: Option<f64>,
+    /// The fraction of positive rows; absent unless that AUROC is above 0.5.
+    pub prevalence: Option<f64>,
+    /// By how much the best model leads the next; absent in the same cases.
     pub gap: Option<f64>,
 }
 
@@ -125,10 +129,17 @@ impl Plan {
         ))
     }
 
-    /// A warning if the two best models differ by less on the public rows than the challenge will detect.
+    /// A warning if the two best models differ by less on the public rows than the challenge will detect, or if the labels there
+    /// cannot be right.
     #[must_use]
     pub fn gap_warning(&self) -> Option<String> {
         let (found, least) = (self.public_rows?, self.smallest_gap?.private);
+        if let (Some(auroc), None) = (found.auroc, found.prevalence) {
+            return Some(format!(
+                "warning: the labels of the public rows were ignored, because the models have an AUROC of {auroc:.2} on them; \
+                 write them as the names of the classes"
+            ));
+        }
         found.gap.filter(|gap| *gap < least).map(|gap| {
             format!(
                 "warning: on the {} public rows, the two best models differ by {gap:.4}, which is less than the {least:.4} that \

@@ -40,7 +40,8 @@ section! {
         /// auroc and recall do not; otherwise one random row.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub rows_per_person: Option<u32>,
-        /// The same for their positive rows. Default: 2, but at most `rows_per_person`.
+        /// The same for their positive rows; without `rows_per_person`, also for their negative ones. Default: 2, but at most
+        /// `rows_per_person`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub positives_per_person: Option<u32>,
         /// Maximum number of source records per report.

@@ -189,13 +189,16 @@ pub(crate) async fn create(
     let public_rows = Box::pin(private_eval::place_edges(&handle, &mut task, public_rows)).await?;
     let mut options = PlanOptions::default();
     if let Some(found) = public_rows {
-        options.assumed.model_correlation = found.correlation;
+        options.assumed = Draft(&spec).informed(options.assumed, found);
     }
     let plan = super::read(&handle, move |_| {
         Ok(Draft(&spec).plan(&options).map_err(Refused::from)?)
     })
     .await?;
     let plan = Plan { public_rows, ..plan };
+    if public_rows.is_some() {
+        private_eval::postpone(&mut task);
+    }
     let mut notes = committee::for_operator(&handle, &task).await?;
     notes.extend(plan.gap_warning().filter(|_| task.recurrence.is_none()));
     notes.extend(crate::home::Config::beyond_defaults(&task));

@@ -7,6 +7,7 @@ use fieldmark_api::challenges::{
 use fieldmark_api::failure::Refusal;
 use fieldmark_fl::privacy::meaning::Meaning;
 use fieldmark_fl::privacy::{Delta, Relation, epsilon_of};
+use fieldmark_fl::registry::Ranked;
 use fieldmark_ledger::series::Series;
 use fieldmark_ledger::{catalogue, identity};
 use fieldmark_node_core::aggregation::params;
@@ -224,7 +225,14 @@ fn leaves(task: &Task) -> Result<ReportSize, Failure> {
     let part = |name: &str, numbers: usize| ReportPart {
         name: name.to_owned(),
         numbers,
-        words: words(name).to_owned(),
+        words: match Ranked::of(&task.statistics.extra).filter(|_| name == "metric") {
+            Some(ranked) => format!(
+                "{}{}",
+                words(name),
+                ranked.caps().qualifier().replacen(' ', ", ", 1)
+            ),
+            None => words(name).to_owned(),
+        },
     };
     let rows = vdaf.schema().into_iter().flat_map(statistics);
     let mut parts = Vec::from_iter(rows.map(|row| part(&row.name, row.entries)));
@@ -244,6 +252,7 @@ fn words(name: &str) -> &'static str {
         ("paired", _) => "score variance across records, and differences between models",
         ("calibration", _) => "mean confidence of each model",
         ("metric", _) => "the sums of the ranking metric, such as confusion counts or score histograms",
+        ("differences", _) => "how the models differ in that metric, and the products of those differences",
         ("update", _) => "clipped gradients or features; the comparison sends scores instead",
         ("views", _) => "record count per slice",
         (_, Some(Statistic::Confusion)) => "confusion matrix: counts by true and predicted class",

@@ -86,6 +86,11 @@ fn a_challenge_ranks_by_auroc_where_accuracy_ties() -> Result<()> {
     let plan = network.ask(OPERATOR, "challenge plan risk.toml")?;
     assert_eq!(at(&plan, "/model_correlation")?, 0.0);
     assert_eq!(at(&plan, "/public_rows/rows")?, RECORDS);
+    assert!(
+        at(&plan, "/public_rows/auroc")?
+            .as_f64()
+            .is_some_and(|mean| (mean - 0.5).abs() < 1e-6)
+    );
     network.create_drafted("risk")?;
 
     fs::write(network.path("scores.csv"), "id,reversed,perfect\nr1000,1,1\n")?;

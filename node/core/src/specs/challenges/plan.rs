@@ -4,7 +4,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use fieldmark_api::challenges::SmallestGap;
+use fieldmark_api::challenges::{Similarity, SmallestGap};
+use fieldmark_api::per_person;
 use fieldmark_fl::cast::to_u64;
 use fieldmark_fl::metrics::guide;
 use fieldmark_fl::privacy::{self, Delta};
@@ -43,6 +44,24 @@ pub struct PlanOptions {
 }
 
 impl Draft<'_> {
+    /// Replaces assumptions by what the public rows show. The score leaves room for the gaps between the models.
+    #[must_use]
+    pub fn informed(&self, assumed: Assumed, found: Similarity) -> Assumed {
+        let reach = assumed.gap * self.models.len() as f64 / 2.0;
+        let auroc = found
+            .prevalence
+            .and(found.auroc)
+            .map(|auroc| (auroc * 100.0).round() / 100.0);
+        Assumed {
+            model_correlation: found.correlation,
+            score: auroc.map_or(assumed.score, |auroc| {
+                auroc.min(((1.0 - reach) * 100.0).floor() / 100.0)
+            }),
+            prevalence: found.prevalence.unwrap_or(assumed.prevalence),
+            ..assumed
+        }
+    }
+
     /// What to expect of the challenge.
     ///
     /// # Errors
@@ -317,8 +336,9 @@ impl Draft<'_> {
             (Some(metric), gap) => format!("{gap:.4} in {}", metric.title),
             (None, gap) => format!("{:.1} points", gap * 100.0),
         };
+        let unit = per_person::units(self.per_person);
         let apart = format!(
-            "with {records} records and ε = {epsilon}, a gap of {gap} between adjacently ranked models is detected with"
+            "with {records} {unit} and ε = {epsilon}, a gap of {gap} between adjacently ranked models is detected with"
         );
         let dishonest = rehearsed.sites.iter().filter(|site| site.dishonest).count();
         let harm = match dishonest {
@@ -336,10 +356,10 @@ impl Draft<'_> {
             return format!("separable: {apart} {chance} probability{harm}");
         }
         let needed = match (verdict.records_needed, verdict.epsilon_needed) {
-            (Some(records), Some(epsilon)) => format!("{records} records or ε = {epsilon} needed"),
+            (Some(records), Some(epsilon)) => format!("{records} {unit} or ε = {epsilon} needed"),
             (Some(records), None) => {
                 let most = EPSILON_MICRO.1 / 1_000_000;
-                format!("{records} records needed (raising ε, even to {most}, is not enough)")
+                format!("{records} {unit} needed (raising ε, even to {most}, is not enough)")
             }
             (None, Some(epsilon)) => format!("ε = {epsilon} needed"),
             (None, None) => "neither more records nor a larger ε is enough".to_owned(),
