@@ -254,12 +254,12 @@ fn tied_models_rarely_have_a_winner() -> Outcome {
 #[ignore = "slow: simulated challenges"]
 fn the_method_holds_on_tables_that_did_not_guide_it() -> Outcome {
     check(&[
-        ("visits", "auroc", Plain, 9.0),
-        ("visits", "auroc", Shifted, 9.0),
-        ("visits", "f1", Plain, 9.0),
-        ("visits", "average-precision", Plain, 9.0),
-        ("premium", "auroc", Plain, 9.0),
-        ("price", "rmse", Plain, 9.0),
-        ("flights", "auroc", Plain, 9.0),
+        ("visits", "auroc", Plain, 1.45),
+        ("visits", "auroc", Shifted, 2.35),
+        ("visits", "f1", Plain, 1.2),
+        ("visits", "average-precision", Plain, 1.6),
+        ("premium", "auroc", Plain, 1.8),
+        ("price", "rmse", Plain, 1.2),
+        ("flights", "auroc", Plain, 3.2),
     ])
 }

@@ -30,7 +30,8 @@ impl Caps {
             .error_max_micro
             .map(|most| format!(" with errors capped at {}", most as f64 / 1e6));
         let rows = self.person_rows.map(|[negatives, positives]| {
-            format!(" on up to {negatives} negative and {positives} positive rows per person")
+            let rows = if positives == 1 { "row" } else { "rows" };
+            format!(" on up to {negatives} negative and {positives} positive {rows} per person")
         });
         errors.into_iter().chain(rows).collect()
     }

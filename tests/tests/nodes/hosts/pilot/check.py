@@ -59,12 +59,14 @@ def check_leaderboard(rows):
     assert (board["metric"], board["contributors"], board["eligibility"]) == ("auroc", 3, "invited")
     assert abs(board["records"]["value"] - rows.customer_id.nunique()) < 100
     assert list(by_name(board["models"])) == ["fraud-b", "fraud-a"]
-    persons = rows.drop_duplicates("customer_id")
-    resamples = [persons.sample(frac=1, replace=True, random_state=seed) for seed in range(60)]
+    # A customer contributes one row of each class.
+    weight = 1 / rows.groupby(["customer_id", "fraud"]).id.transform("size")
+    customers, names = pd.factorize(rows.customer_id)
+    resamples = np.random.default_rng(0).poisson(size=(60, len(names)))
     for name, model in by_name(board["models"]).items():
-        expected = roc_auc_score(rows.fraud, rows[name], sample_weight=rows.weight)
+        expected = roc_auc_score(rows.fraud, rows[name], sample_weight=weight)
         half = compare(name, model, expected, model["metrics"][0]["binning_error"])
-        sampling = 1.96 * np.std([roc_auc_score(sample.fraud, sample[name]) for sample in resamples])
+        sampling = 1.96 * np.std([roc_auc_score(rows.fraud, rows[name], sample_weight=weight * times[customers]) for times in resamples])
         print(f"  half-width {half:.3f}; bootstrap over customers, without noise or bins, {sampling:.3f}")
         assert sampling < half < 0.08
         proved = by_name(verified["board"]["models"])[name]
