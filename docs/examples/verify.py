@@ -433,8 +433,10 @@ class Layout:
             try:
                 if not ranking.pairing:
                     return ranking.value(sums, 6 * deviation, model)
-                least, rows_min, half = 6 * deviation / sqrt(self.models), max(3 * deviation, 3 * of_negatives, 1e-9), len(sums) // 2
-                further = 6 * max(of_negatives - deviation, 0) / sqrt(self.models * (half if ranking.shape == "histogram" else 1))
+                least, rows_min = 6 * deviation / sqrt(self.models), max(3 * deviation, 3 * of_negatives, 1e-9)
+                half = len(sums) // 2
+                summed = half if ranking.shape == "histogram" else 1
+                further = 6 * max(of_negatives - deviation, 0) / sqrt(self.models * summed)
                 ranking.value([one - further for one in sums[:half]] + sums[half:], least, model, rows_min)
                 return ranking.value(sums, least, model, rows_min)
             except ZeroDivisionError:

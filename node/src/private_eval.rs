@@ -185,7 +185,7 @@ pub(crate) fn input_warnings(node: &NodeHandle, task: &Task, data: &Dataset) -> 
 }
 
 /// The persons of a dataset, with the records that a task may take from each. It blocks.
-pub(crate) fn roster(task: &Task, file: &DatasetFile, secret: &[u8; 32]) -> Result<Roster, CommandError> {
+fn roster(task: &Task, file: &DatasetFile, secret: &[u8; 32]) -> Result<Roster, CommandError> {
     let statistics = &task.statistics;
     let question = Question::new(&statistics.slices, &statistics.extra, task.version).reading(file.reading());
     let is_positive = |target: &_| question.is_positive(target);

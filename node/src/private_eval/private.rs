@@ -150,11 +150,12 @@ pub(super) async fn measure(
         };
     };
     let mut sums = empty_sums(node, &task)?;
-    let file = persons::restrict(
+    let file = persons::restrict_by(
         node,
         (batch, &task),
         (&data, prepared.open(node, &data).await?),
         1,
+        super::roster,
     )
     .await?;
     let watched = node

@@ -82,9 +82,23 @@ pub(crate) fn carry(
 /// each person.
 pub(crate) async fn restrict(
     node: &NodeHandle,
+    report: (BatchId, &Task),
+    dataset: (&Dataset, DatasetFile),
+    training_max: usize,
+) -> Result<DatasetFile, CommandError> {
+    restrict_by(node, report, dataset, training_max, |_, file, secret| {
+        file.roster(secret).map_err(invalid)
+    })
+    .await
+}
+
+/// The same with the function that reads the roster.
+pub(crate) async fn restrict_by(
+    node: &NodeHandle,
     (batch, task): (BatchId, &Task),
     (data, file): (&Dataset, DatasetFile),
     training_max: usize,
+    roster: fn(&Task, &DatasetFile, &[u8; 32]) -> Result<Roster, CommandError>,
 ) -> Result<DatasetFile, CommandError> {
     let sample = Sample::of(&node.store, batch.task, task).map_err(storage)?;
     if !sample::is_needed(data, sample.size) {
@@ -99,7 +113,7 @@ pub(crate) async fn restrict(
     };
     let (node, data, task) = (node.clone(), data.clone(), task.clone());
     blocking(move || {
-        let roster = crate::private_eval::roster(&task, &file, &node.home.dataset_secret)?;
+        let roster = roster(&task, &file, &node.home.dataset_secret)?;
         if let Some(admission) = own.admission {
             admit(&node, &roster, &data.source, admission)?;
         }

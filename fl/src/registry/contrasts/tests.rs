@@ -1,3 +1,5 @@
+//! The sensitivity of the paired blocks, and what the reader makes of them without noise.
+
 use proptest::prelude::*;
 
 use super::*;

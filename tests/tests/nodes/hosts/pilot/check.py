@@ -66,7 +66,9 @@ def check_leaderboard(rows):
     for name, model in by_name(board["models"]).items():
         expected = roc_auc_score(rows.fraud, rows[name], sample_weight=weight)
         half = compare(name, model, expected, model["metrics"][0]["binning_error"])
-        sampling = 1.96 * np.std([roc_auc_score(rows.fraud, rows[name], sample_weight=weight * times[customers]) for times in resamples])
+        sampling = 1.96 * np.std(
+            [roc_auc_score(rows.fraud, rows[name], sample_weight=weight * times[customers]) for times in resamples]
+        )
         print(f"  half-width {half:.3f}; bootstrap over customers, without noise or bins, {sampling:.3f}")
         assert sampling < half < 0.08
         proved = by_name(verified["board"]["models"])[name]
