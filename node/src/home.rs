@@ -15,6 +15,9 @@
 //! api-port      the port in approvers' links, reused after a restart
 //! users.lock    locked by programs that a node runs for (`node run --exit-when-unused`)
 //! ledger/       RocksDB       blobs/   blob store
+//! store-mark    how far the store has advanced (see `home/ledger.rs`)
+//! last-settings/  copies of the settings files (see `home/settings.rs`)
+//! last-backup   time of the latest backup, in milliseconds since 1970
 //! features/     cached features of private datasets, mode 0700 (see `features/cache.rs`)
 //! heads/        fingerprints of the rows that base heads were fitted on (see `fingerprint.rs`)
 //! network.toml, peers.toml, ports.toml   how it is reached (see `home/network.rs`)
@@ -32,9 +35,11 @@ mod declined;
 mod error;
 mod files;
 mod identity;
+mod ledger;
 mod membership;
 mod network;
 mod policy;
+mod settings;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -50,7 +55,8 @@ pub use address::{Endpoint, is_occupied};
 pub use audit::now_ms;
 pub use config::{Config, FORMAT, MachinePolicy, Role};
 pub use error::HomeError;
-pub use identity::{Backup, BackupError, PASSPHRASE_CHARS_MIN, RestoreError, StateKey};
+pub use identity::{Backup, BackupError, PASSPHRASE_CHARS_MIN, RestoreError, Restored, StateKey};
+pub(crate) use ledger::MarkFile;
 pub use membership::ReceivedInvite;
 pub use network::{Network, Ports, parse_address};
 pub(crate) use network::{is_announceable, is_host};
@@ -151,6 +157,10 @@ impl Home {
     pub fn open(dir: &Path) -> Result<Self, HomeError> {
         let config = Self::config_of(dir)?;
         files::check_mode(dir)?;
+        settings::check(dir, network::SETTINGS)?;
+        if !files::is_there(&dir.join(TRUST))? {
+            return Err(HomeError::damaged(&dir.join(TRUST), "the file is missing"));
+        }
         let key = |name: &str| files::read_secret(&dir.join(name));
         Ok(Self {
             identity: SecretKey::from_seed(&*key(IDENTITY)?),
@@ -170,6 +180,7 @@ impl Home {
     /// # Errors
     /// As [`Home::open`], of `config.toml`.
     pub fn config_of(dir: &Path) -> Result<Config, HomeError> {
+        settings::check(dir, CONFIG)?;
         let path = dir.join(CONFIG);
         if !files::is_there(&path)? {
             return Err(HomeError::Missing { path: dir.to_owned() });

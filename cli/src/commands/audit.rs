@@ -9,11 +9,8 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use fieldmark_api::audit::{AuditChain, AuditEvent};
-use fieldmark_ledger::store::MemoryStore;
-use fieldmark_ledger_rocks::RocksStore;
 use fieldmark_node::home::Home;
 use fieldmark_node_core::kernel::audit::{Reader, Verifier, first_since};
-use fieldmark_protocol::machine::Read;
 
 use crate::args::Global;
 use crate::args::audit::{Audit, AuditFormat};
@@ -33,10 +30,10 @@ pub(crate) fn audit(global: &Global, args: &Audit, out: &Output) -> anyhow::Resu
         return verify_file(path, args, out);
     }
     let home = Home::open(&data_dir(global)?)?;
-    let mut store = snapshot(&home)?;
+    let mut store = home.snapshot()?;
     if !home.settings().are_logged(&*store)? {
         events::try_log(&home, AuditEvent::Settings, out);
-        store = snapshot(&home)?;
+        store = home.snapshot()?;
     }
     let from = args.since.map(|since_ms| first_since(&*store, 0, since_ms));
     let mut reader = Reader::new(&*store, from.transpose()?.unwrap_or(0))?;
@@ -52,15 +49,6 @@ pub(crate) fn audit(global: &Global, args: &Audit, out: &Output) -> anyhow::Resu
         reader.verifier.require(head.clone());
     }
     report(&reader.finish()?, "the audit log", out)
-}
-
-/// The store as it is now.
-pub(super) fn snapshot(home: &Home) -> anyhow::Result<Box<dyn Read>> {
-    // Opening would create a missing ledger, and the node would no longer notice that it was lost.
-    Ok(match home.has_ledger() {
-        true => Box::new(RocksStore::read_only(&home.ledger_dir())?),
-        false => Box::new(MemoryStore::new()),
-    })
 }
 
 fn print(mut reader: Reader<'_>, format: AuditFormat, out: &Output) -> anyhow::Result<()> {

@@ -8,11 +8,11 @@ use std::path::Path;
 use anyhow::Context as _;
 use fieldmark_api::audit::AuditEvent;
 use fieldmark_api::identities::Spent;
-use fieldmark_node::home::{Backup, BackupError, Home, HomeError, StateKey, now_ms};
+use fieldmark_node::home::{Backup, BackupError, Home, HomeError, Restored, StateKey, now_ms};
 use fieldmark_node_core::series::restore::reconciled;
 use serde_json::json;
 
-use super::audit::{events, snapshot};
+use super::audit::events;
 use super::identity::known;
 use super::invite::data_option;
 use super::passphrase::passphrase;
@@ -27,6 +27,7 @@ use crate::text;
 pub(crate) fn backup(global: &Global, args: &BackupFile, out: &Output) -> anyhow::Result<()> {
     let (known, path) = (known(global)?, &args.file);
     let home = Home::open(&data_dir(global)?)?;
+    home.check_settings()?;
     if path.symlink_metadata().is_ok() {
         return Err(taken(path).into());
     }
@@ -47,12 +48,24 @@ pub(crate) fn backup(global: &Global, args: &BackupFile, out: &Output) -> anyhow
         state: Some(state.clone()),
     };
     let text = backup.seal(&passphrase(args.passphrase_file.as_deref(), true)?)?;
+    let made_at_ms = now_ms();
     write_new(path, |file| {
         events::try_log(&home, AuditEvent::Backup, out);
         file.write_all(text.as_bytes()).map_err(BackupError::Io)?;
-        let made_at_ms = now_ms();
-        Ok(state.write(&home, (&*snapshot(&home)?, made_at_ms), file)?)
+        let store = home.snapshot()?;
+        if reconciled(&*store)?.is_err() {
+            out.warning(
+                "this node's budgets are incomplete, and so are those in this backup; keep your earlier backups, and make another \
+                 after `fieldmark budget reconcile`",
+            );
+        }
+        Ok(state.write(&home, (&*store, made_at_ms), file)?)
     })?;
+    if let Err(error) = home.record_backup(made_at_ms) {
+        out.warning(&format!(
+            "the backup is complete, but its time was not recorded: {error}"
+        ));
+    }
     let file = std::path::absolute(path).context("cannot resolve the file's path")?;
     let value = json!({ "identity": known.identity, "file": file });
     out.result(&value, || {
@@ -63,7 +76,7 @@ pub(crate) fn backup(global: &Global, args: &BackupFile, out: &Output) -> anyhow
     })?;
     out.note(
         "Store the file on another machine and keep the passphrase separately: anyone who has both can sign as you.\n\
-         The backup has the privacy budgets, consents, access grants, audit log and policy.toml as they are now, so repeat it \
+         The backup has the privacy budgets, consents, access grants, audit log and settings as they are now, so repeat it \
          regularly. It does not include data files, recorded traffic, subscriptions or models.",
     );
     Ok(())
@@ -106,16 +119,21 @@ pub(crate) fn restore(global: &Global, args: &Restore, out: &Output) -> anyhow::
     let passphrase = passphrase(args.backup.passphrase_file.as_deref(), false)?;
     let mut backup = Backup::open(&text, &passphrase).with_context(failed)?;
     backup.state.take_if(|_| args.identity_only);
-    let home = Home::restore(&dir, &backup, &mut state, local_user())?;
+    let Restored {
+        home,
+        has_budgets,
+        has_settings,
+    } = Home::restore(&dir, &backup, &mut state, local_user())?;
     let (identity, node_key) = (home.identity.public(), home.node_key.public());
     let data = std::path::absolute(&dir).context("cannot resolve the path of the data directory")?;
-    let has_budgets = reconciled(&*snapshot(&home)?)?.is_err();
     let value = json!({
         "identity": identity,
         "node_key": node_key,
         "data": data,
         "spent": backup.spent,
         "has_budgets": has_budgets,
+        "has_settings": has_settings,
+        "machine_settings": home.machine_settings(),
     });
     out.result(&value, || {
         text::fields(&[
@@ -126,6 +144,7 @@ pub(crate) fn restore(global: &Global, args: &Restore, out: &Output) -> anyhow::
         ])
     })?;
     out.note(&after_restoring(&backup, has_budgets, &data_option(global)));
+    report_settings(&home, has_settings, out);
     if home.approvers().is_ok_and(|names| !names.is_empty()) {
         out.note(
             "Approvers and approvals are those of the backup. Before you reconcile, check `fieldmark approver list` and \
@@ -133,6 +152,24 @@ pub(crate) fn restore(global: &Global, args: &Restore, out: &Output) -> anyhow::
         );
     }
     Ok(())
+}
+
+/// Names the settings that were not restored, or that may not fit this machine.
+fn report_settings(home: &Home, has_settings: bool, out: &Output) {
+    let machine = home.machine_settings().join(", ");
+    if !has_settings {
+        out.warning(
+            "config.toml and network.toml were not restored, so settings such as `epsilon_max`, `outbound_only` and the retention \
+             of traffic have their defaults; set them again before you start the node",
+        );
+    } else if machine.is_empty() {
+        out.note("The settings in config.toml and network.toml are restored.");
+    } else {
+        out.warning(&format!(
+            "check these restored settings in config.toml and network.toml, which were chosen for the old machine: {machine}. \
+             Files that they name are not in a backup"
+        ));
+    }
 }
 
 /// What to do next, and what the new folder does not know.
@@ -158,7 +195,7 @@ fn after_restoring(backup: &Backup, has_budgets: bool, data: &str) -> String {
              list`, and repeat any later revocation that it does not show. Model files are not in a backup: publish each \
              restricted release again from its directory, so that customers can download it."
         }
-        None => "No audit log, access grants or policy.toml were restored.",
+        None => "No audit log, access grants, approvers.toml or policy.toml were restored.",
     };
     let budgets = match has_budgets {
         true => format!(
@@ -166,8 +203,8 @@ fn after_restoring(backup: &Backup, has_budgets: bool, data: &str) -> String {
              accounted for what was spent after the backup. Datasets are expected at their old paths."
         ),
         false => format!(
-            "Privacy budgets are not restored, so a dataset that you add here gets a new budget. For data that has been \
-             used before, set only its remaining budget with `fieldmark data add --budget`.{known}"
+            "Privacy budgets are not restored. Add your datasets again; the node sends no report until \
+             `fieldmark budget reconcile{data}` has accounted for all that they have spent.{known}"
         ),
     };
     format!(

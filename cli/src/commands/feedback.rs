@@ -115,7 +115,7 @@ pub(crate) fn open_series(global: &Global, model_name: &str) -> Vec<String> {
 /// The data directory, and its store as it is now.
 pub(super) fn stored(global: &Global) -> anyhow::Result<(Home, RocksStore)> {
     let home = Home::open(&data_dir(global)?)?;
-    let store = RocksStore::read_only(&home.ledger_dir())?;
+    let store = home.read_ledger()?;
     Ok((home, store))
 }
 

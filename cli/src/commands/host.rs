@@ -9,7 +9,6 @@ use std::sync::atomic::AtomicBool;
 
 use fieldmark_api::datasets::Datasets;
 use fieldmark_api::releases::ReleaseDetail;
-use fieldmark_ledger_rocks::RocksStore;
 use fieldmark_node::datasets::registered;
 use fieldmark_node::home::{Endpoint, Home};
 use fieldmark_node_core::privacy::datasets;
@@ -176,7 +175,7 @@ impl Host for Command {
                 .datasets
                 .into_iter()
                 .find(|dataset| dataset.name == name),
-            (None, Some(home)) => datasets::dataset(&RocksStore::read_only(&home.ledger_dir())?, name)?,
+            (None, Some(home)) => datasets::dataset(&home.read_ledger()?, name)?,
             (None, None) => None,
         };
         Ok(dataset.as_ref().map(registered).transpose()?)

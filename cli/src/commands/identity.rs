@@ -1,8 +1,6 @@
 //! `identity`: showing, catching up and revoking.
 
 use fieldmark_api::identities::{IdentityView, NodeView, RevokeNode, RevokedNode};
-use fieldmark_ledger::store::MemoryStore;
-use fieldmark_ledger_rocks::RocksStore;
 use fieldmark_node::home::Home;
 use fieldmark_node::http::api::identities;
 use fieldmark_protocol::PublicKey;
@@ -34,10 +32,8 @@ pub(super) fn known(global: &Global) -> anyhow::Result<IdentityView> {
         answer => return Ok(answer?.into_read()),
     }
     let home = Home::open(&data_dir(global)?)?;
-    if !home.has_ledger() {
-        return Ok(identities::view(&MemoryStore::new(), &home)?);
-    }
-    Ok(identities::view(&RocksStore::open(&home.ledger_dir())?, &home)?)
+    let store = home.snapshot()?;
+    Ok(identities::view(&*store, &home)?)
 }
 
 fn show(global: &Global, out: &Output) -> anyhow::Result<()> {

@@ -15,7 +15,6 @@ use fieldmark_api::campaigns::worse_warning;
 use fieldmark_api::releases::{ArtifactRow, ReleaseDetail};
 use fieldmark_ledger::catalogue::{self, ResolveError};
 use fieldmark_ledger::store::Overlay;
-use fieldmark_ledger_rocks::RocksStore;
 use fieldmark_node::home::{Endpoint, Home, read_policy};
 use fieldmark_node::inference::runners::laid_out as folders;
 use fieldmark_node_core::io::CommandError;
@@ -275,7 +274,7 @@ fn asked(client: &Client, home: &Home, reference: &str) -> anyhow::Result<Found>
 
 /// Looks a release up in the ledger, when no node is running.
 fn read(home: &Home, reference: &str) -> anyhow::Result<Found> {
-    let store = RocksStore::read_only(&home.ledger_dir())?;
+    let store = home.read_ledger()?;
     let mut view = Overlay::new(&store);
     // What a node does at its start, which this folder may not have seen yet.
     view.apply(&inventory::named(&store, &home.identity.public())?);

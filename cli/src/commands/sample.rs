@@ -10,7 +10,6 @@ use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::task::Task;
 
-use super::audit::snapshot;
 use crate::args::Global;
 use crate::client::{Client, data_dir};
 use crate::failure::Failure;
@@ -55,7 +54,7 @@ impl Draw {
             .filter(|_| dataset.persons.is_some())
             .map(|client| client.post::<AdmittedPersons>("admissions", &body));
         let admission = admitted.transpose()?.map(|admitted| admitted.admission);
-        let store = snapshot(&Home::open(&data_dir(global)?)?)?;
+        let store = Home::open(&data_dir(global)?)?.snapshot()?;
         Ok(Some(Self {
             sample: Sample::of(&*store, id, task)?,
             store,

@@ -2,6 +2,8 @@
 //!
 //! The version is a big-endian `u32` under the key `format` of the `meta` column. Version 1: the columns
 //! of [`fieldmark_protocol::machine::Column`], with the indexes that `fieldmark_ledger::index` lays out.
+//! Version 2 has the same columns. It locks out the releases up to 0.3.0, which would ignore newer consents and traffic, and
+//! would not advance the store's mark.
 //!
 //! A change of layout adds a [`Step`] to [`STEPS`] and a fixture of the version before to the tests. A
 //! step returns a batch, which is committed together with the new version: a crash leaves the old
@@ -13,15 +15,15 @@ use fieldmark_protocol::machine::{Batch, Read, StoreError};
 /// Key of the version in the `meta` column.
 pub const VERSION_KEY: &[u8] = b"format";
 
-/// Set in the stored version once the node holds restricted files. Versions up to `1143b00`, which would serve them to
-/// everyone, then take the store for a newer one and do not open it.
+/// A flag in version 1 of a store with restricted files, which locked out the releases that would serve them to everyone.
+/// Version 2 does that by itself.
 pub(crate) const RESTRICTED_FILES: u32 = 1 << 16;
 
 /// Brings a store from one version to the next.
 pub type Step = fn(&dyn Read) -> Result<Batch, StoreError>;
 
 /// Steps from version 1 on: the n-th leads from version n to n + 1.
-pub const STEPS: &[Step] = &[];
+pub const STEPS: &[Step] = &[|_| Ok(Batch::new())];
 
 /// The version this program writes.
 pub(crate) const CURRENT: Format = Format { steps: STEPS };
@@ -38,6 +40,11 @@ impl Format {
         u32::try_from(self.steps.len())
             .unwrap_or(u32::MAX)
             .saturating_add(1)
+    }
+
+    /// Whether a store of `version` can be read without migrating it. A released node may still be running on version 1.
+    pub(crate) fn reads(&self, version: u32) -> bool {
+        version == self.version() || (version == 1 && self.version() == 2)
     }
 
     /// The step that leads on from `version`, if it is not the newest.

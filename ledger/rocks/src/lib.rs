@@ -19,7 +19,7 @@ mod owner;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use fieldmark_protocol::machine::{Batch, Column, Entry, RESTRICTED_FILES_KEY, Read, Store, StoreError};
+use fieldmark_protocol::machine::{Batch, Column, Entry, Read, Store, StoreError};
 use rocksdb::{
     BottommostLevelCompaction, ColumnFamily, CompactOptions, DB, Direction, IteratorMode, ReadOptions,
     WriteBatch, WriteOptions,
@@ -60,7 +60,7 @@ impl RocksStore {
     }
 
     /// Opens the store in `dir` as it is now, without excluding other readers or a node. Later commits are not
-    /// visible, and [`Store::commit`] fails. A missing store is created and an old one migrated first, as by
+    /// visible, and [`Store::commit`] fails. A missing store is created and one too old to read is migrated first, as by
     /// [`Self::open`].
     ///
     /// # Errors
@@ -80,6 +80,14 @@ impl RocksStore {
         let _opening = open::opening_lock(dir)?;
         let mut store = Self::new(open::writable(dir, &format::CURRENT)?, dir);
         Ok(work(&mut store))
+    }
+
+    /// Moves all commits from the write-ahead log into tables, so that the `*.log` files hold nothing.
+    ///
+    /// # Errors
+    /// [`StoreError`] when the engine fails.
+    pub fn flush(&self) -> Result<(), StoreError> {
+        self.reader.flush()
     }
 
     fn new(db: DB, dir: &Path) -> Self {
@@ -134,10 +142,6 @@ impl Store for RocksStore {
                 Some(value) => writes.put_cf(family, &write.key, value),
                 None => writes.delete_cf(family, &write.key),
             }
-            if write.column == Column::Meta && write.key == RESTRICTED_FILES_KEY {
-                let version = format::CURRENT.version() | format::RESTRICTED_FILES;
-                writes.put_cf(family, format::VERSION_KEY, version.to_be_bytes());
-            }
         }
         let mut durable = WriteOptions::default();
         durable.set_sync(true);
@@ -180,10 +184,7 @@ impl RocksReader {
     /// [`StoreError`] when the engine fails.
     pub fn purge_served(&self) -> Result<(), StoreError> {
         let failed = |error| engine("rewrite the served traffic", &self.dir, error);
-        // The write-ahead log is deleted once every column is flushed.
-        for column in Column::ALL {
-            self.db.flush_cf(family(&self.db, column)?).map_err(failed)?;
-        }
+        self.flush()?;
         let served = family(&self.db, Column::Served)?;
         let collect = |cutoff: f64| {
             let options = [("blob_garbage_collection_age_cutoff", &*cutoff.to_string())];
@@ -209,6 +210,17 @@ impl RocksReader {
     #[must_use]
     pub fn dir(&self) -> PathBuf {
         self.dir.to_path_buf()
+    }
+
+    /// Flushes every column, which deletes the write-ahead log. `Meta` holds the store's mark, and comes last so that the mark is
+    /// not ahead of another column.
+    fn flush(&self) -> Result<(), StoreError> {
+        let others = Column::ALL.into_iter().filter(|column| *column != Column::Meta);
+        for column in others.chain([Column::Meta]) {
+            let flushed = self.db.flush_cf(family(&self.db, column)?);
+            flushed.map_err(|error| engine("flush its log", &self.dir, error))?;
+        }
+        Ok(())
     }
 
     fn get_with(

@@ -43,9 +43,9 @@ pub enum OpenError {
     Foreign { dir: PathBuf, owner: String },
     /// Files are missing or changed.
     #[error(
-        "the store in {} is damaged: {detail}; restore the directory from a backup, or move it away and start \
-         with an empty one: the ledger will sync again, but this node's budgets, datasets and open batches can \
-         only be restored from a backup", dir.display()
+        "the store in {} is damaged: {detail}; restore the directory from a backup, with `fieldmark restore FILE` and a new \
+         --home. Without a backup, move only this store away: signed records will sync from peers, but budgets, datasets and \
+         consents are lost. In both cases the node sends no report until you run `fieldmark budget reconcile`", dir.display()
     )]
     Damaged {
         dir: PathBuf,
@@ -90,7 +90,9 @@ pub(crate) fn open(dir: &Path, format: &Format) -> Result<DB, OpenError> {
 pub(crate) fn read_only(dir: &Path, format: &Format) -> Result<(DB, Checkpoint), OpenError> {
     let _opening = opening_lock(dir)?;
     let failure = match readable(dir) {
-        Ok(opened) if has_version(&opened.0, format.version()) => return Ok(opened),
+        Ok(opened) if stored_version(&opened.0).is_some_and(|found| format.reads(found)) => {
+            return Ok(opened);
+        }
         other => other.err(),
     };
     // Creates or migrates the store, or reports what is wrong with it.
@@ -162,10 +164,10 @@ fn open_checkpoint(dir: &Path, mut checkpoint: Checkpoint) -> Result<(DB, Checkp
     Ok((db, checkpoint))
 }
 
-fn has_version(db: &DB, version: u32) -> bool {
+fn stored_version(db: &DB) -> Option<u32> {
     let meta = db.cf_handle(Column::Meta.name());
     let stored = meta.and_then(|meta| db.get_cf(meta, VERSION_KEY).ok()?);
-    stored.and_then(|stored| decode_version(&stored)) == Some(version)
+    stored.and_then(|stored| decode_version(&stored))
 }
 
 /// Every [`Column`], and the `stored` families too, so that the version of a newer store can be read.

@@ -5,6 +5,8 @@
 //! repeats a step with everything that it draws (noise, shares, nonces, keys) or draws anew, and never uses the same
 //! randomness for other numbers.
 
+mod clock;
+
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use fieldmark_ledger_rocks::RocksStore;
@@ -14,7 +16,8 @@ use fieldmark_node_core::io::{Input, Output};
 use tokio::sync::mpsc;
 
 use crate::daemon::run::NodeError;
-use crate::home::now_ms;
+use crate::home::MarkFile;
+use clock::Clock;
 
 /// Inputs waiting for the machines.
 pub const INPUTS_MAX: usize = 1024;
@@ -34,20 +37,49 @@ pub const GROUP_BYTES_MAX: usize = 8 << 20;
 pub fn run(
     core: NodeCore,
     store: RocksStore,
-    mut inputs: mpsc::Receiver<Input>,
+    inputs: mpsc::Receiver<Input>,
+    outputs: &mpsc::Sender<Output>,
+) -> Result<(), NodeError> {
+    drive(&mut Driver::new(core, store), None, inputs, outputs)
+}
+
+/// Like [`run`], for the store of a data directory: keeps the mark file up to date, and flushes the store at the end.
+pub(crate) fn run_marked(
+    core: NodeCore,
+    store: RocksStore,
+    mark_file: &MarkFile,
+    inputs: mpsc::Receiver<Input>,
     outputs: &mpsc::Sender<Output>,
 ) -> Result<(), NodeError> {
     let mut driver = Driver::new(core, store);
-    let mut group = vec![(now_ms(), Input::Start)];
+    drive(&mut driver, Some(mark_file), inputs, outputs)?;
+    if let Err(error) = driver.store().flush() {
+        tracing::warn!(%error, "the latest changes remain in the store's *.log files; do not delete them");
+    }
+    Ok(())
+}
+
+fn drive(
+    driver: &mut Driver<RocksStore>,
+    mark_file: Option<&MarkFile>,
+    mut inputs: mpsc::Receiver<Input>,
+    outputs: &mpsc::Sender<Output>,
+) -> Result<(), NodeError> {
+    let mut clock = Clock::default();
+    let mut group = Vec::new();
+    clock.push(&mut group, Input::Start);
     loop {
         driver.refresh(&entropy()?);
         for output in driver.step(group.drain(..))? {
-            if outputs.blocking_send(output).is_err() {
+            // The mark is a step's first output, so it is written before anything leaves.
+            if let Output::Mark { mark, must_sync } = output {
+                mark_file.map_or(Ok(()), |file| file.write(mark, must_sync))?;
+            } else if outputs.blocking_send(output).is_err() {
                 return Ok(());
             }
         }
         match inputs.blocking_recv() {
-            Some(input) => group.push((now_ms(), input)),
+            Some(input) => clock.push(&mut group, input),
             None => return Ok(()),
         }
         let mut bytes = group.iter().map(|(_, input)| bytes_of(input)).sum::<usize>();
@@ -55,7 +87,7 @@ pub fn run(
             match inputs.try_recv() {
                 Ok(input) => {
                     bytes += bytes_of(&input);
-                    group.push((now_ms(), input));
+                    clock.push(&mut group, input);
                 }
                 Err(_) => break,
             }

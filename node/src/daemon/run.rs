@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use fieldmark_blobs::BlobEndpoint;
 use fieldmark_ledger::index;
+use fieldmark_ledger_rocks::RocksStore;
 use fieldmark_libp2p::Command;
 use fieldmark_node_core::io::Input;
 use fieldmark_protocol::machine::Store as _;
@@ -22,14 +23,16 @@ use tokio::task::JoinSet;
 use super::reach::Places;
 use super::{core_thread, dispatch, membership, network, trust};
 use crate::daemon::network::Pump;
-use crate::home::Home;
+use crate::home::{Home, MarkFile};
 use crate::http;
 use crate::http::hub::HubOptions;
 use crate::http::intake::IntakeOptions;
 use crate::services::handle::{NodeHandle, Ready};
 use crate::support::lock;
+#[cfg(test)]
+pub(crate) use assembly::core;
+pub(crate) use assembly::handle;
 pub use assembly::offline;
-pub(crate) use assembly::{core, handle};
 pub use error::NodeError;
 use error::system;
 use listening::{net_config, reached};
@@ -39,6 +42,8 @@ use sockets::Bound;
 const DRAIN: Duration = Duration::from_millis(200);
 /// Longest time that closing the connections takes.
 const LEAVE_MAX: Duration = Duration::from_secs(1);
+/// How often edited settings files are copied.
+const COPY_SETTINGS_EVERY: Duration = Duration::from_secs(2);
 
 /// What a start of the node changes of its config file.
 #[derive(Debug, Clone, Default)]
@@ -82,11 +87,7 @@ pub struct RunOptions {
 pub async fn run(home: Home, options: RunOptions, on_ready: impl FnOnce(&Ready)) -> Result<(), NodeError> {
     let home = Arc::new(home);
     let _occupied = home.occupy()?;
-    let mut store = home.open_ledger()?;
-    // After an upgrade, the indexes must be complete before the API and the search index read them.
-    for batch in index::renew(&store)? {
-        store.commit(&batch)?;
-    }
+    let (mut store, mark_file) = open_store(&home)?;
     // A node that was killed left its own.
     home.remove_api_address()?;
     let (inputs, input_queue) = mpsc::channel(core_thread::INPUTS_MAX);
@@ -95,6 +96,7 @@ pub async fn run(home: Home, options: RunOptions, on_ready: impl FnOnce(&Ready))
     crate::services::sharing::prepare(&home, &mut store, &handle.blobs)?;
     let places = Places::find(&home, &options)?;
     let config = net_config(&handle, &options, &places)?;
+    let has_bootstrap = !config.bootstrap.is_empty();
     handle.counters.add_bootstrap(config.bootstrap.iter().cloned());
     let (net, mut net_events) = fieldmark_libp2p::start(config).await?;
     // Set once, here.
@@ -103,12 +105,13 @@ pub async fn run(home: Home, options: RunOptions, on_ready: impl FnOnce(&Ready))
     let bound = Bound::new(&handle, &options, places.blobs, carrier).await?;
     let reached = reached(&mut net_events, &handle, &options, (&places, bound.blobs)).await?;
 
-    let core = core(&home, handle.runners.config().sandbox)?;
+    let core = assembly::build_core(&home, handle.runners.config().sandbox, has_bootstrap)?;
     let (ended, core_end) = tokio::sync::oneshot::channel();
     let thread = std::thread::Builder::new().name("fieldmark-core".into());
     let run = move || {
+        let result = core_thread::run_marked(core, store, &mark_file, input_queue, &outputs);
         // Whoever waits for the end hears of it unless it is gone itself.
-        let _ = ended.send(core_thread::run(core, store, input_queue, &outputs));
+        let _ = ended.send(result);
     };
     let join = thread.spawn(run).map_err(system("start a thread"))?;
     let ready = bound.ready(&home, &reached, net.web);
@@ -119,6 +122,7 @@ pub async fn run(home: Home, options: RunOptions, on_ready: impl FnOnce(&Ready))
     *lock(&handle.ready) = Some(ready.clone());
     home.write_api_address(ready.api)?;
 
+    home.copy_settings();
     let mut tasks = JoinSet::new();
     let pump = Pump {
         handle: handle.clone(),
@@ -155,9 +159,29 @@ pub async fn run(home: Home, options: RunOptions, on_ready: impl FnOnce(&Ready))
     result
 }
 
+/// Checks the data directory, and opens its store and its mark file.
+fn open_store(home: &Home) -> Result<(RocksStore, MarkFile), NodeError> {
+    home.check_settings()?;
+    let mut store = home.open_ledger()?;
+    // After an upgrade, the indexes must be complete before the API and the search index read them.
+    for batch in index::renew(&store)? {
+        store.commit(&batch)?;
+    }
+    Ok((store, MarkFile::open(home.path())?))
+}
+
+async fn copy_settings(handle: NodeHandle) {
+    loop {
+        tokio::time::sleep(COPY_SETTINGS_EVERY).await;
+        handle.home.copy_settings();
+    }
+}
+
 /// Starts the tasks that keep the node's settings, index and caches up to date.
 fn spawn_background_tasks(tasks: &mut JoinSet<()>, handle: &NodeHandle, endpoint: &BlobEndpoint) {
     tasks.spawn(trust::follow(handle.clone()));
+    tasks.spawn(copy_settings(handle.clone()));
+    tasks.spawn(crate::services::health::watch(handle.clone()));
     tasks.spawn(membership::redeem_invites(handle.clone()));
     tasks.spawn(crate::training::features::prune(handle.clone()));
     tasks.spawn(crate::services::search::follow(handle.clone()));

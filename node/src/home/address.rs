@@ -37,6 +37,7 @@ impl Endpoint {
     /// data folder; [`HomeError::Mode`] and [`HomeError::Damaged`].
     pub fn find(dir: &Path) -> Result<Self, HomeError> {
         if !files::is_there(&dir.join(super::CONFIG))? {
+            super::settings::check(dir, super::CONFIG)?;
             return Err(HomeError::Missing { path: dir.to_owned() });
         }
         let path = dir.join(ADDRESS);

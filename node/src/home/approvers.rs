@@ -66,6 +66,7 @@ impl Home {
     /// # Errors
     /// [`HomeError::Invalid`] if the file is invalid, or is a link to a central policy.
     pub fn require_approval(&self) -> Result<(), HomeError> {
+        self.check_settings()?;
         if read_policy(&self.path).requires_approval() {
             return Ok(());
         }

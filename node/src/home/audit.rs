@@ -4,12 +4,11 @@ use std::io::ErrorKind;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use fieldmark_api::audit::AuditEvent;
-use fieldmark_ledger_rocks::RocksStore;
 use fieldmark_node_core::kernel::audit::{Cause, External, Settings};
 use fieldmark_node_core::kernel::company_policy::POLICY_FILE;
 use fieldmark_protocol::machine::Store as _;
 
-use super::{Home, RestoreError, files, identity};
+use super::{Home, RestoreError, files};
 
 /// Stands in for a policy file that cannot be read. Like that file, it is an invalid policy and allows no model.
 const UNREADABLE: &str = "(the file could not be read)";
@@ -37,17 +36,13 @@ impl Home {
     /// # Errors
     /// [`RestoreError::Ledger`], also while the node runs, and [`RestoreError::Store`].
     pub fn log(&self, event: AuditEvent, user: &str) -> Result<(), RestoreError> {
-        let is_lost = self.is_ledger_lost();
         let settings = self.settings();
         let external = External { event, settings };
-        RocksStore::update(&self.ledger_dir(), |store| {
-            if is_lost {
-                identity::mark(store, 0)?;
-            }
+        self.update_ledger(|store| {
             let (identity, user) = (self.identity.public(), Cause::User(Some(user.to_owned())));
             let writes = fieldmark_node_core::audit::external(store, now_ms(), &identity, &external, user)?;
             Ok(store.commit(&writes)?)
-        })?
+        })
     }
 }
 

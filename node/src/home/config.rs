@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 use super::HomeError;
 
 /// Format of the data folder that this version writes.
-pub const FORMAT: u32 = 1;
-/// Oldest format that can be loaded.
+pub const FORMAT: u32 = 2;
+/// Oldest format that can be loaded. It stays 1, because a read-only `config.toml` is never migrated.
 const FORMAT_MIN: u32 = 1;
 /// Most addresses of a list.
 const ADDRESSES_MAX: usize = 64;
@@ -264,7 +264,7 @@ impl Config {
         let damaged = |e: toml::de::Error| HomeError::damaged(path, e.to_string());
         let table: toml::Table = toml::from_str(text).map_err(damaged)?;
         let format = table.get("format").and_then(toml::Value::as_integer);
-        let found = format.ok_or_else(|| HomeError::damaged(path, "'format = 1' is missing"))?;
+        let found = format.ok_or_else(|| HomeError::damaged(path, "'format = 2' is missing"))?;
         if found > i64::from(FORMAT) {
             return Err(HomeError::Newer {
                 path: path.to_owned(),

@@ -1,7 +1,7 @@
 //! Backups of an identity: one file, sealed with a passphrase, from which another machine makes a data folder.
 //!
 //! ```toml
-//! format = 1
+//! format = 3
 //! identity = "…"                     # public: people see whose file it is
 //! memory_kib = 65536                 # how the passphrase becomes a key: Argon2id, the second choice of RFC 9106
 //! passes = 3
@@ -9,7 +9,7 @@
 //! salt = "…"                         # 32 digits, taken as text
 //! nonce = "…"
 //! sealed = "…"                       # XChaCha20-Poly1305 over a TOML document (`Inside`), bound to all of the above
-//! #state …                           # budgets, consents, the audit log, access statements and policy (`state.rs`)
+//! #state …                           # budgets, consents, the audit log, access statements and settings (`state.rs`)
 //! ```
 //!
 //! In it is what cannot be made again or is a nuisance to look up: the identity's key, name, network, roles, trust policy
@@ -19,7 +19,7 @@
 mod state;
 
 use std::io::{self, BufRead, Cursor, Read as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use argon2::{Algorithm, Argon2, Params, Version};
 use chacha20poly1305::aead::{Aead as _, KeyInit as _, Payload};
@@ -28,7 +28,7 @@ use fieldmark_api::identities::Spent;
 use fieldmark_ledger_rocks::{OpenError, RocksStore};
 use fieldmark_node_core::kernel::audit::{self, Action, Cause, Entry};
 use fieldmark_node_core::kernel::company_policy::POLICY_FILE;
-use fieldmark_node_core::kernel::{own_log, roster};
+use fieldmark_node_core::kernel::own_log;
 use fieldmark_node_core::series::restore;
 use fieldmark_protocol::machine::{Batch, Store as _, StoreError};
 use fieldmark_protocol::trust::TrustPolicy;
@@ -39,14 +39,16 @@ use zeroize::{Zeroize as _, Zeroizing};
 use super::audit::now_ms;
 use super::config::Config;
 use super::{
-    CONFIG, HPKE, Home, HomeError, IDENTITY, NODE, Role, SECRET, TOKEN, TRUST, check_trust, files,
-    make_folder, trust_text,
+    CONFIG, HPKE, Home, HomeError, IDENTITY, MarkFile, NODE, Role, SECRET, TOKEN, TRUST, check_trust, files,
+    make_folder, settings, trust_text,
 };
 
 pub use state::StateKey;
 
-/// The newest format. Only the backup of a private network's member has it, which earlier versions would restore as a public node.
-const FORMAT: u32 = 2;
+/// The newest format. A backup has the lowest one that no earlier version would restore wrongly: 2 adds private networks, and 3 the
+/// settings and the state of a format 2 directory.
+const FORMAT: u32 = 3;
+const LAST_BACKUP: &str = "last-backup";
 /// Most memory that a file may ask for, in KiB: 1 GiB.
 const MEMORY_KIB_MAX: u32 = 1 << 20;
 /// Most passes over it.
@@ -91,7 +93,7 @@ pub enum BackupError {
     Store(#[from] StoreError),
 }
 
-/// Why no data folder was made.
+/// Why a data directory was not restored, or its store not opened.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RestoreError {
@@ -105,6 +107,20 @@ pub enum RestoreError {
     /// Its ledger cannot be written.
     #[error(transparent)]
     Store(#[from] StoreError),
+    /// The files of a running node's store are behind its mark.
+    #[error("files in {} were deleted or replaced while the node was running; stop the node normally, and start it again", dir.display())]
+    Incomplete { dir: PathBuf },
+}
+
+/// A restored data directory, and what its backup contained.
+#[derive(Debug)]
+pub struct Restored {
+    /// The new directory.
+    pub home: Home,
+    /// Whether budgets and consents were restored.
+    pub has_budgets: bool,
+    /// Whether `config.toml` and `network.toml` were restored.
+    pub has_settings: bool,
 }
 
 /// What a backup holds.
@@ -187,7 +203,11 @@ impl Backup {
             return Err(BackupError::Short);
         }
         let mut file = Sealed {
-            format: if self.private.is_some() { FORMAT } else { 1 },
+            format: match (&self.state, &self.private) {
+                (Some(_), _) => FORMAT,
+                (None, Some(_)) => 2,
+                (None, None) => 1,
+            },
             identity: self.identity.public(),
             memory_kib: 1 << 16,
             passes: 3,
@@ -352,7 +372,7 @@ impl Home {
         backup: &Backup,
         state: &mut dyn BufRead,
         user: &str,
-    ) -> Result<Self, RestoreError> {
+    ) -> Result<Restored, RestoreError> {
         if files::is_there(&dir.join(CONFIG))? {
             return Err(HomeError::Exists { path: dir.to_owned() }.into());
         }
@@ -365,6 +385,10 @@ impl Home {
             // An empty directory lets the user try again. If this fails, the next attempt reports it.
             let _ = std::fs::remove_dir_all(&ledger);
         })?;
+        MarkFile::open(dir)?;
+        if let Some(network) = carried.network {
+            files::replace(&dir.join(super::network::SETTINGS), &network)?;
+        }
         if let Some(approvers) = carried.approvers {
             files::replace(&dir.join(super::approvers::APPROVERS), &approvers)?;
         }
@@ -385,63 +409,71 @@ impl Home {
             config.founder = Some(*founder);
         }
         files::replace(&dir.join(TRUST), trust_text(&backup.trust).as_bytes())?;
-        files::replace(&dir.join(CONFIG), config.to_toml().as_bytes())?;
+        let has_settings = carried.config.is_some();
+        let text = carried.config.unwrap_or_else(|| config.to_toml().into_bytes());
+        files::replace(&dir.join(CONFIG), &text)?;
+        settings::raise_format(dir);
         let home = Self::open(dir)?;
+        if let Some(made_at_ms) = carried.made_at_ms {
+            home.record_backup(made_at_ms)?;
+        }
         if let Some(port) = carried.api_port {
             home.keep_api_port(port);
         }
         let more = backup.join.len().saturating_sub(JOIN_MAX);
         home.join_through(backup.join.get(more..).unwrap_or_default())?;
-        Ok(home)
+        Ok(Restored {
+            home,
+            has_budgets: carried.made_at_ms.is_some(),
+            has_settings,
+        })
     }
 
-    /// Opens the ledger. Where there is none although the node has run, what it signed is learned from others first: a
-    /// log that began anew would fork.
+    /// When the latest backup of this directory, or the backup that it was restored from, was made.
+    #[must_use]
+    pub fn last_backup_ms(&self) -> Option<u64> {
+        let text = files::read_text(&self.path.join(LAST_BACKUP)).ok()?;
+        text.strip_suffix('\n')?.parse().ok()
+    }
+
+    /// Records the time of a complete backup.
     ///
     /// # Errors
-    /// [`RestoreError::Ledger`] and [`RestoreError::Store`].
-    pub fn open_ledger(&self) -> Result<RocksStore, RestoreError> {
-        let lost = self.is_ledger_lost();
-        let mut store = RocksStore::open(&self.ledger_dir())?;
-        if lost {
-            mark(&mut store, 0)?;
-        }
-        if let Some(founder) = &self.config.founder {
-            store.commit(&roster::mark_private(founder))?;
-        }
-        Ok(store)
+    /// [`HomeError::Io`].
+    pub fn record_backup(&self, made_at_ms: u64) -> Result<(), HomeError> {
+        files::replace(&self.path.join(LAST_BACKUP), format!("{made_at_ms}\n").as_bytes())
     }
 
-    /// Whether the ledger exists.
-    #[must_use]
-    pub fn has_ledger(&self) -> bool {
-        self.ledger_dir().join("CURRENT").exists()
-    }
-
-    pub(super) fn is_ledger_lost(&self) -> bool {
-        !self.has_ledger() && self.blobs_dir().exists()
-    }
-
-    /// Has the node of a folder that was put back from a copy learn what it signed since, or, with `nothing_missing`, go on
-    /// at once.
+    /// Marks the directory as an older copy. Its node syncs its own records before it signs, unless `nothing_missing` is set. In
+    /// both cases it sends no report until it is reconciled.
     ///
     /// # Errors
     /// [`RestoreError::Ledger`], also while the node runs, and [`RestoreError::Store`].
     pub fn put_back(&self, nothing_missing: bool, user: &str) -> Result<(), RestoreError> {
-        let mut store = RocksStore::open(&self.ledger_dir())?;
-        if nothing_missing {
-            let mut writes = Batch::new();
-            own_log::nothing_missing(&mut writes);
-            return Ok(store.commit(&writes)?);
-        }
-        // Every charge has an audit entry, so the copy knows all that was spent before its last one.
-        let made_at_ms = audit::last_at_ms(&store)?;
-        store.commit(&restore::mark(&store, made_at_ms, now_ms())?)?;
-        let records = own_log::length(&store, &self.identity.public())?;
-        mark(&mut store, records)?;
-        let what =
-            "restored a copy of the data directory; entries written after the copy was made are missing";
-        Ok(log_restore(&mut store, &self.identity.public(), what, user)?)
+        let identity = self.identity.public();
+        self.update_ledger(|store| {
+            let awaited = own_log::awaited(&*store)?;
+            if awaited.is_some() && restore::reconciled(&*store)?.is_ok() {
+                // Earlier versions recorded no gap for a lost store.
+                let writes = restore::mark(&*store, 0, now_ms())?;
+                store.commit(&writes)?;
+            }
+            let mut writes = if nothing_missing && awaited.is_some() {
+                // The gap is open, and the node has sent nothing since.
+                Batch::new()
+            } else {
+                let records = own_log::length(&*store, &identity)?.max(awaited.unwrap_or(0));
+                restore::rolled_back(&*store, &identity, records, now_ms())?
+            };
+            let what = if nothing_missing {
+                own_log::nothing_missing(&mut writes);
+                "resumed signing without syncing earlier records from peers"
+            } else {
+                "restored a copy of the data directory; entries written after the copy was made are missing"
+            };
+            store.commit(&writes)?;
+            Ok(log_restore(store, &identity, what, user)?)
+        })
     }
 }
 
@@ -465,9 +497,9 @@ fn restore_ledger(
         ),
     };
     log_restore(&mut store, &backup.identity.public(), what, user)?;
-    if let Some(made_at_ms) = carried.made_at_ms {
-        store.commit(&restore::mark(&store, made_at_ms, now_ms())?)?;
-    }
+    // Without budgets, all earlier spending is unknown.
+    store.commit(&restore::mark(&store, carried.made_at_ms.unwrap_or(0), now_ms())?)?;
+    store.flush()?;
     Ok(carried)
 }
 
@@ -482,7 +514,7 @@ fn log_restore(
     store.commit(&writes)
 }
 
-pub(super) fn mark(store: &mut RocksStore, records: u64) -> Result<(), StoreError> {
+fn mark(store: &mut RocksStore, records: u64) -> Result<(), StoreError> {
     let mut writes = Batch::new();
     own_log::put_back(&mut writes, records);
     store.commit(&writes)

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Home, HomeError, files};
 
-const SETTINGS: &str = "network.toml";
+pub(super) const SETTINGS: &str = "network.toml";
 const PEERS: &str = "peers.toml";
 const PORTS: &str = "ports.toml";
 /// Most addresses of a list.

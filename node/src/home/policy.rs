@@ -10,13 +10,17 @@ use fieldmark_protocol::PublicKey;
 use fieldmark_results::CommandError;
 use fieldmark_supervisor::{ConfigError, Isolation, IsolationLevel, IsolationPolicy, SupervisorConfig};
 
-use super::{Home, HomeError, files};
+use super::{Home, HomeError, files, settings};
 
-/// The policy of a data directory. Without the file, or the directory, everything is allowed.
+/// The policy of a data directory. Without the file, or the directory, everything is allowed, unless the node
+/// has a copy that shows the file to be lost or truncated.
 #[must_use]
 pub fn read_policy(dir: &Path) -> CompanyPolicy {
     let path = dir.join(POLICY_FILE);
     let shown = path.display().to_string();
+    if let Err(HomeError::Invalid { detail, .. }) = settings::check(dir, POLICY_FILE) {
+        return CompanyPolicy::unreadable(&shown, detail);
+    }
     // A link to a central policy whose target is missing must not count as "no policy".
     if matches!(path.symlink_metadata(), Err(error) if error.kind() == ErrorKind::NotFound) {
         return CompanyPolicy::parse(&shown, "");

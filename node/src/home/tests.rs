@@ -145,14 +145,14 @@ fn folders_of_other_versions_are_told_apart_from_damage() {
         Home::open(&path).unwrap_err()
     };
     assert!(matches!(
-        with("format = 1", "format = 2\nsomething_new = 1"),
-        HomeError::Newer { found: 2, .. }
+        with("format = 2", "format = 3\nsomething_new = 1"),
+        HomeError::Newer { found: 3, .. }
     ));
     assert!(matches!(
-        with("format = 1", "format = 0"),
+        with("format = 2", "format = 0"),
         HomeError::Older { .. }
     ));
-    assert!(matches!(with("format = 1", ""), HomeError::Damaged { .. }));
+    assert!(matches!(with("format = 2", ""), HomeError::Damaged { .. }));
     assert!(matches!(with("name =", "nmae ="), HomeError::Damaged { .. }));
     assert!(matches!(with("127.0.0.1", "0.0.0.0"), HomeError::Invalid { .. }));
 }

@@ -13,6 +13,7 @@ use serde_json::Value;
 
 mod choice;
 mod conversations;
+mod damaged_files;
 mod isolation;
 mod kills;
 mod language;

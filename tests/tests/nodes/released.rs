@@ -9,10 +9,13 @@ use std::process::Command;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, bail, ensure};
+use fieldmark_ledger_rocks::RocksStore;
+use fieldmark_node_core::kernel::own_log;
+use fieldmark_node_core::series::restore;
 use fieldmark_tests::{Node, NodeOptions, Participant, Programs, python3, until};
 use serde_json::Value;
 
-use crate::hosts::released::shared;
+use crate::hosts::released::{FIFTH, shared, unpacked, wheel};
 use crate::proofs;
 
 /// What a version left in an archive of its name.
@@ -190,6 +193,7 @@ impl Release {
             }
             node.stop()?;
             ensure!(kept(&home)? == before, "{} has other keys", person.name);
+            is_migrated_whole(&home)?;
         }
         if let Some(proof) = self.proof {
             proofs::both_accept(&programs, &root.join(proof), &expected(&root, "board")?)?;
@@ -238,6 +242,15 @@ impl Release {
         }
         Ok(())
     }
+}
+
+/// Checks that a directory has format 2, and that its migration was not taken for a rollback.
+fn is_migrated_whole(home: &Path) -> Result<()> {
+    ensure!(fs::read_to_string(home.join("config.toml"))?.contains("format = 2"));
+    let store = RocksStore::read_only(&home.join("ledger"))?;
+    let is_whole = own_log::awaited(&store)?.is_none() && restore::reconciled(&store)?.is_ok();
+    ensure!(is_whole, "{} counts as rolled back", home.display());
+    Ok(())
 }
 
 fn unpack(archive: &Path, folder: &Path) -> Result<()> {
@@ -425,4 +438,52 @@ fn released_commands_flags_routes_and_fields_still_exist() -> Result<()> {
         ensure!(output.status.success(), "{}: {output:?}", release.name);
     }
     Ok(())
+}
+
+#[test]
+#[ignore = "slow: released versions"]
+fn the_fifth_release_refuses_a_migrated_directory_and_its_backup() -> Result<()> {
+    let Some(wheel) = wheel(FIFTH)? else {
+        return Ok(());
+    };
+    let scratch = tempfile::tempdir()?;
+    let folder = scratch.path();
+    let init = |programs: Programs, name: &str| {
+        let programs = programs.with_env("FIELDMARK_PASSPHRASE", "only for this test");
+        Participant::init(&programs, folder, name, &["contributor"])
+    };
+    let refuses = |one: &Participant, words: &[&str]| -> Result<()> {
+        let output = one.run_within(words, Duration::from_secs(30))?;
+        let text = output.stdout + &output.stderr;
+        ensure!(
+            output.code == Some(1) && text.contains("update fieldmark"),
+            "{words:?}: {text}"
+        );
+        Ok(())
+    };
+    let old = init(unpacked(&wheel, &folder.join("wheel"))?, "old")?;
+    let new = init(Programs::beside_this_test()?, "new")?.with_data(&old.data);
+    let config = fs::read(old.data.join("config.toml"))?;
+    let backup = folder.join("backup").display().to_string();
+
+    // The new command reads the store of a running released node without migrating it.
+    let (node, _) = Node::started(&old, folder, &NodeOptions::default())?;
+    new.ask(&["backup", &backup])?;
+    node.stop()?;
+    old.ask(&["identity", "show"])?;
+    refuses(&old.with_data(&folder.join("restored")), &["restore", &backup])?;
+
+    let (node, _) = Node::started(&new, folder, &NodeOptions::default())?;
+    new.ask(&["status"])?;
+    node.stop()?;
+    is_migrated_whole(&old.data)?;
+    let run = ["node", "run", "--listen", "/ip4/127.0.0.1/tcp/0"];
+    refuses(&old, &run)?;
+    refuses(&old, &["trust", "list"])?;
+
+    // A migration that was killed between the store and config.toml is refused too, and the next start finishes it.
+    fs::write(old.data.join("config.toml"), config)?;
+    refuses(&old, &run)?;
+    Node::started(&new, folder, &NodeOptions::default())?.0.kill();
+    is_migrated_whole(&old.data)
 }

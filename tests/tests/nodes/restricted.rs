@@ -410,7 +410,7 @@ fn check_released_node(old: Member, vendor: &Participant, closed: RecordId) -> R
     let old = old.stop();
     let downgraded = Member::start(old.with_data(&vendor.data), None, &[]).map(drop);
     ensure!(
-        format!("{downgraded:?}").contains("newer version"),
+        format!("{downgraded:?}").contains("update fieldmark"),
         "{downgraded:?}"
     );
     let upgraded = Member::start(vendor.with_data(&old.data), None, &[])?;

@@ -213,7 +213,7 @@ fn commands_that_take_a_package_take_a_name() -> Result<()> {
         let refused = fixture.ada.run(words)?;
         ensure!(refused.stderr.contains("`publishers`"), "{refused:?}");
     }
-    fs::remove_file(policy)?;
+    fs::write(policy, "# No rules.")?;
 
     for (name, code) in [("hf:acme/missing", 3), ("hf:digits", 2)] {
         for words in [

@@ -3,7 +3,6 @@
 use std::sync::mpsc::{self, Receiver};
 
 use anyhow::Context as _;
-use fieldmark_ledger_rocks::RocksStore;
 use fieldmark_node::home::Home;
 use fieldmark_node::services::traffic::log::table::{LogReader, Progress, Source};
 use fieldmark_node::services::traffic::log::{Fields, LogOutcome, ModelOptions, Target};
@@ -118,9 +117,7 @@ fn open(home: &Home, args: &Log) -> anyhow::Result<LogReader> {
         .ledger_dir()
         .read_dir()
         .is_ok_and(|mut files| files.next().is_some());
-    let store = has_store
-        .then(|| RocksStore::read_only(&home.ledger_dir()))
-        .transpose()?;
+    let store = has_store.then(|| home.read_ledger()).transpose()?;
     LogReader::open(
         home,
         store.as_ref().map(|store| store as &dyn Read),

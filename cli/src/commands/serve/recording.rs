@@ -11,7 +11,6 @@ use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::Context as _;
 use fieldmark_api::feedback::GiveFeedback;
-use fieldmark_ledger_rocks::RocksStore;
 use fieldmark_node::home::{Endpoint, Home};
 use fieldmark_node::http::intake;
 use fieldmark_node::services::traffic::log::{self, LogOutcome};
@@ -226,7 +225,7 @@ impl Recording {
     /// Checks logged predictions as the local node would, and queues them for it.
     fn queue_log(&self, body: &[u8]) -> Result<Value, Refused> {
         let home = Home::open(&self.data).map_err(not_stored)?;
-        let store = RocksStore::read_only(&home.ledger_dir()).map_err(not_stored)?;
+        let store = home.read_ledger().map_err(not_stored)?;
         let content = log::json::parse(&home, &store, body).map_err(intake::failure)?;
         self.spool.queue_content(&content).map_err(not_stored)?;
         Ok(json!({ "queued": content.recorded.samples.len() }))

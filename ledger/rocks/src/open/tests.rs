@@ -10,19 +10,34 @@ fn version_of(dir: &Path, format: &Format) -> u32 {
 }
 
 #[test]
-fn a_store_with_restricted_files_opens_here_and_looks_newer_to_released_versions() {
+fn version_1_is_read_beside_its_node_and_migrated_by_the_next_writer() {
+    for stored in [1, 1 | RESTRICTED_FILES] {
+        let dir = tempfile::tempdir().unwrap();
+        let mut released = RocksStore::open(dir.path()).unwrap();
+        released.commit(&stamped(Batch::new(), stored)).unwrap();
+        RocksStore::read_only(dir.path()).unwrap();
+        drop(released);
+        assert_eq!(version_of(dir.path(), &CURRENT), 2);
+    }
+}
+
+#[test]
+fn a_flushed_store_needs_no_log_file() {
     let dir = tempfile::tempdir().unwrap();
-    let mut batch = Batch::new();
-    batch.put(
-        Column::Meta,
-        fieldmark_protocol::machine::RESTRICTED_FILES_KEY,
-        [],
-    );
     let mut store = RocksStore::open(dir.path()).unwrap();
+    let mut batch = Batch::new();
+    batch.put(Column::Budgets, *b"source", *b"spent");
     store.commit(&batch).unwrap();
-    RocksStore::read_only(dir.path()).unwrap();
+    store.flush().unwrap();
     drop(store);
-    assert_eq!(version_of(dir.path(), &CURRENT), 65_537);
+    for entry in fs::read_dir(dir.path()).unwrap() {
+        let path = entry.unwrap().path();
+        if path.extension().is_some_and(|ending| ending == "log") {
+            fs::remove_file(path).unwrap();
+        }
+    }
+    let store = RocksStore::open(dir.path()).unwrap();
+    assert!(store.get(Column::Budgets, b"source").unwrap().is_some());
 }
 
 #[test]
@@ -64,12 +79,12 @@ fn a_failed_step_leaves_the_version_before() {
         }],
     };
     let dir = tempfile::tempdir().unwrap();
-    drop(open(dir.path(), &CURRENT).unwrap());
+    drop(open(dir.path(), &Format { steps: &[] }).unwrap());
     assert!(matches!(
         open(dir.path(), &BROKEN),
         Err(OpenError::Store { step: "migrate", .. })
     ));
-    assert_eq!(version_of(dir.path(), &CURRENT), 1);
+    assert_eq!(version_of(dir.path(), &Format { steps: &[] }), 1);
 }
 
 #[test]
@@ -88,7 +103,7 @@ fn a_newer_version_is_refused_even_with_unknown_columns() {
             error,
             OpenError::Newer {
                 found: 7,
-                known: 1,
+                known: 2,
                 ..
             }
         ),
@@ -116,11 +131,11 @@ fn data_without_a_version_is_not_taken_for_a_new_store() {
 #[test]
 fn a_reader_migrates_an_old_store_and_refuses_a_newer_one() {
     const NEXT: Format = Format {
-        steps: &[|_| Ok(Batch::new())],
+        steps: &[|_| Ok(Batch::new()), |_| Ok(Batch::new())],
     };
     let dir = tempfile::tempdir().unwrap();
     drop(open(dir.path(), &CURRENT).unwrap());
-    assert!(has_version(&read_only(dir.path(), &NEXT).unwrap().0, 2));
+    assert_eq!(stored_version(&read_only(dir.path(), &NEXT).unwrap().0), Some(3));
     let refused = read_only(dir.path(), &CURRENT);
-    assert!(matches!(refused, Err(OpenError::Newer { found: 2, .. })));
+    assert!(matches!(refused, Err(OpenError::Newer { found: 3, .. })));
 }

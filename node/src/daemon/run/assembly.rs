@@ -63,7 +63,13 @@ pub(crate) fn handle(
     ))
 }
 
+/// The core of a node without a network.
+#[cfg(test)]
 pub(crate) fn core(home: &Home, sandbox: Sandbox) -> Result<NodeCore, NodeError> {
+    build_core(home, sandbox, false)
+}
+
+pub(super) fn build_core(home: &Home, sandbox: Sandbox, has_bootstrap: bool) -> Result<NodeCore, NodeError> {
     let (hpke, hpke_public) = seal::keypair(&home.hpke_seed);
     let mut seed = [0; 32];
     getrandom::fill(&mut seed).map_err(|e| NodeError::System {
@@ -93,6 +99,8 @@ pub(crate) fn core(home: &Home, sandbox: Sandbox) -> Result<NodeCore, NodeError>
             records_max: home.config.records_max,
             keeping: home.config.serving.keeping(),
             fetch_for_others_bytes_per_day: home.network.fetch_for_others_bytes_per_day,
+            guards: true,
+            has_bootstrap,
             ..Policy::default()
         },
         seed,

@@ -1,7 +1,7 @@
-//! The second part of a backup: budgets with their key, consents, the audit log, access statements and the policy file, encrypted as a stream, so that
+//! The second part of a backup: budgets with their key, consents, the audit log, access statements and the settings files, encrypted as a stream, so that
 //! memory does not grow with them.
 //!
-//! Each line is `#state ` and the Base64 of one chunk. Earlier versions read these lines as comments. A chunk is a sequence
+//! Each line is `#state ` and the Base64 of one chunk. A chunk is a sequence
 //! of keys and values, each after its length (4 bytes, big endian), under XChaCha20-Poly1305 with the chunk's number as the
 //! nonce. The key is random and is stored in the first part. An empty chunk ends the stream, so truncation is detected.
 
@@ -19,6 +19,7 @@ use fieldmark_protocol::machine::{Batch, Column, Read, Store};
 use zeroize::Zeroizing;
 
 use super::{BackupError, Home, RestoreError};
+use crate::home::{self, files, network};
 
 /// Start of each line.
 pub(super) const MARKER: &str = "#state ";
@@ -38,6 +39,8 @@ const CARRIED: [(Column, &[u8]); 11] = [
     (Column::Contributions, &[contributor::STATE]),
 ];
 /// The keys of [`Files`] in the stream.
+const CONFIG: &[u8] = b"config.toml";
+const NETWORK: &[u8] = b"network.toml";
 const POLICY: &[u8] = b"policy.toml";
 const APPROVERS: &[u8] = b"approvers.toml";
 const API_PORT: &[u8] = b"api-port";
@@ -53,6 +56,9 @@ const LINE_BYTES_MAX: u64 = 32 * 1024 * 1024;
 /// What a stream has besides the store's values.
 #[derive(Default)]
 pub(super) struct Files {
+    /// Backups before format 3 have neither of these two.
+    pub(super) config: Option<Vec<u8>>,
+    pub(super) network: Option<Vec<u8>>,
     pub(super) policy: Option<Vec<u8>>,
     pub(super) approvers: Option<Vec<u8>>,
     /// The port in the approvers' links.
@@ -101,6 +107,13 @@ impl StateKey {
         out: &mut dyn Write,
     ) -> Result<(), BackupError> {
         let (mut chunks, mut chunk) = (self.chunks(), Vec::new());
+        for (key, name) in [(CONFIG, home::CONFIG), (NETWORK, network::SETTINGS)] {
+            let path = home.path().join(name);
+            if path.try_exists()? {
+                let text = files::read_text(&path).map_err(std::io::Error::other)?;
+                push(&mut chunk, [key, text.as_bytes()]);
+            }
+        }
         if let Some(policy) = home.settings().policy {
             push(&mut chunk, [POLICY, &policy]);
         }
@@ -146,6 +159,8 @@ impl StateKey {
             while !rest.is_empty() {
                 let (key, value) = pop(&mut rest).zip(pop(&mut rest)).ok_or(BackupError::State)?;
                 match key {
+                    CONFIG => files.config = Some(value.to_vec()),
+                    NETWORK => files.network = Some(value.to_vec()),
                     POLICY => files.policy = Some(value.to_vec()),
                     APPROVERS => files.approvers = Some(value.to_vec()),
                     API_PORT => files.api_port = value.try_into().ok().map(u16::from_be_bytes),

@@ -65,8 +65,8 @@ fn only_the_passphrase_opens_it_and_only_as_it_was_written() {
     let renamed = text.replace(&backup().identity.public().to_string(), &other);
     assert!(matches!(refused(&renamed, PASSPHRASE), BackupError::Passphrase));
     assert!(matches!(
-        refused(&text.replace("format = 1", "format = 3\nnew = 1"), PASSPHRASE),
-        BackupError::Newer { found: 3 }
+        refused(&text.replace("format = 1", "format = 4\nnew = 1"), PASSPHRASE),
+        BackupError::Newer { found: 4 }
     ));
     // A file that would take the machine's memory is refused before it does.
     let greedy = text.replace("memory_kib = 65536", "memory_kib = 4000000000");
@@ -84,17 +84,22 @@ fn only_the_passphrase_opens_it_and_only_as_it_was_written() {
 fn a_restored_folder_has_the_identity_a_new_node_key_and_waits_for_its_log() {
     let dir = tempfile::tempdir().unwrap();
     let (one, other) = (dir.path().join("one"), dir.path().join("other"));
-    let home = Home::restore(&one, &backup(), &mut io::empty(), "ada").unwrap();
+    let home = Home::restore(&one, &backup(), &mut io::empty(), "ada")
+        .unwrap()
+        .home;
     assert_eq!(home.identity.public(), backup().identity.public());
     assert_eq!(
         (home.trust.clone(), home.config.name.as_str()),
         (backup().trust, "Ada's Lab")
     );
     assert_eq!(home.joined().unwrap(), backup().join);
-    let again = Home::restore(&other, &backup(), &mut io::empty(), "ada").unwrap();
+    let again = Home::restore(&other, &backup(), &mut io::empty(), "ada")
+        .unwrap()
+        .home;
     assert_ne!(home.node_key.public(), again.node_key.public());
     let store = home.open_ledger().unwrap();
     assert_eq!(own_log::awaited(&store).unwrap(), Some(12));
+    assert!(restore::reconciled(&store).unwrap().is_err());
     drop(store);
     assert!(matches!(
         Home::restore(&one, &backup(), &mut io::empty(), "ada"),
@@ -148,6 +153,9 @@ fn with_state() -> String {
     let dir = tempfile::tempdir().unwrap();
     let home = Home::create(dir.path(), InitOptions::default()).unwrap();
     fs::write(dir.path().join(POLICY_FILE), "trusted_mode = false").unwrap();
+    let config = home.config.to_toml().replace("[serving]", "[serving]\ndays = 7");
+    fs::write(dir.path().join(CONFIG), config).unwrap();
+    fs::write(dir.path().join("network.toml"), "outbound_only = ['localhost']").unwrap();
     home.keep_api_port(40_123);
     key.write(&home, (&store, 1), &mut file).unwrap();
     String::from_utf8(file).unwrap()
@@ -180,7 +188,11 @@ fn a_backup_carries_the_audit_log_the_grants_and_the_policy_or_fails_without_a_t
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     }
 
-    let home = restore(&file.replace('\n', "\r\n")).unwrap();
+    let home = restore(&file.replace('\n', "\r\n")).unwrap().home;
+    assert!(text.contains("format = 3"));
+    assert_eq!(home.config.serving.days, Some(7));
+    assert!(home.network.outbound_only.is_some());
+    assert_eq!(home.last_backup_ms(), Some(1));
     assert_eq!(home.settings().policy.unwrap(), b"trusted_mode = false");
     assert_eq!(home.kept_api_port(), Some(40_123));
     let store = home.open_ledger().unwrap();
@@ -203,7 +215,8 @@ fn a_backup_of_an_earlier_version_starts_a_new_audit_log() {
         &mut state,
         "ada",
     )
-    .unwrap();
+    .unwrap()
+    .home;
     home.put_back(false, "ada").unwrap();
     assert_eq!(
         actions(&home.open_ledger().unwrap()),
@@ -223,5 +236,28 @@ fn logging_without_a_node_does_not_hide_a_lost_ledger() {
     });
     let store = home.open_ledger().unwrap();
     assert_eq!(own_log::awaited(&store).unwrap(), Some(0));
-    assert_eq!(actions(&store), ["log-start", "backup", "backup", "backup"]);
+    assert_eq!(
+        actions(&store),
+        ["log-start", "restore", "backup", "backup", "backup"]
+    );
+}
+
+#[test]
+fn skipping_the_catch_up_does_not_skip_reconciling() {
+    let dir = tempfile::tempdir().unwrap();
+    let home = Home::create(dir.path(), InitOptions::default()).unwrap();
+    home.put_back(true, "ada").unwrap();
+    let store = home.open_ledger().unwrap();
+    assert_eq!(own_log::awaited(&store).unwrap(), None);
+    assert!(restore::reconciled(&store).unwrap().is_err());
+}
+
+#[test]
+fn a_reader_notices_a_store_that_was_lost_before_the_first_run() {
+    let dir = tempfile::tempdir().unwrap();
+    let home = Home::restore(dir.path(), &backup(), &mut io::empty(), "ada")
+        .unwrap()
+        .home;
+    fs::remove_dir_all(home.ledger_dir()).unwrap();
+    assert!(restore::reconciled(&*home.snapshot().unwrap()).unwrap().is_err());
 }

@@ -35,12 +35,12 @@ struct Damage {
 const DAMAGES: [Damage; 7] = [
     Damage {
         what: "a newer format",
-        make: |data| edit(&data.join("config.toml"), "format = 1", "format = 99"),
+        make: |data| edit(&data.join("config.toml"), "format = 2", "format = 99"),
         says: &["99", "update"],
     },
     Damage {
         what: "a format from before the first release",
-        make: |data| edit(&data.join("config.toml"), "format = 1", "format = 0"),
+        make: |data| edit(&data.join("config.toml"), "format = 2", "format = 0"),
         says: &["older", "fieldmark init"],
     },
     Damage {

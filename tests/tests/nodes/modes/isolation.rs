@@ -111,7 +111,7 @@ fn an_old_kernel_in_a_container_contributes_and_states_its_level_everywhere() ->
             refused(network, ACME, line, &["`isolation = ", "policy.toml"])?;
         }
         assert_eq!(doctor(network, "isolation: level")?.0, Some(1));
-        fs::remove_file(policy)?;
+        fs::write(policy, "# No rules.")?;
 
         for (company, mode) in COMPANIES.into_iter().zip(["", "--trust-models"]) {
             network.ask(company, &join(company, "tickets", mode))?;

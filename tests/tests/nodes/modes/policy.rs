@@ -55,7 +55,7 @@ fn every_command_that_takes_a_model_enforces_the_policy() -> Result<()> {
     network.ask(ACME, &format!("trust add --models-by {author}"))?;
     assert_eq!(network.ask(ACME, "challenge show tickets")?["mode"], "isolated");
 
-    fs::write(&file, allowing)?;
+    fs::write(&file, format!("{allowing}# trusted_mode = false"))?;
     joined(&network, ACME, &trusting)?;
     assert_eq!(network.charges(ACME)?, 1);
     Ok(())
