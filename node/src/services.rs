@@ -4,6 +4,7 @@ pub(crate) mod cards;
 pub(crate) mod downloads;
 pub mod failure;
 pub mod handle;
+pub mod health;
 pub(crate) mod marketplace;
 pub mod persons;
 pub(crate) mod progress;

@@ -8,9 +8,11 @@ use std::collections::BTreeSet;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::path::Path;
 
+use fieldmark_api::health::HealthProblem;
 use fieldmark_api::node::Status;
 use fieldmark_ledger_rocks::RocksStore;
 use fieldmark_node::home::{Endpoint, Home, HomeError};
+use fieldmark_node::services::health;
 use fieldmark_node_core::recovery::{self, SetAside};
 use fieldmark_protocol::runtime::{Artifact, Runtime};
 use fieldmark_supervisor::{
@@ -18,7 +20,7 @@ use fieldmark_supervisor::{
 };
 use serde::Serialize;
 
-use super::reach::{self, Advice, Way};
+use super::reach::{self, Way};
 use crate::args::Global;
 use crate::client::{Client, data_dir};
 use crate::failure::{Exit, Failure, classify};
@@ -27,8 +29,6 @@ use crate::text;
 
 /// Free bytes below which a node cannot work.
 const DISK_NEEDED: u64 = 256 << 20;
-/// Free bytes below which models may not fit.
-const DISK_WISHED: u64 = 5 << 30;
 
 /// One thing that was looked at.
 #[derive(Debug, Serialize)]
@@ -185,7 +185,7 @@ fn running_node(dir: &Path, checks: &mut Vec<Check>) -> anyhow::Result<bool> {
                         .isolation
                         .map(|level| level_check("isolation: node", level)),
                 );
-                checks.extend(reach::clock(&status).map(|wrong| advised("clock", wrong)));
+                health_problems(&status.health, checks);
                 unreadable_values(&status.unreadable, checks);
                 true
             }
@@ -206,9 +206,10 @@ fn running_node(dir: &Path, checks: &mut Vec<Check>) -> anyhow::Result<bool> {
     )
 }
 
-/// A warning that says what to do.
-fn advised(name: &str, advice: Advice) -> Check {
-    Check::bad(name, advice.detail, Some(&advice.fix)).optional()
+/// Adds a warning for each problem. The disk has its own check, which needs no data directory.
+fn health_problems(problems: &[HealthProblem], checks: &mut Vec<Check>) {
+    let others = problems.iter().filter(|problem| problem.condition != "disk");
+    checks.extend(others.map(|one| Check::bad(&one.condition, &one.detail, Some(&one.remedy)).optional()));
 }
 
 /// How other machines connect, as far as this one can tell. A node that nobody can connect to works all the same.
@@ -265,6 +266,9 @@ fn stored(home: &Home, checks: &mut Vec<Check>) {
         return;
     }
     let opened = RocksStore::open(&home.ledger_dir());
+    if let Ok(store) = &opened {
+        health_problems(&health::stopped(home, store), checks);
+    }
     let read = opened.map_err(|error| error.to_string());
     match read.and_then(|store| recovery::unreadable(&store).map_err(|error| error.to_string())) {
         Ok(unreadable) => unreadable_values(&unreadable, checks),
@@ -351,8 +355,8 @@ fn disk(dir: &Path, checks: &mut Vec<Check>) {
         .ancestors()
         .find(|path| path.exists())
         .unwrap_or(Path::new("/"));
-    let free = match rustix::fs::statvfs(existing) {
-        Ok(stat) => stat.f_bavail.saturating_mul(stat.f_frsize),
+    let free = match health::free_bytes(existing) {
+        Ok(free) => free,
         Err(error) => {
             checks.push(Check::bad(
                 "disk",
@@ -363,13 +367,12 @@ fn disk(dir: &Path, checks: &mut Vec<Check>) {
         }
     };
     let detail = format!("{} free at {}", text::bytes(free), existing.display());
-    let fix = "free up disk space, or use --home to choose a data directory on another disk";
-    checks.push(if free < DISK_NEEDED {
-        Check::bad("disk", detail, Some(fix))
-    } else if free < DISK_WISHED {
-        Check::bad("disk", detail, Some(fix)).optional()
-    } else {
-        Check::good("disk", detail)
+    checks.push(match health::disk(free) {
+        Some(problem) => Check {
+            required: free < DISK_NEEDED,
+            ..Check::bad("disk", detail, Some(&problem.remedy))
+        },
+        None => Check::good("disk", detail),
     });
 }
 

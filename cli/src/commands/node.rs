@@ -2,6 +2,7 @@
 
 use std::io::IsTerminal as _;
 
+use fieldmark_api::health::HealthProblem;
 use fieldmark_api::node::{RunnerView, Status};
 use fieldmark_node::home::{Endpoint, Home};
 use fieldmark_node::http::api::scope::Scope;
@@ -20,7 +21,8 @@ use crate::output::Output;
 use crate::text;
 
 /// What is logged by default: a node that starts alone, loses a connection, or has no route for UDP, is no reason for libp2p to warn.
-const LOGGED: &str = "warn,libp2p_kad=error,libp2p_gossipsub=error,quinn_udp=error,yamux=error";
+const LOGGED: &str =
+    "warn,fieldmark::health=info,libp2p_kad=error,libp2p_gossipsub=error,quinn_udp=error,yamux=error";
 
 /// `node run`
 pub(crate) fn run(global: &Global, args: &Run, out: &Output) -> anyhow::Result<()> {
@@ -173,7 +175,10 @@ pub(crate) fn status(global: &Global, out: &Output) -> anyhow::Result<()> {
 fn status_text(status: &Status) -> String {
     let ready = &status.ready;
     let pages = ready.pages.map(|pages| pages.to_string());
-    let clock = reach::clock(status).map(|wrong| wrong.describe());
+    let health = match status.health.len() {
+        0 => "ok".to_owned(),
+        count => text::plural(count, "problem"),
+    };
     let silent = reach::failed_dials(status).map(|unanswered| unanswered.describe());
     let mut lines = text::fields(&[
         ("name", status.name.clone()),
@@ -197,7 +202,7 @@ fn status_text(status: &Status) -> String {
             status.outbound_only.as_deref().unwrap_or_default().join(", "),
         ),
         ("unreachable", silent.unwrap_or_default()),
-        ("clock", clock.unwrap_or_default()),
+        ("health", health),
         ("ledger logs", status.logs.to_string()),
         ("ledger records", status.records.to_string()),
         ("forks", status.forks.to_string()),
@@ -224,7 +229,17 @@ fn status_text(status: &Status) -> String {
             &rows,
         ));
     }
+    lines.extend(status.health.iter().map(problem_text));
     lines
+}
+
+fn problem_text(problem: &HealthProblem) -> String {
+    format!(
+        "\n\n{}: {}\n  fix: {}",
+        text::plain(&problem.condition),
+        text::plain(&problem.detail),
+        text::plain(&problem.remedy)
+    )
 }
 
 /// `events`

@@ -13,11 +13,6 @@ use crate::text;
 
 /// Addresses that are named to people.
 const NAMED_MAX: usize = 6;
-/// How far a clock may be from the peers' clocks before people are told, in milliseconds.
-const CLOCK_MS_MAX: u64 = 60_000;
-
-/// Peers that together can be taken to be right about the time.
-const JUDGES_MIN: usize = 3;
 
 /// How others reach a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -215,27 +210,6 @@ pub(super) fn connections(status: &Status) -> String {
     Vec::from_iter(counts.iter().map(|(name, count)| format!("{count} {name}"))).join(", ")
 }
 
-/// That this machine's clock is wrong, if it is.
-pub(super) fn clock(status: &Status) -> Option<Advice> {
-    let ahead_ms = status.clock_ahead_ms?;
-    let off_ms = ahead_ms.unsigned_abs();
-    let (direction, off) = (
-        if ahead_ms > 0 { "ahead of" } else { "behind" },
-        text::duration(off_ms / 1_000),
-    );
-    let why = "because challenges open and close at fixed times and reject reports outside them";
-    // Of two clocks either may be wrong.
-    let (whose, fix) = if status.peers.len() < JUDGES_MIN {
-        ("that of its few peers", "check which one is wrong and correct it")
-    } else {
-        ("its peers'", "correct it")
-    };
-    (off_ms > CLOCK_MS_MAX).then(|| Advice {
-        detail: format!("this machine's clock is {off} {direction} {whose}"),
-        fix: format!("{fix}, {why}"),
-    })
-}
-
 /// The address by which most others reach a node; empty where it has none.
 pub(super) fn best(status: &Status) -> &str {
     let is_open = |address: &&String| widest(std::slice::from_ref(address)) == Scope::World;
@@ -370,20 +344,5 @@ mod tests {
             advice(&fieldmark_protocol::membership::Rejection::InviteUsed.to_string()),
             "Not admitted by https://member.example (the invite was already used by another identity)"
         );
-    }
-
-    #[test]
-    fn a_clock_is_wrong_beyond_a_minute() {
-        let ahead = |ahead_ms| {
-            let mut status = status(&[], false);
-            status.clock_ahead_ms = Some(ahead_ms);
-            assert!(clock(&status).is_none_or(|advice| advice.fix.contains("which one is wrong")));
-            status.peers = vec![status.ready.node_key; JUDGES_MIN];
-            clock(&status).map(|advice| advice.detail)
-        };
-        assert_eq!([ahead(59_000), ahead(-59_000)], [None, None]);
-        let told = |how: &str| Some(format!("this machine's clock is {how} its peers'"));
-        assert_eq!(ahead(7_300_000), told("2 h ahead of"));
-        assert_eq!(ahead(-61_000), told("61 s behind"));
     }
 }

@@ -19,6 +19,7 @@ pub mod contract;
 pub mod datasets;
 pub mod failure;
 pub mod feedback;
+pub mod health;
 pub mod identities;
 pub mod invites;
 pub mod issues;

@@ -8,6 +8,7 @@ use fieldmark_results::isolation::IsolationLevel;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::health::HealthProblem;
 use crate::subscriptions::News;
 
 /// A running node's identity and addresses.
@@ -126,6 +127,9 @@ pub struct Status {
     pub drift: Vec<Drifted>,
     /// Unreadable stored values, which the node ignores.
     pub unreadable: Vec<SetAside>,
+    /// Problems that need the owner's attention; empty if the node is healthy.
+    #[serde(default)]
+    pub health: Vec<HealthProblem>,
 }
 
 /// The connection to a peer.

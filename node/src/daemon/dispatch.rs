@@ -119,7 +119,8 @@ fn report(output: Output, handle: &NodeHandle) {
     match output {
         Output::Reply { id, result } => handle.reply(id, result),
         Output::Holdings(now) => *lock(&counters.holdings) = now,
-        Output::Clock { ahead_ms } => {
+        Output::Clock { ahead_ms, doubt } => {
+            *lock(&counters.clock_doubt) = doubt;
             *lock(&counters.clock_ahead_ms) = ahead_ms;
         }
         Output::Event(event) => {
@@ -128,6 +129,7 @@ fn report(output: Output, handle: &NodeHandle) {
             }
             handle.evidence.event(&event);
             handle.cards.inbox.event(&event);
+            handle.health.event(&event);
             handle.searcher.event(&event);
             // Nobody has to watch.
             let _ = handle.events.send(event);

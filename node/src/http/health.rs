@@ -1,21 +1,15 @@
-//! For whoever watches over the node: whether it lives, whether it is ready, and its numbers for Prometheus. Like the public
-//! pages they tell nothing about datasets and budgets.
-
-use std::collections::BTreeMap;
+//! Liveness, readiness and Prometheus metrics. The public routes reveal nothing about datasets, budgets or consents.
 
 use axum::Router;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::get;
 use fieldmark_http::metrics::{CONTENT_TYPE, Exposition};
-use fieldmark_ledger::{batch, tasks};
-use fieldmark_node_core::aggregation::progress;
-use fieldmark_node_core::registry::lifecycle;
-use fieldmark_node_core::series::{contributor, monitor};
 use fieldmark_protocol::machine::StoreError;
 
 use crate::services::failure::Failure;
 use crate::services::handle::{NodeHandle, Status};
+use crate::services::health::{self, conditions};
 
 /// The three, for both faces of the node. Only the private one counts reports that the ledger does not show.
 pub(super) fn routes(is_private: bool) -> Router<NodeHandle> {
@@ -57,6 +51,7 @@ async fn ready(handle: NodeHandle) -> Result<(StatusCode, &'static str), Failure
 async fn metrics(handle: NodeHandle, is_private: bool) -> Result<impl IntoResponse, Failure> {
     let text = super::blocking(move || {
         let mut out = exposition(handle.status().as_ref());
+        add_conditions(&mut out, &handle, is_private);
         // A damaged value must not hide the other metrics, one of which reports it.
         if let Err(error) = add_states(&mut out, &handle, is_private) {
             tracing::warn!(%error, "cannot count windows and reports");
@@ -73,49 +68,34 @@ async fn metrics(handle: NodeHandle, is_private: bool) -> Result<impl IntoRespon
     Ok(([(header::CONTENT_TYPE, CONTENT_TYPE)], text.await?))
 }
 
+/// Adds a sample for each health condition.
+fn add_conditions(out: &mut Exposition, node: &NodeHandle, is_private: bool) {
+    const GAUGE: &str = "fieldmark_node_condition";
+    let problems = node.health.problems();
+    out.family(GAUGE, "gauge", "1 while a health condition needs attention");
+    for condition in conditions::ALL {
+        if is_private || conditions::PUBLIC.contains(&condition) {
+            let value = u64::from(condition.is_among(&problems));
+            out.sample(GAUGE, &[("condition", condition.name)], value);
+        }
+    }
+}
+
 /// Adds the numbers of windows and reports by state.
 fn add_states(out: &mut Exposition, node: &NodeHandle, is_private: bool) -> Result<(), StoreError> {
-    let zeros = |states: &[&'static str]| BTreeMap::from_iter(states.iter().map(|state| (*state, 0_u64)));
-    let mut windows = zeros(&["registered", "open", "closing", "closed", "aborted"]);
-    let (mut reports, mut own) = (zeros(&["accepted", "rejected"]), BTreeMap::new());
-    let (store, now) = (&node.store, crate::home::now_ms());
-    let (identity, key) = (node.home.identity.public(), node.home.node_key.public());
-    for view in tasks::tasks(store)?
-        .iter()
-        .filter(|view| monitor::is_own(view, &identity, &key))
-    {
-        let batch = batch::batch(store, view.batch())?;
-        let stage = lifecycle::stage(&view.task, batch.phase, now);
-        *windows.entry(stage.name()).or_default() += 1;
-        let mut add = |state, count| {
-            let total = reports.entry(state).or_default();
-            *total = u64::saturating_add(*total, count);
-        };
-        if let Some(transcript) = batch.transcript() {
-            add("accepted", transcript.count);
-            transcript
-                .rejections
-                .iter()
-                .for_each(|(_, count)| add("rejected", *count));
-        } else if is_private && stage.goes_on() {
-            add("received", progress::received(store, view.batch())?);
-        }
-    }
-    if is_private {
-        for report in contributor::contributions(store)? {
-            // The steps before the upload count as one, because their duration depends on the records.
-            let state = if report.waits() { "pending" } else { report.name() };
-            *own.entry(state).or_default() += 1;
-        }
-    }
+    let totals = health::totals(node, is_private)?;
     for (name, help, counts) in [
         (
             "windows",
             "Windows that this node operates or aggregates",
-            windows,
+            totals.windows,
         ),
-        ("reports", "Reports to those windows", reports),
-        ("own_reports", "Reports that this node contributes", own),
+        ("reports", "Reports to those windows", totals.reports),
+        (
+            "own_reports",
+            "Reports that this node contributes",
+            totals.own_reports,
+        ),
     ] {
         let name = format!("fieldmark_node_{name}");
         out.family(&name, "gauge", help);

@@ -15,9 +15,10 @@ use fieldmark_ledger_rocks::RocksReader;
 use fieldmark_libp2p::{
     BOOTSTRAP_MAX, Egress, Multiaddr, NodeKey, Protocol, Scope, is_relayed, peer_id_of, scope_of,
 };
-use fieldmark_node_core::io::{Command, CommandError, CommandId, Event, Holdings, Input, Reply};
+use fieldmark_node_core::io::{
+    Command, CommandError, CommandId, Event, Holdings, Input, Reply, SeriesCommand,
+};
 use fieldmark_node_core::kernel::audit::{External, Settings};
-use fieldmark_node_core::recovery;
 use fieldmark_node_core::views::board::TrendCache;
 use fieldmark_protocol::PublicKey;
 use fieldmark_store::BlobStore;
@@ -121,6 +122,8 @@ pub struct Counters {
     /// Addresses to join through that do not answer, each with the cause.
     pub(crate) unreached: Mutex<BTreeMap<Multiaddr, String>>,
     pub(crate) clock_ahead_ms: Mutex<Option<i64>>,
+    /// Why the core distrusts its clock, if it does.
+    pub(crate) clock_doubt: Mutex<Option<String>>,
     /// Whether another machine has connected to this one.
     pub(crate) reached: AtomicBool,
     pub(crate) reachable: Mutex<Reachable>,
@@ -200,6 +203,7 @@ pub struct NodeHandle {
     pub(crate) searcher: Arc<crate::services::search::Searcher>,
     pub(crate) evidence: Arc<crate::services::marketplace::EvidenceCache>,
     pub(crate) cards: Arc<crate::services::cards::Cards>,
+    pub(crate) health: Arc<crate::services::health::Health>,
     /// Held by whoever reads the spool of servers.
     pub(crate) spooling: Arc<tokio::sync::Mutex<()>>,
     waiting: Arc<Mutex<Waiting>>,
@@ -236,6 +240,7 @@ impl NodeHandle {
             searcher: Arc::default(),
             evidence: Arc::default(),
             cards: Arc::default(),
+            health: Arc::default(),
             spooling: Arc::default(),
             waiting: Arc::default(),
             next: Arc::default(),
@@ -272,6 +277,7 @@ impl NodeHandle {
     /// What the machines say, or `stopping` when the node ends first.
     pub async fn command(&self, command: impl Into<Command>) -> Result<Reply, CommandError> {
         let command = command.into();
+        let reconciles = matches!(command, Command::Series(SeriesCommand::Reconcile(..)));
         let (reply, answer) = oneshot::channel();
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         lock(&self.waiting).insert(id, reply);
@@ -285,7 +291,12 @@ impl NodeHandle {
             command: Box::new(command),
         };
         self.inputs.send(input).await.map_err(|_| stopping())?;
-        answer.await.map_err(|_| stopping())?
+        let result = answer.await.map_err(|_| stopping())?;
+        if reconciles {
+            // Reconciling adds reports without an event for each.
+            self.health.recount();
+        }
+        result
     }
 
     /// Passes the current trust policy and company policy to the state machines. Returns the reports that the latest change of
@@ -331,7 +342,7 @@ impl NodeHandle {
         self.events.subscribe()
     }
 
-    /// The node's state; `None` until it is up.
+    /// The node's state; `None` until it is up. It does not read the store: problems are those of the last health check.
     #[must_use]
     pub fn status(&self) -> Option<Status> {
         let ready = lock(&self.ready).clone()?;
@@ -376,7 +387,8 @@ impl NodeHandle {
             memory_bytes: resident_bytes(),
             runners: self.runners.status().into_iter().map(runner).collect(),
             drift: self.runners.drift(),
-            unreadable: recovery::unreadable(&self.store).unwrap_or_default(),
+            unreadable: self.health.unreadable(),
+            health: self.health.problems(),
         })
     }
 

@@ -5,6 +5,7 @@ use fieldmark_api::audit::{AuditEntry, AuditPage};
 use fieldmark_api::budgets::{BudgetView, Budgets, format_epsilon};
 use fieldmark_api::challenges::OwnContribution;
 use fieldmark_api::consents::ConsentRow;
+use fieldmark_api::health::HealthProblem;
 use fieldmark_api::invites::Invitation;
 use fieldmark_api::persons::Period;
 use fieldmark_api::traffic::TrafficReport;
@@ -17,6 +18,8 @@ use crate::{identity, text, traffic};
 /// What the first page shows.
 #[derive(Debug)]
 pub struct Inbox {
+    /// The node's health problems.
+    pub health: Vec<HealthProblem>,
     /// Requests for approval, in every state.
     pub requests: Vec<ApprovalRequest>,
     /// Invitations without a decision or a waiting request.
@@ -46,6 +49,7 @@ pub fn inbox(inbox: &Inbox) -> Page {
     ];
     let body = html! {
         (figures(&counts.map(|(label, path, count)| (label, html! { a href=(path) aria-label={ (label) ": " (count) } { (count) } }))))
+        @if !inbox.health.is_empty() { section #health { h2 { "Node health" } (problems(&inbox.health)) } }
         section #waiting { h2 { "Waiting for approval" } (requests(&waiting)) }
         section #invitations { h2 { "Invitations" } (invitations(&inbox.invitations, &inbox.upcoming)) }
         @if !earlier.is_empty() { section #earlier { h2 { "Earlier requests" } (requests(&earlier)) } }
@@ -57,6 +61,18 @@ pub fn inbox(inbox: &Inbox) -> Page {
         "Open a request or an invitation to read its consent form.",
         body,
     )
+}
+
+fn problems(all: &[HealthProblem]) -> Markup {
+    let rows = all.iter().map(|one| {
+        let remedy = html! {
+            @for (part, is_code) in one.remedy.split('`').zip([false, true].into_iter().cycle()) {
+                @if is_code { code { (part) } } @else { (part) }
+            }
+        };
+        [one.condition.render(), one.detail.render(), remedy]
+    });
+    table(["Condition", "Problem", "Remedy"], rows, "")
 }
 
 fn requests(all: &[&ApprovalRequest]) -> Markup {

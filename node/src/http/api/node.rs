@@ -11,10 +11,22 @@ use tokio::sync::broadcast::error::RecvError;
 use super::extract::{Json, JsonResult};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
+use crate::services::health;
 
 /// Returns the node's status.
 #[utoipa::path(get, path = "/status", responses((status = OK, body = Status), Failure))]
 pub(crate) async fn status(handle: NodeHandle) -> JsonResult<Status> {
+    let node = handle.clone();
+    super::blocking(move || {
+        health::check_now(&node);
+        Ok(())
+    })
+    .await?;
+    cached_status(handle).await
+}
+
+/// The status with the results of the last health check.
+pub(crate) async fn cached_status(handle: NodeHandle) -> JsonResult<Status> {
     let status = super::blocking(move || Ok(handle.status())).await?;
     let starting = || {
         Failure::new(

@@ -39,7 +39,14 @@ pub(super) async fn inbox(visit: &Visit) -> Result<Page, Failure> {
     let (declined, invitations) = open
         .into_iter()
         .partition(|one| visit.handle.home.declined(&one.series).is_some());
+    let node = visit.node();
+    let health = crate::http::blocking(move || {
+        crate::services::health::check_now(&node);
+        Ok(node.health.problems())
+    })
+    .await?;
     Ok(pages::inbox(&Inbox {
+        health,
         access_requests: customers(visit).await?.iter().filter(|row| row.pending).count(),
         requests: all.approvals,
         invitations,
