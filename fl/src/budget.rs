@@ -321,6 +321,25 @@ impl Filter {
         self.charges.iter()
     }
 
+    /// The ids of the charges that were added, changed or removed since an earlier state, in order.
+    pub fn changed_since(&self, earlier: Option<&Self>) -> Vec<ChargeId> {
+        let mut old = earlier.into_iter().flat_map(|filter| &filter.charges).peekable();
+        let mut changed = Vec::new();
+        for (id, charge) in &self.charges {
+            while let Some((removed, _)) = old.next_if(|(other, _)| *other < id) {
+                changed.push(*removed);
+            }
+            if old
+                .next_if(|(other, _)| *other == id)
+                .is_none_or(|(_, before)| before != charge)
+            {
+                changed.push(*id);
+            }
+        }
+        changed.extend(old.map(|(id, _)| *id));
+        changed
+    }
+
     /// The neighbour relation of its promise.
     pub fn relation(&self) -> Relation {
         self.relation

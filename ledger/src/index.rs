@@ -23,7 +23,10 @@
 //! | `m` name, 0, id | | releases by name |
 //! | `W` release, id | | withdrawals of a release |
 //! | `U` release, task | | tasks that measure a release |
+//! | `u` release, ~created, task | | the same, newest first |
 //! | `T` ~created, id | | tasks, newest first |
+//! | `w` schedule, window, id | | tasks of a feedback series by number; `schedule` is author, name, 0, opening of window 0 |
+//! | `v` schedule, ~seq, id | | the same, last signed first |
 //! | `H` ~created, id | | challenges, newest first |
 //! | `h` task, id | | challenges of a task |
 //! | `M` name, 0, id | | challenges by name |
@@ -43,6 +46,7 @@
 
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
+use fieldmark_protocol::task::Task;
 use fieldmark_protocol::{Kind, PublicKey, Record, RecordId};
 
 use crate::identity::skeleton;
@@ -67,7 +71,10 @@ pub(crate) enum Index {
     ReleasesByName = b'm',
     Withdrawals = b'W',
     Uses = b'U',
+    UsesByTime = b'u',
     TasksByTime = b'T',
+    WindowsByNumber = b'w',
+    WindowsBySeq = b'v',
     ChallengesByTime = b'H',
     ChallengesByTask = b'h',
     ChallengesByName = b'M',
@@ -86,7 +93,7 @@ pub(crate) enum Index {
 
 /// Raised with every index that earlier programs did not write, and with every runtime, limit or task version whose records they
 /// could not read.
-const LAYOUT: u32 = 6;
+const LAYOUT: u32 = 7;
 const LAYOUT_KEY: &[u8] = &[0];
 /// Records whose entries are written at a time.
 const PAGE: usize = 512;
@@ -256,6 +263,13 @@ pub(crate) fn batch_prefix(batch: BatchId, kind: Kind, log: &PublicKey) -> Vec<u
     .concat()
 }
 
+/// What all tasks of a feedback series share: operator, name, and the opening time of window 0.
+pub(crate) fn schedule_key(author: &PublicKey, task: &Task) -> Option<Vec<u8>> {
+    let elapsed_ms = task.recurrence?.period_ms.saturating_mul(task.window);
+    let start = task.opens_at_ms.saturating_sub(elapsed_ms).to_be_bytes();
+    Some([author.as_bytes().as_slice(), task.name.as_bytes(), &[0], &start].concat())
+}
+
 /// Where something that people look for by its name is listed: by time, and by that name.
 fn named(body: &Body) -> Option<(Index, Index, &str)> {
     match body {
@@ -324,11 +338,8 @@ pub(crate) fn put(batch: &mut Batch, record: &Record) {
         }
         Body::Revocation(revocation) => {
             let node = revocation.node_key.as_bytes();
-            put(
-                Index::Revocations,
-                &[node, author, id],
-                &revocation.records.to_be_bytes(),
-            );
+            let records = revocation.records.to_be_bytes();
+            put(Index::Revocations, &[node, author, id], &records);
         }
         Body::Release(_) => put(Index::ReleasesByAuthor, &[author, id], &[]),
         Body::Withdrawal(withdrawal) => put(Index::Withdrawals, &[withdrawal.release.as_bytes(), id], &[]),
@@ -337,6 +348,12 @@ pub(crate) fn put(batch: &mut Batch, record: &Record) {
             put(Index::TasksByTime, &[&newest_first, id], &[]);
             for release in &task.statistics.releases {
                 put(Index::Uses, &[release.as_bytes(), id], &[]);
+                put(Index::UsesByTime, &[release.as_bytes(), &newest_first, id], &[]);
+            }
+            if let Some(schedule) = schedule_key(&header.author, task) {
+                let (window, last_first) = (task.window.to_be_bytes(), (!header.seq).to_be_bytes());
+                put(Index::WindowsByNumber, &[&schedule, &window, id], &[]);
+                put(Index::WindowsBySeq, &[&schedule, &last_first, id], &[]);
             }
             if let Some(training) = &task.training {
                 put(Index::Steps, &[training.campaign.as_bytes(), id], &[]);

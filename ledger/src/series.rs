@@ -9,6 +9,7 @@ use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::{Read, StoreError};
 
 use crate::catalogue::{self, ReleaseView};
+use crate::index::{self, Index};
 use crate::tasks::{self, ChallengeView, TaskView};
 
 mod identity;
@@ -40,6 +41,71 @@ pub fn windows(store: &dyn Read, challenge: &RecordId) -> Result<Vec<Window>, St
     let has_own = |windows: &Vec<Window>| windows.iter().any(|window| window.challenge.id == own.id);
     let found = group(store, challenges)?.into_iter().find(has_own);
     Ok(found.map(newest).unwrap_or_default())
+}
+
+/// The last `limit` windows that were signed on the schedule of a recurring task, in the order of signing. Reads no others.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn last_signed(store: &dyn Read, view: &TaskView, limit: usize) -> Result<Vec<Window>, StoreError> {
+    let Some(schedule) = identity::schedule(view) else {
+        return Ok(Vec::new());
+    };
+    let prefix = Index::WindowsBySeq.key(&[&schedule]);
+    let mut from = prefix.clone();
+    let mut found = Vec::new();
+    while found.len() < limit
+        && let Some(hit) = index::hits_from(store, &prefix, &from, 1)?.pop()
+    {
+        from = hit.after();
+        found.extend(window(store, &hit.id()?)?);
+    }
+    found.reverse();
+    Ok(found)
+}
+
+/// The window with the current terms of a challenge's series. In a feedback series that is the last signed one, which need not be
+/// the last to open if the operator's clock was once ahead.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn latest(store: &dyn Read, challenge: &RecordId) -> Result<Option<Window>, StoreError> {
+    match window(store, challenge)? {
+        Some(own) if own.task.task.recurrence.is_some() => Ok(last_signed(store, &own.task, 1)?.pop()),
+        _ => Ok(windows(store, challenge)?.pop()),
+    }
+}
+
+/// Whether the schedule of a recurring task has a task with this window number.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn is_signed(store: &dyn Read, view: &TaskView, number: u64) -> Result<bool, StoreError> {
+    let Some(schedule) = identity::schedule(view) else {
+        return Ok(false);
+    };
+    for hit in index::all(store, Index::WindowsByNumber, &[&schedule, &number.to_be_bytes()])? {
+        if tasks::task(store, &hit.id()?)?.is_some() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// The window of a Task or Challenge record, once both are held.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn window(store: &dyn Read, record: &RecordId) -> Result<Option<Window>, StoreError> {
+    let challenge = match tasks::challenge(store, record)? {
+        None => tasks::challenges_of(store, record)?.pop(),
+        found => found,
+    };
+    let Some(challenge) = challenge else {
+        return Ok(None);
+    };
+    let task = tasks::task(store, &challenge.challenge.task)?.filter(|task| task.author == challenge.author);
+    Ok(task.map(|task| Window { challenge, task }))
 }
 
 /// Every series, each as [`windows`] returns it.

@@ -136,6 +136,27 @@ pub fn challenges_of(store: &dyn Read, task: &RecordId) -> Result<Vec<ChallengeV
     Ok(found)
 }
 
+/// The challenges of the newest tasks that measure a release. Stops after the task with which there are `limit`.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn newest_challenges(
+    store: &dyn Read,
+    release: &RecordId,
+    limit: usize,
+) -> Result<Vec<ChallengeView>, StoreError> {
+    let prefix = Index::UsesByTime.key(&[release.as_bytes()]);
+    let mut from = prefix.clone();
+    let mut found = Vec::new();
+    while found.len() < limit
+        && let Some(hit) = index::hits_from(store, &prefix, &from, 1)?.pop()
+    {
+        from = hit.after();
+        found.extend(challenges_of(store, &hit.id()?)?);
+    }
+    Ok(found)
+}
+
 pub(crate) fn challenge_views(
     store: &dyn Read,
     index: Index,

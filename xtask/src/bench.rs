@@ -47,6 +47,8 @@ enum Suite {
     Search(programs::Options),
     /// Verification of a proof over 1,000 windows
     Verify(programs::Options),
+    /// A feedback window and a scrape after 1,000 windows, beside their cost after 30
+    History(programs::Options),
     /// Model servers under load, client included
     Serving(programs::Options),
     /// Private records, each in a process of its own, beside the same calls in one process; trusted mode, beside `evaluate`
@@ -75,6 +77,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
         Suite::Aggregation(options) => programs::run(workspace, "aggregation", options),
         Suite::Search(options) => programs::search(workspace, options),
         Suite::Verify(options) => programs::run(workspace, "verify", options),
+        Suite::History(options) => programs::history(workspace, options),
         Suite::Serving(options) => programs::serving(workspace, options),
         Suite::Private(options) => programs::private(workspace, options),
         // Its arithmetic is optimised in every build, and the demo is timed as `cargo xtask demo` builds it.

@@ -161,17 +161,18 @@ fn read_charges(reader: &mut Reader<'_>) -> Result<BTreeMap<ChargeId, Charge>, D
             found: u64::from(count),
         });
     }
-    let mut charges = BTreeMap::new();
+    // Building the map from sorted entries takes linear time.
+    let mut charges: Vec<(ChargeId, Charge)> = Vec::new();
     for _ in 0..count {
         let id: ChargeId = reader.take("charge id")?;
         let rho = Rho::from_units(u64::from_le_bytes(reader.take("charge")?));
         let state = state_from(reader.byte("charge state")?)?;
-        if charges.last_key_value().is_some_and(|(last, _)| *last >= id) {
+        if charges.last().is_some_and(|(last, _)| *last >= id) {
             return Err(DecodeError::Order);
         }
-        charges.insert(id, Charge { rho, state });
+        charges.push((id, Charge { rho, state }));
     }
-    Ok(charges)
+    Ok(charges.into_iter().collect())
 }
 
 fn relation_code(relation: Relation) -> u8 {

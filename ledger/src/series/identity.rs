@@ -6,7 +6,7 @@ use fieldmark_protocol::{PublicKey, RecordId};
 use crate::campaigns;
 use crate::catalogue::{WithdrawnView, withdrawn};
 use crate::effect::Effects;
-use crate::index::Index;
+use crate::index::{self, Index};
 use crate::tasks::{self, ChallengeView, TaskView};
 
 /// What the tasks of a series are.
@@ -122,15 +122,9 @@ impl Series {
     }
 }
 
-/// What all tasks of a feedback series share: operator, name, and the opening time of window 0.
-pub(super) fn schedule(view: &TaskView) -> Option<(PublicKey, &str, u64)> {
-    let task = &view.task;
-    let elapsed_ms = task.recurrence?.period_ms.saturating_mul(task.window);
-    Some((
-        view.author,
-        &task.name,
-        task.opens_at_ms.saturating_sub(elapsed_ms),
-    ))
+/// Equal for all tasks of one feedback series.
+pub(super) fn schedule(view: &TaskView) -> Option<Vec<u8>> {
+    index::schedule_key(&view.author, &view.task)
 }
 
 /// The first window of a feedback series, found without reading the windows in between.

@@ -17,7 +17,7 @@ use crate::aggregation::params;
 use crate::kernel::audit::{Action, Appender, Cause, Entry, External, Item, Trail, consent_of, settings};
 use crate::kernel::context::Context;
 use crate::kernel::output::Event;
-use crate::series::contributor::{self, Contribution, charge_id};
+use crate::series::contributor::{self, Contribution};
 use crate::{privacy::budgets, privacy::datasets};
 
 /// A damaged value only costs the entry a name. Whoever needs the value itself has it repaired.
@@ -217,8 +217,7 @@ fn budget(
     let Some(new) = new else {
         return Ok(entries);
     };
-    let all = old.iter().chain([&new]).flat_map(Filter::charges);
-    for id in all.map(|(id, _)| id).collect::<BTreeSet<_>>() {
+    for id in &new.changed_since(old.as_ref()) {
         let change = (old.as_ref().and_then(|old| old.charge(id)), new.charge(id));
         entries.extend(charge(after, id, change, user)?);
     }
@@ -266,8 +265,7 @@ fn charge(
         (Some(old), None) => (Action::Refund, "refunded", old),
         _ => return Ok(None),
     };
-    let all = readable(contributor::contributions(store).map(Some))?.unwrap_or_default();
-    let contribution = all.into_iter().find(|one| charge_id(one.batch()) == *id);
+    let contribution = readable(contributor::of_charge(store, id))?;
     let view = contribution
         .as_ref()
         .map(|one| readable(tasks::task(store, &one.task)));

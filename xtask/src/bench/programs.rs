@@ -83,6 +83,12 @@ pub(super) fn search(workspace: &Workspace, options: &Options) -> Result<ExitCod
     run(workspace, "search", options)
 }
 
+/// Builds the node, and measures windows and scrapes.
+pub(super) fn history(workspace: &Workspace, options: &Options) -> Result<ExitCode> {
+    workspace.build(PROGRAMS)?;
+    run(workspace, "history", options)
+}
+
 /// The command that builds and runs a bench program.
 pub(super) fn bench(workspace: &Workspace, program: &str) -> Command {
     let mut command = workspace.cargo();

@@ -10,8 +10,8 @@ use std::collections::BTreeSet;
 
 use fieldmark_api::challenges::Mode;
 use fieldmark_fl::privacy::Rho;
-use fieldmark_ledger::series::Series;
-use fieldmark_ledger::tasks::TaskView;
+use fieldmark_ledger::series::{self, Series, SeriesKind};
+use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Batch, Column, Damage, Read, StoreError};
 use fieldmark_protocol::task::{SKEW_MS, Task};
@@ -24,20 +24,21 @@ use crate::kernel::context::Context;
 use crate::kernel::table::Table;
 use crate::series::{campaigns, contributor, feedback};
 
+mod archive;
 mod listing;
 mod machine;
 mod migration;
 mod spending;
 mod terms;
 
-pub use listing::{list, skipped, standing};
+pub use listing::{ConsentHealth, health, list, skipped, standing};
 pub(crate) use machine::Consents;
 pub(super) use machine::{following, stage};
 pub(crate) use migration::migrate;
 
-/// The start of the table's keys in `Column::Meta`.
-pub const PREFIX: &[u8] = b"consents/";
-pub(super) const CONSENTS: Table<Consent> = Table::new(Column::Meta, PREFIX);
+/// The start of the keys of the table and its archive in `Column::Meta`.
+pub const PREFIX: &[u8] = b"consents";
+pub(super) const CONSENTS: Table<Consent> = Table::new(Column::Meta, b"consents/");
 
 /// What the local user asks for.
 #[derive(Debug, Clone)]
@@ -102,6 +103,7 @@ pub(super) struct Consent {
     earlier_terms: Option<RecordId>,
     pub(super) choice: Choice,
     is_ended: bool,
+    /// Excludes archived windows, unless they were loaded.
     windows: Vec<Tracked>,
     /// The rows that saving this one replaces. Their keys differ if the windows were not linked yet.
     #[serde(skip)]
@@ -124,6 +126,9 @@ struct Tracked {
     /// Whether it was joined, and not left since.
     #[serde(default)]
     is_joined: bool,
+    /// Whether it became due under this consent.
+    #[serde(default)]
+    was_due: bool,
 }
 
 impl Tracked {
@@ -156,7 +161,8 @@ impl Consent {
             occasion: Occasion::InForce,
         };
         consent.track(store)?;
-        for earlier in of_series(store, &agreed.id)? {
+        for mut earlier in of_series(store, &agreed.id)? {
+            earlier.load_archived(store, None)?;
             consent.replaces.push(earlier.series);
             if earlier.enrolment().is_some() {
                 consent.earlier_terms = Some(earlier.terms_of(consent.window.saturating_sub(1)));
@@ -182,6 +188,7 @@ impl Consent {
             Some(standing) => standing,
             None => Self::new(store, view, choice)?,
         };
+        consent.load_archived(store, Some(view.task.window))?;
         consent.occasion = Occasion::OneWindow;
         consent.join(view);
         Ok(consent)
@@ -236,6 +243,7 @@ impl Consent {
 
     /// Ends the consent, so that none of its reports passes `contributor::may_report` any more.
     pub(super) fn end(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
+        self.load_archived(&ctx.view, None)?;
         if self.follows() {
             ctx.audit(self.entry(
                 Action::ConsentEnded,
@@ -353,14 +361,35 @@ impl Consent {
         Ok(None)
     }
 
-    /// Adds the new windows of its series, if it follows them.
+    /// Loads its archived windows, and adds the new ones of its series if it follows them. Reads the whole series.
     pub(super) fn track(&mut self, store: &dyn Read) -> Result<(), StoreError> {
+        self.load_archived(store, None)?;
         if self.follows() {
             for view in tasks_of(store, &self.terms)? {
                 // A task that only claims to be a step must not make this node leave the campaign.
                 if self.tracked(&view.id).is_none() && campaigns::is_step(store, &view)? {
                     self.add(&view);
                 }
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the windows of records that have just arrived. Reads no other window of a feedback series.
+    fn track_arrived(&mut self, store: &dyn Read, records: &[RecordId]) -> Result<(), StoreError> {
+        if self.choice.scope == Scope::Campaign {
+            return self.track(store);
+        }
+        for record in records {
+            if let Some(window) = series::window(store, record)?
+                && series_id(store, record)? == series_id(store, &self.terms)?
+            {
+                // After a restore, windows may have arrived before the agreed one.
+                if self.enrolment().is_none() || window.task.id == self.terms || *record == self.series {
+                    return self.track(store);
+                }
+                self.load_archived(store, Some(window.task.task.window))?;
+                self.add(&window.task);
             }
         }
         Ok(())
@@ -392,6 +421,7 @@ impl Consent {
             due_at_ms,
             skipped: None,
             is_joined: false,
+            was_due: false,
         });
     }
 
@@ -403,11 +433,20 @@ impl Consent {
 
     /// Whether its series is stopped, or is a finished campaign.
     fn is_over(&self, store: &dyn Read) -> Result<bool, StoreError> {
-        match tasks_of(store, &self.series)?.last() {
-            Some(last) if campaigns::is_over(store, &last.task)? => Ok(true),
-            _ => Ok(Series::of(store, &self.series)?.is_some_and(|series| series.stopped.is_some())),
+        let Some(series) = Series::of(store, &self.series)? else {
+            return Ok(false);
+        };
+        if series.kind == SeriesKind::Campaign
+            && let Some(last) = series.tasks(store)?.last()
+        {
+            return campaigns::is_over(store, &last.task);
         }
+        Ok(series.stopped.is_some())
     }
+}
+
+fn series_id(store: &dyn Read, record: &RecordId) -> Result<Option<RecordId>, StoreError> {
+    Ok(Series::of(store, record)?.map(|series| series.id))
 }
 
 /// The tasks of the series of any record.
@@ -421,8 +460,17 @@ pub(super) fn of_series(store: &dyn Read, record: &RecordId) -> Result<Vec<Conse
     let mut found = CONSENTS.all(store)?;
     if !found.is_empty() {
         let mut ids = BTreeSet::from([*record]);
-        ids.extend(Series::of(store, record)?.map(|series| series.id));
-        ids.extend(tasks_of(store, record)?.iter().map(|view| view.id));
+        if let Some(series) = Series::of(store, record)? {
+            ids.insert(series.id);
+            if series.kind != SeriesKind::Feedback {
+                ids.extend(series.tasks(store)?.iter().map(|view| view.id));
+            }
+            for one in found.iter().filter(|one| one.operator == series.operator) {
+                if series_id(store, &one.terms)? == Some(series.id) {
+                    ids.insert(one.series);
+                }
+            }
+        }
         found.retain(|one| {
             ids.contains(&one.series) || one.windows.iter().any(|window| ids.contains(&window.task))
         });
@@ -432,14 +480,23 @@ pub(super) fn of_series(store: &dyn Read, record: &RecordId) -> Result<Vec<Conse
 
 /// The consent that decides about a window. It may have ended.
 pub(super) fn of_task(store: &dyn Read, task: &RecordId) -> Result<Option<Consent>, StoreError> {
-    let all = CONSENTS.all(store)?.into_iter();
-    let tracking = all.filter(|one| one.tracked(task).is_some());
+    let mut all = CONSENTS.all(store)?;
+    if all.iter().all(|one| one.tracked(task).is_none())
+        && let Some(view) = tasks::task(store, task)?
+    {
+        for one in &mut all {
+            one.load_archived(store, Some(view.task.window))?;
+        }
+    }
+    let tracking = all.into_iter().filter(|one| one.tracked(task).is_some());
     Ok(tracking.max_by_key(|one| (one.is_joined(task), one.follows())))
 }
 
 /// The audit entry for a damaged value, if it was a consent in this table or in that of earlier releases.
 pub(crate) fn lost(damage: &Damage) -> Option<Entry> {
-    let is_consent = damage.column == Column::Meta && damage.key.starts_with(b"consent");
+    let is_consent = damage.column == Column::Meta
+        && damage.key.starts_with(b"consent")
+        && !damage.key.starts_with(archive::PREFIX);
     let what = "a consent to a series was unreadable and has ended";
     is_consent.then(|| Entry::new(Action::ConsentEnded, what.to_owned()))
 }

@@ -9,6 +9,7 @@
 mod admission;
 mod charge;
 mod inclusion;
+mod index;
 mod measure;
 mod parallel;
 pub mod persons;
@@ -51,6 +52,8 @@ pub(super) use admission::{may_report, permitted, suited};
 pub use charge::cost;
 pub(super) use charge::{Payer, due, is_paid};
 pub use inclusion::{Included, Proof, proof};
+pub(crate) use index::of_charge;
+pub use index::under_way;
 pub use persons::Sample;
 pub(crate) use preview::preview;
 pub(super) use preview::price_of;
@@ -215,6 +218,7 @@ impl Contribution {
 
     pub(super) fn put(&self, writes: &mut Batch) {
         CONTRIBUTIONS.put(writes, &self.batch().key(), self);
+        index::put(writes, self);
     }
 
     /// Name of its state in output.
@@ -373,6 +377,7 @@ impl Contributor {
     /// Resumes what was under way.
     pub(crate) fn start(&mut self, ctx: &mut Context<'_>, blobs: &mut Blobs) -> Result<(), StoreError> {
         for contribution in contributions(&ctx.view)? {
+            index::repair(ctx, &contribution)?;
             if contribution.state.ended() {
                 self.look_back(ctx, contribution.batch())?;
             } else {

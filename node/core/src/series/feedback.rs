@@ -156,7 +156,7 @@ pub(crate) fn enrol(ctx: &mut Context<'_>, task: RecordId, joining: Joining) -> 
         or_refuse!(datasets::add(ctx, &stand_in, &sketch, &joining.budget)?);
         consent.give(ctx, &view.task);
     }
-    let period = Population::read(&ctx.view, &stand_in.source, ctx.now)?
+    let period = Population::read(&ctx.view, &stand_in.source, ctx.confirmed_now())?
         .ok()
         .flatten();
     let period = period.map_or(joining.period, |population| population.period());

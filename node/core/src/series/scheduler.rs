@@ -3,7 +3,7 @@
 //! A kind of series supplies only its next step, which follows from the ledger and the clock. The scheduler stores nothing, so a
 //! restart changes nothing. A stop is a Withdrawal of the series' first record.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_api::challenges::NextWindow;
 use fieldmark_ledger::payload::{Body, Withdrawal};
@@ -46,6 +46,8 @@ pub(crate) enum Step {
 pub(crate) struct Scheduler {
     /// When to compute the next step of each series.
     due: BTreeMap<RecordId, u64>,
+    /// The series that had no next step, perhaps only because the clock was wrong.
+    done: BTreeSet<RecordId>,
 }
 
 impl Machine for Scheduler {
@@ -82,7 +84,10 @@ impl Machine for Scheduler {
         let due = self.due.iter().filter(|(_, at)| **at <= ctx.now);
         for id in due.map(|(id, _)| *id).collect::<Vec<_>>() {
             match next_step(ctx, &id)? {
-                Step::Done => self.due.remove(&id),
+                Step::Done => {
+                    self.done.insert(id);
+                    self.due.remove(&id)
+                }
                 Step::Wait(at_ms) => self.due.insert(id, at_ms),
                 Step::Sign(records) => {
                     sign(ctx, &records.0, records.1.as_ref())?;
@@ -100,6 +105,13 @@ impl Machine for Scheduler {
 }
 
 impl Scheduler {
+    /// Makes every series due, because its next step was computed from another time.
+    pub(crate) fn clock_changed(&mut self, now: u64) {
+        self.due.values_mut().for_each(|at| *at = now);
+        let done = std::mem::take(&mut self.done);
+        self.due.extend(done.into_iter().map(|id| (id, now)));
+    }
+
     /// Notes progress of a batch, which a campaign may be waiting for.
     pub(crate) fn moved(&mut self, ctx: &Context<'_>, batch: BatchId) -> Result<(), StoreError> {
         if !self.due.is_empty()

@@ -1,14 +1,18 @@
 //! Converts the traffic of releases up to 0.2.0, which is JSON under `j` ‖ id, in steps that each survive a kill.
+//!
+//! Requests that 0.2.0 stored after a rollback are converted too. They enter no window, because one may have reported them already.
 
 use fieldmark_protocol::machine::{Column, Read, StoreError};
 
 use super::entry::{self, Windows};
 use super::traffic::{self, Traffic, Usage};
-use super::{COUNTS, decode, read, write};
+use super::{COUNTS, decode, key, read, write};
 use crate::kernel::context::{CommandResult, Context};
 use crate::kernel::output::Reply;
 
 pub(super) const OLD_TRAFFIC: u8 = b'j';
+/// The copy of an input that release 0.2.0 keeps for a window.
+const WINDOW_INPUT: u8 = b'x';
 /// The key at which the next step continues; empty when there is none.
 const PROGRESS: [u8; 2] = [COUNTS, b'm'];
 /// The most predictions of one step, and the bytes of inputs after which it ends.
@@ -19,13 +23,16 @@ const STEP: (usize, usize) = (4_096, 32 << 20);
 /// # Errors
 /// [`StoreError`] when the store fails.
 pub fn is_due(store: &dyn Read) -> Result<bool, StoreError> {
-    Ok(store
-        .get(Column::Served, &PROGRESS)?
-        .is_none_or(|value| value != b"[]"))
+    let progress = store.get(Column::Served, &PROGRESS)?;
+    Ok(progress.is_none_or(|value| value != b"[]")
+        || !store
+            .scan(Column::Served, &[OLD_TRAFFIC], &[OLD_TRAFFIC], 1)?
+            .is_empty())
 }
 
 pub(super) fn step(ctx: &mut Context<'_>, windows: &Windows<'_>) -> CommandResult {
     let (from, mut traffic) = (read::<Vec<u8>>(&ctx.view, &PROGRESS)?, Traffic::read(&ctx.view)?);
+    let is_rollback = from.as_ref().is_some_and(Vec::is_empty);
     if from.is_none() {
         entry::migrate(ctx)?;
         let old: Usage = read(&ctx.view, &[COUNTS, OLD_TRAFFIC])?.unwrap_or_default();
@@ -43,18 +50,29 @@ pub(super) fn step(ctx: &mut Context<'_>, windows: &Windows<'_>) -> CommandResul
         let kept = decode(&at, &value)?;
         let input = traffic::input(&ctx.view, &kept)?.unwrap_or_default();
         bytes += input.len();
+        // During a rollback, a request may have been stored a second time.
+        let twin = traffic::stored(&ctx.view, &kept.request_id)?;
         ctx.write(|writes| {
             writes.delete(Column::Served, at.as_slice());
-            writes.delete(Column::Served, traffic::input_key(&kept));
+            if twin.as_ref().map(traffic::input_key) != Some(traffic::input_key(&kept)) {
+                writes.delete(Column::Served, traffic::input_key(&kept));
+            }
+            if is_rollback && twin.is_none() && kept.enters.is_some() {
+                writes.delete(Column::Served, key(WINDOW_INPUT, &[kept.request_id.as_bytes()]));
+            }
         });
         windows.exclude(ctx, &kept)?;
-        traffic.insert(ctx, kept, input)?;
+        if twin.is_none() {
+            traffic.insert(ctx, kept, input)?;
+        }
         next = at;
         if bytes > STEP.1 {
             break;
         }
     }
-    ctx.write(|writes| write(writes, PROGRESS.to_vec(), &next));
+    if !is_rollback {
+        ctx.write(|writes| write(writes, PROGRESS.to_vec(), &next));
+    }
     traffic.save(ctx)?;
     Ok(Ok(Reply::Forgotten {
         count: 0,

@@ -3,3 +3,4 @@
 mod access;
 mod committee_of_many;
 mod exchange;
+mod history;

@@ -3,19 +3,85 @@
 use fieldmark_api::challenges::{SkippedWindow, StandingConsent};
 use fieldmark_api::consents::ConsentRow;
 use fieldmark_fl::privacy::Rho;
-use fieldmark_ledger::tasks;
+use fieldmark_ledger::series;
+use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Read, StoreError};
 
 use super::{CONSENTS, Consent, Scope, Tracked, of_series, of_task};
 use crate::aggregation::committee::{CertifiedCommittee, KeyError};
+use crate::series::contributor;
+
+/// The length of [`ConsentHealth::decided`].
+const DECIDED_MAX: usize = 3;
+
+/// What the health conditions need to know about a consent.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ConsentHealth {
+    /// The name of its series.
+    pub name: String,
+    /// Whether it is in force for later windows, and its series is not over.
+    pub follows: bool,
+    /// The newest known window.
+    pub latest: Option<BatchId>,
+    /// The last three windows that were due, newest first, with why each was skipped.
+    pub decided: Vec<(BatchId, Option<String>)>,
+    /// Why the terms of the newest window need the owner's consent.
+    pub objection: Option<String>,
+    /// Why the series cannot continue with its committee.
+    pub blocked: Option<String>,
+}
 
 impl Consent {
+    /// The newest window: in a feedback series, the last signed one.
+    fn latest(&self, store: &dyn Read) -> Result<Option<TaskView>, StoreError> {
+        if self.enrolment().is_some() {
+            return Ok(series::latest(store, &self.terms)?.map(|window| window.task));
+        }
+        self.windows
+            .last()
+            .map_or(Ok(None), |last| tasks::task(store, &last.task))
+    }
+
+    fn health(&self, store: &dyn Read) -> Result<ConsentHealth, StoreError> {
+        let latest = self.latest(store)?;
+        let is_decided = |one: &&Tracked| one.due_at_ms.is_none();
+        let has_ended = latest
+            .as_ref()
+            .and_then(|view| view.task.recurrence)
+            .is_some_and(|series| {
+                let is_last = |one: &Tracked| one.window.saturating_add(1) >= u64::from(series.windows);
+                self.windows.iter().filter(is_decided).any(is_last)
+            });
+        let follows = self.follows() && !has_ended && !self.is_over(store)?;
+        let mut due: Vec<&Tracked> = self.windows.iter().filter(is_decided).collect();
+        due.retain(|one| one.was_due || one.is_joined);
+        due.sort_by_key(|one| one.window);
+        let mut decided = Vec::new();
+        for window in due.into_iter().rev().take(DECIDED_MAX) {
+            let is_missed = contributor::kept(store, window.batch())?.is_none();
+            let missed = is_missed.then(|| "the window closed before this node could report".to_owned());
+            decided.push((window.batch(), window.skipped.clone().or(missed)));
+        }
+        let objection = match &latest {
+            Some(view) if follows => self.changed_terms(store, view)?,
+            _ => None,
+        };
+        Ok(ConsentHealth {
+            name: self.name.clone(),
+            follows,
+            latest: latest.as_ref().map(TaskView::batch),
+            decided,
+            objection,
+            blocked: self.blocked(store)?,
+        })
+    }
+
     /// Why a series that this node follows cannot continue with the committee of its latest window.
     pub(super) fn blocked(&self, store: &dyn Read) -> Result<Option<String>, StoreError> {
-        if let Some(latest) = self.windows.last().filter(|_| self.follows())
-            && let Some(view) = tasks::task(store, &latest.task)?
+        if self.follows()
+            && let Some(view) = self.latest(store)?
             && let Some(error) = CertifiedCommittee::check(store, &view.task)?
                 .err()
                 .filter(KeyError::is_permanent)
@@ -35,6 +101,18 @@ impl Consent {
     }
 }
 
+/// The state of every consent that has not ended. Reads only the recent windows of a feedback series.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn health(store: &dyn Read) -> Result<Vec<ConsentHealth>, StoreError> {
+    let all = CONSENTS.all(store)?;
+    all.iter()
+        .filter(|one| !one.is_ended)
+        .map(|one| one.health(store))
+        .collect()
+}
+
 /// Why this node sent no report to a window, if it decided so.
 ///
 /// # Errors
@@ -49,7 +127,8 @@ pub fn skipped(store: &dyn Read, batch: BatchId) -> Result<Option<String>, Store
 /// [`StoreError`] when the store fails or is damaged.
 pub fn list(store: &dyn Read) -> Result<Vec<ConsentRow>, StoreError> {
     let mut rows = Vec::new();
-    for consent in CONSENTS.all(store)?.into_iter().filter(|one| !one.is_ended) {
+    for mut consent in CONSENTS.all(store)?.into_iter().filter(|one| !one.is_ended) {
+        consent.load_archived(store, None)?;
         let (spent, joined) = consent.spent(store)?;
         let kind = match consent.choice.scope {
             Scope::Single if joined.is_empty() => continue,

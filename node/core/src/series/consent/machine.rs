@@ -27,6 +27,10 @@ pub(crate) struct Consents {
     operators: BTreeSet<PublicKey>,
     /// When the consents need attention; 0 at the start and after a change.
     due_at_ms: u64,
+    /// Whether the consents know all windows except those in `arrived`.
+    is_tracked: bool,
+    /// The operators' Task and Challenge records since the last tick.
+    arrived: Vec<RecordId>,
     /// Whether a record arrived that may stop unsent reports.
     needs_review: bool,
     /// Whether a record arrived that may end the window or campaign of a request for approval.
@@ -53,19 +57,21 @@ impl Consents {
             kind,
             Kind::Withdrawal | Kind::NodeRevocation | Kind::NodeCertificate
         );
-        if matches!(
-            kind,
-            Kind::Task | Kind::Challenge | Kind::NodeCertificate | Kind::Withdrawal
-        ) && self.operators.contains(&author)
+        let is_followed = self.operators.contains(&author);
+        if is_followed && matches!(kind, Kind::Task | Kind::Challenge) {
+            self.arrived.push(record.id());
+            self.due_at_ms = 0;
+        } else if is_followed && matches!(kind, Kind::NodeCertificate | Kind::Withdrawal)
             || kind == Kind::NodeRevocation
         {
             self.changed();
         }
     }
 
-    /// Makes the next tick read the table again.
+    /// Makes the next tick read the table and the windows of each series again.
     pub(crate) const fn changed(&mut self) {
         self.due_at_ms = 0;
+        self.is_tracked = false;
     }
 
     /// The shell has read the spool to its end.
@@ -100,9 +106,15 @@ impl Consents {
             (self.operators, self.sampled, self.due_at_ms) = (BTreeSet::new(), Vec::new(), u64::MAX);
             let mut all = CONSENTS.all(&ctx.view)?;
             all.sort_by(|one, other| one.choice.dataset.cmp(&other.choice.dataset));
-            for consent in all.into_iter().filter(Consent::follows) {
-                self.advance(ctx, contributor, consent)?;
+            for mut consent in all {
+                if consent.follows() {
+                    self.advance(ctx, contributor, consent)?;
+                } else if consent.archive(ctx)? {
+                    consent.save(ctx);
+                }
             }
+            self.arrived.clear();
+            self.is_tracked = true;
         }
         if self.drop_at_ms <= ctx.now {
             self.drop_at_ms = entry::drop_closed(ctx)?;
@@ -118,7 +130,10 @@ impl Consents {
         mut consent: Consent,
     ) -> Result<(), StoreError> {
         let before = consent.clone();
-        consent.track(&ctx.view)?;
+        match self.is_tracked {
+            true => consent.track_arrived(&ctx.view, &self.arrived)?,
+            false => consent.track(&ctx.view)?,
+        }
         if consent.enrolment().is_none() && consent.windows.len() > WINDOWS_READ_MAX {
             return consent.end(ctx);
         }
@@ -144,6 +159,7 @@ impl Consents {
                 decided?;
             }
         }
+        consent.archive(ctx)?;
         if consent != before {
             consent.save(ctx);
         }
@@ -303,6 +319,7 @@ fn decide(
     restore::assume_late(ctx, consent, task)?;
     if let Some(window) = consent.tracked_mut(&task) {
         window.due_at_ms = None;
+        window.was_due = true;
     }
     let Choice {
         scope, dataset, mode, ..
@@ -311,6 +328,8 @@ fn decide(
         Some(view) if !is_settled(ctx, &scope, &view)? => view,
         _ => return Ok(()),
     };
+    // An archived window may have the same number.
+    consent.load_archived(&ctx.view, Some(view.task.window))?;
     // An earlier join that failed does not exempt the window from the terms and the limit.
     if let Some(window) = consent.tracked_mut(&task) {
         window.is_joined = false;

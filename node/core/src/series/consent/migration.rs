@@ -1,14 +1,17 @@
 //! Moves the consents of earlier releases into the table. The driver commits all writes of a start at once, so a node that is
 //! killed has either the old rows or the new ones. A row whose records are missing waits for a later start.
+//!
+//! A directory that was rolled back to 0.2.0 has rows of both layouts. The stricter one wins: a leave, and the lower limit.
 
+use fieldmark_api::audit::AuditEntry;
 use fieldmark_ledger::campaigns as ledger;
 use fieldmark_ledger::tasks;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use serde::{Deserialize, Serialize};
 
-use super::{Choice, Consent, Scope, Tracked, of_series};
-use crate::kernel::audit::Cause;
+use super::{CONSENTS, Choice, Consent, Scope, Tracked, of_series};
+use crate::kernel::audit::{self, Action, Cause};
 use crate::kernel::context::Context;
 use crate::kernel::table::Table;
 use crate::series::{campaigns, contributor, feedback};
@@ -22,6 +25,8 @@ const SKIPPED: Table<String> = Table::new(Column::Served, b"f");
 const CAMPAIGNS: Table<campaigns::Enrolment> = Table::new(Column::Contributions, b"c");
 /// Present in `Column::Meta` once single joins have consents.
 pub(super) const MIGRATED: &[u8] = b"migrated/joins";
+/// Present in `Column::Meta` once the changes made during a rollback have been merged.
+pub(super) const MERGED: &[u8] = b"migrated/rollback";
 
 #[derive(Serialize, Deserialize)]
 struct Standing {
@@ -92,14 +97,59 @@ pub(crate) fn migrate(ctx: &mut Context<'_>) -> Result<(), StoreError> {
         writes.put(Column::Meta, MIGRATED, b"1".to_vec());
     }
     ctx.persist(writes);
+    apply_logged_leaves(ctx)
+}
+
+/// Ends the consents that the owner left during a rollback. Release 0.2.0 deletes its row of a feedback series or campaign on
+/// leaving, so only the audit log shows that.
+fn apply_logged_leaves(ctx: &mut Context<'_>) -> Result<(), StoreError> {
+    if ctx.view.get(Column::Meta, MERGED)?.is_some() {
+        return Ok(());
+    }
+    let (given, ended) = (Action::ConsentGiven.name(), Action::ConsentEnded.name());
+    let mut entries: Vec<AuditEntry> = Vec::new();
+    for row in audit::paged(&ctx.view, audit::PREFIX, audit::PREFIX.to_vec()) {
+        let entry = serde_json::from_slice::<AuditEntry>(&row?.1).ok();
+        entries.extend(entry.filter(|entry| entry.action == given || entry.action == ended));
+    }
+    for mut consent in CONSENTS.all(&ctx.view)?.into_iter().filter(Consent::follows) {
+        consent.track(&ctx.view)?;
+        let last = entries.iter().rfind(|entry| match &entry.task {
+            Some(task) => *task == consent.terms || consent.tracked(task).is_some(),
+            None => entry.consent == Some(consent.title()),
+        });
+        if last.is_some_and(|entry| entry.action == ended) {
+            consent.end(ctx)?;
+        }
+    }
+    ctx.write(|writes| writes.put(Column::Meta, MERGED, b"1".to_vec()));
+    Ok(())
+}
+
+/// Applies the leave or the lower limit of an old row to the consents that its series already has.
+fn merge(ctx: &mut Context<'_>, old: &Consent) -> Result<(), StoreError> {
+    if ctx.view.get(Column::Meta, MERGED)?.is_some() {
+        return Ok(());
+    }
+    for mut current in of_series(&ctx.view, &old.terms)?
+        .into_iter()
+        .filter(Consent::follows)
+    {
+        if old.is_ended {
+            current.end(ctx)?;
+        } else if let Some((one, other)) = current.choice.epsilon_max.zip(old.choice.epsilon_max) {
+            current.choice.epsilon_max = Some(one.min(other));
+            current.save(ctx);
+        }
+    }
     Ok(())
 }
 
 /// Saves a consent with the decisions that were made under its old row.
 fn carry_over(ctx: &mut Context<'_>, writes: &mut Batch, mut consent: Consent) -> Result<(), StoreError> {
-    // The owner has joined or left while the old row waited for its records.
+    // The owner has joined or left while the old row waited for its records, or before a rollback.
     if !consent.replaces.is_empty() && ctx.view.get(Column::Meta, MIGRATED)?.is_some() {
-        return Ok(());
+        return merge(ctx, &consent);
     }
     for window in &mut consent.windows {
         if let Some(reason) = SKIPPED.get(&ctx.view, &window.batch().key())? {

@@ -14,7 +14,7 @@ use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::{ColumnKind, Eligibility, Extra, SKEW_MS, ScoreKind, Task};
 use fieldmark_results::Remedy;
 
-use super::{Payer, State, available_ms, charge, contributions, free_at, kept};
+use super::{Payer, State, available_ms, charge, free_at, kept, under_way};
 use crate::aggregation::committee::CertifiedCommittee;
 use crate::aggregation::signing;
 use crate::kernel::context::{Checked, Context, or_refuse, refuse_with};
@@ -224,7 +224,7 @@ fn in_time(ctx: &Context<'_>, view: &TaskView, mode: Mode) -> Checked<()> {
     if phase != Phase::Open {
         return Ok(no(format!("the batch is already {}", phase_name(&phase))));
     }
-    let free_at = free_at(&contributions(&ctx.view)?);
+    let free_at = free_at(&under_way(&ctx.view)?);
     let is_scheduled = mode == Mode::Isolated || view.task.training.is_some();
     if is_scheduled && free_at > ctx.now && available_ms(&view.task, free_at) == 0 {
         let message = format!(

@@ -11,7 +11,7 @@ use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Read, StoreError};
 
-use super::{Contribution, Sample, charge_id, contributions, parallel};
+use super::{Contribution, Sample, charge_id, of_charge, parallel};
 use crate::kernel::context::{Checked, Context, or_refuse};
 use crate::kernel::output::CommandError;
 use crate::privacy::datasets::Dataset;
@@ -97,17 +97,17 @@ pub(in crate::series) fn due(
         && !payer.is_per_person
         && let Ok(Some(filter)) = budgets::closed(budgets::filter(store, &payer.source))?
     {
-        for other in contributions(store)?.iter().filter(|other| other.task != view.id) {
-            let id = charge_id(other.batch());
-            if let Some(charge) = filter.charge(&id)
+        for (id, charge) in filter.charges() {
+            if charge.rho.min(due) > Rho::ZERO
                 && charge.state != ChargeState::Refunded
-                && charge.rho.min(due) > Rho::ZERO
+                && let Some(other) = of_charge(store, id)?
+                && other.task != view.id
                 // A backup has no members.
                 && (feedback::members(store, other.batch())?.is_some()
                     || tasks::task(store, &other.task)?.is_some_and(|other| other.task.recurrence.is_some()))
             {
                 due = due.saturating_sub(charge.rho);
-                covering.push(id);
+                covering.push(*id);
             }
         }
     }

@@ -46,7 +46,9 @@ pub(super) fn due(
     let Ok(Some(filter)) = budgets::closed(budgets::filter(store, &payer.source))? else {
         return Ok((cost, Vec::new()));
     };
-    let population = Population::read(store, &payer.source, ctx.now)?.ok().flatten();
+    let population = Population::read(store, &payer.source, ctx.confirmed_now())?
+        .ok()
+        .flatten();
     let is_credit = |round: &Contribution| {
         // The persons of a later admission have not paid for the rounds of an earlier one.
         let admission = population.as_ref().zip(round.admission);

@@ -11,6 +11,9 @@ use super::Step;
 use crate::series::feedback::with_new_releases;
 use crate::specs::challenges::{Next, NextError, amend, edges};
 
+/// How many windows are searched for a result that refines the bin edges. Older results have refined an earlier window.
+const REFINING_WINDOWS_MAX: usize = 16;
+
 /// Each window is signed when it opens.
 pub(super) fn next_step(store: &dyn Read, series: &RecordId, now_ms: u64) -> Result<Step, StoreError> {
     Ok(match upcoming(store, series, now_ms)? {
@@ -45,13 +48,20 @@ pub(super) fn amended(
     })
 }
 
-/// The window after the last signed one, if any. Windows whose period passed while the node was down are skipped.
+/// The first unsigned window from the current period on, if any, with the terms of the last signed one.
+///
+/// Windows whose period passed while the node was down are skipped. One that was signed while the clock was ahead opens on schedule,
+/// and does not hold up those before it.
 fn upcoming(
     store: &dyn Read,
     series: &RecordId,
     now_ms: u64,
 ) -> Result<Option<(Task, Challenge)>, StoreError> {
-    let windows = series::windows(store, series)?;
+    let Some(Window { task: first, .. }) = series::window(store, series)? else {
+        return Ok(None);
+    };
+    let count = edges::bins(&first.task.statistics.extra).map_or(1, |_| REFINING_WINDOWS_MAX);
+    let windows = series::last_signed(store, &first, count)?;
     let Some(Window { challenge, task }) = windows.last() else {
         return Ok(None);
     };
@@ -59,12 +69,16 @@ fn upcoming(
     let Some(recurrence) = task.recurrence else {
         return Ok(None);
     };
-    let elapsed_ms = now_ms.saturating_sub(task.opens_at_ms);
+    let elapsed_ms = now_ms.saturating_sub(first.task.opens_at_ms);
     let periods = elapsed_ms.checked_div(recurrence.period_ms).unwrap_or(1).max(1);
-    let shift_ms = periods.saturating_mul(recurrence.period_ms);
-    task.window = task.window.saturating_add(periods);
-    task.opens_at_ms = task.opens_at_ms.saturating_add(shift_ms);
-    task.closes_at_ms = task.closes_at_ms.saturating_add(shift_ms);
+    task.window = first.task.window.saturating_add(periods);
+    while task.window < u64::from(recurrence.windows) && series::is_signed(store, &first, task.window)? {
+        task.window += 1;
+    }
+    let length_ms = task.closes_at_ms.saturating_sub(task.opens_at_ms);
+    let shift_ms = (task.window - first.task.window).saturating_mul(recurrence.period_ms);
+    task.opens_at_ms = first.task.opens_at_ms.saturating_add(shift_ms);
+    task.closes_at_ms = task.opens_at_ms.saturating_add(length_ms);
     if task.window >= u64::from(recurrence.windows) {
         return Ok(None);
     }

@@ -155,10 +155,8 @@ fn measured(
 ) -> Result<Vec<Measured>, StoreError> {
     let mut challenges = BTreeMap::new();
     for release in releases {
-        for task in tasks::tasks_of(store, &release.id)? {
-            for challenge in tasks::challenges_of(store, &task)? {
-                challenges.insert((u64::MAX - challenge.created_at_ms, challenge.id), ());
-            }
+        for challenge in tasks::newest_challenges(store, &release.id, CHALLENGES_READ_MAX)? {
+            challenges.insert((u64::MAX - challenge.created_at_ms, challenge.id), ());
         }
     }
     let mut found = Vec::new();

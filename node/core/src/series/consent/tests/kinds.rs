@@ -570,3 +570,22 @@ fn a_feedback_series_does_not_inherit_the_terms_of_a_linked_challenge() {
     let consent = of_task(company.node.store(), &task).unwrap().unwrap();
     assert_eq!(consent.terms_of(0), task);
 }
+
+#[test]
+fn a_leave_during_a_rollback_holds() {
+    for kind in ["challenge", "feedback", "campaign"] {
+        let mut company = Company::joining(kind);
+        let mut writes = Batch::new();
+        writes.delete(Column::Meta, migration::MERGED);
+        assert!(company.started_after(&writes).sends(), "{kind}");
+        // Release 0.2.0 logs the leave, but does not change this row.
+        let row = CONSENTS.all(company.node.store()).unwrap().remove(0);
+        company.apply(Change::Leave);
+        CONSENTS.put(&mut writes, row.series.as_bytes(), &row);
+        let mut after = company.started_after(&writes);
+        assert!(
+            list(after.node.store()).unwrap().is_empty() && !after.sends(),
+            "{kind}"
+        );
+    }
+}

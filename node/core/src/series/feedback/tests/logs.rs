@@ -408,3 +408,29 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_request_that_was_stored_during_a_rollback_can_be_forgotten() {
+    let mut node = with_room(5);
+    let id = id_of("a", 0);
+    let kept = json!({
+        "request_id": id, "release": node.release, "at_ms": 20, "answer": "cat", "probabilities": [0.75, 0.25], "input": null,
+        "rate": 1_000_000, "counted": true, "origin": { "id": "a", "row": 0, "rows": 1, "bytes": 430 },
+    });
+    let mut old = Batch::new();
+    served::write(&mut old, served::key(b'j', &[id.as_bytes()]), &kept);
+    node.command(Command::Served(ServedCommand::Migrate)).unwrap();
+    // The second rollback stores the same request again.
+    for _ in 0..2 {
+        let mut store = node.store().clone();
+        store.commit(&old).unwrap();
+        node.start_from(store);
+        assert!(served::migration::is_due(node.store()).unwrap());
+        node.command(Command::Served(ServedCommand::Migrate)).unwrap();
+        assert!(!served::migration::is_due(node.store()).unwrap());
+        assert_eq!(requests(&node), 1);
+    }
+    node.command(Command::Served(ServedCommand::Forget { before_ms: u64::MAX }))
+        .unwrap();
+    assert_eq!(served::prediction(node.store(), &id).unwrap(), None);
+}

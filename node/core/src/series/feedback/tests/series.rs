@@ -331,3 +331,26 @@ fn one_request_replaces_at_most_one_other_when_records_max_changes() {
         assert!(none.difference(&one).count() <= 1 && one.difference(&two).count() <= 1);
     }
 }
+
+#[test]
+fn a_series_that_skipped_ahead_resumes_and_signs_no_window_twice() {
+    let mut node = current(|_, series| series.windows = 8);
+    let mut early = window(&node, 0).task.with_window(400_000, 440_000);
+    early.window = 5;
+    sign(&mut node, &early);
+    let reported = Vec::from_iter(pass(&mut node, 600_000).iter().map(|batch| batch.window));
+    assert_eq!(reported, [0, 1, 2, 3, 4, 5, 6, 7]);
+    assert_eq!(tasks::tasks(node.store()).unwrap().len(), 8);
+    assert!(!consent::health(node.store()).unwrap()[0].follows);
+}
+
+#[test]
+fn a_window_that_closed_while_the_node_was_down_is_listed_as_skipped() {
+    let mut node = enrolled();
+    node.now = 150_000;
+    node = node.restart();
+    let health = consent::health(node.store()).unwrap().remove(0);
+    assert!(health.follows && health.objection.is_none());
+    assert_eq!(health.latest, Some(health.decided[0].0));
+    assert!(health.decided[0].1.as_ref().unwrap().contains("closed before"));
+}
