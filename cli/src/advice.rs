@@ -43,6 +43,7 @@ pub(crate) fn advised(message: &str, remedy: Option<&Remedy>) -> String {
         Remedy::AddPersons => {
             "add the dataset with `fieldmark data add FILE --name NAME --person COLUMN`, or join a feedback series with --population"
         }
+        Remedy::AnswerSeries => "pass --joined SERIES=DATASET or --not-joined SERIES for each",
         Remedy::ReconcileBudgets => "run `fieldmark budget reconcile`",
         Remedy::OmitOrder => "omit --order",
         Remedy::RaiseBudget { epsilon: None } => "pass a larger --budget",

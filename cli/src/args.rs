@@ -425,7 +425,8 @@ pub(crate) enum BudgetAction {
     Refund(BudgetRefund),
     /// Account for what a restored node spent after its backup, so that it reports again
     ///
-    /// Every window that a consent covered is charged as if it had been reported. Say which other series the lost node joined.
+    /// Every window that a consent covered is charged as if it had been reported. Every other series needs an answer. An answer
+    /// can be changed later to --joined, but a charge is never taken back.
     #[command(
         after_help = "Examples:\n  fieldmark budget reconcile\n  fieldmark budget reconcile --joined triage=visits --yes"
     )]
@@ -437,13 +438,16 @@ pub(crate) struct BudgetReconcile {
     /// A series that was joined after the backup, and the dataset that it used (repeatable)
     #[arg(long, value_name = "SERIES=DATASET")]
     pub(crate) joined: Vec<String>,
-    /// A series to which no report was sent after the backup, although a consent covered it (repeatable)
+    /// A series to which no report was sent after the backup, or '*' for all without a consent or evidence (repeatable)
     #[arg(long, value_name = "SERIES")]
     pub(crate) not_joined: Vec<String>,
-    /// Confirm that no other series was joined, and make the charges [default: only list them, or ask at a terminal]
+    /// A dataset with every person who can have been in a lost report; the rest of its population is not charged (repeatable)
+    #[arg(long, value_name = "DATASET")]
+    pub(crate) persons: Vec<String>,
+    /// Make the charges [default: only list them, or ask at a terminal]
     #[arg(long)]
     pub(crate) yes: bool,
-    /// Continue although the series of some consents cannot be synced from peers
+    /// Continue although the series of some consents cannot be synced from peers, or --not-joined contradicts the evidence
     #[arg(long)]
     pub(crate) force: bool,
 }

@@ -311,10 +311,6 @@ impl Topic {
     }
 }
 
-/// Key in [`Column::Meta`] that is written before the first restricted file is stored. From then on, the store must not open
-/// in a version that would serve every file to everyone.
-pub const RESTRICTED_FILES_KEY: &[u8] = b"restricted-files";
-
 /// Most bytes of one request or response between two nodes, except [an upload](crate::report::UPLOAD_BYTES_MAX).
 pub const RPC_BYTES_MAX: usize = 4 * 1024 * 1024;
 

@@ -10,7 +10,6 @@ use std::path::Path;
 
 use fieldmark_api::health::HealthProblem;
 use fieldmark_api::node::Status;
-use fieldmark_ledger_rocks::RocksStore;
 use fieldmark_node::home::{Endpoint, Home, HomeError};
 use fieldmark_node::services::health;
 use fieldmark_node_core::recovery::{self, SetAside};
@@ -262,15 +261,12 @@ fn udp_ports(status: &Status) -> String {
 
 /// Whether the store of a node that does not run can be opened, and what in it cannot be read.
 fn stored(home: &Home, checks: &mut Vec<Check>) {
-    if !home.ledger_dir().join("CURRENT").exists() {
-        return;
-    }
-    let opened = RocksStore::open(&home.ledger_dir());
+    let opened = home.snapshot();
     if let Ok(store) = &opened {
-        health_problems(&health::stopped(home, store), checks);
+        health_problems(&health::stopped(home, &**store), checks);
     }
     let read = opened.map_err(|error| error.to_string());
-    match read.and_then(|store| recovery::unreadable(&store).map_err(|error| error.to_string())) {
+    match read.and_then(|store| recovery::unreadable(&*store).map_err(|error| error.to_string())) {
         Ok(unreadable) => unreadable_values(&unreadable, checks),
         Err(error) => checks.push(Check::bad("store", error, None)),
     }

@@ -51,6 +51,8 @@ pub(crate) fn database() -> Options {
     options.set_recycle_log_file_num(0);
     // A log file that is lost as a whole is noticed too, once another one has followed it.
     options.set_track_and_verify_wals_in_manifest(true);
+    // Without its log, all columns are then at the same commit, which the store's mark names.
+    options.set_atomic_flush(true);
     options
 }
 

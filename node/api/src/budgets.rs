@@ -119,16 +119,22 @@ pub struct RefundCharge {
 pub struct Reconcile {
     /// The series that the lost node joined, by name or ID, each with the dataset that it used.
     pub joined: std::collections::BTreeMap<String, String>,
-    /// The series to which it sent no report, although a consent covered them.
+    /// The series to which it sent no report. `*` stands for all that have no consent, evidence or other answer.
     pub not_joined: Vec<String>,
     /// Whether to charge and resume. Otherwise nothing is changed.
     pub confirm: bool,
-    /// Whether to resume although the terms of some consents have not been synced.
+    /// Whether to resume although the terms of some consents have not been synced, or an answer contradicts the evidence.
     pub force: bool,
+    /// Datasets that list every person of their population who can have been in a lost report. The others are then not charged.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub persons: Vec<String>,
 }
 
+/// In [`Reconcile::not_joined`]: every series that has no consent, evidence or other answer.
+pub const OTHER_SERIES: &str = "*";
+
 /// The series that were open between a backup and its restore.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Reconciliation {
     /// When the backup was made, in Unix milliseconds.
     pub from_ms: u64,
@@ -140,6 +146,24 @@ pub struct Reconciliation {
     pub unsynced: Vec<String>,
     /// Whether the charges are made, and the node reports again.
     pub is_reconciled: bool,
+    /// The budgets that pay, as they are after the charges.
+    #[serde(default)]
+    pub budgets: Vec<ChargedBudget>,
+}
+
+/// A budget after the charges for lost reports.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ChargedBudget {
+    /// The data source or population.
+    pub source: String,
+    /// Its limit.
+    pub epsilon: f64,
+    /// What it has spent. In a population, what every person has spent at least, including future ones.
+    pub epsilon_spent: f64,
+    /// Whether no record or person can afford another such task.
+    pub is_exhausted: bool,
+    /// In a population, the number of known persons who cannot.
+    pub persons_exhausted: Option<u64>,
 }
 
 /// Tasks of one series to which the lost node may have reported.
@@ -155,4 +179,25 @@ pub struct MissedSeries {
     pub dataset: Option<String>,
     /// Whether a consent in the backup covered them.
     pub is_covered: bool,
+    /// The number of them for which a leader holds a report of this identity.
+    #[serde(default)]
+    pub receipts: u64,
+    /// Whether this identity signed its participation.
+    #[serde(default)]
+    pub is_signed: bool,
+    /// Whether the owner has yet to state if it was joined, and with which dataset.
+    #[serde(default)]
+    pub needs_answer: bool,
+}
+
+impl MissedSeries {
+    /// What proves that the series was joined, if anything does.
+    #[must_use]
+    pub fn evidence(&self) -> Option<String> {
+        match self.receipts {
+            0 => self.is_signed.then(|| "own signature".to_owned()),
+            1 => Some("1 receipt".to_owned()),
+            count => Some(format!("{count} receipts")),
+        }
+    }
 }

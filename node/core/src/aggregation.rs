@@ -8,6 +8,7 @@ pub mod leader;
 pub mod member;
 pub mod params;
 pub mod progress;
+pub(crate) mod receipts;
 pub mod reveal;
 pub mod shares;
 pub mod signing;

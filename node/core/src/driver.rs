@@ -4,22 +4,31 @@
 use std::collections::VecDeque;
 
 use fieldmark_ledger::store::Pending;
-use fieldmark_protocol::machine::{Store, StoreError};
+use fieldmark_protocol::machine::{Column, Store, StoreError};
 
 use crate::io::{Input, Output};
 use crate::node::NodeCore;
+
+/// Most inputs that wait for the guards. Further ones are handled at once.
+const WAITING_MAX: usize = 4_096;
 
 /// A node's machines with their store. The node's core thread and the simulator both run this.
 #[derive(Debug)]
 pub struct Driver<S> {
     core: NodeCore,
     store: S,
+    /// Inputs that wait for the guards, oldest first.
+    waiting: Vec<Input>,
 }
 
 impl<S: Store> Driver<S> {
     /// Joins machines and store.
     pub fn new(core: NodeCore, store: S) -> Self {
-        Self { core, store }
+        Self {
+            core,
+            store,
+            waiting: Vec::new(),
+        }
     }
 
     /// The store, for views.
@@ -53,7 +62,16 @@ impl<S: Store> Driver<S> {
         let mut pending = Pending::new();
         let mut effects = Vec::new();
         let mut inputs: VecDeque<(u64, Input)> = inputs.into_iter().collect();
+        let last_ms = inputs.back().map_or(0, |(now, _)| *now);
         while let Some((now, input)) = inputs.pop_front() {
+            // The guards change only while an input is handled, so a timer stands in for the one that waits.
+            let must_wait = self.waiting.len() < WAITING_MAX && self.core.must_wait(now, &input);
+            let input = if must_wait {
+                self.waiting.push(input);
+                Input::Timer
+            } else {
+                input
+            };
             let asked = input.asked_here();
             match self.core.handle(now, input, &pending.over(&self.store)) {
                 Ok(()) => {}
@@ -74,9 +92,33 @@ impl<S: Store> Driver<S> {
                     other => effects.push(other),
                 }
             }
+            let ready = Vec::from_iter(
+                self.waiting
+                    .extract_if(.., |input| !self.core.must_wait(now, input)),
+            );
+            ready
+                .into_iter()
+                .rev()
+                .for_each(|input| inputs.push_front((now, input)));
         }
         if !pending.is_empty() {
-            self.store.commit(&pending.into_batch())?;
+            let mark = self.core.next_mark(last_ms, &pending.over(&self.store))?;
+            let mut writes = pending.into_batch();
+            if let Some((mark, has_signed)) = mark {
+                let has_spent = writes
+                    .writes()
+                    .iter()
+                    .any(|write| matches!(write.column, Column::Budgets | Column::Contributions));
+                mark.put(&mut writes);
+                effects.insert(
+                    0,
+                    Output::Mark {
+                        mark,
+                        must_sync: has_signed || has_spent,
+                    },
+                );
+            }
+            self.store.commit(&writes)?;
         }
         Ok(effects)
     }

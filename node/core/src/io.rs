@@ -12,6 +12,7 @@ use fieldmark_protocol::{PublicKey, RecordId};
 use crate::compute::{Job, JobResult};
 use crate::series::campaigns;
 
+pub use crate::kernel::clocks::IDLE_MS_MAX;
 pub use crate::kernel::output::{
     CommandError, CommandId, Event, InboundId, JobId, Reply, RequestId, Verdict,
 };
@@ -92,6 +93,11 @@ pub enum Input {
     Done { job: JobId, result: JobResult },
     /// The time of the last [`Output::Timer`] has come.
     Timer,
+    /// The wall clock has moved against the monotonic clock since the previous input.
+    ClockStepped {
+        /// Positive if it moved forward.
+        by_ms: i64,
+    },
     /// The local user wants something.
     Command {
         /// To reply by.

@@ -15,9 +15,9 @@ use rand_core::SeedableRng;
 use crate::aggregation::helper::Helper;
 use crate::aggregation::leader::Leader;
 use crate::aggregation::member::{self, Concluded};
-use crate::aggregation::progress;
 use crate::aggregation::reveal::Reveal;
 use crate::aggregation::shares::{self, Shares};
+use crate::aggregation::{progress, receipts};
 use crate::audit::Audit;
 use crate::compute::{Job, JobResult};
 use crate::io::{self, Command, CommandError, CommandId, InboundId, Input, JobId, Reply, RequestId};
@@ -37,6 +37,7 @@ use crate::registry::announce::Introduction;
 use crate::registry::blobs::Blobs;
 use crate::registry::{announce, inventory};
 use crate::replication::addresses::Addresses;
+use crate::replication::clock::Clock;
 use crate::replication::membership::Membership;
 use crate::replication::own_log::OwnLog;
 use crate::replication::peers::{self, Peers};
@@ -45,11 +46,14 @@ use crate::series::campaigns;
 use crate::series::consent::{self, Consents};
 use crate::series::contributor::{self, Contributor};
 use crate::series::monitor::Monitor;
+use crate::series::restore::probe::Probe;
 use crate::series::scheduler::Scheduler;
 use crate::series::witness;
 use crate::specs::challenges::submissions;
 use crate::subscriptions::Subscriptions;
 use crate::views::marketplace::{first_seen, texts};
+
+mod guards;
 
 /// Who a node is and what its owner decided.
 #[derive(Debug, Clone)]
@@ -78,6 +82,8 @@ pub struct NodeCore {
 struct Machines {
     audit: Audit,
     own_log: OwnLog,
+    probe: Probe,
+    clock: Clock,
     addresses: Addresses,
     peers: Peers,
     membership: Membership,
@@ -133,17 +139,23 @@ impl NodeCore {
         let (machines, introduction) = (&mut self.machines, &self.introduction);
         self.shared.clocks.called(now);
         let mut ctx = Context::new(now, store, &mut self.shared);
+        let was_paused = ctx.is_paused();
         machines.route(&mut ctx, introduction, input)?;
+        machines.guard(&mut ctx, introduction, was_paused)?;
         machines.settle(&mut ctx)?;
-        machines.tick(&mut ctx, introduction)?;
+        machines.tick(&mut ctx)?;
         machines.settle(&mut ctx)?;
         machines.monitor.tick(&mut ctx)?;
         machines.audit.flush(&mut ctx, store)?;
         ctx.tell_holdings()?;
         ctx.tell_clock();
-        let next = machines
-            .deadline(&ctx)
-            .clamp(now + 1, now.saturating_add(IDLE_MS_MAX));
+        let next = match ctx.is_paused() {
+            // The deadlines of paused state machines lie in the past.
+            true => now.saturating_add(guards::PAUSED_TICK_MS),
+            false => machines
+                .deadline(&ctx)
+                .clamp(now + 1, now.saturating_add(IDLE_MS_MAX)),
+        };
         ctx.push(Output::Timer { at_ms: next });
         Ok(())
     }
@@ -212,14 +224,19 @@ impl Machines {
         }
         ctx.load_index()?;
         first_seen::start(ctx)?;
-        announce::introduce(ctx, introduction)?;
-        self.own_log.start(ctx)?;
+        self.start_guards(ctx)?;
+        let is_checking = ctx.shared.guard.checking_since_ms.is_some();
+        if !is_checking {
+            announce::introduce(ctx, introduction)?;
+        }
         self.peers.start(ctx)?;
         inventory::name(ctx)?;
         self.monitor.start(ctx)?;
         consent::migrate(ctx)?;
         self.each().try_for_each(|machine| machine.start(ctx))?;
-        witness::start(ctx)?;
+        if !is_checking {
+            witness::start(ctx)?;
+        }
         self.contributor.start(ctx, &mut self.blobs)
     }
 
@@ -231,6 +248,7 @@ impl Machines {
         ctx.shared.is_removal_reported = false;
         ctx.shared.connected.insert(peer);
         self.peers.connected(ctx, peer);
+        self.probe.connected(ctx, peer);
         self.grants.connected(peer);
         self.shares.connected(ctx.now, &peer);
         self.sync.connected(ctx, peer)
@@ -294,6 +312,10 @@ impl Machines {
             Input::Response { request, result } => self.response(ctx, request, result),
             Input::Done { job, result } => self.done(ctx, job, result),
             Input::Timer => Ok(()),
+            Input::ClockStepped { by_ms } => {
+                self.clock.stepped(ctx, by_ms);
+                Ok(())
+            }
             Input::Command { id, command } => self.command_of(ctx, None, id, *command),
         }
     }
@@ -315,12 +337,23 @@ impl Machines {
             ctx.refuse(inbound, RefusalCode::Rejected, "the request cannot be decoded");
             return Ok(());
         };
+        if ctx.is_paused() && matches!(traffic, Traffic::Upload | Traffic::Committee) {
+            ctx.refuse(
+                inbound,
+                RefusalCode::Retry,
+                "the aggregator is checking its store or its clock",
+            );
+            return Ok(());
+        }
         match body {
             rpc_request::Body::Upload(report) => self.leader.upload(ctx, inbound, report),
             rpc_request::Body::VerifyKeyShare(_)
             | rpc_request::Body::VerifyInit(_)
             | rpc_request::Body::VerifyFinish(_)
             | rpc_request::Body::Conclude(_) => self.helper.request(ctx, peer, inbound, body),
+            rpc_request::Body::Inclusion(query) if query.task.is_empty() => {
+                receipts::serve(ctx, &peer, inbound, query.window)
+            }
             rpc_request::Body::Inclusion(query) if query.report_id.is_empty() => {
                 self.leader.progress(ctx, peer, inbound, &query);
                 Ok(())
@@ -348,6 +381,7 @@ impl Machines {
         let body: Option<rpc_response::Body> = result.ok().and_then(|data| rpc::response(&data).ok());
         self.own_log.answered(&peer, purpose, body.as_ref());
         match purpose {
+            Purpose::Receipts => self.probe.responded(ctx, &peer, body),
             Purpose::Upload(batch) => self.contributor.uploaded(ctx, batch, body),
             Purpose::Inclusion { batch, seat } => {
                 self.contributor.included(ctx, &mut self.blobs, batch, seat, body)
@@ -455,10 +489,14 @@ impl Machines {
     // One line per command.
     #[rustfmt::skip]
     fn command(&mut self, ctx: &mut Context<'_>, id: CommandId, command: Command) -> Result<(), StoreError> {
+        if let Some(refusal) = guards::refusal(ctx, &command) {
+            ctx.reply(id, Err(refusal));
+            return Ok(());
+        }
         let result = match command {
             Command::Registry(command) => return command.run(ctx, id, &mut self.blobs),
             Command::Privacy(command) => command.run(ctx)?,
-            Command::Served(command) => command.run(ctx, self.consents.windows(ctx.now))?,
+            Command::Served(command) => command.run(ctx, self.consents.windows(ctx.confirmed_now()))?,
             Command::News(command) => command.run(ctx, &mut self.subscriptions)?,
             Command::Series(command) => command.run(ctx, &mut self.consents, &mut self.contributor, &mut self.blobs)?,
             Command::Remove { release, force } => inventory::remove(ctx, &release, force, &running(&ctx.view)?)?,
@@ -543,9 +581,10 @@ impl Machines {
         self.contributor.advance(ctx, &mut self.blobs, batch)
     }
 
-    fn tick(&mut self, ctx: &mut Context<'_>, introduction: &Introduction) -> Result<(), StoreError> {
-        if self.own_log.tick(ctx)? {
-            announce::introduce(ctx, introduction)?;
+    fn tick(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
+        if std::mem::take(&mut ctx.shared.is_roster_changed) {
+            self.contributor.review(ctx)?;
+            self.consents.changed();
         }
         self.addresses.tick(ctx)?;
         if self.peers.is_due(ctx.now) {
@@ -577,6 +616,7 @@ impl Machines {
     fn deadline(&mut self, ctx: &Context<'_>) -> u64 {
         let others = [
             self.own_log.deadline(),
+            self.probe.deadline(ctx.now),
             self.addresses.deadline(ctx),
             self.peers.deadline(),
             self.contributor.deadline(),
@@ -630,7 +670,7 @@ fn concerns(record: &Record) -> Option<BatchId> {
 
 /// The tasks whose models this node is evaluating.
 fn running(store: &dyn Read) -> Result<Vec<RecordId>, StoreError> {
-    let mut all = contributor::contributions(store)?;
+    let mut all = contributor::under_way(store)?;
     all.retain(|one| one.state == contributor::State::Joined);
     Ok(all.iter().map(|one| one.task).collect())
 }

@@ -48,6 +48,18 @@ pub enum PrivacyCommand {
         admission: u32,
         persons: Vec<PersonId>,
     },
+    /// Charge some persons for the admissions of lost reports.
+    ChargeLost {
+        population: String,
+        admissions: Vec<u32>,
+        persons: Vec<PersonId>,
+    },
+    /// All persons of a dataset have been charged for these admissions: release everyone else.
+    ReleaseLost {
+        population: String,
+        admissions: Vec<u32>,
+        dataset: String,
+    },
     /// Remove a dataset's registration. Its source keeps its budget, and still recognises its records.
     RemoveDataset(String),
     /// Set the organisation's own budget over all data sources.
@@ -93,6 +105,16 @@ impl PrivacyCommand {
                 admission,
                 persons,
             } => persons::admit(ctx, &population, admission, persons),
+            Self::ChargeLost {
+                population,
+                admissions,
+                persons,
+            } => persons::lost::charge(ctx, &population, &admissions, persons),
+            Self::ReleaseLost {
+                population,
+                admissions,
+                dataset,
+            } => persons::lost::release_others(ctx, &population, &admissions, &dataset),
             Self::RemoveDataset(name) => datasets::remove(ctx, &name),
             Self::LimitBudget(limit) => {
                 budgets::set_organisation_limit(ctx, limit.epsilon, limit.delta, limit.raise)

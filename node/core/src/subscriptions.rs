@@ -134,6 +134,8 @@ impl Machine for Subscriptions {
             return Ok(());
         }
         let revision = ctx.shared.ledger_revision;
+        // A clock that was set back does not extend the wait.
+        self.next_look_ms = self.next_look_ms.min(ctx.now.saturating_add(LOOK_MS));
         if self.seen != Some(revision) && (ctx.now >= self.next_look_ms || self.seen.is_none()) {
             self.seen = Some(revision);
             self.next_look_ms = ctx.now.saturating_add(LOOK_MS);

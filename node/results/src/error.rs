@@ -120,6 +120,8 @@ pub enum Remedy {
     RecoverLog,
     /// Account for what was spent after a backup.
     ReconcileBudgets,
+    /// State for each series whether it was joined.
+    AnswerSeries,
     RemoveOrReport,
     RequestAccess {
         model: String,

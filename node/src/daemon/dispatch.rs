@@ -80,7 +80,12 @@ pub(crate) async fn run(
                 if let Some(before) = alarm.take() {
                     before.abort();
                 }
-                let wait = Duration::from_millis(at_ms.saturating_sub(crate::home::now_ms()));
+                // The clock may have been set back since the core read it.
+                let wait = Duration::from_millis(
+                    at_ms
+                        .saturating_sub(crate::home::now_ms())
+                        .min(fieldmark_node_core::io::IDLE_MS_MAX),
+                );
                 let inputs = inputs.clone();
                 alarm = Some(jobs.spawn(async move {
                     tokio::time::sleep(wait).await;

@@ -51,7 +51,8 @@ pub(super) async fn redeem_invites(handle: NodeHandle) {
     loop {
         for before in ReceivedInvite::all(handle.home.path()) {
             let mut invite = before.clone();
-            let is_stale = now_ms() > invite.expires_at_ms.saturating_add(GRACE_MS);
+            let is_stale = now_ms() > invite.expires_at_ms.saturating_add(GRACE_MS)
+                && crate::support::lock(&handle.counters.clock_doubt).is_none();
             // A newcomer to a private network first presents its claim in the handshake.
             if let Some(claim) = invite.claim()
                 && (!handle.home.config.is_private()

@@ -322,7 +322,7 @@ pub(super) async fn trend(handle: NodeHandle, Path(id): Path<String>) -> Page {
 /// `GET /status`
 pub(super) async fn status(handle: NodeHandle) -> Page {
     let home = std::sync::Arc::clone(&handle.home);
-    let status = super::api::node::status(handle.clone()).await?.0;
+    let status = super::api::node::cached_status(handle.clone()).await?.0;
     let page = super::read(&handle, move |store| {
         Ok(StatusPage {
             node: status.name,

@@ -7,6 +7,7 @@ use std::thread;
 
 use fieldmark_api::persons::SampleCounts;
 use fieldmark_node_core::io::{CommandError, Dataset, PrivacyCommand};
+use fieldmark_node_core::privacy::persons::Population;
 use fieldmark_node_core::series::contributor::{self, Sample};
 use fieldmark_node_data::{DatasetFile, Person, Roster};
 use fieldmark_protocol::RecordId;
@@ -76,6 +77,24 @@ pub(crate) fn carry(
             .map(|person| (person.id, person.count))
             .collect(),
     })
+}
+
+/// Charges the lost reports of a dataset's population to the persons of its roster, instead of to everyone. It blocks.
+pub(crate) fn attribute_lost(node: &NodeHandle, data: &Dataset, roster: &Roster) -> Result<(), CommandError> {
+    let population =
+        Population::named(&node.store, &data.source, crate::home::now_ms()).map_err(storage)??;
+    let admissions = population.lost_admissions();
+    send(node, roster, |persons| PrivacyCommand::ChargeLost {
+        population: data.source.clone(),
+        admissions: admissions.clone(),
+        persons: persons.into_iter().map(|person| person.id).collect(),
+    })?;
+    let release = PrivacyCommand::ReleaseLost {
+        population: data.source.clone(),
+        admissions,
+        dataset: data.name.clone(),
+    };
+    Handle::current().block_on(node.command(release)).map(drop)
 }
 
 /// Admits the persons of a report that is charged, and restricts the file to the records that it draws: up to `training_max` of

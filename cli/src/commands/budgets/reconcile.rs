@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use fieldmark_api::budgets::{MissedSeries, Reconcile, Reconciliation};
+use fieldmark_api::budgets::{ChargedBudget, MissedSeries, Reconcile, Reconciliation, format_epsilon};
 use fieldmark_api::identities::IdentityView;
 
 use crate::args::{BudgetReconcile, Global};
@@ -18,8 +18,9 @@ const HEAD_START: Duration = Duration::from_secs(5);
 const RECOVERY_MAX: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(200);
 const QUESTION: &str = "Is this complete? Charge it, and let the node report again?";
-const UNCONFIRMED: &str = "Nothing was charged, and the node sends no report yet. Name each series that was joined after the backup with \
-     --joined SERIES=DATASET, and confirm with --yes.";
+const UNCONFIRMED: &str = "Nothing was charged. To make the charges, repeat the command with --yes.";
+const UNANSWERED: &str = "Nothing was charged. Answer for each series with --joined SERIES=DATASET or --not-joined SERIES \
+     (--not-joined '*' covers all without evidence), and confirm with --yes.";
 
 pub(super) fn reconcile(global: &Global, args: &BudgetReconcile, out: &Output) -> anyhow::Result<()> {
     let pair = |text: &String| {
@@ -35,21 +36,71 @@ pub(super) fn reconcile(global: &Global, args: &BudgetReconcile, out: &Output) -
     let mut body = Reconcile {
         joined: args.joined.iter().map(pair).collect::<Result<_, _>>()?,
         not_joined: args.not_joined.clone(),
-        confirm: args.yes,
+        persons: args.persons.clone(),
+        confirm: false,
         force: args.force,
     };
     let client = Client::connect_within(global, HEAD_START)?;
     wait_for_recovery(&client, out)?;
     let mut found = client.post::<Reconciliation>(PATH, &body)?;
-    if !found.is_reconciled && out.confirm(&format!("{}\n{QUESTION}", listing(&found)))? == Some(true) {
+    let text = |found: &Reconciliation| {
+        let narrowed = args.persons.iter().map(|name| {
+            format!("Only the persons of dataset '{name}' pay for the lost reports of their population.")
+        });
+        Vec::from_iter(
+            [listing(found)]
+                .into_iter()
+                .chain(found.budgets.iter().map(effect))
+                .chain(narrowed),
+        )
+        .join("\n")
+    };
+    if args.yes && needs_answers(&found) {
+        out.note(&listing(&found));
+    }
+    let may_ask = !found.is_reconciled && !needs_answers(&found);
+    if args.yes || may_ask && out.confirm(&format!("{}\n{QUESTION}", text(&found)))? == Some(true) {
         body.confirm = true;
         found = client.post(PATH, &body)?;
     }
-    out.result(&found, || format!("{}\n{}", listing(&found), outcome(&found)))
+    out.result(&found, || format!("{}\n{}", text(&found), outcome(&found)))
+}
+
+fn needs_answers(found: &Reconciliation) -> bool {
+    found.series.iter().any(|series| series.needs_answer)
+}
+
+/// What the charges do to a budget, and whom they exhaust.
+fn effect(budget: &ChargedBudget) -> String {
+    let source = &budget.source;
+    let spent = format!(
+        "ε = {} of {}",
+        format_epsilon(budget.epsilon_spent),
+        budget.epsilon
+    );
+    let Some(persons) = budget.persons_exhausted else {
+        let rest = if budget.is_exhausted {
+            ", and cannot afford another such task"
+        } else {
+            ""
+        };
+        return format!("With these charges, source '{source}' has spent {spent}{rest}.");
+    };
+    let whom = match budget.is_exhausted {
+        true => "That exhausts everyone: further reports will be empty".to_owned(),
+        false => format!("Known persons who cannot afford another such task: {persons}"),
+    };
+    format!(
+        "Nobody knows who was in the lost reports, so every person of population '{source}', including future ones, pays {spent}. {whom}.\n\
+         To spare new persons, register a table of everyone you had data on before the restore (`fieldmark data add FILE --name earlier \
+         --person COLUMN --population {source}`), and pass --persons earlier, now or later."
+    )
 }
 
 fn outcome(found: &Reconciliation) -> &'static str {
-    if !found.is_reconciled {
+    if needs_answers(found) {
+        UNANSWERED
+    } else if !found.is_reconciled {
         UNCONFIRMED
     } else if found.series.iter().any(|series| series.dataset.is_some()) {
         "The charges are made, and the node reports again."
@@ -72,21 +123,27 @@ fn wait_for_recovery(client: &Client, out: &Output) -> anyhow::Result<()> {
 }
 
 fn listing(found: &Reconciliation) -> String {
-    let span = format!(
-        "between the backup ({}) and the restore ({})",
-        text::when(found.from_ms),
-        text::when(found.until_ms)
-    );
+    let until = text::when(found.until_ms);
+    let span = match found.from_ms {
+        0 => format!("before the restore ({until})"),
+        from_ms => format!(
+            "between the backup ({}) and the restore ({until})",
+            text::when(from_ms)
+        ),
+    };
     let row = |series: &MissedSeries| {
-        let charged = series
-            .dataset
-            .clone()
-            .unwrap_or_else(|| "nothing: not joined".to_owned());
+        let otherwise = if series.needs_answer {
+            "(needs an answer)"
+        } else {
+            "nothing: not joined"
+        };
+        let charged = series.dataset.as_deref().unwrap_or(otherwise).to_owned();
         vec![
             series.name.clone(),
             series.id.short(),
             series.tasks.to_string(),
             text::yes(series.is_covered).to_owned(),
+            series.evidence().unwrap_or_else(|| "none".to_owned()),
             charged,
         ]
     };
@@ -97,7 +154,10 @@ fn listing(found: &Reconciliation) -> String {
         ),
         false => format!(
             "Tasks that were open {span}:\n{}",
-            text::table(&["series", "id", "tasks", "consent", "charged to"], &rows)
+            text::table(
+                &["series", "id", "tasks", "consent", "evidence", "charged to"],
+                &rows
+            )
         ),
     }];
     if !found.unsynced.is_empty() {

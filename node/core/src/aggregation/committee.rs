@@ -11,10 +11,12 @@ use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::{Aggregator, Task};
 
 use crate::kernel::output::CommandError;
-use crate::kernel::own_log;
+use crate::kernel::{own_log, roster};
 
 /// The error code with which a contributor refuses a committee's keys.
 pub const UNCERTIFIED: &str = "uncertified-committee";
+const REPLACE: &str =
+    "the operator must name a current committee for the next window, or create a new campaign";
 
 /// A committee in which each identity has certified its node key and HPKE key as an aggregator's, and has not revoked them.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,16 +66,13 @@ pub(crate) enum Cause {
          connections, and try again), or the operator listed somebody else's key"
     )]
     NoCertificate,
-    #[error("was revoked; the operator must create a new challenge or campaign with a current node")]
+    #[error("was revoked; {REPLACE}")]
     Revoked,
-    #[error(
-        "signed conflicting records; the operator must create a new challenge or campaign with another node"
-    )]
+    #[error("belongs to a member that was removed from the network; {REPLACE}")]
+    Removed,
+    #[error("signed conflicting records; {REPLACE}")]
     Forked,
-    #[error(
-        "is certified with a different HPKE key than the task lists; the operator must create a new challenge or campaign \
-         with the current key"
-    )]
+    #[error("is certified with a different HPKE key than the task lists; {REPLACE}")]
     HpkeKey,
     #[error(
         "is not an aggregator; its owner must add \"aggregator\" to `roles` in config.toml in the data directory and restart \
@@ -86,7 +85,7 @@ impl KeyError {
     /// Whether the error stays, whichever certificates still arrive.
     #[must_use]
     pub const fn is_permanent(&self) -> bool {
-        matches!(self.cause, Cause::Revoked | Cause::Forked)
+        matches!(self.cause, Cause::Revoked | Cause::Removed | Cause::Forked)
     }
 }
 
@@ -107,6 +106,7 @@ pub fn key_error(store: &dyn Read, seat: &Aggregator) -> Result<Option<KeyError>
     let certified = identity::certified_for(store, &seat.identity, &seat.node_key)?;
     let cause = match certified.map(|certified| certified.certificate) {
         _ if log::fork(store, &seat.node_key)?.is_some() => Cause::Forked,
+        _ if roster::is_member(store, &seat.identity)? == Some(false) => Cause::Removed,
         None if own_log::is_revoked(store, &seat.identity, &seat.node_key)? => Cause::Revoked,
         None => Cause::NoCertificate,
         Some(certificate) if certificate.hpke_key != seat.hpke_key => Cause::HpkeKey,

@@ -28,6 +28,7 @@ use crate::aggregation::leader::CHUNK;
 use crate::aggregation::member::{self, Concluded};
 use crate::aggregation::params;
 use crate::kernel::context::{Context, Work};
+use crate::kernel::guard;
 use crate::kernel::output::InboundId;
 use crate::kernel::rpc::RefusalCode;
 
@@ -351,6 +352,15 @@ fn assigned(
     }
     if ledger_batch::batch(&ctx.view, batch)?.phase == Phase::Aborted {
         return refused(RefusalCode::Closed, "the batch was aborted");
+    }
+    // This node may have verified these reports before. Under a second key, the leader would learn more about them.
+    if guard::LOST_UNTIL.get(&ctx.view, &[])? >= Some(view.task.opens_at_ms.saturating_sub(SKEW_MS))
+        && Concluded::load(&ctx.view, batch)?.is_none()
+    {
+        return refused(
+            RefusalCode::Closed,
+            "this node has lost data since the window opened",
+        );
     }
     Ok((batch, view.task, own))
 }

@@ -27,6 +27,7 @@ use fieldmark_protocol::{PublicKey, wire};
 
 use crate::aggregation::jobs::{Combined, Initiated};
 use crate::aggregation::member::{self, Concluded};
+use crate::aggregation::receipts;
 use crate::kernel::context::{Ask, Context};
 use crate::kernel::machine::Machine;
 use crate::kernel::output::{InboundId, Transition};
@@ -101,6 +102,9 @@ impl Machine for Leader {
 
     /// Closes windows, and asks helpers again that did not answer.
     fn tick(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
+        if ctx.is_paused() {
+            return Ok(());
+        }
         for (&batch, led) in &mut self.batches {
             if matches!(led.stage, Stage::Collecting) && led.is_over(ctx.now) {
                 led.close(ctx, batch)?;
@@ -200,6 +204,7 @@ impl Leader {
         ctx.log(Transition::new("report", batch.task, "received", contributor));
         inbox::put(&mut writes, &report, ctx.now, led.reports);
         member::note_id(&mut writes, &report.metadata);
+        receipts::put(&mut writes, &report.metadata, ctx.now);
         ctx.persist(writes);
         let receipt = Receipt::sign(&ctx.keys().node, batch, report.metadata.report_id, ctx.now);
         ctx.respond(inbound, rpc_response::Body::Receipt(receipt.to_wire()));

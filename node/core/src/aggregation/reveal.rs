@@ -76,7 +76,7 @@ impl Machine for Reveal {
 impl Reveal {
     /// Goes on with a batch as far as the ledger allows; returns whether it has ended.
     pub(crate) fn advance(&mut self, ctx: &mut Context<'_>, batch: BatchId) -> Result<bool, StoreError> {
-        if !self.active.contains_key(&batch) {
+        if ctx.is_paused() || !self.active.contains_key(&batch) {
             return Ok(false);
         }
         let Some(task) = tasks::task(&ctx.view, &batch.task)? else {
@@ -120,6 +120,9 @@ impl Reveal {
 
     /// Aborts the batches that are overdue, and names only the members that this node knows to be at fault.
     pub(crate) fn expire(&self, ctx: &mut Context<'_>, leader: &Leader) -> Result<(), StoreError> {
+        if ctx.is_paused() {
+            return Ok(());
+        }
         let now = ctx.now;
         for (&batch, &(since, due)) in self.active.iter().filter(|(_, (_, due))| now >= *due) {
             let view = ledger_batch::batch(&ctx.view, batch)?;

@@ -11,6 +11,7 @@ use fieldmark_protocol::machine::{StoreError, Topic};
 use fieldmark_protocol::{Kind, PublicKey, Record, RecordId, wire};
 use fieldmark_results::Remedy;
 
+use crate::kernel::audit::Cause;
 use crate::kernel::context::{Checked, CommandResult, Context, invalid, or_refuse, refuse, refuse_with};
 use crate::kernel::output::{CommandError, Event, Reply};
 use crate::kernel::own_log;
@@ -32,6 +33,13 @@ pub(crate) fn append(
 ) -> Checked<RecordId> {
     if let Some(error) = own_log::silence(ctx)? {
         return Ok(Err(error));
+    }
+    // The owner's commands have already waited for the peers.
+    if ctx.shared.guard.checking_since_ms.is_some() && !matches!(ctx.trail.user, Some(Cause::User(_))) {
+        return refuse(
+            "refused",
+            "the node has just started, and is comparing its log with its peers",
+        );
     }
     let key = match signer {
         Signer::Identity => ctx.keys().identity.clone(),

@@ -9,7 +9,7 @@ use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::task::SKEW_MS;
 
 /// Longest time a node goes without being called, in milliseconds.
-pub(crate) const IDLE_MS_MAX: u64 = 5_000;
+pub const IDLE_MS_MAX: u64 = 5_000;
 
 /// A node is called every few seconds. After a longer time by its clock that clock was set, or the machine slept.
 const JUMP_MS: u64 = 2 * IDLE_MS_MAX;
@@ -46,6 +46,11 @@ impl Clocks {
         if let Some(ahead) = ahead(now, theirs) {
             self.ahead.entry(peer).or_insert(ahead);
         }
+    }
+
+    /// How far this machine's clock is ahead of each connected peer's, in milliseconds.
+    pub(crate) const fn offsets(&self) -> &BTreeMap<PublicKey, i64> {
+        &self.ahead
     }
 
     pub(crate) fn left(&mut self, peer: &PublicKey) {
@@ -86,7 +91,7 @@ fn ahead(now: u64, theirs: u64) -> Option<i64> {
 }
 
 /// A length of time in words, rounded to the largest unit that it has two of.
-fn length(ms: u64) -> String {
+pub(crate) fn length(ms: u64) -> String {
     let units = [(86_400_000, "days"), (3_600_000, "hours"), (60_000, "minutes")];
     let unit = units.into_iter().find(|(unit, _)| ms >= 2 * unit);
     let (unit, name) = unit.unwrap_or((1_000, "seconds"));

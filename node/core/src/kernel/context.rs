@@ -23,6 +23,7 @@ use fieldmark_protocol::wire;
 use crate::kernel::audit::Trail;
 use crate::kernel::clocks::Clocks;
 use crate::kernel::connections::{Calls, Connections, Listening, is_relayed, wait_for_needed};
+use crate::kernel::guard::Guard;
 use crate::kernel::limits::{Admission, Limiter, Traffic};
 use crate::kernel::output::{
     CommandError, CommandId, Computation, Event, InboundId, JobId, Output, Provider, Reply, RequestId,
@@ -67,6 +68,11 @@ pub struct Policy {
     /// aggregator that lies then hides what was spent. Nothing that a user can set does this; tests do, to see
     /// that they find it.
     pub refunds_at_first_abort: bool,
+    /// Whether the node guards against an outdated store and a wrong clock. It always does in production. Tests that set the time and the
+    /// store themselves leave it off.
+    pub guards: bool,
+    /// Whether the node has an address to join through, so that it expects peers even if its store lists none.
+    pub has_bootstrap: bool,
 }
 
 /// A value, or why it is refused. The outer error is the store's.
@@ -118,6 +124,8 @@ pub(crate) enum Purpose {
     Ids,
     Proofs,
     Upload(BatchId),
+    /// Which reports of this identity the peer has received as a leader.
+    Receipts,
     Committee {
         batch: BatchId,
         seat: usize,
@@ -232,7 +240,10 @@ pub(crate) struct Shared {
     pub(crate) connections: Connections,
     pub(crate) clocks: Clocks,
     /// How far this machine's clock is ahead, as was last told.
-    clock_told: Option<i64>,
+    clock_told: (Option<i64>, Option<String>),
+    pub(crate) guard: Guard,
+    /// Whether the roster has changed since unsent reports were last reviewed.
+    pub(crate) is_roster_changed: bool,
     /// Counts the writes that can be news to somebody.
     pub(crate) ledger_revision: u64,
     /// Access cases that were written and that their state machine has not looked at yet.
@@ -298,7 +309,9 @@ impl Shared {
             calls: Calls::default(),
             connections: Connections::default(),
             clocks: Clocks::default(),
-            clock_told: None,
+            clock_told: (None, None),
+            guard: Guard::default(),
+            is_roster_changed: false,
             ledger_revision: 0,
             access_changed: BTreeSet::new(),
             loopback: VecDeque::new(),
@@ -437,10 +450,23 @@ impl<'a> Context<'a> {
 
     /// Tells the shells how far this machine's clock is from those of its peers, where that has changed.
     pub(crate) fn tell_clock(&mut self) {
-        let ahead_ms = self.shared.clocks.ahead_ms();
-        if std::mem::replace(&mut self.shared.clock_told, ahead_ms) != ahead_ms {
-            self.push(Output::Clock { ahead_ms });
+        let doubt = self.shared.guard.doubt.map(|doubt| doubt.to_string());
+        let current = (self.shared.clocks.ahead_ms(), doubt);
+        if self.shared.clock_told != current {
+            self.shared.clock_told.clone_from(&current);
+            let (ahead_ms, doubt) = current;
+            self.push(Output::Clock { ahead_ms, doubt });
         }
+    }
+
+    /// Whether windows, reports and aborts must wait, because the store or the clock may be wrong.
+    pub(crate) const fn is_paused(&self) -> bool {
+        self.shared.guard.is_paused()
+    }
+
+    /// A time that has certainly been reached. Whatever expires does so by this time.
+    pub(crate) fn confirmed_now(&self) -> u64 {
+        self.shared.guard.confirmed(self.now)
     }
 
     /// Dials a peer that is needed, unless it is connected. Returns whether it is.

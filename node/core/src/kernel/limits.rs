@@ -79,6 +79,7 @@ impl Traffic {
         match request {
             Body::Digest(_) | Body::Holds(_) => Self::Digest,
             Body::Part(_) => Self::Part,
+            Body::Inclusion(query) if query.task.is_empty() => Self::Part,
             Body::Frontier(_) => Self::Frontier,
             Body::FetchRange(_)
             | Body::FetchIds(_)

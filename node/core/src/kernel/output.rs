@@ -13,6 +13,8 @@ use fieldmark_protocol::{PublicKey, RecordId, ServedId};
 pub use fieldmark_results::CommandError;
 use fieldmark_results::traffic::FeedbackOutcome;
 
+use crate::kernel::mark::Mark;
+
 /// Names a request this node sent, until its response.
 pub type RequestId = u64;
 /// Names a request a peer sent, until it is answered.
@@ -108,6 +110,14 @@ pub enum Output<J = AnyJob> {
     Clock {
         /// By how many milliseconds it is ahead; negative: behind; nothing where no peer tells its own.
         ahead_ms: Option<i64>,
+        /// Why the node does not rely on its clock, if it does not.
+        doubt: Option<String>,
+    },
+    /// Copy this mark to a place outside the store, before anything that follows leaves.
+    Mark {
+        mark: Mark,
+        /// Whether the commit signed or spent something, so that the copy must survive a power cut.
+        must_sync: bool,
     },
 }
 
@@ -135,7 +145,8 @@ impl Output {
             Self::Transition(transition) => Output::Transition(transition),
             Self::Event(event) => Output::Event(event),
             Self::Holdings(holdings) => Output::Holdings(holdings),
-            Self::Clock { ahead_ms } => Output::Clock { ahead_ms },
+            Self::Clock { ahead_ms, doubt } => Output::Clock { ahead_ms, doubt },
+            Self::Mark { mark, must_sync } => Output::Mark { mark, must_sync },
         }
     }
 }

@@ -25,6 +25,8 @@ use crate::kernel::output::{CommandError, Reply};
 use crate::kernel::table::Table;
 use crate::privacy::budgets;
 
+pub(super) mod lost;
+
 /// The start of all keys about populations in `Column::Meta`.
 pub const PREFIX: &[u8] = b"persons/";
 /// Most persons of one command, so that no step of the core takes long.
@@ -149,6 +151,11 @@ impl Population {
     #[must_use]
     pub const fn period(&self) -> Option<Period> {
         self.ledger.period
+    }
+
+    /// Whether a time is in a later period than the one in which the population was read.
+    pub(crate) fn is_later_period(&self, at_ms: u64) -> bool {
+        period_number(self.period(), at_ms) > period_number(self.period(), self.now)
     }
 
     fn numbered(&self) -> impl DoubleEndedIterator<Item = (u32, &Admission)> {
@@ -545,7 +552,7 @@ pub(super) fn admit(
     admission: u32,
     mut persons: Vec<PersonId>,
 ) -> CommandResult {
-    let mut population = or_refuse!(Population::named(&ctx.view, name, ctx.now)?);
+    let mut population = or_refuse!(Population::named(&ctx.view, name, ctx.confirmed_now())?);
     let (gate, mut writes) = (or_refuse!(population.gate(admission)), Batch::new());
     persons.sort_unstable();
     gate.admit(&ctx.view, &mut writes, &persons)?;
@@ -561,7 +568,7 @@ pub(super) fn carry(
     source: &str,
     persons: &BTreeMap<PersonId, u64>,
 ) -> CommandResult {
-    let mut population = or_refuse!(Population::named(&ctx.view, name, ctx.now)?);
+    let mut population = or_refuse!(Population::named(&ctx.view, name, ctx.confirmed_now())?);
     let (mut numbers, mut writes) = (BTreeMap::new(), Batch::new());
     for records in persons.values() {
         if !numbers.contains_key(records) {

@@ -256,7 +256,11 @@ pub(crate) fn carried(ctx: &mut Context<'_>, source: &str, are_persons_known: bo
     let mut row = or_refuse!(JOINED.get(&ctx.view, source.as_bytes())?.ok_or_else(missing));
     let mut writes = Batch::new();
     if !are_persons_known {
-        let mut population = or_refuse!(Population::named(&ctx.view, &row.population, ctx.now)?);
+        let mut population = or_refuse!(Population::named(
+            &ctx.view,
+            &row.population,
+            ctx.confirmed_now()
+        )?);
         or_refuse!(population.carry(source, None));
         population.save(&mut writes);
     }

@@ -357,8 +357,9 @@ pub(crate) fn withdraw(ctx: &mut Context<'_>, release: &RecordId, reason: &str) 
 pub(crate) fn tidy(ctx: &mut Context<'_>, at_once: bool) -> CommandResult {
     let wanted = releases(&ctx.view, Column::Downloads, &[WANTED])?;
     for release in releases(&ctx.view, Column::Meta, LENT)? {
-        let is_over = at_once || lent_until(&ctx.view, &release)? < ctx.now;
-        if is_over && !wanted.contains(&release) && uses(&ctx.view, &release, ctx.now)?.is_empty() {
+        let is_over = at_once || lent_until(&ctx.view, &release)? < ctx.confirmed_now();
+        if is_over && !wanted.contains(&release) && uses(&ctx.view, &release, ctx.confirmed_now())?.is_empty()
+        {
             forget(ctx, &release)?;
         }
     }
@@ -369,7 +370,7 @@ pub(crate) fn tidy(ctx: &mut Context<'_>, at_once: bool) -> CommandResult {
         if id.is_some_and(|id| wanted.contains(&id)) {
             continue;
         }
-        if ctx.now.saturating_sub(time(&asked)) > STOPPED_MS_MAX {
+        if ctx.confirmed_now().saturating_sub(time(&asked)) > STOPPED_MS_MAX {
             ctx.write(|batch| batch.delete(Column::Meta, at));
         }
     }

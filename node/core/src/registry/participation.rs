@@ -10,7 +10,7 @@ use fieldmark_protocol::endorsement::invitee_role;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Column, Read, StoreError};
 use fieldmark_protocol::task::{CONTRIBUTOR_ROLE, Eligibility, Task};
-use fieldmark_protocol::{PublicKey, RecordId, ReportId, groups, merkle, wire};
+use fieldmark_protocol::{PublicKey, RecordId, ReportId, SecretKey, groups, merkle, wire};
 use prost::Message;
 
 pub(crate) const RECEIPT: u8 = b'r';
@@ -52,6 +52,19 @@ const fn decided(standing: Standing) -> Option<bool> {
         Standing::Unknown => None,
         _ => Some(false),
     }
+}
+
+/// The opening of the report that a node of this identity makes for a batch. It is pseudorandom, so nobody else can predict the
+/// report's id, and a node that has lost its store still recognises that id.
+pub(crate) fn opening(identity: &SecretKey, node: &PublicKey, batch: BatchId) -> [u8; 16] {
+    let mut hasher = blake3::Hasher::new_derive_key("fieldmark/v1/report-opening");
+    hasher
+        .update(identity.seed().as_slice())
+        .update(node.as_bytes())
+        .update(&batch.key());
+    let mut opening = [0; 16];
+    hasher.finalize_xof().fill(&mut opening);
+    opening
 }
 
 /// The id of a contributor's report with this opening.

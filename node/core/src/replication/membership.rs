@@ -193,6 +193,7 @@ impl Membership {
             return Ok(());
         }
         ctx.persist(roster::changes(before, after));
+        ctx.shared.is_roster_changed = true;
         for one in after
             .decisions()
             .filter(|one| before.standing(&one.subject) != Some(one.standing))

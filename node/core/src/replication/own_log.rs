@@ -18,7 +18,7 @@ use fieldmark_protocol::wire::{rpc_request, rpc_response};
 use fieldmark_protocol::{PublicKey, wire};
 
 use crate::kernel::context::{Context, Purpose};
-use crate::kernel::own_log::{awaited, length, nothing_missing};
+use crate::kernel::own_log::{NODE_RECORDS, awaited, length, nothing_missing};
 use crate::replication::sync::RECORDS_MAX;
 
 /// Time without news after which the logs are taken to be whole, in milliseconds.
@@ -47,6 +47,8 @@ pub(crate) struct OwnLog {
     held: u64,
     /// When a record or a peer came last.
     news_at: u64,
+    /// When a peer first confirmed the records that are held.
+    confirmed_at: Option<u64>,
 }
 
 impl OwnLog {
@@ -54,23 +56,38 @@ impl OwnLog {
         self.waits = awaited(&ctx.view)?.is_some();
         self.logs = vec![ctx.identity(), ctx.node_key()];
         self.news_at = ctx.now;
+        self.peers.clear();
+        self.confirmed_at = None;
         Ok(())
     }
 
     /// Asks all connected peers, and returns whether the logs have just become complete.
     pub(crate) fn tick(&mut self, ctx: &mut Context<'_>) -> Result<bool, StoreError> {
         if !self.waits {
+            if ctx.shared.guard.checking_since_ms.is_some() {
+                self.ask(ctx)?;
+            }
             return Ok(false);
         }
         let least = awaited(&ctx.view)?.unwrap_or(0);
         let held = length(&ctx.view, &ctx.identity())?;
-        if held != self.held {
-            (self.held, self.news_at) = (held, ctx.now);
+        let node_held = length(&ctx.view, &ctx.node_key())?;
+        if held + node_held != self.held {
+            (self.held, self.news_at) = (held + node_held, ctx.now);
+            self.confirmed_at = None;
             // Whoever had no more than this node may have learned of more with it.
             self.peers.values_mut().for_each(|asked| asked.ended.clear());
         }
         self.ask(ctx)?;
-        if held == 0 || held < least || !self.is_told(ctx.now) {
+        if self.peers.keys().any(|peer| self.is_confirmed_by(peer)) {
+            self.confirmed_at.get_or_insert(ctx.now);
+        }
+        // Peers that keep reconnecting must not prolong the wait.
+        let is_overdue = self
+            .confirmed_at
+            .is_some_and(|at| ctx.now.abs_diff(at) >= 2 * PATIENCE_MS);
+        let is_short = held < least.max(1) || Some(node_held) < NODE_RECORDS.get(&ctx.view, &[])?;
+        if is_short || !(is_overdue || self.is_told(ctx.now)) {
             return Ok(false);
         }
         let mut writes = Batch::new();
@@ -90,7 +107,8 @@ impl OwnLog {
                     ..Asked::default()
                 }
             });
-            if ctx.now < asked.again_at {
+            // A clock that was set back does not extend the wait.
+            if (ctx.now + 1..=ctx.now + ASK_MS).contains(&asked.again_at) {
                 continue;
             }
             asked.again_at = ctx.now + ASK_MS;
@@ -122,13 +140,25 @@ impl OwnLog {
         }
     }
 
+    /// Whether the node is fetching its logs.
+    pub(crate) const fn is_waiting(&self) -> bool {
+        self.waits
+    }
+
+    /// Whether a peer has confirmed that it holds no more of this node's logs.
+    pub(crate) fn is_confirmed_by(&self, peer: &PublicKey) -> bool {
+        self.peers
+            .get(peer)
+            .is_some_and(|asked| asked.ended.len() == self.logs.len())
+    }
+
     /// Whether those who are connected have told all they have.
     fn is_told(&self, now: u64) -> bool {
         let told = |asked: &Asked| asked.ended.len() == self.logs.len();
-        let waited_for = |asked: &Asked| !told(asked) && now < asked.since.saturating_add(PATIENCE_MS);
+        let waited_for = |asked: &Asked| !told(asked) && now.abs_diff(asked.since) < PATIENCE_MS;
         self.peers.values().any(told)
             && !self.peers.values().any(waited_for)
-            && now >= self.news_at.saturating_add(SETTLE_MS)
+            && now.abs_diff(self.news_at) >= SETTLE_MS
     }
 
     pub(crate) fn deadline(&self) -> u64 {

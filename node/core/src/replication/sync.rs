@@ -23,6 +23,7 @@ use crate::kernel::damage;
 use crate::kernel::limits::Traffic;
 use crate::kernel::machine::Machine;
 use crate::kernel::output::{Event, InboundId, Output, Verdict};
+use crate::kernel::own_log;
 use crate::kernel::rpc::RefusalCode;
 use crate::replication::addresses;
 
@@ -186,6 +187,7 @@ impl Sync {
         Ok(match log::ingest(&ctx.view, &record)? {
             Ingest::Stored(batch) => {
                 ctx.persist(batch);
+                own_log::received(ctx, &record)?;
                 ctx.stored(record);
                 Taken::Stored
             }
@@ -220,6 +222,9 @@ impl Sync {
         if let Some(batch) = log::ingest_proof(&ctx.view, proof)? {
             ctx.persist(batch);
             ctx.shared.index.forked(&ctx.view, &proof.log(), proof.seq())?;
+            if ctx.shared.policy.guards && [ctx.identity(), ctx.node_key()].contains(&proof.log()) {
+                ctx.shared.guard.found_lost(ctx.now);
+            }
             self.rounds.news(ctx.now);
             ctx.event(Event::Fork {
                 log: proof.log(),
@@ -278,6 +283,7 @@ impl Sync {
                     }
                     if let Ingest::Stored(batch) = log::ingest(&ctx.view, &record)? {
                         ctx.persist(batch);
+                        own_log::received(ctx, &record)?;
                         ctx.stored(record);
                     }
                 }

@@ -510,6 +510,9 @@ impl Contributor {
         let Some(contribution) = self.active.get(&batch).cloned() else {
             return self.look_back(ctx, batch);
         };
+        if ctx.is_paused() {
+            return Ok(());
+        }
         let Some(view) = tasks::task(&ctx.view, &batch.task)? else {
             return Ok(());
         };

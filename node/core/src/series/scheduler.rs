@@ -81,6 +81,9 @@ impl Machine for Scheduler {
     }
 
     fn tick(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
+        if ctx.is_paused() {
+            return Ok(());
+        }
         let due = self.due.iter().filter(|(_, at)| **at <= ctx.now);
         for id in due.map(|(id, _)| *id).collect::<Vec<_>>() {
             match next_step(ctx, &id)? {

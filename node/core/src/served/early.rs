@@ -174,7 +174,8 @@ fn take(ctx: &mut Context<'_>, table: Early, row: &[u8]) -> Result<Waiting, Stor
         &bytes(&ctx.view, table)?.saturating_sub(waiting.bytes()),
     );
     ctx.persist(writes);
-    let has_expired = ctx.now.saturating_sub(waiting.since_ms) > ctx.shared.policy.keeping.age_ms_max;
+    let has_expired =
+        ctx.confirmed_now().saturating_sub(waiting.since_ms) > ctx.shared.policy.keeping.age_ms_max;
     Ok(if has_expired { Waiting::default() } else { waiting })
 }
 

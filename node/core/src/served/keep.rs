@@ -45,7 +45,10 @@ impl Counts {
 /// Drops the oldest inputs beyond the owner's limit, and the oldest predictions beyond [`PREDICTIONS_MAX`], some at a
 /// time.
 pub(super) fn prune(ctx: &mut Context<'_>, mut counts: Counts, keeping: &Keeping) -> Result<(), StoreError> {
-    let (now, inputs) = (ctx.now, counts.with_input.saturating_sub(keeping.inputs_max));
+    let (now, inputs) = (
+        ctx.confirmed_now(),
+        counts.with_input.saturating_sub(keeping.inputs_max),
+    );
     let whole = counts.all.saturating_sub(PREDICTIONS_MAX);
     let waits = |kept: &Prediction| kept.enters.as_ref().is_some_and(|entry| entry.closes_at_ms > now);
     look(ctx, INPUTS, inputs, |writes, at, mut kept| {

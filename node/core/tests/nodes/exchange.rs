@@ -265,7 +265,7 @@ impl Net {
             Output::Timer { at_ms } => {
                 self.nodes[at].timer = at_ms.saturating_add_signed(-self.nodes[at].ahead);
             }
-            Output::Clock { ahead_ms } => self.nodes[at].clock = ahead_ms,
+            Output::Clock { ahead_ms, .. } => self.nodes[at].clock = ahead_ms,
             Output::Holdings(holdings) => self.nodes[at].holdings = holdings,
             Output::Send { peer, request, data } => {
                 let to = self.nodes.iter().position(|node| node.key == peer).unwrap();

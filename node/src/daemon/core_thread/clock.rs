@@ -1,7 +1,8 @@
 //! Timestamps the core's inputs, and detects steps of the wall clock.
 
 use fieldmark_node_core::io::Input;
-use rustix::time::{ClockId, clock_gettime};
+use std::sync::LazyLock;
+use std::time::Instant;
 
 use crate::home::now_ms;
 
@@ -10,44 +11,46 @@ const DRIFT_MS_MAX: u64 = 1000;
 /// A reading that took longer is repeated, because a pause between the two clocks would look like a step.
 const READING_MS_MAX: i64 = 100;
 
-/// The wall clock, compared with the time since boot, which includes suspension.
+/// The wall clock, compared with the monotonic clock. A suspension counts as a step.
 #[derive(Debug, Default)]
 pub(super) struct Clock {
-    /// Wall clock minus time since boot, at the previous reading.
+    /// Wall clock minus monotonic time, at the previous reading.
     offset_ms: Option<i64>,
 }
 
 impl Clock {
     /// Appends an input with the current time, after [`Input::ClockStepped`] if the clock was stepped.
     pub(super) fn push(&mut self, group: &mut Vec<(u64, Input)>, input: Input) {
-        let (wall_ms, boot_ms) = read();
-        if let Some(by_ms) = self.step(wall_ms, boot_ms) {
+        let (wall_ms, monotonic_ms) = read();
+        if let Some(by_ms) = self.step(wall_ms, monotonic_ms) {
             group.push((wall_ms, Input::ClockStepped { by_ms }));
         }
         group.push((wall_ms, input));
     }
 
-    fn step(&mut self, wall_ms: u64, boot_ms: i64) -> Option<i64> {
-        let offset_ms = i64::try_from(wall_ms).unwrap_or(i64::MAX).saturating_sub(boot_ms);
+    fn step(&mut self, wall_ms: u64, monotonic_ms: i64) -> Option<i64> {
+        let offset_ms = i64::try_from(wall_ms)
+            .unwrap_or(i64::MAX)
+            .saturating_sub(monotonic_ms);
         let by_ms = offset_ms.saturating_sub(self.offset_ms.replace(offset_ms)?);
         (by_ms.unsigned_abs() > DRIFT_MS_MAX).then_some(by_ms)
     }
 }
 
-/// The wall clock and the time since boot.
+/// The wall clock and the monotonic time.
 fn read() -> (u64, i64) {
     loop {
-        let boot_ms = since_boot_ms();
+        let monotonic_ms = elapsed_ms();
         let wall_ms = now_ms();
-        if since_boot_ms() - boot_ms <= READING_MS_MAX {
-            return (wall_ms, boot_ms);
+        if elapsed_ms() - monotonic_ms <= READING_MS_MAX {
+            return (wall_ms, monotonic_ms);
         }
     }
 }
 
-fn since_boot_ms() -> i64 {
-    let time = clock_gettime(ClockId::Boottime);
-    time.tv_sec * 1000 + time.tv_nsec / 1_000_000
+fn elapsed_ms() -> i64 {
+    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+    i64::try_from(START.elapsed().as_millis()).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]

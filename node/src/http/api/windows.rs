@@ -135,7 +135,7 @@ async fn last_window(handle: &NodeHandle, reference: String) -> Result<(TaskView
     super::read(handle, move |store| {
         let mut found = challenges::find_to_join(store, &reference)?;
         // The last window has the terms of all that follow.
-        if let Some(last) = fieldmark_ledger::series::windows(store, &found.challenge.id)?.pop() {
+        if let Some(last) = fieldmark_ledger::series::latest(store, &found.challenge.id)? {
             found = challenges::held(store, last.challenge.id)?;
         }
         contributor::describes(&found.challenge, &found.task)?;

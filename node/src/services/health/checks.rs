@@ -114,6 +114,8 @@ pub(super) fn budget(view: &BudgetView) -> Option<HealthProblem> {
             )
         }
         _ if view.part_used < NEARLY_SPENT => return None,
+        // The first window of a feedback series pays for all later ones.
+        None if source.starts_with("served.") => return None,
         _ if source.is_empty() => format!("{percent:.0}% of the organisation's budget is spent"),
         _ => format!("{percent:.0}% of the budget of '{source}' is spent"),
     };

@@ -33,8 +33,7 @@ pub(crate) const PUBLIC: [Condition; 2] = [CLOCK, DISK];
 pub(super) const UNRECONCILED: Condition = Condition {
     name: "unreconciled",
     summary: "the store was restored or rolled back, so the node sends no reports",
-    remedy: "run `fieldmark identity catch-up` while peers are reachable, then `fieldmark budget \
-        reconcile`",
+    remedy: "let the node reach its peers, then run `fieldmark budget reconcile`",
 };
 pub(super) const CLOCK: Condition = Condition {
     name: "clock",

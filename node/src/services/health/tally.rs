@@ -200,7 +200,13 @@ impl Tally {
             self.apply(before, u64::saturating_sub);
         }
         self.apply(counted, u64::saturating_add);
-        let order = |one: &TaskView| (one.task.window, one.created_at_ms);
+        let order = |one: &TaskView| {
+            (
+                one.created_at_ms <= crate::home::now_ms(),
+                one.created_at_ms,
+                one.task.window,
+            )
+        };
         if view.author == self.identity
             && view.task.recurrence.is_some()
             && self

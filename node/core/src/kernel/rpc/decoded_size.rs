@@ -26,6 +26,7 @@ pub(super) enum Shape {
     Outcomes,
     Access,
     Members,
+    Received,
     /// Nothing in it repeats.
     Plain,
 }
@@ -59,6 +60,8 @@ fn field(shape: Shape, number: u32) -> Option<FieldSize<Shape>> {
         (S::Access, 1) => holds::<wire::SignedAccessStatement>(S::Plain),
         (S::Request, 26) | (S::Response, 27) => holds::<()>(S::Members),
         (S::Members, 1) => holds::<wire::MemberStatement>(S::Plain),
+        (S::Response, 28) => holds::<()>(S::Received),
+        (S::Received, 1) => holds::<wire::ReceivedReport>(S::Plain),
         (S::Response, 2) => holds::<()>(S::Records),
         (S::Response, 3) => holds::<()>(S::Proofs),
         (S::Response, 6) => holds::<()>(S::Outcomes),

@@ -240,7 +240,7 @@ fn replaceable(ctx: &Context<'_>, cases: &BTreeMap<Subject, Summary>, new: &Subj
     let of_model = cases
         .iter()
         .filter(|(it, _)| new.owner == me && it.owner == me && it.model == new.model);
-    let is_old = |case: &Summary| ctx.now.saturating_sub(case.changed_at) >= PENDING_MS;
+    let is_old = |case: &Summary| ctx.confirmed_now().saturating_sub(case.changed_at) >= PENDING_MS;
     of_model
         // A case that has just changed may have been granted since it was summarised.
         .filter(|(it, _)| !ctx.shared.access_changed.contains(it))

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_protocol::id::ContentHash;
-use fieldmark_protocol::machine::{Batch, Column, RESTRICTED_FILES_KEY, Read, StoreError};
+use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::{PublicKey, RecordId};
 
@@ -104,9 +104,6 @@ impl Claims {
             value.push(*claim as u8);
         }
         batch.put(Column::Meta, key(blob), value);
-        if !self.publishers.is_empty() {
-            batch.put(Column::Meta, RESTRICTED_FILES_KEY, []);
-        }
     }
 
     fn raise(&mut self, source: Source, to: Claim) {

@@ -152,7 +152,7 @@ pub fn issued(store: &dyn Read) -> Result<Vec<Issued>, StoreError> {
 pub(super) fn prune(ctx: &mut Context<'_>) -> Result<(), StoreError> {
     let is_restored = own_log::awaited(&ctx.view)?.is_some();
     for invite in UNUSED.all(&ctx.view)? {
-        if is_restored || invite.expires_at_ms.saturating_add(LISTED_MS) <= ctx.now {
+        if is_restored || invite.expires_at_ms.saturating_add(LISTED_MS) <= ctx.confirmed_now() {
             ctx.write(|writes| UNUSED.delete(writes, invite.id.as_bytes()));
         }
     }

@@ -99,7 +99,7 @@ impl Sync {
     }
 
     /// Asks a peer whether it holds the same, unless an exchange with it is under way.
-    pub(super) fn compare(&mut self, ctx: &mut Context<'_>, peer: PublicKey) -> Result<(), StoreError> {
+    pub(crate) fn compare(&mut self, ctx: &mut Context<'_>, peer: PublicKey) -> Result<(), StoreError> {
         let Some(state) = self.peers.get_mut(&peer).filter(|peer| !peer.comparing) else {
             return Ok(());
         };

@@ -165,7 +165,7 @@ fn replace_waiting(ctx: &mut Context<'_>, record: &RecordId) -> Result<(), Store
     let series = series_of(&ctx.view, record)?;
     let all = rows(&ctx.view, None)?.into_iter();
     for mut row in all.filter(|row| row.request.state == ApprovalState::Waiting) {
-        if row.is_expired(&ctx.view, ctx.now)? {
+        if row.is_expired(&ctx.view, ctx.confirmed_now())? {
             row.expire(ctx);
         } else if series_of(&ctx.view, &row.request.terms.record)? == series {
             row.conclude(ctx, ApprovalState::Replaced, None)?;
@@ -181,7 +181,10 @@ pub(in crate::series) fn release_expired(ctx: &mut Context<'_>) -> Result<(), St
     for mut row in rows(&ctx.view, None)? {
         let is_held = row.request.terms.kind == "campaign"
             || row.scored.is_some() && row.request.expires_at_ms.is_some_and(|at| at > ctx.now);
-        if row.request.state == ApprovalState::Waiting && is_held && row.is_expired(&ctx.view, ctx.now)? {
+        if row.request.state == ApprovalState::Waiting
+            && is_held
+            && row.is_expired(&ctx.view, ctx.confirmed_now())?
+        {
             row.expire(ctx);
             row.release_hold(ctx)?;
         }
@@ -262,6 +265,7 @@ pub(in crate::series) fn decide(
         (ApprovalState::Waiting, ApprovalState::Approved) => {
             // These obstacles are temporary, so the request keeps waiting instead of failing.
             or_refuse!(restore::reconciled(&ctx.view)?);
+            or_refuse!(ctx.shared.guard.doubt.map_or(Ok(()), |doubt| Err(doubt.into())));
             or_refuse!(own_log::silence(ctx)?.map_or(Ok(()), Err));
             let scored = row.scored.take();
             row.conclude(ctx, target, Some(verdict))?;

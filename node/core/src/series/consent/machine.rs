@@ -139,7 +139,8 @@ impl Consents {
         }
         let is_behind = ctx.shared.policy.keeping.has_spool && !self.is_caught_up;
         // A node that is recovering its own log cannot report yet.
-        let waits = is_behind && consent.enrolment().is_some() || own_log::silence(ctx)?.is_some();
+        let waits =
+            is_behind && consent.enrolment().is_some() || ctx.is_paused() || own_log::silence(ctx)?.is_some();
         let is_restored = restore::reconciled(&ctx.view)?.is_err();
         let due = consent
             .windows

@@ -6,7 +6,7 @@
 //! that. Whoever knows a report's id may ask: ids are random, and known to the contributor and the committee.
 //!
 //! Neither a receipt nor a path names the contributor. A report's id is therefore a hash of its contributor's identity and a
-//! random opening, which the contributor reveals to prove that the report is its own.
+//! secret opening, which the contributor reveals to prove that the report is its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +23,7 @@ use prost::Message;
 use super::{RETRY_MS, key, uploaded_id};
 use crate::kernel::context::{Context, Purpose};
 use crate::kernel::rpc::RefusalCode;
-use crate::registry::participation::{INCLUSION, OPENING, RECEIPT, report_id, verified};
+use crate::registry::participation::{INCLUSION, OPENING, RECEIPT, opening, report_id, verified};
 
 /// Questions between two doublings of the wait, which grows up to 64 times [`RETRY_MS`]: a committee may be
 /// away for long, and asking never ends, because what is not known is not a failure.
@@ -56,9 +56,10 @@ pub(super) enum Found {
     Open,
 }
 
-/// Draws the id of this node's report to a batch, and stores its opening.
+/// Derives the id of this node's report to a batch, and stores its opening.
 pub(super) fn draw_report_id(ctx: &mut Context<'_>, batch: BatchId) -> ReportId {
-    let (opening, mut writes) = (ctx.random::<16>(), Batch::new());
+    let opening = opening(&ctx.keys().identity, &ctx.node_key(), batch);
+    let mut writes = Batch::new();
     writes.put(Column::Contributions, key(batch, OPENING), opening);
     ctx.persist(writes);
     report_id(&ctx.identity(), &opening)

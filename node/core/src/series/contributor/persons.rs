@@ -168,7 +168,7 @@ pub(crate) fn hold(ctx: &mut Context<'_>, id: RecordId, dataset: &str) -> Comman
     let data = datasets::dataset(&ctx.view, dataset)?;
     let data =
         or_refuse!(data.ok_or_else(|| CommandError::not_found(format!("dataset '{dataset}' not found"))));
-    let mut population = or_refuse!(Population::named(&ctx.view, &data.source, ctx.now)?);
+    let mut population = or_refuse!(Population::named(&ctx.view, &data.source, ctx.confirmed_now())?);
     let terms = or_refuse!(terms(&ctx.view, &population, (id, &data), ctx.now)?);
     let number = or_refuse!(population.hold(&terms));
     ctx.write(|writes| population.save(writes));
@@ -182,7 +182,7 @@ pub(super) fn pay(
     (view, data): (&TaskView, &Dataset),
     reserved: Filter,
 ) -> Checked<u32> {
-    let mut population = or_refuse!(Population::named(&ctx.view, &data.source, ctx.now)?);
+    let mut population = or_refuse!(Population::named(&ctx.view, &data.source, ctx.confirmed_now())?);
     let terms = or_refuse!(terms_of(ctx, &population, view, data)?);
     if view.task.recurrence.is_some() && population.find(&terms.key).is_some_and(|(_, is_held)| !is_held) {
         return refuse(
@@ -203,7 +203,7 @@ pub(in crate::series) fn hold_campaign(
     until_ms: u64,
 ) -> Result<(), StoreError> {
     for (name, _) in budgets::readable_filters(&ctx.view)? {
-        if let Ok(Some(mut population)) = Population::read(&ctx.view, &name, ctx.now)? {
+        if let Ok(Some(mut population)) = Population::read(&ctx.view, &name, ctx.confirmed_now())? {
             population.hold_until(&ContentHash::new(*campaign.as_bytes()), until_ms);
             ctx.write(|writes| population.save(writes));
         }

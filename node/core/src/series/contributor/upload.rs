@@ -56,6 +56,10 @@ impl Contributor {
         if !ctx.reach(&leader)? {
             return self.not_reached(ctx, task, batch);
         }
+        // The leader may know of reports that this store has lost.
+        if ctx.shared.guard.unprobed.contains(&leader) {
+            return Ok(());
+        }
         let report = outbox(&ctx.view, batch)?.unwrap_or_default();
         self.leaves(ctx, batch);
         ctx.send(leader, rpc_request::Body::Upload(report), Purpose::Upload(batch));

@@ -1,14 +1,21 @@
 //! What a restored node charges before it reports again.
 
+use std::collections::BTreeMap;
+
+use fieldmark_api::budgets::{Reconcile, Reconciliation};
 use fieldmark_ledger::store::MemoryStore;
-use fieldmark_protocol::PersonId;
+use fieldmark_ledger::tasks;
 use fieldmark_protocol::machine::Store as _;
+use fieldmark_protocol::{PersonId, wire};
 use fieldmark_results::traffic::Sample;
+use prost::Message as _;
 
 use super::*;
-use crate::io::{Command, SeriesCommand, SourceBudget};
+use crate::io::{Command, CommandError, Input, Output, PrivacyCommand, SeriesCommand, SourceBudget};
 use crate::lone_node::Node;
+use crate::privacy::persons::Population;
 use crate::privacy::spending::with_persons;
+use crate::registry::participation::{opening, report_id};
 use crate::series::feedback::Joining;
 use crate::series::feedback::tests::{enrolled, pass, traffic};
 
@@ -102,6 +109,17 @@ fn the_owner_can_state_that_a_covered_series_had_no_report() {
             .is_reconciled
     );
     assert_eq!(charges(&node), 0);
+    let correction = Reconcile {
+        joined: [("cats-in-use".to_owned(), "served.cats-in-use".to_owned())].into(),
+        confirm: true,
+        ..Reconcile::default()
+    };
+    node.command(SeriesCommand::Reconcile(correction).into()).unwrap();
+    assert_eq!(charges(&node), 1, "an answer can be corrected upwards");
+    assert_eq!(
+        reconcile(&mut node, true, &["cats-in-use"]).unwrap_err().code,
+        "not-found"
+    );
     assert_eq!(
         reconcile(&mut enrolled(), true, &[]).unwrap_err().code,
         "conflict"
@@ -144,5 +162,128 @@ fn everyone_pays_for_a_lost_window_and_nobody_is_admitted_before_that() {
     assert!(
         (spending.epsilon_everyone - spending.epsilon_latest).abs() < 1e-9,
         "one window each: {spending:?}"
+    );
+    let population = "customers".to_owned();
+    let admissions = Population::named(node.store(), &population, node.now)
+        .unwrap()
+        .unwrap()
+        .lost_admissions();
+    let persons = (0..20).map(|at| PersonId::new([at; 16])).collect();
+    node.command(
+        PrivacyCommand::ChargeLost {
+            population: population.clone(),
+            admissions: admissions.clone(),
+            persons,
+        }
+        .into(),
+    )
+    .unwrap();
+    node.command(
+        PrivacyCommand::ReleaseLost {
+            population,
+            admissions,
+            dataset: "earlier".to_owned(),
+        }
+        .into(),
+    )
+    .unwrap();
+    let listed = serve(&mut node, "b");
+    assert_eq!(
+        (listed.epsilon_everyone, listed.epsilon_largest),
+        (0.0, spending.epsilon_largest),
+        "only the listed persons still pay"
+    );
+}
+
+#[test]
+fn a_series_without_a_consent_needs_an_answer() {
+    let mut node = restored(enrolled());
+    let task = tasks::tasks(node.store()).unwrap()[0].id;
+    node.command(SeriesCommand::Leave { task }.into()).unwrap();
+    assert!(
+        reconcile(&mut node, true, &[])
+            .unwrap_err()
+            .message
+            .contains("'cats-in-use'")
+    );
+    assert!(reconcile(&mut node, true, &["*"]).unwrap().is_reconciled);
+}
+
+#[test]
+fn a_store_that_is_behind_its_mark_is_noticed_once() {
+    let mut node = enrolled();
+    node.options.policy.guards = true;
+    let mut node = node.restart();
+    let (mut old, identity) = (node.store().clone(), node.options.keys.identity.public());
+    pass(&mut node, 205_000);
+    let outside = Mark::read(node.store()).unwrap().unwrap();
+    assert!(
+        check(node.store(), &outside, &identity, node.now)
+            .unwrap()
+            .is_none()
+    );
+    old.commit(&check(&old, &outside, &identity, node.now).unwrap().unwrap())
+        .unwrap();
+    assert!(reconciled(&old).unwrap().is_err());
+    assert_eq!(
+        own_log::awaited(&old).unwrap(),
+        Some(own_log::length(node.store(), &identity).unwrap())
+    );
+    assert!(check(&old, &outside, &identity, node.now).unwrap().is_none());
+}
+
+#[test]
+fn a_true_receipt_stops_the_node_and_cannot_be_denied_but_an_invented_one_is_ignored() {
+    let mut node = enrolled();
+    node.options.policy.guards = true;
+    let mut node = node.restart();
+    let (keys, batch) = (
+        node.options.keys.clone(),
+        tasks::tasks(node.store()).unwrap()[0].batch(),
+    );
+    let true_id = report_id(
+        &keys.identity.public(),
+        &opening(&keys.identity, &keys.node.public(), batch),
+    );
+    for (report_id, is_stopped) in [(vec![7; 16], false), (true_id.to_vec(), true)] {
+        let peer = PublicKey::new([u8::from(is_stopped); 32]);
+        let outputs = node.driver.step([(node.now, Input::Connected { peer })]).unwrap();
+        let is_query = |data: &[u8]| {
+            matches!(
+                crate::kernel::rpc::request(data),
+                Ok(wire::rpc_request::Body::Inclusion(_))
+            )
+        };
+        let request = outputs.iter().find_map(|output| match output {
+            Output::Send { request, data, .. } if is_query(data) => Some(*request),
+            _ => None,
+        });
+        let reports = vec![wire::ReceivedReport {
+            task: batch.task.to_vec(),
+            window: batch.window,
+            report_id,
+            received_at_ms: node.now,
+            node_key: keys.node.public().to_vec(),
+        }];
+        let body = Some(wire::rpc_response::Body::Received(wire::ReceivedReports {
+            reports,
+        }));
+        let result = Ok(wire::RpcResponse { body }.encode_to_vec());
+        node.driver
+            .step([(
+                node.now,
+                Input::Response {
+                    request: request.unwrap(),
+                    result,
+                },
+            )])
+            .unwrap();
+        assert_eq!(reconciled(node.store()).unwrap().is_err(), is_stopped);
+    }
+    assert!(
+        reconcile(&mut node, false, &["cats-in-use"])
+            .unwrap_err()
+            .message
+            .contains("1 receipt")
     );
 }

@@ -106,7 +106,7 @@ pub(crate) fn drop_closed(ctx: &mut Context<'_>) -> Result<u64, StoreError> {
         .view
         .scan(Column::Served, &[CLOSES], &[CLOSES], DROPPED_AT_ONCE)?;
     for (dropped, (at, value)) in closing.into_iter().enumerate() {
-        if time_in(&at) > ctx.now {
+        if time_in(&at) > ctx.confirmed_now() {
             next = time_in(&at);
             break;
         }

@@ -125,6 +125,12 @@ impl Windows<'_> {
             return Place::read(&ctx.view, &window.place_key(&claim));
         }
         let (terms, mut writes) = (persons.terms(window.closes_at_ms), Batch::new());
+        if ctx.shared.guard.doubt.is_some()
+            && Population::named(&ctx.view, &persons.population, self.now)?
+                .is_ok_and(|population| population.is_later_period(terms.at_ms))
+        {
+            return Ok(None);
+        }
         let gate = (self.gates).of(&ctx.view, &mut writes, (&persons.population, &terms), self.now)?;
         let admitted = gate
             .map(|gate| gate.admit(&ctx.view, &mut writes, &[person]))

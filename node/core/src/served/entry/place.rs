@@ -121,7 +121,7 @@ impl Place {
     /// Whether its window can still change.
     pub(super) fn is_open(&self, ctx: &Context<'_>) -> Result<bool, StoreError> {
         let window = pool::window_of(&self.key);
-        Ok(ctx.now < window.closes_at_ms && !is_final(&ctx.view, window)?)
+        Ok(ctx.confirmed_now() < window.closes_at_ms && !is_final(&ctx.view, window)?)
     }
 
     pub(super) fn save(&self, ctx: &mut Context<'_>) {

@@ -32,7 +32,7 @@ impl Traffic {
     pub(super) fn evict(&mut self, ctx: &mut Context<'_>, most: usize) -> Result<usize, StoreError> {
         self.save(ctx)?;
         let keeping = ctx.shared.policy.keeping;
-        let before_s = ctx.now.saturating_sub(keeping.age_ms_max) / 1_000;
+        let before_s = ctx.confirmed_now().saturating_sub(keeping.age_ms_max) / 1_000;
         let is_full = |traffic: &Self, _| traffic.usage.bytes > keeping.bytes_max;
         // New requests need room to wait for their labels.
         let is_crowded = |traffic: &Self, second| {
@@ -144,7 +144,9 @@ impl Traffic {
 
 /// Deletes some of the traffic and of the early feedback that is beyond the limits.
 pub(in crate::served) fn expire(ctx: &mut Context<'_>) -> CommandResult {
-    let before_ms = ctx.now.saturating_sub(ctx.shared.policy.keeping.age_ms_max);
+    let before_ms = ctx
+        .confirmed_now()
+        .saturating_sub(ctx.shared.policy.keeping.age_ms_max);
     let count = Traffic::read(&ctx.view)?.evict(ctx, AT_ONCE)? + early::expire(ctx, before_ms)?;
     Ok(Ok(Reply::Forgotten {
         count: count as u64,
