@@ -11,6 +11,7 @@ pub(crate) mod campaigns;
 mod committee;
 pub(crate) mod consent;
 mod ledgers;
+pub(crate) mod recovery;
 pub(crate) mod results;
 #[cfg(test)]
 mod tests;

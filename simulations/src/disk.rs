@@ -108,6 +108,16 @@ impl Disk {
         self.control.clone()
     }
 
+    /// The same disk with other content.
+    pub(crate) fn holding(self, store: MemoryStore) -> Self {
+        Self { store, ..self }
+    }
+
+    /// A copy of its content.
+    pub(crate) fn snapshot(&self) -> MemoryStore {
+        self.store.clone()
+    }
+
     /// What is on it.
     pub(crate) fn into_store(self) -> MemoryStore {
         self.store

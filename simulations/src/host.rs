@@ -6,9 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use fieldmark_ledger::store::MemoryStore;
 use fieldmark_node_core::NodeCore;
 use fieldmark_node_core::driver::Driver;
 use fieldmark_node_core::io::{Holdings, Input, Output};
+use fieldmark_node_core::kernel::mark::Mark;
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{StoreError, Topic};
@@ -46,6 +48,10 @@ pub(crate) struct Host {
     /// How often it was started; what was planned for an earlier life does not happen.
     pub(crate) life: u64,
     skew_ms: u64,
+    /// How far a fault has set its clock ahead.
+    pub(crate) wrong_by_ms: i64,
+    /// The mark that is kept outside its store.
+    pub(crate) mark: Mark,
     pub(crate) inbox: Vec<Input>,
     /// Whether a step is planned.
     pub(crate) stepping: bool,
@@ -75,6 +81,8 @@ impl Host {
             machine: Machine::Down(Box::new(disk)),
             life: 0,
             skew_ms,
+            wrong_by_ms: 0,
+            mark: Mark::default(),
             inbox: Vec::new(),
             stepping: false,
             timer_at: u64::MAX,
@@ -135,14 +143,19 @@ impl Host {
         self.holdings = None;
     }
 
+    /// Replaces the content of a stopped machine's disk.
+    pub(crate) fn replace_store(&mut self, store: MemoryStore) {
+        self.rebuild(|disk| Machine::Down(Box::new(disk.holding(store))));
+    }
+
     /// What its clock shows.
     pub(crate) fn clock(&self, now: u64) -> u64 {
-        EPOCH_MS + self.skew_ms + now
+        (EPOCH_MS + self.skew_ms + now).saturating_add_signed(self.wrong_by_ms)
     }
 
     /// Virtual time at which its clock shows `clock`.
     pub(crate) fn virtual_time(&self, clock: u64) -> u64 {
-        clock.saturating_sub(EPOCH_MS + self.skew_ms)
+        clock.saturating_sub(self.clock(0))
     }
 
     /// Hands everything that waits to the machine, in one commit.

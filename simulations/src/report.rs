@@ -61,7 +61,10 @@ impl Report {
     /// Checks what a run left behind.
     pub(crate) fn of(scenario: &Scenario, seed: u64, ended: Ended) -> io::Result<Self> {
         let mut violations = ended.violations;
-        violations.extend(checkers::check(&ended.evidence));
+        violations.extend(match scenario.recovery {
+            Some(_) => checkers::recovery::check(&ended.evidence, ended.virtual_ms),
+            None => checkers::check(&ended.evidence),
+        });
         let (events, counters) = (ended.journal.lines(), ended.counters);
         let (hash, tail) = ended.journal.finish()?;
         let passed = violations.is_empty();

@@ -105,6 +105,9 @@ pub struct Scenario {
     /// Makes the models restricted, and adds their customers. Default none.
     #[serde(default)]
     pub access: Option<AccessPlan>,
+    /// Adds a feedback series and further challenges, during which stores are rolled back and clocks step. Default none.
+    #[serde(default)]
+    pub recovery: Option<RecoveryPlan>,
     /// When the network is in two.
     #[serde(default)]
     pub partition: Vec<Partition>,
@@ -248,6 +251,19 @@ pub struct CampaignPlan {
 pub struct AccessPlan {
     /// Further relays that request every model: at least 1. It excludes `acquainted`, `bootstrap` and `campaign`.
     pub customers: u64,
+}
+
+/// Faults that happen one after the other, each to a random node. They need `acquainted`, and exclude campaigns, crashes, partitions
+/// and adversaries.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct RecoveryPlan {
+    /// How often a store returns to one of its earlier commits, with or without its mark: 0 to 8.
+    pub rollbacks: u64,
+    /// How often a clock is wrong for some seconds, by two minutes to 40 days in either direction: 0 to 8.
+    pub clock_steps: u64,
+    /// Whether the nodes' guards are off, which the checkers must notice. Default false.
+    pub unguarded: bool,
 }
 
 /// How a batch must end.
@@ -416,7 +432,24 @@ impl Scenario {
         let customers = move |plan: &AccessPlan| ("customers", 1, most, plan.customers);
         let drawn = self.draw.iter().flat_map(Draw::checks);
         let shares = self.partition.iter().map(share);
-        shares.chain(drawn).chain(self.access.iter().map(customers))
+        let is_calm = self.acquainted
+            && self.campaign.is_none()
+            && self.draw.is_none()
+            && self.equivocators == 0
+            && self.crash.is_empty()
+            && self.partition.is_empty()
+            && self.adversary.is_empty();
+        let most = if is_calm { 8 } else { 0 };
+        let faults = move |plan: &RecoveryPlan| {
+            [
+                ("rollbacks", 0, most, plan.rollbacks),
+                ("clock_steps", 0, most, plan.clock_steps),
+            ]
+        };
+        shares
+            .chain(drawn)
+            .chain(self.access.iter().map(customers))
+            .chain(self.recovery.iter().flat_map(faults))
     }
 
     /// The first number out of its bounds: field, least, most, found.

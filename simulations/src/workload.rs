@@ -28,9 +28,11 @@ use crate::ports::Ports;
 use crate::scenario::{CampaignPlan, ChallengePlan, Scenario};
 
 pub(crate) mod market;
+pub(crate) mod owners;
 mod posing;
 
 use market::Market;
+use owners::Owners;
 
 /// How often users look at their nodes, in virtual milliseconds.
 pub(crate) const LOOK_MS: u64 = 200;
@@ -104,6 +106,7 @@ pub(crate) struct Workload {
     models: usize,
     window: [u64; 2],
     pub(crate) market: Market,
+    pub(crate) owners: Owners,
     pub(crate) posed: Option<Posed>,
     pub(crate) acknowledged: Vec<RecordId>,
     pub(crate) violations: Vec<String>,
@@ -164,6 +167,7 @@ impl Workload {
             window: [0; 2],
             market: (scenario.access.as_ref())
                 .map_or_else(Market::default, |plan| Market::new(plan, seed, participants)),
+            owners: Owners::new(scenario),
             posed: None,
             acknowledged: Vec::new(),
             violations: Vec::new(),
@@ -185,6 +189,9 @@ impl Workload {
         hosts: &[Host],
         ports: &Ports,
     ) -> Result<Vec<(HostId, CommandId, Command)>, StoreError> {
+        if self.owners.are_active {
+            return self.look_as_owners(now, hosts, ports);
+        }
         let mut asked = self.market.look(now, hosts, self.posed)?;
         for at in 0..self.plans.len() {
             let Some(plan) = self.plans.get(at) else { continue };
@@ -304,6 +311,7 @@ impl Workload {
         id: CommandId,
         result: Result<Reply, CommandError>,
     ) {
+        self.owners.replied(host, &result);
         self.market.replied(now, id, result.as_ref().err());
         let Some(at) = self
             .plans

@@ -13,6 +13,7 @@ mod leaderboards;
 #[cfg(test)]
 mod meeting;
 mod outputs;
+mod recovery;
 mod settle;
 mod traffic;
 
@@ -44,6 +45,7 @@ use crate::scenario::{Fault, Scenario, When};
 use crate::secrecy::Secrets;
 use crate::workload::{LOOK_MS, Workload};
 use faults::Faults;
+use recovery::Recovery;
 use traffic::{Hop, Receipts, Rpc, RpcId};
 
 /// Between two looks whether everything is settled.
@@ -155,6 +157,7 @@ pub(crate) struct World {
     ports: Ports,
     workload: Workload,
     faults: Faults,
+    recovery: Recovery,
     draws: Draws,
     rpcs: BTreeMap<RpcId, Rpc>,
     next_rpc: RpcId,
@@ -212,6 +215,7 @@ impl World {
                 known.as_ref().map_or(&[], Acquaintance::models),
             ),
             faults: Faults::new(scenario, seed, &participants),
+            recovery: Recovery::new(scenario, seed, &participants),
             draws,
             rpcs: BTreeMap::new(),
             next_rpc: 0,
@@ -352,12 +356,14 @@ impl World {
             wanted: usize::try_from(self.scenario.network.degree).unwrap_or(usize::MAX),
             ..Connections::default()
         };
+        let guards = self.has_guards();
         let host = self.host_mut(at);
         if host.is_up() || host.gone {
             return;
         }
         let mut options = host.participant.options(seed, at, host.life + 1, &trust);
         options.policy.refunds_at_first_abort = at_first_abort;
+        options.policy.guards = guards && host.participant.honest();
         host.start(NodeCore::new(options).with_connections(connections));
         host.consents.trusted = trust.aggregators;
         host.inbox.push(Input::Start);
@@ -411,7 +417,10 @@ impl World {
         self.violations
             .extend(seen.into_iter().map(|what| format!("{now} n{at}: {what}")));
         match (result, struck) {
-            (Ok(outputs), None) => self.outputs(at, outputs),
+            (Ok(outputs), None) => {
+                self.outputs(at, outputs);
+                self.sample_state(at);
+            }
             (Ok(_), Some(Fault::Disk)) => {
                 self.violations
                     .push(format!("{now} n{at}: a failed write was taken for done"));
@@ -452,7 +461,10 @@ impl World {
 
     fn look(&mut self) {
         self.queue.plan(self.now + LOOK_MS, Happening::Look);
-        match self.workload.look(self.now, &self.hosts, &self.ports) {
+        match self
+            .advance_recovery()
+            .and_then(|()| self.workload.look(self.now, &self.hosts, &self.ports))
+        {
             Ok(asked) => {
                 for (host, id, command) in asked {
                     self.log(host, format_args!("command {id}: {}", command_name(&command)));

@@ -46,6 +46,7 @@ impl Consents {
         // Whether a command gives or withdraws the consent to this task; `None` if it does neither.
         let gives = |command: &Command| match command {
             Command::Series(SeriesCommand::Join { task, .. }) if *task == view.id => Some(true),
+            Command::Series(SeriesCommand::Enrol { task, .. }) if first(task) == own => Some(true),
             Command::Series(SeriesCommand::Leave { task }) if first(task) == own => Some(false),
             Command::Consent(consent::Request::Give { challenge, .. }) if first(challenge) == own => {
                 Some(true)

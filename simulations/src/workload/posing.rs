@@ -54,7 +54,7 @@ impl Workload {
     }
 
     /// What the operator writes.
-    fn spec(&self, user: &Host, hosts: &[Host], ports: &Ports) -> ChallengeSpec {
+    pub(super) fn spec(&self, user: &Host, hosts: &[Host], ports: &Ports) -> ChallengeSpec {
         let plan = &self.plan;
         let participants = || hosts.iter().map(|host| &host.participant);
         let aggregators =

@@ -218,7 +218,7 @@ impl World {
         self.end_host(at);
     }
 
-    fn end_host(&mut self, at: HostId) {
+    pub(super) fn end_host(&mut self, at: HostId) {
         self.host_mut(at).stop();
         for (id, link) in self.network.isolate(at) {
             self.plan_notice(link.other(at), id, &link);

@@ -45,6 +45,7 @@ impl World {
             Output::Verdict { message, verdict } => self.verdict(at, message, verdict),
             Output::Reach { multiaddrs, .. } => self.dial(at, &multiaddrs),
             Output::Disconnect { peer } => self.hang_up(at, peer),
+            Output::Mark { mark, .. } => self.host_mut(at).mark = mark,
             Output::Holdings(holdings) => self.host_mut(at).holdings = Some(holdings),
             Output::Compute { job, work } => self.compute(at, job, work),
             Output::Timer { at_ms } => {

@@ -52,6 +52,9 @@ impl World {
     /// What is still to come, cheapest to find first.
     pub(super) fn unsettled(&self) -> Result<Option<String>, StoreError> {
         let no = |reason: &str| Ok(Some(reason.to_owned()));
+        if self.scenario.recovery.is_some() {
+            return self.unrecovered();
+        }
         if !self.workload.is_over() {
             return no("users are still waiting");
         }

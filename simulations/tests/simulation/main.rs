@@ -2,5 +2,6 @@
 
 mod campaign;
 mod committee;
+mod recovery;
 mod scenarios;
 mod swarm;
