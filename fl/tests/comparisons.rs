@@ -1,8 +1,10 @@
 //! The width and the coverage of private comparisons on real predictions. `docs/explanation/comparisons.md` has the figures.
 #![expect(clippy::print_stdout, reason = "the figures are published")]
 
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::path::Path;
+use std::process::Command;
 
 use fieldmark_fl::coverage::ranked::{Design, Study};
 use fieldmark_fl::registry::{BINS_DEFAULT, Caps, Definition, Kind, Observation, Setting};
@@ -47,6 +49,25 @@ struct Row {
     target: f32,
     is_shifted: bool,
     scores: Vec<f32>,
+}
+
+/// Trains the models of a table, with the Python packages of the slow tests, and returns their predictions as CSV.
+fn predictions(name: &str, tables: &Path) -> Result<String, Box<dyn Error>> {
+    let output = Command::new("python3")
+        .args([
+            concat!(env!("CARGO_MANIFEST_DIR"), "/tests/predictions/make.py"),
+            name,
+        ])
+        .args([tables, Path::new(env!("CARGO_TARGET_TMPDIR"))])
+        .envs(std::env::var_os("FIELDMARK_MODULE").map(|packages| ("PYTHONPATH", packages)))
+        .env("OMP_NUM_THREADS", "1")
+        .output()?;
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    Ok(String::from_utf8(output.stdout)?)
 }
 
 fn read(text: &str, variant: Variant) -> Result<Vec<Row>, Box<dyn Error>> {
@@ -144,15 +165,18 @@ fn study(text: &str, (file, metric, variant, _): Case) -> Result<(Study, u32), B
 
 /// Prints the width and the coverage of each case, and fails if one misses its limit.
 fn check(cases: &[Case]) -> Outcome {
+    let tables = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/data/tables");
+    if !tables.exists() {
+        fieldmark_skip::skip("../shared/data/tables is missing");
+        return Ok(());
+    }
+    let mut texts = BTreeMap::new();
     let mut missed = Vec::new();
     for &case @ (file, metric, variant, ratio_max) in cases {
-        let path =
-            Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../shared/data/predictions/{file}.csv"));
-        let Ok(text) = std::fs::read_to_string(path) else {
-            fieldmark_skip::skip("../shared/data/predictions is missing");
-            return Ok(());
-        };
-        let (study, units) = study(&text, case)?;
+        if !texts.contains_key(file) {
+            texts.insert(file, predictions(file, &tables)?);
+        }
+        let (study, units) = study(texts.get(file).ok_or("no predictions")?, case)?;
         // The width is that of the pair whose gap is nearest to four standard errors.
         let distances = study.gaps(units).map(|gap| (gap.abs() - 4.0).abs()).enumerate();
         let (pair, _) = distances
