@@ -44,6 +44,8 @@ pub(crate) fn advised(message: &str, remedy: Option<&Remedy>) -> String {
             "add the dataset with `fieldmark data add FILE --name NAME --person COLUMN`, or join a feedback series with --population"
         }
         Remedy::AnswerSeries => "pass --joined SERIES=DATASET or --not-joined SERIES for each",
+        Remedy::ForceReconcile => "pass --force to reconcile anyway",
+        Remedy::DeclareCopy => "if this is an older copy, stop it and run `fieldmark identity catch-up`",
         Remedy::ReconcileBudgets => "run `fieldmark budget reconcile`",
         Remedy::OmitOrder => "omit --order",
         Remedy::RaiseBudget { epsilon: None } => "pass a larger --budget",

@@ -296,6 +296,15 @@ impl Filter {
         Ok(*charge)
     }
 
+    /// Charges a report that has already left, whatever remains. An existing charge stays as it is.
+    pub fn charge_sent(&mut self, id: ChargeId, rho: Rho) {
+        if self.charge(&id).is_none() && self.reserve(id, rho).is_err() {
+            let state = ChargeState::ChargedAgain;
+            self.charges.insert(id, Charge { rho, state });
+            self.spent = sum(self.spent, rho);
+        }
+    }
+
     /// Adds to a refunded charge, before it is charged again. Any other charge stays as it is.
     pub fn raise_refunded(&mut self, id: &ChargeId, more: Rho) {
         if let Some(charge) = self.charges.get_mut(id)

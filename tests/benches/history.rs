@@ -51,24 +51,28 @@ fn main() -> Result<()> {
         people.push(user);
     }
     let now = u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis())?;
-    let mut network = Network::new(seeds, now - (windows as u64 + 1) * PERIOD_MS, |_| elapsed_ns());
-    let mut costs: Vec<[u64; 4]> = Vec::new();
-    let mut measure = |count: usize| -> Result<Vec<(String, f64)>> {
-        costs.resize_with(count, || network.period());
-        network.assert_counted(count);
-        let mut lines = Vec::new();
-        for (at, name) in NAMES.into_iter().enumerate().take(SEATS + 1) {
-            let times = costs.iter().rev().take(MEASURED).map(|cost| cost[at]);
-            lines.push((format!("history/window/{name}"), median_ms(times.collect())));
-            let copy = directory.path().join(format!("{name}-{count}"));
-            let scrape = scrape_ms(&people[at], network.nodes[at].store(), &copy)?;
-            lines.push((format!("history/scrape/{name}"), scrape));
+    let counts = [EARLY, windows];
+    let mut networks = counts.map(|count| {
+        let mut network = Network::new(seeds, now - (count as u64 + 1) * PERIOD_MS, |_| elapsed_ns());
+        for _ in MEASURED..count {
+            network.period();
         }
-        Ok(lines)
-    };
-    let early = measure(EARLY)?;
-    for ((name, value), (_, baseline)) in measure(windows)?.into_iter().zip(early) {
-        print(&name, value, baseline);
+        network
+    });
+    // Both histories take turns, so that a change in the machine's speed affects them alike.
+    let costs = Vec::from_iter((0..MEASURED).map(|_| networks.each_mut().map(Network::period)));
+    for (at, name) in NAMES.into_iter().enumerate().take(SEATS + 1) {
+        let [early, late] =
+            [0, 1].map(|history| median_ms(costs.iter().map(|cost| cost[history][at]).collect()));
+        print(&format!("history/window/{name}"), late, early);
+        let mut nodes = Vec::new();
+        for (network, count) in networks.iter().zip(counts) {
+            network.assert_counted(count);
+            let copy = directory.path().join(format!("{name}-{count}"));
+            nodes.push(start(&people[at], network.nodes[at].store(), &copy)?);
+        }
+        let [early, late] = scrapes_ms(nodes)?;
+        print(&format!("history/scrape/{name}"), late, early);
     }
     Ok(())
 }
@@ -86,8 +90,8 @@ fn print(name: &str, value: f64, baseline: f64) {
     }
 }
 
-/// Starts a node in `directory`, with the user's keys and the contents of `disk`, and times its scrapes.
-fn scrape_ms(user: &Participant, disk: &Disk, directory: &Path) -> Result<f64> {
+/// Starts a node in `directory`, with the user's keys and the contents of `disk`. Returns it with the URL of its metrics.
+fn start(user: &Participant, disk: &Disk, directory: &Path) -> Result<(Node, String)> {
     fs::create_dir(directory)?;
     let data = directory.join("data");
     let copied = Command::new("cp").arg("-a").arg(&user.data).arg(&data).status()?;
@@ -98,19 +102,24 @@ fn scrape_ms(user: &Participant, disk: &Disk, directory: &Path) -> Result<f64> {
     }
     drop(store);
     let (node, ready) = Node::started(&user.with_data(&data), directory, &NodeOptions::default())?;
+    Ok((node, format!("http://{}/metrics", ready.api)))
+}
+
+/// Scrapes two nodes in turn, and stops them.
+fn scrapes_ms(nodes: Vec<(Node, String)>) -> Result<[f64; 2]> {
     let agent = ureq::Agent::config_builder().proxy(None).build().new_agent();
-    let mut times = Vec::new();
+    let mut times = [Vec::new(), Vec::new()];
     for _ in 0..SCRAPES {
-        let start = elapsed_ns();
-        agent
-            .get(format!("http://{}/metrics", ready.api))
-            .call()?
-            .body_mut()
-            .read_to_string()?;
-        times.push(elapsed_ns() - start);
+        for ((_, url), times) in nodes.iter().zip(&mut times) {
+            let start = elapsed_ns();
+            agent.get(url).call()?.body_mut().read_to_string()?;
+            times.push(elapsed_ns() - start);
+        }
     }
-    node.stop()?;
-    Ok(median_ms(times))
+    for (node, _) in nodes {
+        node.stop()?;
+    }
+    Ok(times.map(median_ms))
 }
 
 fn elapsed_ns() -> u64 {

@@ -111,7 +111,7 @@ const VERBOSE_LEGEND: &str = "ε spent: all charges together, if they did not de
      of the budget; --json reports them as ρ (rho), the parameter of zero-concentrated differential privacy.";
 
 /// Why a budget can be above its limit.
-const ABOVE: &str = "The limit was exceeded: a batch was released after its charge had been refunded, so it was charged again.";
+const ABOVE: &str = "The limit was exceeded: a batch was released after its charge had been refunded, so it was charged again, or reports that the node had lost were charged.";
 
 const RESTORED: &str = "\nThis node was restored, and may have spent more since the backup. It sends no report until you run `fieldmark budget reconcile`.";
 

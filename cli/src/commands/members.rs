@@ -90,7 +90,9 @@ fn report_consequences(
     if change == MemberChange::Remove {
         out.note(
             "Every node disconnects it on learning of the removal. It keeps the records, results and models that it already has.\n\
-             Series in which it is an aggregator cannot finish: create them again with another committee.",
+             If it is an aggregator, its open windows cannot finish: abort them. Continue each series with \
+             `fieldmark feedback next NAME --committee FIRST,SECOND` or `fieldmark challenge next NAME --committee FIRST,SECOND`, \
+             and create campaigns again.",
         );
         if known.invites.iter().any(|invite| invite.used_by.is_none()) {
             out.warning("this node has unused invites; cancel any that the member has seen with `fieldmark members cancel ID`");

@@ -225,8 +225,7 @@ impl Machines {
         ctx.load_index()?;
         first_seen::start(ctx)?;
         self.start_guards(ctx)?;
-        let is_checking = ctx.shared.guard.checking_since_ms.is_some();
-        if !is_checking {
+        if ctx.shared.guard.checking_since_ms.is_none() {
             announce::introduce(ctx, introduction)?;
         }
         self.peers.start(ctx)?;
@@ -234,9 +233,7 @@ impl Machines {
         self.monitor.start(ctx)?;
         consent::migrate(ctx)?;
         self.each().try_for_each(|machine| machine.start(ctx))?;
-        if !is_checking {
-            witness::start(ctx)?;
-        }
+        witness::start(ctx)?;
         self.contributor.start(ctx, &mut self.blobs)
     }
 

@@ -122,6 +122,10 @@ pub enum Remedy {
     ReconcileBudgets,
     /// State for each series whether it was joined.
     AnswerSeries,
+    /// Reconcile despite the objection.
+    ForceReconcile,
+    /// State that the data directory is an older copy.
+    DeclareCopy,
     RemoveOrReport,
     RequestAccess {
         model: String,

@@ -21,7 +21,7 @@ use crate::ports::Ports;
 use crate::scenario::Scenario;
 
 const SERIES: &str = "live";
-const CHALLENGES: u64 = 6;
+const CHALLENGES: u64 = 4;
 /// How often an owner acts, in virtual milliseconds.
 const ACT_MS: u64 = 1_000;
 

@@ -20,7 +20,7 @@ use crate::participant::{HostId, Participant, Role};
 use crate::scenario::Scenario;
 
 /// The time before each fault.
-const PAUSE_MS: [u64; 2] = [4_000, 12_000];
+const PAUSE_MS: [u64; 2] = [2_000, 8_000];
 /// After this time, an owner stops waiting for a record that no peer has received.
 const SKIP_AFTER_MS: u64 = 40_000;
 
@@ -56,6 +56,10 @@ impl Recovery {
         let plan = scenario.recovery.clone().unwrap_or_default();
         let mut draws = Draws::of(seed, "recovery");
         let mut planned = VecDeque::new();
+        let active = participants
+            .iter()
+            .take_while(|one| one.role != Role::Relay)
+            .count();
         for number in 0..plan.rollbacks + plan.clock_steps {
             let fault = if number < plan.rollbacks {
                 Fault::Rollback {
@@ -70,10 +74,7 @@ impl Recovery {
                     restarts: draws.below(2) == 0,
                 }
             };
-            planned.insert(
-                draws.index(planned.len() + 1),
-                (draws.index(participants.len()), fault),
-            );
+            planned.insert(draws.index(planned.len() + 1), (draws.index(active), fault));
         }
         Self {
             planned,
@@ -120,7 +121,7 @@ impl World {
             return Ok(());
         };
         self.recovery.victim = Some(at);
-        self.recovery.due_ms = self.now + self.recovery.draws.within([4_000, 12_000]);
+        self.recovery.due_ms = self.now + self.recovery.draws.within([3_000, 7_000]);
         match fault {
             Fault::Rollback { is_whole, state, .. } => {
                 self.roll_back(at, state.unwrap_or_default(), is_whole)?

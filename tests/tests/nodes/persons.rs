@@ -215,7 +215,16 @@ fn restored(network: &Consortium) -> Result<()> {
     let again = acme.run(&["challenge", "join", "second", "--dataset", "june"])?;
     ensure!(again.code != Some(0), "{again:?}");
     mentions(&again, &["budget reconcile"])?;
-    acme.ask(&["budget", "reconcile", "--joined", "second=june", "--yes"])?;
+    mentions(&acme.run(&["budget", "reconcile", "--yes"])?, &["'second'"])?;
+    acme.ask(&[
+        "budget",
+        "reconcile",
+        "--joined",
+        "second=june",
+        "--not-joined",
+        "*",
+        "--yes",
+    ])?;
     let budgets = acme.ask(&["budget"])?;
     ensure!(
         at(&budgets, "/budgets/0/population/epsilon_everyone")?.as_f64() > Some(0.9),

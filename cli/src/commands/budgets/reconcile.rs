@@ -18,7 +18,7 @@ const HEAD_START: Duration = Duration::from_secs(5);
 const RECOVERY_MAX: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(200);
 const QUESTION: &str = "Is this complete? Charge it, and let the node report again?";
-const UNCONFIRMED: &str = "Nothing was charged. To make the charges, repeat the command with --yes.";
+const UNCONFIRMED: &str = "Nothing has changed yet. To confirm, repeat the command with --yes.";
 const UNANSWERED: &str = "Nothing was charged. Answer for each series with --joined SERIES=DATASET or --not-joined SERIES \
      (--not-joined '*' covers all without evidence), and confirm with --yes.";
 
@@ -63,7 +63,9 @@ pub(super) fn reconcile(global: &Global, args: &BudgetReconcile, out: &Output) -
         body.confirm = true;
         found = client.post(PATH, &body)?;
     }
-    out.result(&found, || format!("{}\n{}", text(&found), outcome(&found)))
+    out.result(&found, || {
+        format!("{}\n{}", text(&found), outcome(&found, !args.persons.is_empty()))
+    })
 }
 
 fn needs_answers(found: &Reconciliation) -> bool {
@@ -93,16 +95,16 @@ fn effect(budget: &ChargedBudget) -> String {
     format!(
         "Nobody knows who was in the lost reports, so every person of population '{source}', including future ones, pays {spent}. {whom}.\n\
          To spare new persons, register a table of everyone you had data on before the restore (`fieldmark data add FILE --name earlier \
-         --person COLUMN --population {source}`), and pass --persons earlier, now or later."
+         --target none --person COLUMN --population {source}`), and pass --persons earlier, now or later."
     )
 }
 
-fn outcome(found: &Reconciliation) -> &'static str {
+fn outcome(found: &Reconciliation, has_persons: bool) -> &'static str {
     if needs_answers(found) {
         UNANSWERED
     } else if !found.is_reconciled {
         UNCONFIRMED
-    } else if found.series.iter().any(|series| series.dataset.is_some()) {
+    } else if has_persons || found.series.iter().any(|series| series.dataset.is_some()) {
         "The charges are made, and the node reports again."
     } else {
         "There was nothing to charge, and the node reports again."
@@ -125,9 +127,9 @@ fn wait_for_recovery(client: &Client, out: &Output) -> anyhow::Result<()> {
 fn listing(found: &Reconciliation) -> String {
     let until = text::when(found.until_ms);
     let span = match found.from_ms {
-        0 => format!("before the restore ({until})"),
+        0 => format!("before the recovery ({until})"),
         from_ms => format!(
-            "between the backup ({}) and the restore ({until})",
+            "between the restored state ({}) and the recovery ({until})",
             text::when(from_ms)
         ),
     };
@@ -150,7 +152,7 @@ fn listing(found: &Reconciliation) -> String {
     let rows = Vec::from_iter(found.series.iter().map(row));
     let mut lines = vec![match rows.is_empty() {
         true => format!(
-            "This node knows of no task that was open {span}, other than those that are already charged."
+            "This node knows of no task that was open {span}, other than those that are already charged or answered (`fieldmark audit` lists the answers)."
         ),
         false => format!(
             "Tasks that were open {span}:\n{}",
@@ -179,6 +181,6 @@ mod tests {
             is_reconciled: true,
             ..Reconciliation::default()
         };
-        assert!(outcome(&found).starts_with("There was nothing to charge"));
+        assert!(outcome(&found, false).starts_with("There was nothing to charge"));
     }
 }

@@ -144,6 +144,7 @@ impl Helper {
                         id.to_vec(),
                     );
                     member::note_id(&mut writes, &report.metadata);
+                    super::receipts::put(&mut writes, &report.metadata, ctx.now);
                     pending.working.push(id);
                     jobs.push(*report);
                 }

@@ -1,4 +1,4 @@
-//! A leader's list of the reports that it has received from each identity. A contributor compares it with its own store.
+//! An aggregator's list of the reports that it has received from each identity. A contributor compares it with its own store.
 //!
 //! The request is an inclusion query without a task, which earlier versions refuse without a penalty. Only a certified node of the
 //! identity gets the list. Layout in `Column::Meta`: `receipts/` ‖ identity ‖ inverted time ‖ task → `ReceivedReport`.

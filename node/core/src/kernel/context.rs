@@ -124,7 +124,7 @@ pub(crate) enum Purpose {
     Ids,
     Proofs,
     Upload(BatchId),
-    /// Which reports of this identity the peer has received as a leader.
+    /// Which reports of this identity the peer has received as an aggregator.
     Receipts,
     Committee {
         batch: BatchId,

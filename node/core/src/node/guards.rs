@@ -115,11 +115,11 @@ impl Machines {
         }
         if self.probe.tick(ctx, &self.own_log)? || has_caught_up {
             announce::introduce(ctx, introduction)?;
-            witness::start(ctx)?;
         }
         self.probe.close_gap(ctx)?;
         if was_paused && !ctx.is_paused() {
             self.scheduler.clock_changed(ctx.now);
+            witness::start(ctx)?;
             self.consents.changed();
         }
         Ok(())

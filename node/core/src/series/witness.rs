@@ -64,7 +64,7 @@ fn if_asked(ctx: &mut Context<'_>, challenge: &ChallengeView) -> Result<(), Stor
     let is_asked = view.author == ctx.identity()
         || view.task.seat(&ctx.node_key()).is_some()
         || is_known && challenge.challenge.witnesses.contains(&ctx.identity());
-    if is_asked {
+    if is_asked && !ctx.is_paused() {
         // It is refused while there is no result.
         drop(cosign(ctx, challenge.id)?);
     }

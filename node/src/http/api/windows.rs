@@ -267,7 +267,8 @@ fn window(
         (None, Some(reason)) => ("skipped", reason),
         (None, None) if is_missed => (
             "skipped",
-            "this node was stopped or disconnected until the window closed; nothing was charged".to_owned(),
+            "this node was stopped, paused or disconnected until the window closed; nothing was charged"
+                .to_owned(),
         ),
         (None, None) => return Ok(None),
     };

@@ -103,6 +103,11 @@ pub(super) fn budget(view: &BudgetView) -> Option<HealthProblem> {
     let percent = 100.0 * view.part_used;
     let detail = match &view.population {
         _ if view.datasets.is_empty() => return None,
+        Some(spent) if spent.epsilon_everyone >= NEARLY_SPENT * view.epsilon_limit => {
+            format!("every person of '{source}', including new ones, has nearly spent the budget")
+        }
+        // A feedback series goes on with new persons.
+        Some(_) if view.datasets.iter().all(|name| name.starts_with("served.")) => return None,
         // Without charged persons, the fraction used is what everyone pays.
         Some(spent) if spent.persons > 0 => {
             if spent.exhausted < spent.persons.div_ceil(EXHAUSTED_ONE_IN) {
@@ -217,7 +222,14 @@ impl<'a> Findings<'a> {
         let name = &consent.name;
         let latest = consent.latest.map(|batch| tasks::task(self.store, &batch.task));
         match latest.transpose()?.flatten() {
-            Some(view) if consent.follows => self.add_committee(name, &view.task)?,
+            Some(view)
+                if consent.follows
+                    || contributor::under_way(self.store)?
+                        .iter()
+                        .any(|own| own.task == view.id) =>
+            {
+                self.add_committee(name, &view.task)?
+            }
             // No later window could clear the condition.
             Some(view) if self.now.saturating_sub(view.task.closes_at_ms) > DAY_MS => return Ok(()),
             _ => {}

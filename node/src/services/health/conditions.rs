@@ -54,8 +54,8 @@ pub(super) const BACKUP: Condition = Condition {
 pub(super) const BUDGET: Condition = Condition {
     name: "budget",
     summary: "a privacy budget is nearly spent",
-    remedy: "see what remains with `fieldmark budget`, and leave the series that you do not need; a \
-        source's limit cannot be raised",
+    remedy: "see what remains with `fieldmark budget`, and leave the series that you do not need; after \
+             a restore, `fieldmark budget reconcile --persons DATASET` spares new persons",
 };
 pub(super) const CONSENT: Condition = Condition {
     name: "consent-waiting",
@@ -87,9 +87,9 @@ pub(super) const EMPTY: Condition = Condition {
 pub(super) const AGGREGATOR: Condition = Condition {
     name: "aggregator-gone",
     summary: "an aggregator of a series is revoked, removed or unreachable",
-    remedy: "contact the aggregator's owner; if it will not return, the operator must choose another \
-        committee, for a feedback series with `fieldmark feedback next NAME --committee \
-        FIRST,SECOND`",
+    remedy: "contact the aggregator's owner; if it will not return, the operator aborts its open windows \
+             and runs `fieldmark feedback next NAME --committee FIRST,SECOND` (or `challenge next`); a sent \
+             report is then refunded with `fieldmark budget refund CHALLENGE --trust-abort`",
 };
 pub(super) const UNCHECKED: Condition = Condition {
     name: "check-failed",

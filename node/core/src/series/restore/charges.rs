@@ -78,14 +78,16 @@ pub(super) fn assume(
     }
     if !contributor::is_paid(&ctx.view, view, &data.source)? {
         filter.forget_refunded(&id);
-        let excess = due.saturating_sub(filter.remaining());
-        or_refuse!(filter.reserve(id, due.saturating_sub(excess)).map_err(invalid));
-        // A report that has provably left is charged beyond the limit too, like one that is released after its refund.
-        if excess > Rho::ZERO && gap.received.contains(&view.id) {
-            or_refuse!(filter.refund(&id).map_err(invalid));
-            filter.raise_refunded(&id, excess);
-            or_refuse!(filter.charge_again(&id).map_err(invalid));
-        }
+        // A report that has provably left is charged beyond the limit too.
+        let is_proven = gap.received.contains(&view.id);
+        filter.charge_sent(
+            id,
+            if is_proven {
+                due
+            } else {
+                due.min(filter.remaining())
+            },
+        );
     }
     for id in covering.iter().chain([&id]) {
         or_refuse!(filter.commit(id).map_err(invalid));

@@ -35,9 +35,10 @@ struct Missed {
 /// Lists what may have been spent in the gap or, once the owner confirms, charges it and lets the node report again.
 pub(in crate::series) fn reconcile(ctx: &mut Context<'_>, request: &Reconcile) -> CommandResult {
     let Some(mut gap) = Gap::read(&ctx.view)? else {
-        return refuse(
+        return refuse_with(
             "conflict",
-            "there is nothing to reconcile: this node was not restored",
+            "there is nothing to reconcile: this node knows of no restore or lost data",
+            Remedy::DeclareCopy,
         );
     };
     gap.until_ms = gap.until_ms.min(ctx.now.max(gap.from_ms));
@@ -63,7 +64,7 @@ pub(in crate::series) fn reconcile(ctx: &mut Context<'_>, request: &Reconcile) -
                 "the records of {} have not been synced from peers yet; try again shortly",
                 unsynced.join(", ")
             );
-            return refuse_with("refused", message, Remedy::Force);
+            return refuse_with("refused", message, Remedy::ForceReconcile);
         }
         let open = all.iter().filter(|series| series.row.needs_answer);
         let open = Vec::from_iter(open.map(|series| format!("'{}'", series.row.name)));
@@ -206,7 +207,7 @@ fn answer(all: &mut [Missed], request: &Reconcile) -> Checked<()> {
                 let message = format!(
                     "this identity did join '{reference}' (evidence: {evidence}); it may stay uncharged only if none of its records will be used on this node"
                 );
-                return refuse_with("refused", message, Remedy::Force);
+                return refuse_with("refused", message, Remedy::ForceReconcile);
             }
             row.dataset = dataset.cloned();
             row.needs_answer = false;

@@ -108,6 +108,7 @@ impl Network {
         }));
         let mut policy = Policy {
             epsilon_max: 10.0,
+            guards: true,
             ..Policy::default()
         };
         policy
