@@ -85,7 +85,8 @@ pub(crate) fn advised(message: &str, remedy: Option<&Remedy>) -> String {
         Remedy::Pull { model } => &format!("download it with `fieldmark pull {model}`"),
         Remedy::RecoverLog => {
             "keep it running and connect it to a node that knows its identity with `fieldmark join LINE`; \
-             `fieldmark identity show` shows the progress"
+             `fieldmark identity show` shows the progress. Only if no peer ever received the missing records, stop the node and run \
+             `fieldmark identity catch-up --skip`"
         }
         Remedy::RemoveOrReport => {
             "use `fieldmark rm` to remove it from this node, or `fieldmark issue open` to report a problem with it"

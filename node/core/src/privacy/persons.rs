@@ -279,7 +279,7 @@ impl Population {
     }
 
     /// Makes everyone pay a charge whose persons are unknown, once. Of a series with a limit on the `windows` per person, they pay
-    /// at most so many for one `at_ms`.
+    /// no more for one `at_ms` once they pay so many that cost as much.
     pub(crate) fn charge_everyone(
         &mut self,
         id: ChargeId,
@@ -288,8 +288,11 @@ impl Population {
     ) -> Result<(), CommandError> {
         let key = ContentHash::new(id);
         let (series, most) = windows.unwrap_or((key, 1));
+        let cost = self.filter.charge(&id).map(|charge| charge.rho);
         let is_alike = |other: &&Admission| {
-            other.is_everyones && (other.terms.series, other.terms.at_ms) == (series, at_ms)
+            other.is_everyones
+                && Some(other.charged(&self.filter)) >= cost
+                && (other.terms.series, other.terms.at_ms) == (series, at_ms)
         };
         if self.find(&key).is_none() && self.ledger.admissions.iter().filter(is_alike).count() < most as usize
         {

@@ -80,14 +80,15 @@ impl Gap {
 
     /// Whether the lost node may have sent a report to a task, for which this one holds no charge.
     fn hides(&self, store: &dyn Read, view: &TaskView) -> Result<bool, StoreError> {
-        let is_within = self.overlaps(view) || self.received.contains(&view.id);
+        // The report of a receipt may have had other data than the attempt that this store knows.
+        let is_received = self.received.contains(&view.id);
+        let is_within = is_received || self.overlaps(view);
         let own = is_within
             .then(|| contributor::kept(store, view.batch()))
             .transpose()?;
-        Ok(
-            own.is_some_and(|own| own.is_none_or(|own| own.state == State::Failed))
-                && !self.decided.contains(&view.id),
-        )
+        Ok(own.is_some_and(|own| {
+            own.is_none_or(|own| own.state == State::Failed || is_received && own.state == State::Lost)
+        }) && !self.decided.contains(&view.id))
     }
 }
 

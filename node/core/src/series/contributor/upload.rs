@@ -58,7 +58,7 @@ impl Contributor {
         }
         // The leader may know of reports that this store has lost.
         if ctx.shared.guard.unprobed.contains(&leader) {
-            return Ok(());
+            return self.not_reached(ctx, task, batch);
         }
         let report = outbox(&ctx.view, batch)?.unwrap_or_default();
         self.leaves(ctx, batch);

@@ -96,6 +96,7 @@ pub(super) fn assume(
     if let Some(mut population) = or_refuse!(Population::read(&ctx.view, &data.source, ctx.confirmed_now())?)
     {
         let terms = or_refuse!(contributor::persons::terms_of(ctx, &population, view, &data)?);
+        population.filter = filter;
         or_refuse!(population.charge_everyone(
             id,
             terms.windows_max.map(|most| (terms.series, most)),

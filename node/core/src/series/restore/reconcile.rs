@@ -199,7 +199,7 @@ fn answer(all: &mut [Missed], request: &Reconcile) -> Checked<()> {
             );
         }
         // An answer for the uncovered windows of a series does not release the dataset of its consent.
-        if meant.iter().any(|row| !row.is_covered) {
+        if (dataset.is_some() || !request.force) && meant.iter().any(|row| !row.is_covered) {
             meant.retain(|row| !row.is_covered);
         }
         for row in meant {
