@@ -278,11 +278,11 @@ fn tied_models_rarely_have_a_winner() -> Outcome {
 #[ignore = "slow: simulated challenges"]
 fn the_method_holds_on_tables_that_did_not_guide_it() -> Outcome {
     check(&[
-        ("visits", "auroc", Plain, 1.45),
-        ("visits", "auroc", Shifted, 2.35),
+        ("visits", "auroc", Plain, 1.65),
+        ("visits", "auroc", Shifted, 1.75),
         ("visits", "f1", Plain, 1.2),
         ("visits", "average-precision", Plain, 1.6),
-        ("premium", "auroc", Plain, 1.8),
+        ("premium", "auroc", Plain, 2.5),
         ("price", "rmse", Plain, 1.2),
         ("flights", "auroc", Plain, 3.2),
     ])
