@@ -284,7 +284,7 @@ fn outsiders_get_nothing_on_any_protocol_or_port() -> Result<()> {
         );
     }
     refused(&old, &["join", &invite(&lab, &[])?], "version 2")?;
-    refused(&old.with_data(&globex.data), &["node", "run"], "founder")?;
+    refused(&old.with_data(&globex.data), &["node", "run"], "format 2")?;
     refused(
         &stranger,
         &["join", &invite(&lab, &[])?],
