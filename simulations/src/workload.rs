@@ -270,11 +270,17 @@ impl Workload {
                     .iter()
                     .position(|h| h.participant.role == Role::Company(number))
                     .unwrap_or(0);
+                // The others go on, so that a report beyond the first company's budget would be released.
+                let factor = if self.owners.are_active && number > 0 {
+                    2.0
+                } else {
+                    1.0
+                };
                 Some(Command::Privacy(PrivacyCommand::AddDataset {
                     dataset: ports.dataset(host),
                     sketch: DatasetSketch::default(),
                     budget: SourceBudget {
-                        epsilon: Some(self.plan.budget_epsilon),
+                        epsilon: Some(factor * self.plan.budget_epsilon),
                         delta: Some(self.plan.delta),
                         order: None,
                     },

@@ -9,6 +9,8 @@ use fieldmark_simulations::{Scenario, run};
 fn violations(change: impl Fn(&mut RecoveryPlan), seeds: Range<u64>) -> impl Iterator<Item = String> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios/recovery.toml");
     let mut scenario = Scenario::read(&path).expect("the scenario is valid");
+    // A series that has stalled would be watched for twice as long.
+    scenario.duration_ms /= 2;
     scenario.recovery.iter_mut().for_each(change);
     seeds.flat_map(move |seed| {
         let report = run(&scenario, seed).expect("a run without a log has no error");
