@@ -8,6 +8,7 @@ use fieldmark_ledger::store::MemoryStore;
 use fieldmark_protocol::address::{NodeCertificate, Roles};
 use fieldmark_protocol::campaign::TaskPosition;
 use fieldmark_protocol::machine::{self as storage, Topic};
+use fieldmark_protocol::membership::Standing;
 use fieldmark_protocol::{Kind, Record, SecretKey, wire};
 use prost::Message as _;
 use serde_json::json;
@@ -15,6 +16,7 @@ use serde_json::json;
 use super::*;
 use crate::driver::Driver;
 use crate::kernel::company_policy::CompanyPolicy;
+use crate::replication::membership;
 use crate::{NodeCore, compute};
 
 mod approvals;
@@ -588,4 +590,23 @@ fn a_leave_during_a_rollback_holds() {
             "{kind}"
         );
     }
+}
+
+#[test]
+fn an_unsent_report_to_a_removed_aggregator_is_stopped_and_refunded() {
+    let mut company = Company::joining("challenge");
+    while !company.is_charged() {
+        company.step();
+    }
+    let founder = company.node.options.keys.identity.public();
+    let mut company = company.started_after(&crate::kernel::roster::mark_private(&founder));
+    for (standing, is_charged) in [(Standing::Member, true), (Standing::Removed, false)] {
+        let subject = committee()[1].identity;
+        company.command(Command::Membership(membership::Request::Decide {
+            subject,
+            standing,
+        }));
+        assert_eq!(company.is_charged(), is_charged);
+    }
+    assert!(company.own().unwrap().detail.contains("removed from the network"));
 }
