@@ -356,7 +356,7 @@ impl World {
             wanted: usize::try_from(self.scenario.network.degree).unwrap_or(usize::MAX),
             ..Connections::default()
         };
-        let guards = self.has_guards();
+        let guards = self.has_guards(at);
         let host = self.host_mut(at);
         if host.is_up() || host.gone {
             return;

@@ -87,8 +87,12 @@ impl Recovery {
 }
 
 impl World {
-    pub(super) fn has_guards(&self) -> bool {
-        self.scenario.recovery.as_ref().is_none_or(|plan| !plan.unguarded)
+    pub(super) fn has_guards(&self, at: HostId) -> bool {
+        match &self.scenario.recovery {
+            Some(plan) => !plan.unguarded,
+            // Acquainted nodes stand for nodes that are already running, so their first start must not wait for peers.
+            None => !self.scenario.acquainted || self.host(at).life > 0,
+        }
     }
 
     /// Offers a host's present state to its planned rollbacks, by reservoir sampling.
