@@ -38,7 +38,8 @@ pub use series::is_in;
 
 pub(super) const CLOSES: u8 = b't';
 const INPUT: u8 = b'x';
-const MARK: u8 = b'v';
+/// The tag of the marks of requests.
+pub const MARK: u8 = b'v';
 const FINAL: u8 = b'n';
 /// The tag of a window's entries request → a model outside its series that received it.
 const SHARED: u8 = b'o';
@@ -389,6 +390,22 @@ pub(super) fn relabel(ctx: &mut Context<'_>, id: &ServedId, truth: Option<Truth>
         place.save(ctx);
     }
     Ok(())
+}
+
+/// Whether a series has seen the request with this prefix. Unlike the traffic store, this does not depend on other requests.
+///
+/// # Errors
+/// [`StoreError`] when the store fails.
+pub fn has_seen(store: &dyn Read, prefix: &[u8]) -> Result<bool, StoreError> {
+    let marks = key(MARK, &[prefix]);
+    Ok(!store.scan(Column::Served, &marks, &marks, 1)?.is_empty())
+}
+
+/// Whether a stored mark is that of a request which has left its window, or found no place in it. Only these belong in a backup: the
+/// pools are lost with the machine, and their requests may be logged again.
+#[must_use]
+pub fn is_used(mark: &[u8]) -> bool {
+    mark.is_empty()
 }
 
 /// Whether a prediction's request is in the pool of a window.

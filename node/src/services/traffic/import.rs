@@ -220,16 +220,21 @@ pub fn prepare(
     items: &mut [Feedback],
     (is_complete, is_queued): (bool, bool),
 ) -> Result<Preview, StoreError> {
-    let is_stored = |item: &Feedback| find(home, store, item).map(|found| found != Ok(Vec::new()));
+    let keys = Keys::new(&home.dataset_secret);
+    // Other requests decide what the traffic store has evicted, and must not decide whether a label reaches its window.
+    let is_known = |item: &Feedback| -> Result<bool, StoreError> {
+        Ok(served::entry::has_seen(store, &keys.prefix(&item.id))?
+            || find(home, store, item)? != Ok(Vec::new()))
+    };
     for item in items.iter_mut() {
         let whole = whole_number(&item.id).map(|id| Feedback {
             id: id.to_owned(),
             ..item.clone()
         });
         if let Some(whole) = whole
-            && !is_stored(item)?
+            && !is_known(item)?
         {
-            if is_stored(&whole)? {
+            if is_known(&whole)? {
                 *item = whole;
             } else {
                 restore_integer_id(item);
@@ -241,7 +246,6 @@ pub fn prepare(
     } else {
         items.len() / CHECKED_MAX + 1
     };
-    let keys = Keys::new(&home.dataset_secret);
     if items.len() > CHUNK_ITEMS {
         // In the order of its keys, the store reads each block once. Rows with the same id keep their order.
         items.sort_by_cached_key(|item| keys.prefix(&item.id));
@@ -302,7 +306,11 @@ pub fn queue(home: &Home, items: &[Feedback]) -> Result<FeedbackOutcome, Command
 
 #[cfg(test)]
 mod tests {
+    use fieldmark_ledger::store::MemoryStore;
+    use fieldmark_protocol::machine::{Batch, Column, Store as _};
+
     use super::*;
+    use crate::home::InitOptions;
 
     fn imported(name: &str, content: &str, columns: &Columns) -> Result<Imported, String> {
         let folder = tempfile::tempdir().unwrap();
@@ -341,6 +349,25 @@ mod tests {
                 .unwrap_err()
                 .contains("ticket, kind")
         );
+    }
+
+    #[test]
+    fn an_id_that_a_series_has_seen_is_read_as_written_after_its_eviction() {
+        let folder = tempfile::tempdir().unwrap();
+        let home = Home::create(folder.path(), InitOptions::default()).unwrap();
+        let prefix = Keys::new(&home.dataset_secret).prefix("4711.0");
+        let mut mark = vec![served::entry::MARK];
+        mark.extend(prefix);
+        mark.extend([0_u8; 2]);
+        let mut writes = Batch::new();
+        writes.put(Column::Served, mark, "");
+        let mut store = MemoryStore::new();
+        store.commit(&writes).unwrap();
+        let content = "ticket,category\n4711.0,bug\n4712.0,bug\nt-1,bug\n";
+        let mut items = imported("a.csv", content, &labels()).unwrap().items;
+        prepare(&home, &store, &mut items, (true, false)).unwrap();
+        let ids: Vec<&str> = items.iter().map(|item| item.id.as_str()).collect();
+        assert_eq!(ids, ["4711.0", "4712", "t-1"]);
     }
 
     #[test]
