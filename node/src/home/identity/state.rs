@@ -15,6 +15,7 @@ use fieldmark_node_core::kernel::{audit, roster};
 use fieldmark_node_core::privacy::persons;
 use fieldmark_node_core::replication::membership::invites;
 use fieldmark_node_core::series::{approval, consent, contributor, restore};
+use fieldmark_node_core::served::entry;
 use fieldmark_protocol::machine::{Batch, Column, Read, Store};
 use zeroize::Zeroizing;
 
@@ -25,7 +26,7 @@ use crate::home::{self, files, network};
 pub(super) const MARKER: &str = "#state ";
 /// The keys that are carried. Other keys under `access/` are caches of one node. In the stream, a key outside `Column::Meta` follows
 /// the name of its column and a colon; earlier versions skip what they do not know.
-const CARRIED: [(Column, &[u8]); 11] = [
+const CARRIED: [(Column, &[u8]); 12] = [
     (Column::Meta, approval::PREFIX),
     (Column::Meta, roster::PREFIX),
     (Column::Meta, invites::USED_PREFIX),
@@ -37,6 +38,7 @@ const CARRIED: [(Column, &[u8]); 11] = [
     (Column::Budgets, b""),
     (Column::Datasets, b""),
     (Column::Contributions, &[contributor::STATE]),
+    (Column::Served, &[entry::MARK]),
 ];
 /// The keys of [`Files`] in the stream.
 const CONFIG: &[u8] = b"config.toml";
@@ -130,10 +132,12 @@ impl StateKey {
             let mut from = Some(prefix.to_vec());
             while let Some(start) = from.take() {
                 for (key, value) in store.scan(column, prefix, &start, PAGE)? {
-                    push(
-                        &mut chunk,
-                        [&[stream_prefix(column), key.clone()].concat(), &value],
-                    );
+                    if column != Column::Served || entry::is_used(&value) {
+                        push(
+                            &mut chunk,
+                            [&[stream_prefix(column), key.clone()].concat(), &value],
+                        );
+                    }
                     if chunk.len() >= CHUNK_BYTES {
                         chunks.write(&std::mem::take(&mut chunk), out)?;
                     }

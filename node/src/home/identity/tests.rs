@@ -148,6 +148,9 @@ fn with_state() -> String {
     for key in ["access/case/a", "access/delivered/a", "names/a"] {
         writes.put(Column::Meta, key, "value");
     }
+    for (key, value) in [("v-reported", ""), ("v-pooled", "place"), ("x-input", "")] {
+        writes.put(Column::Served, key, value);
+    }
     store.commit(&writes).unwrap();
     let mut file = backup.seal(PASSPHRASE).unwrap().into_bytes();
     let dir = tempfile::tempdir().unwrap();
@@ -201,6 +204,12 @@ fn a_backup_carries_the_audit_log_the_grants_and_the_policy_or_fails_without_a_t
     let has = |key: &str| store.get(Column::Meta, key.as_bytes()).unwrap().is_some();
     assert_eq!(
         ["access/case/a", "access/delivered/a", "names/a"].map(has),
+        [true, false, false]
+    );
+    // A reported request cannot be reported again, and no traffic is in the backup.
+    let has = |key: &str| store.get(Column::Served, key.as_bytes()).unwrap().is_some();
+    assert_eq!(
+        ["v-reported", "v-pooled", "x-input"].map(has),
         [true, false, false]
     );
 }

@@ -210,6 +210,27 @@ fn a_window_takes_the_labelled_requests_even_if_the_store_has_evicted_them() {
 }
 
 #[test]
+fn the_marks_of_a_backup_keep_reported_requests_out_and_let_pooled_ones_return() {
+    let mut lost = with_room(5);
+    log(&mut lost, 0..2, 1, 0);
+    pass(&mut lost, 141_000);
+    log(&mut lost, 2..5, 141_000, 0);
+    let mut backup = Batch::new();
+    for (key, mark) in lost.store().scan_all(Column::Served, &[entry::MARK]).unwrap() {
+        if entry::is_used(&mark) {
+            backup.put(Column::Served, key, mark);
+        }
+    }
+    let mut node = with_room(5);
+    let mut store = node.store().clone();
+    store.commit(&backup).unwrap();
+    node.start_from(store);
+    assert_eq!(log(&mut node, 0..5, 2, 0).in_windows, 3);
+    let has_seen = |id: &str| entry::has_seen(node.store(), &prefix(id)).unwrap();
+    assert_eq!(["r0", "r4", "r5"].map(has_seen), [true, true, false]);
+}
+
+#[test]
 fn the_traffic_and_the_window_of_an_earlier_release_are_migrated() {
     let mut node = with_room(5);
     let (id, mut store, mut old) = (id_of("a", 0), node.store().clone(), Batch::new());
