@@ -539,18 +539,25 @@ fn free_text_that_was_served_is_reported_in_a_window() -> Result<()> {
     let keys = "records_max = 2\nopens_in_seconds = 40\nwindow_seconds = 60\n[feedback]\nperiod_seconds = 3600\nwindows = 2\nrate = 1.0";
     network.released(&network.spec(&desk, "field", keys)?, |one| {
         // Four records are too few to show a score.
-        one.ask(&["feedback", "join", "brief", "--epsilon", "20", "--force"])?;
-        for verdict in ["--right", "--wrong"] {
+        let mut join = vec!["feedback", "join", "brief", "--epsilon", "20", "--force"];
+        join.extend((one.name == "atlas").then_some("--trust-models"));
+        one.ask(&join)?;
+        let second = if one.name == "atlas" {
+            "--wrong"
+        } else {
+            "a typed label"
+        };
+        for verdict in ["--right", second] {
             let answer = one.ask(&["infer", "writer", QUESTIONS[0]])?;
             one.ask(&["feedback", "give", text(&answer, "/request_ids/0")?, verdict])?;
         }
         Ok(())
     })?;
-    for one in network.people.all() {
-        assert_eq!(
-            number(&one.ask(&["feedback", "windows"])?, "/windows/0/labelled")?,
-            2.0
-        );
+    // A mark takes its label from the served model, so isolated mode counts only the typed label.
+    for (name, labelled) in [("atlas", 2.0), ("boreal", 1.0)] {
+        let windows = network.people.named(name)?.ask(&["feedback", "windows"])?;
+        assert_eq!(number(&windows, "/windows/0/labelled")?, labelled);
+        assert_eq!(number(&windows, "/windows/0/unscored")?, 2.0 - labelled);
     }
     network.nodes.stop()
 }

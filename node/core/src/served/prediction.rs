@@ -254,6 +254,13 @@ impl Prediction {
         self.truth.as_ref().filter(|truth| !truth.local && !too_large)
     }
 
+    /// Whether its label only marks the served response as correct or incorrect. That label comes from a model which may remember
+    /// other requests, so isolated mode does not use it.
+    #[must_use]
+    pub fn is_marked(&self) -> bool {
+        self.truth.as_ref().is_some_and(|truth| truth.is_mark)
+    }
+
     /// Probability of the label it gave.
     #[must_use]
     pub fn certainty(&self) -> f32 {

@@ -280,7 +280,8 @@ fn window(
                 "an input or log is missing, an input exceeds the limits of the series or its windows, or a label does not fit its request"
             }
             None => {
-                "a model could be neither replayed nor read from a log; to see why, repeat the join with --dry-run"
+                "a model could be neither replayed nor read from a log; to see why, repeat the join with --dry-run. \
+                 Responses marked --correct or --incorrect count only with --trust-models"
             }
         };
         detail += &format!("{unscored} labelled requests count as unlabelled, because {why}");
