@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::Context as _;
-use fieldmark_node_data::{DataKind, Range, View};
+use fieldmark_node_data::{DataKind, Matrix, Range, ReadOptions, TableFile, View};
 use fieldmark_prediction::{DatasetSchema, PixelRange, Preparation, Record, Request, Signature};
 use fieldmark_protocol::manifest::TEXT_PAIR;
 use fieldmark_tensors::{Tensor, TensorSpec, fits, values};
@@ -105,7 +105,8 @@ fn table(path: &Path, signature: &Signature, note: &dyn Fn(&str)) -> anyhow::Res
         }
         _ => None,
     };
-    let rows = fieldmark_node_data::request_rows(path, &Signature::used_columns(&[signature]), width)?;
+    let rows = TableFile::new(path, &ReadOptions::default())
+        .request(&Signature::used_columns(&[signature]), width)?;
     for text in &rows.notes {
         note(text);
     }
@@ -230,7 +231,7 @@ fn array(path: &Path, signature: &Signature) -> anyhow::Result<Tensor> {
         );
         return Err(Failure::usage(message).into());
     };
-    let matrix = fieldmark_node_data::matrix(path)?;
+    let matrix = Matrix::from_npy(path)?;
     let found: Vec<i64> = matrix
         .shape
         .iter()

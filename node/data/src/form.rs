@@ -3,12 +3,9 @@
 
 use std::path::Path;
 
-use crate::csv_file::CsvTable;
 use crate::error::{DataError, Location, io_error};
-use crate::options::ReadOptions;
 use crate::roles::position;
-use crate::survey::{Seen, sign};
-use crate::table::{Cell, Cells as _, Table as _};
+use crate::table_file::TableFile;
 use crate::value::{Decimal, is_gap, number};
 
 /// Most rows of a form.
@@ -24,20 +21,21 @@ pub struct Form {
     decimal: Decimal,
 }
 
-impl Form {
-    /// Reads a CSV file whose header has the column `needed`.
+impl TableFile<'_> {
+    /// Reads a small table whose header has the column `needed`.
     ///
     /// # Errors
     /// [`DataError`] naming the file.
-    pub fn read(path: &Path, needed: &'static str) -> Result<Self, DataError> {
+    pub fn form(self, needed: &'static str) -> Result<Form, DataError> {
+        let path = self.path;
         let is_header = |names: &[String]| position(names, needed).is_some();
-        let options = ReadOptions {
-            // Spreadsheets of Western Europe save it so, and nobody can be asked here.
-            encoding: is_western(path)?.then(|| "windows-1252".to_owned()),
-            ..ReadOptions::default()
-        };
-        let mut table = CsvTable::open(path, &options, is_header)?;
-        let names = table.names().to_vec();
+        let mut options = self.options.clone();
+        if options.encoding.is_none() && is_western(path)? {
+            // Spreadsheets of Western Europe save it so, and the commands have no option for it.
+            options.encoding = Some("windows-1252".to_owned());
+        }
+        let mut table = TableFile::new(path, &options).typed(&is_header)?;
+        let names = table.names.clone();
         if !is_header(&names) {
             return Err(DataError::Missing {
                 path: path.to_owned(),
@@ -48,17 +46,8 @@ impl Form {
             });
         }
         let mut rows = Vec::new();
-        let mut seen: Vec<Seen> = names.iter().map(|_| Seen::default()).collect();
-        while let Some(location) = table.advance() {
-            let location = location?;
-            let cell = |(at, seen): (usize, &mut Seen)| match table.cell(at) {
-                Cell::Text(text) if !is_gap(text.trim()) => {
-                    seen.take(Cell::Text(text.trim()), location);
-                    text.trim().to_owned()
-                }
-                _ => String::new(),
-            };
-            let row: Vec<String> = seen.iter_mut().enumerate().map(cell).collect();
+        while let Some((location, mut row)) = table.next_row()? {
+            row.iter_mut().filter(|cell| is_gap(cell)).for_each(String::clear);
             if row.iter().any(|cell| !cell.is_empty()) {
                 rows.push((location, row));
             }
@@ -76,13 +65,12 @@ impl Form {
                 path: path.to_owned(),
             });
         }
-        let separator = table.written().map(|(_, separator)| separator);
-        let seen: Vec<(usize, &Seen)> = seen.iter().enumerate().collect();
-        let fix = "write numbers with a decimal point and no thousands separators";
-        let decimal = sign(path, &names, &seen, separator, fix)?.unwrap_or(Decimal::Point);
-        Ok(Self { names, rows, decimal })
+        let decimal = table.decimal(|_| true)?;
+        Ok(Form { names, rows, decimal })
     }
+}
 
+impl Form {
     /// A cell as a number, `10%` being a tenth.
     #[must_use]
     pub fn number(&self, cell: &str) -> Option<f64> {
@@ -113,7 +101,8 @@ mod tests {
             "\u{feff}Our hospitals;;\r\nSite;Records;dropout\r\nNord;1.200;0,05\r\n;;\r\nSüd;80;5%\r\n",
         )
         .unwrap();
-        let form = Form::read(&path, "records").unwrap();
+        let read = || TableFile::new(&path, &crate::ReadOptions::default()).form("records");
+        let form = read().unwrap();
         assert_eq!(form.names, ["Site", "Records", "dropout"]);
         let numbers: Vec<_> = form
             .rows
@@ -122,10 +111,10 @@ mod tests {
             .collect();
         assert_eq!(numbers, [(Some(1_200.0), Some(0.05)), (Some(80.0), Some(0.05))]);
         std::fs::write(&path, b"site;records\nS\xfcd;80\n").unwrap();
-        assert_eq!(Form::read(&path, "records").unwrap().rows[0].1[0], "Süd");
+        assert_eq!(read().unwrap().rows[0].1[0], "Süd");
         std::fs::write(&path, "site,number\na,3\n").unwrap();
         assert!(
-            Form::read(&path, "records")
+            read()
                 .unwrap_err()
                 .to_string()
                 .contains("column 'records' not found")

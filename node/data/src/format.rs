@@ -128,7 +128,7 @@ pub(crate) enum Purpose {
     Dataset,
     /// No column names are known.
     Inspection,
-    /// [`crate::raw_table`], which also reads nested columns.
+    /// [`crate::TableFile::load`], which also reads nested columns.
     Raw,
 }
 

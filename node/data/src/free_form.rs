@@ -1,4 +1,4 @@
-//! Datasets with free-text labels or without labels: the rows and columns that [`crate::raw_table`] finds, as a [`Table`].
+//! Datasets with free-text labels or without labels: the rows and columns that [`crate::TableFile::load`] finds, as a [`Table`].
 //!
 //! Cells are those of the format's own reader. A file therefore has the same views as when its labels are classes, and the
 //! node recognises it as the same source. Lists and objects are their JSON text.
@@ -13,7 +13,7 @@ use crate::error::{DataError, Location, shortened};
 use crate::format::{self, Purpose};
 use crate::json_file::{self, flattened};
 use crate::options::ReadOptions;
-use crate::raw::{self, Keep, Located};
+use crate::raw;
 use crate::table::{Cell, Cells, Declared, Table};
 
 struct FreeForm {
@@ -37,11 +37,7 @@ enum Feed {
 
 /// Opens the records of a table.
 pub(crate) fn open(path: &Path, options: &ReadOptions) -> Result<Box<dyn Table>, DataError> {
-    let Located {
-        table,
-        locations,
-        version,
-    } = raw::read(path, options, Keep::Records)?;
+    let table = raw::read(path, options)?;
     let is_nested = |at: usize| {
         let mut values = table.rows.iter().filter_map(|row| row.get(at));
         values.any(|value| value.is_array() || value.is_object())
@@ -68,11 +64,11 @@ pub(crate) fn open(path: &Path, options: &ReadOptions) -> Result<Box<dyn Table>,
         path: path.to_owned(),
         names,
         nested,
-        locations: locations.into(),
+        locations: table.locations.into(),
         feed,
         row: Vec::new(),
         notes: table.notes,
-        version,
+        version: table.version,
     }))
 }
 

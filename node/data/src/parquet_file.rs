@@ -1,7 +1,7 @@
 //! Parquet files of flat columns, read in batches by the crate's column readers.
 //!
 //! Memory holds one batch and one page of each column. Of nested columns only pictures are read, `{bytes, path}` as Hugging Face's
-//! datasets save them; the others are left out, except for [`crate::raw_table`]. Brotli is refused. The crate reserves, without
+//! datasets save them; the others are left out, except for [`crate::TableFile::load`]. Brotli is refused. The crate reserves, without
 //! touching it, what a page's header announces: up to 2 GiB of addresses, no memory.
 
 use std::fs::File;

@@ -13,8 +13,9 @@ use crate::format::{self, Purpose};
 use crate::header::{self, SAMPLE_ROWS};
 use crate::json_file::{Objects, is_document};
 use crate::options::ReadOptions;
-use crate::roles::{ID_NAMES, alike, id_column, is_id, is_total, position};
+use crate::roles::{ID_NAMES, alike, id_column, is_id, is_total, position, required};
 use crate::table::{Cell, Table};
+use crate::table_file::TableFile;
 use crate::value::{Shape, is_gap, shape, trimmed};
 
 /// Most rows that are held in memory.
@@ -59,70 +60,45 @@ pub struct RawTable {
     pub unread: Vec<String>,
     /// What was done without being asked.
     pub notes: Vec<String>,
+    /// The line or row number of each row in the file.
+    pub locations: Vec<Location>,
+    /// BLAKE3 of the content, in hex; empty from [`TableFile::load_literal`].
+    pub version: String,
 }
 
-/// Reads a CSV or Parquet file, a directory of their shards, a workbook, or records in JSON: one to a line, or all in an array.
-///
-/// # Errors
-/// [`DataError`] naming the file and the line.
-pub fn raw_table(path: &Path, options: &ReadOptions) -> Result<RawTable, DataError> {
-    Ok(read(path, options, Keep::Records)?.table)
-}
-
-/// As [`raw_table`], with the location of each row in the file.
-///
-/// # Errors
-/// As [`raw_table`].
-pub fn located_table(path: &Path, options: &ReadOptions) -> Result<(RawTable, Vec<Location>), DataError> {
-    read(path, options, Keep::Records).map(|located| (located.table, located.locations))
-}
-
-/// Reads a file so that no row affects another: no row or column is dropped, and the header and the delimiter are the first that
-/// `is_header` accepts. The caller must refuse a table whose names it does not accept. JSON has no header, so its objects are
-/// returned as one table for each set of keys.
-///
-/// # Errors
-/// As [`raw_table`].
-pub fn literal_tables(
-    path: &Path,
-    options: &ReadOptions,
-    is_header: impl Fn(&[String]) -> bool,
-) -> Result<Vec<RawTable>, DataError> {
-    if is_json(path) {
-        let mut groups: BTreeMap<Vec<String>, Vec<Object>> = BTreeMap::new();
-        for mut object in objects(path)?.0 {
-            object.sort_keys();
-            groups
-                .entry(object.keys().cloned().collect())
-                .or_default()
-                .push(object);
-        }
-        return Ok(groups.into_values().map(of_objects).collect());
+impl TableFile<'_> {
+    /// Reads a CSV or Parquet file, a directory of their shards, a workbook, or records in JSON: one to a line, or all in an array.
+    ///
+    /// # Errors
+    /// [`DataError`] naming the file and the line.
+    pub fn load(self) -> Result<RawTable, DataError> {
+        read(self.path, self.options)
     }
-    let (mut table, _) = all_rows(path, &mut *format::file(path, options, Purpose::Raw, is_header)?)?;
-    table.rename_duplicates(path, options)?;
-    Ok(vec![table])
+
+    /// Reads a file so that no row affects another: no row or column is dropped, and the header and the delimiter are the first that
+    /// `is_header` accepts. The caller must refuse a table whose names it does not accept. JSON has no header, so its objects are
+    /// returned as one table for each set of keys.
+    ///
+    /// # Errors
+    /// As [`Self::load`].
+    pub fn load_literal(self, is_header: impl Fn(&[String]) -> bool) -> Result<Vec<RawTable>, DataError> {
+        let Self { path, options } = self;
+        if is_json(path) {
+            let mut groups: BTreeMap<Vec<String>, Vec<(Location, Object)>> = BTreeMap::new();
+            for (location, mut object) in objects(path)?.0 {
+                object.sort_keys();
+                let keys = object.keys().cloned().collect();
+                groups.entry(keys).or_default().push((location, object));
+            }
+            return Ok(groups.into_values().map(of_objects).collect());
+        }
+        let mut table = all_rows(path, &mut *format::file(path, options, Purpose::Raw, is_header)?)?;
+        table.rename_duplicates(path, options)?;
+        Ok(vec![table])
+    }
 }
 
 type Object = Map<String, Value>;
-
-/// Which rows of a file are kept.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Keep {
-    Records,
-    /// Also repeated headers, units and totals rows.
-    All,
-}
-
-/// A table with the origin of its rows.
-#[derive(Debug)]
-pub(crate) struct Located {
-    pub(crate) table: RawTable,
-    /// Of each row that was kept.
-    pub(crate) locations: Vec<Location>,
-    /// BLAKE3 of the content, in hex.
-    pub(crate) version: String,
-}
 
 /// Whether a file is read as JSON records.
 #[must_use]
@@ -130,35 +106,25 @@ pub fn is_json(path: &Path) -> bool {
     matches!(extension(path).as_str(), "jsonl" | "ndjson" | "json")
 }
 
-/// As [`raw_table`], with the origin of the rows.
-pub(crate) fn read(path: &Path, options: &ReadOptions, keep: Keep) -> Result<Located, DataError> {
-    let mut located = match is_json(path) {
-        true => of_json(path)?,
-        false => of_table(path, options, keep)?,
+/// See [`TableFile::load`].
+pub(crate) fn read(path: &Path, options: &ReadOptions) -> Result<RawTable, DataError> {
+    let mut found = match is_json(path) {
+        true => of_json(path, options)?,
+        false => of_table(path, options)?,
     };
-    let found = &mut located.table;
-    if is_json(path) {
-        found.names = options.mapping.header(path, &found.names)?;
-    }
     if found.rows.is_empty() {
         return Err(DataError::Empty {
             path: path.to_owned(),
         });
     }
     for stated in stated(options) {
-        if position(&found.names, stated).is_none() {
-            let detail = format!(
-                "column '{stated}' not found (available: {})",
-                found.names.join(", ")
-            );
-            return Err(DataError::options(path, detail));
-        }
+        required(path, &found.names, stated)?;
     }
     found
         .names
         .iter_mut()
         .for_each(|name| *name = name.trim().to_owned());
-    Ok(located)
+    Ok(found)
 }
 
 fn too_long(path: &Path) -> DataError {
@@ -188,12 +154,12 @@ pub(crate) fn is_header(names: &[String], options: &ReadOptions) -> bool {
     }
 }
 
-fn of_table(path: &Path, options: &ReadOptions, keep: Keep) -> Result<Located, DataError> {
+fn of_table(path: &Path, options: &ReadOptions) -> Result<RawTable, DataError> {
     let mut table = format::table(path, options, Purpose::Raw)?;
     let usual = USUAL.into_iter().chain(PROMPT_PARTS);
     let is_chosen = options.label.is_some() && options.text.is_some();
     format::check_read(path, &*table, stated(options).chain(usual.filter(|_| !is_chosen)))?;
-    let (mut found, mut locations) = all_rows(path, &mut *table)?;
+    let mut found = all_rows(path, &mut *table)?;
     let classes = found
         .names
         .iter()
@@ -207,39 +173,34 @@ fn of_table(path: &Path, options: &ReadOptions, keep: Keep) -> Result<Located, D
         .map(|(at, name)| (name.clone(), table.classes(at).to_vec()));
     found.classes = classes.filter(|(_, classes)| !classes.is_empty()).collect();
     found.remove_blank_columns();
-    if keep == Keep::Records {
-        found.remove_non_records(&mut locations, options);
-    }
+    found.remove_non_records(options);
     if table.has_header_row() && stated(options).next().is_none() {
         let texts = |row: &Vec<Value>| row.iter().map(|value| text(value).into_owned()).collect();
         let sample: Vec<Vec<String>> = found.rows.iter().take(SAMPLE_ROWS).map(texts).collect();
         header::check_present(path, &found.names, &sample)?;
     }
     found.rename_duplicates(path, options)?;
-    Ok(Located {
-        table: found,
-        locations,
-        version: table.version()?,
-    })
+    found.version = table.version()?;
+    Ok(found)
 }
 
-fn all_rows(path: &Path, table: &mut dyn Table) -> Result<(RawTable, Vec<Location>), DataError> {
+fn all_rows(path: &Path, table: &mut dyn Table) -> Result<RawTable, DataError> {
     let mut found = RawTable {
         names: table.names().to_vec(),
         unread: table.left_out().to_vec(),
         notes: table.skipped(),
         ..RawTable::default()
     };
-    let (columns, mut locations) = (0..found.names.len(), Vec::new());
+    let columns = 0..found.names.len();
     while let Some(location) = table.advance() {
-        locations.push(location?);
+        found.locations.push(location?);
         if found.rows.len() == ROWS_MAX {
             return Err(too_long(path));
         }
         let value = |column| table.json(column).unwrap_or_else(|| value(table.cell(column)));
         found.rows.push(columns.clone().map(value).collect());
     }
-    Ok((found, locations))
+    Ok(found)
 }
 
 impl RawTable {
@@ -263,17 +224,17 @@ impl RawTable {
     }
 
     /// Removes repeated headers, units and totals rows, with a note for each.
-    fn remove_non_records(&mut self, locations: &mut Vec<Location>, options: &ReadOptions) {
+    fn remove_non_records(&mut self, options: &ReadOptions) {
         let stated = options.id.as_ref().and_then(|id| position(&self.names, id));
         let id = stated.or_else(|| id_column(&self.names));
         let kinds: Vec<Option<&str>> = (0..self.rows.len()).map(|at| self.non_record(at, id)).collect();
-        let removed = locations.iter().zip(&kinds);
+        let removed = self.locations.iter().zip(&kinds);
         let note = |(location, kind): (&Location, &Option<&str>)| {
             Some(format!("{location} {} and was skipped", (*kind)?))
         };
         self.notes.extend(removed.filter_map(note));
         let mut of_locations = kinds.iter();
-        locations.retain(|_| of_locations.next() == Some(&None));
+        self.locations.retain(|_| of_locations.next() == Some(&None));
         let mut kinds = kinds.iter();
         self.rows.retain(|_| kinds.next() == Some(&None));
     }
@@ -380,33 +341,33 @@ fn value(cell: Cell<'_>) -> Value {
     }
 }
 
-fn of_json(path: &Path) -> Result<Located, DataError> {
-    let (records, locations, version) = objects(path)?;
-    Ok(Located {
-        table: of_objects(records),
-        locations,
-        version,
-    })
+fn of_json(path: &Path, options: &ReadOptions) -> Result<RawTable, DataError> {
+    let (records, version) = objects(path)?;
+    let mut table = of_objects(records);
+    table.names = options.mapping.header(path, &table.names)?;
+    table.version = version;
+    Ok(table)
 }
 
-/// The objects of a JSON file, their locations, and the hash of the file.
-fn objects(path: &Path) -> Result<(Vec<Object>, Vec<Location>, String), DataError> {
-    let (mut file, mut records, mut locations) = (Objects::<Object>::open(path)?, Vec::new(), Vec::new());
+/// The objects of a JSON file with their locations, and the hash of the file.
+fn objects(path: &Path) -> Result<(Vec<(Location, Object)>, String), DataError> {
+    let mut file = Objects::<Object>::open(path)?;
+    let mut records = Vec::new();
     while let Some((location, record)) = file.read()? {
         if records.len() == ROWS_MAX && matches!(location, Location::Line(_)) {
             return Err(too_long(path));
         }
-        records.push(record);
-        locations.push(location);
+        records.push((location, record));
     }
     if records.len() == 1 && is_document(path) {
         let detail = "the file is a single JSON object, not a table; expected one object per line or an array of objects";
         return Err(DataError::options(path, detail.to_owned()));
     }
-    Ok((records, locations, file.version()?))
+    Ok((records, file.version()?))
 }
 
-fn of_objects(records: Vec<Map<String, Value>>) -> RawTable {
+fn of_objects(records: Vec<(Location, Object)>) -> RawTable {
+    let (locations, records): (Vec<Location>, Vec<Object>) = records.into_iter().unzip();
     let mut names: Vec<String> = Vec::new();
     for name in records.iter().flat_map(Map::keys) {
         if !names.contains(name) {
@@ -423,6 +384,7 @@ fn of_objects(records: Vec<Map<String, Value>>) -> RawTable {
     RawTable {
         names,
         rows,
+        locations,
         ..RawTable::default()
     }
 }

@@ -1,11 +1,13 @@
 //! Which column is the id, which the truth and so on, by the columns' names alone.
 //!
 //! Names are matched without regard to case, spaces, `-` and `_`: `Record ID` is `record_id`. Where several columns
-//! could be meant, the first of the names below wins, and that is told.
+//! could be meant, the name with the highest priority wins, with a note.
 
 use std::path::Path;
 
 use crate::error::{DataError, shortened};
+pub(crate) use crate::label_names::LABEL;
+use crate::label_names::{LabelGroup, label_names};
 use crate::options::ReadOptions;
 use crate::several;
 use crate::source::TargetKind;
@@ -17,19 +19,6 @@ pub const ID_NAMES: [&str; 5] = ["record_id", "id", "sample_id", "doc_id", "ques
 /// The names that are never features, and those that are ordinary columns if there is another id.
 const ID: &[&str] = ID_NAMES.as_slice().split_at(2).0;
 const SECONDARY_ID: &[&str] = ID_NAMES.as_slice().split_at(2).1;
-/// Names of the column with the truth.
-pub(crate) const LABEL: [&str; 4] = ["label", "target", "class", "y"];
-/// Further names of the label in free-text data, used where none of the names above is present.
-const ANSWER: [&str; 8] = [
-    "answer",
-    "answers",
-    "expected",
-    "expected_output",
-    "reference",
-    "ground_truth",
-    "output",
-    "summary",
-];
 /// Names of the column with the files of pictures.
 const FILE: [&str; 2] = ["file", "file_name"];
 /// The place of the id where no column names records.
@@ -96,6 +85,12 @@ pub(crate) fn position(names: &[String], name: &str) -> Option<usize> {
     exact.or_else(|| names.iter().position(same))
 }
 
+/// As [`position`], with an error that lists the columns.
+pub(crate) fn required(path: &Path, names: &[String], name: &str) -> Result<usize, DataError> {
+    let detail = || format!("column '{name}' not found (available: {})", names.join(", "));
+    position(names, name).ok_or_else(|| DataError::options(path, detail()))
+}
+
 /// The id column among these names.
 #[must_use]
 pub fn id_column(names: &[String]) -> Option<usize> {
@@ -134,7 +129,8 @@ pub(crate) fn is_header(names: &[String], options: &ReadOptions, pictures: bool)
     } else {
         has(options.id.as_ref(), &ID_NAMES)
     };
-    (id || options.by_row) && has(options.label.as_ref(), &LABEL)
+    let is_explicit = || options.label.is_none() && names.iter().any(|name| LabelGroup::Explicit.has(name));
+    (id || options.by_row) && has(options.label.as_ref(), &LABEL) || id && is_explicit()
 }
 
 impl Roles {
@@ -158,7 +154,7 @@ impl Roles {
         };
         let layout = options.layout.as_ref();
         let known = layout.and_then(|l| l.id.as_ref());
-        let (usual, usual_labels) = usual_names(names, options, pictures);
+        let usual = usual_ids(names, options, pictures);
         let mut ids = chosen(path, names, ("--id", options.id.as_ref(), known), usual)?;
         // A person column repeats, so its name alone does not make it the id.
         let person = options
@@ -168,14 +164,7 @@ impl Roles {
         ids.retain(|at| Some(*at) != person.and_then(|person| position(names, person)));
         let id = ids.first().copied().or(file).or(options.by_row.then_some(BY_ROW));
         let id = id.ok_or_else(|| missing(path, names, "record_id"))?;
-        let known = layout.and_then(|l| l.label.as_ref());
-        let labels = chosen(
-            path,
-            names,
-            ("--label", options.label.as_ref(), known),
-            usual_labels,
-        )?;
-        let labels: Vec<usize> = labels.into_iter().filter(|at| *at != id).collect();
+        let labels = label_columns(path, names, options, id)?;
         let none = (options.may_lack_label || options.target == TargetKind::None).then_some(NO_LABEL);
         let Some(label) = labels.first().copied().or(none) else {
             return Err(missing_label(path, names, options.target));
@@ -327,29 +316,64 @@ impl Roles {
     }
 }
 
-/// The names by which the id column and the label column are found.
-fn usual_names(
-    names: &[String],
-    options: &ReadOptions,
-    pictures: bool,
-) -> (&'static [&'static str], &'static [&'static str]) {
-    let lacks =
-        |stated: &Option<String>, usual: &[&str]| stated.is_none() && candidates(names, usual).is_empty();
+/// The names by which the id column is found.
+fn usual_ids(names: &[String], options: &ReadOptions, pictures: bool) -> &'static [&'static str] {
     // A dataset that was added with another id column keeps its features.
     let may_be_secondary = options.target.is_free_form()
         || options
             .layout
             .as_ref()
             .is_none_or(|layout| layout.id().is_some_and(is_id));
-    let ids: &[&str] = match may_be_secondary && lacks(&options.id, ID) {
+    match may_be_secondary && options.id.is_none() && candidates(names, ID).is_empty() {
         _ if pictures => &["record_id"],
         true => SECONDARY_ID,
         false => ID,
-    };
-    match options.target == TargetKind::Text && lacks(&options.label, &LABEL) {
-        true => (ids, &ANSWER),
-        false => (ids, &LABEL),
     }
+}
+
+/// The columns that may be the label, most likely first.
+fn label_columns(
+    path: &Path,
+    names: &[String],
+    options: &ReadOptions,
+    id: usize,
+) -> Result<Vec<usize>, DataError> {
+    let stated = options.label.as_ref();
+    let known = options.layout.as_ref().and_then(|layout| layout.label.as_ref());
+    let of = |groups: &[LabelGroup]| -> Result<Vec<usize>, DataError> {
+        let mut found = chosen(
+            path,
+            names,
+            ("--label", stated, known),
+            &label_names(names, groups),
+        )?;
+        found.retain(|at| *at != id);
+        Ok(found)
+    };
+    let group = match options.target == TargetKind::Text
+        && stated.is_none()
+        && candidates(names, &LABEL).is_empty()
+    {
+        true => LabelGroup::FreeText,
+        false => LabelGroup::Dataset,
+    };
+    let usual = of(&[group])?;
+    // For a file that is evaluated directly, the caller first looks for the column that holds the models' classes.
+    let is_found_by_classes = options.by_row && options.person.is_none() && !options.classes.is_empty();
+    let is_optional = options.may_lack_label || options.target == TargetKind::None;
+    if stated.is_some() || is_optional || usual.is_empty() && is_found_by_classes {
+        return Ok(usual);
+    }
+    let found = of(&[group, LabelGroup::Explicit])?;
+    if usual.is_empty() && found.len() > 1 {
+        let rivals: Vec<String> = found.iter().filter_map(|at| names.get(*at).cloned()).collect();
+        let detail = format!(
+            "ambiguous label column, candidates: {}; select one with --label",
+            rivals.join(", ")
+        );
+        return Err(DataError::options(path, detail));
+    }
+    Ok(found)
 }
 
 fn missing_label(path: &Path, names: &[String], target: TargetKind) -> DataError {

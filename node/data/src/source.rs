@@ -68,7 +68,7 @@ impl TargetKind {
         }
     }
 
-    /// Whether the dataset is any table with record ids that [`crate::raw_table`] reads, and has no set of labels.
+    /// Whether the dataset is any table with record ids that [`crate::TableFile::load`] reads, and has no set of labels.
     #[must_use]
     pub fn is_free_form(self) -> bool {
         matches!(self, Self::Text | Self::None)

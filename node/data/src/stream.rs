@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::fmt;
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use serde_json::Value;
 
@@ -11,9 +11,9 @@ use crate::date;
 use crate::error::{DataError, Location, shortened};
 use crate::folder::Folder;
 use crate::format::{self, Purpose};
-use crate::options::ReadOptions;
-use crate::roles::position;
+use crate::roles::required;
 use crate::table::{Cell, Table};
+use crate::table_file::TableFile;
 use crate::value::{Decimal, Shape, number, shape, trimmed};
 
 /// The Unix seconds of plausible times, from 1990 to 2286. No number is in this range in two units.
@@ -26,12 +26,14 @@ pub struct TableStream {
     table: Box<dyn Table>,
 }
 
-impl TableStream {
-    /// Opens a table. Its header is the first line with the columns that the options name.
+impl TableFile<'_> {
+    /// Opens a cursor. The header is the first line with the columns that the options name.
     ///
     /// # Errors
     /// [`DataError`] naming the file.
-    pub fn open(path: &Path, mut options: ReadOptions) -> Result<Self, DataError> {
+    pub fn stream(self) -> Result<TableStream, DataError> {
+        let path = self.path;
+        let mut options = self.options.clone();
         // Columns are taken by name, so JSON objects may have their keys in any order.
         options.by_row = true;
         let folder = path.is_dir().then(|| Folder::find(path)).transpose()?;
@@ -42,13 +44,15 @@ impl TableStream {
                 "the directory has no Parquet or CSV files".to_owned(),
             ));
         }
-        Ok(Self {
+        Ok(TableStream {
             table: format::table(path, &options, Purpose::Raw)?,
             parts: parts.unwrap_or_default(),
             path: path.to_owned(),
         })
     }
+}
 
+impl TableStream {
     /// The names of the columns.
     #[must_use]
     pub fn names(&self) -> &[String] {
@@ -68,12 +72,7 @@ impl TableStream {
     pub fn column(&self, name: &str) -> Result<usize, DataError> {
         format::check_read(&self.path, &*self.table, std::iter::once(name))?;
         let names = self.names();
-        let at = position(names, name).ok_or_else(|| {
-            DataError::options(
-                &self.path,
-                format!("column '{name}' not found (available: {})", names.join(", ")),
-            )
-        })?;
+        let at = required(&self.path, names, name)?;
         if names
             .iter()
             .skip(at + 1)

@@ -79,7 +79,7 @@ pub(crate) trait Table: Cells {
     fn has_header_row(&self) -> bool {
         self.written().is_some() || self.sheet().is_some()
     }
-    /// The value in a column for [`crate::raw_table`], where it is not the text of its cell.
+    /// The value in a column for [`crate::TableFile::load`], where it is not the text of its cell.
     fn json(&self, _column: usize) -> Option<Value> {
         None
     }

@@ -175,6 +175,34 @@ mod tests {
     }
 
     #[test]
+    fn an_explicit_name_is_the_label_only_where_no_usual_name_is() {
+        let label = |names: &str, target| {
+            let options = ReadOptions {
+                target,
+                ..ReadOptions::default()
+            };
+            opened(&format!("id,{names},a\n1,0,5,1\n2,1,7,2\n"), &options)
+        };
+        for (names, target, expected) in [
+            ("y_true,b", TargetKind::Class, "y_true"),
+            ("answer,Ground Truth", TargetKind::Value, "Ground Truth"),
+            ("y_true,y", TargetKind::Class, "y"),
+            ("answer,label", TargetKind::Text, "label"),
+            ("ground_truth,reference", TargetKind::Text, "reference"),
+            ("y_true,output", TargetKind::Text, "output"),
+        ] {
+            assert_eq!(label(names, target).unwrap(), expected);
+        }
+        for (names, expected) in [
+            ("y_true,true_label", "candidates: true_label, y_true"),
+            ("gold,reference", "column 'label' not found"),
+        ] {
+            let error = label(names, TargetKind::Class).unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
+        }
+    }
+
+    #[test]
     fn copies_coordinates_and_other_categories_are_not_rivals() {
         for text in [
             "id,label,target,a\n1,0,0,1\n2,1,1.0,2\n",

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use fieldmark_api::challenges::{ChallengeSpec, SiteSpec};
-use fieldmark_node_data::{Form, alike};
+use fieldmark_node_data::{Form, ReadOptions, TableFile, alike};
 
 use crate::failure::Failure;
 
@@ -76,7 +76,9 @@ fn table(path: &Path, spec: &ChallengeSpec) -> anyhow::Result<Vec<SiteSpec>> {
             format!("file not found: {path}: --sites takes a CSV file or sizes such as 80,200,2000");
         return Err(Failure::not_found(message).into());
     }
-    let form = Form::read(path, "records").map_err(|error| Failure::new("invalid", error.to_string()))?;
+    let form = TableFile::new(path, &ReadOptions::default())
+        .form("records")
+        .map_err(|error| Failure::new("invalid", error.to_string()))?;
     let slices = spec.slice.iter().map(|slice| slice.name.as_str());
     let columns: Vec<&str> = COLUMNS.into_iter().chain(slices).collect();
     let known = |name: &String| columns.iter().any(|column| alike(column, name));

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use std::collections::BTreeMap;
 
-use fieldmark_node_data::{DataError, UsedColumns, View, pair, request_rows, standing_out};
+use fieldmark_node_data::{DataError, ReadOptions, TableFile, UsedColumns, View, pair, standing_out};
 use fieldmark_protocol::manifest::TEXT_PAIR;
 use serde_json::Value;
 
@@ -25,12 +25,14 @@ fn unread(path: &Path, error: &std::io::Error) -> Failure {
 }
 
 fn table(path: &Path, note: &dyn Fn(&str)) -> anyhow::Result<Vec<View>> {
-    let rows = request_rows(path, &UsedColumns::default(), None).map_err(|error| match error {
-        DataError::Width { .. } => {
-            anyhow::anyhow!("{error}; for one text per line, use the .txt extension")
-        }
-        error => error.into(),
-    })?;
+    let rows = TableFile::new(path, &ReadOptions::default())
+        .request(&UsedColumns::default(), None)
+        .map_err(|error| match error {
+            DataError::Width { .. } => {
+                anyhow::anyhow!("{error}; for one text per line, use the .txt extension")
+            }
+            error => error.into(),
+        })?;
     let lengths = rows.words.iter().map(|name| {
         let words = rows.rows.iter().filter_map(|(_, words)| words.get(name));
         (name.as_str(), words.map(String::len).sum())

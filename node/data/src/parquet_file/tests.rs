@@ -589,7 +589,9 @@ fn raw_tables_have_the_values_of_json_lines() {
     ];
     let names = r#"{"info": {"features": {"answer": {"names": ["A", "B"], "_type": "ClassLabel"}}}}"#;
     let (_dir, path) = noted(columns, writes, &[("huggingface", names)]);
-    let found = crate::raw_table(&path, &ReadOptions::default()).unwrap();
+    let found = crate::TableFile::new(&path, &ReadOptions::default())
+        .load()
+        .unwrap();
     assert_eq!(
         found.names,
         [
@@ -643,7 +645,8 @@ fn a_needed_column_that_cannot_be_read_is_an_error() {
         [ids().1, list()],
         &[],
     );
-    let error = crate::raw_table(&path, &ReadOptions::default())
+    let error = crate::TableFile::new(&path, &ReadOptions::default())
+        .load()
         .unwrap_err()
         .to_string();
     assert!(error.contains("column choices (bytes) is needed"), "{error}");

@@ -6,7 +6,7 @@ fn read(name: &str, text: &str) -> RawTable {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join(name);
     std::fs::write(&path, text).unwrap();
-    raw_table(&path, &ReadOptions::default()).unwrap()
+    TableFile::new(&path, &ReadOptions::default()).load().unwrap()
 }
 
 #[test]
@@ -53,7 +53,10 @@ fn refused(text: &str) -> String {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("data.csv");
     std::fs::write(&path, text).unwrap();
-    raw_table(&path, &ReadOptions::default()).unwrap_err().to_string()
+    TableFile::new(&path, &ReadOptions::default())
+        .load()
+        .unwrap_err()
+        .to_string()
 }
 
 #[test]
@@ -115,7 +118,9 @@ fn shards_and_marked_json_arrays_are_tables() {
     ] {
         std::fs::write(folder.path().join(name), text).unwrap();
     }
-    let found = raw_table(folder.path(), &ReadOptions::default()).unwrap();
+    let found = TableFile::new(folder.path(), &ReadOptions::default())
+        .load()
+        .unwrap();
     assert_eq!(found.rows, [["a", "x"], ["b", "y"]]);
     assert_eq!(
         read("sums.json", "\u{feff}[{\"question\":\"1+1?\"}]").rows,

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use tempfile::TempDir;
 
 use super::sheet::letters;
-use crate::{ReadOptions, Source, open_with, raw_table};
+use crate::{ReadOptions, Source, TableFile, open_with};
 
 const TICKETS: &str = "id|text|label\n1|card lost|card\n2|no parcel|post";
 /// Number formats by style: general, date and time, time, duration, percentage, leading zeros, a percent sign as a label.
@@ -117,7 +117,9 @@ fn raw(bytes: &[u8], sheet: Option<&str>) -> Result<(String, String), String> {
         sheet: sheet.map(str::to_owned),
         ..ReadOptions::default()
     };
-    let table = raw_table(&saved(bytes).1, &options).map_err(|error| error.to_string())?;
+    let table = TableFile::new(&saved(bytes).1, &options)
+        .load()
+        .map_err(|error| error.to_string())?;
     let mut lines = vec![table.names.join("|")];
     for row in &table.rows {
         let cells: Vec<&str> = row.iter().map(|cell| cell.as_str().unwrap_or_default()).collect();

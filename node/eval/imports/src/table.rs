@@ -12,7 +12,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use fieldmark_node_data::{ReadOptions, raw_table};
+use fieldmark_node_data::{ReadOptions, TableFile};
 use serde_json::Value;
 
 use crate::error::{ScoresError, list};
@@ -80,9 +80,10 @@ fn load(path: &Path, options: &Options) -> Result<Loaded, ScoresError> {
         ..options.reading.clone()
     };
     // Below lines such as `sep=;`, a header of model names is found only by its `id`.
-    let raw = raw_table(path, &reading).or_else(|error| {
+    let load = |options: &ReadOptions| TableFile::new(path, options).load();
+    let raw = load(&reading).or_else(|error| {
         let id = reading.id.clone().or_else(|| Some("id".to_owned()));
-        raw_table(path, &ReadOptions { id, ..reading }).map_err(|_| error)
+        load(&ReadOptions { id, ..reading }).map_err(|_| error)
     })?;
     let rows = raw
         .rows

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use fieldmark_node_data::{ReadOptions, alike, boolean, whole_number};
+use fieldmark_node_data::{LabelGroup, ReadOptions, alike, boolean, whole_number};
 use fieldmark_protocol::task::Extra;
 
 /// Most labels whose classes a note lists.
@@ -140,7 +140,7 @@ impl<'a> LabelRules<'a> {
 pub fn class_of_column<'c>(column: &str, classes: &'c [String]) -> Option<&'c String> {
     let column = plain(column);
     // The usual names of a label column say nothing about its values.
-    let is_specific = classes.len() == 2 && !["label", "target", "class", "y"].contains(&column.as_str());
+    let is_specific = classes.len() == 2 && !LabelGroup::Dataset.has(&column);
     let names = [
         is_specific.then_some(column.as_str()),
         column.strip_prefix("is"),

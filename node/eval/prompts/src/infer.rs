@@ -8,6 +8,7 @@ mod multiple_choice;
 mod names;
 mod patterns;
 
+use fieldmark_node_data::LabelGroup;
 use serde_json::Value;
 
 use crate::{
@@ -15,7 +16,7 @@ use crate::{
     record::{is_json, structured},
     task::made::{Asked, labels_in},
 };
-use names::{CATEGORIES, LABELS, LANGUAGES, SUMMARIES, alike, is_one_of};
+use names::{LANGUAGES, alike};
 
 /// The columns that the user selected.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -90,7 +91,7 @@ impl<'a> Data<'a> {
         if self.is_column_of(answer, "a JSON object", |value| is_json(&structured(value)))? {
             return Ok((self.json(asked, answer)?, note("JSON is compared with")));
         }
-        if is_one_of(&SUMMARIES, answer) {
+        if LabelGroup::Summary.has(answer) {
             return Ok((
                 Task::summaries_of(asked, answer),
                 note("summaries are compared with"),
@@ -326,7 +327,7 @@ fn invalid(record: &Record, detail: String) -> TaskError {
 }
 
 fn is_label_name(column: &str) -> bool {
-    is_one_of(&LABELS, column) || is_one_of(&CATEGORIES, column)
+    LabelGroup::Class.has(column) || LabelGroup::Category.has(column)
 }
 
 #[cfg(test)]

@@ -159,11 +159,11 @@ fn every_reader_knows_the_same_id_columns() {
     for name in crate::ID_NAMES {
         let (_dir, path) = csv(&format!("{name},a,target\n7,0.5,0\n8,1.5,1\n"));
         assert_eq!(crate::open(&path).unwrap().summary().columns, ["a"]);
-        assert_eq!(crate::sample_columns(&path, 9).unwrap().len(), 1);
+        let reading = options(|_| {});
+        let table = crate::TableFile::new(&path, &reading);
+        assert_eq!(table.features(9).unwrap().len(), 1);
         assert_eq!(
-            crate::request_rows(&path, &UsedColumns::default(), Some(1))
-                .unwrap()
-                .columns,
+            table.request(&UsedColumns::default(), Some(1)).unwrap().columns,
             ["a"]
         );
     }

@@ -1,5 +1,7 @@
 //! What the name of a column says about its content. Case, spaces and punctuation do not matter.
 
+use fieldmark_node_data::{LabelGroup, label_names};
+
 use crate::metric::lower_is_better;
 
 /// The meaning of a column, by its name.
@@ -35,19 +37,13 @@ pub(super) enum Role {
 }
 
 /// Whole names, separated by spaces.
-const NAMES: [(Role, &str); 12] = [
+const NAMES: [(Role, &str); 11] = [
     (Role::Id, "exampleid itemid record key"),
     (Role::Row, "index unnamed0 row rowid idx nr no number"),
     (Role::OtherId, "qid uid uuid"),
     (
         Role::Text,
         "text input question prompt sentence content query message userinput",
-    ),
-    (
-        Role::Target,
-        "label labels truth target answer expected gold reference class groundtruth correctanswer y ytrue actual \
-         truelabel trueclass trueanswer goldlabel goldanswer actuallabel correctlabel expectedlabel expectedanswer \
-         expectedoutput referenceanswer groundtruthlabel groundtruthanswer solution",
     ),
     (
         Role::Model,
@@ -145,6 +141,8 @@ pub(super) fn role(name: &str, requested: Option<&str>) -> (Role, Option<MetricN
         Role::Row
     } else if fieldmark_node_data::id_column(std::slice::from_ref(&whole)).is_some() {
         Role::Id
+    } else if !label_names(&[&whole], &[LabelGroup::Scores, LabelGroup::Explicit]).is_empty() {
+        Role::Target
     } else if let Some((role, _)) = NAMES.iter().find(|(_, names)| is_in(names, &whole)) {
         *role
     } else if last == "id" {

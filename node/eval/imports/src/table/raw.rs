@@ -5,7 +5,7 @@ mod plan;
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 
-use fieldmark_node_data::literal_tables;
+use fieldmark_node_data::TableFile;
 
 use super::names::plain;
 use super::{TableProblem, cell};
@@ -39,9 +39,8 @@ type Runs = BTreeMap<[String; 3], Run>;
 
 fn read_table(path: &Path, context: &Context<'_>) -> Result<FileRuns, ScoresError> {
     let (mut file, mut runs, mut failure) = (FileRuns::default(), Runs::new(), None);
-    for table in literal_tables(path, &context.options.reading, |names| {
-        context.is_header(path, names)
-    })? {
+    let source = TableFile::new(path, &context.options.reading);
+    for table in source.load_literal(|names| context.is_header(path, names))? {
         let rows = table
             .rows
             .into_iter()

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use fieldmark_node_data::{LabelGroup, label_names};
+
 use super::Data;
 use super::names::{
-    ANSWERS, CATEGORIES, CONTEXTS, COUNTS, EXPLANATIONS, INPUTS, LABELS, METADATA, OUTPUTS, PAIRS, QUESTIONS,
-    SUMMARIES, TEXTS_BY_KIND, alike, is_one_of,
+    CONTEXTS, COUNTS, EXPLANATIONS, INPUTS, METADATA, PAIRS, QUESTIONS, TEXTS_BY_KIND, alike, is_one_of,
 };
 use crate::{
     Record, TaskError,
@@ -13,7 +14,13 @@ use crate::{
 };
 
 /// Names of ground-truth columns, most explicit first.
-const TARGETS: [&[&str]; 5] = [&LABELS, &ANSWERS, &CATEGORIES, &OUTPUTS, &SUMMARIES];
+const TARGETS: [LabelGroup; 5] = [
+    LabelGroup::Class,
+    LabelGroup::Answer,
+    LabelGroup::Category,
+    LabelGroup::Output,
+    LabelGroup::Summary,
+];
 
 impl<'a> Data<'a> {
     /// The ground-truth column.
@@ -26,46 +33,65 @@ impl<'a> Data<'a> {
             .filter(|column| !choices.contains(column))
             .map(String::as_str)
             .collect();
-        let mut candidates = self.target_candidates(&free, choices);
+        let mut explicit = label_columns(&free, &[LabelGroup::Explicit]);
+        explicit.retain(|column| !is_target_name(column) && self.distinct(column) > 0);
+        // Names such as `y_true` come last, so that files keep the label that earlier releases found.
+        let target = match (self.usual_target(&free, choices, notes), explicit.as_slice()) {
+            (Err(error), _) if free.iter().any(|column| is_explicit(column)) => return Err(error),
+            (Err(_), [only]) => *only,
+            (Err(_), [_, _, ..]) => return Err(self.ambiguous_target(&explicit)),
+            (found, _) => found?,
+        };
+        explicit.retain(|column| *column != target);
+        notes.extend(outranked_note(target, &explicit));
+        Ok(target)
+    }
+
+    /// The ground-truth column by the names in [`TARGETS`], or else by its values.
+    fn usual_target(
+        &self,
+        free: &[&'a str],
+        choices: &[String],
+        notes: &mut Vec<String>,
+    ) -> Result<&'a str, TaskError> {
+        let mut candidates = self.target_candidates(free, choices);
         let Some(&first) = candidates.first() else {
             return Err(self.unclear("cannot detect the label column; select it with --label".to_owned()));
         };
-        let question = self.question_column(&free, &candidates);
+        let question = self.question_column(free, &candidates);
         if let Some(question) = question.filter(|_| choices.is_empty() && !is_explicit(first)) {
             // Beside questions, a column of any name may hold the answers.
             let is_answer = |column: &&str| {
                 let is_other = *column != question && !is_target_name(column) && !candidates.contains(column);
-                is_other && !self.pair(question, &free).shows(column) && self.is_free_text(column)
+                is_other && !self.pair(question, free).shows(column) && self.is_free_text(column)
             };
             let answers: Vec<&str> = free
                 .iter()
                 .copied()
                 .filter(is_answer)
-                .filter(|_| !is_one_of(&OUTPUTS, first))
+                .filter(|_| !LabelGroup::Output.has(first))
                 .collect();
             candidates.extend(answers);
         }
-        let is_outranked = |other: &&str| match (is_one_of(&CATEGORIES, other), is_one_of(&OUTPUTS, other)) {
-            (true, _) => is_one_of(&LABELS, first) || (is_one_of(&ANSWERS, first) && question.is_some()),
-            (_, true) => is_one_of(&ANSWERS, first),
-            _ => false,
-        };
+        let is_outranked =
+            |other: &&str| match (LabelGroup::Category.has(other), LabelGroup::Output.has(other)) {
+                (true, _) => {
+                    LabelGroup::Class.has(first) || (LabelGroup::Answer.has(first) && question.is_some())
+                }
+                (_, true) => LabelGroup::Answer.has(first),
+                _ => false,
+            };
         let (outranked, plausible): (Vec<&str>, Vec<&str>) = candidates.into_iter().partition(is_outranked);
         if plausible.len() > 1 {
             return Err(self.ambiguous_target(&plausible));
         }
-        if !outranked.is_empty() {
-            notes.push(format!(
-                "the ground truth is '{first}', not {}; use --label to change that",
-                listed(&outranked)
-            ));
-        }
+        notes.extend(outranked_note(first, &outranked));
         Ok(first)
     }
 
     /// The columns that may be the ground truth, without those that repeat an earlier one.
     fn target_candidates(&self, free: &[&'a str], choices: &[String]) -> Vec<&'a str> {
-        let mut found: Vec<&str> = TARGETS.iter().flat_map(|names| named(names, free)).collect();
+        let mut found: Vec<&str> = label_columns(free, &TARGETS);
         let longest = self.longest(free).filter(|_| self.stated.text.is_none());
         if found.is_empty() {
             // Whatever their names, columns with a few short texts that recur.
@@ -139,7 +165,7 @@ impl<'a> Data<'a> {
         }
         let longest = self.longest(&free);
         let is_other_role = |column: &str| {
-            let is_document = is_one_of(&SUMMARIES, column) && Some(column) == longest;
+            let is_document = LabelGroup::Summary.has(column) && Some(column) == longest;
             (is_target_name(column) && !is_document) || is_one_of(&EXPLANATIONS, column)
         };
         let prose: Vec<&str> = free
@@ -165,11 +191,11 @@ impl<'a> Data<'a> {
         let unused: Vec<&str> = prose.into_iter().filter(is_unused).collect();
         let mut rivals = vec![text];
         rivals.extend(unused.iter().filter(|other| self.is_rival(asked, text, other)));
-        if is_one_of(&LABELS, answer) && is_one_of(&QUESTIONS, text) && asked.other.is_none() {
+        if LabelGroup::Class.has(answer) && is_one_of(&QUESTIONS, text) && asked.other.is_none() {
             // The label may be a rating of the response.
             rivals.extend(
-                named(&ANSWERS, &free)
-                    .chain(named(&OUTPUTS, &free))
+                label_columns(&free, &[LabelGroup::Answer, LabelGroup::Output])
+                    .into_iter()
                     .filter(|column| self.is_prose(column)),
             );
         }
@@ -354,6 +380,11 @@ fn named<'a>(names: &[&str], columns: &[&'a str]) -> impl Iterator<Item = &'a st
         .flat_map(move |name| columns.iter().copied().filter(move |column| alike(column, name)))
 }
 
+/// The columns with a label name of these groups, most likely first.
+fn label_columns<'a>(columns: &[&'a str], groups: &[LabelGroup]) -> Vec<&'a str> {
+    named(&label_names(columns, groups), columns).collect()
+}
+
 /// Keeps only the preferred columns, if there are any.
 fn prefer(columns: &mut Vec<&str>, is_preferred: impl Fn(&str) -> bool) {
     if columns.iter().any(|column| is_preferred(column)) {
@@ -362,11 +393,11 @@ fn prefer(columns: &mut Vec<&str>, is_preferred: impl Fn(&str) -> bool) {
 }
 
 fn is_explicit(column: &str) -> bool {
-    is_one_of(&LABELS, column) || is_one_of(&ANSWERS, column)
+    LabelGroup::Class.has(column) || LabelGroup::Answer.has(column)
 }
 
 fn is_target_name(column: &str) -> bool {
-    TARGETS.iter().any(|names| is_one_of(names, column))
+    TARGETS.iter().any(|group| group.has(column))
 }
 
 /// 0 if the name says that a column is the input, 1 if it names a kind of text, and otherwise 2.
@@ -378,6 +409,15 @@ fn input_rank(column: &str) -> u8 {
     } else {
         2
     }
+}
+
+fn outranked_note(target: &str, others: &[&str]) -> Option<String> {
+    (!others.is_empty()).then(|| {
+        format!(
+            "the ground truth is '{target}', not {}; use --label to change that",
+            listed(others)
+        )
+    })
 }
 
 /// `'a' or 'b'`.

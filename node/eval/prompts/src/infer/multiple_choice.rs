@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use fieldmark_node_data::LabelGroup;
 use serde_json::Value;
 
-use super::names::{ANSWERS, CHOICE_PREFIXES, CHOICES, QUESTIONS, alike, is_one_of};
+use super::names::{CHOICE_PREFIXES, CHOICES, QUESTIONS, alike, is_one_of};
 use super::{Data, Inferred, invalid, is_label_name};
 use crate::{
     Record, Task, TaskError,
@@ -95,7 +96,7 @@ impl<'a> Data<'a> {
             })
         };
         if self.stated.label.is_some()
-            || !is_one_of(&ANSWERS, answer)
+            || !LabelGroup::Answer.has(answer)
             || !are_letters
             || self.records.iter().any(shows_letters)
         {

@@ -1,70 +1,11 @@
 //! The usual names of columns. Case, spaces, `-` and `_` do not matter.
 
-/// Whether two names differ only in case, spaces, `-` and `_`.
-pub(super) fn alike(one: &str, other: &str) -> bool {
-    fn plain(name: &str) -> impl Iterator<Item = char> {
-        let letters = name
-            .chars()
-            .filter(|character| !matches!(character, ' ' | '-' | '_'));
-        letters.map(|character| character.to_ascii_lowercase())
-    }
-    plain(one).eq(plain(other))
-}
+pub(super) use fieldmark_node_data::alike;
 
 pub(super) fn is_one_of(names: &[&str], column: &str) -> bool {
     names.iter().any(|name| alike(column, name))
 }
 
-/// Class labels that are the ground truth.
-pub(super) const LABELS: [&str; 6] = [
-    "label",
-    "labels",
-    "gold_label",
-    "true_label",
-    "label_text",
-    "label_name",
-];
-/// Class labels that may be the ground truth, or may only describe the record.
-pub(super) const CATEGORIES: [&str; 11] = [
-    "category",
-    "class",
-    "intent",
-    "sentiment",
-    "topic",
-    "type",
-    "tag",
-    "emotion",
-    "rating",
-    "stars",
-    "department",
-];
-/// Answers that are the ground truth.
-pub(super) const ANSWERS: [&str; 20] = [
-    "answer",
-    "answers",
-    "answer_key",
-    "answer_index",
-    "answer_idx",
-    "correct_answer",
-    "correct",
-    "correct_option",
-    "cop",
-    "target",
-    "gold",
-    "gold_answer",
-    "final_answer",
-    "ground_truth",
-    "expected",
-    "expected_answer",
-    "expected_output",
-    "reference",
-    "reference_answer",
-    "ideal",
-];
-/// Texts that may be the ground truth, or a model's output or a worked solution.
-pub(super) const OUTPUTS: [&str; 5] = ["output", "response", "completion", "json", "solution"];
-/// Reference summaries.
-pub(super) const SUMMARIES: [&str; 4] = ["summary", "highlights", "abstract", "tldr"];
 /// Texts that give the answer away, and are never part of a prompt.
 pub(super) const EXPLANATIONS: [&str; 11] = [
     "explanation",

@@ -32,6 +32,14 @@ fn check(rows: &[Value], title: &str, metric: &str, truth: &str) {
 }
 
 #[test]
+fn y_true_is_the_label_unless_a_usual_name_is_present() {
+    let alone = json!({"y_true": "Paris", "question": "?"});
+    check(&[alone], "question → y_true", "exact_match", "Paris");
+    let both = json!({"answer": "Lima", "y_true": "Paris", "question": "?"});
+    check(&[both], "question → answer", "exact_match", "Lima");
+}
+
+#[test]
 fn the_task_follows_from_the_data() {
     let rows = [
         json!({"id": 7, "label": "refund", "text": "x"}),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use fieldmark_node_data::{SampleColumn, sample_columns};
+use fieldmark_node_data::{ReadOptions, SampleColumn, TableFile};
 use fieldmark_protocol::manifest::Input;
 use serde::Deserialize;
 
@@ -74,7 +74,9 @@ pub(super) fn in_table(path: &Path) -> Result<Vec<Column>, PackageError> {
     if path.extension().is_some_and(|ending| ending == "json") {
         return stated(path);
     }
-    let columns = sample_columns(path, WORDS_MAX).map_err(|error| PackageError::Table(error.to_string()))?;
+    let columns = TableFile::new(path, &ReadOptions::default())
+        .features(WORDS_MAX)
+        .map_err(|error| PackageError::Table(error.to_string()))?;
     let column = |found: SampleColumn| Column {
         name: found.name,
         words: found.words.into_iter().collect(),

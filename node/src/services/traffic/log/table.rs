@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use fieldmark_node_data::{ReadOptions, TableStream, alike};
+use fieldmark_node_data::{ReadOptions, TableFile, TableStream, alike};
 use fieldmark_protocol::machine::Read;
 use fieldmark_results::traffic::{LISTED_MAX, ServedModel};
 use fieldmark_spool::Content;
@@ -66,7 +66,7 @@ impl LogReader {
             mapping: options.mapping.clone(),
             ..source.reading
         };
-        let table = TableStream::open(source.path, reading)?;
+        let table = TableFile::new(source.path, &reading).stream()?;
         if source.has_all_inputs {
             names.inputs = all_inputs(&table, &names, &known);
         }
