@@ -296,6 +296,7 @@ impl Workload {
                         dataset,
                         epsilon_max: self.plan.budget_epsilon,
                         mode: Default::default(),
+                        vendor_trust: false,
                     })),
                 }
             }),

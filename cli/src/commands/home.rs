@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use anyhow::Context as _;
-use fieldmark_api::challenges::{ChallengeDetail, ChallengeSeat};
-use fieldmark_api::consents::StoppedReport;
+use fieldmark_api::challenges::{ChallengeDetail, ChallengeSeat, Mode};
+use fieldmark_api::consents::{StoppedReport, TrustBasis};
+use fieldmark_api::series::Consents;
 use fieldmark_fl::seal;
 use fieldmark_ledger::identity;
 use fieldmark_node::home::{Endpoint, Home, InitOptions, Role};
@@ -103,13 +104,18 @@ pub(crate) fn trust(global: &Global, args: &Trust, out: &Output) -> anyhow::Resu
         ));
     }
     // A node that is not running checks its reports when it starts.
-    if let (TrustAction::Remove(_), Ok(endpoint)) = (&args.action, Endpoint::find(&dir)) {
+    if let (TrustAction::Remove(removal), Ok(endpoint)) = (&args.action, Endpoint::find(&dir)) {
         let client = Client::with_timeout(endpoint, &dir, events::WAIT_MAX);
         match client.post::<Vec<StoppedReport>>("trust/reload", &()) {
             Ok(stopped) => stopped
                 .iter()
                 .for_each(|report| out.note(&text::plain(&report.to_string()))),
             Err(error) => out.warning(&format!("cannot list the reports that this stopped: {error}")),
+        }
+        if removal.models_by
+            && let Err(error) = name_series(&client, out)
+        {
+            out.warning(&format!("cannot list the series that this affects: {error}"));
         }
     }
     if matches!(args.action, TrustAction::Remove(_)) && !policy.aggregators.is_empty() {
@@ -118,12 +124,28 @@ pub(crate) fn trust(global: &Global, args: &Trust, out: &Output) -> anyhow::Resu
     list(&policy, out)
 }
 
+/// Names the series whose trusted mode has ended, and those that keep it whoever is trusted.
+fn name_series(client: &Client, out: &Output) -> anyhow::Result<()> {
+    let found = client.get::<Consents>("consents")?;
+    for consent in found.consents.iter().filter(|consent| consent.follows) {
+        if let Some(notice) = super::series::ended_trust(consent) {
+            out.note(&notice);
+        } else if consent.mode == Mode::Trusted && consent.trust_basis != Some(TrustBasis::Vendors) {
+            let name = text::plain(&consent.name);
+            out.note(&format!(
+                "'{name}' stays in trusted mode, which you chose when joining, until you leave it."
+            ));
+        }
+    }
+    Ok(())
+}
+
 /// The consequence of `trust remove`.
 fn after_removal(authors: bool, models_by: bool) -> &'static str {
     match (authors, models_by) {
         (true, _) => "Their Python models can no longer run on your records in isolated mode.",
         (_, true) => {
-            "Later joins no longer select trusted mode for their models. Earlier joins keep their mode until you leave; \
+            "Series whose trusted mode rested on this switch to isolated mode, and their unsent reports are dropped; \
              see `fieldmark consents`."
         }
         _ => {

@@ -63,6 +63,12 @@ pub(super) fn describe(found: &JoinPreview, scope: &str) -> String {
         reveals(found),
         leaves(found),
     ]);
+    if !found.registration.is_empty() {
+        let lines = Vec::from_iter(found.registration.iter().map(|line| text::plain(line))).join("\n  ");
+        parts.push(format!(
+            "Found when the dataset was registered (known only to you)\n  {lines}"
+        ));
+    }
     match found.models.is_empty() {
         true => parts.push(NO_MODEL.to_owned()),
         false => parts.extend([mode(found), models(found)]),
@@ -160,7 +166,7 @@ fn reveals(found: &JoinPreview) -> String {
     format!(
         "Privacy guarantee per {unit}: ε = {} at δ = {:e} ({})\n  An attacker who sees everything can guess \
          whether a {unit} is in the data with at most {:.1}% accuracy (chance level: 50%).\n  The odds \
-         about a {unit} change by a factor of at most {:.2}, apart from rare events (δ = {:e}).",
+         about a {unit} change by a factor of at most {:.2}, apart from rare events (δ = {:e}).\n  {}",
         format_epsilon(reveals.epsilon),
         reveals.delta,
         text::plain(&reveals.neighbouring),
@@ -168,6 +174,7 @@ fn reveals(found: &JoinPreview) -> String {
         (reveals.right_guess_max * 1_000.0).ceil() / 10.0,
         (reveals.odds_factor * 100.0).ceil() / 100.0,
         reveals.delta,
+        found.accounting().join("\n  "),
     )
 }
 
@@ -318,9 +325,32 @@ mod tests {
             "company as a whole\n  The aggregators see",
             "As long as one aggregator you trust",
             "88.1% accuracy",
+            "Method: the general bound",
             "at most 7.39,",
             "net@1.0.0  ada (dddddddddddddddddddd)  onnx",
             "25.0% of the budget of data source 'wards' (ε = 4): 100.0% remaining before, 75.0% after",
+        ] {
+            assert!(text.contains(part), "{part:?} is missing from\n{text}");
+        }
+    }
+
+    #[test]
+    fn a_preview_names_its_method_earlier_spending_periods_and_the_findings_of_registration() {
+        let mut found = found();
+        found.registration = vec!["40 of its 100 persons were already known".to_owned()];
+        found.costs.as_mut().unwrap().period = Some(Period::Year);
+        found.reveals.rho = Some(0.125);
+        let earlier = json!({ "rho": 0.1, "epsilon": 2.15, "right_guess_max": 0.62 });
+        found.reveals.earlier = serde_json::from_value(earlier).unwrap();
+        fieldmark_node_core::privacy::exposure::allow_up_to(&mut found, 4.0);
+        let text = words(&found);
+        for part in [
+            "Rényi divergence bound for the charged ρ = 0.1250",
+            "these terms allow: ε = 4.00, and an attacker's accuracy is at most 69.3%",
+            "Earlier spending: ε = 2.15 for each record",
+            "Including earlier spending: ε = 4.6",
+            "periods add up",
+            "40 of its 100 persons",
         ] {
             assert!(text.contains(part), "{part:?} is missing from\n{text}");
         }

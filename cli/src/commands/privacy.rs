@@ -8,7 +8,8 @@ use fieldmark_accounting::reference::{self, Row};
 use fieldmark_accounting::spec::{self, AnyComposition};
 use fieldmark_accounting::{Bound, Method};
 use fieldmark_fl::privacy::meaning::Meaning;
-use fieldmark_fl::privacy::{Delta, Epsilon as Promise};
+use fieldmark_fl::privacy::{Delta, Epsilon as Promise, rho_limit};
+use fieldmark_node_core::privacy::attack;
 use serde_json::{Map, Value, json};
 
 use crate::args::privacy::{Calibrate, Check, Epsilon, Explain, Mechanisms, Privacy, PrivacyAction};
@@ -151,31 +152,82 @@ fn check(args: &Check, out: &Output) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Bounds on membership inference: the smaller of those from (ε, δ) and, if it is known, from ρ.
+#[derive(Clone, Copy)]
+struct AttackBounds {
+    general: Meaning,
+    rho: Option<f64>,
+}
+
+impl AttackBounds {
+    fn advantage_max(self) -> f64 {
+        let concentrated = self.rho.map_or(1.0, |rho| 2.0 * attack::accuracy_max(rho) - 1.0);
+        self.general.advantage_max().min(concentrated)
+    }
+
+    fn detection_max(self, false_alarm: f64) -> f64 {
+        let concentrated = self
+            .rho
+            .map_or(1.0, |rho| attack::true_positive_rate_max(rho, false_alarm));
+        self.general.detection_max(false_alarm).min(concentrated)
+    }
+
+    fn right_guess_max(self, prior: f64) -> f64 {
+        let concentrated = self.rho.map_or(1.0, |rho| attack::accuracy_max_at(rho, prior));
+        self.general.right_guess_max(prior).min(concentrated)
+    }
+}
+
 fn explain(args: &Explain, out: &Output) -> anyhow::Result<()> {
     let delta = Delta::new(args.delta)?;
-    let (epsilon, bound) = match args.epsilon {
-        Some(epsilon) => (Promise::new(epsilon)?.value(), None),
+    let (epsilon, bound, rho) = match args.epsilon {
+        Some(epsilon) => (Promise::new(epsilon)?.value(), None, None),
         None => {
-            let bound = finite(compose(&args.mechanisms)?.epsilon(delta))?;
-            (bound.epsilon, Some(bound))
+            let composition = compose(&args.mechanisms)?;
+            let bound = finite(composition.epsilon(delta))?;
+            (bound.epsilon, Some(bound), composition.rho())
         }
     };
-    let meaning = Meaning::of(epsilon, delta);
+    let meaning = AttackBounds {
+        general: Meaning::of(epsilon, delta),
+        rho,
+    };
+    let promise = args.epsilon.map(Promise::new).transpose()?;
+    let task_rho = promise.map(|epsilon| rho_limit(epsilon, delta).value());
     let value = json!({
         "epsilon": epsilon,
         "delta": delta.value(),
         "method": bound.map(|bound| bound.method.name()),
-        "odds_factor": meaning.odds_factor(),
+        "rho": rho,
+        "attack_method": rho.map_or("epsilon-delta", |_| attack::METHOD),
+        "task": task_rho.map(|rho| json!({"rho": rho, "right_guess_max": attack::accuracy_max(rho), "method": attack::METHOD})),
+        "odds_factor": meaning.general.odds_factor(),
         "advantage_max": meaning.advantage_max(),
         "detection_max": FALSE_ALARMS.map(|alarm| json!({"false_alarm": alarm, "detection": meaning.detection_max(alarm)})),
         "right_guess_max": PRIORS.map(|prior| json!({"prior": prior, "right": meaning.right_guess_max(prior)})),
     });
-    out.result(&value, || words(meaning, epsilon, delta, bound))
+    out.result(&value, || {
+        words(meaning, epsilon, delta, bound) + &task_rho.map(for_task).unwrap_or_default()
+    })
+}
+
+/// The tighter bound for a task that is charged this ρ.
+fn for_task(rho: f64) -> String {
+    format!(
+        "\n\nA Fieldmark task with this ε and δ also satisfies zCDP with ρ = {}. By the Rényi divergence bound, the attacker's \
+         accuracy at a prior of 50% is then at most {}.",
+        rounded_up(rho),
+        percent(attack::accuracy_max(rho))
+    )
+}
+
+/// Two decimals, rounded up unless the excess is a floating-point error.
+fn percent(share: f64) -> String {
+    format!("{:.2}%", (share * (1e4 - 1e-9)).ceil() / 100.0)
 }
 
 /// The meaning in sentences.
-fn words(meaning: Meaning, epsilon: f64, delta: Delta, bound: Option<Bound>) -> String {
-    let percent = |share: f64| format!("{:.2}%", share * 100.0);
+fn words(meaning: AttackBounds, epsilon: f64, delta: Delta, bound: Option<Bound>) -> String {
     let mut lines = vec![format!("ε = {}, δ = {:e}", rounded_up(epsilon), delta.value())];
     if let Some(bound) = bound {
         lines.push(format!(
@@ -187,7 +239,7 @@ fn words(meaning: Meaning, epsilon: f64, delta: Delta, bound: Option<Bound>) -> 
     lines.push(format!(
         "An attacker who sees all results and knows everything except whether one record was used can update their odds \
          about that record by a factor of at most {:.2}, apart from rare events (δ = {:e}).",
-        meaning.odds_factor(),
+        meaning.general.odds_factor(),
         delta.value()
     ));
     lines.push(format!(
@@ -211,6 +263,10 @@ fn words(meaning: Meaning, epsilon: f64, delta: Delta, bound: Option<Bound>) -> 
         ));
     }
     lines.push(String::new());
+    lines.push(match meaning.rho {
+Some(rho) => format!("Method: the Rényi divergence bound for zCDP with ρ = {}, or the general (ε, δ) bound where that is smaller.", rounded_up(rho)),
+None => "Method: the general bound for (ε, δ)-differential privacy.".to_owned(),
+});
     lines.push("These bounds hold for any attack and any auxiliary information. They do not say how likely an attack is.".to_owned());
     lines.join("\n")
 }
@@ -333,6 +389,19 @@ mod tests {
         assert_eq!(params["neighbouring"], json!("replace_one"));
         assert!(mechanism("gaussian,sigma").is_err());
         assert!(mechanism("gaussian,sigma=1,sigma=2").is_err());
+    }
+
+    #[test]
+    fn a_known_rho_tightens_the_explanation() {
+        let delta = Delta::new(1e-6).unwrap();
+        let general = Meaning::of(4.0, delta);
+        for (rho, accuracy, method) in [
+            (None, "98.21%", "Method: the general"),
+            (Some(0.3), "68.88%", "Method: the Rényi"),
+        ] {
+            let text = words(AttackBounds { general, rho }, 4.0, delta, None);
+            assert!(text.contains(accuracy) && text.contains(method), "{text}");
+        }
     }
 
     #[test]

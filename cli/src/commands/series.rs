@@ -4,7 +4,7 @@ use anyhow::Context as _;
 use fieldmark_api::boards::{Trend, TrendWindow};
 use fieldmark_api::budgets::format_epsilon;
 use fieldmark_api::challenges::{ChallengeDetail, Challenges};
-use fieldmark_api::consents::{ConsentRow, StoppedReport};
+use fieldmark_api::consents::{ConsentRow, StoppedReport, TrustBasis};
 use fieldmark_api::series::{Consents, SeriesRow, StoppedSeries};
 use fieldmark_protocol::task::Task;
 use serde::Deserialize;
@@ -65,8 +65,26 @@ pub(crate) fn consents(global: &Global, out: &Output) -> anyhow::Result<()> {
                 .iter()
                 .filter_map(|consent| consent.blocked.as_deref().map(text::plain)),
         );
+        lines.extend(found.consents.iter().filter_map(ended_trust));
         lines.join("\n") + &requests
     })
+}
+
+/// The notice for a running series whose trusted mode has ended.
+pub(super) fn ended_trust(consent: &ConsentRow) -> Option<String> {
+    if !consent.follows || consent.trust_basis != Some(TrustBasis::Withdrawn) {
+        return None;
+    }
+    let effect = match consent.kind.as_str() {
+        "campaign" => {
+            "Its features are computed again, and steps that then exceed their time or the budget are skipped"
+        }
+        _ => "Logged predictions no longer count, and windows that are too short for it are skipped",
+    };
+    Some(text::plain(&format!(
+        "'{}' continues in isolated mode, because a vendor of its models is not trusted. {effect}. To stop, run `fieldmark {} leave {}`.",
+        consent.name, consent.kind, consent.name
+    )))
 }
 
 /// `challenge list`, which includes feedback series, and `feedback list`.

@@ -132,6 +132,11 @@ impl<N: Neighbours> Composition<N> {
             .fold(0, |sum, (_, count)| sum.saturating_add(*count))
     }
 
+    /// ρ of zCDP, if every part has one.
+    pub fn rho(&self) -> Option<f64> {
+        self.total(Kind::rho)
+    }
+
     /// The least valid upper bound on ε at δ, and its method. Infinite beyond [`USES_MAX`] uses and
     /// where no method applies.
     pub fn epsilon(&self, delta: Delta) -> Bound {
@@ -164,7 +169,7 @@ impl<N: Neighbours> Composition<N> {
             floor: None,
             method,
         };
-        let rho = self.total(Kind::rho);
+        let rho = self.rho();
         let zcdp = rho.map(|rho| upper(epsilon_of_real(rho, delta), Method::Zcdp));
         let delta = delta.value();
         let exact = self.exact(delta);

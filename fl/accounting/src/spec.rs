@@ -166,6 +166,15 @@ impl AnyComposition {
         }
     }
 
+    /// ρ of zCDP; see [`Composition::rho`].
+    pub fn rho(&self) -> Option<f64> {
+        match self {
+            Self::AddRemove(composition) => composition.rho(),
+            Self::ReplaceOne(composition) => composition.rho(),
+            Self::ReplaceByZero(composition) => composition.rho(),
+        }
+    }
+
     /// The bounds of all methods; see [`Composition::bounds`].
     pub fn bounds(&self, delta: Delta) -> Vec<Bound> {
         match self {

@@ -141,7 +141,11 @@ impl From<Dataset> for ApprovedData {
             version: data.version,
             source: data.source,
             records: data.records,
-            persons: data.persons,
+            // Who was known already depends on other datasets, so it is not a term.
+            persons: data.persons.map(|persons| DatasetPersons {
+                known: None,
+                ..persons
+            }),
             reading: data.reading,
         }
     }

@@ -373,6 +373,9 @@ pub struct JoinCampaign {
     /// How the model is run on the records. Only head campaigns support `trusted`.
     #[serde(default, skip_serializing_if = "is_isolated")]
     pub mode: crate::challenges::Mode,
+    /// Whether trusted mode rests on `models_by` in the trust policy, and ends with that trust.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub vendor_trust: bool,
     /// Run every check, but do not join.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub dry_run: bool,

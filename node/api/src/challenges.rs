@@ -25,7 +25,7 @@ pub use plan::{
     StatisticRow, Verdict,
 };
 pub use preview::{
-    JoinPreview, PreviewWith, PreviewedModel, PreviewedSeat, ReportPart, ReportSize, Revealed,
+    JoinPreview, PreviewWith, PreviewedModel, PreviewedSeat, PrivacyLoss, ReportPart, ReportSize, Revealed,
 };
 pub use receipt::{Included, Proof, ShownReceipt};
 pub use spec::{ChallengeMistakes, ChallengeSpec, FeedbackSpec, Mistake, PinSpec, SliceSpec, Span};

@@ -21,6 +21,9 @@ pub struct ConsentRow {
     pub dataset: String,
     /// How the records are scored.
     pub mode: Mode,
+    /// What trusted mode rests or rested on; absent if the series was joined in isolated mode, or if that is unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trust_basis: Option<TrustBasis>,
     /// Whether it covers later windows; otherwise only those that were joined one by one.
     pub follows: bool,
     /// Upper bound on the total ε per record; absent if only the dataset's budget applies.
@@ -34,6 +37,30 @@ pub struct ConsentRow {
     /// Why the series cannot continue, such as an aggregator's revoked key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub blocked: Option<String>,
+}
+
+/// What trusted mode rests on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum TrustBasis {
+    /// The owner chose it when joining.
+    Explicit,
+    /// The trust policy lists the models' vendors under `models_by`.
+    Vendors,
+    /// It no longer does, so the series has switched to isolated mode.
+    Withdrawn,
+}
+
+impl TrustBasis {
+    /// The basis of a join; `None` in isolated mode.
+    #[must_use]
+    pub const fn of(mode: Mode, vendor_trust: bool) -> Option<Self> {
+        match mode {
+            Mode::Isolated => None,
+            Mode::Trusted if vendor_trust => Some(Self::Vendors),
+            Mode::Trusted => Some(Self::Explicit),
+        }
+    }
 }
 
 /// A report that was stopped before it was sent.

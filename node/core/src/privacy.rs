@@ -1,7 +1,9 @@
 //! Datasets and their budgets.
 
+pub mod attack;
 pub mod budgets;
 pub mod datasets;
+pub mod exposure;
 pub mod persons;
 pub mod populations;
 pub mod spending;

@@ -195,6 +195,7 @@ impl<'a> Joining<'a> {
             dataset: self.dataset.clone(),
             epsilon_max: self.args.epsilon_max,
             mode,
+            vendor_trust: mode == Mode::Trusted && !self.args.trust_models,
             dry_run,
         };
         let path = format!("campaigns/{}/join", self.campaign.summary.id);

@@ -385,6 +385,7 @@ impl<'a> Joining<'a> {
             ScoredSums {
                 isolation,
                 admission,
+                vendor_trust: !args.trust_models && args.scores.is_empty(),
                 ..scored
             },
             notes,

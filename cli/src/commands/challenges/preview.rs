@@ -8,6 +8,7 @@ use fieldmark_api::failure::Refusal;
 use fieldmark_fl::privacy::Relation;
 use fieldmark_node::private_eval::conformance::Findings;
 use fieldmark_node_core::aggregation::committee::UNCERTIFIED;
+use fieldmark_node_core::privacy::exposure;
 use fieldmark_node_core::series::contributor;
 use serde_json::{Value, json};
 
@@ -87,6 +88,11 @@ pub(super) fn preview(joining: &Joining<'_>, named: &Named) -> anyhow::Result<()
 
 /// Corrects the node's preview and its JSON for the options that only joining would store.
 fn apply_options(joining: &Joining<'_>, named: &Named, found: &mut JoinPreview, value: &mut Value) {
+    let limit = joining.args.epsilon_max.or(joining.args.budget);
+    if let Some(limit) = limit.filter(|_| joining.args.follow) {
+        exposure::allow_up_to(found, limit);
+        add_field(value, "reveals", &found.reveals);
+    }
     // The node knows the unit of privacy only of a registered dataset.
     let has_persons =
         joining.task.statistics.extra.per_person || joining.args.registration.reading.person.is_some();

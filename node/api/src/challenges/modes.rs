@@ -100,6 +100,9 @@ pub struct ScoredSums {
     /// The isolation level at which releases ran; absent if none did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub isolation: Option<IsolationLevel>,
+    /// Whether trusted mode rests on `models_by` in the trust policy, and ends with that trust.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub vendor_trust: bool,
     /// Counts for the owner.
     pub counts: LocalCounts,
 }

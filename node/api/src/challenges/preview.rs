@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use super::Mode;
-use crate::budgets::Price;
+use crate::budgets::{Price, format_epsilon};
 use crate::campaigns::Participant;
 use crate::failure::Refusal;
 
@@ -34,12 +34,18 @@ pub struct JoinPreview {
     /// How the records would be scored.
     #[serde(default)]
     pub mode: Mode,
+    /// Whether trusted mode rests on `models_by` in the trust policy, and ends with that trust.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub vendor_trust: bool,
     /// The isolation level at which the node runs models; absent before version 0.3.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub isolation: Option<IsolationLevel>,
     /// Warnings about the dataset, for its owner only.
     #[serde(default)]
     pub warnings: Vec<String>,
+    /// What registering the dataset found: known persons, dropped rows and warnings. For its owner only.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub registration: Vec<String>,
     /// Why the node would refuse to join a challenge. The other kinds report that in the dry run of their join request.
     pub refused: Option<Refusal>,
     /// The report that would leave this node.
@@ -77,6 +83,49 @@ pub struct JoinPreview {
     /// Most windows of the series that one person enters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub windows_per_person: Option<u32>,
+}
+
+impl JoinPreview {
+    /// The method of the attacker's bound, and how the privacy loss adds up, as sentences.
+    #[must_use]
+    pub fn accounting(&self) -> Vec<String> {
+        let reveals = &self.reveals;
+        let mut lines = vec![match reveals.rho {
+            Some(rho) => format!(
+                "Method: the Rényi divergence bound for the charged ρ = {:.4} of zero-concentrated differential privacy (zCDP).",
+                (rho * 1e4).ceil() / 1e4
+            ),
+            None => "Method: the general bound for (ε, δ)-differential privacy.".to_owned(),
+        }];
+        if let Some(series) = reveals.series {
+            lines.push(format!("For everything that these terms allow: {series}."));
+        }
+        match (reveals.earlier, reveals.with_earlier) {
+            (Some(earlier), Some(total)) if earlier.rho > 0.0 => {
+                let payer = if self.per_person {
+                    "the most affected person"
+                } else {
+                    "each record"
+                };
+                lines.push(format!(
+                    "Earlier spending: ε = {} for {payer}.",
+                    format_epsilon(earlier.epsilon)
+                ));
+                lines.push(format!(
+                    "Including earlier spending: {total}. If tasks were chosen because of earlier results, only the budget's limit is guaranteed."
+                ));
+            }
+            (Some(_), _) => lines.push("Earlier spending: none.".to_owned()),
+            (None, _) => {}
+        }
+        if self.costs.as_ref().is_some_and(|price| price.period.is_some()) {
+            lines.push(
+                "The budget starts again in each period, but the losses of different periods add up."
+                    .to_owned(),
+            );
+        }
+        lines
+    }
 }
 
 /// Size and contents of a report.
@@ -127,6 +176,43 @@ pub struct Revealed {
     pub odds_factor: f64,
     /// Maximum accuracy of a membership inference attack on one record, given a 50% prior.
     pub right_guess_max: f64,
+    /// How that is derived: `zcdp-renyi` from ρ, or `epsilon-delta`. Up to version 0.3.0 it is absent, and was the latter.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub method: Option<String>,
+    /// ρ of the charge.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rho: Option<f64>,
+    /// The loss of all windows or repeated rounds that the terms allow, if that is more.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub series: Option<PrivacyLoss>,
+    /// What the data source was charged before. In a population, the most of any person over all periods.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub earlier: Option<PrivacyLoss>,
+    /// The loss of the earlier charges and of everything that the terms allow.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub with_earlier: Option<PrivacyLoss>,
+}
+
+/// The privacy loss of several charges, rounded up.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct PrivacyLoss {
+    /// The sum of their ρ.
+    pub rho: f64,
+    /// ε at the task's δ.
+    pub epsilon: f64,
+    /// Maximum accuracy of a membership inference attack, given a 50% prior.
+    pub right_guess_max: f64,
+}
+
+impl std::fmt::Display for PrivacyLoss {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let epsilon = format_epsilon(self.epsilon);
+        let percent = (self.right_guess_max * 1_000.0).ceil() / 10.0;
+        write!(
+            f,
+            "ε = {epsilon}, and an attacker's accuracy is at most {percent:.1}%"
+        )
+    }
 }
 
 /// A model that would run on the data.

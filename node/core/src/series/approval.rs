@@ -5,6 +5,7 @@
 
 use fieldmark_api::approvals::{ApprovalRequest, ApprovalState, ApprovalTerms, ApprovedData};
 use fieldmark_api::challenges::{Mode, ScoredSums};
+use fieldmark_api::consents::TrustBasis;
 use fieldmark_ledger::batch::{self, Phase};
 use fieldmark_ledger::series::Series;
 use fieldmark_ledger::tasks::{self, TaskView};
@@ -115,9 +116,14 @@ fn is_standing(terms: &ApprovalTerms, consent: &Consent, window: u64) -> bool {
     terms.follows
         && consent.follows()
         && terms.record == consent.terms_of(window)
-        && (&terms.data.name, terms.mode, terms.epsilon_max)
-            == (&choice.dataset, choice.mode, choice.epsilon_max)
+        && (&terms.data.name, terms.epsilon_max) == (&choice.dataset, choice.epsilon_max)
+        && covers_mode(terms, consent, choice.mode)
         && consent.enrolment().is_none_or(|own| own.traffic == terms.traffic)
+}
+
+/// An approval of trusted mode also covers the isolated mode that replaces it when a vendor is no longer trusted.
+fn covers_mode(terms: &ApprovalTerms, consent: &Consent, mode: Mode) -> bool {
+    terms.mode == mode || mode == Mode::Isolated && consent.choice.basis == Some(TrustBasis::Withdrawn)
 }
 
 /// Refuses a report or a standing consent that needs an approval and has none. `dataset` is `None` while the consent is given.
@@ -133,8 +139,15 @@ pub(super) fn check(
     }
     // The dataset of a feedback series is created with its consent, and compared for each window.
     let is_enrolling = dataset.is_none() && consent.enrolment().is_some();
-    let data =
-        datasets::dataset(&ctx.view, dataset.unwrap_or(&consent.choice.dataset))?.map(ApprovedData::from);
+    // A charged report keeps its version, whatever has been registered since.
+    let charged = contributor::kept(&ctx.view, view.batch())?
+        .filter(contributor::Contribution::waits)
+        .and_then(|own| own.charged_data);
+    let data = match charged.filter(|data| dataset == Some(data.name.as_str())) {
+        Some(charged) => Some(*charged),
+        None => datasets::dataset(&ctx.view, dataset.unwrap_or(&consent.choice.dataset))?,
+    };
+    let data = data.map(ApprovedData::from);
     let covers = |Row { request, .. }: &Row| {
         let terms = &request.terms;
         let has_window = match terms.follows {
@@ -143,7 +156,7 @@ pub(super) fn check(
         };
         request.state == ApprovalState::Approved
             && has_window
-            && terms.mode == mode
+            && covers_mode(terms, consent, mode)
             && (is_enrolling || data.as_ref() == Some(&terms.data))
             && (!runs_models || terms.isolation <= Some(policy.sandbox.level()))
     };

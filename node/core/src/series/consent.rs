@@ -9,6 +9,7 @@
 use std::collections::BTreeSet;
 
 use fieldmark_api::challenges::Mode;
+use fieldmark_api::consents::TrustBasis;
 use fieldmark_fl::privacy::Rho;
 use fieldmark_ledger::series::{self, Series, SeriesKind};
 use fieldmark_ledger::tasks::{self, TaskView};
@@ -25,6 +26,7 @@ use crate::kernel::table::Table;
 use crate::series::{campaigns, contributor, feedback};
 
 mod archive;
+mod basis;
 mod listing;
 mod machine;
 mod migration;
@@ -85,6 +87,9 @@ pub(super) struct Choice {
     pub(super) scope: Scope,
     pub(super) dataset: String,
     pub(super) mode: Mode,
+    /// What trusted mode rests on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) basis: Option<TrustBasis>,
     /// Upper bound on the total ε of the series per record.
     pub(super) epsilon_max: Option<f64>,
 }
@@ -129,6 +134,9 @@ struct Tracked {
     /// Whether it became due under this consent.
     #[serde(default)]
     was_due: bool,
+    /// What trusted mode rests on, if the owner scored it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    basis: Option<TrustBasis>,
 }
 
 impl Tracked {
@@ -191,6 +199,7 @@ impl Consent {
         consent.load_archived(store, Some(view.task.window))?;
         consent.occasion = Occasion::OneWindow;
         consent.join(view);
+        consent.rest_on(&view.id, TrustBasis::of(mode, false));
         Ok(consent)
     }
 
@@ -207,6 +216,7 @@ impl Consent {
             window.due_at_ms = None;
             match self.tracked_mut(&window.task) {
                 Some(known) => {
+                    known.basis = window.basis;
                     (known.is_joined, known.skipped, known.rho) =
                         (window.is_joined, window.skipped, window.rho)
                 }
@@ -422,6 +432,7 @@ impl Consent {
             skipped: None,
             is_joined: false,
             was_due: false,
+            basis: None,
         });
     }
 

@@ -120,6 +120,10 @@ fn data(form: &ConsentForm, terms: Option<&ApprovalTerms>) -> Markup {
                 @if let Some(column) = &form.person_column { " The column " code { (column) } " identifies a person." }
             }
             @if let Some(sample) = form.preview.sample { p { "Known only to you: " (sample.describe(form.preview.per_person)) "." } }
+            @if !form.preview.registration.is_empty() {
+                p { "Found when the dataset was registered:" }
+                ul { @for line in &form.preview.registration { li { (line) } } }
+            }
             p.meta { "Version " code.hash { (data.version) } }
         }
     }
@@ -189,6 +193,7 @@ fn guarantee(preview: &JoinPreview, terms: Option<&ApprovalTerms>, is_protected:
         @for one in preview.costs.iter().chain(&preview.organisation) { (price(one)) }
         @if recurs(preview, terms) { p { strong { "These figures are for one window." } " Each further window adds to the privacy loss." } }
         @if let Some(limit) = terms.and_then(|terms| terms.epsilon_max) { p { "These terms allow up to " strong.nobreak { "ε = " (limit) } " in total." } }
+        @if is_protected { @for line in preview.accounting() { p { (line) } } }
     }
 }
 
@@ -244,6 +249,7 @@ fn models(preview: &JoinPreview, isolation: Option<IsolationLevel>) -> Markup {
         @if preview.mode == Mode::Isolated && preview.models.iter().any(|model| model.runtime.as_deref() == Some("python")) {
             p { "That does not hold for a Python model, which runs its own code: you must trust its vendor." }
         }
+        @if preview.vendor_trust { p { "Trusted mode rests on your trust in these vendors. If you remove it, unsent reports are dropped, and later ones use isolated mode." } }
         @if preview.mode == Mode::Trusted { p { "The models may already have run on this machine. This decision is about what leaves it." } }
         @if !preview.models.iter().all(is_release) { p { "Models marked “your own” run outside Fieldmark, which does not isolate them." } }
         @if let Some(level) = isolation {

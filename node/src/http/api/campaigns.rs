@@ -228,6 +228,7 @@ pub(crate) async fn join(
         dataset: join.dataset,
         epsilon_max: join.epsilon_max,
         mode: join.mode,
+        vendor_trust: join.vendor_trust,
     };
     handle
         .command(Command::Campaign(Request::Check(wish.clone())))

@@ -1,17 +1,18 @@
 //! The preview of joining a challenge, a feedback series or a campaign. Joins and charges nothing.
 
+use fieldmark_api::budgets::Price;
 use fieldmark_api::campaigns::Participant;
 use fieldmark_api::challenges::{
     JoinPreview, Mode, PreviewWith, PreviewedModel, PreviewedSeat, ReportPart, ReportSize, Revealed,
 };
 use fieldmark_api::failure::Refusal;
-use fieldmark_fl::privacy::meaning::Meaning;
-use fieldmark_fl::privacy::{Delta, Relation, epsilon_of};
+use fieldmark_fl::privacy::{Delta, Relation, Rho, epsilon_of};
 use fieldmark_fl::registry::Ranked;
 use fieldmark_ledger::series::Series;
 use fieldmark_ledger::{catalogue, identity};
 use fieldmark_node_core::aggregation::params;
 use fieldmark_node_core::io::{Command, CommandError, Dataset, SeriesCommand};
+use fieldmark_node_core::privacy::exposure;
 use fieldmark_node_core::series::contributor::Preview;
 use fieldmark_node_core::series::{campaigns, contributor};
 use fieldmark_node_core::specs::challenges::{protection, statistics};
@@ -64,9 +65,12 @@ pub(crate) async fn preview(
                 .ok()
                 .zip(Delta::new(task.privacy.delta()).ok());
             if let Some((rho, delta)) = cost.filter(|_| data.exceeds(task.statistics.records_max)) {
-                terms.reveals = reveals(task, epsilon_of(rho, delta))?;
+                terms.reveals = reveals(task, epsilon_of(rho, delta), Some(rho))?;
             }
             draw(node, &mut terms, task, data);
+        }
+        if let Some(price) = &preview.price {
+            exposure::add_spending(&node.store, &mut terms.reveals, price, 1)?;
         }
         Ok(Json(JoinPreview {
             challenge: found.challenge.id,
@@ -112,7 +116,7 @@ pub(crate) async fn campaign(
         let (costs, organisation) = contributor::prices(store, (view.id, round), &dataset, rho)?.unzip();
         let mut preview = JoinPreview {
             dataset,
-            reveals: reveals(round, campaigns::epsilon(campaign, rho))?,
+            reveals: reveals(round, campaigns::epsilon(campaign, rho), Some(rho))?,
             costs,
             organisation: organisation.flatten(),
             ..terms(node, view.id, round, mode)?
@@ -121,6 +125,9 @@ pub(crate) async fn campaign(
             for_tables(&mut preview, round, campaign.base().is_some());
         }
         data.iter().for_each(|data| draw(node, &mut preview, round, data));
+        if let Some(price) = &preview.costs {
+            exposure::add_spending(store, &mut preview.reveals, price, 1)?;
+        }
         Ok(Json(preview))
     })
     .await
@@ -153,9 +160,44 @@ fn for_tables(preview: &mut JoinPreview, round: &Task, is_additive: bool) {
 fn draw(node: &NodeHandle, preview: &mut JoinPreview, task: &Task, data: &Dataset) {
     preview.sampled = data.exceeds(task.statistics.records_max);
     preview.sample = persons::preview(node, (preview.task, task), data).ok().flatten();
+    preview.registration = registration(data);
     if data.persons.is_some() {
         for_persons(preview, task);
     }
+}
+
+/// What registering a dataset found.
+fn registration(data: &Dataset) -> Vec<String> {
+    let known = data
+        .persons
+        .and_then(|persons| persons.describe_known(&data.source));
+    let dropped = data.snapshot.as_ref().map_or(0, |snapshot| snapshot.dropped_rows);
+    let dropped =
+        (dropped > 0).then(|| format!("invalid rows that were dropped, and are in no report: {dropped}"));
+    known
+        .into_iter()
+        .chain(dropped)
+        .chain(data.warnings.iter().cloned())
+        .collect()
+}
+
+/// Adds the loss of a whole feedback series, and earlier spending. A request enters one window, but a person may enter several.
+pub(super) fn add_series_spending(
+    node: &NodeHandle,
+    preview: &mut JoinPreview,
+    task: &Task,
+    price: &Price,
+) -> Result<(), Failure> {
+    let windows = task
+        .windows_per_person()
+        .filter(|_| price.per_person)
+        .unwrap_or(1);
+    Ok(exposure::add_spending(
+        &node.store,
+        &mut preview.reveals,
+        price,
+        windows,
+    )?)
 }
 
 /// Makes a preview state the guarantee for a person.
@@ -196,15 +238,17 @@ pub(crate) fn terms(
         name: task.name.clone(),
         dataset: String::new(),
         mode,
+        vendor_trust: false,
         isolation: Some(node.runners.config().sandbox.level()),
         warnings: Vec::new(),
+        registration: Vec::new(),
         refused: None,
         leaves: leaves(task)?,
         committee: committee(store, task, &node.home.trust_now()?)?,
         eligibility: task.eligibility.name().to_owned(),
         eligible,
         min_batch: task.min_batch,
-        reveals: reveals(task, task.privacy.epsilon())?,
+        reveals: reveals(task, task.privacy.epsilon(), params::check(task).ok())?,
         shows,
         models: models.collect::<Result<_, _>>()?,
         costs: None,
@@ -288,16 +332,9 @@ fn committee(store: &dyn Read, task: &Task, trust: &TrustPolicy) -> Result<Vec<P
         .collect()
 }
 
-fn reveals(task: &Task, epsilon: f64) -> Result<Revealed, Failure> {
-    let delta = task.privacy.delta();
-    let meaning = Meaning::of(epsilon, Delta::new(delta).map_err(|e| invalid(&e))?);
-    Ok(Revealed {
-        epsilon,
-        delta,
-        neighbouring: params::relation(task).to_string(),
-        odds_factor: meaning.odds_factor(),
-        right_guess_max: meaning.right_guess_max(0.5),
-    })
+fn reveals(task: &Task, epsilon: f64, rho: Option<Rho>) -> Result<Revealed, Failure> {
+    let delta = Delta::new(task.privacy.delta()).map_err(|e| invalid(&e))?;
+    Ok(exposure::of_charge(epsilon, delta, rho, params::relation(task)))
 }
 
 /// What others can learn about a contributor as a whole, which the per-record guarantee does not cover.

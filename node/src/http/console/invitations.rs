@@ -87,6 +87,7 @@ pub(super) async fn join(visit: &Visit) -> Result<String, Failure> {
                 dataset: terms.data.name,
                 epsilon_max: terms.epsilon_max.unwrap_or_default(),
                 mode,
+                vendor_trust: false,
                 dry_run: false,
             };
             result_page(Box::pin(api::campaigns::join(node, record, Json(join))).await?)
@@ -160,6 +161,7 @@ async fn draft(visit: &Visit, invitation: &Invitation) -> Result<Draft, Failure>
                 dataset,
                 epsilon_max: (epsilon * 100.0).ceil() / 100.0,
                 mode,
+                vendor_trust: false,
             };
             handle
                 .command(Command::Campaign(Request::Check(wish.clone())))

@@ -9,6 +9,8 @@ use super::entry::{Action, Cause, Entry};
 
 const TRUST: &[u8] = b"audit/trust";
 const POLICY: &[u8] = b"audit/policy";
+/// How entries name the trust policy's `models_by`. Logs of earlier releases are searched for it.
+pub(crate) const MODELS_BY: &str = "authors whose releases run in trusted mode";
 
 /// The settings files of a data directory.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -51,11 +53,7 @@ pub(crate) fn log_trust(log: &mut Appender<'_>, now: &TrustPolicy, cause: &Cause
     let lists = [
         ("trusted aggregators", &before.aggregators, &now.aggregators),
         ("trusted authors of Python models", &before.authors, &now.authors),
-        (
-            "authors whose releases run in trusted mode",
-            &before.models_by,
-            &now.models_by,
-        ),
+        (MODELS_BY, &before.models_by, &now.models_by),
     ];
     for (list, before, now) in lists {
         for (change, identities) in [("removed from", before - now), ("added to", now - before)] {

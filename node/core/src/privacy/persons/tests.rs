@@ -208,3 +208,15 @@ fn what_cannot_be_read_counts_as_spent() {
         "budget"
     );
 }
+
+#[test]
+fn the_form_states_the_largest_charges_over_all_periods_without_holds() {
+    let mut books = Books::new(Some(Period::Year));
+    books.task(1, 8, &[1, 2]);
+    books.now = JANUARY_MS;
+    books.task(2, 5, &[2, 3]);
+    let held = books.terms(3, 2);
+    books.hold(&held, &[2]);
+    let charged = crate::privacy::exposure::charged(&books.store, NAME);
+    assert_eq!(charged.unwrap(), Some(tenths(13)));
+}

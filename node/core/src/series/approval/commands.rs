@@ -130,6 +130,7 @@ pub(in crate::series) fn request(ctx: &mut Context<'_>, application: Application
         let shown = row.view(&ctx.view, ctx.now)?;
         if shown.state == ApprovalState::Waiting {
             row.scored = scored;
+            row.request.form.preview.vendor_trust = form.preview.vendor_trust;
             row.save(ctx);
             return Ok(Ok(Reply::of(shown)));
         }
@@ -318,6 +319,7 @@ fn join(
                     order: None,
                 },
                 mode,
+                vendor_trust: form.preview.vendor_trust,
                 traffic: terms.traffic.clone(),
                 is_dry_run: false,
                 population: terms.data.persons.map(|_| terms.data.source.clone()),
@@ -331,6 +333,7 @@ fn join(
                 dataset,
                 epsilon_max,
                 mode,
+                vendor_trust: form.preview.vendor_trust,
             };
             campaigns::request(ctx, campaigns::Request::Join(wish))
         }

@@ -1,6 +1,7 @@
 //! A company in a campaign: it joins once, and its node takes part in every step until the ε that its owner allowed is used.
 
 use fieldmark_api::challenges::Mode;
+use fieldmark_api::consents::TrustBasis;
 use fieldmark_fl::budget::ChargeState;
 use fieldmark_fl::privacy::Rho;
 use fieldmark_ledger::campaigns::{self as ledger, CampaignView};
@@ -36,6 +37,9 @@ pub struct Enrolment {
     /// How the model is run on the records, in every step. Only head campaigns support trusted mode.
     #[serde(default)]
     pub mode: Mode,
+    /// Whether trusted mode rests on `models_by` in the trust policy, and ends with that trust.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub vendor_trust: bool,
 }
 
 /// This node's part in a campaign, if it takes part.
@@ -49,6 +53,7 @@ pub fn enrolment(store: &dyn Read, campaign: &RecordId) -> Result<Option<Enrolme
         dataset: choice.dataset,
         epsilon_max: choice.epsilon_max.unwrap_or(0.0),
         mode: choice.mode,
+        vendor_trust: choice.basis == Some(TrustBasis::Vendors),
     }))
 }
 
@@ -101,7 +106,16 @@ pub(super) fn join(ctx: &mut Context<'_>, wish: &Enrolment, is_dry_run: bool) ->
     };
     let wish = &Enrolment { mode, ..wish.clone() };
     if let Some(before) = enrolment(&ctx.view, &wish.campaign)? {
-        if before == *wish {
+        if (&before.dataset, before.epsilon_max, before.mode) == (&wish.dataset, wish.epsilon_max, mode) {
+            // An explicit choice replaces the trust in the vendor, but never the reverse.
+            if before.vendor_trust
+                && !wish.vendor_trust
+                && !is_dry_run
+                && let Some(mut consent) = CONSENTS.get(&ctx.view, view.id.as_bytes())?
+            {
+                consent.choice.basis = Some(TrustBasis::Explicit);
+                consent.give(ctx, &view.campaign.round);
+            }
             return Ok(Ok(Reply::Joined));
         }
         let message = format!(
@@ -135,7 +149,8 @@ pub(super) fn join(ctx: &mut Context<'_>, wish: &Enrolment, is_dry_run: bool) ->
         return refuse_with("refused", message, Remedy::IsolatedMode);
     }
     let (consent, first) = consent_to(&ctx.view, &view, wish)?;
-    let consent = consent.previewed(is_dry_run);
+    let mut consent = consent.previewed(is_dry_run);
+    consent.choice.basis = TrustBasis::of(mode, wish.vendor_trust);
     let data = or_refuse!(suited(ctx, &consent, &first)?);
     or_refuse!(payable(ctx, &view, wish, &data)?);
     if let Some(error) = own_log::silence(ctx)? {
@@ -167,6 +182,7 @@ pub(in crate::series) fn consent_to(
         scope: Scope::Campaign,
         dataset: wish.dataset.clone(),
         mode: wish.mode,
+        basis: None,
         epsilon_max: Some(wish.epsilon_max),
     };
     Ok((Consent::new(store, &first, choice)?, first))

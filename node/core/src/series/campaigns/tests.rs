@@ -144,6 +144,7 @@ fn enrolled() -> (Node, RecordId, Vec<RecordId>) {
         dataset: "july".into(),
         epsilon_max: epsilon(&campaign, Cost::of(&campaign).unwrap().total()) + 0.01,
         mode: Mode::Isolated,
+        vendor_trust: false,
     };
     node.command(Command::Campaign(Request::Join(wish))).unwrap();
     let steps = (0..2).map(|window| {

@@ -155,6 +155,7 @@ pub fn list(store: &dyn Read) -> Result<Vec<ConsentRow>, StoreError> {
             kind: kind.to_owned(),
             operator: consent.operator,
             mode: consent.choice.mode,
+            trust_basis: consent.choice.basis,
             follows,
             budget: consent.choice.epsilon_max,
             epsilon_spent: consent.epsilon(spent),

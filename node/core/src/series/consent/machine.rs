@@ -43,6 +43,8 @@ pub(crate) struct Consents {
     drop_at_ms: u64,
     /// The series that have been logged as blocked since the start.
     blocked: BTreeSet<RecordId>,
+    /// The trust policy's `models_by` at the last tick.
+    vendors: BTreeSet<PublicKey>,
 }
 
 impl Consents {
@@ -102,6 +104,10 @@ impl Consents {
         if std::mem::take(&mut self.needs_expiry) {
             crate::series::approval::release_expired(ctx)?;
         }
+        if self.vendors != ctx.shared.policy.trust.models_by {
+            self.vendors.clone_from(&ctx.shared.policy.trust.models_by);
+            self.due_at_ms = 0;
+        }
         if self.due_at_ms <= ctx.now {
             (self.operators, self.sampled, self.due_at_ms) = (BTreeSet::new(), Vec::new(), u64::MAX);
             let mut all = CONSENTS.all(&ctx.view)?;
@@ -130,6 +136,7 @@ impl Consents {
         mut consent: Consent,
     ) -> Result<(), StoreError> {
         let before = consent.clone();
+        consent.isolate_if_distrusted(ctx)?;
         match self.is_tracked {
             true => consent.track_arrived(&ctx.view, &self.arrived)?,
             false => consent.track(&ctx.view)?,
@@ -281,6 +288,7 @@ pub(in crate::series) fn following(
         scope: Scope::Challenge(challenge),
         dataset: dataset.to_owned(),
         mode: Mode::Isolated,
+        basis: None,
         epsilon_max: Some(epsilon_max),
     };
     let mut consent = Consent::new(&ctx.view, &view, choice)?;

@@ -90,14 +90,19 @@ pub(crate) fn migrate(ctx: &mut Context<'_>) -> Result<(), StoreError> {
                         left.add(&view);
                         left.save(ctx);
                     }
-                    _ => Consent::single(&ctx.view, &view, &own.dataset, own.mode)?.save(ctx),
+                    _ => {
+                        let mut single = Consent::single(&ctx.view, &view, &own.dataset, own.mode)?;
+                        single.rest_on(&view.id, None);
+                        single.save(ctx);
+                    }
                 }
             }
         }
         writes.put(Column::Meta, MIGRATED, b"1".to_vec());
     }
     ctx.persist(writes);
-    apply_logged_leaves(ctx)
+    apply_logged_leaves(ctx)?;
+    super::basis::infer(ctx)
 }
 
 /// Ends the consents that the owner left during a rollback. Release 0.2.0 deletes its row of a feedback series or campaign on

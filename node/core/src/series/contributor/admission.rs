@@ -3,15 +3,13 @@
 use fieldmark_api::budgets::format_epsilon;
 use fieldmark_api::challenges::Mode;
 use fieldmark_fl::privacy::{Delta, Rho, epsilon_of};
-use fieldmark_fl::registry::KindInfo;
 use fieldmark_ledger::batch::{self as ledger_batch, Phase};
 use fieldmark_ledger::catalogue;
 use fieldmark_ledger::tasks::{ChallengeView, TaskView};
 use fieldmark_protocol::PublicKey;
-use fieldmark_protocol::campaign::NO_RELEASE;
 use fieldmark_protocol::membership::Rejection;
 use fieldmark_protocol::release::Release;
-use fieldmark_protocol::task::{ColumnKind, Eligibility, Extra, SKEW_MS, ScoreKind, Task};
+use fieldmark_protocol::task::{Eligibility, SKEW_MS, ScoreKind, Task};
 use fieldmark_results::Remedy;
 
 use super::{Payer, State, available_ms, charge, free_at, kept, under_way};
@@ -26,6 +24,11 @@ use crate::registry::lifecycle::phase_name;
 use crate::series::consent::{Choice, Consent, Scope};
 use crate::series::restore;
 use crate::{aggregation::member, privacy::datasets, series::campaigns, series::feedback};
+
+mod fit;
+
+use fit::fits;
+pub use fit::{fitting, has_column, measurable, target};
 
 type Verdict<T> = Result<T, CommandError>;
 
@@ -47,6 +50,9 @@ pub(in crate::series) fn may_report(
     let (store, task) = (&ctx.view, &view.task);
     or_refuse!(consent.objection(store, view)?.map_or(Ok(()), no));
     or_refuse!(takes_unlabelled(task).and_then(|()| allowed(ctx, task)));
+    if mode == Mode::Trusted {
+        or_refuse!(consent.check_basis(ctx, view)?);
+    }
     // Only a consent to the whole series takes its windows or steps into trusted mode.
     let is_agreed = mode == Mode::Isolated || mode == consent.choice.mode;
     or_refuse!(match consent.choice.scope {
@@ -136,10 +142,6 @@ fn payable(ctx: &Context<'_>, view: &TaskView, payer: &Payer) -> Checked<Rho> {
 fn registered(ctx: &Context<'_>, dataset: &str) -> Checked<Dataset> {
     let missing = CommandError::new("not-found", format!("dataset '{dataset}' not found"));
     Ok(datasets::dataset(&ctx.view, dataset)?.ok_or_else(|| missing.with(Remedy::AddDataset)))
-}
-
-fn fits(task: &Task, data: &Dataset, mode: Mode) -> Verdict<()> {
-    fitting(task, data, mode).and_then(|()| has_columns(task, data))
 }
 
 /// The dataset of a standing consent, if it can be given.
@@ -447,136 +449,6 @@ fn eligible(ctx: &Context<'_>, TaskView { id, task, .. }: &TaskView) -> Checked<
     })
 }
 
-/// Whether the data has the columns of the task's contract. Only their names count, never their values.
-fn has_columns(task: &Task, data: &Dataset) -> Verdict<()> {
-    let contract = task
-        .statistics
-        .extra
-        .contract
-        .iter()
-        .filter(|_| task.recurrence.is_none());
-    let missing: Vec<&str> = contract
-        .flat_map(|contract| &contract.columns)
-        .filter(|column| !has_column(data, &column.name, column.kind))
-        .map(|column| column.name.as_str())
-        .collect();
-    if missing.is_empty() {
-        return Ok(());
-    }
-    let message = format!(
-        "dataset '{}' lacks the data contract's columns {missing:?}",
-        data.name
-    );
-    no_with(message, Remedy::MapColumns)
-}
-
-/// Whether a dataset has a column, ignoring case, spaces, `-` and `_`. True if its column names were not recorded.
-#[must_use]
-pub fn has_column(data: &Dataset, name: &str, kind: ColumnKind) -> bool {
-    let plain = |name: &str| name.replace([' ', '-', '_'], "").to_lowercase();
-    let (wanted, mut names) = (
-        plain(name),
-        data.columns.iter().chain(data.attributes.iter().flatten()),
-    );
-    let is_unrecorded =
-        data.attributes.is_none() || data.kind == "table" && data.columns.len() as u64 != data.features;
-    is_unrecorded || data.kind == "texts" && kind == ColumnKind::Text || names.any(|own| plain(own) == wanted)
-}
-
-/// Whether the data has what the task measures.
-///
-/// # Errors
-/// `refused` with what does not fit.
-pub fn fitting(task: &Task, data: &Dataset, mode: Mode) -> Result<(), CommandError> {
-    let (slices, extra) = (&task.statistics.slices, &task.statistics.extra);
-    let has_label = extra.target_range.is_some() || extra.contract.iter().any(|one| !one.classes.is_empty());
-    // Prompts read their own columns. Scores from a file need no labels, and nor do statistics of columns alone.
-    if task.statistics.releases == [NO_RELEASE] && !has_label
-        || mode == Mode::Trusted && extra.needs_only_scores() && task.training.is_none()
-    {
-        return has_slices((slices, extra), data);
-    }
-    measurable((slices, extra), data)
-}
-
-/// Whether the data has these slices, and labels that the score compares with.
-///
-/// # Errors
-/// `refused` with what it lacks.
-pub fn measurable((slices, extra): (&[String], &Extra), data: &Dataset) -> Result<(), CommandError> {
-    has_slices((slices, extra), data).and_then(|()| answering(extra, data))
-}
-
-fn has_slices((slices, extra): (&[String], &Extra), data: &Dataset) -> Verdict<()> {
-    let lacking = data
-        .slices
-        .iter()
-        .zip(&data.slice_records)
-        .find(|(slice, records)| slices.contains(slice) && **records < data.records);
-    if let Some((slice, records)) = lacking.filter(|_| !extra.missing_views) {
-        return no(format!(
-            "the task requires every record in every slice, but only {records} of the dataset's {} records have a view \
-                 in '{slice}'",
-            data.records
-        ));
-    }
-    let missing: Vec<&String> = slices.iter().filter(|s| !data.slices.contains(s)).collect();
-    if !missing.is_empty() {
-        return no(format!(
-            "the dataset is missing the task's slices {missing:?}; it has {:?}",
-            data.slices
-        ));
-    }
-    Ok(())
-}
-
-/// What labels a task compares with, as [`Dataset::target`] names it.
-#[must_use]
-pub fn target(extra: &Extra) -> &'static str {
-    match extra.score {
-        ScoreKind::Preference => "preference",
-        _ if extra.target_range.is_some() => "value",
-        _ => KindInfo::of(extra).map_or("class", |info| info.name),
-    }
-}
-
-/// Whether the data's labels are what the task's score compares with. What notes of old do not tell is left
-/// to the evaluation.
-fn answering(extra: &Extra, data: &Dataset) -> Verdict<()> {
-    let needed = target(extra);
-    let is_text = (needed, data.target.as_str()) == ("class", "text");
-    if !data.target.is_empty() && data.target != needed && !is_text {
-        return no_with(
-            format!(
-                "the task's metric '{}' requires labels of type {needed}, but dataset '{}' has labels of type {}",
-                extra.metric(),
-                data.name,
-                data.target
-            ),
-            Remedy::SetTarget {
-                target: needed.into(),
-            },
-        );
-    }
-    let lacks = |name: &&&str| {
-        let attributes = data.attributes.as_ref();
-        attributes.is_some_and(|known| !known.iter().any(|held| held == **name))
-    };
-    if extra.score == ScoreKind::Preference
-        && let Some(missing) = ["a", "b"].iter().find(lacks)
-    {
-        return no_with(
-            format!(
-                "the task compares pairs of models, but dataset '{}' has no attribute '{missing}' to identify one model of \
-                 each pair",
-                data.name
-            ),
-            Remedy::NamePairColumns,
-        );
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -630,34 +502,5 @@ mod tests {
             }];
             assert_eq!(supports_window(&task, Mode::Trusted).is_ok(), is_supported);
         }
-    }
-
-    #[test]
-    fn a_preference_needs_preferences_and_the_two_models_they_are_about() {
-        let mut task = Task::example();
-        let refused =
-            |task: &Task, data: &Dataset| fitting(task, data, Mode::Isolated).map_err(|e| e.message);
-        let mut data = Dataset {
-            name: "chats".into(),
-            slices: task.statistics.slices.clone(),
-            target: "class".into(),
-            attributes: Some(vec!["a".into()]),
-            ..Dataset::default()
-        };
-        assert_eq!(refused(&task, &data), Ok(()));
-        task.statistics.extra.score = ScoreKind::Preference;
-        let remedy = fitting(&task, &data, Mode::Isolated).unwrap_err().remedy.unwrap();
-        assert_eq!(
-            *remedy,
-            Remedy::SetTarget {
-                target: "preference".into()
-            }
-        );
-        data.target = "preference".into();
-        assert!(refused(&task, &data).unwrap_err().contains("no attribute 'b'"));
-        data.attributes = Some(vec!["a".into(), "b".into()]);
-        assert_eq!(refused(&task, &data), Ok(()));
-        data.attributes = None;
-        assert_eq!(refused(&task, &data), Ok(()));
     }
 }

@@ -372,6 +372,7 @@ fn a_second_task_starts_at_the_planned_end_of_the_first() {
 
 fn scored(node: &Node, version: &str, values: &[u64]) -> Command {
     let scored = ScoredSums {
+        vendor_trust: false,
         admission: None,
         isolation: None,
         task: tasks::tasks(node.store())
@@ -466,4 +467,26 @@ fn a_report_is_in_the_audit_log_before_it_leaves_and_only_once() {
     taking.connect();
     taking.sends(CLOSES_AT_MS).unwrap();
     assert_eq!(reports(&taking), logged);
+}
+
+#[test]
+fn removing_the_trust_in_a_vendor_drops_the_scored_sums_that_rest_on_it() {
+    for (vendor_trust, state) in [(true, "failed"), (false, "charged")] {
+        let mut node = joined();
+        let without = node.options.policy.trust.clone();
+        let mut with = without.clone();
+        with.models_by.insert(node.options.keys.identity.public());
+        node.command(Command::Trust(with)).unwrap();
+        let mut command = scored(&node, "1", &[40, 30]);
+        if let Command::Series(SeriesCommand::JoinScored { scored, .. }) = &mut command {
+            scored.vendor_trust = vendor_trust;
+        }
+        node.command(command).unwrap();
+        node.command(Command::Trust(without)).unwrap();
+        assert_eq!(contributions(node.store()).unwrap()[0].name(), state);
+        let filter = crate::privacy::budgets::filter(node.store(), "july")
+            .unwrap()
+            .unwrap();
+        assert_eq!(filter.spent() == Rho::ZERO, vendor_trust);
+    }
 }

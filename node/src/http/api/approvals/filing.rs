@@ -10,6 +10,7 @@ use fieldmark_ledger::campaigns::CampaignView;
 use fieldmark_ledger::identity;
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_node_core::io::{Dataset, SeriesCommand};
+use fieldmark_node_core::privacy::exposure;
 use fieldmark_node_core::series::approval::Application;
 use fieldmark_node_core::series::campaigns::Enrolment;
 use fieldmark_node_core::series::feedback::stand_in;
@@ -95,6 +96,10 @@ pub(crate) async fn draft_challenge(
     let Json(mut shown) =
         preview::preview(handle.clone(), Path(found.challenge.id.to_string()), Query(with)).await?;
     shown.isolation = own_level.unwrap_or(shown.isolation);
+    shown.vendor_trust = join.scored.as_ref().is_some_and(|scored| scored.vendor_trust);
+    if let Some(limit) = join.epsilon_max {
+        exposure::allow_up_to(&mut shown, limit);
+    }
     let terms = ApprovalTerms {
         send_data_to: remote.map(|remote| remote.hosts.clone()).unwrap_or_default(),
         ..terms("challenge", &shown, &data, join.epsilon_max)
@@ -191,7 +196,9 @@ pub(crate) async fn draft_campaign(
         mode,
     };
     let data = private_eval::find(handle, &wish.dataset)?;
-    let Json(shown) = preview::campaign(handle.clone(), Path(view.id.to_string()), Query(with)).await?;
+    let Json(mut shown) = preview::campaign(handle.clone(), Path(view.id.to_string()), Query(with)).await?;
+    shown.vendor_trust = wish.vendor_trust;
+    exposure::allow_up_to(&mut shown, wish.epsilon_max);
     let terms = terms("campaign", &shown, &data, Some(wish.epsilon_max));
     let outcome = campaign_outcome(handle, &view.campaign)?;
     let scope = format!(

@@ -38,6 +38,7 @@ impl Company {
             dataset: "july".into(),
             epsilon_max,
             mode,
+            vendor_trust: false,
         }
     }
 
@@ -309,6 +310,7 @@ fn trusted_mode_needs_a_head_the_policy_and_an_enrolment() {
     let mut company = Company::new(|_| {});
     let (task, _) = company.open(&company.round(0));
     let scored = ScoredSums {
+        vendor_trust: false,
         admission: None,
         isolation: None,
         task,
@@ -365,4 +367,32 @@ fn a_task_that_only_claims_to_be_a_step_does_not_make_a_company_leave() {
     task.statistics.slices = vec!["other".into()];
     let (_, trial) = company.open(&task);
     assert!(trial.is_none() && company.is_enrolled());
+}
+
+#[test]
+fn a_campaign_continues_in_isolated_mode_without_the_trust_that_it_rested_on() {
+    for (is_explicit, mode) in [(false, Mode::Isolated), (true, Mode::Trusted)] {
+        let mut company = Company::new(|_| {});
+        let without = company.node.options.policy.trust.clone();
+        let mut with = without.clone();
+        with.models_by.insert(company.node.options.keys.identity.public());
+        let wish = Enrolment {
+            vendor_trust: true,
+            ..company.wish(Mode::Trusted, 10.0)
+        };
+        let join = Command::Campaign(Request::Join(wish));
+        let refused = company.node.command(join.clone()).unwrap_err();
+        assert!(refused.message.contains("trusted mode has ended"));
+        company.node.command(Command::Trust(with)).unwrap();
+        company.node.command(join).unwrap();
+        if is_explicit {
+            company.join(Mode::Trusted, 10.0).unwrap();
+        }
+        company.node.command(Command::Trust(without)).unwrap();
+        company.report(0);
+        assert_eq!(
+            contributor::contributions(company.node.store()).unwrap()[0].mode,
+            mode
+        );
+    }
 }

@@ -40,6 +40,7 @@ fn wish(campaign: RecordId) -> Enrolment {
         dataset: "july".into(),
         epsilon_max: 4.0,
         mode: Mode::Trusted,
+        vendor_trust: false,
     }
 }
 

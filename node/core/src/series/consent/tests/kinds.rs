@@ -20,6 +20,7 @@ use crate::replication::membership;
 use crate::{NodeCore, compute};
 
 mod approvals;
+mod vendors;
 
 const KINDS: [&str; 4] = ["single", "challenge", "feedback", "campaign"];
 /// The states of a report, from before its window until just before its upload.
@@ -90,6 +91,7 @@ impl Company {
                 dataset,
                 epsilon_max,
                 mode,
+                vendor_trust: false,
             })),
         };
         let company = Self {

@@ -54,6 +54,7 @@ fn assert_refused(node: &mut Node, task: RecordId, cause: &str) {
         assert_eq!(preview.refusal.as_ref(), Some(&error));
     }
     let scored = ScoredSums {
+        vendor_trust: false,
         admission: None,
         isolation: None,
         task,
