@@ -26,6 +26,7 @@ _DESCRIPTION_KEY = "fieldmark.conversion"
 # A manifest has a size limit. Categories that it lists only to report unknown ones are omitted beyond this.
 _CATEGORY_BYTES_MAX = 100_000
 _SAMPLE_ROWS_MAX = 1000
+STORES_ROWS = "the model stores rows of its training data, which anyone who has the package can read"
 
 
 @dataclass
@@ -79,6 +80,16 @@ def column_names(model: Any) -> list[str] | None:
     return [str(name) for name in names]
 
 
+def stores_rows(model: Any) -> bool:
+    """Returns whether any part of a model keeps training rows, as SVMs, nearest neighbours and Gaussian processes do."""
+    if isinstance(model, list | tuple):
+        return any(stores_rows(part) for part in model)
+    if not hasattr(model, "get_params") and not hasattr(model, "calibrators") or isinstance(model, type):
+        return False
+    parts = getattr(model, "__dict__", {})
+    return any(name in parts for name in ("support_vectors_", "_fit_X", "X_fit_", "X_train_")) or stores_rows([*parts.values()])
+
+
 def _adapted(model: Any) -> Any:
     is_native = type(model).__name__ == "Booster" and not isinstance(model, trees.Booster)
     return trees.Booster(model) if is_native else getattr(model, "best_estimator_", model)
@@ -122,6 +133,7 @@ def _attempt(model: Any, graph: Graph, features: list[Feature], run: Runner, sam
         outputs["variable"] = (graph.add("Reshape", outputs["variable"][0], [-1, width]), graph.dtype, [width])
         description = description if width == 1 else {}
     converted = graph.finish(inputs, outputs)
+    graph.notes += [STORES_ROWS] * stores_rows(model)
     description |= {"inputs": _describe_inputs(inputs), "notes": list(dict.fromkeys(graph.notes))}
     onnx.helper.set_model_props(converted, {_DESCRIPTION_KEY: json.dumps(description)})
     serialised = bytes(converted.SerializeToString())

@@ -411,16 +411,17 @@ class Node:
         """Publishes a model as a signed release and returns its `name@version`.
 
         `model` is a fitted scikit-learn, XGBoost or LightGBM estimator or pipeline, a PyTorch module, an ONNX model, or the
-        path of a model file. `sample` holds example input rows. Its first row is published with the release, as are the
-        column names of a DataFrame. An estimator is rejected if the converted model's probabilities or predictions differ from
-        its own, on these rows or on generated ones.
+        path of a model file. `sample` holds example input rows. Their shape, column names and categorical types are published,
+        but no row is. An estimator is rejected if the converted model's probabilities or predictions differ from its own, on
+        these rows or on generated ones.
 
         `card` is a one-sentence description, or a full model card with a YAML header.
 
         A package directory already contains all of this, so pass only its path. A name such as "hf:OWNER/NAME" or
         "ollama:NAME" is imported with its own card. If that model is gated, private or not openly licensed,
         `confirm_redistribution` must confirm that you may redistribute it. A model that was refitted on private records may
-        reveal them, so it is rejected without `allow_private_data`.
+        reveal them, so it is rejected without `allow_private_data`. So is a package that holds records of a registered dataset,
+        and a model that stores its training rows, such as an SVM, if `sample` has such records.
 
         `access` is "public", "request" or "feedback", and `mirrors` lists the identities that may also serve a restricted
         release. Both default to those of the model's previous version; a new model is public.

@@ -1,10 +1,12 @@
 """Builds package directories from Python models."""
 
 import copy
+import csv
 import json
 import os
 import re
 import sys
+from contextlib import suppress
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
@@ -14,6 +16,8 @@ from fieldmark.program import FieldmarkError, ask
 
 # Columns that a table for a given model may have beside its features.
 _NO_FEATURES = ("record_id", "id", "sample_id", "doc_id", "question_id", "label", "target", "class", "y", "slice", "group")
+# Hidden files are not published. The node searches its datasets for the rows of this one.
+_TRAINING_ROWS_FILE = ".fieldmark-training-rows.csv"
 
 
 def package(model: Any, sample: Any, name: str, scratch: Path) -> Path:
@@ -82,7 +86,7 @@ def _given(file: Path, sample: Any, folder: Path) -> Path:
 
 
 def _started(file: Path, sample: Any, folder: Path) -> Path:
-    """Builds a package from a model file, using the DataFrame's column names and its first row as the sample input."""
+    """Builds a package from a model file, using the sample's column names, type and shape, but none of its rows."""
     stated = []
     if hasattr(sample, "columns"):
         columns = folder.parent / "columns.json"
@@ -96,10 +100,23 @@ def _started(file: Path, sample: Any, folder: Path) -> Path:
     if stated and rows is not None and _numbers(*inputs.values()).size < len(sample.columns):
         return folder
     if rows is not None and rows.dtype.kind in "biuf":
-        whole = (row.tolist() for row in rows if (row == row).all())
-        if (first := next(whole, None)) is not None:
-            example.write_text(json.dumps(dict.fromkeys(inputs, [first])), "utf-8")
+        _generate_sample(example, inputs, rows[:1])
     return folder
+
+
+def _generate_sample(file: Path, imported: dict[str, Any], like: Any) -> None:
+    """Writes a sample input with the shape of `like` on which the model runs, or else keeps the `imported` one."""
+    import numpy
+
+    [(name, known)] = imported.items()
+    # The imported sample has categories that the model accepts. Lengths and divisors must not be zero.
+    candidates = [known] * (numpy.shape(known) == like.shape) + [numpy.full_like(like, value).tolist() for value in (0, 1)]
+    for values in candidates:
+        file.write_text(json.dumps({name: values}), "utf-8")
+        with suppress(FieldmarkError):
+            ask(["run", file.parent, "--input", file])
+            return
+    file.write_text(json.dumps(imported), "utf-8")
 
 
 def _column(frame: Any, name: Any) -> dict[str, Any]:
@@ -126,7 +143,7 @@ def _estimator(model: Any, sample: Any, name: str, scratch: Path) -> Path:
         raise FieldmarkError("a scikit-learn model requires sample=: rows of example input")
     if find_spec("skl2onnx") is None:
         raise FieldmarkError("converting scikit-learn models to ONNX requires `pip install skl2onnx`")
-    from fieldmark.estimators import column_names, convert
+    from fieldmark.estimators import STORES_ROWS, column_names, convert, stores_rows
     from fieldmark.graphs import ConversionError, MissingSchemaError
 
     try:
@@ -136,7 +153,21 @@ def _estimator(model: Any, sample: Any, name: str, scratch: Path) -> Path:
         fix = "to run it without converting it, use the Python runtime (see docs/guides/python-models.md)"
         fix = "pass a DataFrame like the training data as sample=" if isinstance(error, MissingSchemaError) else fix
         raise FieldmarkError(f"this {type(model).__name__} cannot be converted to ONNX: {error}; {fix}") from error
-    return _started(scratch / "model.onnx", rows, scratch / name)
+    folder = _started(scratch / "model.onnx", rows, scratch / name)
+    if stores_rows(model):
+        print(f"warning: {STORES_ROWS}", file=sys.stderr)
+        _write_rows(rows, folder / _TRAINING_ROWS_FILE)
+    return folder
+
+
+def _write_rows(rows: Any, file: Path) -> None:
+    """Writes a DataFrame or an array as CSV."""
+    if hasattr(rows, "columns"):
+        rows.to_csv(file, index=False)
+        return
+    rows = rows.reshape(len(rows), -1)
+    with file.open("w", encoding="utf-8", newline="") as out:
+        csv.writer(out).writerows([[f"x{at}" for at in range(rows.shape[1])], *rows.tolist()])
 
 
 def _as_fitted(sample: Any, names: list[str] | None) -> Any:

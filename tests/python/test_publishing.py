@@ -2,6 +2,7 @@
 
 import contextlib
 import io
+import json
 import sys
 import unittest
 from importlib.util import find_spec
@@ -20,11 +21,13 @@ from sklearn.linear_model import LinearRegression, LogisticRegression
 from sklearn.model_selection import TunedThresholdClassifierCV
 from sklearn.pipeline import make_pipeline
 from sklearn.preprocessing import FunctionTransformer, OneHotEncoder
+from sklearn.svm import SVC
 from xgboost import XGBClassifier, XGBRegressor
 
 import fieldmark
 from fieldmark import parity
 from fieldmark.graphs import ConversionError
+from fieldmark.program import ask
 
 
 class Publishing(unittest.TestCase):
@@ -111,6 +114,26 @@ class Publishing(unittest.TestCase):
         with contextlib.redirect_stderr(io.StringIO()) as said:
             self.assertEqual(self.node.publish(model, self.rows, name="alone"), "alone@1.0.0")
         self.assertIn("No other node has alone@1.0.0 yet", said.getvalue())
+
+    def test_registered_rows_are_published_only_with_consent(self) -> None:
+        folder = Path(self.enterContext(TemporaryDirectory(ignore_cleanup_errors=True)))
+        node, rows = fieldmark.Node(data_folder(folder / "node")), self.rows[["y", "income, net"]].set_axis(["a", "b"], axis=1)
+        node.publish(LogisticRegression().fit(rows, self.truth), rows, name="linear")
+        node.pull("linear", out=folder / "linear")
+        sample = folder / "linear" / "sample.json"
+        [(name, values)] = json.loads(sample.read_text()).items()
+        self.assertEqual(values, [[0, 0]])
+
+        rows.assign(label=self.truth).to_csv(folder / "visits.csv", index_label="id")
+        ask(["--home", folder / "node", "data", "add", folder / "visits.csv", "--name", "visits"])
+        sample.unlink()
+        sample.write_text(json.dumps({name: rows[7:8].to_numpy("float32").tolist()}))
+        with self.assertRaisesRegex(fieldmark.FieldmarkError, "has records of .* 'visits'.*allow_private_data=True"):
+            node.publish(folder / "linear")
+        machine = SVC().fit(rows, self.truth)
+        with self.assertRaisesRegex(fieldmark.FieldmarkError, "stores its training rows"):
+            node.publish(machine, rows, name="machine")
+        node.publish(machine, rows, name="machine", allow_private_data=True, dry_run=True)
 
     def test_another_model_needs_another_version(self) -> None:
         rows = self.rows[["age", "y"]]
