@@ -6,17 +6,17 @@ use fieldmark_api::challenges::Similarity;
 use fieldmark_fl::registry::{AUROC, Definition, Observation, knots};
 use fieldmark_fl::rehearsal::{mean, score_correlation, sorted_values};
 use fieldmark_node_core::io::CommandError;
-use fieldmark_node_core::privacy::datasets;
 use fieldmark_node_core::specs::challenges::edges;
-use fieldmark_node_data::{DatasetFile, ReadOptions, Target, open_with};
+use fieldmark_node_data::{DatasetFile, ReadOptions, Target};
 use fieldmark_pipeline::{Candidate, Entrant, Predicted, Reading, Selection, data};
 use fieldmark_prediction::Signature;
 use fieldmark_protocol::task::{Extra, Task};
 
 use super::judge::Question;
-use super::{answers, blocking, invalid, storage};
+use super::{answers, blocking, invalid};
 use crate::home::now_ms;
 use crate::services::handle::NodeHandle;
+use crate::training::fingerprint;
 
 /// Most rows that are scored. More would not improve the quantiles.
 const ROWS_MAX: u32 = 2_000;
@@ -171,19 +171,9 @@ fn without_options(message: &str) -> String {
     }
 }
 
-/// Refuses a registered file, and one that shares records with a registered source. It compares samples, so it can miss a few.
+/// Refuses a registered file, and one that shares records with a registered source.
 fn check_public(node: &NodeHandle, file: &DatasetFile) -> Result<(), CommandError> {
-    let again = file
-        .again()
-        .map_or_else(|| open_with(file.path(), file.reading()), Ok);
-    let sketch = again
-        .and_then(|file| crate::datasets::sketch::of(file, &node.home.dataset_secret))
-        .map_err(invalid)?;
-    let mut registered = datasets::datasets(&node.store).map_err(storage)?.into_iter();
-    let same = registered
-        .find(|data| data.version == file.summary().version || Path::new(&data.path) == file.path());
-    let overlapping = datasets::source_with_any_row(&node.store, &sketch).map_err(storage)?;
-    let Some(source) = same.map(|data| data.source).or(overlapping) else {
+    let Some(source) = fingerprint::source_of_file(&node.store, &node.home, file)? else {
         return Ok(());
     };
     let message = format!(

@@ -1,10 +1,15 @@
-//! Fingerprints of the rows that a base head was fitted on, by which publishing recognises private data.
+//! The guard against publishing registered records, or anything that was derived from them without noise.
 //!
-//! `campaign plan` needs no node, and the rows may be registered later, so they are compared when the head is published. The
+//! `campaign plan` needs no node, and the rows may be registered later, so they are compared when a head is published. Their
 //! fingerprint is stored twice: as a hidden file of the package, which follows it to other machines but is not part of a
 //! release, and in the data directory under the hash of the head, which also covers repackaged and compressed copies.
 //! That of the sample behind a data contract is stored in the data directory, under its campaign's name and under its columns,
 //! so that either may change.
+
+mod probe;
+mod search;
+#[cfg(test)]
+mod tests;
 
 use std::fs;
 use std::io::{ErrorKind, Write as _};
@@ -14,18 +19,28 @@ use anyhow::Context as _;
 use fieldmark_api::campaigns::CampaignSpec;
 use fieldmark_fl::budget::{CellSketch, RecordSketch};
 use fieldmark_fl::head::Head;
-use fieldmark_node_core::io::DatasetSketch;
+use fieldmark_node_core::io::{CommandError, Dataset, DatasetSketch};
 use fieldmark_node_core::privacy::datasets;
-use fieldmark_node_data::{DatasetFile, open_with};
+use fieldmark_node_data::{DataError, DataKind, DatasetFile, ReadOptions, open_with};
 use fieldmark_package::Package;
 use fieldmark_package::head::{self, FINGERPRINT_FILE};
 use fieldmark_protocol::machine::Read;
-use fieldmark_protocol::manifest::HEAD_FILE;
+use fieldmark_protocol::manifest::{CARD_FILE, HEAD_FILE};
+use fieldmark_protocol::task::Task;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
+use self::probe::Probe;
 use crate::home::Home;
 use crate::services::failure::Failure;
+use crate::support::{invalid, storage};
 
+/// A value or row that fewer persons share can identify them. Without a person column, each record is a person.
+pub(super) const PERSONS_MIN: usize = 5;
+/// The hidden file in which Python's `publish` passes the sample of a model that stores its training rows.
+const TRAINING_ROWS_FILE: &str = ".fieldmark-training-rows.csv";
+/// The extensions of the files in a package that are read as tables.
+const TABLES: [&str; 6] = [".csv", ".csv.gz", ".tsv", ".parquet", ".jsonl", ".xlsx"];
 /// The directory of fingerprints in the data directory.
 const DIRECTORY: &str = "heads";
 
@@ -35,6 +50,9 @@ struct Fingerprint {
     version: String,
     records: String,
     cells: String,
+    /// Empty in a package, and in the fingerprints of earlier releases.
+    #[serde(default)]
+    probe: Probe,
 }
 
 /// Returns the fingerprint of the `rows` that `head` was fitted on, and stores it in `home`.
@@ -68,9 +86,7 @@ fn columns_key(spec: &CampaignSpec) -> String {
 }
 
 fn record_as(rows: &DatasetFile, key: &[u8], home: Option<&Home>) -> anyhow::Result<Vec<u8>> {
-    let file = rows
-        .again()
-        .map_or_else(|| open_with(rows.path(), rows.reading()), Ok)?;
+    let file = again(rows)?;
     let sketch = crate::datasets::sketch::of(file, &home.map_or([0; 32], |home| home.dataset_secret))?;
     // Without the node's secret, hashes of single values could be inverted, and would match nothing.
     let cells = if home.is_some() {
@@ -78,12 +94,16 @@ fn record_as(rows: &DatasetFile, key: &[u8], home: Option<&Home>) -> anyhow::Res
     } else {
         CellSketch::default()
     };
-    let bytes = serde_json::to_vec(&Fingerprint {
+    let mut fingerprint = Fingerprint {
         version: rows.summary().version.clone(),
         records: hex::encode(sketch.records.encode()),
         cells: hex::encode(cells.encode()),
-    })?;
+        probe: Probe::default(),
+    };
+    let portable = serde_json::to_vec(&fingerprint)?;
     if let Some(home) = home {
+        fingerprint.probe = probe_file(rows, home)?;
+        let bytes = serde_json::to_vec(&fingerprint)?;
         let directory = home.path().join(DIRECTORY);
         let write = || {
             fs::create_dir_all(&directory)?;
@@ -93,14 +113,15 @@ fn record_as(rows: &DatasetFile, key: &[u8], home: Option<&Home>) -> anyhow::Res
         };
         write().with_context(|| format!("{}: cannot write to the directory", directory.display()))?;
     }
-    Ok(bytes)
+    Ok(portable)
 }
 
-/// Refuses a package whose head was fitted without noise on private records: refitted, or planned on a registered source.
+/// Refuses a package that holds registered records, or whose head was fitted on private records without noise.
 pub(crate) fn check_publishable(store: &dyn Read, home: &Home, package: &Package) -> Result<(), Failure> {
     if let Some(message) = package.private_data_refusal() {
         return Err(Failure::refused(message));
     }
+    check_contents(store, home, package)?;
     if package.manifest().head.is_none() {
         return Ok(());
     }
@@ -120,7 +141,7 @@ pub(crate) fn check_publishable(store: &dyn Read, home: &Home, package: &Package
             "{} is unreadable, so the head may have been fitted on private records",
             path.display()
         );
-        if let Some(source) = source_of(store, &path, refusal(unreadable))? {
+        if let Some(source) = source_of(store, home, &path, refusal(unreadable))? {
             return Err(refusal(format!(
                 "its head was fitted without noise on records of the private data source '{source}', so anyone who has the \
                  package can learn about them"
@@ -141,25 +162,182 @@ pub(crate) fn check_contract(store: &dyn Read, home: &Home, spec: &CampaignSpec)
     };
     for path in [campaign, &columns_key(spec)].map(|key| stored(home, key.as_bytes())) {
         let unreadable = refusal(format!("rows whose fingerprint {} is unreadable", path.display()));
-        if let Some(source) = source_of(store, &path, unreadable)? {
+        if let Some(source) = source_of(store, home, &path, unreadable)? {
             return Err(refusal(format!("the private data source '{source}'")));
         }
     }
     Ok(())
 }
 
-/// The registered source that has the rows of the fingerprint at `path`, if both exist.
-fn source_of(store: &dyn Read, path: &Path, unreadable: Failure) -> Result<Option<String>, Failure> {
-    let (version, sketch) = match fs::read(path) {
+/// Refuses a task whose few-shot examples are registered records.
+pub(crate) fn check_examples(store: &dyn Read, home: &Home, task: &Task) -> Result<(), Failure> {
+    let prompt = task.statistics.extra.prompt.as_ref();
+    let definition = prompt.and_then(|prompt| toml::from_str::<Value>(&prompt.toml).ok());
+    let mut probe = Probe::default();
+    if let Some(examples) = definition.as_ref().and_then(|all| all.get("examples")) {
+        probe.add_json(examples, &home.dataset_secret);
+    }
+    match source_with(store, home, &probe)? {
+        Some(source) => Err(Failure::refused(format!(
+            "task: a few-shot example is a record of the private data source '{source}', and the task is published with the \
+             challenge; use public or invented examples"
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// The registered source that a file belongs to, or shares records with.
+pub(crate) fn source_of_file(
+    store: &dyn Read,
+    home: &Home,
+    file: &DatasetFile,
+) -> Result<Option<String>, CommandError> {
+    let sketch = again(file)
+        .and_then(|file| crate::datasets::sketch::of(file, &home.dataset_secret))
+        .map_err(invalid)?;
+    let mut registered = datasets::datasets(store).map_err(storage)?.into_iter();
+    let same = registered
+        .find(|data| data.version == file.summary().version || Path::new(&data.path) == file.path());
+    let overlapping = datasets::source_with_any_row(store, &sketch).map_err(storage)?;
+    match same.map(|data| data.source).or(overlapping) {
+        None => source_with(store, home, &probe_file(file, home).map_err(invalid)?),
+        found => Ok(found),
+    }
+}
+
+/// Opens a dataset for another pass.
+pub(super) fn again(file: &DatasetFile) -> Result<DatasetFile, DataError> {
+    file.again()
+        .map_or_else(|| open_with(file.path(), file.reading()), Ok)
+}
+
+/// Refuses a package with a registered record in its sample input, its card, an MLflow input example or a data file.
+fn check_contents(store: &dyn Read, home: &Home, package: &Package) -> Result<(), Failure> {
+    if datasets::datasets(store)?.is_empty() {
+        return Ok(());
+    }
+    for name in package
+        .files()
+        .iter()
+        .map(String::as_str)
+        .chain([TRAINING_ROWS_FILE])
+    {
+        // A file that is not what its name suggests has no rows. An invalid sample or card is reported by the package's checks.
+        let probe = probe_packaged(package, name, home).unwrap_or_default();
+        if let Some(source) = source_with(store, home, &probe)? {
+            let (problem, fix) = match name {
+                TRAINING_ROWS_FILE => (
+                    "the model stores its training rows, and its sample",
+                    "Use another kind of model",
+                ),
+                _ => (name, "Remove them or use invented values"),
+            };
+            return Err(Failure::refused(format!(
+                "{}: {problem} has records of the private data source '{source}'. A release cannot be deleted. {fix}, or, if the \
+                 records may be disclosed, pass --allow-private-data",
+                package.title()
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// The rows in one file of a package.
+fn probe_packaged(package: &Package, name: &str, home: &Home) -> anyhow::Result<Probe> {
+    let path = package.folder().join(name);
+    let manifest = package.manifest();
+    let mut probe = Probe::default();
+    if manifest.sample.as_ref().is_some_and(|sample| sample.file == name) {
+        probe.add_sample(&package.sample()?, &manifest.inputs, &home.dataset_secret);
+    } else if name == CARD_FILE {
+        probe.add_lines(&fs::read_to_string(&path)?, &home.dataset_secret);
+    } else if name.ends_with("input_example.json") {
+        probe.add_json(
+            &serde_json::from_slice::<Value>(&fs::read(&path)?)?,
+            &home.dataset_secret,
+        );
+    } else if TABLES
+        .iter()
+        .any(|extension| name.to_lowercase().ends_with(extension))
+    {
+        probe = probe_file(&open_table(&path)?, home)?;
+    }
+    Ok(probe)
+}
+
+/// Opens a table that may lack ids, labels and values.
+fn open_table(path: &Path) -> Result<DatasetFile, DataError> {
+    let open = |may_lack_label| {
+        let options = ReadOptions {
+            may_lack_label,
+            by_row: true,
+            fill: Some(f64::NAN),
+            ..ReadOptions::default()
+        };
+        open_with(path, &options)
+    };
+    open(false).or_else(|_| open(true))
+}
+
+/// Whether such data is compared value by value. Other kinds have only their sketches.
+fn has_cells(kind: DataKind) -> bool {
+    matches!(kind, DataKind::Table | DataKind::Texts)
+}
+
+fn probe_file(file: &DatasetFile, home: &Home) -> Result<Probe, DataError> {
+    if !has_cells(file.summary().kind) {
+        return Ok(Probe::default());
+    }
+    Probe::of_file(again(file)?, &home.dataset_secret)
+}
+
+/// The first registered source in which rows of `probe` are found.
+fn source_with(store: &dyn Read, home: &Home, probe: &Probe) -> Result<Option<String>, CommandError> {
+    if probe.rows.is_empty() {
+        return Ok(None);
+    }
+    let finds = |data: &Dataset| -> Result<bool, CommandError> {
+        let file = crate::datasets::open(home.path(), data)?;
+        search::finds(probe, file, &home.dataset_secret).map_err(invalid)
+    };
+    let all = datasets::datasets(store).map_err(storage)?.into_iter();
+    for data in all.filter(|data| DataKind::named(&data.kind).is_some_and(has_cells)) {
+        match finds(&data) {
+            Ok(true) => return Ok(Some(data.source)),
+            Ok(false) => {}
+            Err(error) if data.snapshot.is_some() => return Err(error),
+            // The file of an in-place dataset may be long gone, which must not block all publishing.
+            Err(error) => tracing::warn!(
+                "dataset '{}' was not searched for rows that are being published: {}",
+                data.name,
+                error.message
+            ),
+        }
+    }
+    Ok(None)
+}
+
+/// The registered source that has rows of the fingerprint at `path`, if both exist.
+fn source_of(
+    store: &dyn Read,
+    home: &Home,
+    path: &Path,
+    unreadable: Failure,
+) -> Result<Option<String>, Failure> {
+    let (Fingerprint { version, probe, .. }, sketch) = match fs::read(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         bytes => bytes.ok().and_then(|bytes| decode(&bytes)).ok_or(unreadable)?,
     };
     let same = datasets::datasets(store)?
         .into_iter()
         .find(|dataset| dataset.version == version);
-    Ok(same
+    match same
         .map(|dataset| dataset.source)
-        .or(datasets::overlapping_source(store, &sketch)?))
+        .or(datasets::overlapping_source(store, &sketch)?)
+    {
+        None => Ok(source_with(store, home, &probe)?),
+        found => Ok(found),
+    }
 }
 
 fn stored(home: &Home, key: &[u8]) -> PathBuf {
@@ -168,12 +346,12 @@ fn stored(home: &Home, key: &[u8]) -> PathBuf {
         .join(format!("{}.json", blake3::hash(key)))
 }
 
-fn decode(bytes: &[u8]) -> Option<(String, DatasetSketch)> {
+fn decode(bytes: &[u8]) -> Option<(Fingerprint, DatasetSketch)> {
     let fingerprint: Fingerprint = serde_json::from_slice(bytes).ok()?;
     let sketch = DatasetSketch {
-        persons: RecordSketch::default(),
-        records: RecordSketch::decode(&hex::decode(fingerprint.records).ok()?).ok()?,
-        cells: CellSketch::decode(&hex::decode(fingerprint.cells).ok()?).ok()?,
+        records: RecordSketch::decode(&hex::decode(&fingerprint.records).ok()?).ok()?,
+        cells: CellSketch::decode(&hex::decode(&fingerprint.cells).ok()?).ok()?,
+        ..DatasetSketch::default()
     };
-    Some((fingerprint.version, sketch))
+    Some((fingerprint, sketch))
 }

@@ -183,6 +183,7 @@ pub(crate) async fn create(
         if !unrunnable.is_empty() {
             return Err(Refused::Mistakes(unrunnable).into());
         }
+        crate::training::fingerprint::check_examples(store, &node.home, &task)?;
         Ok((task, challenge, spec))
     })
     .await?;

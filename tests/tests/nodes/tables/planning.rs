@@ -34,6 +34,8 @@ fn planned_on_an_untidy_sample(network: &Consortium) -> Result<()> {
     // Nine persons are too few for a forecast, and `LEGIT` is not a third class.
     let few = sample()?
         .replacen("legit", "LEGIT", 9)
+        // Many rows, but one person.
+        .replace("web,2026-01-01", "embassy,2026-01-01")
         .replace("\n18,", "\n<18,")
         .replace("\n19,", "\n<18,");
     fs::write(network.path("few.csv"), few)?;
@@ -44,11 +46,13 @@ fn planned_on_an_untidy_sample(network: &Consortium) -> Result<()> {
     for expected in [
         "each of the 9 persons",
         "no forecast",
+        "'channel' omits 1 of its categories",
         "because of '<18'",
         "may show no score",
     ] {
         ensure!(few.to_string().contains(expected), "{expected}: {few}");
     }
+    ensure!(!few.to_string().contains("embassy"), "{few}");
     ensure!(at(&few, "/metric")? == "auroc", "{few}");
     Ok(())
 }
@@ -65,7 +69,8 @@ fn planned(network: &Consortium) -> Result<()> {
             "/columns/0",
             json!({ "name": "age", "type": "integer", "description": "", "min": 10.0, "max": 90.0 }),
         ),
-        ("/columns/1/max", json!(100.0)),
+        // The four largest ratios, up to 95, do not show.
+        ("/columns/1/max", json!(19.0)),
         ("/columns/1/edges/0", json!(0.163)),
         ("/columns/2/categories", json!(["shop", "web"])),
         (

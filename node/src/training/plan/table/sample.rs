@@ -18,6 +18,7 @@ use fieldmark_protocol::text;
 use fieldmark_results::CommandError;
 
 use crate::datasets::split::CLEAN;
+use crate::training::fingerprint::{PERSONS_MIN, again};
 use crate::training::plan::data::range_of;
 use crate::training::{invalid, listed, table};
 
@@ -29,11 +30,35 @@ const CATEGORIES_MAX: usize = 100;
 const NUMBERED_CLASSES_MAX: usize = 20;
 /// Most bins from quantiles, and the fewest values in each.
 const QUANTILES: (usize, usize) = (30, 10);
-/// Besides ids, the columns that a dataset does not read as features.
-const RESERVED: [&str; 6] = ["label", "target", "class", "y", "slice", "group"];
+/// Besides ids and labels, the columns that a dataset does not read as features.
+const RESERVED: [&str; 2] = ["slice", "group"];
 
 /// A column of the contract without its name, or why it is left out.
 type Inferred = Result<ColumnSpec, &'static str>;
+
+/// Why a column is left out whose range or categories would all be those of a few persons.
+const TOO_FEW: &str = "too few persons or records";
+
+/// The rows that have a category.
+#[derive(Clone, Default)]
+struct Frequency {
+    rows: usize,
+    /// Up to [`PERSONS_MIN`] of their persons, each as the number of their first row.
+    persons: Vec<usize>,
+}
+
+impl Frequency {
+    fn add(&mut self, person: usize) {
+        self.rows += 1;
+        if self.is_rare() && !self.persons.contains(&person) {
+            self.persons.push(person);
+        }
+    }
+
+    fn is_rare(&self) -> bool {
+        self.persons.len() < PERSONS_MIN
+    }
+}
 
 /// Opens a table for a campaign, whose contract may still be empty.
 ///
@@ -49,6 +74,7 @@ pub fn open(path: &Path, stated: &ReadOptions, spec: &CampaignSpec) -> anyhow::R
     let is_feature = |name: &&String| {
         let is_input = stated.text.as_ref().is_some_and(|text| alike(text, name));
         !is_input
+            && !fieldmark_node_data::LabelGroup::Dataset.has(name)
             && !ID_NAMES
                 .iter()
                 .chain(&RESERVED)
@@ -87,11 +113,6 @@ pub fn open(path: &Path, stated: &ReadOptions, spec: &CampaignSpec) -> anyhow::R
         )));
     }
     Ok(file)
-}
-
-fn again(file: &DatasetFile) -> Result<DatasetFile, DataError> {
-    file.again()
-        .map_or_else(|| open_with(file.path(), file.reading()), Ok)
 }
 
 /// Reads the sample as a company would, and notes what does not fit the contract.
@@ -139,13 +160,12 @@ pub(super) fn complete(
 ) -> anyhow::Result<bool> {
     let mut inferred = Vec::new();
     if spec.column.is_empty() {
-        for (name, column) in columns(file)? {
+        for (name, column) in columns(file, notes)? {
             match column {
                 Ok(column) => spec.column.push(ColumnSpec { name, ..column }),
                 Err(reason) => left_out.push((name, reason)),
             }
         }
-        notes.extend(spec.column.iter().filter_map(mostly_numeric));
         inferred.push("ranges and categories");
     }
     if spec.column.is_empty() {
@@ -176,13 +196,12 @@ pub(super) fn complete(
 }
 
 /// The note about a column that a few values, such as `<0.7`, keep from being numeric.
-fn mostly_numeric(column: &ColumnSpec) -> Option<String> {
+fn mostly_numeric(name: &str, column: &ColumnSpec) -> Option<String> {
     let is_text = |value: &&String| value.replace(',', ".").parse::<f64>().is_err();
     let texts = Vec::from_iter(column.categories.iter().filter(is_text));
     (!texts.is_empty() && 2 * texts.len() < column.categories.len()).then(|| {
         format!(
-            "'{}' is read as categories because of {}; replace such values to make it numeric",
-            column.name,
+            "'{name}' is read as categories because of {}; replace such values to make it numeric",
             listed(texts)
         )
     })
@@ -210,7 +229,7 @@ fn classes(file: &DatasetFile) -> anyhow::Result<Vec<ClassSpec>> {
 }
 
 /// Every column but the label: numbers, then strings, then the others.
-fn columns(file: &DatasetFile) -> anyhow::Result<Vec<(String, Inferred)>> {
+fn columns(file: &DatasetFile, notes: &mut Vec<String>) -> anyhow::Result<Vec<(String, Inferred)>> {
     let (summary, options) = (file.summary(), file.reading());
     let mut others = column_names(file.path(), options);
     let is_excluded = |name: &str| {
@@ -224,10 +243,11 @@ fn columns(file: &DatasetFile) -> anyhow::Result<Vec<(String, Inferred)>> {
     attributes.retain(|name| others.contains(name) && !is_excluded(name));
     let (mut numbers, mut strings) = (
         vec![Vec::new(); summary.columns.len()],
-        vec![BTreeMap::new(); attributes.len()],
+        vec![BTreeMap::<String, Frequency>::new(); attributes.len()],
     );
     let values = usize::try_from(summary.records)? * (numbers.len() + strings.len());
-    let mut rows = 0;
+    let mut rows = 0_usize;
+    let mut first_rows = BTreeMap::new();
     for source in again(file)?
         .records_with(&[0; 32])?
         .step_by(values / VALUES_MAX + 1)
@@ -237,12 +257,15 @@ fn columns(file: &DatasetFile) -> anyhow::Result<Vec<(String, Inferred)>> {
             continue;
         };
         rows += 1;
+        let person = source
+            .person
+            .map_or(rows, |id| *first_rows.entry(id).or_insert(rows));
         for (values, value) in numbers.iter_mut().zip(row).filter(|(_, value)| value.is_finite()) {
-            values.push(*value);
+            values.push((*value, person));
         }
         for (counts, name) in strings.iter_mut().zip(&attributes) {
             if let Some(value) = source.attributes.remove(name).filter(|value| !is_gap(value)) {
-                *counts.entry(value).or_insert(0) += 1;
+                counts.entry(value).or_default().add(person);
             }
         }
     }
@@ -251,9 +274,10 @@ fn columns(file: &DatasetFile) -> anyhow::Result<Vec<(String, Inferred)>> {
         .iter()
         .zip(numbers)
         .map(|(name, values)| (name.clone(), numeric(name, values, rows)));
-    let strings = attributes
-        .into_iter()
-        .zip(strings.into_iter().map(|counts| categorical(counts, rows)));
+    let strings = attributes.into_iter().zip(strings).map(|(name, counts)| {
+        let column = categorical(&counts, rows).and_then(|all| without_rare(&name, all, &counts, notes));
+        (name, column)
+    });
     let mut columns = Vec::from_iter(numbers.chain(strings));
     for name in columns.iter().map(|(name, _)| name.as_str()).chain(file.label()) {
         others.remove(name);
@@ -270,8 +294,19 @@ fn columns(file: &DatasetFile) -> anyhow::Result<Vec<(String, Inferred)>> {
     Ok(columns)
 }
 
-fn numeric(name: &str, mut values: Vec<f64>, rows: usize) -> Inferred {
-    values.sort_by(f64::total_cmp);
+/// The first of these values by which [`PERSONS_MIN`] persons have occurred.
+fn shared_bound<'a>(values: impl Iterator<Item = &'a (f64, usize)>) -> Result<f64, &'static str> {
+    let mut seen = BTreeSet::new();
+    let bound = values
+        .filter(|(_, person)| seen.insert(*person))
+        .nth(PERSONS_MIN - 1);
+    bound.map(|(value, _)| *value).ok_or(TOO_FEW)
+}
+
+/// A column of values with their persons. Its range ignores the most extreme persons, who fall into the outer bins.
+fn numeric(name: &str, mut cells: Vec<(f64, usize)>, rows: usize) -> Inferred {
+    cells.sort_by(|one, other| one.0.total_cmp(&other.0));
+    let values = Vec::from_iter(cells.iter().map(|(value, _)| *value));
     let (&least, &most) = values.first().zip(values.last()).ok_or("empty")?;
     let (distinct, is_integer) = (
         values.chunk_by(f64::eq).count(),
@@ -296,11 +331,14 @@ fn numeric(name: &str, mut values: Vec<f64>, rows: usize) -> Inferred {
         _ if most.max(-least) > 1e12 => return Err("beyond ±1e12"),
         _ => {}
     }
+    let (low, high) = (shared_bound(cells.iter())?, shared_bound(cells.iter().rev())?);
+    // In a very small sample, the bounds cross.
+    let (least, most) = (low.min(high), low.max(high));
     let (kind, [min, max]) = match range_of([least, most]) {
         Ok(range) if !is_integer => (ColumnKind::Number, range),
         Ok([min, max]) if most - least > 20.0 => (ColumnKind::Integer, [min, max]),
         _ if is_integer => (ColumnKind::Integer, [least, most]),
-        _ => (ColumnKind::Number, [least.floor(), most.ceil()]),
+        _ => (ColumnKind::Number, [least.floor(), most.floor() + 1.0]),
     };
     Ok(ColumnSpec {
         r#type: kind.name().to_owned(),
@@ -365,16 +403,41 @@ fn edges(values: &[f64], kind: ColumnKind, [min, max]: [f64; 2]) -> Option<Vec<f
     Some(edges)
 }
 
-fn categorical(counts: BTreeMap<String, usize>, rows: usize) -> Inferred {
+/// Removes the categories that could identify a person. The campaign counts them as unlisted.
+fn without_rare(
+    name: &str,
+    mut column: ColumnSpec,
+    counts: &BTreeMap<String, Frequency>,
+    notes: &mut Vec<String>,
+) -> Inferred {
+    notes.extend(mostly_numeric(name, &column));
+    column
+        .categories
+        .retain(|value| counts.get(value).is_some_and(|count| !count.is_rare()));
+    if column.categories.is_empty() {
+        return Err(TOO_FEW);
+    }
+    let omitted = counts.values().filter(|count| count.is_rare()).count();
+    notes.extend((omitted > 0).then(|| {
+        format!("'{name}' omits {omitted} of its categories, because fewer than {PERSONS_MIN} persons or records have them")
+    }));
+    Ok(column)
+}
+
+fn categorical(counts: &BTreeMap<String, Frequency>, rows: usize) -> Inferred {
     let is_date = |value: &str| {
         let parts = value.split(['-', '/', '.', ':', ' ', 'T']).take(3);
         value.len() >= 8 && parts.filter(|part| part.parse::<u16>().is_ok()).count() == 3
     };
-    let (distinct, filled) = (counts.len(), counts.values().sum::<usize>());
+    let (distinct, filled) = (
+        counts.len(),
+        counts.values().map(|count| count.rows).sum::<usize>(),
+    );
     let dates = counts.keys().filter(|value| is_date(value)).count();
     let mut counts = Vec::from_iter(
         counts
-            .into_iter()
+            .iter()
+            .map(|(value, count)| (value.clone(), count.rows))
             .filter(|(value, _)| text::free("it", value, 256).is_ok()),
     );
     counts.sort_by_key(|(_, count)| Reverse(*count));

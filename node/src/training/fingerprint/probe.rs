@@ -1,0 +1,223 @@
+//! Rows that are about to be disclosed, as keyed hashes of their values, in a form that no file format changes.
+
+use std::collections::BTreeMap;
+
+use fieldmark_node_data::{
+    DataError, DatasetFile, Source, View, alike, cell_number, in_utc, is_gap, is_spelling,
+};
+use fieldmark_protocol::manifest::Input;
+use fieldmark_tensors::Tensor;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::datasets::split::CLEAN;
+
+/// Most values of a probe. Of a larger file, evenly spaced rows are used.
+const VALUES_MAX: usize = 500_000;
+/// The column name of a value that has none.
+pub(super) const UNNAMED: &str = "";
+
+/// A value that is not missing.
+pub(super) enum Cell {
+    Number(f32),
+    Text(String),
+}
+
+/// The values of a row, each with the name of its column.
+pub(super) type Row<'a> = Vec<(&'a str, Cell)>;
+
+impl Cell {
+    #[expect(
+        clippy::cast_possible_truncation,
+        reason = "copies are often in single precision"
+    )]
+    fn number(number: f64) -> Option<Self> {
+        // Adding 0 turns −0 into 0.
+        number.is_finite().then_some(Self::Number(number as f32 + 0.0))
+    }
+
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        let text = text.trim();
+        match cell_number(text) {
+            Some(number) => Self::number(number),
+            None => (!is_gap(text)).then(|| Self::Text(in_utc(text).to_lowercase())),
+        }
+    }
+
+    pub(super) fn keyed_hash(&self, secret: &[u8; 32]) -> u64 {
+        let hash = match self {
+            Self::Number(number) => blake3::keyed_hash(secret, &number.to_le_bytes()),
+            Self::Text(text) => blake3::keyed_hash(secret, text.as_bytes()),
+        };
+        u64::from_le_bytes(hash.as_bytes().first_chunk::<8>().copied().unwrap_or_default())
+    }
+
+    /// A low estimate of its information: the significant digits after the first, or a bit for each byte beyond a long word.
+    pub(super) fn bits(&self) -> f64 {
+        match self {
+            Self::Number(number) => {
+                let text = format!("{number:e}");
+                let digits = text
+                    .chars()
+                    .take_while(|c| *c != 'e')
+                    .filter(char::is_ascii_digit)
+                    .count();
+                (digits.clamp(1, 7) - 1) as f64 * std::f64::consts::LOG2_10
+            }
+            Self::Text(text) => text.len().saturating_sub(12) as f64,
+        }
+    }
+}
+
+/// Rows to search for.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Probe {
+    /// The number of each column name.
+    pub(super) columns: BTreeMap<String, usize>,
+    /// The column number and hash of each value.
+    pub(super) rows: Vec<Vec<(usize, u64)>>,
+    values: usize,
+}
+
+impl Probe {
+    /// The number of values in all rows.
+    pub(super) fn values(&self) -> usize {
+        self.values
+    }
+
+    /// The records of a file, without their labels, which copies often recode.
+    pub(super) fn of_file(file: DatasetFile, secret: &[u8; 32]) -> Result<Self, DataError> {
+        let mut probe = Self::default();
+        let names = Names::of(&file)?;
+        let records = usize::try_from(file.summary().records).unwrap_or(usize::MAX);
+        let step = records.saturating_mul(names.all().count().max(1)) / VALUES_MAX + 1;
+        for source in file.records_with(secret)?.step_by(step) {
+            probe.push(&names.row(&source?), secret);
+        }
+        Ok(probe)
+    }
+
+    /// Adds the records of a sample input. Category codes become the strings that a table has.
+    pub(super) fn add_sample(&mut self, tensors: &[Tensor], inputs: &[Input], secret: &[u8; 32]) {
+        let records = |tensor: &Tensor| match tensor.shape.as_slice() {
+            // One vector of features, without a batch dimension.
+            [_] if tensors.len() == 1 && tensor.text_elements().is_empty() => 1,
+            shape => shape
+                .first()
+                .and_then(|size| usize::try_from(*size).ok())
+                .unwrap_or(1)
+                .max(1),
+        };
+        let mut rows: BTreeMap<usize, Row<'_>> = BTreeMap::new();
+        for input in inputs.iter().filter(|input| input.shape.len() < 4) {
+            let Some(tensor) = tensors.iter().find(|tensor| tensor.name == input.name) else {
+                continue;
+            };
+            let texts = tensor
+                .text_elements()
+                .iter()
+                .map(|text| String::from_utf8_lossy(text).into_owned());
+            let values = Vec::from_iter(texts.chain(tensor.numbers().iter().map(f64::to_string)));
+            let width = (values.len() / records(tensor)).max(1);
+            for (at, value) in values.iter().enumerate() {
+                let name = input.columns.get(at % width).map_or(UNNAMED, String::as_str);
+                let coded = input.categories.get(name).filter(|_| input.datatype != "BYTES");
+                let category = coded.and_then(|all| all.get(value.parse::<usize>().ok()?));
+                let cell = Cell::parse(category.unwrap_or(value));
+                rows.entry(at / width)
+                    .or_default()
+                    .extend(cell.map(|cell| (name, cell)));
+            }
+        }
+        rows.values().for_each(|row| self.push(row, secret));
+    }
+
+    /// Adds the lines of a text that have at least three numbers, as the rows of tables and code examples do.
+    pub(super) fn add_lines(&mut self, text: &str, secret: &[u8; 32]) {
+        for line in text.lines() {
+            let words = line.split(|c: char| !c.is_alphanumeric() && !".-+".contains(c));
+            let numbers = words.filter_map(|word| Cell::number(word.parse::<f64>().ok()?));
+            let row = Vec::from_iter(numbers.map(|cell| (UNNAMED, cell)));
+            if row.len() >= 3 {
+                self.push(&row, secret);
+            }
+        }
+    }
+
+    /// Adds the strings and numbers of each array and object as a row.
+    pub(super) fn add_json(&mut self, json: &Value, secret: &[u8; 32]) {
+        let members: Vec<(&str, &Value)> = match json {
+            Value::Array(items) => items.iter().map(|item| (UNNAMED, item)).collect(),
+            Value::Object(members) => members.iter().map(|(name, item)| (name.as_str(), item)).collect(),
+            _ => return,
+        };
+        let mut row = Row::new();
+        for (name, item) in members {
+            self.add_json(item, secret);
+            let cell = item
+                .as_str()
+                .and_then(Cell::parse)
+                .or_else(|| Cell::number(item.as_f64()?));
+            row.extend(cell.map(|cell| (name, cell)));
+        }
+        self.push(&row, secret);
+    }
+
+    fn push(&mut self, row: &[(&str, Cell)], secret: &[u8; 32]) {
+        // Generated samples are mostly zeros, which need no search.
+        let is_blank = row
+            .iter()
+            .all(|(_, cell)| matches!(cell, Cell::Number(number) if number.to_bits() == 0));
+        if is_blank || self.values >= VALUES_MAX {
+            return;
+        }
+        let mut hashes = Vec::with_capacity(row.len());
+        for (name, cell) in row {
+            let next = self.columns.len();
+            let column = *self.columns.entry((*name).to_owned()).or_insert(next);
+            hashes.push((column, cell.keyed_hash(secret)));
+        }
+        self.values += hashes.len();
+        self.rows.push(hashes);
+    }
+}
+
+/// The columns of a dataset that are compared. Identifiers are not: copies replace them, and unrelated tables share them.
+pub(super) struct Names {
+    features: Vec<String>,
+    attributes: Vec<String>,
+}
+
+impl Names {
+    pub(super) fn of(file: &DatasetFile) -> Result<Self, DataError> {
+        let features = file.summary().columns.clone();
+        let is_person = |name: &str| file.reading().person.iter().any(|person| alike(person, name));
+        let mut attributes = file.attributes()?;
+        attributes.retain(|name| !is_spelling(name) && !is_person(name) && !features.contains(name));
+        Ok(Self { features, attributes })
+    }
+
+    pub(super) fn all(&self) -> impl Iterator<Item = &String> {
+        self.features.iter().chain(&self.attributes)
+    }
+
+    /// The values of a record's clean view, or else of its first.
+    pub(super) fn row(&self, source: &Source) -> Row<'_> {
+        let mut row = Row::new();
+        match source.views.get(CLEAN).or_else(|| source.views.values().next()) {
+            Some(View::Numbers(numbers)) => {
+                for (at, number) in numbers.iter().enumerate() {
+                    let name = self.features.get(at).map_or(UNNAMED, String::as_str);
+                    row.extend(Cell::number(*number).map(|cell| (name, cell)));
+                }
+            }
+            Some(View::Text(text)) => row.extend(Cell::parse(text).map(|cell| (UNNAMED, cell))),
+            _ => {}
+        }
+        for name in &self.attributes {
+            let cell = source.attributes.get(name).and_then(|text| Cell::parse(text));
+            row.extend(cell.map(|cell| (name.as_str(), cell)));
+        }
+        row
+    }
+}

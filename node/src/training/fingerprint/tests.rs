@@ -1,0 +1,84 @@
+//! Which parts of a table are recognised, and which coincidences are not.
+
+use rand_chacha::ChaCha8Rng;
+use rand_core::{Rng as _, SeedableRng as _};
+use serde_json::json;
+
+use super::*;
+
+const SECRET: &[u8; 32] = &[7; 32];
+const HEADER: &str = "age,marker,ward";
+const PATIENT: &str = "73.125,1.812345678912,north";
+
+/// Rows with `levels` values in each numeric column.
+fn rows(seed: u64, count: usize, levels: u32) -> Vec<String> {
+    let mut random = ChaCha8Rng::seed_from_u64(seed);
+    let row = |_| {
+        let [age, marker, ward] = [levels, levels, 2].map(|levels| random.next_u32() % levels);
+        format!("{age},{marker}.5,{}", ["north", "south"][ward as usize])
+    };
+    (0..count).map(row).collect()
+}
+
+fn with_table<T>(header: &str, rows: &[String], read: impl FnOnce(DatasetFile) -> T) -> T {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("rows.csv");
+    fs::write(&path, format!("{header}\n{}\n", rows.join("\n"))).unwrap();
+    read(open_table(&path).unwrap())
+}
+
+fn probe_of(header: &str, rows: &[String]) -> Probe {
+    with_table(header, rows, |file| Probe::of_file(file, SECRET).unwrap())
+}
+
+fn is_found(probe: &Probe, private: &[String]) -> bool {
+    with_table(HEADER, private, |file| {
+        search::finds(probe, file, SECRET).unwrap()
+    })
+}
+
+#[test]
+fn one_distinctive_row_is_recognised_in_any_form() {
+    let mut private = rows(1, 200, 90);
+    let mut mixed = rows(2, 30, 90);
+    mixed.push(PATIENT.to_owned());
+    let mut example = Probe::default();
+    example.add_json(&json!({ "data": [[f64::from(1.812_345_6_f32), 73.125]] }), SECRET);
+    let mut card = Probe::default();
+    card.add_lines("# Example\n| 73.125 | 1.812345678912 | 0.93 |", SECRET);
+    let probes = [
+        probe_of(HEADER, &mixed),
+        probe_of("a,b,c", &mixed),
+        probe_of("marker,age", &["1.8123456,73.125".to_owned()]),
+        example,
+        card,
+    ];
+    assert!(!probes.iter().any(|probe| is_found(probe, &private)));
+    private.push(PATIENT.to_owned());
+    for (at, probe) in probes.iter().enumerate() {
+        assert!(is_found(probe, &private), "{at}");
+    }
+}
+
+#[test]
+fn a_subset_of_ordinary_rows_is_recognised() {
+    let private = rows(1, 600, 90);
+    assert!(is_found(&probe_of(HEADER, &private[100..140]), &private));
+}
+
+#[test]
+fn an_independent_sample_is_accepted_at_every_cardinality() {
+    for levels in [2, 8, 17, 90, 1_000] {
+        assert!(
+            !is_found(&probe_of(HEADER, &rows(2, 300, levels)), &rows(1, 600, levels)),
+            "{levels}"
+        );
+    }
+}
+
+#[test]
+fn a_row_that_many_persons_share_is_accepted() {
+    let mut private = rows(1, 200, 90);
+    private.extend(vec![PATIENT.to_owned(); PERSONS_MIN]);
+    assert!(!is_found(&probe_of(HEADER, &[PATIENT.to_owned()]), &private));
+}
