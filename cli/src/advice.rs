@@ -43,6 +43,13 @@ pub(crate) fn advised(message: &str, remedy: Option<&Remedy>) -> String {
         Remedy::AddPersons => {
             "add the dataset with `fieldmark data add FILE --name NAME --person COLUMN`, or join a feedback series with --population"
         }
+        Remedy::ChoosePopulation => "pass --population NAME",
+        Remedy::KeepIdentifiers => {
+            "write each person's identifier as before or, if these are other persons, pass --distinct-persons"
+        }
+        Remedy::NamePersons { column } => &format!(
+            "add the data with --person '{column}' or, to give its records a separate budget, with --no-population"
+        ),
         Remedy::AnswerSeries => "pass --joined SERIES=DATASET or --not-joined SERIES for each",
         Remedy::ForceReconcile => "pass --force to reconcile anyway",
         Remedy::DeclareCopy => "if this is an older copy, stop it and run `fieldmark identity catch-up`",

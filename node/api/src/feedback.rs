@@ -251,10 +251,14 @@ pub struct EnrolRelease {
     /// Join even if no window can be expected to show a score.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
-    /// The population whose persons are charged. Default: the one that the series was joined with before; if the series or the
-    /// policy requires persons, the only one or `persons`; otherwise none, and every request counts separately.
+    /// The population whose persons are charged. Default: the one that the series was joined with before, or the node's only
+    /// one. Unless the series or the policy requires persons, requests count separately if the node has no population, the stored
+    /// requests name no person, or the series has already been charged that way.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub population: Option<String>,
+    /// Count every request separately, even if it names a person and the node has a population.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_population: bool,
     /// The period of a new population's budget. Default: all time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub period: Option<crate::persons::Period>,
@@ -384,6 +388,9 @@ pub struct Enrolment {
     /// ID of the Task record that the owner agreed to. Later windows must not differ from it.
     #[serde(default)]
     pub task: Option<RecordId>,
+    /// Whether the owner keeps its requests out of the node's populations.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_population: bool,
 }
 
 /// The predictions included in one window.

@@ -45,6 +45,38 @@ pub struct DatasetPersons {
     /// Likewise for the rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stated_rows_max: Option<u64>,
+    /// Number of persons whom the population had charged or seen in a dataset before; absent if registered by an older version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub known: Option<u64>,
+    /// Whether that number is estimated from a sample.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_known_estimated: bool,
+    /// Whether the owner stated that new identifiers are new persons, even if their spelling or rows resemble known ones.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub are_distinct: bool,
+}
+
+impl DatasetPersons {
+    /// How many were known already, in one sentence.
+    #[must_use]
+    pub fn describe_known(&self, population: &str) -> Option<String> {
+        let about = if self.is_known_estimated { "about " } else { "" };
+        Some(format!(
+            "{about}{} of its {} persons were already known to population '{population}' when it was registered",
+            self.known?, self.count
+        ))
+    }
+
+    /// Only what stays the same when the same data is registered again.
+    #[must_use]
+    pub const fn declared(self) -> Self {
+        Self {
+            known: None,
+            is_known_estimated: false,
+            are_distinct: false,
+            ..self
+        }
+    }
 }
 
 /// What the persons of a population have spent, in the current period if it has one. Holds are included.

@@ -76,6 +76,11 @@ pub enum Remedy {
     },
     AvoidQueue,
     ChooseAccess,
+    ChoosePopulation,
+    KeepIdentifiers,
+    NamePersons {
+        column: String,
+    },
     ConfirmAbort,
     ConfirmRaise,
     ConfirmRedistribution,

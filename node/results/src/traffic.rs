@@ -207,6 +207,12 @@ pub struct RecordOutcome {
     pub expired: u64,
     /// Number that became candidates for a window of a feedback series.
     pub in_windows: u64,
+    /// Number left out of a series that charges a population, because they name no person.
+    #[serde(default)]
+    pub without_person: u64,
+    /// Number left out because they name a person, and their series is not in the node's population.
+    #[serde(default)]
+    pub outside_population: u64,
 }
 
 impl RecordOutcome {
@@ -217,6 +223,8 @@ impl RecordOutcome {
         self.conflicting += other.conflicting;
         self.expired += other.expired;
         self.in_windows += other.in_windows;
+        self.without_person += other.without_person;
+        self.outside_population += other.outside_population;
     }
 }
 

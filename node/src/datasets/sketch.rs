@@ -6,7 +6,12 @@
 
 use fieldmark_fl::budget::{Cell, CellSketcher, RecordSketch};
 use fieldmark_node_core::io::DatasetSketch;
-use fieldmark_node_data::{DataError, DatasetFile, Picture, Query, Range, Source, Target, View, in_utc};
+use fieldmark_node_core::privacy::identities::Identities;
+use fieldmark_node_data::{
+    DataError, DatasetFile, PersonKey, Picture, Query, Range, Source, Target, View, alike, in_utc,
+    whole_number,
+};
+use fieldmark_protocol::PersonId;
 
 /// The slice whose values are compared by id, where there is one.
 const CLEAN: &str = "clean";
@@ -38,13 +43,22 @@ pub(crate) fn visiting(
     let mut cells = CellSketcher::new(secret);
     let range = file.reading().range.unwrap_or(Range { low: 0.0, high: 1.0 });
     let is_annotated = file.summary().target.kind().is_some();
+    let mut identities = Identities::default();
+    let person_column = file.reading().person.clone().unwrap_or_default();
+    let person_key = PersonKey::new(secret);
+    let row_key = blake3::derive_key("fieldmark person v1 row", secret);
     for source in file.records_with(secret)? {
         let source = source?;
         visit(&source);
-        source
-            .person
-            .iter()
-            .for_each(|person| persons.insert(person.as_bytes()));
+        if let Some(person) = source.person {
+            persons.insert(person.as_bytes());
+            let unseparated = unseparated(&source, &person_column, &person_key);
+            identities.insert(
+                person,
+                unseparated.unwrap_or(person),
+                row_digest(&source, &row_key),
+            );
+        }
         for view in source.views.values() {
             match view {
                 View::Numbers(numbers) => insert(&mut records, numbers.iter().copied()),
@@ -63,7 +77,43 @@ pub(crate) fn visiting(
         records,
         cells: cells.finish(),
         persons,
+        identities,
     })
+}
+
+/// The person with a record's identifier without its separators, if it has any.
+fn unseparated(source: &Source, column: &str, key: &PersonKey) -> Option<PersonId> {
+    let is_separator =
+        |c: char| c.is_whitespace() || c.is_ascii_punctuation() || ('\u{2010}'..='\u{2015}').contains(&c);
+    let column = column.strip_prefix("attr.").unwrap_or(column);
+    let similar = || {
+        source
+            .attributes
+            .iter()
+            .find(|(name, _)| alike(name, column))
+            .map(|(_, text)| text)
+    };
+    let text = source.attributes.get(column).or_else(similar)?.trim();
+    let text = whole_number(text).unwrap_or(text);
+    text.contains(is_separator)
+        .then(|| key.person(&text.replace(is_separator, "")))?
+}
+
+/// A keyed hash of what a model is given of a record.
+fn row_digest(source: &Source, key: &[u8; 32]) -> [u8; 16] {
+    #[expect(clippy::cast_possible_truncation, reason = "a copy may have single precision")]
+    let narrow = |number: &f64| (*number as f32).to_le_bytes();
+    let hash = |bytes: &[u8]| blake3::keyed_hash(key, bytes);
+    let digest = match source.views.get(CLEAN).or_else(|| source.views.values().next()) {
+        Some(View::Numbers(numbers)) => hash(&Vec::from_iter(numbers.iter().flat_map(narrow))),
+        Some(View::Picture(picture)) => hash(&picture.bytes),
+        Some(View::Text(text) | View::Query(Query { text, .. })) => hash(text.as_bytes()),
+        Some(View::Audio(audio)) => hash(&Vec::from_iter(
+            audio.samples.iter().flat_map(|sample| sample.to_le_bytes()),
+        )),
+        None => hash(&[]),
+    };
+    digest.as_bytes().first_chunk().copied().unwrap_or_default()
 }
 
 /// Adds a record in single precision, as in the sketches of the first releases. A photo is never copied whole.

@@ -113,7 +113,8 @@ fn a_person_contributes_once_and_their_spending_outlives_the_dataset_and_the_mac
 
     mistakes(&network)?;
     network.ask(ACME, "data remove may")?;
-    add(&network, ACME, "june", 5..32, 7)?;
+    let added = add(&network, ACME, "june", 5..32, 7)?;
+    assert_eq!(at(&added, "/dataset/persons/known")?, 15);
     fs::write(network.path("secret"), "a long passphrase")?;
     network.ask(ACME, "backup acme.backup --passphrase-file secret")?;
     let (sums, output) = joined(
@@ -142,33 +143,34 @@ fn mistakes(network: &Consortium) -> Result<()> {
             (0..30).map(|at| format!("{}{at:02},{MARK}{at},{word} {at} is late.,billing\n", word.len()));
         format!("id,patient,text,label\n{}", Vec::from_iter(rows).concat())
     };
-    for (name, table, options, warning) in [
-        (
-            "renamed",
-            own.replace(MARK, "pseudonym-"),
-            "--person patient",
-            "none of its persons",
-        ),
-        (
-            "typo",
-            later("Order"),
-            "--person patient --population patiens",
-            "30 of its persons",
-        ),
+    let renamed = own.replace(MARK, "pseudonym-");
+    let respelled = later("Payment").replace(MARK, "mrn x");
+    let (person, distinct) = ("--person patient", "--distinct-persons");
+    for (name, table, options, reason, flag) in [
+        ("renamed", renamed, person, "other identifiers", distinct),
+        ("respelled", respelled, person, "punctuation", distinct),
         (
             "plain",
             later("Parcel"),
             "",
             "identifies the persons of population",
+            "--no-population",
         ),
     ] {
         fs::write(network.path("mistake.csv"), table)?;
-        mentions(
-            &network.run(GLOBEX, &format!("data add mistake.csv --name {name} {options}"))?,
-            &[warning],
-        )?;
+        let line = format!("data add mistake.csv --name {name} {options}");
+        refused(network, GLOBEX, &line, &[reason, flag])?;
+        network.ask(GLOBEX, &format!("{line} {flag}"))?;
+        // Adding it again needs no flag, and keeps the warning for the consent form.
+        let added = network.ask(GLOBEX, &line)?;
+        ensure!(
+            at(&added, "/dataset/warnings")?.to_string().contains(reason),
+            "{added}"
+        );
     }
     fs::write(network.path("mistake.csv"), later("Order"))?;
+    let line = "data add mistake.csv --name typo --person patient --population patiens";
+    mentions(&network.run(GLOBEX, line)?, &["at least 30 of its persons"])?;
     network.ask(GLOBEX, "data add mistake.csv --name typo --population patients")?;
     let checked = network.ask(GLOBEX, "data check own.csv --person patient")?;
     ensure!(at(&checked, "/persons")? == 30, "{checked}");

@@ -212,6 +212,14 @@ impl Summary<'_> {
                 "were skipped, because predictions from their time have been evicted and they could be counted twice",
             ),
             (
+                predictions.without_person,
+                "name no person, so their series leaves them out; log them with --person, or repeat `fieldmark feedback join` with --no-population and log them again",
+            ),
+            (
+                predictions.outside_population,
+                "name a person and are left out, because their series is not in this node's population; repeat `fieldmark feedback join` with --population or --no-population, and log them again",
+            ),
+            (
                 labels.rejected,
                 "have a label that was not stored; --json lists the reasons",
             ),

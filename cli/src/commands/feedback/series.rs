@@ -142,6 +142,7 @@ pub(super) fn join(global: &Global, args: &JoinWindows, out: &Output) -> anyhow:
         dry_run: args.dry_run,
         force: args.force,
         population: args.population.population.clone(),
+        no_population: args.population.no_population,
         period: args.population.period,
     };
     let enrol = || client.post_text(&format!("{path}/enrol"), &body);

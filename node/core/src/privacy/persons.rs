@@ -32,7 +32,8 @@ pub const PREFIX: &[u8] = b"persons/";
 /// Most persons of one command, so that no step of the core takes long.
 pub const PERSONS_AT_ONCE: usize = 16_384;
 
-const LEDGERS: Table<Ledger> = Table::new(Column::Meta, b"persons/l/");
+pub(super) const LEDGER_PREFIX: &[u8] = b"persons/l/";
+const LEDGERS: Table<Ledger> = Table::new(Column::Meta, LEDGER_PREFIX);
 const PAGES: &[u8] = b"persons/p/";
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -546,6 +547,11 @@ fn visit(
         }
     }
     Ok(entered)
+}
+
+/// For each person, whether they were ever admitted.
+pub(super) fn have_history(store: &dyn Read, name: &str, ids: &[PersonId]) -> Result<Vec<bool>, StoreError> {
+    visit(store, name, ids, None, |_, history| history.admissions().next())
 }
 
 /// Admits those of some persons who can afford an admission.

@@ -3,7 +3,8 @@
 //! A source without persons joins when any of its data is added with them. It is closed at once, so that nothing more is charged
 //! to it, and is marked as carried once the shell has charged its persons. A kill in between repeats that, which changes nothing.
 //!
-//! Layout in `Column::Meta`: `persons/s/` ‖ source → [`Joined`]; `persons/r/` ‖ source ‖ 0 ‖ version → a removed [`Dataset`].
+//! Layout in `Column::Meta`: `persons/s/` ‖ source → [`Joined`]; `persons/r/` ‖ source ‖ 0 ‖ version → a removed [`Dataset`];
+//! `persons/c/` ‖ population ‖ 0 ‖ column → the [`PersonColumn`] of a removed dataset.
 
 use std::collections::BTreeSet;
 
@@ -16,10 +17,11 @@ use serde::{Deserialize, Serialize};
 
 use super::budgets::{self, SourceBudget};
 use super::datasets::{self, Dataset, DatasetSketch};
-use super::persons::{Period, Population};
+use super::identities::Identities;
+use super::persons::{LEDGER_PREFIX, Period, Population};
 use crate::kernel::audit::{Action, Entry};
-use crate::kernel::context::{Checked, Context, invalid, or_refuse, refuse, refuse_with};
-use crate::kernel::output::CommandError;
+use crate::kernel::context::{Checked, CommandResult, Context, invalid, or_refuse, refuse, refuse_with};
+use crate::kernel::output::{CommandError, Reply};
 use crate::kernel::table::Table;
 
 /// The population of a node's first dataset with persons, unless one is named.
@@ -27,14 +29,115 @@ const DEFAULT_NAME: &str = "persons";
 
 const JOINED: Table<Joined> = Table::new(Column::Meta, b"persons/s/");
 const REMOVED: Table<Dataset> = Table::new(Column::Meta, b"persons/r/");
+const REMOVED_COLUMNS: Table<PersonColumn> = Table::new(Column::Meta, b"persons/c/");
+
+/// Column names that unrelated tables share, without case and punctuation.
+const GENERIC_COLUMNS: [&str; 3] = ["", "id", "recordid"];
+
+/// A column by which a population identifies its persons.
+#[derive(Debug, Serialize, Deserialize)]
+struct PersonColumn {
+    population: String,
+    column: String,
+}
+
+impl PersonColumn {
+    fn of(dataset: &Dataset) -> Option<Self> {
+        Some(Self {
+            column: dataset.persons.and_then(|_| named_column(dataset, "person"))?,
+            population: dataset.source.clone(),
+        })
+    }
+}
+
+/// The column that one of a dataset's reading options names.
+#[must_use]
+pub fn named_column(dataset: &Dataset, option: &str) -> Option<String> {
+    let options: serde_json::Value = serde_json::from_str(&dataset.reading).ok()?;
+    options.get(option)?.as_str().map(str::to_owned)
+}
+
+/// Refuses a dataset without persons that has the person column of a population. If its owner has opted out, returns a warning.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn covers(store: &dyn Read, dataset: &Dataset) -> Checked<Option<String>> {
+    if dataset.persons.is_some() {
+        return Ok(Ok(None));
+    }
+    let plain = |name: &str| name.to_lowercase().replace(|c: char| !c.is_alphanumeric(), "");
+    let mut known = REMOVED_COLUMNS.all(store)?;
+    known.extend(datasets::datasets(store)?.iter().filter_map(PersonColumn::of));
+    known.retain(|known| !GENERIC_COLUMNS.contains(&plain(&known.column).as_str()));
+    let id = named_column(dataset, "id");
+    for column in dataset
+        .columns
+        .iter()
+        .chain(dataset.attributes.iter().flatten())
+        .chain(&id)
+    {
+        if let Some(same) = known.iter().find(|known| plain(&known.column) == plain(column)) {
+            let message = format!(
+                "column '{column}' identifies the persons of population '{}', whose budget does not cover dataset '{}'",
+                same.population, dataset.name
+            );
+            return match dataset.no_population {
+                true => Ok(Ok(Some(message))),
+                false => refuse_with(
+                    "conflict",
+                    message,
+                    Remedy::NamePersons {
+                        column: column.clone(),
+                    },
+                ),
+            };
+        }
+    }
+    Ok(Ok(None))
+}
+
+/// The names of this node's populations, including those whose budget or ledger is unreadable.
+///
+/// # Errors
+/// [`StoreError`] when the store fails.
+pub fn names(store: &dyn Read) -> Result<BTreeSet<String>, StoreError> {
+    let mut filters = budgets::readable_filters(store)?;
+    filters.retain(|(_, filter)| filter.is_per_person());
+    let mut names = BTreeSet::from_iter(filters.into_iter().map(|(name, _)| name));
+    for (key, _) in store.scan_all(Column::Meta, LEDGER_PREFIX)? {
+        names.insert(
+            String::from_utf8_lossy(key.strip_prefix(LEDGER_PREFIX).unwrap_or_default()).into_owned(),
+        );
+    }
+    Ok(names)
+}
+
+/// Adds to the identities of a population.
+pub(super) fn remember_identities(
+    ctx: &mut Context<'_>,
+    population: &str,
+    identities: &Identities,
+) -> CommandResult {
+    let mut writes = Batch::new();
+    identities.remember(&ctx.view, &mut writes, population)?;
+    ctx.persist(writes);
+    Ok(Ok(Reply::Recorded(Vec::new())))
+}
 
 /// Remembers a dataset without persons that is removed, so that its persons can be charged if its source joins a population.
+/// Of one with persons, it remembers their column.
 pub(super) fn remember(writes: &mut Batch, removed: &Dataset) {
     if removed.persons.is_none() {
         REMOVED.put(
             writes,
             format!("{}\0{}", removed.source, removed.version).as_bytes(),
             removed,
+        );
+    } else if let Some(row) = PersonColumn::of(removed) {
+        REMOVED_COLUMNS.put(
+            writes,
+            format!("{}\0{}", row.population, row.column).as_bytes(),
+            &row,
         );
     }
 }
@@ -112,14 +215,10 @@ pub fn choose(store: &dyn Read, dataset: &str, stated: Option<String>) -> Checke
     if let Some(name) = stated.or(before.map(|before| before.source)) {
         return Ok(Ok(name));
     }
-    let mut all = budgets::readable_filters(store)?;
-    all.retain(|(_, filter)| filter.is_per_person());
-    let mut names = Vec::from_iter(all.into_iter().map(|(name, _)| name));
+    let mut names = Vec::from_iter(names(store)?);
     if names.len() > 1 {
-        return refuse(
-            "invalid",
-            format!("name the population; this node has {}", names.join(", ")),
-        );
+        let message = format!("name the population; this node has {}", names.join(", "));
+        return refuse_with("invalid", message, Remedy::ChoosePopulation);
     }
     Ok(Ok(names.pop().unwrap_or_else(|| DEFAULT_NAME.to_owned())))
 }
@@ -216,6 +315,15 @@ impl Entering<'_> {
         or_refuse!(text::name("the dataset name", &self.dataset.name).map_err(invalid));
         let (filter, is_known) = or_refuse!(self.filter(&ctx.view)?);
         let (population, mut writes) = (&self.dataset.source, Batch::new());
+        if is_unused(&ctx.view, population, &self.dataset.name)? {
+            // Nobody has spent anything, so a wrong person column can still be corrected.
+            Identities::forget(&mut writes, population);
+        } else if !self.dataset.persons.is_some_and(|persons| persons.are_distinct) {
+            let findings = self.sketch.identities.findings(&ctx.view, population)?;
+            if let Some(finding) = findings.into_iter().find(|finding| finding.is_refused) {
+                return refuse_with("conflict", finding.message, Remedy::KeepIdentifiers);
+            }
+        }
         for source in or_refuse!(self.sources(&ctx.view)?)
             .into_iter()
             .filter(|source| source != population)

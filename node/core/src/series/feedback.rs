@@ -9,6 +9,7 @@
 //! Layout in `Column::Served`: `b` ‖ batch → members; `u` ‖ batch → the terms of their admission, if they are persons.
 
 use fieldmark_api::challenges::Mode;
+use fieldmark_api::consents::TrustBasis;
 pub use fieldmark_api::feedback::Enrolment;
 use fieldmark_api::persons::{DatasetPersons, Period};
 use fieldmark_fl::budget::Filter;
@@ -27,7 +28,7 @@ use crate::kernel::output::{CommandError, Reply};
 use crate::privacy::budgets::SourceBudget;
 use crate::privacy::datasets::{Dataset, DatasetSketch};
 use crate::privacy::persons::Population;
-use crate::privacy::populations::{self, Entering};
+use crate::privacy::populations::Entering;
 pub use crate::series::consent::skipped;
 use crate::series::consent::{self, CONSENTS, Choice, Consent, Scope};
 use crate::series::contributor;
@@ -38,10 +39,12 @@ use crate::{aggregation::params, privacy::budgets, privacy::datasets};
 mod following;
 mod forecast;
 pub mod offers;
+mod population;
 mod series;
 
 pub(crate) use following::{agreed, with_new_releases};
 pub use forecast::{Traffic, forecast};
+pub use population::{excludes_persons, lacks_persons};
 pub use series::{SERIES_BYTES_MAX, covers_until_ms, is_in, left_out, reports_at_ms};
 pub(crate) use series::{Series, person_window, person_windows};
 
@@ -76,12 +79,18 @@ pub struct Joining {
     /// The budget for the served requests.
     pub budget: SourceBudget,
     pub mode: Mode,
+    /// Whether trusted mode rests on the trust in the models' vendors.
+    pub vendor_trust: bool,
     /// Names of the models whose traffic is reported; empty for those of the series.
     pub traffic: Vec<String>,
     /// Only check, and store nothing.
     pub is_dry_run: bool,
-    /// The population whose persons are charged; see [`population`] for the default.
+    /// The population whose persons are charged. Default: the one that it had, or the node's only one.
     pub population: Option<String>,
+    /// Count every request separately, even if it names a person.
+    pub no_population: bool,
+    /// Whether requests are stored and none names a person, so that a population would leave them all out.
+    pub lacks_persons: bool,
     /// The period of a new population's budget.
     pub period: Option<Period>,
 }
@@ -100,17 +109,8 @@ pub(crate) fn enrol(ctx: &mut Context<'_>, task: RecordId, joining: Joining) -> 
     let Some(view) = tasks::task(&ctx.view, &task)? else {
         return not_found("task", task.short());
     };
-    let (name, before) = (&view.task.name, enrolment(&ctx.view, &view)?);
-    let enrolment = Enrolment {
-        operator: view.author,
-        name: name.clone(),
-        release: (view.task.statistics.releases.first().copied()).unwrap_or(RecordId::new([0; 32])),
-        dataset: format!("served.{name}"),
-        since_ms: before.map_or(ctx.now, |before| before.since_ms),
-        traffic: traffic(&ctx.view, &view.task, joining.traffic)?,
-        mode: joining.mode,
-        task: Some(task),
-    };
+    let name = &view.task.name;
+    let enrolment = new_enrolment(ctx, &view, &joining)?;
     let Some(series) = Series::of(&view.task, &enrolment, None) else {
         return refuse_with(
             "invalid",
@@ -126,17 +126,14 @@ pub(crate) fn enrol(ctx: &mut Context<'_>, task: RecordId, joining: Joining) -> 
             format!("the series '{name}' has no further window for requests that are served now"),
         );
     };
-    let consent = consent_to(&ctx.view, &view, enrolment.clone())?.previewed(joining.is_dry_run);
-    let population = or_refuse!(population(
-        ctx,
-        &view.task,
-        &enrolment.dataset,
-        joining.population
-    )?);
-    let (stand_in, sketch) = (
-        stand_in(&view, &enrolment.dataset, population),
-        DatasetSketch::default(),
-    );
+    let mut consent = consent_to(&ctx.view, &view, enrolment.clone())?.previewed(joining.is_dry_run);
+    consent.choice.basis = TrustBasis::of(joining.mode, joining.vendor_trust);
+    let population = or_refuse!(population::choose(ctx, &view.task, &enrolment, &joining)?);
+    let stand_in = Dataset {
+        no_population: enrolment.no_population,
+        ..stand_in(&view, &enrolment.dataset, population)
+    };
+    let sketch = DatasetSketch::default();
     let entering = Entering {
         dataset: &stand_in,
         sketch: &sketch,
@@ -152,7 +149,7 @@ pub(crate) fn enrol(ctx: &mut Context<'_>, task: RecordId, joining: Joining) -> 
     };
     or_refuse!(joinable(ctx, &view, &consent, &filter)?);
     if !joining.is_dry_run {
-        or_refuse!(open_population(ctx, &entering)?);
+        or_refuse!(population::assign(ctx, &entering)?);
         or_refuse!(datasets::add(ctx, &stand_in, &sketch, &joining.budget)?);
         consent.give(ctx, &view.task);
     }
@@ -168,30 +165,23 @@ pub(crate) fn enrol(ctx: &mut Context<'_>, task: RecordId, joining: Joining) -> 
     Ok(Ok(Reply::of((enrolment, opens_at_ms, price))))
 }
 
-/// Opens the population of a series, if it has one.
-fn open_population(ctx: &mut Context<'_>, entering: &Entering<'_>) -> Checked<()> {
-    let Dataset { name, persons, .. } = entering.dataset;
-    if persons.is_some() && or_refuse!(entering.open(ctx)?).1.contains(name) {
-        // Windows that counted requests did not know their persons.
-        return populations::carried(ctx, name, false);
-    }
-    Ok(Ok(()))
-}
-
-/// The population that pays for a series: the stated one or, if it had one before or the series or the policy requires persons,
-/// the default.
-fn population(
-    ctx: &Context<'_>,
-    task: &Task,
-    dataset: &str,
-    stated: Option<String>,
-) -> Checked<Option<String>> {
-    let had_one = datasets::dataset(&ctx.view, dataset)?.is_some_and(|before| before.persons.is_some());
-    let is_required = task.statistics.extra.per_person || ctx.shared.policy.company.allows_records().is_err();
-    match stated.is_some() || had_one || is_required {
-        true => Ok(populations::choose(&ctx.view, dataset, stated)?.map(Some)),
-        false => Ok(Ok(None)),
-    }
+/// The enrolment that a join asks for. A repeated join keeps its start and, where it can, stays out of populations.
+fn new_enrolment(ctx: &Context<'_>, view: &TaskView, joining: &Joining) -> Result<Enrolment, StoreError> {
+    let before = enrolment(&ctx.view, view)?;
+    let stays_out = before.as_ref().is_some_and(|before| before.no_population)
+        && joining.population.is_none()
+        && !population::is_required(ctx, &view.task);
+    Ok(Enrolment {
+        operator: view.author,
+        name: view.task.name.clone(),
+        release: (view.task.statistics.releases.first().copied()).unwrap_or(RecordId::new([0; 32])),
+        dataset: format!("served.{}", view.task.name),
+        since_ms: before.map_or(ctx.now, |before| before.since_ms),
+        traffic: traffic(&ctx.view, &view.task, joining.traffic.clone())?,
+        mode: joining.mode,
+        task: Some(view.id),
+        no_population: joining.no_population || stays_out,
+    })
 }
 
 /// The unsaved consent of an enrolment.
@@ -203,6 +193,7 @@ pub(super) fn consent_to(
     let choice = Choice {
         dataset: enrolment.dataset.clone(),
         mode: enrolment.mode,
+        basis: None,
         epsilon_max: None,
         scope: Scope::Feedback(Box::new(enrolment)),
     };
@@ -308,6 +299,7 @@ pub(super) fn finalise(ctx: &mut Context<'_>, window: &TaskView, dataset: &str) 
         let Some(chosen) = chosen else {
             return refused("the same window was created twice");
         };
+        let chosen = population::reportable(&ctx.view, dataset, chosen)?;
         for id in &chosen {
             writes.put(Column::Served, view::entered_key(id), batch.key());
         }

@@ -52,6 +52,10 @@ pub struct Usage {
     pub unmatched: u64,
     /// Predictions that no series took, because their id had been offered to one before.
     pub recurring: u64,
+    /// Predictions that no series took, because they name no person.
+    pub without_person: u64,
+    /// Predictions that no series took, because they name a person and their series is not in the node's population.
+    pub outside_population: u64,
     /// Predictions that an early label may have been meant for, although another with their id took it.
     pub ambiguous: u64,
     /// The part of `bytes` that has a label or a rating.

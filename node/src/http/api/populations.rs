@@ -7,7 +7,9 @@ use fieldmark_api::persons::{AdmitPersons, AdmittedPersons, DatasetPersons, Peri
 use fieldmark_node_core::io::{
     CommandError, Dataset, DatasetSketch, PrivacyCommand, SeriesCommand, SourceBudget,
 };
+use fieldmark_node_core::privacy::identities::{Identities, KnownPersons};
 use fieldmark_node_core::privacy::{budgets, datasets, populations};
+use fieldmark_node_core::series::feedback;
 use fieldmark_node_core::served::labels;
 use fieldmark_node_data::{ReadOptions, Roster};
 use fieldmark_spool::Keys;
@@ -29,28 +31,28 @@ pub(super) fn declare(
     roster: Option<&Roster>,
 ) -> Result<(), Failure> {
     let Some(roster) = roster else {
+        let before = datasets::dataset(&node.store, &add.name)?;
+        dataset.no_population = add.no_population || before.is_some_and(|before| before.no_population);
         return match add.population.is_some()
             || add.period.is_some()
+            || add.distinct_persons
             || add.persons_max.or(add.rows_max).is_some()
         {
             true => Err(Failure::invalid(
-                "a population, a period and a declared size need a person column; name it with --person",
+                "a population, a period, --distinct-persons and a declared size need a person column; name it with --person",
             )),
             false => Ok(()),
         };
     };
-    if add.source.is_some() {
+    if add.source.is_some() || add.no_population {
         return Err(Failure::invalid(
-            "the budget of a dataset with persons is its population's; use --population instead of --source",
+            "the budget of a dataset with persons is its population's; use --population instead of --source or --no-population",
         ));
     }
     dataset.source = populations::choose(&node.store, &add.name, add.population.clone())??;
     keeps_persons(node, dataset)?;
-    let mut count = 0;
-    in_chunks(roster, |persons| {
-        count += persons.len() as u64;
-        Ok(())
-    })?;
+    let counted = count_persons(node, dataset, roster)?;
+    let count = counted.count;
     let before = datasets::dataset(&node.store, &add.name)?
         .and_then(|before| before.persons)
         .unwrap_or_default();
@@ -59,12 +61,12 @@ pub(super) fn declare(
         add.rows_max.or(before.stated_rows_max),
     );
     let declared = DatasetPersons {
-        count,
-        rows_without_person: roster.rows_without_person,
         persons_max: stated_persons_max.unwrap_or(count),
         rows_max: stated_rows_max.unwrap_or_else(|| dataset.rows_max()),
         stated_persons_max,
         stated_rows_max,
+        are_distinct: add.distinct_persons,
+        ..counted
     };
     for (found, most, what) in [
         (count, declared.persons_max, "persons"),
@@ -85,9 +87,30 @@ pub(super) fn declare(
     Ok(())
 }
 
+/// Counts the persons of a dataset, and those whom its population knows.
+fn count_persons(node: &NodeHandle, dataset: &Dataset, roster: &Roster) -> Result<DatasetPersons, Failure> {
+    let mut count = 0;
+    let mut known = KnownPersons::default();
+    in_chunks(roster, |persons| {
+        count += persons.len() as u64;
+        let ids = Vec::from_iter(persons.iter().map(|person| person.id));
+        known
+            .add(&node.store, &dataset.source, &ids)
+            .map_err(crate::support::storage)
+    })?;
+    let (known, is_known_estimated) = known.count(&node.store, &dataset.source, &dataset.name)?;
+    Ok(DatasetPersons {
+        count,
+        rows_without_person: roster.rows_without_person,
+        known: Some(known),
+        is_known_estimated,
+        ..DatasetPersons::default()
+    })
+}
+
 /// The column that identifies the persons of a dataset.
 fn person_column(dataset: &Dataset) -> Option<String> {
-    ReadOptions::of_note(&dataset.reading).ok()?.person
+    populations::named_column(dataset, "person")
 }
 
 /// Refuses a file that its population has with another person column, once that has spent anything.
@@ -109,25 +132,60 @@ fn keeps_persons(node: &NodeHandle, new: &Dataset) -> Result<(), Failure> {
     })
 }
 
-/// A warning if a dataset without persons has a column by which another identifies them.
-pub(super) fn unused_person_column(node: &NodeHandle, new: &Dataset) -> Result<Option<String>, Failure> {
-    let options = ReadOptions::of_note(&new.reading).unwrap_or_default();
-    let columns = || {
-        new.columns
-            .iter()
-            .chain(new.attributes.iter().flatten())
-            .chain(&options.id)
+/// The identities in the readable datasets of a population that an earlier release created, unless they are stored.
+fn earlier_identities(node: &NodeHandle, population: &str) -> Result<Option<Identities>, Failure> {
+    if Identities::are_stored(&node.store, population)? {
+        return Ok(None);
+    }
+    let mut all: Option<Identities> = None;
+    for data in datasets::datasets(&node.store)? {
+        if data.source == population
+            && data.persons.is_some_and(|persons| persons.count > 0)
+            && let Ok(file) = crate::datasets::open(node.home.path(), &data)
+            && let Ok(sketch) = crate::datasets::sketch::of(file, &node.home.dataset_secret)
+        {
+            all.get_or_insert_default().merge(&sketch.identities);
+        }
+    }
+    Ok(all)
+}
+
+/// A warning for each feedback series that leaves out persons now that the node has a population.
+fn series_outside(node: &NodeHandle, population: &str) -> Result<Vec<String>, Failure> {
+    let mut warnings = Vec::new();
+    for enrolment in feedback::enrolments(&node.store)? {
+        if feedback::excludes_persons(&node.store, &enrolment.dataset)? {
+            warnings.push(format!(
+                "feedback series '{}' was joined before population '{population}' existed, so it leaves out requests that name a \
+                 person until it is joined again with --population or --no-population",
+                enrolment.name
+            ));
+        }
+    }
+    Ok(warnings)
+}
+
+/// What to know before joining a series in which requests count separately, given whether the stored ones name persons.
+pub(super) fn unit_warning(
+    node: &NodeHandle,
+    enrolment: &feedback::Enrolment,
+    has_persons: bool,
+) -> Result<Option<String>, Failure> {
+    let has_population = !populations::names(&node.store)?.is_empty();
+    let warning = match (has_population, enrolment.no_population) {
+        (true, true) => {
+            "each request is charged as a separate record, in addition to what its person loses in this node's population"
+        }
+        (true, false) => {
+            "this series is not in the node's population, so requests that name a person are left out. To report them, join with \
+             --population, which charges any earlier windows to everyone, or with --no-population"
+        }
+        (false, _) if has_persons => {
+            "your requests name persons, but each is charged as a separate record; join with --population to protect persons"
+        }
+        (false, _) => return Ok(None),
     };
-    let warning = |known: &Dataset| {
-        let column = person_column(known)
-            .filter(|column| new.persons.is_none() && columns().any(|own| own == column))?;
-        Some(format!(
-            "column '{column}' identifies the persons of population '{0}', whose budget does not cover this dataset; to include it, add it \
-             with --person '{column}' --population {0}",
-            known.source
-        ))
-    };
-    Ok(datasets::datasets(&node.store)?.iter().find_map(warning))
+    Ok(Some(warning.to_owned()))
 }
 
 /// Opens a dataset's population, and carries over the spending of the sources that join it. Returns whether the population
@@ -139,6 +197,18 @@ pub(super) async fn join(
     roster: Roster,
 ) -> Result<(bool, Vec<String>), Failure> {
     let (dataset, sketch) = (dataset.clone(), sketch.clone());
+    let population = dataset.source.clone();
+    let name = population.clone();
+    if let Some(identities) = super::read_with(handle, move |node, _| earlier_identities(node, &name)).await?
+    {
+        let population = population.clone();
+        handle
+            .command(PrivacyCommand::RememberIdentities {
+                population,
+                identities,
+            })
+            .await?;
+    }
     let open = PrivacyCommand::OpenPopulation {
         dataset: dataset.clone(),
         sketch,
@@ -154,7 +224,7 @@ pub(super) async fn join(
             .map(|source| carry(&node, &dataset, &roster, source))
             .collect()
     };
-    let notes: Vec<Vec<String>> = super::blocking(carried).await?;
+    let mut notes: Vec<Vec<String>> = super::blocking(carried).await?;
     for source in sources {
         handle
             .command(PrivacyCommand::Carried {
@@ -162,6 +232,9 @@ pub(super) async fn join(
                 are_persons_known: true,
             })
             .await?;
+    }
+    if !is_known {
+        notes.push(super::read_with(handle, move |node, _| series_outside(node, &population)).await?);
     }
     Ok((is_known, notes.concat()))
 }

@@ -11,7 +11,8 @@ use fieldmark_protocol::machine::{Batch, Column, Damage, Read, StoreError};
 
 use crate::kernel::context::Checked;
 use crate::kernel::output::CommandError;
-use crate::privacy::datasets::DatasetSketch;
+use crate::privacy::datasets::{Dataset, DatasetSketch};
+use crate::privacy::identities::PERSONS;
 use crate::privacy::populations;
 
 /// Share of the smaller of two sources from which on they count as one: shared records would lose the sum
@@ -24,8 +25,6 @@ const NAMED_MAX: usize = 3;
 
 const ROWS: u8 = 1;
 const CELLS: u8 = 2;
-/// The start of the keys of the sketches of each population's persons, in `Column::Meta`. They only cause warnings.
-const PERSONS: &[u8] = b"persons/k/";
 
 /// The source that a dataset's records belong to.
 pub(super) struct Owner {
@@ -154,7 +153,9 @@ pub(super) fn of_persons(
     (name, own): (&str, &str),
     sketch: &DatasetSketch,
 ) -> Result<Vec<String>, StoreError> {
-    let mut warnings = Vec::new();
+    let findings = sketch.identities.findings(store, own)?;
+    let is_explained = findings.iter().any(|finding| finding.is_refused);
+    let mut warnings = Vec::from_iter(findings.into_iter().map(|finding| finding.message));
     for (key, value) in store.scan_all(Column::Meta, PERSONS)? {
         let population = String::from_utf8_lossy(key.strip_prefix(PERSONS).unwrap_or_default());
         let overlap = RecordSketch::decode(&value)
@@ -169,6 +170,7 @@ pub(super) fn of_persons(
         }
         let has_rows = |common: &Common| common.source == own && common.is_same();
         if population == own
+            && !is_explained
             && overlap.shared == 0
             && overlap.compared > 0
             && compared(store, sketch, None)?.iter().any(has_rows)
@@ -180,6 +182,24 @@ pub(super) fn of_persons(
         }
     }
     Ok(warnings)
+}
+
+/// The warnings for a dataset's consent form: the shell's, the `new` ones, and those of the same content in the same source, which
+/// adding it again must not clear.
+pub(super) fn stored_warnings(
+    known: &[Dataset],
+    dataset: &Dataset,
+    source: &str,
+    new: &[String],
+) -> Vec<String> {
+    let same = known
+        .iter()
+        .filter(|known| known.version == dataset.version && known.source == source);
+    let earlier = same.flat_map(|known| &known.warnings);
+    let mut all = Vec::from_iter(earlier.chain(new).chain(&dataset.warnings).cloned());
+    all.sort_unstable();
+    all.dedup();
+    all
 }
 
 /// Adds the persons of a dataset to the sketch of their population.
@@ -196,7 +216,7 @@ pub(super) fn remember_persons(
         all.merge(&sketch.persons);
         writes.put(Column::Meta, key, all.encode());
     }
-    Ok(())
+    sketch.identities.remember(store, writes, population)
 }
 
 /// A source that shares any row with the sketched data, as far as the sketches show.

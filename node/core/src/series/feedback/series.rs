@@ -23,7 +23,7 @@ const LABELLING_PERCENT: u64 = 75;
 
 impl Series {
     /// `None` for a task that does not recur.
-    pub(crate) fn of(task: &Task, enrolment: &Enrolment, persons: Option<PersonWindows>) -> Option<Self> {
+    pub(super) fn of(task: &Task, enrolment: &Enrolment, persons: Option<PersonWindows>) -> Option<Self> {
         let recurrence = task.recurrence?;
         let passed = recurrence.period_ms.saturating_mul(task.window);
         Some(Self {
@@ -41,7 +41,22 @@ impl Series {
             length_ms: task.closes_at_ms.saturating_sub(task.opens_at_ms),
             label_delay_ms: recurrence.label_delay_ms,
             persons,
+            excludes_persons: false,
         })
+    }
+
+    /// The same for a series that this node has joined.
+    pub(crate) fn joined(
+        store: &dyn Read,
+        task: &Task,
+        enrolment: &Enrolment,
+        persons: Option<PersonWindows>,
+    ) -> Result<Option<Self>, StoreError> {
+        let excludes_persons = super::excludes_persons(store, &enrolment.dataset)?;
+        Ok(Self::of(task, enrolment, persons).map(|series| Self {
+            excludes_persons,
+            ..series
+        }))
     }
 }
 

@@ -16,6 +16,7 @@ use crate::lone_node::{Node, committee};
 
 mod logs;
 mod neighbours;
+mod population;
 mod series;
 pub(in crate::series) mod traffic;
 
@@ -64,8 +65,8 @@ pub(in crate::series) fn enrolled() -> Node {
     enrolled_in(|_| ())
 }
 
-/// The same for a task that was changed.
-fn enrolled_in(change: impl Fn(&mut Task)) -> Node {
+/// A node that opens a changed series, and has not joined it.
+fn operating(change: impl Fn(&mut Task)) -> Node {
     let mut node = Node::keeping(1_000, 1_000_000);
     let (mut task, mut challenge) = example_terms(&node);
     change(&mut task);
@@ -87,7 +88,12 @@ fn enrolled_in(change: impl Fn(&mut Task)) -> Node {
     };
     node.options.policy.trust = trust.clone();
     node.options.policy.epsilon_max = 10.0;
-    node = node.restart();
+    node.restart()
+}
+
+/// A node that is enrolled in a changed series.
+fn enrolled_in(change: impl Fn(&mut Task)) -> Node {
+    let mut node = operating(change);
     let task = tasks::tasks(node.store()).unwrap()[0].id;
     let budget = SourceBudget {
         epsilon: Some(8.0),

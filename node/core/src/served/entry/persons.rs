@@ -6,12 +6,14 @@ use fieldmark_fl::privacy::Rho;
 use fieldmark_protocol::PersonId;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
+use fieldmark_results::traffic::{RecordOutcome, ServedModel};
 
 use super::place::{Candidate, Place};
 use super::pool::{Claim, Window, size_for};
 use super::{Series, Windows};
 use crate::kernel::context::Context;
 use crate::privacy::persons::{Gate, Population, Terms};
+use crate::served::Prediction;
 
 /// The tag of a window's entries person → the size of their place.
 const SIZE: u8 = b's';
@@ -102,6 +104,23 @@ impl Gates {
 }
 
 impl Windows<'_> {
+    /// Counts a request that all series of its model leave out because it names a person, or none.
+    pub(in crate::served) fn count_other_unit(
+        &self,
+        request: &Prediction,
+        model: &ServedModel,
+        outcome: &mut RecordOutcome,
+    ) {
+        let is_due = |series: &&Series| series.takes(model) && series.next(request.at_ms).is_some();
+        let mut own = self.series.iter().filter(is_due).peekable();
+        if own.peek().is_some() && !own.any(|series| series.takes_unit(request)) {
+            match request.person {
+                Some(_) => outcome.outside_population += 1,
+                None => outcome.without_person += 1,
+            }
+        }
+    }
+
     /// The place of a request's person, whom their first request admits to the window.
     pub(super) fn place_of_person(
         &mut self,

@@ -28,6 +28,8 @@ pub(crate) struct Series {
     pub(crate) label_delay_ms: u64,
     /// Present if it was joined with a population. It then takes only requests with a person.
     pub(crate) persons: Option<PersonWindows>,
+    /// Whether it takes only requests without a person, because it is not in the node's population.
+    pub(crate) excludes_persons: bool,
 }
 
 impl Series {
@@ -39,6 +41,14 @@ impl Series {
         }
     }
 
+    /// Whether it takes a request that names a person, or none, as this one does.
+    pub(super) fn takes_unit(&self, request: &Prediction) -> bool {
+        match request.person {
+            Some(_) => !self.excludes_persons,
+            None => self.persons.is_none(),
+        }
+    }
+
     /// The window that a request is for, if the series takes it. A log can reach into the past, but not into the future.
     pub(crate) fn window_of(&self, model: &ServedModel, request: &Prediction) -> Option<Entry> {
         let has_slice = self
@@ -46,7 +56,7 @@ impl Series {
             .iter()
             .any(|slice| is_in(slice, request.slice.as_deref()));
         let (window, opens_at_ms) = self.next(request.at_ms.min(request.stored_at_ms()))?;
-        let has_unit = self.persons.is_none() || request.person.is_some();
+        let has_unit = self.takes_unit(request);
         (self.takes(model) && has_slice && has_unit && request.stored_at_ms() >= self.since_ms).then(|| {
             Entry {
                 dataset: self.dataset.clone(),

@@ -45,6 +45,16 @@ pub fn storage(usage: &Usage, keeping: &Keeping, hours: &[&Totals]) -> TrafficSt
             "give every request its own id",
         ),
         (
+            usage.without_person,
+            "predictions left out of feedback series, because they name no person",
+            "name the person of every request, or join again without a population",
+        ),
+        (
+            usage.outside_population,
+            "predictions left out of feedback series, because they name a person and their series is not in this node's population",
+            "join again with the population",
+        ),
+        (
             usage.unmatched,
             "queued labels and ratings that matched no request when they arrived",
             "import them again while the node is running to list their ids",

@@ -69,6 +69,7 @@ pub(crate) fn record(
             windows.give(ctx, &request_row(&kept.request_id), item, &mut classes)?;
         }
         outcome.in_windows += u64::from(kept.enters.is_some());
+        windows.count_other_unit(&kept, model, &mut outcome);
         if let Some(first) = first {
             outcome.repeated += 1;
             outcome.conflicting += u64::from(kept.is_logged() && !kept.has_response_of(&first));
@@ -94,6 +95,8 @@ pub(crate) fn record(
         traffic.respond(ctx, last)?;
     }
     traffic.usage.dropped = traffic.usage.dropped.saturating_add(recorded.dropped);
+    traffic.usage.without_person += outcome.without_person;
+    traffic.usage.outside_population += outcome.outside_population;
     traffic.evict(ctx, most)?;
     Ok(Ok(Reply::of(outcome)))
 }

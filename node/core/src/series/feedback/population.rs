@@ -1,0 +1,120 @@
+//! Which population pays for a feedback series.
+//!
+//! On a node with a population, a request that names a person is charged to that person or enters no report, unless the owner has
+//! opted out. A series never changes its unit by itself: one request would decide that, and everyone would pay its earlier windows.
+
+use fieldmark_protocol::ServedId;
+use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_protocol::task::Task;
+
+use super::{Enrolment, Joining};
+use crate::kernel::context::{Checked, Context, or_refuse, refuse};
+use crate::privacy::datasets::{self, Dataset};
+use crate::privacy::populations::Entering;
+use crate::privacy::{budgets, populations};
+use crate::served::{entry, view};
+
+/// [`Joining::lacks_persons`] for the traffic of the `chosen` models. It reads all stored requests, so the shell calls it.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn lacks_persons(store: &dyn Read, task: &Task, chosen: Vec<String>) -> Result<bool, StoreError> {
+    if populations::names(store)?.is_empty() {
+        return Ok(false);
+    }
+    let names = super::traffic(store, task, chosen)?;
+    let mut models = view::models(store)?;
+    models.retain(|model| names.contains(&model.name) || task.statistics.releases.contains(&model.id));
+    let (mut has_requests, mut has_persons) = (false, false);
+    view::each(store, |kept| {
+        if models.iter().any(|model| model.id == kept.release) {
+            has_requests = true;
+            has_persons |= kept.person.is_some();
+        }
+        Ok(())
+    })?;
+    Ok(has_requests && !has_persons)
+}
+
+/// Whether the series with this dataset leaves out the requests that name a person.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn excludes_persons(store: &dyn Read, dataset: &str) -> Result<bool, StoreError> {
+    let is_decided =
+        datasets::dataset(store, dataset)?.is_some_and(|data| data.persons.is_some() || data.no_population);
+    Ok(!is_decided && !populations::names(store)?.is_empty())
+}
+
+/// The members of a window that may be reported. Its pool can have requests from before the node had a population.
+pub(super) fn reportable(
+    store: &dyn Read,
+    dataset: &str,
+    members: Vec<ServedId>,
+) -> Result<Vec<ServedId>, StoreError> {
+    if !excludes_persons(store, dataset)? {
+        return Ok(members);
+    }
+    let mut unnamed = Vec::new();
+    for id in members {
+        if entry::member(store, &id)?
+            .iter()
+            .all(|kept| kept.person.is_none())
+        {
+            unnamed.push(id);
+        }
+    }
+    Ok(unnamed)
+}
+
+/// Whether the task or the policy allows only reports with persons.
+pub(super) fn is_required(ctx: &Context<'_>, task: &Task) -> bool {
+    task.statistics.extra.per_person || ctx.shared.policy.company.allows_records().is_err()
+}
+
+/// The population that pays for a series; `None` if it counts requests.
+pub(super) fn choose(
+    ctx: &Context<'_>,
+    task: &Task,
+    enrolment: &Enrolment,
+    joining: &Joining,
+) -> Checked<Option<String>> {
+    let dataset = &enrolment.dataset;
+    let needs_one = joining.population.is_some() || is_required(ctx, task);
+    if enrolment.no_population {
+        if needs_one {
+            let message = "the series cannot be joined without a population: you named one, or its task or policy.toml requires persons";
+            return refuse("invalid", message);
+        }
+        or_refuse!(populations::takes_records(&ctx.view, dataset)?);
+        return Ok(Ok(None));
+    }
+    // Everyone would pay the earlier windows, so that needs the owner's explicit choice.
+    let own = budgets::closed(budgets::filter(&ctx.view, dataset))?;
+    let has_spent = own.map_or(true, |own| {
+        own.is_some_and(|filter| filter.charges().next().is_some())
+    });
+    let is_default = !joining.lacks_persons && !has_spent && !populations::names(&ctx.view)?.is_empty();
+    match needs_one || is_default || has_persons(&ctx.view, dataset)? {
+        true => Ok(populations::choose(&ctx.view, dataset, joining.population.clone())?.map(Some)),
+        false => Ok(Ok(None)),
+    }
+}
+
+/// Moves the dataset of a series into its population, or out of the one that it had.
+pub(super) fn assign(ctx: &mut Context<'_>, entering: &Entering<'_>) -> Checked<()> {
+    let Dataset { name, persons, .. } = entering.dataset;
+    if persons.is_some() && or_refuse!(entering.open(ctx)?).1.contains(name) {
+        // Windows that counted requests did not know their persons.
+        return populations::carried(ctx, name, false);
+    }
+    if persons.is_none() && has_persons(&ctx.view, name)? {
+        // Its persons keep their spending, and their requests stay marked as offered.
+        or_refuse!(datasets::remove(ctx, name)?);
+    }
+    Ok(Ok(()))
+}
+
+fn has_persons(store: &dyn Read, dataset: &str) -> Result<bool, StoreError> {
+    Ok(datasets::dataset(store, dataset)?.is_some_and(|data| data.persons.is_some()))
+}
