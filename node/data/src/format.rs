@@ -6,6 +6,7 @@ use std::path::Path;
 use crate::annotated::{self, AnnotatedRows};
 use crate::columns::Columns;
 use crate::content::{self, Content};
+use crate::contract::json::DeclaredJson;
 use crate::csv_file::CsvTable;
 use crate::decoder::ImageLimits;
 use crate::error::{DataError, io_error};
@@ -253,9 +254,10 @@ pub(crate) fn file(
     refuse_others(path, text)?;
     match extension {
         _ if text => Ok(Box::new(CsvTable::open(path, options, header)?)),
-        _ if raw::is_json(path) && !json_file::is_document(path) => {
-            Ok(Box::new(JsonTable::open(path, options)?))
-        }
+        _ if raw::is_json(path) && !json_file::is_document(path) => match &options.contract {
+            Some(schema) => Ok(Box::new(DeclaredJson::open(path, options, schema)?)),
+            None => Ok(Box::new(JsonTable::open(path, options)?)),
+        },
         "npz" => Ok(Box::new(NpzTable::open(path)?)),
         _ if workbook::EXTENSIONS.contains(&extension) => Ok(Box::new(WorkbookTable::open(
             path,

@@ -332,7 +332,8 @@ fn text(value: &Value) -> Cow<'_, str> {
     }
 }
 
-fn value(cell: Cell<'_>) -> Value {
+/// A cell as a [`RawTable`] has it.
+pub(crate) fn value(cell: Cell<'_>) -> Value {
     match cell {
         // Words such as `NA` may be answers; who reads the column knows.
         Cell::Text(text) if trimmed(text).is_empty() => Value::Null,
