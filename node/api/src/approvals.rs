@@ -130,6 +130,9 @@ pub struct ApprovedData {
     pub records: u64,
     /// Its persons, if it has any.
     pub persons: Option<DatasetPersons>,
+    /// Whether the owner keeps it out of the node's populations.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_population: bool,
     /// The data reader's options as JSON, with the person column and the mapping of columns and labels.
     pub reading: String,
 }
@@ -142,10 +145,8 @@ impl From<Dataset> for ApprovedData {
             source: data.source,
             records: data.records,
             // Who was known already depends on other datasets, so it is not a term.
-            persons: data.persons.map(|persons| DatasetPersons {
-                known: None,
-                ..persons
-            }),
+            persons: data.persons.map(DatasetPersons::declared),
+            no_population: data.no_population,
             reading: data.reading,
         }
     }

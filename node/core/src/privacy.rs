@@ -4,6 +4,7 @@ pub mod attack;
 pub mod budgets;
 pub mod datasets;
 pub mod exposure;
+pub mod identities;
 pub mod persons;
 pub mod populations;
 pub mod spending;
@@ -35,6 +36,11 @@ pub enum PrivacyCommand {
         sketch: DatasetSketch,
         budget: SourceBudget,
         period: Option<persons::Period>,
+    },
+    /// Store the identities of the datasets that an earlier release added to a population.
+    RememberIdentities {
+        population: String,
+        identities: identities::Identities,
     },
     /// Charge some persons, each with their number of records, for what a source spent before it joined.
     CarryPersons {
@@ -90,6 +96,10 @@ impl PrivacyCommand {
                 };
                 Ok(entering.open(ctx)?.map(Reply::of))
             }
+            Self::RememberIdentities {
+                population,
+                identities,
+            } => populations::remember_identities(ctx, &population, &identities),
             Self::CarryPersons {
                 population,
                 source,

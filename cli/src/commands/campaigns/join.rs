@@ -212,7 +212,7 @@ impl<'a> Joining<'a> {
             true => Check::new(&task, mode),
             false => Check::new(&task, mode).with_models(self.global, self.out),
         }
-        .dataset(&dataset);
+        .dataset(self.client.home(), &dataset);
         let outcome = contract::refuse_errors(&found)
             .and_then(|()| self.unknown_labels())
             .and_then(|_| self.post(mode, true));
@@ -254,7 +254,8 @@ impl<'a> Joining<'a> {
             return Ok(Vec::new());
         };
         if self.campaign.summary.contract.is_some() {
-            let found = Check::new(&signed(&self.campaign)?.round, mode).dataset(&dataset);
+            let found =
+                Check::new(&signed(&self.campaign)?.round, mode).dataset(self.client.home(), &dataset);
             contract::confirm(&found, self.args.yes, self.out)?;
             return Ok(found.warnings);
         }

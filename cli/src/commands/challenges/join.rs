@@ -248,7 +248,7 @@ impl<'a> Joining<'a> {
     /// Compares the data with the task. A file is not registered for that.
     pub(super) fn findings(&self, check: &Check<'_>, named: &Named) -> Findings {
         match named {
-            Named::Registered(dataset) => check.dataset(dataset),
+            Named::Registered(dataset) => check.dataset(self.client.home(), dataset),
             Named::Remapped(known, options) => dataset::remapped_findings(check, known, options),
             Named::Unknown => Findings::default(),
             Named::File(path, _) => dataset::findings(check, path, (&self.task, &self.data())),
@@ -360,6 +360,7 @@ impl<'a> Joining<'a> {
             id: self.challenge.row.task,
             task: &self.task,
             titles: &titles,
+            home: self.client.home(),
             dataset,
             request: &request,
             only: None,

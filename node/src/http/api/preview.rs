@@ -171,9 +171,10 @@ fn registration(data: &Dataset) -> Vec<String> {
     let known = data
         .persons
         .and_then(|persons| persons.describe_known(&data.source));
-    let dropped = data.snapshot.as_ref().map_or(0, |snapshot| snapshot.dropped_rows);
-    let dropped =
-        (dropped > 0).then(|| format!("invalid rows that were dropped, and are in no report: {dropped}"));
+    let dropped = data
+        .snapshot
+        .iter()
+        .flat_map(|snapshot| snapshot.dropped.iter().cloned());
     known
         .into_iter()
         .chain(dropped)

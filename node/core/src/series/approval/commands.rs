@@ -323,6 +323,8 @@ fn join(
                 traffic: terms.traffic.clone(),
                 is_dry_run: false,
                 population: terms.data.persons.map(|_| terms.data.source.clone()),
+                no_population: terms.data.no_population,
+                lacks_persons: terms.data.persons.is_none(),
                 period: terms.period,
             };
             feedback::enrol(ctx, terms.record, joining)

@@ -117,6 +117,9 @@ fn has_unit(ctx: &Context<'_>, task: &Task, is_per_person: bool) -> Verdict<()> 
 fn payable(ctx: &Context<'_>, view: &TaskView, payer: &Payer) -> Checked<Rho> {
     if !payer.is_per_person {
         or_refuse!(populations::takes_records(&ctx.view, &payer.source)?);
+        if let Some(data) = datasets::dataset(&ctx.view, &payer.dataset)? {
+            or_refuse!(populations::covers(&ctx.view, &data)?);
+        }
     }
     let (cost, most) = (
         or_refuse!(charge::cost(view, payer.is_sampled)),

@@ -242,6 +242,24 @@ fn a_contribution_whose_leader_was_never_reached_says_so_at_its_end() {
 }
 
 #[test]
+fn a_charged_report_whose_data_is_lost_is_refunded_instead_of_sent_empty() {
+    let mut taking = Taking::part(2_000, &Ok(vec![40, 40]));
+    taking.connect();
+    assert_eq!(taking.sends(OPENS_AT_MS + 1_000), None);
+    assert_eq!(taking.contribution().state, State::Reserved);
+    for (_, input) in &mut taking.inputs {
+        if let Input::Done { result, .. } = input {
+            *result = JobResult::DataLost("the file has changed".into());
+        }
+    }
+    assert_eq!(taking.sends(OPENS_AT_MS + 10_000), None);
+    let ended = taking.contribution();
+    assert_eq!((ended.state, ended.charged_data), (State::Failed, None));
+    let budgets = crate::privacy::spending::budgets(taking.node.store()).unwrap();
+    assert_eq!(budgets[0].rho_reserved, 0.0);
+}
+
+#[test]
 fn a_report_that_never_left_costs_nothing() {
     let mut node = joined();
     let task = tasks::tasks(node.store()).unwrap()[0].id;

@@ -140,11 +140,12 @@ pub(crate) async fn draft_feedback(
     (shown, warnings): (&JoinPreview, &[String]),
     price: Price,
 ) -> Result<Draft, Failure> {
-    let data = stand_in(
+    let mut data = stand_in(
         view,
         &enrolment.dataset,
         price.per_person.then(|| price.source.clone()),
     );
+    data.no_population = enrolment.no_population;
     let unit = if price.per_person {
         "each window that a person enters"
     } else {
@@ -254,13 +255,14 @@ pub(crate) async fn form(
     mut preview: JoinPreview,
     (operator, scenario, scope): (PublicKey, String, String),
 ) -> Result<ConsentForm, Failure> {
+    let home = handle.home.path().to_owned();
     crate::http::read(handle, move |store| {
         let (is_checked, mut found) = (!data.path.is_empty(), Findings::default());
         if is_checked {
             found = Findings::of((&task, preview.mode), &[], &data);
             found.hides_values = true;
             // No record may decide whether the node joins.
-            if found.check_values(&task, &[], &data).is_err() {
+            if found.check_values(&task, &[], (&home, &data)).is_err() {
                 found
                     .warnings
                     .push("the values were not checked, because the file could not be read".to_owned());
