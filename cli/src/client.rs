@@ -272,6 +272,11 @@ impl Client {
         Ok(())
     }
 
+    /// The data directory of its node.
+    pub(crate) fn home(&self) -> &Path {
+        &self.data
+    }
+
     fn url(&self, path: &str) -> String {
         format!("http://{}/api/v1/{path}", self.endpoint.address)
     }

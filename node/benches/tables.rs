@@ -36,6 +36,8 @@ const CASES: [(&str, &str, Sites<'_>, usize, f64); 4] = [
 ];
 /// The goal for a round over a million rows.
 const ROUND_SECONDS_GOAL: f64 = 5.0;
+/// The goal for all the padding of a round that first reads them from a snapshot.
+const READING_ROUND_SECONDS_GOAL: f64 = 20.0;
 
 fn has(flag: &str) -> bool {
     std::env::args().any(|argument| argument == flag)
@@ -116,9 +118,18 @@ fn main() -> Result<()> {
             ("read-padded", times.planned_read, None),
             ("round", times.round, Some(ROUND_SECONDS_GOAL)),
             ("round-padded", times.planned_round, Some(ROUND_SECONDS_GOAL)),
+            (
+                "reading-round-padded",
+                times.planned_check + times.planned_read + times.planned_round,
+                Some(READING_ROUND_SECONDS_GOAL),
+            ),
         ] {
             print(&format!("million/{name}"), time.as_secs_f64(), "s", goal);
         }
+        ensure!(
+            times.read <= times.planned_read,
+            "reading took longer than its padding"
+        );
     }
     Ok(())
 }

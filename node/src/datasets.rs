@@ -1,21 +1,40 @@
 //! Reads registered datasets. Independent of a running node.
 
 pub(crate) mod checked;
+pub mod fingerprint;
 pub mod identifiers;
 pub mod sample;
 pub(crate) mod sketch;
+pub(crate) mod snapshots;
 pub(crate) mod split;
+pub(crate) mod timing;
+
+use std::path::Path;
 
 use fieldmark_node_core::io::{CommandError, Dataset};
-use fieldmark_node_data::{ReadOptions, has_encoded_images};
+use fieldmark_node_data::{DatasetFile, ReadOptions, has_encoded_images, open_with};
 use fieldmark_pipeline::Registered;
 use fieldmark_prediction::DatasetSchema;
 
-/// A dataset as the pipeline opens it.
+/// Opens a registered dataset: its verified snapshot in the data directory `home`, or else its file. It blocks.
 ///
 /// # Errors
-/// `storage` if its stored options cannot be read.
-pub fn registered(data: &Dataset) -> Result<Registered, CommandError> {
+/// The registered version can no longer be read.
+pub fn open(home: &Path, data: &Dataset) -> Result<DatasetFile, CommandError> {
+    snapshots::repair(home, data, DatasetFile::verify)?;
+    locate(home, data)?.open(|options| open_with(&data.path, options))
+}
+
+/// A dataset as the pipeline opens it. A lost snapshot is rebuilt first, which blocks.
+///
+/// # Errors
+/// Its stored options cannot be read, or its snapshot is lost and its file has changed.
+pub fn registered(home: &Path, data: &Dataset) -> Result<Registered, CommandError> {
+    snapshots::repair(home, data, |_| Ok(()))?;
+    locate(home, data)
+}
+
+fn locate(home: &Path, data: &Dataset) -> Result<Registered, CommandError> {
     let unreadable = |error| {
         let message = format!(
             "cannot read the stored read options of dataset '{}': {error}",
@@ -28,11 +47,15 @@ pub fn registered(data: &Dataset) -> Result<Registered, CommandError> {
         path: data.path.clone().into(),
         options: ReadOptions::of_note(&data.reading).map_err(unreadable)?,
         version: data.version.clone(),
+        snapshot: snapshots::path(home, data),
     })
 }
 
 /// The options that say how images are changed, if they are files or encoded cells, each of its own size.
 pub(crate) fn encoded_images(data: &Dataset) -> Option<ReadOptions> {
+    if data.snapshot.is_some() {
+        return None;
+    }
     let reading = ReadOptions::of_note(&data.reading).ok()?;
     has_encoded_images(data.path.as_ref(), &reading).then(|| ReadOptions {
         image: reading.image,

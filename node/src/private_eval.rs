@@ -28,6 +28,7 @@ use crate::support::{blocking, invalid, storage};
 mod answers;
 #[cfg(test)]
 mod audit;
+pub(crate) mod availability;
 pub(crate) mod chat;
 mod comparison;
 pub mod conformance;
@@ -70,6 +71,7 @@ pub(crate) async fn trial(
 ) -> Result<u64, CommandError> {
     // A campaign must not charge for its rounds if its comparison cannot be measured.
     check_outputs(node, &task_of(node, batch)?)?;
+    Box::pin(availability::check(node, dataset)).await?;
     if let Some(step) = tables::Step::find(node, batch, dataset)? {
         return Box::pin(step.trial(node)).await;
     }
@@ -169,9 +171,8 @@ pub(crate) fn input_warnings(node: &NodeHandle, task: &Task, data: &Dataset) -> 
         let fitted = |id: &RecordId| fit(node, *id, (&data.name, &schema), &question).ok();
         let fits: Vec<Fit> = statistics.releases.iter().filter_map(fitted).collect();
         fits.iter().find(|fit| fit.inputs.preparation.may_mismatch())?;
-        let file = registered(data)
-            .ok()?
-            .open(|reading| node.checked.open(&data.path, reading));
+        let file = registered(node.home.path(), data)
+            .and_then(|found| found.open(|reading| node.checked.open(&data.path, reading)));
         Some(file.map_or_else(
             |error| vec![error.message],
             |file| fieldmark_pipeline::input_warnings(&fits, file, &node.home.dataset_secret),
@@ -225,7 +226,8 @@ async fn file_within(
     data: &Dataset,
     limits: Option<ImageLimits>,
 ) -> Result<DatasetFile, CommandError> {
-    let (registered, path, checked) = (registered(data)?, data.path.clone(), Arc::clone(&node.checked));
+    let (path, checked) = (data.path.clone(), Arc::clone(&node.checked));
+    let (home, data) = (Arc::clone(&node.home), data.clone());
     let open = move |reading: &ReadOptions| match limits {
         None => checked.open(&path, reading),
         Some(limits) => match checked.known(&path, reading) {
@@ -233,11 +235,11 @@ async fn file_within(
             None => DatasetFile::open_with_image_limits(path.as_ref(), reading, limits),
         },
     };
-    let opened = tokio::task::spawn_blocking(move || registered.open(open));
+    let opened = tokio::task::spawn_blocking(move || registered(home.path(), &data)?.open(open));
     opened.await.unwrap_or_else(|_| Err(interrupted()))
 }
 
-/// The dataset that a task was joined with, as long as it is the same.
+/// The dataset that a task was joined with: the charged version, or else the current one if it is the same.
 fn joined(node: &NodeHandle, dataset: &Pinned) -> Result<Dataset, CommandError> {
     datasets::pinned(&node.store, dataset).map_err(storage)?
 }

@@ -15,7 +15,7 @@ pub(crate) struct Dataset {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum DatasetAction {
-    /// Register a dataset with the node; the data is not copied or uploaded
+    /// Register a dataset; tables and texts are copied into the data directory, never uploaded
     #[command(
         after_help = "Examples:\n  fieldmark data add ward-7.csv --name ward-7 --budget 4\n  fieldmark data add visits.parquet --name visits --person patient_id --population patients\n  fieldmark data add lab.csv --name lab --budget 4 --order 8\n  fieldmark data add till.parquet --name till --attributes hour \\\n    --slice \"night=hour >= 20 or hour < 6\"\n  fieldmark data add photos/ --name photos --size 8x8 --channels 1 --severity-of low-light=3,blur=2"
     )]
@@ -28,7 +28,13 @@ pub(crate) enum DatasetAction {
     /// List registered datasets
     #[command(after_help = "Example:\n  fieldmark data list")]
     List,
-    /// Unregister a dataset; its file and its privacy spending remain
+    /// Update a dataset from its file, with its stored schema and options
+    #[command(after_help = "Example:\n  fieldmark data refresh ward-7")]
+    Refresh {
+        /// Dataset name
+        name: String,
+    },
+    /// Unregister a dataset and erase its snapshot; its file and its privacy spending remain
     #[command(after_help = "Example:\n  fieldmark data remove ward-7")]
     Remove {
         /// Dataset name
@@ -72,6 +78,9 @@ pub(crate) struct PopulationArgs {
     /// Population, such as patients, in which each person has one privacy budget for all datasets and traffic
     #[arg(long, value_name = "NAME")]
     pub(crate) population: Option<String>,
+    /// Give each record a separate budget, even if it names a person of this node's population
+    #[arg(long, conflicts_with_all = ["population", "period"], hide_short_help = true)]
+    pub(crate) no_population: bool,
     /// Start a new population's budget again every calendar year, quarter or month (UTC) [default: never]
     #[arg(long, value_name = "PERIOD", value_parser = period)]
     pub(crate) period: Option<Period>,
@@ -194,6 +203,9 @@ pub(crate) struct DatasetAdd {
     /// ε (epsilon) of the privacy budget of a new source, or of each person in a new population [default: 4]
     #[arg(long = "budget", alias = "epsilon", value_parser = text::finite)]
     pub(crate) epsilon: Option<f64>,
+    /// Read the file under the data contract of this challenge, series or campaign
+    #[arg(long = "for", value_name = "NAME")]
+    pub(crate) task: Option<String>,
     #[command(flatten)]
     pub(crate) registration: Registration,
 }
@@ -212,12 +224,18 @@ pub(crate) struct Registration {
     pub(crate) order: Option<f64>,
     #[command(flatten)]
     pub(crate) population: PopulationArgs,
+    /// Accept new identifiers as new persons, although their spelling or rows resemble known ones
+    #[arg(long, hide_short_help = true)]
+    pub(crate) distinct_persons: bool,
     /// Public upper bound on the persons, which decides whether a task samples them [default: their number]
     #[arg(long, value_name = "N", hide_short_help = true)]
     pub(crate) persons_max: Option<u64>,
     /// Public upper bound on the rows, from which send times are planned [default: their number, rounded up coarsely]
     #[arg(long, value_name = "N", hide_short_help = true)]
     pub(crate) rows_max: Option<u64>,
+    /// Keep no snapshot in the data directory; tasks then read the file, and skip it once it has changed
+    #[arg(long, hide_short_help = true)]
+    pub(crate) in_place: bool,
     #[command(flatten)]
     pub(crate) corpus: CorpusArgs,
     #[command(flatten)]

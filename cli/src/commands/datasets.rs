@@ -14,6 +14,7 @@ use fieldmark_api::persons::Period;
 use fieldmark_node::datasets::identifiers;
 use fieldmark_node::home::Home;
 use fieldmark_node_data::{DataKind, Range, ReadOptions, Report, views};
+use fieldmark_protocol::task::Task;
 use serde_json::json;
 
 use self::piped::Piped;
@@ -26,23 +27,32 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::text;
 
+/// Most columns of a schema that are printed.
+const SCHEMA_COLUMNS_MAX: usize = 24;
+
 /// `dataset`
 pub(crate) fn dataset(global: &Global, args: &Dataset, out: &Output) -> anyhow::Result<()> {
     match &args.action {
         DatasetAction::Add(args) => add(global, args, out),
         DatasetAction::Check(args) => check(global, args, out),
         DatasetAction::List => list(global, out),
+        DatasetAction::Refresh { name } => refresh(global, name, out),
         DatasetAction::Remove { name } => remove(global, name, out),
         DatasetAction::Views(args) => make_views(global, args, out),
     }
 }
 
 fn add(global: &Global, args: &DatasetAdd, out: &Output) -> anyhow::Result<()> {
-    let options = args.registration.options()?;
+    let mut options = args.registration.options()?;
     let client = Client::connect(global)?;
     let kept = data_dir(global)?.join(piped::KEPT);
     let piped = Piped::read(&args.file, &kept)?;
     let path = super::absolute(piped.as_ref().map_or(&args.file, |piped| &piped.path))?;
+    if let Some(name) = &args.task {
+        let task = contract::task_named(&client, name)?;
+        check_for(&task, &path, args, out)?;
+        options = contract::reading(&task, &path, options)?;
+    }
     let copies = piped_copies(&client, &kept)?;
     let spinner = out.spinner(&format!("reading {}", args.file.display()));
     let body = args
@@ -55,12 +65,71 @@ fn add(global: &Global, args: &DatasetAdd, out: &Output) -> anyhow::Result<()> {
     }
     if let Some(piped) = piped {
         out.note(&format!(
-            "saved the piped table as {}, because tasks read it again",
+            "saved the piped table as {}, because the node may read it again",
             piped.keep()?.display()
         ));
     }
     remove_unused(&client, &kept, &copies, out)?;
     out.result(&added, || added_text(args, &added))
+}
+
+/// Refuses a file that could not join a task, and warns of values that do not fit it.
+fn check_for(task: &Task, path: &Path, args: &DatasetAdd, out: &Output) -> anyhow::Result<()> {
+    let choice = joining::DataChoice {
+        dataset: &args.name,
+        registration: &args.registration,
+        budget: args.epsilon,
+        cost: 0.0,
+        has_scores: false,
+        may_remap: false,
+    };
+    let found = joining::findings(&Check::new(task, mode_for(task)), path, (task, &choice));
+    contract::confirm(&found, true, out)
+}
+
+/// The mode in which data is compared with a task before a join.
+fn mode_for(task: &Task) -> Mode {
+    match task.statistics.extra.compares_labels() {
+        true => Mode::Isolated,
+        false => Mode::Trusted,
+    }
+}
+
+fn refresh(global: &Global, name: &str, out: &Output) -> anyhow::Result<()> {
+    let client = Client::connect(global)?;
+    let added = out.during(&format!("refreshing {name}"), || {
+        client.post::<AddedDataset>(&format!("datasets/{}/refresh", encoded(name)), &json!({}))
+    })?;
+    for warning in added.warnings.iter().chain(&added.profile.warnings) {
+        out.warning(warning);
+    }
+    let dataset = &added.dataset;
+    out.result(&added, || {
+        text::plain(&format!(
+            "refreshed dataset '{name}' from {}: {} records, version {}",
+            dataset.path,
+            dataset.records,
+            text::short(&dataset.version)
+        ))
+    })
+}
+
+/// Where tasks read a dataset, and under which schema.
+fn storage_text(dataset: &Row) -> String {
+    let place = match dataset.snapshot {
+        Some(_) => "tasks read a snapshot in the data directory, which `fieldmark data remove` erases",
+        None => "tasks read the data in place, and send nothing once it has changed",
+    };
+    let shown = dataset.schema.iter().take(SCHEMA_COLUMNS_MAX);
+    let mut columns = Vec::from_iter(shown.map(|column| match column.role.as_str() {
+        "input" | "attribute" => format!("{} ({})", column.name, column.kind),
+        role => format!("{} ({role})", column.name),
+    }));
+    if columns.is_empty() {
+        return place.to_owned();
+    }
+    columns.extend((dataset.schema.len() > SCHEMA_COLUMNS_MAX).then(|| "…".to_owned()));
+    format!("{place}\nschema: {}", text::plain(&columns.join(", ")))
 }
 
 fn remove(global: &Global, name: &str, out: &Output) -> anyhow::Result<()> {
@@ -113,12 +182,14 @@ fn added_text(args: &DatasetAdd, added: &AddedDataset) -> String {
             if added.known_source { "existing" } else { "new" },
             Period::suffix(added.period),
         );
+        let known = persons.describe_known(&source).filter(|_| added.known_source);
+        let known = known.map(|known| format!("; {known}")).unwrap_or_default();
         let without = match persons.rows_without_person {
             0 => String::new(),
             rows => format!("; rows without a person, which are in no report: {rows}"),
         };
         format!(
-            "{} persons in the {age} population '{source}', each with a privacy budget of {promise}{period}{without}",
+            "{} persons in the {age} population '{source}', each with a privacy budget of {promise}{period}{without}{known}",
             persons.count
         )
     } else if added.known_source {
@@ -147,11 +218,12 @@ fn added_text(args: &DatasetAdd, added: &AddedDataset) -> String {
         .map(|warning| format!("\nwarning: {}", text::plain(warning)))
         .collect();
     format!(
-        "dataset '{}': {} records, {} rows ({row}); slices: {}; {budget}{warnings}\n\n{}",
+        "dataset '{}': {} records, {} rows ({row}); slices: {}; {budget}{warnings}\n{}\n\n{}",
         text::plain(&dataset.name),
         dataset.records,
         dataset.rows,
         text::joined(&dataset.slices),
+        storage_text(dataset),
         report::profile(&added.profile),
     )
 }
@@ -176,12 +248,7 @@ fn check(global: &Global, args: &DatasetCheck, out: &Output) -> anyhow::Result<(
     out.observe(&Fact::of_data(report.summary.kind));
     let errors: Vec<String> = report.errors.iter().map(ToString::to_string).collect();
     let found = task.as_ref().map(|task| {
-        let mode = if task.statistics.extra.compares_labels() {
-            Mode::Isolated
-        } else {
-            Mode::Trusted
-        };
-        Check::new(task, mode)
+        Check::new(task, mode_for(task))
             .with_models(global, out)
             .file(path, &report)
     });
@@ -248,13 +315,18 @@ fn list(global: &Global, out: &Output) -> anyhow::Result<()> {
                     .unwrap_or_default(),
                 text::joined(&dataset.slices),
                 text::short(&dataset.version),
+                match dataset.snapshot {
+                    Some(_) if found.changed.contains(&dataset.name) => "outdated".to_owned(),
+                    Some(_) => "current".to_owned(),
+                    None => "none".to_owned(),
+                },
                 dataset.path.clone(),
             ]
         };
         let rows: Vec<Vec<String>> = found.datasets.iter().map(row).collect();
         text::table(
             &[
-                "dataset", "source", "records", "persons", "slices", "version", "file",
+                "dataset", "source", "records", "persons", "slices", "version", "snapshot", "file",
             ],
             &rows,
         )

@@ -9,7 +9,7 @@ use std::sync::atomic::AtomicBool;
 
 use fieldmark_api::datasets::Datasets;
 use fieldmark_api::releases::ReleaseDetail;
-use fieldmark_node::datasets::registered;
+use fieldmark_node::datasets::{fingerprint, registered};
 use fieldmark_node::home::{Endpoint, Home};
 use fieldmark_node_core::privacy::datasets;
 use fieldmark_package::{Original, Package, RunnerBuilder};
@@ -37,11 +37,14 @@ struct Command {
     interrupted: std::cell::OnceCell<Arc<AtomicBool>>,
     /// The package of each `hf:` name, so that a command uses one commit throughout.
     imported: RefCell<BTreeMap<String, PathBuf>>,
+    /// Whether the user was warned that a dataset's file has changed.
+    has_warned: std::cell::Cell<bool>,
 }
 
 /// The host of one command.
 pub(super) fn new(global: &Global, runner: &RunnerArgs, out: &Output) -> Context {
     Rc::new(Command {
+        has_warned: false.into(),
         global: global.clone(),
         runner: runner.clone(),
         out: out.clone(),
@@ -178,7 +181,16 @@ impl Host for Command {
             (None, Some(home)) => datasets::dataset(&home.read_ledger()?, name)?,
             (None, None) => None,
         };
-        Ok(dataset.as_ref().map(registered).transpose()?)
+        let Some(dataset) = dataset else {
+            return Ok(None);
+        };
+        let found = registered(&data_dir(&self.global)?, &dataset)?;
+        if let Some(warning) = fingerprint::warning(&dataset)
+            && !self.has_warned.replace(true)
+        {
+            self.out.warning(&warning);
+        }
+        Ok(Some(found))
     }
 
     fn secret(&self) -> [u8; 32] {

@@ -1,4 +1,4 @@
-//! Private datasets that a node was told of. The data stays where it is.
+//! Private datasets that are registered on a node. The data never leaves its machine.
 
 use std::path::PathBuf;
 
@@ -17,6 +17,9 @@ pub struct Datasets {
     /// Names of the datasets that a standing consent, an unsent report or a waiting approval request uses; absent if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub in_use: Option<Vec<String>>,
+    /// Names of the datasets whose file was modified or removed since their snapshot was taken.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub changed: Vec<String>,
 }
 
 /// A registered dataset. This format is stored in data directories, so fields are only ever added, with a default.
@@ -68,6 +71,44 @@ pub struct Dataset {
     /// Its persons, if its source is a population.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub persons: Option<DatasetPersons>,
+    /// Whether the owner keeps it out of the node's populations, although it may name their persons.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_population: bool,
+    /// Its first 1,024 columns; empty if registered by an older version.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub schema: Vec<DatasetColumn>,
+    /// The copy that is read instead of `path`; absent if the data is read in place.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub snapshot: Option<DatasetSnapshot>,
+    /// Whether its owner declined a snapshot.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub in_place: bool,
+    /// A hash of the names, sizes and modification times of its files at registration; empty if registered by an older version.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub fingerprint: String,
+    /// The privacy warnings of this version's registration.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+}
+
+/// A column of a dataset's schema.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DatasetColumn {
+    /// Its name, after any mapping.
+    pub name: String,
+    /// `id`, `label`, `person`, `slice`, `group`, `input` or `attribute`.
+    pub role: String,
+    /// `number`, `string`, `date`, `text` or `image`.
+    pub kind: String,
+}
+
+/// The typed, immutable copy of one version of a dataset.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DatasetSnapshot {
+    /// Its path, relative to the data directory.
+    pub file: String,
+    /// The rows that were dropped under a data contract: one sentence for each cause, with their number.
+    pub dropped: Vec<String>,
 }
 
 impl Dataset {
@@ -112,6 +153,12 @@ pub struct AddDataset {
     /// With a person column: the population that is its source. Default: that of its last version, the only one, or `persons`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub population: Option<String>,
+    /// Give its records a separate budget, although it has the person column of a population. Later versions keep this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_population: bool,
+    /// Accept new identifiers as new persons, although their spelling or rows resemble known ones.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub distinct_persons: bool,
     /// The period of a new population's budget. Default: all time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub period: Option<Period>,
@@ -121,6 +168,9 @@ pub struct AddDataset {
     /// Declared upper bound on its rows. Default: their number, rounded up coarsely.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rows_max: Option<u64>,
+    /// Read a table or texts from `path` every time, instead of keeping a snapshot in the data directory.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub in_place: bool,
     /// The data reader's options by name, in the same form as in a registered dataset.
     #[serde(default)]
     pub reading: Map<String, Value>,

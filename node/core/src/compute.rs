@@ -48,6 +48,8 @@ pub enum JobResult {
     Evaluated(Result<Vec<u64>, String>),
     /// The values of statistics, with the failures behind them.
     Counted(Vec<u64>, LocalCounts),
+    /// Why the charged version of the dataset can no longer be read. No record or model can cause that.
+    DataLost(String),
     /// The release that a campaign ended in, or why there is none.
     Improved(Result<Box<Release>, String>),
     /// The blob is here, or why not.

@@ -418,6 +418,7 @@ impl Machines {
                 self.contributor
                     .evaluated(ctx, &mut self.blobs, batch, (Ok(values), Some(counts)))
             }
+            (Work::Evaluate(batch), JobResult::DataLost(why)) => self.contributor.lost_data(ctx, batch, &why),
             (Work::Shard(metadata), JobResult::Sharded(result)) => {
                 self.contributor.sharded(ctx, &mut self.blobs, metadata, result)
             }
@@ -492,6 +493,8 @@ impl Machines {
         }
         let result = match command {
             Command::Registry(command) => return command.run(ctx, id, &mut self.blobs),
+            // A new population changes which requests the feedback series take.
+            Command::Privacy(command @ crate::io::PrivacyCommand::OpenPopulation { .. }) => command.run(ctx)?.inspect(|_| self.consents.changed()),
             Command::Privacy(command) => command.run(ctx)?,
             Command::Served(command) => command.run(ctx, self.consents.windows(ctx.confirmed_now()))?,
             Command::News(command) => command.run(ctx, &mut self.subscriptions)?,

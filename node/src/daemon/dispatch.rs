@@ -7,13 +7,17 @@ use std::time::Duration;
 use fieldmark_blobs::BlobEndpoint;
 use fieldmark_node_core::compute::{self, FetchJob, Job, JobResult, ModelJob};
 use fieldmark_node_core::io::{Event, Input, JobId, Output};
+use fieldmark_node_core::privacy::datasets::Pinned;
 use fieldmark_node_core::registry::blobs::Provider;
+use fieldmark_node_core::series::contributor;
 use fieldmark_protocol::aggregation::BatchId;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::network;
-use crate::private_eval;
+use crate::home::now_ms;
+use crate::http::api::datasets::refresh;
+use crate::private_eval::{self, availability};
 use crate::services::handle::NodeHandle;
 use crate::services::{downloads, webhook};
 use crate::support::lock;
@@ -157,8 +161,10 @@ async fn work_on(
             webhook::post(post, Arc::clone(&handle.authorities), handle.route()).await,
         ));
     }
-    if let Job::Model(ModelJob::Learn { batch, .. }) | Job::Model(ModelJob::Evaluate { batch, .. }) = &job {
-        return measure(&job, *batch, handle, slots).await;
+    if let Job::Model(ModelJob::Learn { batch, dataset, .. } | ModelJob::Evaluate { batch, dataset, .. }) =
+        &job
+    {
+        return measure(&job, (*batch, dataset), handle, slots).await;
     }
     let port = matches!(
         job,
@@ -173,6 +179,7 @@ async fn work_on(
             statistics,
             lesson,
         }) => {
+            refresh::before_charge(handle, batch).await;
             let result = private_eval::trial(handle, (batch, &dataset), &statistics, lesson.as_deref()).await;
             JobResult::Tried(result.map_err(|e| e.message))
         }
@@ -209,30 +216,45 @@ async fn work_on(
 
 /// What the records of a batch come to. What no record can cause is tried again until the batch's window ends; others have the
 /// slot in between.
-async fn measure(job: &Job, batch: BatchId, handle: &NodeHandle, slots: &Slots) -> Option<JobResult> {
+async fn measure(
+    job: &Job,
+    (batch, dataset): (BatchId, &Pinned),
+    handle: &NodeHandle,
+    slots: &Slots,
+) -> Option<JobResult> {
     loop {
         let slot = slots.ports.acquire().await.ok()?;
         let result = match job {
             Job::Model(ModelJob::Learn {
-                dataset,
-                statistics,
-                lesson,
-                ..
+                statistics, lesson, ..
             }) => private_eval::learn(handle, (batch, dataset), statistics, lesson)
                 .await
                 .map(|values| JobResult::Evaluated(Ok(values))),
-            Job::Model(ModelJob::Evaluate { dataset, .. }) => private_eval::measure(handle, batch, dataset)
+            Job::Model(ModelJob::Evaluate { .. }) => private_eval::measure(handle, batch, dataset)
                 .await
                 .map(|(values, counts)| JobResult::Counted(values, counts)),
             _ => return None,
         };
         drop(slot);
-        match result {
-            Err(error) if private_eval::may_pass(&error) && private_eval::is_open(handle, batch) => {
-                tracing::warn!(%error, "cannot prepare the report yet");
-                tokio::time::sleep(AGAIN).await;
+        let error = match result {
+            Ok(result) => return Some(result),
+            Err(error) => error,
+        };
+        let is_repaired = match Box::pin(availability::recover(handle, dataset, &error)).await {
+            Ok(is_repaired) => is_repaired,
+            Err(lost) => {
+                // Ending early would start the next task at a time that depends on the records.
+                let own = contributor::kept(&handle.store, batch).ok().flatten();
+                let left_ms = contributor::free_at(&own).saturating_sub(now_ms());
+                tokio::time::sleep(Duration::from_millis(left_ms)).await;
+                return Some(JobResult::DataLost(lost.message));
             }
-            result => return Some(result.unwrap_or_else(|error| JobResult::Evaluated(Err(error.message)))),
+        };
+        let may_pass = is_repaired || private_eval::may_pass(&error);
+        if !may_pass || !private_eval::is_open(handle, batch) {
+            return Some(JobResult::Evaluated(Err(error.message)));
         }
+        tracing::warn!(%error, "cannot prepare the report yet");
+        tokio::time::sleep(AGAIN).await;
     }
 }

@@ -183,7 +183,7 @@ fn spawn_background_tasks(tasks: &mut JoinSet<()>, handle: &NodeHandle, endpoint
     tasks.spawn(copy_settings(handle.clone()));
     tasks.spawn(crate::services::health::watch(handle.clone()));
     tasks.spawn(membership::redeem_invites(handle.clone()));
-    tasks.spawn(crate::training::features::prune(handle.clone()));
+    tasks.spawn(crate::private_eval::availability::sweep(handle.clone()));
     tasks.spawn(crate::services::search::follow(handle.clone()));
     tasks.spawn(crate::services::traffic::follow(handle.clone()));
     tasks.spawn(crate::services::traffic::alerts::watch(handle.clone()));

@@ -1,4 +1,4 @@
-//! Datasets that were checked since the node started: the next reader need not look at all of their rows first.
+//! Datasets without a snapshot that were checked since the node started: the next reader need not check all of their rows first.
 
 use std::collections::VecDeque;
 use std::path::Path;

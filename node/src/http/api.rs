@@ -12,7 +12,7 @@ pub(super) mod budgets;
 pub mod campaigns;
 pub mod challenges;
 pub(super) mod committee;
-pub(super) mod datasets;
+pub(crate) mod datasets;
 pub(super) mod document;
 pub(super) mod endorsements;
 pub(super) mod explanations;
@@ -132,6 +132,7 @@ fn about_data() -> OpenApiRouter<NodeHandle> {
     OpenApiRouter::default()
         .routes(routes!(datasets::list, datasets::add))
         .routes(routes!(datasets::remove))
+        .routes(routes!(datasets::refresh::refresh))
         .routes(routes!(populations::admit))
         .routes(routes!(budgets::list))
         .routes(routes!(budgets::reconcile))

@@ -1,10 +1,11 @@
 //! Compares a dataset with a task's data contract and models, for its owner. Nothing that is found here reaches a report.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use fieldmark_api::challenges::Mode;
 use fieldmark_api::contract::{ColumnSpec, DataContract};
-use fieldmark_node_core::io::Dataset;
+use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_core::series::contributor;
 use fieldmark_node_data::{
     DataError, DatasetFile, Profile, ReadOptions, Source, Summary, View, alike, as_written, boolean, is_gap,
@@ -16,6 +17,7 @@ use serde::Serialize;
 use super::declared::{Declared, label_notes, listed};
 use super::judge::Question;
 use super::structured::Bounds;
+use crate::support::invalid;
 
 /// Most values that are kept as examples of a mismatch.
 const EXAMPLES_MAX: usize = 6;
@@ -86,19 +88,20 @@ impl Findings {
         &mut self,
         task: &Task,
         models: &[&Signature],
-        data: &Dataset,
-    ) -> Result<(), DataError> {
-        let open = || {
-            fieldmark_node_data::open_with(
-                &data.path,
-                &ReadOptions::of_note(&data.reading).unwrap_or_default(),
-            )
+        (home, data): (&Path, &Dataset),
+    ) -> Result<(), CommandError> {
+        let options = ReadOptions::of_note(&data.reading).unwrap_or_default();
+        let open = || match data.snapshot {
+            Some(_) => crate::datasets::open(home, data),
+            // The file need not be registered.
+            None => fieldmark_node_data::open_with(&data.path, &options).map_err(invalid),
         };
         if let Some(contract) = DataContract::of(task) {
-            self.check_contract(task, &contract.columns, open()?)?;
+            self.check_contract(task, &contract.columns, open()?)
+                .map_err(invalid)?;
         }
         if let Some(bounds) = Bounds::of_inputs(&task.statistics.extra).filter(|_| self.errors.is_empty()) {
-            return self.check_structured(task, bounds, open()?);
+            return self.check_structured(task, bounds, open()?).map_err(invalid);
         }
         let schema = Declared::of(data).schema;
         let fit = |model: &&Signature| {
@@ -160,6 +163,7 @@ impl Findings {
         file: DatasetFile,
     ) -> Result<(), DataError> {
         let (options, records) = (file.reading().clone(), file.summary().records);
+        self.warnings.extend_from_slice(file.dropped());
         let question = question(task).reading(&options);
         let mut checks: Vec<ColumnCheck<'_>> = columns
             .iter()

@@ -158,6 +158,7 @@ impl Lone {
                     id,
                     task,
                     titles: &titles,
+                    home: Path::new(""),
                     dataset: data,
                     request: &request,
                 };

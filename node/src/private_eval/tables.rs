@@ -27,12 +27,13 @@ use fieldmark_protocol::task::Task;
 use super::comparison::{self, Comparison};
 use super::declared::Declared;
 use super::heads::{admission, was_reported};
-use super::{blocking, campaign_of, conformance, file, find, invalid, joined, pace, task_of};
+use super::{availability, blocking, campaign_of, conformance, file, find, invalid, joined, pace, task_of};
 use crate::datasets::sample::{self, Drawing};
 use crate::datasets::split::CLEAN;
+use crate::datasets::{snapshots, timing};
 use crate::services::handle::NodeHandle;
 use crate::services::persons;
-use crate::support::lock;
+use crate::support::{lock, storage};
 use crate::training::features::Stamp;
 use crate::training::{improve, table};
 
@@ -50,14 +51,19 @@ pub struct TableTimes {
     pub round: Duration,
     /// The time after which that round's report is sent.
     pub planned_round: Duration,
+    /// What every step waits before its charge, to verify the snapshot.
+    pub planned_check: Duration,
 }
 
-/// Times the work of the ports on a file, for benchmarks.
+/// Times the work of the ports on the snapshot of a file, for benchmarks.
 ///
 /// # Errors
 /// The file does not fit the layout, or the layout no report.
 pub fn time_table_round(file: DatasetFile, setup: &Setup) -> Result<TableTimes, CommandError> {
-    let data = conformance::note("", file.summary(), file.profile(), file.reading());
+    let mut data = conformance::note("", file.summary(), file.profile(), file.reading());
+    data.rows = file.summary().rows;
+    let home = tempfile::tempdir().map_err(storage)?;
+    let file = snapshots::create(home.path(), &mut data, &file)?;
     let length = setup.layout.length(setup.rounds).map_err(invalid)?;
     let shape = Shape::new(
         length,
@@ -73,7 +79,8 @@ pub fn time_table_round(file: DatasetFile, setup: &Setup) -> Result<TableTimes, 
     Ok(TableTimes {
         round: started.elapsed(),
         read,
-        planned_read: Duration::from_millis(pace::table_cells(setup, &data)),
+        planned_read: Duration::from_millis(reading_ms(setup, &data)),
+        planned_check: timing::check(&data),
         planned_round: Duration::from_millis(pace::table_round(setup, &data)),
     })
 }
@@ -124,9 +131,9 @@ pub(crate) async fn prepare(
 
 /// Frees the cells of campaigns in which this node no longer takes part, and of datasets that were replaced or removed.
 pub(crate) fn prune(node: &NodeHandle) {
+    let needed = availability::needed(&node.store).unwrap_or_default();
     lock(&node.state::<Caches>().0).retain(|campaign, cached| {
-        matches!(campaigns::enrolment(&node.store, campaign), Ok(Some(_)))
-            && find(node, &cached.data.name).is_ok_and(|data| data == cached.data)
+        matches!(campaigns::enrolment(&node.store, campaign), Ok(Some(_))) && needed.contains(&cached.data)
     });
 }
 
@@ -175,14 +182,14 @@ impl Step {
         };
         Ok(match self.cached(node)? {
             Some(_) => from_cache,
-            None => from_cache.saturating_add(pace::table_cells(setup, &self.data)),
+            None => from_cache.saturating_add(reading_ms(setup, &self.data)),
         })
     }
 
     /// The `Learn` port: the histograms or the clipped gradients.
     ///
     /// # Errors
-    /// What no record can cause: the dataset's file has changed.
+    /// What no record can cause: the dataset's version is lost.
     pub(super) async fn learn(self, node: &NodeHandle, lesson: &Lesson) -> Result<Vec<u64>, CommandError> {
         let (parts, lesson) = (self.parts(node).await?, lesson.clone());
         let report = blocking(move || parts.report(&self.setup, &lesson.released, lesson.shape())).await?;
@@ -272,6 +279,14 @@ impl Step {
         };
         lock(&node.state::<Caches>().0).insert(self.campaign, cached);
         Ok(parts)
+    }
+}
+
+/// Milliseconds for drawing a dataset's rows, and for reading their cells.
+fn reading_ms(setup: &Setup, data: &Dataset) -> u64 {
+    match timing::table_cells(setup, data, pace::table_rows(setup, data)) {
+        Some(time) => u64::try_from(time.as_millis()).unwrap_or(u64::MAX),
+        None => pace::table_cells(setup, data),
     }
 }
 

@@ -2,11 +2,13 @@
 //!
 //! It assumes that a model scores each record from that record alone, and does not signal through its timing or failures.
 
+use std::path::Path;
+
 use fieldmark_api::challenges::{Mode, ScoredSums};
 use fieldmark_fl::schema::ViewOutcome;
 use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_core::series::contributor;
-use fieldmark_node_data::{DatasetFile, RecordSet, Source, alike, open_with};
+use fieldmark_node_data::{DatasetFile, RecordSet, Source, alike};
 use fieldmark_pipeline::models::Models;
 use fieldmark_pipeline::{
     Candidate, Context, Entrant, Grade, Graded, Output, Predicted, Reading, Request, SCORE_AGAIN, Selection,
@@ -19,7 +21,7 @@ use fieldmark_protocol::task::Task;
 use super::judge::Question;
 use super::structured::{self, Bounds};
 use super::sums::Sums;
-use super::{answers, declared, invalid, registered, supplied};
+use super::{answers, declared, invalid, supplied};
 use crate::datasets::sample::Drawn;
 
 /// A task that is scored in trusted mode.
@@ -33,6 +35,8 @@ pub struct Trusted<'a> {
     pub titles: &'a [String],
     /// The registered dataset.
     pub dataset: &'a Dataset,
+    /// The data directory, which holds its snapshot.
+    pub home: &'a Path,
     /// Servers, files of scores, and a limit on the records for an estimate.
     pub request: &'a Request,
     /// The records that were drawn, if not all are scored.
@@ -79,6 +83,7 @@ impl Trusted<'_> {
             return Err(invalid([&[message], notes.as_slice()].concat().join("; ")).into());
         }
         let scored = ScoredSums {
+            vendor_trust: false,
             isolation: None,
             admission: None,
             task: self.id,
@@ -100,8 +105,7 @@ impl Trusted<'_> {
 
     /// The file with all its records.
     pub(super) fn open_whole(&self) -> Result<DatasetFile, CommandError> {
-        let dataset = registered(self.dataset)?;
-        dataset.open(|options| open_with(&dataset.path, options))
+        crate::datasets::open(self.home, self.dataset)
     }
 
     fn open(&self) -> Result<DatasetFile, CommandError> {

@@ -17,6 +17,7 @@ use fieldmark_api::health::HealthProblem;
 use fieldmark_api::node::{Event, SetAside};
 use fieldmark_node_core::io::Command;
 use fieldmark_node_core::recovery;
+use fieldmark_node_core::series::consent;
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::machine::{Read, StoreError};
 
@@ -49,6 +50,8 @@ pub(crate) struct Health {
     accounts: Mutex<Vec<HealthProblem>>,
     populations: Mutex<Vec<HealthProblem>>,
     unreadable: Mutex<Vec<SetAside>>,
+    /// Why the latest automatic refresh failed, by dataset.
+    stale: Mutex<BTreeMap<String, String>>,
 }
 
 impl Health {
@@ -60,6 +63,13 @@ impl Health {
     /// Makes the next reader count all windows and reports again.
     pub(crate) fn recount(&self) {
         lock(&self.changes).needs_recount = true;
+    }
+
+    /// Notes why a dataset was not refreshed, or that it is up to date.
+    pub(crate) fn set_stale(&self, dataset: &str, reason: Option<String>) {
+        let mut stale = lock(&self.stale);
+        stale.remove(dataset);
+        stale.extend(reason.map(|reason| (dataset.to_owned(), reason)));
     }
 
     pub(crate) fn problems(&self) -> Vec<HealthProblem> {
@@ -190,7 +200,22 @@ fn check_accounts(node: &NodeHandle) {
     let unreadable = recovery::unreadable(&node.store).unwrap_or_default();
     *lock(&node.health.unreadable) = unreadable;
     let problems = or_failure(checks::accounts(&node.store, now_ms()));
-    *lock(&node.health.accounts) = problems;
+    *lock(&node.health.accounts) = [problems, or_failure(stale_datasets(node))].concat();
+}
+
+/// The followed datasets whose latest automatic refresh failed.
+fn stale_datasets(node: &NodeHandle) -> Result<Vec<HealthProblem>, StoreError> {
+    let stale = lock(&node.health.stale).clone();
+    let mut problems = Vec::new();
+    for (name, reason) in stale {
+        if consent::list(&node.store)?
+            .iter()
+            .any(|row| row.follows && row.dataset == name)
+        {
+            problems.push(conditions::STALE.problem(format!("dataset '{name}' was not refreshed: {reason}")));
+        }
+    }
+    Ok(problems)
 }
 
 fn check_populations(node: &NodeHandle) {

@@ -144,7 +144,8 @@ pub(crate) async fn restrict_by(
 
 /// The persons of a registered dataset. It blocks.
 pub(crate) fn roster(node: &NodeHandle, data: &Dataset) -> Result<Roster, CommandError> {
-    let file = crate::datasets::registered(data)?.open(|reading| node.checked.open(&data.path, reading))?;
+    let file = crate::datasets::registered(node.home.path(), data)?
+        .open(|reading| node.checked.open(&data.path, reading))?;
     file.roster(&node.home.dataset_secret).map_err(invalid)
 }
 

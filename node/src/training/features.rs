@@ -17,19 +17,18 @@ use fieldmark_api::challenges::Mode;
 use fieldmark_fl::head::Example;
 use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_core::series::contributor;
-use fieldmark_node_data::{DataKind, DatasetFile, Source, Target, View, open_with};
+use fieldmark_node_data::{DataKind, DatasetFile, Source, Target, View};
 use fieldmark_pipeline::models::Models;
 use fieldmark_pipeline::{Candidate, Context, Entrant, Predicted, Selection};
 use fieldmark_prediction::{DatasetSchema, LabelRules, Preparation, Signature};
 use fieldmark_protocol::campaign::Campaign;
 use fieldmark_protocol::manifest::HEAD_FILE;
 
-use crate::datasets::registered;
 use crate::datasets::sample::Drawn;
 
 pub(crate) use base::{Base, read_head, replay};
 pub(crate) use batched::Batched;
-pub(crate) use cache::{Cache, Stamp, prune};
+pub(crate) use cache::{Cache, Stamp, keep_only};
 pub(crate) use record::{Record, Vectors, fit};
 
 /// The slice of texts that are not part of a dataset.
@@ -211,8 +210,8 @@ fn cached_or_computed(
     let base = Base::new(release, head, statistics, round.length)?;
 
     let spinner = host.spinner(&format!("reading {}", dataset.name));
-    let (stamp, registered) = (Stamp::new(dataset, None), registered(dataset)?);
-    let file = registered.open(|options| open_with(&registered.path, options));
+    let stamp = Stamp::new(dataset, None);
+    let file = crate::datasets::open(home, dataset);
     spinner.finish_and_clear();
     let mut file = file?;
     let cache = |mode: Mode| {

@@ -33,6 +33,8 @@ const RECORDS_NEEDED: usize = 80;
 pub struct Request<'a> {
     /// Runs models, and shows the progress.
     pub host: &'a Context,
+    /// The data directory, which holds the snapshots.
+    pub home: &'a Path,
     /// The campaign.
     pub campaign: &'a Campaign,
     /// The dataset whose training records are fitted.
@@ -83,7 +85,13 @@ impl Request<'_> {
     /// The dataset does not fit the contract or gives no score, or the package cannot be written.
     pub fn additive(&self, result: &ReleaseRow, joint: &Model) -> anyhow::Result<Outcome> {
         let layout = &Setup::of(self.campaign)?.layout;
-        let read = |dataset| table::read_registered(dataset, layout, &self.host.secret());
+        let read = |dataset| {
+            table::read(
+                crate::datasets::open(self.home, dataset)?,
+                layout,
+                &self.host.secret(),
+            )
+        };
         let (table, other) = (read(self.dataset)?, self.score_on.map(read).transpose()?);
         let scored = || {
             other

@@ -1,14 +1,15 @@
 //! Reads a dataset as the rows of a table campaign. A row's cells follow from that row, the contract and the dataset's read options,
 //! and are those that the released model finds for it in `evaluate`.
 
+use std::collections::BTreeMap;
+
 use fieldmark_fl::head::Label;
 use fieldmark_fl::table::{Cells, Column, Layout, Rows};
-use fieldmark_node_core::io::{CommandError, Dataset};
-use fieldmark_node_data::{DatasetFile, Target, TargetKind, open_with};
+use fieldmark_node_core::io::CommandError;
+use fieldmark_node_data::{DatasetFile, Target, TargetKind};
 use fieldmark_prediction::{ColumnReader, DatasetSchema, LabelRules};
 use fieldmark_protocol::PersonId;
 
-use crate::datasets::registered;
 use crate::datasets::split::{CLEAN, RowSplit};
 use crate::support::invalid;
 
@@ -136,12 +137,14 @@ pub fn read(file: DatasetFile, layout: &Layout, secret: &[u8; 32]) -> Result<Tab
         .filter(|column| matches!(column.cells, Cells::Categories(_)));
     let file = file.with_spellings(&Vec::from_iter(categorical.map(|column| column.name.clone())));
     let (mut cells, mut entries, mut split) = (Vec::new(), Vec::new(), RowSplit::new(secret));
+    let mut matched = BTreeMap::new();
     for (index, source) in file.records_with(secret).map_err(invalid)?.enumerate() {
         let source = source.map_err(invalid)?;
         let Some(view) = source.views.get(CLEAN) else {
             continue;
         };
-        let (start, person, label) = (cells.len(), source.person, label(&source.target, layout, rules));
+        let (start, person) = (cells.len(), source.person);
+        let label = label(&source.target, layout, rules, &mut matched);
         let record = fieldmark_prediction::Record {
             view,
             words: &source.attributes,
@@ -169,18 +172,6 @@ pub fn read(file: DatasetFile, layout: &Layout, secret: &[u8; 32]) -> Result<Tab
     })
 }
 
-/// Reads all rows of a registered dataset, with its mappings.
-///
-/// # Errors
-/// As [`read`], or the file has changed since it was added.
-pub fn read_registered(data: &Dataset, layout: &Layout, secret: &[u8; 32]) -> Result<Table, CommandError> {
-    read(
-        registered(data)?.open(|options| open_with(&data.path, options))?,
-        layout,
-        secret,
-    )
-}
-
 /// Finds each column of the layout in a dataset.
 pub(crate) fn readers(layout: &Layout, schema: &DatasetSchema) -> Result<Vec<ColumnReader>, CommandError> {
     let reader = |Column { name, cells }: &Column| {
@@ -195,17 +186,27 @@ pub(crate) fn readers(layout: &Layout, schema: &DatasetSchema) -> Result<Vec<Col
     layout.columns().iter().map(reader).collect()
 }
 
-fn label(target: &Target, layout: &Layout, rules: LabelRules<'_>) -> Option<Label> {
+/// `matched` has the results for earlier labels, because matching an unknown one takes longer than is planned for a row.
+fn label(
+    target: &Target,
+    layout: &Layout,
+    rules: LabelRules<'_>,
+    matched: &mut BTreeMap<String, Option<Label>>,
+) -> Option<Label> {
     if let Some((low, high)) = layout.target_range() {
         return target
             .value()
             .filter(|value| (low..=high).contains(value))
             .map(Label::Value);
     }
-    let class = rules.class(target.class()?, layout.classes())?;
-    layout
-        .classes()
-        .iter()
-        .position(|known| known == class)
-        .map(Label::Class)
+    *matched
+        .entry(target.class()?.to_owned())
+        .or_insert_with_key(|label| {
+            let class = rules.class(label, layout.classes())?;
+            layout
+                .classes()
+                .iter()
+                .position(|known| known == class)
+                .map(Label::Class)
+        })
 }

@@ -48,6 +48,12 @@ fn a_submitted_model_enters_the_next_window_and_followers_report_to_it() -> Resu
     submit(&network)?;
     network.board("tills")?;
 
+    // A nightly export overwrites the file, and the next window reports its records.
+    let export = format!(
+        "record_id,label,x0,x1\n{}",
+        rows.replace("r0,right,0.5,9.5\n", "")
+    );
+    fs::write(network.path("sides.csv"), export)?;
     let next = network.ask(OPERATOR, "challenge next tills")?;
     ensure!(at(&next, "/submitted/0/model") == "late@1.0.0", "{next}");
     let board = network.board("tills-w1")?;
@@ -55,6 +61,10 @@ fn a_submitted_model_enters_the_next_window_and_followers_report_to_it() -> Resu
         at(&board, "/models").as_array().map(Vec::len) == Some(2),
         "{board}"
     );
+    let listed = network.ask("acme", "data list")?;
+    ensure!(at(&listed, "/datasets/0/records") == 19, "{listed}");
+    let shown = network.ask("acme", "challenge show tills-w1")?;
+    ensure!(at(&shown, "/contribution/counts/records") == 19, "{shown}");
     let reports = audited(network.people.named("acme")?, "report")?;
     let causes = Vec::from_iter(reports.iter().map(|entry| at(entry, "/cause")));
     ensure!(json!(causes) == json!(["user", "consent"]), "{reports:?}");

@@ -27,6 +27,8 @@ enum Part {
     TableFile,
     /// Peak memory on a table of `--rows` rows, and of ten times as many; measured only on request
     Memory,
+    /// The padding of a campaign round that reads a million rows from a snapshot
+    Round,
     /// MiniLM beside sentence-transformers, and peak memory on `--passages` passages
     Retrieval,
     /// Servers of language models
@@ -78,6 +80,13 @@ pub(super) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
             .args([options.rows, options.images, options.texts].map(|count| count.to_string()))
             .args((options.only == Some(Part::Memory)).then_some("memory"))
             .args((options.only == Some(Part::TableFile)).then_some("table-file"));
+        is_good &= ends_well(&mut command, options)?;
+    }
+    if matches!(options.only, None | Some(Part::Round)) {
+        let mut command = bench(workspace, "tables");
+        command
+            .args(["--case", "million", "--tables"])
+            .arg(workspace.root().join(super::training::TABLES));
         is_good &= ends_well(&mut command, options)?;
     }
     if matches!(options.only, None | Some(Part::Servers | Part::Scores)) {

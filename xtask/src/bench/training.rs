@@ -17,7 +17,7 @@ use crate::{demo, process};
 /// The training split of BANKING77, from the workspace's root.
 const BANKING77: &str = "../shared/data/banking77/train.csv";
 /// The directory of the tables.
-const TABLES: &str = "../shared/data/tables";
+pub(super) const TABLES: &str = "../shared/data/tables";
 /// all-MiniLM-L6-v2 as ONNX, which runs without PyTorch.
 const BACKBONE: &str = "hf:Xenova/all-MiniLM-L6-v2";
 /// The pooling of sentence-transformers/all-MiniLM-L6-v2, which the ONNX repository omits.

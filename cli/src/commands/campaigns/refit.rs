@@ -14,7 +14,7 @@ use serde_json::json;
 use super::{find, invalid, refused, registered, show, signed};
 use crate::args::Global;
 use crate::args::campaigns::Refit;
-use crate::client::{Client, data_dir};
+use crate::client::Client;
 use crate::commands::invite::quoted;
 use crate::commands::{absolute, host, pull, releases};
 use crate::output::Output;
@@ -60,6 +60,7 @@ pub(super) fn refit(global: &Global, args: &Refit, out: &Output) -> anyhow::Resu
         .transpose()?;
     let request = Request {
         host,
+        home: client.home(),
         campaign: &campaign,
         dataset,
         score_on: other.as_ref(),
@@ -71,7 +72,7 @@ pub(super) fn refit(global: &Global, args: &Refit, out: &Output) -> anyhow::Resu
         HeadRelease::read(detail, releases::held(global, &id.to_string())?.1)
     };
     let outcome = if summary.head {
-        request.head(&data_dir(global)?, &pulled(base)?, &pulled(result)?)?
+        request.head(&pulled(base)?, &pulled(result)?)?
     } else {
         let release = client.get::<ReleaseDetail>(&format!("releases/{result}"))?;
         request.additive(&release.row, &joint_model(&client, summary, out)?)?

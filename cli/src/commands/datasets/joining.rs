@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use fieldmark_api::budgets::Budgets;
 use fieldmark_api::datasets::{AddDataset, AddedDataset, Dataset, Datasets};
+use fieldmark_node::datasets::fingerprint;
 use fieldmark_node::private_eval::conformance::{Findings, UNLABELLED};
 use fieldmark_node_core::privacy::budgets::EPSILON_DEFAULT;
 use fieldmark_node_data::{DataKind, ReadOptions, Report, TargetKind, boolean, cell_number};
@@ -75,6 +76,7 @@ pub(in crate::commands) fn find(
     let Datasets {
         datasets: known,
         in_use,
+        ..
     } = client.get::<Datasets>("datasets")?.into_read();
     let path = Path::new(args.dataset).canonicalize().ok();
     let by_name = known.iter().find(|dataset| dataset.name == args.dataset);
@@ -97,6 +99,9 @@ pub(in crate::commands) fn find(
     };
     if let Some(dataset) = registered {
         out.observe(&[(Fact::Registered, true)]);
+        if let Some(warning) = fingerprint::warning(dataset) {
+            out.warning(&warning);
+        }
         if args.budget.is_some()
             && let Ok(found) = client.get::<Budgets>("budgets")
             && let Some(own) = found.budgets.iter().find(|it| it.source == dataset.source)
@@ -178,15 +183,9 @@ pub(in crate::commands) fn remap(
     let body = AddDataset {
         path: PathBuf::from(&dataset.path),
         name: dataset.name.clone(),
-        source: None,
-        epsilon: None,
-        delta: None,
-        order: None,
-        population: None,
-        period: None,
-        persons_max: None,
-        rows_max: None,
+        in_place: dataset.in_place,
         reading: fields(options)?,
+        ..AddDataset::default()
     };
     let added = out
         .during(&format!("reading {}", dataset.path), || {
@@ -307,7 +306,12 @@ fn refuse_contradictions(
     let (stated, persons) = (args.registration, dataset.persons);
     let is_other = |name: &String| *name != dataset.source;
     let others = [
+        ("--in-place", stated.in_place && dataset.snapshot.is_some()),
         ("--source", stated.source.as_ref().is_some_and(is_other)),
+        (
+            "--no-population",
+            stated.population.no_population && !dataset.no_population,
+        ),
         (
             "--population",
             stated
@@ -456,6 +460,10 @@ pub(in crate::commands) fn register(
     if let Some(kind) = DataKind::named(&added.views.kind) {
         out.observe(&Fact::of_data(kind));
     }
+    let persons = added.dataset.persons.filter(|_| added.known_source);
+    if let Some(known) = persons.and_then(|persons| persons.describe_known(&added.dataset.source)) {
+        out.note(&known);
+    }
     let payer = match added.dataset.persons {
         Some(persons) => format!("each of its {} persons in the population", persons.count),
         None => "its source".to_owned(),
@@ -464,6 +472,7 @@ pub(in crate::commands) fn register(
         "registered {} as dataset '{}', with {} records; {payer} '{}' has a privacy budget of ε = {}",
         args.dataset, added.dataset.name, added.dataset.records, added.dataset.source, added.epsilon
     ));
+    out.note(&super::storage_text(&added.dataset));
     if added.known_source {
         out.note("it shares that budget with earlier data; `fieldmark budget` shows what remains");
         args.warn_above(added.epsilon, out);

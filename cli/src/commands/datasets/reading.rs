@@ -81,8 +81,11 @@ impl Registration {
             order: self.order,
             population: self.population.population.clone(),
             period: self.population.period,
+            no_population: self.population.no_population,
+            distinct_persons: self.distinct_persons,
             persons_max: self.persons_max,
             rows_max: self.rows_max,
+            in_place: self.in_place,
             reading: fields(options)?,
         })
     }

@@ -125,7 +125,15 @@ fn completed(
     if options == *file.reading() {
         return Ok((file, notes));
     }
-    Ok((open_with(file.path(), &options)?, notes))
+    // A snapshot cannot be read with other options.
+    let completed = open_with(file.path(), &options)?;
+    if completed.summary().version != summary.version {
+        notes.push(format!(
+            "{} has changed since it was registered; its current content is used",
+            file.path().display()
+        ));
+    }
+    Ok((completed, notes))
 }
 
 /// Has a slice made that the data lacks: the clean one is its only one, others are corruptions of that by their name.

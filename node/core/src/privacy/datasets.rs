@@ -46,6 +46,8 @@ pub struct Pinned {
     pub version: String,
     /// A hash that covers its reading options too, if a charge relies on which of its records are held out.
     pub split: Option<ContentHash>,
+    /// The dataset as it was charged, which later versions do not replace.
+    pub charged: Option<Box<Dataset>>,
 }
 
 impl Pinned {
@@ -83,11 +85,14 @@ pub fn dataset(store: &dyn Read, name: &str) -> Result<Option<Dataset>, StoreErr
     Ok(datasets(store)?.into_iter().find(|d| d.name == name))
 }
 
-/// The dataset that a task was joined with. It is refused where it is gone, or has another version or source by now.
+/// The dataset that a task was joined with. Until the charge, it is refused if it is gone or has another version or source.
 ///
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
 pub fn pinned(store: &dyn Read, joined: &Pinned) -> Checked<Dataset> {
+    if let Some(charged) = &joined.charged {
+        return Ok(Ok(Dataset::clone(charged)));
+    }
     let name = &joined.name;
     Ok(match dataset(store, name)? {
         Some(found) if joined.is(&found) => Ok(found),
@@ -146,6 +151,7 @@ pub(crate) fn add(
     }
     copies::remember(&ctx.view, &mut batch, &source, sketch)?;
     copies::remember_persons(&ctx.view, &mut batch, &source, sketch)?;
+    let stored_warnings = copies::stored_warnings(&known, dataset, &source, &warnings);
     if let Some(before) = known.iter().find(|known| known.name == dataset.name)
         && before.path != dataset.path
     {
@@ -158,6 +164,7 @@ pub(crate) fn add(
     warnings.extend(others.filter_map(|other| reordered(other, dataset)).next());
     let dataset = Dataset {
         source,
+        warnings: stored_warnings,
         ..dataset.clone()
     };
     DATASETS.put(&mut batch, dataset.name.as_bytes(), &dataset);
@@ -193,10 +200,13 @@ fn owner(
     }
     let SourceAssignment { source, left } = or_refuse!(assign(store, known, dataset)?);
     let owner = copies::owner(store, &source, sketch, left.as_deref());
-    let owner = or_refuse!(budgets::closed(owner)?.flatten());
+    let mut owner = or_refuse!(budgets::closed(owner)?.flatten());
     for source in left.iter().chain([&owner.source]) {
         or_refuse!(populations::takes_records(store, source)?);
     }
+    owner
+        .warnings
+        .extend(or_refuse!(populations::covers(store, dataset)?));
     Ok(Ok((owner, left)))
 }
 
@@ -286,6 +296,8 @@ pub struct DatasetSketch {
     pub cells: CellSketch,
     /// Of the keyed hashes of its persons.
     pub persons: RecordSketch,
+    /// Of which person has which identifier and row.
+    pub identities: super::identities::Identities,
 }
 
 #[cfg(test)]

@@ -22,6 +22,7 @@ mod upload;
 use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_api::challenges::{LocalCounts, Mode, ScoredSums};
+use fieldmark_api::consents::TrustBasis;
 use fieldmark_fl::privacy::Rho;
 use fieldmark_ledger::batch as ledger_batch;
 use fieldmark_ledger::tasks::{self, TaskView};
@@ -44,6 +45,7 @@ use crate::kernel::audit::{self, Cause};
 use crate::kernel::context::{CommandResult, Context, Work, not_found, or_refuse};
 use crate::kernel::output::{CommandError, Event, Reply};
 use crate::kernel::table::Table;
+use crate::privacy::datasets::Dataset;
 use crate::registry::blobs::Blobs;
 use crate::series::consent::Consent;
 
@@ -176,6 +178,9 @@ pub struct Contribution {
     /// The part of a comparison's cost that the charges of its campaign's rounds cover.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub covered: Option<Rho>,
+    /// The dataset as it was charged, until the report has reached the leader.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub charged_data: Option<Box<Dataset>>,
 }
 
 impl Contribution {
@@ -203,6 +208,7 @@ impl Contribution {
             is_sampled: false,
             split: None,
             covered: None,
+            charged_data: None,
             admission: None,
         }
     }
@@ -412,6 +418,9 @@ impl Contributor {
             return Ok(Err(error));
         }
         let mut consent = Consent::single(&ctx.view, &view, dataset, mode)?;
+        if scored.as_ref().is_some_and(|scored| scored.vendor_trust) {
+            consent.rest_on(&task, Some(TrustBasis::Vendors));
+        }
         let reply = self.join_under(ctx, &mut consent, (&view, dataset), (mode, scored))?;
         self.advance(ctx, blobs, view.batch())?;
         Ok(reply)
@@ -456,6 +465,7 @@ impl Contributor {
             is_sampled: payer.is_sampled,
             split: payer.split,
             covered: None,
+            charged_data: None,
             admission: None,
         };
         match scored {
@@ -474,7 +484,10 @@ impl Contributor {
     }
 
     /// Writes a contribution's new state, with whatever belongs to the same step.
-    fn save(&mut self, ctx: &mut Context<'_>, contribution: Contribution, mut writes: Batch) {
+    fn save(&mut self, ctx: &mut Context<'_>, mut contribution: Contribution, mut writes: Batch) {
+        if !contribution.waits() {
+            contribution.charged_data = None;
+        }
         let batch = contribution.batch();
         contribution.put(&mut writes);
         ctx.persist(writes);

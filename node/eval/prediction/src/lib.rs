@@ -44,3 +44,6 @@ pub use recorded::Recorded;
 pub use schema::{DatasetSchema, PixelRange, Record};
 pub use signature::{OutputRules, RequestRules, Signature};
 pub use table::ColumnReader;
+
+/// Whether the code that every row passes through is optimised, as in releases and benchmarks. Planned times depend on it.
+pub const IS_OPTIMISED: bool = !cfg!(debug_assertions);

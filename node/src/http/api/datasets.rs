@@ -1,9 +1,13 @@
-//! Private datasets this node was told of. The data stays where it is.
+//! Registers, lists and removes private datasets.
+
+pub(crate) mod refresh;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_api::approvals::ApprovalState;
-use fieldmark_api::datasets::{AddDataset, AddedDataset, DatasetViews, Datasets};
+use fieldmark_api::datasets::{AddDataset, AddedDataset, DatasetColumn, DatasetViews, Datasets};
 use fieldmark_node_core::io::{
     Command, CommandError, Dataset, DatasetSketch, PrivacyCommand, Reply, SourceBudget,
 };
@@ -17,7 +21,9 @@ use serde_json::{Map, Value};
 
 use super::extract::{Json, JsonResult, Path};
 use crate::datasets::identifiers::Identifiers;
+use crate::datasets::{fingerprint, snapshots};
 use crate::home::now_ms;
+use crate::private_eval::availability;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 
@@ -25,8 +31,14 @@ use crate::services::handle::NodeHandle;
 #[utoipa::path(get, path = "/datasets", responses((status = OK, body = Datasets), Failure))]
 pub(crate) async fn list(handle: NodeHandle) -> JsonResult<Datasets> {
     super::read(&handle, |store| {
+        let datasets = datasets::datasets(store)?;
+        let changed = datasets
+            .iter()
+            .filter(|data| data.snapshot.is_some() && fingerprint::has_changed(data));
+        let changed = changed.map(|data| data.name.clone()).collect();
         Ok(Json(Datasets {
-            datasets: datasets::datasets(store)?,
+            datasets,
+            changed,
             in_use: in_use(store).ok(),
         }))
     })
@@ -121,7 +133,7 @@ pub(crate) fn note(file: &DatasetFile, name: String, source: String) -> Result<D
         groups: summary.groups,
         attributes: Some(file.attributes()?),
         reading,
-        persons: None,
+        ..Dataset::default()
     })
 }
 
@@ -136,17 +148,41 @@ struct Noted {
     warnings: Vec<String>,
 }
 
+/// Checks a file, and returns what tasks will read: its snapshot, unless it stays in place.
+fn import(
+    node: &NodeHandle,
+    add: &AddDataset,
+    reading: &ReadOptions,
+) -> Result<(DatasetFile, Dataset), Failure> {
+    // Taken first, so that a write during the reading counts as a later change.
+    let fingerprint = fingerprint::of(&add.path).to_string();
+    let file = fieldmark_node_data::open_with(&add.path, reading)?;
+    let columns = file
+        .schema()?
+        .into_iter()
+        .take(COLUMNS_KEPT_MAX)
+        .map(|column| DatasetColumn {
+            name: column.name,
+            role: column.role.to_owned(),
+            kind: column.kind.to_owned(),
+        });
+    let source = add.source.clone().unwrap_or_else(|| add.name.clone());
+    let mut dataset = Dataset {
+        schema: columns.collect(),
+        in_place: add.in_place,
+        fingerprint,
+        ..note(&file, add.name.clone(), source)?
+    };
+    if add.in_place || !file.can_snapshot() {
+        node.checked.keep(&file);
+        return Ok((file, dataset));
+    }
+    Ok((snapshots::create(node.home.path(), &mut dataset, &file)?, dataset))
+}
+
 fn noted(node: &NodeHandle, add: &AddDataset, reading: &ReadOptions) -> Result<Noted, Failure> {
-    let (file, secret) = (
-        fieldmark_node_data::open_with(&add.path, reading)?,
-        &node.home.dataset_secret,
-    );
-    node.checked.keep(&file);
-    let mut dataset = note(
-        &file,
-        add.name.clone(),
-        add.source.clone().unwrap_or_else(|| add.name.clone()),
-    )?;
+    let (file, mut dataset) = import(node, add, reading)?;
+    let secret = &node.home.dataset_secret;
     let (summary, profile) = (file.summary().clone(), file.profile().clone());
     let roster = reading.person.as_ref().map(|_| file.roster(secret)).transpose()?;
     super::populations::declare(node, add, &mut dataset, roster.as_ref())?;
@@ -166,12 +202,7 @@ fn noted(node: &NodeHandle, add: &AddDataset, reading: &ReadOptions) -> Result<N
             columns: summary.columns,
             image: summary.image,
         },
-        warnings: [
-            identifiers.warnings(),
-            served.warnings(),
-            Vec::from_iter(super::populations::unused_person_column(node, &dataset)?),
-        ]
-        .concat(),
+        warnings: [identifiers.warnings(), served.warnings()].concat(),
         dataset,
     })
 }
@@ -217,12 +248,24 @@ fn sketched_again(dataset: &Dataset, secret: &[u8; 32]) -> Result<DatasetSketch,
     Ok(crate::datasets::sketch::of(file, secret)?)
 }
 
-/// Reads and registers a private dataset. The data is not copied or moved.
+/// Reads and registers a private dataset. Tables and texts are copied into a snapshot in the data directory, unless `in_place` is set.
 #[utoipa::path(post, path = "/datasets", responses((status = OK, body = AddedDataset), Failure))]
 pub(crate) async fn add(handle: NodeHandle, Json(add): Json<AddDataset>) -> JsonResult<AddedDataset> {
     if !add.path.is_absolute() {
         return Err(Failure::invalid("'path' must be an absolute path"));
     }
+    let turn = availability::turn(&handle).await;
+    let added = Box::pin(register(handle.clone(), add, &|_| Ok(()))).await;
+    drop(turn);
+    availability::prune(&handle).await;
+    added
+}
+
+/// A further condition on a new version of a dataset.
+type Condition<'a> = &'a (dyn Fn(&Dataset) -> Result<(), Failure> + Sync);
+
+/// Registers a dataset if `accepts` does. The caller holds the turn, and prunes afterwards.
+async fn register(handle: NodeHandle, add: AddDataset, accepts: Condition<'_>) -> JsonResult<AddedDataset> {
     let budget = SourceBudget {
         epsilon: add.epsilon,
         delta: add.delta,
@@ -238,6 +281,7 @@ pub(crate) async fn add(handle: NodeHandle, Json(add): Json<AddDataset>) -> Json
         views,
         mut warnings,
     } = super::blocking(move || noted(&node, &add, &reading)).await?;
+    accepts(&dataset)?;
     let mut was_known = None;
     if let Some(roster) = roster {
         let (is_known, notes) =
@@ -246,7 +290,10 @@ pub(crate) async fn add(handle: NodeHandle, Json(add): Json<AddDataset>) -> Json
         warnings.extend(notes);
     }
     let command = Command::Privacy(PrivacyCommand::AddDataset {
-        dataset: dataset.clone(),
+        dataset: Dataset {
+            warnings: warnings.clone(),
+            ..dataset.clone()
+        },
         sketch,
         budget,
     });
@@ -262,8 +309,7 @@ pub(crate) async fn add(handle: NodeHandle, Json(add): Json<AddDataset>) -> Json
     if !known_source {
         warnings.extend(unknown);
     }
-    crate::private_eval::tables::prune(&handle);
-    crate::training::features::prune(handle.clone()).await;
+    handle.health.set_stale(&dataset.name, None);
     // The node may have found that the content belongs to another source it knows.
     let name = dataset.name.clone();
     let (dataset, filter, period) = super::read(&handle, move |store| {
@@ -291,9 +337,10 @@ pub(crate) async fn add(handle: NodeHandle, Json(add): Json<AddDataset>) -> Json
     }))
 }
 
-/// Removes a dataset's registration and its cached features. Its file and its source's spending remain.
+/// Removes a dataset's registration, and erases its snapshot and cached features. Its file and its source's spending remain.
 #[utoipa::path(delete, path = "/datasets/{name}", responses((status = OK, body = Dataset), Failure))]
 pub(crate) async fn remove(handle: NodeHandle, Path(name): Path<String>) -> JsonResult<Dataset> {
+    let turn = availability::turn(&handle).await;
     let dataset = name.clone();
     super::read(&handle, move |store| {
         let Some(user) = users(store)?.remove(&dataset) else {
@@ -307,7 +354,7 @@ pub(crate) async fn remove(handle: NodeHandle, Path(name): Path<String>) -> Json
         .command(PrivacyCommand::RemoveDataset(name))
         .await?
         .value::<Dataset>();
-    crate::private_eval::tables::prune(&handle);
-    crate::training::features::prune(handle).await;
+    drop(turn);
+    availability::prune(&handle).await;
     removed.map(Json).ok_or_else(super::models::unexpected)
 }

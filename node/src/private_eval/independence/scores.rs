@@ -55,6 +55,7 @@ impl Fixture {
             task: &self.task,
             titles: &["external:m".to_owned()],
             dataset: &self.dataset,
+            home: "".as_ref(),
             request: &Request::default(),
         };
         let options = Options {

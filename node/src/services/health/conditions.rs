@@ -12,7 +12,7 @@ pub(crate) struct Condition {
     pub(super) remedy: &'static str,
 }
 
-pub(crate) const ALL: [Condition; 12] = [
+pub(crate) const ALL: [Condition; 13] = [
     UNRECONCILED,
     CLOCK,
     DISK,
@@ -23,6 +23,7 @@ pub(crate) const ALL: [Condition; 12] = [
     REFUSED,
     FAILED,
     EMPTY,
+    STALE,
     AGGREGATOR,
     UNCHECKED,
 ];
@@ -83,6 +84,11 @@ pub(super) const EMPTY: Condition = Condition {
     summary: "the latest report to a series had no labelled records",
     remedy: "check that predictions and labels arrive in time (`fieldmark feedback windows`), that the \
         dataset is readable, and that its persons have budget left",
+};
+pub(super) const STALE: Condition = Condition {
+    name: "dataset-stale",
+    summary: "a followed dataset could not be refreshed, so reports use its previous snapshot",
+    remedy: "check its file, then run `fieldmark data refresh NAME`",
 };
 pub(super) const AGGREGATOR: Condition = Condition {
     name: "aggregator-gone",

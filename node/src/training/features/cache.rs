@@ -11,13 +11,12 @@
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, BufReader, BufWriter, Read as _, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use fieldmark_api::challenges::Mode;
 use fieldmark_fl::head::Label;
 use fieldmark_node_core::io::{CommandError, Dataset};
-use fieldmark_node_core::privacy::datasets;
 use fieldmark_node_core::series::contributor::Sample;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::{PersonId, RecordId};
@@ -25,8 +24,7 @@ use serde_json::json;
 
 use super::base::Base;
 use super::record::Record;
-use crate::services::handle::NodeHandle;
-use crate::support::blocking;
+use crate::datasets::fingerprint;
 
 /// Most bytes of rows in one cache. A round holds them in memory.
 pub(super) const BYTES_MAX: u64 = 1 << 30;
@@ -59,9 +57,11 @@ impl Stamp {
     const BYTES: usize = 72;
 
     pub(crate) fn new(dataset: &Dataset, step: Option<BatchId>) -> Self {
-        let mut hasher = blake3::Hasher::new();
-        hash_files(Path::new(&dataset.path), &mut Vec::new(), &mut hasher);
-        let files = *hasher.finalize().as_bytes();
+        let files = match dataset.snapshot {
+            // A snapshot never changes.
+            Some(_) => [0; 32],
+            None => *fingerprint::of(&dataset.path).as_bytes(),
+        };
         Self { files, step }
     }
 
@@ -88,32 +88,6 @@ impl Stamp {
             files: *files,
             step: (*task != [0; 32]).then_some(step),
         })
-    }
-}
-
-/// Hashes the metadata of a file, or of all files below a directory that are not hidden. `above` has the directories that lead
-/// to it, so that a loop of links ends.
-fn hash_files(path: &Path, above: &mut Vec<(u64, u64)>, hasher: &mut blake3::Hasher) {
-    let Ok(found) = fs::metadata(path) else { return };
-    let identity = (found.dev(), found.ino());
-    if !found.is_dir() {
-        let state = json!([
-            path.to_string_lossy(),
-            found.len(),
-            found.mtime(),
-            found.mtime_nsec()
-        ]);
-        hasher.update(state.to_string().as_bytes());
-    } else if !above.contains(&identity) {
-        let entries = fs::read_dir(path).into_iter().flatten().flatten();
-        let mut names: Vec<_> = entries.map(|entry| entry.file_name()).collect();
-        names.retain(|name| !name.as_encoded_bytes().starts_with(b"."));
-        names.sort_unstable();
-        above.push(identity);
-        for name in names {
-            hash_files(&path.join(name), above, hasher);
-        }
-        above.pop();
     }
 }
 
@@ -315,19 +289,11 @@ fn prefix(dataset: &Dataset) -> String {
     blake3::hash(identity.to_string().as_bytes()).to_hex().to_string()
 }
 
-/// Removes the caches of datasets that were replaced, or whose file was deleted.
-pub(crate) async fn prune(node: NodeHandle) {
-    let pruning = blocking(move || {
-        let registered = datasets::datasets(&node.store);
-        Ok(registered.map(|registered| keep_only(node.home.path(), &registered)))
-    });
-    if let Ok(Err(error)) = pruning.await {
-        tracing::warn!(%error, "cannot check for outdated feature caches");
-    }
-}
-
-fn keep_only(home: &Path, registered: &[Dataset]) {
-    let exists = |dataset: &&Dataset| Path::new(&dataset.path).try_exists().unwrap_or(true);
+/// Removes the caches of all other datasets, and of those without a snapshot whose file was deleted.
+pub(crate) fn keep_only(home: &Path, registered: &[Dataset]) {
+    let exists = |dataset: &&Dataset| {
+        dataset.snapshot.is_some() || Path::new(&dataset.path).try_exists().unwrap_or(true)
+    };
     let kept: Vec<String> = registered.iter().filter(exists).map(prefix).collect();
     for entry in fs::read_dir(home.join(DIRECTORY)).into_iter().flatten().flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();

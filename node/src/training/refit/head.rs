@@ -1,6 +1,6 @@
 //! Refits the head of a campaign's result on cached features.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use fieldmark_api::releases::{ArtifactRow, ReleaseDetail};
 use fieldmark_fl::head::{self, Head, Objective};
@@ -12,13 +12,13 @@ use crate::training::features::{self, Record};
 use crate::training::refused;
 
 impl Request<'_> {
-    /// Refits a head campaign. `home` is the data directory.
+    /// Refits a head campaign.
     ///
     /// # Errors
     /// The result is invalid, the records give no score, or the package cannot be written.
-    pub fn head(&self, home: &Path, base: &HeadRelease, result: &HeadRelease) -> anyhow::Result<Outcome> {
+    pub fn head(&self, base: &HeadRelease, result: &HeadRelease) -> anyhow::Result<Outcome> {
         check_only_the_head_differs(base, result)?;
-        let read = |dataset| features::for_refit(self.host, home, self.campaign, dataset);
+        let read = |dataset| features::for_refit(self.host, self.home, self.campaign, dataset);
         let ((records, notes), other) = (read(self.dataset)?, self.score_on.map(read).transpose()?);
         let (mut outcome, mut training) = (
             Outcome {

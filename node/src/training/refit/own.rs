@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::Context as _;
 use fieldmark_fl::head::{Label, Scoring};
 use fieldmark_fl::registry::{Kind, Needs, Observation};
-use fieldmark_node_data::{DatasetFile, open_with};
+use fieldmark_node_data::DatasetFile;
 use fieldmark_package::Package;
 use fieldmark_package::table::{Correspondence, Mergeable, NewModel, PROBABILITY_MIN};
 use fieldmark_pipeline::models::Models;
@@ -18,7 +18,7 @@ use fieldmark_protocol::release::Threshold;
 use fieldmark_scorers::Target;
 
 use super::{Case, Request};
-use crate::datasets::registered;
+use crate::datasets;
 use crate::training::{invalid, listed, refused};
 
 /// A model that the company already has.
@@ -361,8 +361,10 @@ impl Predictions {
 }
 
 fn open(request: &Request<'_>) -> anyhow::Result<DatasetFile> {
-    let dataset = registered(request.score_on.unwrap_or(request.dataset))?;
-    Ok(dataset.open(|options| open_with(&dataset.path, options))?)
+    Ok(datasets::open(
+        request.home,
+        request.score_on.unwrap_or(request.dataset),
+    )?)
 }
 
 /// The output with a model's value, or with a probability or logit for each class.

@@ -56,7 +56,8 @@ pub(super) fn local(
     let (joint, dataset) = (released(found)?, registered(client, dataset)?);
     let layout = Setup::of(&signed(found)?)?.layout;
     let secret = Home::open(&data_dir(global)?)?.dataset_secret;
-    let rows = table::read_registered(&dataset, &layout, &secret)?.all();
+    let file = fieldmark_node::datasets::open(client.home(), &dataset)?;
+    let rows = table::read(file, &layout, &secret)?.all();
     Ok(overview::compare(
         joint,
         &dataset.name,

@@ -20,6 +20,7 @@ use crate::privacy::budgets;
 use crate::privacy::datasets::{self, Pinned};
 use crate::registry::blobs::{self, Blobs};
 use crate::series::campaigns::{self, Lesson};
+use crate::series::consent::{self, Scope};
 use crate::series::jobs::ModelJob;
 use crate::{aggregation::params, series::feedback};
 
@@ -31,6 +32,7 @@ impl Contribution {
             source: self.source.clone(),
             version: self.version.clone(),
             split: self.split,
+            charged: self.charged_data.clone(),
         }
     }
 }
@@ -110,6 +112,11 @@ impl Contributor {
         let Some((contribution, view)) = self.waiting(ctx, batch, &State::Joined)? else {
             return Ok(());
         };
+        if let Some(refreshed) = refreshed(ctx, &view, &contribution)? {
+            // The trial is repeated, because the new version may declare another size.
+            self.save(ctx, refreshed, Batch::new());
+            return self.advance(ctx, blobs, batch);
+        }
         if let Err(error) = recheck(ctx, &view, &contribution)? {
             return self.refuse(ctx, &contribution, error);
         }
@@ -208,6 +215,22 @@ impl Contributor {
         self.advance(ctx, blobs, batch)
     }
 
+    /// The charged version of the dataset was lost. An empty report would cost as much as a full one and expose the totals of the
+    /// other companies, so none is sent.
+    pub(crate) fn lost_data(
+        &mut self,
+        ctx: &mut Context<'_>,
+        batch: BatchId,
+        cause: &str,
+    ) -> Result<(), StoreError> {
+        let Some((contribution, _)) = self.waiting(ctx, batch, &State::Reserved)? else {
+            return Ok(());
+        };
+        let detail = because("no report was sent, and the charge was refunded", cause);
+        self.withhold(ctx, &contribution, detail, true)?;
+        campaigns::unable(ctx, &contribution, cause)
+    }
+
     /// The contribution that a result is for, if it still waits for one.
     fn waiting(
         &self,
@@ -265,6 +288,32 @@ pub(super) fn runs_models(ctx: &Context<'_>, view: &TaskView, mode: Mode) -> Res
     Ok((mode == Mode::Isolated || is_replayed) && !campaigns::is_table(&ctx.view, view)?)
 }
 
+/// An uncharged contribution to a followed challenge with the new version of its dataset, if there is one that costs no more.
+fn refreshed(
+    ctx: &Context<'_>,
+    view: &TaskView,
+    own: &Contribution,
+) -> Result<Option<Contribution>, StoreError> {
+    let Some(data) = datasets::dataset(&ctx.view, &own.dataset)?.filter(|data| data.version != own.version)
+    else {
+        return Ok(None);
+    };
+    let Some(consent) = consent::of_task(&ctx.view, &view.id)? else {
+        return Ok(None);
+    };
+    let payer = Payer::of(&ctx.view, view, &data, own.mode)?;
+    let refreshed = Contribution {
+        version: data.version,
+        is_sampled: own.is_sampled && payer.is_sampled,
+        ..own.clone()
+    };
+    let is_covered = matches!(consent.choice.scope, Scope::Challenge(_))
+        && consent.choice.dataset == own.dataset
+        && refreshed.payer() == payer
+        && super::permitted(ctx, &consent, view)?.is_ok();
+    Ok(is_covered.then_some(refreshed))
+}
+
 /// The write that charges a contribution to its source's budget, and the contribution with how it is paid.
 fn charge(ctx: &Context<'_>, view: &TaskView, contribution: &Contribution) -> Checked<(Batch, Contribution)> {
     let data = or_refuse!(datasets::pinned(&ctx.view, &contribution.pinned())?);
@@ -295,6 +344,7 @@ fn charge(ctx: &Context<'_>, view: &TaskView, contribution: &Contribution) -> Ch
     let paid = Contribution {
         admission,
         covered,
+        charged_data: Some(Box::new(data)),
         ..contribution.clone()
     };
     Ok(Ok((writes, paid)))

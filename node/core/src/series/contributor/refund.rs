@@ -207,6 +207,7 @@ impl Contributor {
             state: State::Outbox,
             detail: format!("charged again, because {published} published after the charge was refunded"),
             covered: None,
+            charged_data: None,
             ..contribution
         };
         self.save(ctx, again, writes);

@@ -235,6 +235,7 @@ fn reported(ledger: &MemoryStore, batch: BatchId, options: &NodeOptions) -> Memo
         admission: None,
         split: None,
         covered: None,
+        charged_data: None,
         is_per_person: false,
         is_sampled: false,
         mode: Default::default(),

@@ -92,6 +92,44 @@ fn only_an_approval_that_stands_sends_a_report() {
     }
 }
 
+fn register_second_version(company: &mut Company) {
+    let mut dataset = datasets::dataset(company.node.store(), "july").unwrap().unwrap();
+    dataset.version = "second".into();
+    company.command(Command::Privacy(PrivacyCommand::AddDataset {
+        dataset,
+        sketch: DatasetSketch::default(),
+        budget: SourceBudget::default(),
+    }));
+}
+
+#[test]
+fn a_new_version_does_not_stop_a_charged_report() {
+    for kind in ["single", "challenge", "campaign"] {
+        let mut company = requesting(kind, |_| {});
+        company.command(verdict(&company, ApprovalAction::Approve));
+        while !company.is_charged() && company.node.now < DUE_MS + 4_000 {
+            company.step();
+        }
+        register_second_version(&mut company);
+        assert!(company.sends(), "{kind}");
+        assert_ne!(company.own().unwrap().version, "second");
+    }
+}
+
+#[test]
+fn a_followed_window_takes_a_new_version_before_its_charge_unless_that_needs_approval() {
+    let mut approved = requesting("challenge", |_| {});
+    approved.command(verdict(&approved, ApprovalAction::Approve));
+    for (mut company, is_sent) in [(Company::joining("challenge"), true), (approved, false)] {
+        while company.own().is_none() && company.node.now < DUE_MS + 4_000 {
+            company.step();
+        }
+        register_second_version(&mut company);
+        assert_eq!((company.sends(), company.is_charged()), (is_sent, is_sent));
+        assert_eq!(company.own().unwrap().version == "second", is_sent);
+    }
+}
+
 #[test]
 fn an_approval_covers_no_other_data() {
     let changes: [fn(&mut Application); 2] = [

@@ -1,0 +1,172 @@
+//! The life of a snapshot on a node without a network.
+
+use std::fs;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use fieldmark_node_core::privacy::datasets::Pinned;
+use fieldmark_protocol::RecordId;
+use fieldmark_protocol::task::Task;
+
+use super::*;
+use crate::home::{Home, InitOptions};
+use crate::http::testing;
+
+/// A node with the dataset `visits`, of 20 records.
+struct Ward {
+    node: NodeHandle,
+    file: PathBuf,
+    folder: tempfile::TempDir,
+}
+
+fn table(rows: usize) -> String {
+    let rows = Vec::from_iter((0..rows).map(|at| format!("r{at},{},{at}.5\n", ["no", "yes"][at % 2])));
+    format!("id,label,age\n{}", rows.concat())
+}
+
+impl Ward {
+    async fn new(in_place: bool) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let home = Home::create(&folder.path().join("home"), InitOptions::default()).unwrap();
+        let node = testing::start(&Arc::new(home));
+        let file = folder.path().join("visits.csv");
+        fs::write(&file, table(20)).unwrap();
+        let body = AddDataset {
+            path: file.clone(),
+            name: "visits".into(),
+            in_place,
+            ..AddDataset::default()
+        };
+        Box::pin(add(node.clone(), Json(body))).await.unwrap();
+        Self { node, file, folder }
+    }
+
+    fn data(&self) -> Dataset {
+        crate::private_eval::find(&self.node, "visits").unwrap()
+    }
+
+    fn records(&self) -> usize {
+        let file = crate::datasets::open(self.node.home.path(), &self.data()).unwrap();
+        file.records().unwrap().flatten().count()
+    }
+
+    fn snapshots(&self) -> Vec<PathBuf> {
+        let entries = fs::read_dir(self.node.home.path().join("snapshots"))
+            .into_iter()
+            .flatten();
+        entries.map(|entry| entry.unwrap().path()).collect()
+    }
+
+    /// The check before a charge.
+    async fn check(&self) -> Result<(), CommandError> {
+        let Dataset {
+            name,
+            source,
+            version,
+            ..
+        } = self.data();
+        availability::check(
+            &self.node,
+            &Pinned {
+                name,
+                source,
+                version,
+                split: None,
+                charged: None,
+            },
+        )
+        .await
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_outlives_its_file_moves_with_its_directory_and_is_erased_on_removal() {
+    let ward = Ward::new(false).await;
+    fs::remove_file(&ward.file).unwrap();
+    ward.check().await.unwrap();
+    assert_eq!(ward.records(), 20);
+    assert_eq!(list(ward.node.clone()).await.unwrap().0.changed, ["visits"]);
+    assert!(
+        ward.data()
+            .schema
+            .iter()
+            .any(|column| column.name == "age" && column.kind == "number")
+    );
+
+    let [here, there] = [ward.node.home.path(), ward.folder.path()].map(|home| home.join("snapshots"));
+    fs::rename(&here, &there).unwrap();
+    crate::datasets::open(ward.folder.path(), &ward.data()).unwrap();
+    fs::rename(&there, &here).unwrap();
+
+    fs::write(here.join("orphan"), "rows").unwrap();
+    Box::pin(remove(ward.node.clone(), Path("visits".into())))
+        .await
+        .unwrap();
+    assert!(ward.snapshots().is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_snapshot_is_rebuilt_only_from_its_own_version() {
+    let ward = Ward::new(false).await;
+    let snapshot = ward.snapshots().remove(0);
+    let mut bytes = fs::read(&snapshot).unwrap();
+    bytes[100] ^= 1;
+    fs::write(&snapshot, &bytes).unwrap();
+    ward.check().await.unwrap();
+    assert_ne!(fs::read(&snapshot).unwrap(), bytes);
+
+    fs::remove_file(&snapshot).unwrap();
+    fs::write(&ward.file, table(10)).unwrap();
+    assert!(
+        ward.check()
+            .await
+            .unwrap_err()
+            .message
+            .contains("data refresh visits")
+    );
+    let Json(added) = Box::pin(refresh::refresh(ward.node.clone(), Path("visits".into())))
+        .await
+        .unwrap();
+    assert!(added.warnings.concat().contains("10 records instead of 20"));
+    assert_eq!(ward.records(), 10);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn data_in_place_is_not_copied_and_is_refused_before_the_charge_once_it_has_changed() {
+    let ward = Ward::new(true).await;
+    assert!(ward.snapshots().is_empty());
+    fs::write(&ward.file, table(21)).unwrap();
+    assert_eq!(ward.check().await.unwrap_err().code, "conflict");
+    fs::remove_file(&ward.file).unwrap();
+    ward.check().await.unwrap_err();
+    fs::write(&ward.file, table(20)).unwrap();
+    ward.check().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_automatic_refresh_keeps_the_snapshot_unless_the_file_is_whole_and_costs_no_more() {
+    let ward = Ward::new(false).await;
+    let task = Task::example().with_statistics(&[RecordId::new([1; 32])], &["clean"], 30);
+    for (content, is_settled, records) in [
+        (String::new(), true, 20),
+        (table(10), true, 20),
+        (table(31), true, 20),
+        (table(25).replace("age", "weight"), true, 20),
+        (table(25), false, 20),
+        (table(26), true, 26),
+    ] {
+        let earlier = fingerprint::of(&ward.file);
+        fs::write(&ward.file, &content).unwrap();
+        let seen = if is_settled {
+            fingerprint::of(&ward.file)
+        } else {
+            earlier
+        };
+        let outcome = Box::pin(refresh::unattended(&ward.node, &task, &ward.data(), seen)).await;
+        assert_eq!(
+            (ward.records(), ward.snapshots().len()),
+            (records, 1),
+            "{outcome:?}"
+        );
+    }
+}
