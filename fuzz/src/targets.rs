@@ -12,6 +12,7 @@ mod packages;
 mod proofs;
 mod samples;
 mod shares;
+mod snapshot;
 mod spool;
 mod tensors;
 mod wire;
@@ -328,6 +329,12 @@ pub const TARGETS: &[Target] = &[
         "a WAV, FLAC or MP3 file",
         annotated::recording,
         annotated::recordings,
+    ),
+    named(
+        "snapshot",
+        "the snapshot of a dataset",
+        snapshot::file,
+        snapshot::files,
     ),
     named("csv", "a CSV dataset", files::csv, files::csvs),
     named(

@@ -71,6 +71,7 @@ pub(super) fn reading(task: &Task, path: &Path, mut options: ReadOptions) -> any
     };
     options.label = options.label.or(answer.map(str::to_owned));
     if let Some(contract) = &extra.contract {
+        options = options.under(contract);
         let (names, classes) = (column_names(path, &options), contract.class_names());
         let is_input = |name: &&String| contract.columns.iter().any(|column| alike(&column.name, name));
         let stated = names
@@ -189,12 +190,12 @@ impl<'a> Check<'a> {
         self
     }
 
-    /// Of a registered dataset.
-    pub(super) fn dataset(&self, data: &Dataset) -> Findings {
+    /// Of a dataset that is registered in the data directory `home`.
+    pub(super) fn dataset(&self, home: &Path, data: &Dataset) -> Findings {
         let models = Vec::from_iter(&self.models);
         let mut found = Findings::of((self.task, self.mode), &models, data);
         found.warnings.extend(self.skipped.clone());
-        if let Err(error) = found.check_values(self.task, &models, data) {
+        if let Err(error) = found.check_values(self.task, &models, (home, data)) {
             found
                 .warnings
                 .push(format!("the values were not checked: {error}"));
@@ -206,7 +207,8 @@ impl<'a> Check<'a> {
     pub(super) fn file(&self, path: &Path, report: &Report) -> Findings {
         let path = path.display().to_string();
         let data = note(&path, &report.summary, &report.profile, &report.reading);
-        self.dataset(&Dataset { path, ..data })
+        // It has no snapshot, so it needs no data directory.
+        self.dataset(Path::new(""), &Dataset { path, ..data })
     }
 }
 

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use crate::contract::ColumnType;
 use crate::error::{DataError, shortened};
 use crate::layout::{Kind, Layout};
 use crate::limits::FEATURES_MAX;
@@ -17,6 +18,9 @@ use crate::table::Cells;
 use crate::value::Decimal;
 
 mod cells;
+mod schema;
+
+pub use schema::SchemaColumn;
 
 /// Most attributes.
 const ATTRIBUTES_MAX: usize = 256;
@@ -26,7 +30,7 @@ const NAMED_MAX: usize = 5;
 /// Which column is what.
 #[derive(Debug, Clone)]
 pub(crate) struct Columns {
-    path: PathBuf,
+    pub(crate) path: PathBuf,
     pub(crate) names: Vec<String>,
     pub(crate) roles: Roles,
     /// With the names by which conditions know them.
@@ -38,7 +42,7 @@ pub(crate) struct Columns {
     pub(crate) notes: Vec<String>,
     /// What was left out.
     pub(crate) warnings: Vec<String>,
-    options: ReadOptions,
+    pub(crate) options: ReadOptions,
     decimal: Decimal,
     whole_labels: bool,
     /// The classes whose numbers the labels are.
@@ -79,7 +83,15 @@ impl Divided {
             .collect();
         let mut divided = Self::default();
         for (at, name) in names.iter().enumerate().filter(|(at, _)| !roles.has(*at)) {
-            let kind = layout.kind(&key(at, name)).unwrap_or(Kind::Numbers);
+            let is_undeclared = options
+                .contract
+                .as_ref()
+                .is_some_and(|contract| contract.column(name).is_none());
+            let kind = match layout.kind(&key(at, name)).unwrap_or(Kind::Numbers) {
+                // It may hold numbers, which conditions read with a decimal point.
+                Kind::Words if is_undeclared && layout.decimal == Some(Decimal::Comma) => Kind::Numbers,
+                kind => kind,
+            };
             let attribute = name.strip_prefix("attr.");
             let is_stated = stated.contains(&at) || layout.attributes.contains(name);
             if attribute.is_some() || is_stated || Some(at) == roles.other_id {
@@ -96,7 +108,7 @@ impl Divided {
                     divided.attributes.push((at, name.clone(), Kind::Words));
                 }
                 Kind::RowNumbers => divided.row_numbers.push(shortened(name)),
-                Kind::Numbers if !no_features && (released || !name.is_empty()) => {
+                Kind::Numbers if !no_features && !is_undeclared && (released || !name.is_empty()) => {
                     divided.features.push((at, name.clone()));
                 }
                 kind if name.is_empty() && options.target.is_free_form() => {
@@ -147,12 +159,19 @@ impl Divided {
     /// [`Columns::unchecked`] and [`Columns::spelled`].
     fn by_use(&self, options: &ReadOptions) -> (BTreeSet<usize>, BTreeSet<usize>) {
         let (is_number, is_string) = (options.used.number_filter(), options.used.string_filter());
+        let is_code = |name: &str| {
+            options
+                .contract
+                .as_ref()
+                .and_then(|contract| contract.column(name))
+                == Some(ColumnType::Code)
+        };
         let features = || self.features.iter().map(|(at, name)| (*at, name));
         let parsed = self.attributes.iter().filter(|(.., kind)| *kind != Kind::Words);
         let parsed = features().chain(parsed.map(|(at, name, _)| (*at, name)));
         (
             features()
-                .filter(|(_, name)| !is_number(name))
+                .filter(|(_, name)| !is_number(name) || is_code(name))
                 .map(|(at, _)| at)
                 .collect(),
             parsed
@@ -268,7 +287,7 @@ impl Columns {
         let person = options.person.as_ref();
         let person = person.map(|name| divided.take_person(path, &names, (name, roles.label)));
         let needs_input = matches!(options.target, TargetKind::Class | TargetKind::Value);
-        let is_empty = divided.features.is_empty() && options.features.is_empty();
+        let is_empty = divided.features.is_empty() && !options.names_inputs();
         if roles.text.is_none() && roles.file.is_none() && needs_input && is_empty {
             return Err(match divided.words.first() {
                 Some(words) => {
@@ -318,6 +337,11 @@ impl Columns {
 
     fn is_free_form(&self) -> bool {
         self.options.target.is_free_form()
+    }
+
+    /// Whether rows keep the spellings of any column.
+    pub(crate) fn has_spellings(&self) -> bool {
+        !self.spelled.is_empty()
     }
 
     /// Whether views are texts.

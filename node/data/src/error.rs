@@ -359,6 +359,13 @@ pub enum DataError {
     /// The file is not the one that was read before.
     #[error("{}: the file changed since it was read; add the dataset again", path.display())]
     Changed { path: PathBuf },
+    /// A snapshot that cannot be used.
+    #[error("cannot read the dataset's snapshot {}: {detail}; add the dataset again, which keeps its budget", path.display())]
+    Snapshot {
+        path: PathBuf,
+        /// What is wrong with it.
+        detail: Box<str>,
+    },
     /// A view cannot be made from a record.
     #[error("{}: record '{record}': {source}", path.display())]
     Corrupt {

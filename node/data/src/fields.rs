@@ -1,20 +1,22 @@
-//! The cells of a dataset's records as [`crate::raw_table`] gives them, for the prompts of language models.
+//! The cells of a dataset's records as [`crate::TableFile::load`] gives them, for the prompts of language models.
 //!
-//! The dataset's own reader says which record and slice each row belongs to. Its rows are paired with the raw rows by their
-//! location in the file, and both readings must have the dataset's content hash.
+//! The dataset's own reader says which record and slice each row belongs to; `fields/cells.rs` reads the cells.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 
 use serde_json::{Map, Value};
 
 use crate::derive::{self, Rules};
-use crate::error::DataError;
+use crate::error::{DataError, io_error};
 use crate::file::DatasetFile;
-use crate::format;
-use crate::options::ReadOptions;
-use crate::raw::{self, Keep};
+use crate::images::Decoding;
+use crate::raw::{RawTable, is_json};
 use crate::source::{SliceName, Source, View};
 use crate::summary::DataKind;
+
+pub(crate) mod cells;
+
+use cells::StoredCells;
 
 /// The cells of all records of a table, in memory.
 pub struct Fields {
@@ -33,7 +35,8 @@ struct Cells {
     slice: SliceName,
     /// The conditions that hold, a bit for each.
     conditions: u64,
-    values: Vec<Value>,
+    /// With the indices of their columns.
+    values: Vec<(usize, Value)>,
 }
 
 impl std::fmt::Debug for Fields {
@@ -48,59 +51,40 @@ impl Fields {
     /// Reads the cells of a dataset with any kind of target.
     ///
     /// # Errors
-    /// If the dataset consists of images, has changed, or cannot be read by [`crate::raw_table`].
+    /// If the dataset is not a table, or can no longer be read.
     pub fn of(file: &DatasetFile) -> Result<Self, DataError> {
         let (path, options, summary) = (file.path(), file.reading(), file.summary());
-        if summary.kind == DataKind::Pictures {
-            let detail =
-                "the dataset contains images, but prompts are made from a table; add a table as the dataset";
-            return Err(DataError::options(path, detail.to_owned()));
-        }
-        let changed = || DataError::Changed {
-            path: path.to_owned(),
-        };
-        let mut rows = format::open(path, options)?;
-        let columns = rows.columns().clone();
+        file.check_table()?;
+        let columns = file.rows(Decoding::Skipped)?.columns().clone();
         let name = |at: usize| columns.names.get(at).cloned();
-        let raw = raw::read(path, &raw_options(options, name(columns.roles.id)), Keep::All)?;
-        if raw.version != summary.version {
-            return Err(changed());
-        }
         let rules = Rules::new(path, options, &columns)?;
-        let label =
-            name(columns.roles.label).and_then(|label| crate::roles::position(&raw.table.names, &label));
-        let mut by_location: BTreeMap<_, _> = raw.locations.into_iter().zip(raw.table.rows).collect();
         let (mut places, mut records) = (HashMap::new(), Vec::<(String, Vec<Cells>)>::new());
-        while let Some(row) = rows.next_row().transpose()? {
-            let mut values = by_location.remove(&row.location).ok_or_else(|| {
-                let detail = format!(
-                    "{} cannot be matched with its cells; save the table with its header in the first row",
-                    row.location
-                );
-                DataError::options(path, detail)
-            })?;
-            if let Some(value) = label.and_then(|at| values.get_mut(at)) {
-                options.mapping.replace(value);
+        let found = file.read_cells(&mut |row, cells| {
+            if file
+                .restriction()
+                .is_some_and(|only| !only.contains(&row.record_id))
+            {
+                return Ok(());
             }
-            let conditions = rules.bits(&row);
+            let mut values = file.values(cells)?;
+            if let Some((_, label)) = values.get_mut(columns.roles.label) {
+                options.mapping.replace(label);
+            }
             let place = *places.entry(row.record_id.clone()).or_insert(records.len());
             if place == records.len() {
-                records.push((row.record_id, Vec::with_capacity(1)));
+                records.push((row.record_id.clone(), Vec::with_capacity(1)));
             }
-            if let Some((_, cells)) = records.get_mut(place) {
-                cells.push(Cells {
-                    slice: row.slice,
-                    conditions,
+            if let Some((_, rows)) = records.get_mut(place) {
+                rows.push(Cells {
+                    slice: row.slice.clone(),
+                    conditions: rules.bits(row),
                     values,
                 });
             }
-        }
-        records.retain(|(id, _)| file.restriction().is_none_or(|only| only.contains(id)));
-        if rows.version()? != summary.version || records.len() as u64 != summary.records {
-            return Err(changed());
-        }
+            Ok(())
+        })?;
         Ok(Self {
-            names: raw.table.names,
+            names: found.names,
             records,
             base: derive::base(path, options, &summary.file_slices)?,
             conditions: options.slices.iter().map(|rule| rule.slice.clone()).collect(),
@@ -157,24 +141,79 @@ impl Fields {
     }
 
     fn named(&self, row: &Cells) -> Map<String, Value> {
-        let cells = self
-            .names
-            .iter()
-            .zip(&row.values)
-            .filter(|(_, value)| !value.is_null());
-        cells.map(|(name, value)| (name.clone(), value.clone())).collect()
+        let cells = row.values.iter().filter(|(_, value)| !value.is_null());
+        cells
+            .filter_map(|(at, value)| Some((self.names.get(*at)?.clone(), value.clone())))
+            .collect()
     }
 }
 
-/// The options with which the raw reader finds the same header as the dataset's reader, whose id column is `id`.
-fn raw_options(options: &ReadOptions, id: Option<String>) -> ReadOptions {
-    if options.target.is_free_form() {
-        return options.clone();
+impl DatasetFile {
+    /// The cells of its records in the order of the file, as [`crate::TableFile::load`] gives them. Labels are not mapped.
+    ///
+    /// # Errors
+    /// As [`Fields::of`].
+    pub fn load(&self) -> Result<RawTable, DataError> {
+        self.check_table()?;
+        let mut rows = Vec::new();
+        let found = self.read_cells(&mut |row, cells| {
+            rows.push((row.location, self.values(cells)?));
+            Ok(())
+        })?;
+        rows.sort_by_key(|(location, _)| *location);
+        let mut columns = Vec::from_iter(
+            found
+                .names
+                .into_iter()
+                .enumerate()
+                .filter(|(_, name)| !name.is_empty()),
+        );
+        if is_json(self.path()) {
+            // `TableFile::load` has the keys of an object in this order.
+            columns.sort_by(|(_, one), (_, other)| one.cmp(other));
+        }
+        let row = |values: Vec<(usize, Value)>| {
+            let mut values: HashMap<usize, Value> = values.into_iter().collect();
+            Vec::from_iter(
+                columns
+                    .iter()
+                    .map(|(at, _)| values.remove(at).unwrap_or_default()),
+            )
+        };
+        let (locations, rows) = rows
+            .into_iter()
+            .map(|(location, values)| (location, row(values)))
+            .unzip();
+        Ok(RawTable {
+            names: columns.into_iter().map(|(_, name)| name).collect(),
+            rows,
+            locations,
+            classes: found.classes,
+            unread: found.unread,
+            notes: self
+                .dropped()
+                .iter()
+                .cloned()
+                .chain(self.unlabelled().map(str::to_owned))
+                .collect(),
+            version: self.summary().version.clone(),
+        })
     }
-    ReadOptions {
-        id,
-        // The label may consist of several columns.
-        label: options.label.clone().filter(|label| !label.contains(',')),
-        ..options.clone()
+
+    fn check_table(&self) -> Result<(), DataError> {
+        let content = match self.summary() {
+            summary if summary.kind == DataKind::Pictures => "images",
+            summary if summary.target.kind().is_some() => "annotations",
+            _ => return Ok(()),
+        };
+        let detail = format!(
+            "the dataset contains {content}, but prompts are made from a table; add a table as the dataset"
+        );
+        Err(DataError::options(self.path(), detail))
+    }
+
+    fn values(&self, cells: &[u8]) -> Result<Vec<(usize, Value)>, DataError> {
+        let values = StoredCells::decode(cells).and_then(StoredCells::values);
+        values.map_err(|error| io_error(self.path(), "read the cells of", error))
     }
 }

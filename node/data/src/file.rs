@@ -3,15 +3,14 @@
 //! Rows of a record that follow one another, as in most files, are read as a stream. Where they do not,
 //! the rows wait in an unlinked temporary file; memory holds neither the rows nor the ids.
 
-use std::fs::File;
-use std::io::{BufReader, BufWriter, Read as _, Seek as _, Write as _};
-use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use litemap::LiteMap;
 
 use crate::annotated::{self, Corpus};
+use crate::columns::SchemaColumn;
 use crate::decoder::ImageLimits;
 use crate::derive::Derive;
 use crate::error::{DataError, io_error};
@@ -24,10 +23,14 @@ use crate::row::{Buffers, Row};
 use crate::rows::Rows;
 use crate::scan::{Scanned, scan};
 use crate::several;
+use crate::snapshot::Snapshot;
+use crate::sort::Sorted;
 use crate::source::{SliceName, Source, View};
-use crate::spool::{self, Replay};
+use crate::spool::{self, Ordered, Replay, Unordered};
 use crate::summary::Summary;
 use crate::truth;
+
+mod snapshots;
 
 /// Rows of a table that mostly tell how the others are written.
 const START_ROWS: usize = 4096;
@@ -42,7 +45,15 @@ fn examine_decoding(
     options: &ReadOptions,
     decoding: Decoding<&ImageLimits>,
 ) -> Result<(Scanned, ReadOptions), DataError> {
-    if let Some(kind) = annotated::detect_kind(path, options) {
+    let kind = annotated::detect_kind(path, options);
+    if options.contract.is_some()
+        && (kind.is_some() || options.target.is_free_form() || format::has_encoded_images(path, options))
+    {
+        let mut options = options.clone();
+        options.contract = None;
+        return examine_decoding(path, &options, decoding);
+    }
+    if let Some(kind) = kind {
         return annotated::examine(path, kind, options, decoding);
     }
     annotated::check_corpus_options(path, options, None)?;
@@ -61,6 +72,7 @@ fn examine_decoding(
     let guessed = found.layout.as_ref().and_then(|layout| layout.id());
     let guessed = guessed.filter(|id| is_id(id) && !has_part(id) && options.by_row && options.id.is_none());
     if let Some(id) = guessed.filter(|_| !scanned.errors.is_empty() && options.layout.is_none())
+        && options.contract.is_none()
         && !options.features.iter().any(|feature| feature == id)
     {
         let mut options = options.clone();
@@ -114,6 +126,8 @@ pub struct DatasetFile {
     stamp: Option<Stamp>,
     image_limits: Option<ImageLimits>,
     only: Option<RecordSet>,
+    /// Where its rows are read from, if not from `path`.
+    snapshot: Option<Arc<Snapshot>>,
 }
 
 /// By what a file that was changed is known without reading it: its length and when it was written.
@@ -179,10 +193,24 @@ impl DatasetFile {
     /// # Errors
     /// As [`Self::roster`].
     pub fn roster_with(&self, secret: &[u8; 32], quota: Option<Quota<'_>>) -> Result<Roster, DataError> {
-        let mut rows = format::open_decoding(&self.path, &self.options, Decoding::Skipped)?;
+        let mut rows = self.rows(Decoding::Skipped)?;
         let roster = Roster::read(&self.path, &mut *rows, secret, self.options.sort_bytes(), quota)?;
+        self.check_version(&mut *rows)?;
+        Ok(roster)
+    }
+
+    /// Its rows, from the snapshot if it has one.
+    pub(crate) fn rows(&self, decoding: Decoding<&ImageLimits>) -> Result<Box<dyn Rows>, DataError> {
+        match &self.snapshot {
+            Some(snapshot) => Ok(Box::new(snapshot.rows(&self.options.used)?)),
+            None => format::open_decoding(&self.path, &self.options, decoding),
+        }
+    }
+
+    /// After the last row.
+    fn check_version(&self, rows: &mut dyn Rows) -> Result<(), DataError> {
         match rows.version()? == self.summary().version {
-            true => Ok(roster),
+            true => Ok(()),
             false => Err(DataError::Changed {
                 path: self.path.clone(),
             }),
@@ -206,6 +234,13 @@ impl DatasetFile {
         self.scanned.unlabelled.as_deref()
     }
 
+    /// A sentence for each cause of rows that were dropped under a data contract, without their values. The profile's warnings
+    /// include them.
+    #[must_use]
+    pub fn dropped(&self) -> &[String] {
+        &self.scanned.dropped
+    }
+
     fn checked(
         path: &Path,
         options: &ReadOptions,
@@ -223,6 +258,7 @@ impl DatasetFile {
             stamp,
             image_limits: None,
             only: None,
+            snapshot: None,
         })
     }
 
@@ -231,13 +267,14 @@ impl DatasetFile {
     #[must_use]
     pub fn again(&self) -> Option<Self> {
         let scanned = self.scanned.again()?;
-        (self.stamp.is_some() && stamp(&self.path) == self.stamp).then(|| Self {
+        (self.snapshot.is_some() || self.stamp.is_some() && stamp(&self.path) == self.stamp).then(|| Self {
             path: self.path.clone(),
             options: self.options.clone(),
             scanned,
             stamp: self.stamp,
             image_limits: self.image_limits.clone(),
             only: self.only.clone(),
+            snapshot: self.snapshot.clone(),
         })
     }
 
@@ -323,8 +360,18 @@ impl DatasetFile {
     /// # Errors
     /// As [`crate::open`], when the dataset can no longer be read.
     pub fn attributes(&self) -> Result<Vec<String>, DataError> {
-        let rows = format::open_decoding(&self.path, &self.options, Decoding::Skipped)?;
-        Ok(rows.columns().attribute_names())
+        Ok(self.rows(Decoding::Skipped)?.columns().attribute_names())
+    }
+
+    /// The columns that are read, with their roles and types. None for a structured kind, whose layout is fixed.
+    ///
+    /// # Errors
+    /// As [`Self::attributes`].
+    pub fn schema(&self) -> Result<Vec<SchemaColumn>, DataError> {
+        if self.options.target.kind().is_some() {
+            return Ok(Vec::new());
+        }
+        Ok(self.rows(Decoding::Skipped)?.columns().schema())
     }
 
     /// The source records in the order of their first rows. A dataset that changed meanwhile ends the
@@ -344,12 +391,29 @@ impl DatasetFile {
         self.start(Some(secret))
     }
 
+    fn reordered(
+        &self,
+        rows: &mut dyn Rows,
+        order: std::io::Result<Sorted<16>>,
+    ) -> Result<Ordered, DataError> {
+        let failed = |error| io_error(&self.path, "keep a temporary copy of", error);
+        let mut unordered = Unordered::new().map_err(failed)?;
+        let mut bytes = Vec::new();
+        while let Some(row) = rows.next_row().transpose()? {
+            bytes.clear();
+            spool::encode(&row, &mut bytes);
+            unordered.push(&bytes, &[]).map_err(failed)?;
+        }
+        self.check_version(rows)?;
+        order.and_then(|order| unordered.ordered(&order)).map_err(failed)
+    }
+
     fn start(mut self, secret: Option<&[u8; 32]>) -> Result<Records, DataError> {
         let decoding = self
             .image_limits
             .as_ref()
             .map_or(Decoding::InProcess, Decoding::Limited);
-        let mut rows = format::open_decoding(&self.path, &self.options, decoding)?;
+        let mut rows = self.rows(decoding)?;
         self.only.iter().for_each(|only| rows.restrict(only));
         if let Some(copy) = self.scanned.copy.take() {
             rows = Box::new(Replay::new(&self.path, rows, copy));
@@ -358,9 +422,10 @@ impl DatasetFile {
         let derive = Derive::new(&self.path, &self.options, summary, rows.columns(), secret)?;
         let feed = match self.scanned.order() {
             None => Feed::Stream(rows),
-            Some(order) => Feed::Spooled(Spooled::new(&self.path, rows, order, &self.scanned)?),
+            Some(order) => Feed::Spooled(self.reordered(&mut *rows, order)?),
         };
         Ok(Records {
+            has_single_rows: self.snapshot.is_some() && summary.file_slices.len() == 1,
             path: self.path,
             derive,
             summary: self.scanned.summary,
@@ -381,6 +446,8 @@ pub struct Records {
     feed: Feed,
     /// The first row of the next record.
     ahead: Option<Row>,
+    /// Whether every row is a record and cannot change, so that none is read ahead.
+    has_single_rows: bool,
     ended: bool,
     /// Memory for the views of the next record.
     views: Option<LiteMap<SliceName, View>>,
@@ -397,7 +464,7 @@ impl std::fmt::Debug for Records {
 
 enum Feed {
     Stream(Box<dyn Rows>),
-    Spooled(Spooled),
+    Spooled(Ordered),
 }
 
 impl Records {
@@ -422,6 +489,9 @@ impl Records {
     }
 
     fn row(&mut self) -> Result<Option<Row>, DataError> {
+        if self.only.is_none() {
+            return self.any_row();
+        }
         loop {
             match (self.any_row()?, &self.only) {
                 (Some(row), Some(only)) if !only.contains(&row.record_id) => {}
@@ -432,7 +502,12 @@ impl Records {
 
     fn any_row(&mut self) -> Result<Option<Row>, DataError> {
         match &mut self.feed {
-            Feed::Spooled(spooled) => spooled.row(),
+            Feed::Spooled(ordered) => {
+                let failed = |error| io_error(&self.path, "read the temporary copy of", error);
+                let next = ordered.read().map_err(failed)?;
+                next.map(|(row, _)| spool::decode(row, Buffers::default()).map_err(failed))
+                    .transpose()
+            }
             Feed::Stream(rows) => match rows.next_row().transpose()? {
                 Some(row) => Ok(Some(row)),
                 None if rows.version()? == self.summary.version => Ok(None),
@@ -452,6 +527,10 @@ impl Records {
             },
         };
         let mut others = Vec::new();
+        if self.has_single_rows {
+            let views = self.views.take().unwrap_or_else(|| LiteMap::with_capacity(1));
+            return self.derive.source(first, others, views).map(Some);
+        }
         loop {
             match self.row()? {
                 Some(row) if row.record_id == first.record_id => others.push(row),
@@ -482,89 +561,6 @@ impl Iterator for Records {
             self.ahead = None;
         }
         record
-    }
-}
-
-/// Rows in a temporary file, read in the order of their records.
-struct Spooled {
-    path: PathBuf,
-    rows: File,
-    /// Eight bytes a row: where it starts in `rows`.
-    offsets: File,
-    /// Eight bytes a row: row numbers, record by record.
-    order: BufReader<File>,
-}
-
-impl Spooled {
-    fn new(
-        path: &Path,
-        mut from: Box<dyn Rows>,
-        order: Result<crate::sort::Sorted<16>, std::io::Error>,
-        scanned: &Scanned,
-    ) -> Result<Self, DataError> {
-        let failed = |e| io_error(path, "keep a temporary copy of", e);
-        let (rows, offsets) = (
-            tempfile::tempfile().map_err(failed)?,
-            tempfile::tempfile().map_err(failed)?,
-        );
-        let handles = (
-            rows.try_clone().map_err(failed)?,
-            offsets.try_clone().map_err(failed)?,
-        );
-        let (mut row_out, mut offset_out) = (BufWriter::new(handles.0), BufWriter::new(handles.1));
-        let (mut at, mut bytes) = (0_u64, Vec::new());
-        while let Some(row) = from.next_row().transpose()? {
-            bytes.clear();
-            spool::encode(&row, &mut bytes);
-            offset_out.write_all(&at.to_le_bytes()).map_err(failed)?;
-            row_out
-                .write_all(&(bytes.len() as u64).to_le_bytes())
-                .map_err(failed)?;
-            row_out.write_all(&bytes).map_err(failed)?;
-            at += 8 + bytes.len() as u64;
-        }
-        row_out.flush().map_err(failed)?;
-        offset_out.flush().map_err(failed)?;
-        if from.version()? != scanned.summary.version {
-            return Err(DataError::Changed {
-                path: path.to_owned(),
-            });
-        }
-        let mut order_out = BufWriter::new(tempfile::tempfile().map_err(failed)?);
-        for entry in order.map_err(failed)?.iter().map_err(failed)? {
-            let [_, _, _, _, _, _, _, _, number @ ..] = entry.map_err(failed)?;
-            order_out.write_all(&number).map_err(failed)?;
-        }
-        let mut order = order_out.into_inner().map_err(|e| failed(e.into_error()))?;
-        order.rewind().map_err(failed)?;
-        Ok(Self {
-            path: path.to_owned(),
-            rows,
-            offsets,
-            order: BufReader::new(order),
-        })
-    }
-
-    fn row(&mut self) -> Result<Option<Row>, DataError> {
-        self.read()
-            .map_err(|e| io_error(&self.path, "read the temporary copy of", e))
-    }
-
-    fn read(&mut self) -> std::io::Result<Option<Row>> {
-        let mut number = [0; 8];
-        match self.order.read_exact(&mut number) {
-            Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => return Ok(None),
-            result => result?,
-        }
-        let number = u64::from_be_bytes(number);
-        let mut word = [0; 8];
-        self.offsets.read_exact_at(&mut word, number * 8)?;
-        let at = u64::from_le_bytes(word);
-        self.rows.read_exact_at(&mut word, at)?;
-        let length = usize::try_from(u64::from_le_bytes(word)).unwrap_or(usize::MAX);
-        let mut bytes = vec![0; length];
-        self.rows.read_exact_at(&mut bytes, at + 8)?;
-        spool::decode(&bytes, Buffers::default()).map(Some)
     }
 }
 

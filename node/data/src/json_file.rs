@@ -6,7 +6,7 @@ use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
 
 use serde::de::{Deserialize, DeserializeOwned, Deserializer, IgnoredAny, MapAccess, Visitor};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use crate::content::{BOM, Content, extension};
 use crate::error::{DataError, Location, io_error, shortened};
@@ -93,6 +93,24 @@ impl<T: DeserializeOwned> Objects<T> {
             .get_mut()
             .version()
             .map_err(|error| io_error(&self.path, "read", error))
+    }
+}
+
+/// A record's location, and its members unless it is not a valid object.
+type Record = (Location, Option<Map<String, Value>>);
+
+impl Objects<Value> {
+    /// As [`Self::read`], but an invalid line is not an error.
+    pub(crate) fn read_object(&mut self) -> Result<Option<Record>, DataError> {
+        match self.read() {
+            Ok(Some((location, Value::Object(object)))) => Ok(Some((location, Some(object)))),
+            Ok(other) => Ok(other.map(|(location, _)| (location, None))),
+            // The rest of a longer line would be taken for the next record.
+            Err(DataError::Options { .. }) if (self.line.len() as u64) < LINE_BYTES_MAX => {
+                Ok(Some((Location::Line(self.count), None)))
+            }
+            Err(error) => Err(error),
+        }
     }
 }
 

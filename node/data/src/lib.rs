@@ -8,7 +8,8 @@
 //! longer than needed or writes to it; [`views`] writes made views to a new file.
 //!
 //! How a file is written (encoding, separator, decimal sign, what its columns hold) is found from all its rows
-//! (`survey.rs`) and given back with [`DatasetFile::reading`], so that later versions are read in the same way.
+//! (`survey.rs`) and given back with [`DatasetFile::reading`], so that later versions are read in the same way. Under a data contract,
+//! nothing is found from rows (`contract.rs`). [`DatasetFile::write_snapshot`] copies the typed rows, so that the file is no longer needed.
 //!
 //! What columns mean is in `columns.rs`, the formats and their limits in `docs/guides/datasets.md`.
 //!
@@ -31,6 +32,7 @@ mod annotations;
 mod audio;
 mod columns;
 mod content;
+mod contract;
 mod csv_file;
 mod date;
 mod decoder;
@@ -68,6 +70,7 @@ mod rows;
 mod sample;
 mod scan;
 mod several;
+mod snapshot;
 mod sort;
 mod source;
 mod spool;
@@ -89,7 +92,9 @@ pub use annotated::{
 pub use annotations::{Audio, Entities, Entity, Object, Query, Relevance};
 pub use audio::isolated::{audio_time, serve_audio};
 pub use audio::{AUDIO_SAMPLES_MAX, AudioError, decode_audio, decode_audio_within, sample_wav};
+pub use columns::SchemaColumn;
 pub use content::detect_extension;
+pub use contract::ContractSchema;
 pub use date::in_utc;
 pub use decoder::{ImageLimits, find_decoder};
 pub use error::{ALSO_MAX, DataError, Location};
@@ -98,7 +103,7 @@ pub use fields::Fields;
 pub use file::{DatasetFile, Records};
 pub use form::Form;
 pub use format::has_encoded_images;
-pub use image_times::{ImageTimes, image_times};
+pub use image_times::{ImageTimes, image_times, thread_time};
 pub use images::{Planes, picture, picture_file};
 pub use json_file::Members;
 pub use label_names::{LabelGroup, label_names};

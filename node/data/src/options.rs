@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use crate::contract::ContractSchema;
 use crate::layout::Layout;
 use crate::mapping::Mapping;
 use crate::source::TargetKind;
@@ -122,6 +123,9 @@ pub struct ReadOptions {
     /// Whether the queries depend on one corpus. It is set when the dataset is opened.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub shared_corpus: bool,
+    /// The schema of a data contract, which replaces detection; see [`Self::under`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub contract: Option<Box<ContractSchema>>,
     /// What was found out about the file; `None`: it is found when the file is opened.
     #[serde(default = "Layout::released")]
     pub layout: Option<Layout>,
@@ -161,6 +165,13 @@ impl ReadOptions {
             ..layout.clone()
         });
         self.inherit_mapping(&known.mapping);
+        if self.contract.is_none() && known.contract.is_some() {
+            self.contract.clone_from(&known.contract);
+            self.features.clone_from(&known.features);
+            // Without these, rows that were valid would be dropped.
+            self.decimal = self.decimal.or(known.decimal);
+            self.fill = self.fill.or(known.fill);
+        }
         self.encoding = self.encoding.or_else(|| known.encoding.clone());
         let (image, known) = (&mut self.image, known.image);
         image.channels = image.channels.or(known.channels);

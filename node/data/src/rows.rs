@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::columns::Columns;
+use crate::contract::Dropped;
 use crate::error::{DataError, Location, shortened};
 use crate::persons::RecordSet;
 use crate::row::{Buffers, Row};
@@ -26,6 +27,16 @@ pub(crate) trait Rows {
     fn unlabelled(&self) -> Option<String> {
         None
     }
+    /// A sentence for each cause of rows that were dropped under a data contract, after the last row.
+    fn dropped(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// The table that the last row came from, at that row.
+    fn table(&self) -> Option<&dyn Table> {
+        None
+    }
+
     /// What the columns mean.
     fn columns(&self) -> &Columns;
     /// Missing cells by column, so far.
@@ -40,7 +51,7 @@ pub(crate) trait Rows {
     fn notes(&self) -> Vec<String>;
     /// What should be looked at, told after the last row.
     fn warnings(&self) -> Vec<String> {
-        self.columns().warnings.clone()
+        [self.dropped(), self.columns().warnings.clone()].concat()
     }
     /// The survey that went on while the rows were read, if it has seen all of them.
     fn survey(&mut self) -> Option<Survey> {
@@ -62,6 +73,7 @@ pub(crate) struct TableRows {
     unlabelled: Option<Unlabelled>,
     /// Rows returned so far.
     labelled: u64,
+    dropped: Dropped,
     buffers: Buffers,
 }
 
@@ -85,8 +97,18 @@ impl TableRows {
             aside: BTreeMap::new(),
             unlabelled: None,
             labelled: 0,
+            dropped: Dropped::default(),
             buffers: Buffers::default(),
         }
+    }
+
+    /// Counts an invalid row if it is dropped, as it is under a data contract.
+    fn drops(&mut self, error: &DataError) -> bool {
+        let is_dropped = self.columns.options.contract.is_some() && error.is_of_row();
+        if is_dropped {
+            self.dropped.add(error);
+        }
+        is_dropped
     }
 
     /// Counts the current row if it is not a labelled record, and returns whether it is left out.
@@ -117,6 +139,7 @@ impl Rows for TableRows {
         loop {
             let location = match self.table.advance() {
                 Some(Ok(location)) => location,
+                Some(Err(error)) if self.drops(&error) => continue,
                 Some(Err(error)) => {
                     self.survey.take_if(|_| !error.is_of_row());
                     return Some(Err(error));
@@ -125,6 +148,10 @@ impl Rows for TableRows {
                     self.survey
                         .iter_mut()
                         .for_each(|survey| survey.is_finished = true);
+                    if self.dropped.rows > self.labelled {
+                        let dropped = std::mem::take(&mut self.dropped);
+                        return Some(Err(dropped.refusal(&self.columns.path, self.labelled)));
+                    }
                     let (location, found) = self.unlabelled.take_if(|_| self.labelled == 0)?.first;
                     return Some(Err(self.columns.unlabelled_error(location, &found)));
                 }
@@ -153,12 +180,23 @@ impl Rows for TableRows {
                 };
                 survey.take(number, table, location, parsed);
             }
-            return Some(row.map_err(|error| table.blamed(error)));
+            match row.map_err(|error| table.blamed(error)) {
+                Err(error) if self.drops(&error) => self.labelled -= 1,
+                row => return Some(row),
+            }
         }
     }
 
     fn recycle(&mut self, buffers: Buffers) {
         self.buffers = buffers;
+    }
+
+    fn dropped(&self) -> Vec<String> {
+        self.dropped.describe(self.labelled)
+    }
+
+    fn table(&self) -> Option<&dyn Table> {
+        Some(&*self.table)
     }
 
     fn read_ahead(&mut self) {

@@ -18,6 +18,7 @@ use crate::options::ReadOptions;
 use crate::profile::{Profile, Profiler};
 use crate::row::{Buffers, Row, id_hash};
 use crate::rows::Rows;
+use crate::snapshot::Header;
 use crate::sort::{Sorted, Sorter};
 use crate::source::{Target, TargetKind};
 use crate::spool::Recorder;
@@ -57,10 +58,31 @@ pub(crate) struct Scanned {
     pub(crate) copy: Option<File>,
     /// See [`Rows::unlabelled`].
     pub(crate) unlabelled: Option<String>,
+    /// See [`Rows::dropped`].
+    pub(crate) dropped: Vec<String>,
     pub(crate) findings: Arc<Findings>,
 }
 
 impl Scanned {
+    /// What was learnt before a snapshot was written.
+    pub(crate) fn of_snapshot(header: &Header) -> Self {
+        Self {
+            summary: header.summary.clone(),
+            profile: header.profile.clone(),
+            errors: Vec::new(),
+            scattered: None,
+            sort_bytes: 0,
+            copy: None,
+            unlabelled: header.unlabelled.clone(),
+            dropped: header.dropped.clone(),
+            findings: Arc::new(Findings {
+                corpus: None,
+                types: header.annotated_types.clone(),
+                notes: header.annotation_notes.clone(),
+            }),
+        }
+    }
+
     /// The same once more, where nothing has to be sorted.
     pub(crate) fn again(&self) -> Option<Self> {
         self.scattered.is_none().then(|| Self {
@@ -71,6 +93,7 @@ impl Scanned {
             sort_bytes: self.sort_bytes,
             copy: None,
             unlabelled: self.unlabelled.clone(),
+            dropped: self.dropped.clone(),
             findings: Arc::clone(&self.findings),
         })
     }
@@ -383,6 +406,7 @@ impl Scan {
         Ok(Scanned {
             copy: recorder.and_then(Recorder::finish),
             unlabelled: rows.unlabelled(),
+            dropped: rows.dropped(),
             findings: Arc::default(),
             summary,
             profile,

@@ -1,4 +1,5 @@
-//! Rows as bytes, for temporary files that no other process reads: no version, no golden bytes.
+//! Rows as bytes, for temporary files and snapshots. A change to [`encode`] needs a new snapshot format, and changes which record
+//! stands for a person.
 
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, Write as _};
@@ -13,6 +14,10 @@ use crate::options::ReadOptions;
 use crate::row::{Buffers, CLEAN, Row};
 use crate::rows::Rows;
 use crate::source::{Preference, Target, View};
+
+mod reorder;
+
+pub(crate) use reorder::{Ordered, Unordered};
 
 /// Most bytes of a copy of the parsed rows. The limit matters where the temporary directory is in memory.
 const COPY_BYTES_MAX: u64 = 512 << 20;
@@ -208,7 +213,7 @@ pub(crate) fn encode(row: &Row, out: &mut Vec<u8>) {
     }
 }
 
-fn length(out: &mut Vec<u8>, length: usize) {
+pub(crate) fn length(out: &mut Vec<u8>, length: usize) {
     match u8::try_from(length) {
         Ok(short) if short < LONG => out.push(short),
         _ => {
@@ -218,7 +223,7 @@ fn length(out: &mut Vec<u8>, length: usize) {
     }
 }
 
-fn text(out: &mut Vec<u8>, text: Option<&str>) {
+pub(crate) fn text(out: &mut Vec<u8>, text: Option<&str>) {
     let Some(text) = text else {
         return out.push(ABSENT);
     };
@@ -295,21 +300,25 @@ pub(crate) fn decode(bytes: &[u8], mut buffers: Buffers) -> io::Result<Row> {
     })
 }
 
-struct Left<'b>(&'b [u8]);
+/// The bytes that are not decoded yet.
+pub(crate) struct Left<'b>(pub(crate) &'b [u8]);
 
 impl<'b> Left<'b> {
-    fn take<const N: usize>(&mut self) -> io::Result<[u8; N]> {
+    #[inline]
+    pub(crate) fn take<const N: usize>(&mut self) -> io::Result<[u8; N]> {
         let (head, tail) = self.0.split_first_chunk::<N>().ok_or_else(broken)?;
         self.0 = tail;
         Ok(*head)
     }
 
-    fn byte(&mut self) -> io::Result<u8> {
+    #[inline]
+    pub(crate) fn byte(&mut self) -> io::Result<u8> {
         let [byte] = self.take()?;
         Ok(byte)
     }
 
-    fn length(&mut self) -> io::Result<Option<usize>> {
+    #[inline]
+    pub(crate) fn length(&mut self) -> io::Result<Option<usize>> {
         Ok(match self.byte()? {
             ABSENT => None,
             LONG => Some(usize::try_from(u64::from_le_bytes(self.take()?)).map_err(|_| broken())?),
@@ -317,7 +326,8 @@ impl<'b> Left<'b> {
         })
     }
 
-    fn text(&mut self) -> io::Result<Option<&'b str>> {
+    #[inline]
+    pub(crate) fn text(&mut self) -> io::Result<Option<&'b str>> {
         let Some(length) = self.length()? else {
             return Ok(None);
         };
@@ -326,6 +336,7 @@ impl<'b> Left<'b> {
         std::str::from_utf8(head).map(Some).map_err(|_| broken())
     }
 
+    #[inline]
     fn needed(&mut self, mut buffer: String) -> io::Result<String> {
         buffer.clear();
         buffer.push_str(self.text()?.ok_or_else(broken)?);
@@ -333,8 +344,9 @@ impl<'b> Left<'b> {
     }
 }
 
-fn broken() -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, "the temporary copy is corrupt")
+#[cold]
+pub(crate) fn broken() -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, "the copy is corrupt")
 }
 
 #[cfg(test)]

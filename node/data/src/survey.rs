@@ -5,6 +5,7 @@
 
 use std::path::Path;
 
+use crate::contract;
 use crate::date::{self, Order, Spelling};
 use crate::error::{DataError, Location, shortened};
 use crate::layout::{Kind, Layout};
@@ -80,7 +81,7 @@ fn is_index(at: usize, name: &str) -> bool {
 }
 
 /// Whether a column of this name holds row numbers if its numbers rise from row to row.
-fn may_be_index(at: usize, name: &str) -> bool {
+pub(crate) fn may_be_index(at: usize, name: &str) -> bool {
     is_index(at, name) || ["index", "level_0"].contains(&name)
 }
 
@@ -322,9 +323,19 @@ impl Survey {
         let separator = table.written().map(|(_, separator)| separator);
         roles.spells_gaps = separator.is_some() || table.sheet().is_some();
         let kept = known.decimal.filter(|_| known.separator == separator);
-        let decimal = options.decimal.or(kept);
-        let kinds = settled_kinds(table, &names, &roles, &known);
-        let looked = looked_at(table, &roles, &kinds, decimal);
+        let schema = options.contract.as_ref().filter(|_| !pictures);
+        let decimal = options
+            .decimal
+            .or(kept)
+            .or(schema.map(|_| contract::decimal(separator)));
+        let kinds = match schema {
+            Some(schema) => schema.kinds(table, options),
+            None => settled_kinds(table, &names, &roles, &known),
+        };
+        let looked = match schema {
+            Some(_) => Vec::new(),
+            None => looked_at(table, &roles, &kinds, decimal),
+        };
         let named = |at: usize| may_be_index(at, names.get(at).map_or("", String::as_str));
         let indices = looked.iter().enumerate().filter(|(_, at)| named(**at));
         let mut survey = Self {
@@ -447,14 +458,21 @@ impl Survey {
             attributes: attributes(names, options, &known),
             ..Layout::default()
         };
+        let contract = options.contract.clone().filter(|_| !self.pictures);
+        if let Some(schema) = &contract {
+            schema.settle_labels(&mut layout, options);
+        }
         let columns = self.kinds.iter().copied().enumerate();
         let column = |(at, kind): (usize, Option<Kind>)| {
             let name = names.get(at).map_or("", String::as_str);
             let kind = kind.or_else(|| Some(found(at)?.kind_in(at, name, roles, options)));
             let before = known
                 .kind(&key(at, name))
-                .filter(|_| !options.target.is_free_form());
+                .filter(|_| !options.target.is_free_form() && contract.is_none());
             let length = found(at).map_or(0, |seen| seen.letters / seen.filled.max(1));
+            let length = contract
+                .as_ref()
+                .map_or(length, |schema| schema.text_length(name));
             let kind = followed(path, name, before, kind.unwrap_or(Kind::Numbers))?;
             Ok((at, name, kind, length))
         };
@@ -472,6 +490,7 @@ impl Survey {
         layout.keep(kinds.collect());
         Ok(ReadOptions {
             layout: Some(layout),
+            contract,
             ..options.clone()
         })
     }

@@ -207,6 +207,10 @@ impl Rows for AnnotatedRows {
         self.only = Some(records.clone());
     }
 
+    fn table(&self) -> Option<&dyn Table> {
+        Some(&self.table)
+    }
+
     fn columns(&self) -> &Columns {
         &self.columns
     }

@@ -13,7 +13,7 @@ use crate::row::{Buffers, CLEAN, Row};
 use crate::source::{Preference, Target, TargetKind, View};
 use crate::table::{Cell, Cells};
 use crate::used::spelling;
-use crate::value::{Decimal, is_gap, is_no_number, number, trimmed, without_zeros};
+use crate::value::{Decimal, Shape, is_gap, is_no_number, number, shape, trimmed, without_zeros};
 
 /// Most bytes of a text.
 const TEXT_BYTES_MAX: usize = fieldmark_fl::corrupt::text::TEXT_BYTES_MAX;
@@ -74,7 +74,10 @@ impl Columns {
             };
             self.check_digits(location, *at, cell)?;
         }
-        if !self.spelled.is_empty() {
+        if self.options.contract.is_some() {
+            self.check_declared(&row, cells)?;
+        }
+        if self.has_spellings() {
             row.spellings = self.spellings(&row, cells);
         }
         if self.is_free_form() && !self.is_text() && self.features.is_empty() {
@@ -84,8 +87,61 @@ impl Columns {
         Ok(row)
     }
 
+    /// Under a data contract, refuses a date whose order only other rows could settle, and a row that would be slow to read.
+    fn check_declared(&self, row: &Row, cells: &(impl Cells + ?Sized)) -> Result<(), DataError> {
+        let mut bytes = 0;
+        for ((at, name, kind), value) in self.attributes.iter().zip(&row.attributes) {
+            bytes += value.as_ref().map_or(0, String::len);
+            if bytes > TEXT_BYTES_MAX {
+                return Err(self.value(
+                    row.location,
+                    name,
+                    "",
+                    "at most 1 MiB, with the row's other strings",
+                    "shorten it",
+                ));
+            }
+            if matches!(kind, Kind::Dates(_)) && value.is_none() && !cells.cell(*at).is_missing() {
+                let found = cells.cell(*at).text();
+                return Err(self.value(row.location, name, &found, "a date", "use the format 2026-12-20"));
+            }
+        }
+        Ok(())
+    }
+
+    /// The number in a text. Under a data contract, other rows cannot show whether `1.234` has decimals or thousands, so it has
+    /// thousands only if the decimal separator is stated.
+    fn number(&self, text: &str) -> Option<f64> {
+        let found = number(text, self.decimal);
+        if self.options.contract.is_none() {
+            return found;
+        }
+        let thousands = if self.decimal == Decimal::Point { ',' } else { '.' };
+        match found {
+            Some(_)
+                if self.options.decimal.is_none()
+                    && text.contains(thousands)
+                    && shape(text) == Shape::Open =>
+            {
+                None
+            }
+            // Models read these words as numbers.
+            None if text.eq_ignore_ascii_case("yes") => Some(1.0),
+            None if text.eq_ignore_ascii_case("no") => Some(0.0),
+            found => found,
+        }
+    }
+
+    /// What to do about a text that is not a number, if the decimal separator was not detected.
+    fn declared_number_fix(&self) -> Option<&'static str> {
+        self.options.contract.as_ref().map(|_| match self.decimal {
+            Decimal::Point => "use digits and a decimal point, or state the notation with --decimal",
+            Decimal::Comma => "use digits and a decimal comma, or state the notation with --decimal",
+        })
+    }
+
     /// The original text of the cells that models read as strings, where parsing has changed it.
-    fn spellings(&self, row: &Row, cells: &(impl Cells + ?Sized)) -> Vec<(String, String)> {
+    pub(crate) fn spellings(&self, row: &Row, cells: &(impl Cells + ?Sized)) -> Vec<(String, String)> {
         let mut spellings = Vec::new();
         for ((at, name), number) in self.features.iter().zip(row.view.numbers().unwrap_or_default()) {
             // A number from --fill stays.
@@ -116,7 +172,13 @@ impl Columns {
     /// it, and to a condition that names it, it is a word like others. The first releases knew only empty ones.
     fn is_missing(&self, cell: Cell<'_>, kind: Kind) -> bool {
         match cell {
-            Cell::Text(text) if self.released || kind == Kind::Words => text.trim().is_empty(),
+            Cell::Text(text)
+                if self.released
+                    || kind == Kind::Words
+                    || kind == Kind::Numbers && self.options.contract.is_some() =>
+            {
+                text.trim().is_empty()
+            }
             cell => cell.is_missing(),
         }
     }
@@ -264,7 +326,7 @@ impl Columns {
             let found = match cell {
                 Cell::Text(text) => {
                     let text = trimmed(text);
-                    number(text, self.decimal)
+                    self.number(text)
                         .map_or_else(|| (!is_no_number(text)).then_some(Err(())), |n| Some(Ok(n)))
                 }
                 Cell::Number(number) => (!number.is_nan()).then_some(Ok(number)),
@@ -316,6 +378,7 @@ impl Columns {
                 "use digits and a decimal comma, remove the column, or list it in --attributes",
             ),
         };
+        let fix = self.declared_number_fix().filter(|_| !missing).unwrap_or(fix);
         self.value(location, name, &cell.text(), expected, fix)
     }
 
@@ -394,11 +457,12 @@ impl Columns {
             TargetKind::Value => {
                 let number = match cell {
                     Cell::Number(number) => Some(number),
-                    _ => number(&text, self.decimal),
+                    _ => self.number(&text),
                 };
                 let number = number.filter(|n| n.is_finite());
                 let fix = "enter a number or remove the record; for classification, omit --target, and import a model that returns \
                            one number with --labels";
+                let fix = self.declared_number_fix().unwrap_or(fix);
                 number
                     .map(Target::Value)
                     .ok_or_else(|| wrong(&text, "a finite number", fix))

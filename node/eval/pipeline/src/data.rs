@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use fieldmark_node_data::{
-    DataError, DatasetFile, ReadOptions, TargetKind, alike, columns_of_labels, open_with,
+    DataError, DatasetFile, LabelGroup, ReadOptions, TargetKind, alike, columns_of_labels, open_with,
 };
 use fieldmark_prediction::{
     Classifier, Independent, LabelRules, Regressor, Signature, class_of_column, meant,
@@ -219,8 +219,10 @@ fn file(
         Some(label) => options.label = Some(label),
         None => columns = truths(path, &options, models, &taken).map_err(invalid)?,
     }
+    let explicit = Vec::from_iter(columns.iter().filter(|name| LabelGroup::Explicit.has(name)));
     match columns.as_slice() {
         [] => {}
+        [_, _, ..] if explicit.len() == 1 => options.label = explicit.into_iter().next().cloned(),
         [only] => {
             notes.push(format!(
                 "using '{only}' as the label column: it is the only column that matches the models' classes (override \

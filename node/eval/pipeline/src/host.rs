@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use anyhow::Context as _;
-use fieldmark_node_data::{DataError, DatasetFile, ReadOptions};
+use fieldmark_node_data::{DataError, DatasetFile, RawTable, ReadOptions, TableFile};
 use fieldmark_package::{Original, Package, RunnerBuilder};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::release::Release;
@@ -72,13 +72,15 @@ pub struct Registered {
     pub options: ReadOptions,
     /// The hash of its content at that time.
     pub version: String,
+    /// The copy that is read instead of `path`; `None` if it stays in place.
+    pub snapshot: Option<PathBuf>,
 }
 
 impl Registered {
-    /// Opens it with `open`, and checks that it has not changed.
+    /// Opens its snapshot, or else its file with `open`, and checks that it has not changed.
     ///
     /// # Errors
-    /// `invalid` for a file that cannot be read, `conflict` for one that has changed.
+    /// `storage` for a damaged snapshot, `invalid` for a file that cannot be read, `conflict` for one that has changed.
     pub fn open(
         &self,
         open: impl FnOnce(&ReadOptions) -> Result<DatasetFile, DataError>,
@@ -87,7 +89,11 @@ impl Registered {
             ignores_copies: true,
             ..self.options.clone()
         };
-        let file = open(&options).map_err(invalid)?;
+        let file = match &self.snapshot {
+            Some(path) => DatasetFile::open_snapshot(path)
+                .map_err(|error| CommandError::new("storage", error.to_string()))?,
+            None => open(&options).map_err(invalid)?,
+        };
         if file.summary().version != self.version {
             let message = format!(
                 "{} changed since it was added as dataset '{}'; add it again with `fieldmark data add`",
@@ -97,6 +103,17 @@ impl Registered {
             return Err(CommandError::new("conflict", message));
         }
         Ok(file)
+    }
+
+    /// Its cells, for prompts. They come from its file if `options` need what a snapshot lacks: another sheet or mapping.
+    pub(crate) fn load(&self, options: &ReadOptions) -> Result<RawTable, DataError> {
+        let known = &self.options;
+        let is_copied =
+            known.target.kind().is_none() && options.sheet == known.sheet && options.mapping == known.mapping;
+        match self.snapshot.as_ref().filter(|_| is_copied) {
+            Some(path) => DatasetFile::open_snapshot(path)?.load(),
+            None => TableFile::new(&self.path, options).load(),
+        }
     }
 }
 

@@ -101,14 +101,22 @@ impl Predicted {
         advance: &(dyn Fn(usize) + Sync),
     ) -> Result<Self, CommandError> {
         let sources = Arc::new(chunk);
-        let mut outputs = vec![None; sources.len() * candidates.len() * slices.len()];
+        let count = sources.len() * candidates.len() * slices.len();
+        let mut outputs = Vec::new();
         for (model, candidate) in candidates.iter().enumerate() {
             for (slice, name) in slices.iter().enumerate() {
+                let predicted = candidate.outputs(&sources, name, advance).await?;
+                // Those of a single model and slice are in place already.
+                if predicted.len() == count {
+                    return Ok(Self {
+                        sources,
+                        outputs: predicted,
+                    });
+                }
+                outputs.resize(count, None);
                 let has_view =
                     |(at, source): (usize, &Source)| source.views.contains_key(name.as_str()).then_some(at);
-                let records: Vec<usize> = sources.iter().enumerate().filter_map(has_view).collect();
-                let predicted = candidate.outputs(&sources, name, advance).await?;
-                for (at, output) in records.into_iter().zip(predicted) {
+                for (at, output) in sources.iter().enumerate().filter_map(has_view).zip(predicted) {
                     if let Some(place) =
                         outputs.get_mut((at * candidates.len() + model) * slices.len() + slice)
                     {

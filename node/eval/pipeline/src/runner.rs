@@ -422,10 +422,12 @@ impl Inputs {
             let words = &source.attributes;
             Some((source, Record { view, words }))
         });
-        let (sources, records): (Vec<&Source>, Vec<Record<'_>>) = viewed.unzip();
+        let mut records = Vec::with_capacity(chunk.len());
+        records.extend(viewed.clone().map(|(_, record)| record));
+        let sources = || Vec::from_iter(viewed.clone().map(|(source, _)| source));
         self.count_unknown(&records);
         for request in self.preparation.requests(&records) {
-            let request = request.map_err(|error| self.blamed(&sources, &records, error))?;
+            let request = request.map_err(|error| self.blamed(&sources(), &records, error))?;
             if send.blocking_send(self.binned(request)).is_err() {
                 return Ok(());
             }

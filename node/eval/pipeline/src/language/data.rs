@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use fieldmark_eval::{Samples, Scored};
 use fieldmark_node_data::predicate::Predicate;
-use fieldmark_node_data::{PersonKey, RawTable, ReadOptions, SliceRule, TargetKind, is_gap, raw_table};
+use fieldmark_node_data::{PersonKey, RawTable, ReadOptions, SliceRule, TableFile, TargetKind, is_gap};
 use fieldmark_prompts::{Question, Record, Stated, Task, chat};
 use fieldmark_protocol::PersonId;
 use fieldmark_results::CommandError;
@@ -398,14 +398,17 @@ type Records = (Vec<String>, Vec<Record>, Vec<String>);
 
 /// The rows of a registered dataset or of any table. `infers_task` says that no task file interprets its columns.
 fn records(host: &dyn Host, name: &str, stated: &ReadOptions, infers_task: bool) -> anyhow::Result<Records> {
-    let (path, options) = match host.dataset(name)? {
+    let (mut table, options) = match host.dataset(name)? {
         Some(dataset) => {
             host.observe(&[(Fact::Registered, true)]);
-            (dataset.path, registered_options(dataset.options, stated))
+            let options = registered_options(dataset.options.clone(), stated);
+            (dataset.load(&options)?, options)
         }
-        None => (absolute(Path::new(name))?, stated.clone()),
+        None => (
+            TableFile::new(&absolute(Path::new(name))?, stated).load()?,
+            stated.clone(),
+        ),
     };
-    let mut table = raw_table(&path, &options)?;
     if infers_task {
         if let Some(column) = table.unread.first().filter(|_| options.text.is_none()) {
             return Err(invalid(format!(

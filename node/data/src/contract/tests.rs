@@ -1,0 +1,150 @@
+//! Tables under a data contract, read as the node does: through a snapshot.
+
+use fieldmark_protocol::task::{ColumnKind, Contract, ContractColumn};
+
+use crate::{DataError, DatasetFile, Decimal, ReadOptions, SliceRule, Source, View, open_with};
+
+fn under(columns: &[(&str, ColumnKind)]) -> ReadOptions {
+    let columns = columns.iter().map(|(name, kind)| ContractColumn {
+        name: (*name).to_owned(),
+        kind: *kind,
+        ..ContractColumn::default()
+    });
+    ReadOptions::default().under(&Contract {
+        columns: columns.collect(),
+        ..Contract::default()
+    })
+}
+
+fn payments() -> ReadOptions {
+    under(&[("amount", ColumnKind::Number), ("zip", ColumnKind::Category)])
+}
+
+fn read(name: &str, content: &str, options: &ReadOptions) -> Result<DatasetFile, DataError> {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join(name);
+    std::fs::write(&path, content).unwrap();
+    open_with(&path, options)?.write_snapshot(&dir.path().join("snapshot"))
+}
+
+fn records(file: &DatasetFile) -> Vec<Source> {
+    Vec::from_iter(file.again().unwrap().records().unwrap().map(Result::unwrap))
+}
+
+fn views(file: &DatasetFile) -> Vec<View> {
+    Vec::from_iter(
+        records(file)
+            .iter()
+            .flat_map(|source| source.views.values().cloned()),
+    )
+}
+
+#[test]
+fn no_row_changes_how_the_others_are_read() {
+    let csv = [
+        "9,x,1,abc,a long sentence,1.5",
+        "seven,x,1,1,13/01/2026,+",
+        "0,x,\"1,5\",1,2,1",
+        "0,x,many,1,2,1",
+        "0,x,,,,1",
+        "0,x,1",
+        "0,,1,1,1,1",
+    ];
+    let json = [
+        r#"{"zip": 1, "label": 1, "text": "a", "amount": 1, "record_id": "x", "group": "g"}"#,
+        r#"{"id": "x", "Amount": 1, "slice": "other", "target": 1}"#,
+        r#"{"id": "x", "amount": [1], "target": 1}"#,
+        r#"{"id": "x", "amount": "#,
+        "7",
+    ];
+    let object = r#"{"id": "a", "amount": 1.234, "zip": "01067", "target": 1.0}"#;
+    for (name, header, own, others) in [
+        (
+            "a.csv",
+            "index,id,amount,zip,note,label\n",
+            "1,a,1.234,01067,,1.0",
+            &csv[..],
+        ),
+        ("a.jsonl", "", object, &json[..]),
+    ] {
+        let alone = read(name, &format!("{header}{own}\n"), &payments()).unwrap();
+        assert_eq!(views(&alone), [View::Numbers(vec![1.234])]);
+        assert_eq!(records(&alone)[0].attributes["zip"], "01067");
+        for other in others {
+            for content in [
+                format!("{header}{other}\n{own}\n"),
+                format!("{header}{own}\n{other}\n"),
+            ] {
+                let file = read(name, &content, &payments()).unwrap();
+                let mut found = records(&file);
+                found.retain(|source| source.record_id != "x");
+                assert_eq!(found, records(&alone), "{content}");
+                assert_eq!(file.reading(), alone.reading(), "{content}");
+            }
+        }
+    }
+}
+
+#[test]
+fn invalid_rows_are_counted_by_cause_without_their_values_in_every_version() {
+    let content = "id,amount,zip,label\na,1,1,x\nb,secret,1,x\nc,2,1,x\nd,secret,1,x\ne,1\nf,yes,1,x\n";
+    let first = read("a.csv", content, &payments()).unwrap();
+    let next = read(
+        "a.csv",
+        content,
+        &ReadOptions::default().following(first.reading()),
+    )
+    .unwrap();
+    for file in [first, next] {
+        assert_eq!(file.summary().records, 3);
+        let [width, number] = file.dropped() else {
+            panic!("{:?}", file.dropped())
+        };
+        assert!(width.starts_with("dropped 1 of 6 rows (first: line 6): a row must have 4 values"));
+        assert!(
+            number.starts_with("dropped 2 of 6 rows (first: line 3): column 'amount' must have a number")
+        );
+        assert!(!number.contains("secret") && file.profile().warnings.contains(number));
+    }
+}
+
+#[test]
+fn exports_are_read_correctly_or_the_cause_is_named() {
+    let content = "id;amount;zip;day;label\na;1,5;1;20.12.2026;x\nb;1.234,5;1;2026-01-01;x\nc;1.234;1;;x\nd;4;1;01/02/2026;x\n";
+    let mut options = payments();
+    let file = read("a.csv", content, &options).unwrap();
+    assert_eq!(
+        views(&file),
+        [1.5, 1234.5, 4.0].map(|number| View::Numbers(vec![number]))
+    );
+    assert!(file.dropped()[0].contains("--decimal"));
+
+    options.decimal = Some(Decimal::Comma);
+    options.slices.push(SliceRule {
+        slice: "late".into(),
+        condition: "day >= '2026-06-01'".into(),
+    });
+    let file = read("a.csv", content, &options).unwrap();
+    assert_eq!(file.summary().slice_records, [3, 1]);
+    assert!(file.dropped()[0].contains("column 'day' must have a date"));
+
+    let file = read(
+        "a.csv",
+        "id,review,label\na,10,x\n",
+        &under(&[("text", ColumnKind::Text)]),
+    )
+    .unwrap();
+    assert_eq!(views(&file), [View::Text("10".into())]);
+}
+
+#[test]
+fn what_is_not_the_error_of_one_row_refuses_the_file() {
+    for (rows, cause) in [
+        ("a;1.5;1;x\nb;2.5;1;x\nc;3;1;x\n", "--decimal"),
+        ("a;1;1;x\na;2;1;x\n", "duplicate"),
+        ("a;1;1;x\nb;2;\"1;x\nc;3;1;x\n", "unclosed quote"),
+    ] {
+        let error = read("a.csv", &format!("id;amount;zip;label\n{rows}"), &payments()).unwrap_err();
+        assert!(error.to_string().contains(cause), "{error}");
+    }
+}

@@ -1,0 +1,82 @@
+//! Writing a dataset to a snapshot, and opening it from one. The format is in `snapshot.rs`.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use super::DatasetFile;
+use crate::error::DataError;
+use crate::fields::cells::{self, CellColumns, Visit};
+use crate::images::Decoding;
+use crate::scan::Scanned;
+use crate::snapshot::{self, Snapshot};
+use crate::summary::DataKind;
+
+impl DatasetFile {
+    /// Opens a snapshot, of which only the header is read. The dataset behaves as its source did when it was copied, and
+    /// [`Self::path`] is that of the source, which is never opened.
+    ///
+    /// # Errors
+    /// [`DataError::Snapshot`] if it is missing, damaged or of another format.
+    pub fn open_snapshot(path: &Path) -> Result<Self, DataError> {
+        let snapshot = Snapshot::open(path)?;
+        Ok(Self {
+            path: snapshot.header.source.clone().into(),
+            options: snapshot.header.options.clone(),
+            scanned: Scanned::of_snapshot(&snapshot.header),
+            stamp: None,
+            image_limits: None,
+            only: None,
+            snapshot: Some(Arc::new(snapshot)),
+        })
+    }
+
+    /// Whether it has a kind that snapshots hold. Images, audio and queries with a corpus stay in place.
+    #[must_use]
+    pub fn can_snapshot(&self) -> bool {
+        !matches!(self.summary().kind, DataKind::Pictures | DataKind::Audio)
+            && self.scanned.findings.corpus.is_none()
+    }
+
+    /// Copies its records to a file with mode 0600, and opens that. The file appears complete and synced, or not at all; a kill
+    /// can leave a file named `.tmp…` next to it.
+    ///
+    /// # Errors
+    /// The source has changed since it was checked, `to` cannot be written, or [`Self::can_snapshot`] is false.
+    pub fn write_snapshot(&self, to: &Path) -> Result<Self, DataError> {
+        if !self.can_snapshot() || self.only.is_some() || self.snapshot.is_some() {
+            let detail = "only a whole file with a table or texts can be copied to a snapshot";
+            return Err(DataError::options(&self.path, detail.to_owned()));
+        }
+        snapshot::write(&self.path, &self.options, &self.scanned, to)?;
+        Self::open_snapshot(to)
+    }
+
+    /// Checks that all records can still be read: by the checksums of a snapshot, and otherwise by reading the source without
+    /// decoding images or audio.
+    ///
+    /// # Errors
+    /// [`DataError::Snapshot`], [`DataError::Changed`], or the error that a change causes.
+    pub fn verify(&self) -> Result<(), DataError> {
+        let mut rows = self.rows(Decoding::Skipped)?;
+        if let Some(snapshot) = &self.snapshot {
+            return snapshot.verify();
+        }
+        while rows.next_row().transpose()?.is_some() {}
+        self.check_version(&mut *rows)
+    }
+
+    /// Passes every row with its cells to `visit`.
+    pub(crate) fn read_cells(&self, visit: Visit<'_>) -> Result<CellColumns, DataError> {
+        if let Some(snapshot) = &self.snapshot {
+            return snapshot.read_cells(visit);
+        }
+        let mut rows = self.rows(Decoding::Skipped)?;
+        cells::read(
+            &self.path,
+            &self.options,
+            &mut *rows,
+            &self.summary().version,
+            visit,
+        )
+    }
+}
