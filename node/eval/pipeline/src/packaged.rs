@@ -196,6 +196,8 @@ fn notes(candidates: &[Candidate], selection: &Selection) -> Result<Vec<String>,
 }
 
 /// Feeds the metrics of the registry. That takes as long as the verdict, so the two run in parallel.
+/// The alignment keeps their counters out of each other's cache lines.
+#[repr(align(128))]
 struct Observing<'s> {
     observer: &'s Observer,
     candidates: &'s [Candidate],

@@ -31,6 +31,7 @@ impl Classification {
 
     /// The class that is the answer: the one named, or the first of the likeliest.
     #[must_use]
+    #[inline]
     pub fn class(&self) -> Option<usize> {
         match self.named {
             Some(Named::Class(class)) => Some(class),

@@ -48,6 +48,7 @@ impl Prediction {
 
     /// The predicted class, set of labels or text; `None` for numbers, and if the model predicts none of its classes.
     #[must_use]
+    #[inline]
     pub fn text(&self) -> Option<Cow<'_, str>> {
         match self {
             Self::Class(classes, scores) => classes.get(scores.class()?).map(|class| class.as_str().into()),
@@ -89,6 +90,7 @@ impl Prediction {
 
     /// Whether a class score or a predicted number is NaN or otherwise unusable.
     #[must_use]
+    #[inline]
     pub fn is_invalid(&self) -> bool {
         match self {
             Self::Class(_, scores) => scores.logits.iter().any(|logit| logit.is_nan()),
