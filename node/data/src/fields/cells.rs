@@ -5,7 +5,7 @@
 //! ```
 //!
 //! The first part is what the dataset's reader sees. The second has the values that are more than the text of such a cell:
-//! booleans, lists, objects and the numbers of typed formats. A second reader, which keeps step with the first, supplies them.
+//! booleans, lists, objects, percentages and the numbers of typed formats. A second reader, which keeps step with the first, supplies them.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -184,9 +184,9 @@ impl Second {
         columns: &mut CellColumns,
     ) -> Result<Option<Self>, DataError> {
         // The dataset's reader merges the columns of such a label.
-        let label = options.label.clone().filter(|label| !label.contains(','));
-        let is_plain = rows.table().is_none_or(Table::has_header_row) || extension(path) == "npz";
-        if options.target.kind().is_some() || is_plain && label == options.label {
+        let is_merged = options.label.as_ref().is_some_and(|label| label.contains(','));
+        let is_plain = rows.table().and_then(Table::written).is_some() || extension(path) == "npz";
+        if options.target.kind().is_some() || is_plain && !is_merged {
             return Ok(None);
         }
         if raw::is_json(path) && !path.is_dir() {
@@ -197,17 +197,14 @@ impl Second {
             };
             return Ok(Some(Self::Json(Box::new(values))));
         }
-        // With the same id column, both readers find the same header.
-        let id = columns.names.get(rows.columns().roles.id).cloned();
-        let table = format::table(
-            path,
-            &ReadOptions {
-                id,
-                label,
-                ..options.clone()
-            },
-            Purpose::Raw,
-        )?;
+        let mut options = options.clone();
+        if !options.target.is_free_form() {
+            // With the same id and label columns, both readers find the same header.
+            let roles = &rows.columns().roles;
+            options.id = columns.names.get(roles.id).cloned();
+            options.label = columns.names.get(roles.label).filter(|_| !is_merged).cloned();
+        }
+        let table = format::table(path, &options, Purpose::Raw)?;
         columns.unread = table.left_out().to_vec();
         let mut indices = Vec::new();
         for (at, name) in table.names().iter().enumerate() {
