@@ -108,6 +108,16 @@ impl Decoder {
         (self.limits.seconds_max as usize).saturating_mul(400_000)
     }
 
+    /// The CPU time that the decoder has used. It first waits for the process to block, when the kernel updates its clock.
+    pub(crate) fn settled_time(&self) -> Result<Duration, DataError> {
+        std::thread::sleep(Duration::from_millis(2));
+        let time = self
+            .process
+            .as_ref()
+            .map_or(Ok(Duration::ZERO), Process::cpu_time);
+        time.map_err(|error| cannot_run(&self.limits.decoder, &error))
+    }
+
     fn request<T>(
         &mut self,
         exchange: impl FnOnce(&mut Limited<'_>) -> io::Result<T>,

@@ -5,7 +5,7 @@ use std::hint::black_box;
 use std::io;
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use fieldmark_fl::corrupt::{Corruption, RecordKey};
 use fieldmark_images::sample::{self, Format, photo};
@@ -27,7 +27,7 @@ const REPEAT_TIME: Duration = Duration::from_millis(300);
 /// Earlier measurements of decoding and deriving, by their arguments.
 static MEASURED: Mutex<BTreeMap<String, Duration>> = Mutex::new(BTreeMap::new());
 
-/// The wall-clock times of one image with the most pixels allowed.
+/// The CPU times of one image with the most pixels allowed.
 #[derive(Debug, Clone)]
 pub struct ImageTimes {
     /// Decoding in the slowest format and aspect ratio, including `--size`, `--channels` and the transfer.
@@ -97,16 +97,31 @@ pub(crate) fn cached(
     })
 }
 
+/// The CPU time that this thread has used. Unlike the wall clock, it stands still while other programs run.
+#[must_use]
+#[expect(unsafe_code, reason = "std has no CPU clock")]
+pub fn thread_time() -> Duration {
+    let mut time = libc::timespec {
+        tv_sec: 0,
+        tv_nsec: 0,
+    };
+    // SAFETY: the pointer is to a local variable of the expected type. With that and this clock, the call cannot fail.
+    unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &raw mut time) };
+    Duration::from_secs(time.tv_sec.unsigned_abs()) + Duration::from_nanos(time.tv_nsec.unsigned_abs())
+}
+
+/// The least CPU time of some runs, each of which returns what it used in the decoder.
 pub(crate) fn quickest(
     runs: usize,
-    mut run: impl FnMut() -> Result<(), DataError>,
+    mut run: impl FnMut() -> Result<Duration, DataError>,
 ) -> Result<Duration, DataError> {
-    let (first, mut quickest) = (Instant::now(), Duration::MAX);
+    let (mut total, mut quickest) = (Duration::ZERO, Duration::MAX);
     for _ in 0..runs {
-        let started = Instant::now();
-        run()?;
-        quickest = quickest.min(started.elapsed());
-        if first.elapsed() > REPEAT_TIME {
+        let started = thread_time();
+        let took = run()? + thread_time().saturating_sub(started);
+        quickest = quickest.min(took);
+        total += took;
+        if total > REPEAT_TIME {
             break;
         }
     }
@@ -126,10 +141,11 @@ fn decoding(
     let mut decoder = Decoder::start(limits, crate::DataKind::Pictures)?;
     let mut time = |file: &[u8], shaping: Shaping, runs: usize| {
         quickest(runs, || {
+            let before = decoder.settled_time()?;
             if decoder.decode(file, shaping)?.is_empty() {
                 return Err(failed("it failed to decode a generated image".to_owned()));
             }
-            Ok(())
+            Ok(decoder.settled_time()?.saturating_sub(before))
         })
     };
     let (mut slowest, mut fastest) = ((Duration::ZERO, Format::Bmp), Duration::MAX);
@@ -167,7 +183,7 @@ fn deriving(
     // A slice by condition holds a copy of the image.
     let mut total = quickest(2, || {
         black_box(options.slices.iter().map(|_| square.clone()).collect::<Vec<_>>());
-        Ok(())
+        Ok(Duration::ZERO)
     })?;
     for (_, corruption, severity) in corruptions {
         let Corruption::Image(operator) = corruption else {
@@ -176,7 +192,7 @@ fn deriving(
         total += quickest(2, || {
             let view = corrupted_picture(&square, shaping.size.is_some(), operator, severity, &key);
             let failed = |error| DataError::options(origin, format!("cannot apply a corruption: {error}"));
-            black_box(view).map(drop).map_err(failed)
+            black_box(view).map(|_| Duration::ZERO).map_err(failed)
         })?;
     }
     Ok(total)

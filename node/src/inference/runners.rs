@@ -3,6 +3,7 @@
 //! They know the ledger's catalogue and the artifacts, and nothing else of the node.
 
 pub mod laid_out;
+pub(crate) mod stateless;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

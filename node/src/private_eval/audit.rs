@@ -2,8 +2,10 @@
 //! differ in one record, with models whose author wants to know whether it is there. Each is found where records are
 //! asked about together or by one process, as local evaluation does it, and no longer in a private task.
 
+mod graphs;
 mod heads;
 mod persons;
+mod stateless;
 mod tables;
 
 use std::path::Path;

@@ -3,6 +3,8 @@
 //! Its columns, their types and its read options are declared, and may become known. Which labels and image sizes occur in it is
 //! not: those never change a contribution, whether a report is sent, or when.
 
+use std::time::Duration;
+
 use fieldmark_node_core::io::Dataset;
 use fieldmark_node_data::{DataKind, ReadOptions, TargetKind};
 use fieldmark_prediction::{DatasetSchema, Decoder, PixelRange, Signature};
@@ -26,6 +28,8 @@ pub(super) struct Declared {
     pub(super) passages: Passages,
     /// Where its public corpus is, and how that is read.
     pub(super) corpus: Option<(String, ReadOptions)>,
+    /// The time for reading one row, if it is the snapshot of a table.
+    pub(super) row_time: Option<Duration>,
 }
 
 impl Declared {
@@ -35,6 +39,7 @@ impl Declared {
             schema: schema(data),
             images: encoded_images(data),
             has_text_targets: data.target == TargetKind::Text.name(),
+            row_time: crate::datasets::timing::row(data),
             passages: Passages::of(data),
             corpus: ReadOptions::of_note(&data.reading)
                 .ok()

@@ -8,12 +8,12 @@ use fieldmark_fl::table::Setup;
 use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_data::{
     Corpus, DataKind, ImageLimits, PERSON_RECORDS_MAX, Picture, ReadOptions, audio_time, find_decoder,
-    image_times,
+    image_times, thread_time,
 };
 use fieldmark_protocol::task::{PIXELS_DEFAULT, Statistics, Task};
 
 use super::{interrupted, storage};
-use crate::datasets::sample;
+use crate::datasets::{sample, timing};
 use crate::home::now_ms;
 use crate::training::features::Base;
 
@@ -26,6 +26,8 @@ const DECODING_MARGIN: u32 = 6;
 const DECODER_END: Duration = Duration::from_millis(30);
 /// The largest image where a task states none and its window is too short for the default.
 const SMALLER_DEFAULTS: [u32; 2] = [512 * 512, 128 * 128];
+/// Reading one view of a table or a text from its file.
+const VIEW_READING: Duration = Duration::from_micros(200);
 /// Opening a dataset, and whatever else does not grow with it.
 const START: Duration = Duration::from_millis(250);
 
@@ -97,6 +99,62 @@ fn left(task: &Task) -> Duration {
 /// What is planned for work that took this long on a generated record.
 pub(super) fn with_margin(time: Duration) -> Duration {
     time.mul_f64(2.5) + Duration::from_millis(1)
+}
+
+/// The margin on the measured time of a stateless model. It is smaller than a fork's, because only the mean of all records counts.
+const STATELESS_MARGIN: u32 = 2;
+/// A short delay would overrun a short plan, so the models of a task may take this long, or so many times their allowances.
+const SLACK: Duration = Duration::from_secs(2);
+const SLACK_FACTOR_MAX: u32 = 4;
+
+/// The allowance of a stateless model for a record, from the CPU time of one view and the bound on what its values add.
+pub(super) fn stateless(measured: Duration, bound: Duration, statistics: &Statistics) -> Duration {
+    let views = u32::try_from(statistics.slices.len()).unwrap_or(u32::MAX);
+    with_slack(
+        (measured * STATELESS_MARGIN + bound).saturating_mul(views),
+        statistics,
+    )
+}
+
+/// An allowance with its share of the [`SLACK`].
+pub(super) fn with_slack(allowance: Duration, statistics: &Statistics) -> Duration {
+    let models = u32::try_from(statistics.releases.len()).unwrap_or(u32::MAX);
+    let share = SLACK / statistics.scored_max().saturating_mul(models).max(1);
+    share.clamp(allowance, allowance.saturating_mul(SLACK_FACTOR_MAX))
+}
+
+/// As [`report`] for a snapshot whose rows take so long to read, and stateless models, whose allowances cover the node's work.
+pub(super) fn snapshot_report(row: Duration, statistics: &Statistics, models: &[Duration]) -> u64 {
+    let further_views = u32::try_from(statistics.slices.len().saturating_sub(1)).unwrap_or(u32::MAX);
+    let steps = [row, VIEW_READING * further_views, models.iter().sum()];
+    planned_ms(0).saturating_add(report(None, statistics, &steps))
+}
+
+/// Times work on one thread. A trial's times are multiplied by the number of records, so they must not include waiting for a CPU.
+pub(super) struct CpuClock(Duration);
+
+impl CpuClock {
+    pub(super) fn start() -> Self {
+        Self(thread_time())
+    }
+
+    pub(super) fn elapsed(&self) -> Duration {
+        thread_time().saturating_sub(self.0)
+    }
+}
+
+/// The output of a future that spawns nothing, and its CPU time on whichever threads poll it.
+pub(super) async fn cpu_timed<F: Future>(work: F) -> (F::Output, Duration) {
+    let mut work = Box::pin(work);
+    let mut total = Duration::ZERO;
+    let output = std::future::poll_fn(|context| {
+        let clock = CpuClock::start();
+        let poll = work.as_mut().poll(context);
+        total += clock.elapsed();
+        poll
+    })
+    .await;
+    (output, total)
 }
 
 /// What a record of a structured kind takes besides the timed work: reading so many bytes, and ranking a corpus.
@@ -198,9 +256,7 @@ pub(super) fn report(
             (images.limits.time + DECODER_END) * views.saturating_sub(images.corrupted).max(1)
                 + images.corrupting
         }
-        Some((DataKind::Table | DataKind::Texts | DataKind::Queries, None)) => {
-            Duration::from_micros(200) * views
-        }
+        Some((DataKind::Table | DataKind::Texts | DataKind::Queries, None)) => VIEW_READING * views,
         Some((DataKind::Pictures | DataKind::Audio, None)) => ARRAY_IMAGE * views,
     };
     let record = reading + models.iter().sum::<Duration>();
@@ -214,6 +270,9 @@ pub(super) fn report(
 pub(super) fn drawing(data: &Dataset, records_max: u32) -> u64 {
     if !sample::is_needed(data, records_max) || data.path.is_empty() {
         return 0;
+    }
+    if let Some(time) = timing::drawing(data) {
+        return planned_ms(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX));
     }
     let row = match DataKind::named(&data.kind) {
         Some(DataKind::Pictures | DataKind::Audio) => nanos::IMAGE_ROW,
@@ -338,6 +397,21 @@ fn planned_ms(nanoseconds: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_trial_counts_work_but_not_the_time_without_a_cpu() {
+        let (work, pause) = (Duration::from_millis(1), Duration::from_millis(200));
+        let ((), counted) = cpu_timed(async {
+            let clock = CpuClock::start();
+            while clock.elapsed() < work {
+                std::hint::spin_loop();
+            }
+            tokio::task::yield_now().await;
+            std::thread::sleep(pause);
+        })
+        .await;
+        assert!((work..pause).contains(&counted), "{counted:?}");
+    }
 
     #[test]
     fn a_record_gets_the_minimum_time_if_a_tenth_of_the_window_allows_it() {

@@ -3,6 +3,10 @@
 //! Each record is answered by a process of its own, a fork of one that has loaded the release and seen its public sample alone.
 //! Whatever a record does to that (a crash, a time-out, an answer that is none) is a wrong answer about that record. One works at
 //! a time, and nothing else of this node's on the same task: they would slow each other.
+//!
+//! A graph that cannot remember a record needs no process for each: see [`stateless`].
+
+pub(super) mod stateless;
 
 use std::sync::Arc;
 
@@ -102,20 +106,36 @@ impl Alone {
         question: &Question<'_>,
     ) -> Result<Vec<Option<ViewOutcome>>, CommandError> {
         let predictions = self.predict(source, question.slices).await?;
-        let view = |(slice, (prediction, bin)): (&String, (Option<Prediction>, Option<u16>))| {
-            let output = prediction.map(|prediction| Output {
-                prediction,
-                bin,
-                latency: None,
-            });
-            let view = question.judged(&self.fit.decoder, (source, slice), output.as_ref())?;
-            Some(ViewOutcome {
-                outlying: bin,
-                ..view
+        let views = question.slices.iter().zip(predictions);
+        Ok(views
+            .map(|(slice, predicted)| {
+                outcome(
+                    question,
+                    &self.fit.decoder,
+                    (source.as_ref(), slice.as_str()),
+                    predicted,
+                )
             })
-        };
-        Ok(question.slices.iter().zip(predictions).map(view).collect())
+            .collect())
     }
+}
+
+/// What counts of a prediction or a failure in one slice of a record.
+fn outcome(
+    question: &Question<'_>,
+    decoder: &Decoder,
+    view: (&Source, &str),
+    (prediction, bin): (Option<Prediction>, Option<u16>),
+) -> Option<ViewOutcome> {
+    let output = prediction.map(|prediction| Output {
+        prediction,
+        bin,
+        latency: None,
+    });
+    Some(ViewOutcome {
+        outlying: bin,
+        ..question.judged(decoder, view, output.as_ref())?
+    })
 }
 
 /// The `Evaluate` port: the values of the task's statistics, of all records or, in a campaign, of those that never train.
@@ -218,17 +238,25 @@ pub(super) async fn add_dataset(
         .iter()
         .flat_map(|model| model.fit.inputs.preparation.columns())
         .collect();
+    let has_stateless = prepared.models.iter().any(|timed| timed.fork_reason.is_none());
+    let together = if has_stateless {
+        stateless::CHUNK as usize
+    } else {
+        1
+    };
     let mut reading = Reading::in_turn(file, &node.home.dataset_secret);
     reading.keep_spellings(models.iter().map(|model| &model.fit));
     while let Some(chunk) = reading.next().await {
+        let mut sources = Vec::with_capacity(chunk.len());
         for mut source in chunk {
-            advance();
             if task.training.is_some() && !never_trains(&source) {
+                advance();
                 continue;
             }
             match models.first().and_then(|model| model.limits.as_ref()) {
                 Some(limits) if !limits.bounds.admits(&source) => {
                     sums.add_oversized(&question);
+                    advance();
                     continue;
                 }
                 Some(_) => {}
@@ -237,11 +265,14 @@ pub(super) async fn add_dataset(
                         u64::from(truncate(&mut source, &columns, statistics.extra.text_bytes_max))
                 }
             }
-            let (source, mut views) = (Arc::new(source), Vec::new());
-            for model in &models {
-                views.extend(model.judge(&source, &question).await?);
+            sources.push(Arc::new(source));
+        }
+        for sources in sources.chunks(together) {
+            let views = judge_all(&models, prepared, sources, &question).await?;
+            for (source, views) in sources.iter().zip(views) {
+                sums.add(&question, source, &views);
+                advance();
             }
-            sums.add(&question, &source, &views);
         }
     }
     let unknown = models
@@ -252,6 +283,29 @@ pub(super) async fn add_dataset(
         unknown.map(|text| format!("warning: {text}")).collect(),
     );
     reading.finish().await
+}
+
+/// The views of each record: those of each model in turn, by slice.
+async fn judge_all(
+    models: &[Alone],
+    prepared: &Prepared,
+    sources: &[Arc<Source>],
+    question: &Question<'_>,
+) -> Result<Vec<Vec<Option<ViewOutcome>>>, CommandError> {
+    let mut records = vec![Vec::new(); sources.len()];
+    for (model, timed) in models.iter().zip(&prepared.models) {
+        if timed.fork_reason.is_none() {
+            let judged = model.judge_each(sources, question).await?;
+            for (record, views) in records.iter_mut().zip(judged) {
+                record.extend(views);
+            }
+        } else {
+            for (record, source) in records.iter_mut().zip(sources) {
+                record.extend(model.judge(source, question).await?);
+            }
+        }
+    }
+    Ok(records)
 }
 
 /// Cuts the texts that models read to the task's limit, if it states one, and says whether any was longer. An expected response is

@@ -181,7 +181,10 @@ pub(super) async fn window(
                 kept.rating
                     .map(|rating| ViewOutcome::of_score(rating.satisfaction)),
             );
-        } else if is_foreign || question.kind().is_some() && kept.reported_truth().is_none() {
+        } else if is_foreign
+            || question.kind().is_some() && kept.reported_truth().is_none()
+            || kept.is_marked() && !is_trusted
+        {
             unscored += u64::from(kept.label().is_some());
         } else if let Some(labelled) = labelled(&question, kept, own) {
             match scorer.score(node, id, &predictions, &labelled).await? {

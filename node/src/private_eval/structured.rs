@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_data::{Corpus, DatasetFile, Picture, ReadOptions, Source, View};
@@ -227,7 +227,7 @@ impl Trial<'_> {
             .private_on(id, inputs, self.room / self.views)
             .await?;
         let scoring = tokio::task::block_in_place(|| {
-            let started = Instant::now();
+            let started = pace::CpuClock::start();
             kind.read(&outputs)
                 .map_err(|error| unfit(format!("the model fails on a generated record: {error}")))?;
             // An invalid prediction is measured again as an empty one.
@@ -249,6 +249,7 @@ impl Trial<'_> {
             signature,
             pixels_max,
             allowance,
+            fork_reason: Some("it predicts neither one class nor a number".to_owned()),
             limits: Some(Limits {
                 bounds,
                 index,
@@ -307,7 +308,7 @@ impl Trial<'_> {
                 bytes: vec![128; pixels / width * width * 3],
             })
         });
-        let started = Instant::now();
+        let started = pace::CpuClock::start();
         let inputs = preparation.tensors(&[Record {
             view: &view,
             words: &BTreeMap::new(),

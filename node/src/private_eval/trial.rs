@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use fieldmark_api::challenges::{Allowance, Mode, RunTime};
 use fieldmark_node_core::io::{CommandError, Dataset};
@@ -11,6 +11,7 @@ use fieldmark_node_core::privacy::datasets::Pinned;
 use fieldmark_node_core::series::contributor::{self, available_ms};
 use fieldmark_node_core::series::feedback;
 use fieldmark_node_data::{Corpus, DataKind, Picture, View};
+use fieldmark_pipeline::Fit;
 use fieldmark_prediction::{Decoder, Preparation, Record, Signature};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::aggregation::BatchId;
@@ -20,7 +21,8 @@ use fieldmark_tensors::Tensor;
 
 use super::declared::Declared;
 use super::judge::Question;
-use super::pace::{self, Images};
+use super::pace::{self, CpuClock, Images};
+use super::private::stateless;
 use super::structured::{Limits, Trial};
 use super::sums::Sums;
 use super::{fit, invalid, joined, served, storage, task_of};
@@ -63,6 +65,8 @@ pub(super) struct Timed {
     pub(super) allowance: Duration,
     /// Present for a structured kind.
     pub(super) limits: Option<Limits>,
+    /// Why each record needs a process of its own; `None` for a stateless model.
+    pub(super) fork_reason: Option<String>,
 }
 
 /// What trials have prepared, by batch.
@@ -141,6 +145,8 @@ pub(crate) async fn run_time(
         Ok(Allowance {
             model: node.runners.signature(*id)?.title.clone(),
             seconds: timed.allowance.as_secs_f64(),
+            stateless: timed.fork_reason.is_none(),
+            fork_reason: timed.fork_reason.clone(),
         })
     };
     let models = task
@@ -177,12 +183,12 @@ pub(super) async fn prepare(
         data.passages.check(&data.name, &statistics.extra)?;
     }
     let releases = statistics.releases.iter().filter(|_| question.needs_models());
-    let mut preparations = Vec::new();
-    for id in releases.clone() {
+    let mut fits = Vec::new();
+    for id in releases {
         let fitted = data
             .zip(given)
             .map(|(data, given)| fit(node, *id, (&data.name, given), &question));
-        preparations.push(fitted.transpose()?.map(|fit| fit.inputs.preparation.clone()));
+        fits.push((*id, fitted.transpose()?));
     }
     let has_images = data.and_then(|data| data.images.clone());
     let room = pace::room(
@@ -193,49 +199,82 @@ pub(super) async fn prepare(
         Some(options) => Some(Images::timed(options, Some(task), room).await?),
         None => None,
     };
-    // A served request has one input, whatever its slices.
-    let view_count = task.recurrence.map_or(statistics.slices.len(), |_| 1);
-    let views = u32::try_from(view_count).unwrap_or(u32::MAX);
     if question.kind().is_some() {
         let trial = Trial {
             question,
             schema: given,
             images: None,
             corpus: None,
-            views,
+            views: u32::try_from(view_count(task)).unwrap_or(u32::MAX),
             room,
         };
         return Box::pin(prepare_structured(node, (task, data), trial, images)).await;
     }
     let mut models = Vec::new();
-    for (id, preparation) in releases.zip(preparations) {
-        let signature = node.runners.signature(*id)?;
-        let unfit = |error| invalid(format!("{}: {error}", signature.title));
-        let decoder = question
-            .decoder(&signature)
-            .map_err(|error| unfit(error.to_string()))?;
-        let (largest, preprocessing, pixels_max) =
-            largest(task, view_count, images.as_ref().zip(preparation));
-        let (model, record, outputs) = node.runners.private(*id, &largest, room).await?;
-        let decoded = decoder.decode(&outputs, 1);
-        decoded.map_err(|error| unfit(format!("the model fails on its own sample input: {error}")))?;
-        let scoring = scoring(task, data, signature.writes());
-        models.push(Timed {
-            model,
-            signature: Arc::clone(&signature),
-            pixels_max,
-            allowance: record + (preprocessing + scoring) * views,
-            limits: None,
-        });
+    for (id, fit) in fits {
+        // Without its type erased, the future nests deeper than the compiler's recursion limit.
+        let timed: futures::future::BoxFuture<'_, _> =
+            Box::pin(time_model(node, (task, data), (id, fit), images.as_ref(), room));
+        models.push(timed.await?);
     }
     let allowances: Vec<Duration> = models.iter().map(|timed| timed.allowance).collect();
     let kind = given.map_or(DataKind::Table, |given| given.kind);
-    let work_ms = pace::report(Some((kind, images.as_ref())), statistics, &allowances);
+    let are_stateless = !models.is_empty() && models.iter().all(|timed| timed.fork_reason.is_none());
+    let work_ms = match data.and_then(|data| data.row_time) {
+        Some(row) if are_stateless => pace::snapshot_report(row, statistics, &allowances),
+        _ => pace::report(Some((kind, images.as_ref())), statistics, &allowances),
+    };
     Ok(Prepared {
         models,
         images,
         scored: None,
         work_ms,
+    })
+}
+
+/// The views of a record. A served request has one input, whatever its slices.
+fn view_count(task: &Task) -> usize {
+    task.recurrence.map_or(task.statistics.slices.len(), |_| 1)
+}
+
+/// Loads and times a release: as a stateless model if it is one, and otherwise with a fork for each record.
+async fn time_model(
+    node: &NodeHandle,
+    (task, data): (&Task, Option<&Declared>),
+    (id, fit): (RecordId, Option<Fit>),
+    images: Option<&Images>,
+    room: Duration,
+) -> Result<Timed, CommandError> {
+    let signature = node.runners.signature(id)?;
+    let unfit = |error: String| invalid(format!("{}: {error}", signature.title));
+    let question = Question::new(&task.statistics.slices, &task.statistics.extra, task.version);
+    let decoder = question
+        .decoder(&signature)
+        .map_err(|error| unfit(error.to_string()))?;
+    let trial = stateless::Trial {
+        task,
+        signature: &signature,
+        decoder: &decoder,
+        data,
+        fit: fit.as_ref(),
+    };
+    let fork_reason = match Box::pin(trial.run(node, id)).await {
+        Ok(timed) => return Ok(timed),
+        Err(reason) => Some(reason),
+    };
+    let preparation = fit.as_ref().map(|fit| fit.inputs.preparation.clone());
+    let (largest, preprocessing, pixels_max) = largest(task, view_count(task), images.zip(preparation));
+    let (model, record, outputs) = node.runners.private(id, &largest, room).await?;
+    let decoded = decoder.decode(&outputs, 1);
+    decoded.map_err(|error| unfit(format!("the model fails on its own sample input: {error}")))?;
+    let view = preprocessing + scoring(task, data, signature.writes());
+    Ok(Timed {
+        model,
+        signature: Arc::clone(&signature),
+        pixels_max,
+        allowance: record + view * u32::try_from(largest.views).unwrap_or(u32::MAX),
+        limits: None,
+        fork_reason,
     })
 }
 
@@ -246,7 +285,7 @@ async fn prepare_structured(
     trial: Trial<'_>,
     mut images: Option<Images>,
 ) -> Result<Prepared, CommandError> {
-    let (statistics, started) = (&task.statistics, Instant::now());
+    let (statistics, started) = (&task.statistics, CpuClock::start());
     let corpus = data.and_then(|data| data.corpus.as_ref());
     let corpus =
         corpus.map(|(path, options)| tokio::task::block_in_place(|| Corpus::open(path.as_ref(), options)));
@@ -319,6 +358,7 @@ pub(super) async fn prepare_backbone(
             pixels_max,
             allowance,
             limits: None,
+            fork_reason: Some("it is the backbone of a head".to_owned()),
         }],
         images,
         scored: None,
@@ -361,7 +401,7 @@ pub(super) fn preprocess(
     let pixels_max = 2 * ordinary.max(usize::try_from(images.limits.pixels_max).unwrap_or(0));
     let timed = |picture: &Picture| {
         let (view, words) = (View::Picture(picture.clone()), BTreeMap::new());
-        let started = Instant::now();
+        let started = CpuClock::start();
         let inputs = preparation.tensors(&[Record {
             view: &view,
             words: &words,

@@ -31,6 +31,9 @@ pub(crate) struct PrivateOptions {
     /// DistilBERT for SST-2 as ONNX, in a directory that `fieldmark import` takes [default: a generated encoder]
     #[arg(long, value_name = "DIR")]
     distilbert: Option<PathBuf>,
+    /// Measure only the cost of forks, the pilot's challenge in isolated mode, or trusted mode
+    #[arg(long, value_parser = ["forks", "pilot", "trusted"])]
+    only: Option<String>,
 }
 
 /// Builds the servers, measures the forward that they are compared with, then the servers.
@@ -53,19 +56,24 @@ pub(super) fn serving(workspace: &Workspace, options: &Options) -> Result<ExitCo
 
 /// Builds the runners and measures them in isolated mode, and then in trusted mode.
 pub(super) fn private(workspace: &Workspace, options: &PrivateOptions) -> Result<ExitCode> {
-    let packages = EVALUATION.ensure(workspace)?;
     workspace.build(PROGRAMS)?;
-    let (mut isolated, mut trusted) = (bench(workspace, "private"), bench(workspace, "trusted"));
-    if let Some(folder) = &options.distilbert {
-        trusted.arg("--distilbert").arg(path::absolute(folder)?);
+    let mut code = ExitCode::SUCCESS;
+    for (part, program) in [("forks", "private"), ("pilot", "pilot"), ("trusted", "trusted")] {
+        if options.only.as_deref().is_some_and(|only| only != part) {
+            continue;
+        }
+        let mut command = bench(workspace, program);
+        if part != "pilot" {
+            command.env(EVALUATION.variable, EVALUATION.ensure(workspace)?);
+        }
+        if let Some(folder) = &options.distilbert {
+            command.arg("--distilbert").arg(path::absolute(folder)?);
+        }
+        if run_command(&mut command, &options.program)? != ExitCode::SUCCESS {
+            code = ExitCode::FAILURE;
+        }
     }
-    let isolated = run_command(isolated.env(EVALUATION.variable, &packages), &options.program)?;
-    let trusted = run_command(trusted.env(EVALUATION.variable, &packages), &options.program)?;
-    Ok(if isolated == ExitCode::SUCCESS {
-        trusted
-    } else {
-        isolated
-    })
+    Ok(code)
 }
 
 /// Measures noise and accounting, and then a node that charges the persons of a population.

@@ -113,6 +113,11 @@ pub(in crate::commands) fn text(found: &RunTime) -> String {
     for one in &found.models {
         let (model, time) = (text::plain(&one.model), span(one.seconds));
         lines += &format!("\n  {model}: up to {time} per record");
+        if let Some(reason) = &one.fork_reason {
+            lines += &format!(" (one process per record: {})", text::plain(reason));
+        } else if one.stateless {
+            lines += " (stateless)";
+        }
     }
     if let Some(pixels) = found.pixels_max {
         lines += &format!("\n  images with more than {pixels} pixels are scaled down");

@@ -58,6 +58,7 @@ pub fn audio_time(decoder: &Path, seconds_max: u32, options: &ReadOptions) -> Re
             NOISE.repeat(7 * MEASURED_SECONDS as usize),
         );
         quickest(3, || {
+            let before = process.settled_time()?;
             let audio = process.decode_audio(&file)?;
             if audio.samples.is_empty() {
                 return Err(cannot_run(
@@ -66,7 +67,7 @@ pub fn audio_time(decoder: &Path, seconds_max: u32, options: &ReadOptions) -> Re
                 ));
             }
             black_box(vec![audio; 1 + options.slices.len()]);
-            Ok(())
+            Ok(process.settled_time()?.saturating_sub(before))
         })
     })?;
     Ok(measured.saturating_mul(seconds_max.max(MEASURED_SECONDS)) / MEASURED_SECONDS)

@@ -7,7 +7,9 @@ use std::fmt;
 use std::pin::Pin;
 use std::time::Duration;
 
-use fieldmark_supervisor::{InferError, Listener, Runner, RunnerSpec, RunnerStatus, SupervisorConfig};
+use fieldmark_supervisor::{
+    ChunkResult, InferError, Listener, Runner, RunnerSpec, RunnerStatus, SupervisorConfig,
+};
 use fieldmark_tensors::{Arena, Tensor};
 
 use crate::Failure;
@@ -33,6 +35,13 @@ pub trait Backend: fmt::Debug + Send + Sync {
 pub trait Instance: fmt::Debug + Send + Sync {
     /// Runs the model once.
     fn ask(&self, inputs: Vec<Tensor>) -> Doing<'_, Result<Vec<Tensor>, Refusal>>;
+
+    /// Runs a private model on each record. Default: refused.
+    fn ask_each(&self, _records: Vec<Vec<Tensor>>) -> Doing<'_, Result<ChunkResult, Failure>> {
+        Box::pin(std::future::ready(Err(Failure::invalid(
+            "not a model for private records",
+        ))))
+    }
 
     /// How many requests it works on at once, as language models do; each is broken off when nobody waits for it any more.
     /// Default: none, for one request at a time, which is run to its end.
@@ -116,6 +125,10 @@ impl Backend for Processes {
 impl Instance for Runner {
     fn ask(&self, inputs: Vec<Tensor>) -> Doing<'_, Result<Vec<Tensor>, Refusal>> {
         Box::pin(async move { Ok(self.infer(inputs).await?) })
+    }
+
+    fn ask_each(&self, records: Vec<Vec<Tensor>>) -> Doing<'_, Result<ChunkResult, Failure>> {
+        Box::pin(async move { Ok(self.infer_each(records).await?) })
     }
 
     fn slots(&self) -> Option<usize> {

@@ -4,12 +4,12 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fieldmark_supervisor::{Listener, RunnerStatus};
+use fieldmark_supervisor::{ChunkResult, Listener, RunnerStatus};
 use fieldmark_tensors::{Arena, Parameters, Tensor};
 use tokio::sync::mpsc;
 
 use crate::pool::Pool;
-use crate::request::{InferResponse, Request, check_wanted, configure, select};
+use crate::request::{InferResponse, Request, check_wanted, configure, declared, select};
 use crate::statistics::{Counts, Statistics};
 use crate::{Failure, Kind, Servable, Tag, recording};
 
@@ -58,6 +58,24 @@ impl Model {
         };
         let answer = Box::pin(self.answer(request, Instant::now())).await?;
         Ok(answer.outputs.into_iter().map(Tensor::unshare).collect())
+    }
+
+    /// Runs a stateless model on each of these private records, whose inputs are in the order declared. A record's failure costs
+    /// only its own outputs. Nothing is queued, counted or observed.
+    ///
+    /// # Errors
+    /// [`Failure`] if the runner has ended, which no record can cause.
+    pub async fn infer_each(&self, records: Vec<Vec<Tensor>>) -> Result<ChunkResult, Failure> {
+        let instance = self.pool.first();
+        let instance =
+            instance.ok_or_else(|| Failure::unavailable("the model was unloaded", UNLOADED_PAUSE))?;
+        let mut result = instance.ask_each(records).await?;
+        for outputs in &mut result.outputs {
+            *outputs = outputs
+                .take()
+                .and_then(|outputs| declared(&self.servable, outputs).ok());
+        }
+        Ok(result)
     }
 
     /// As [`Model::infer`] for a language model, which sends the pieces of its answer as they come.

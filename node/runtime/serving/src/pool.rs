@@ -108,6 +108,11 @@ impl Pool {
         Ok(answer)
     }
 
+    /// The first runner, for work that bypasses the queue.
+    pub(crate) fn first(&self) -> Option<&Arc<dyn Instance>> {
+        self.instances.first()
+    }
+
     /// Drops requests that nobody waits for any more.
     pub(crate) fn prune(&self) {
         self.queue.prune();

@@ -172,6 +172,9 @@ pub struct RunnerSpec {
     pub record_room: Duration,
     /// Whether its private sample stands for the longest record, so that generated text must not end early while it is timed.
     pub is_sample_longest: bool,
+    /// Present for a private ONNX graph that was found stateless for the shapes of its sample: how much longer than the sample any
+    /// record can take. Records may then [share a fork](crate::Runner::infer_each). Default: none.
+    pub stateless: Option<Duration>,
     /// What it answers gradients of, in place of its outputs: see [`Training`]. Default: nothing.
     pub training: Option<Training>,
     /// Makes the runner return the input of the model's last linear layer in place of that layer's output: the name of that
@@ -243,6 +246,7 @@ impl RunnerSpec {
             private: None,
             record_room: Duration::ZERO,
             is_sample_longest: false,
+            stateless: None,
             training: None,
             hidden_layer: None,
             postprocessor: None,

@@ -57,6 +57,12 @@ pub(crate) struct Pace {
     pub(crate) whole: Duration,
 }
 
+/// The time of a stateless graph is bounded without a limit, so this one is only a backstop that load does not trip.
+const STATELESS: Pace = Pace {
+    processor: Duration::from_secs(10),
+    whole: Duration::from_secs(120),
+};
+
 /// What forks took on the sample, at their quickest.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Quickest {
@@ -129,7 +135,10 @@ impl Process {
             ),
         })?;
         let noticed = if spec.python.is_some() { TICK } else { LOOK };
-        Ok(Pace::after(quickest, noticed, spec.record_room))
+        let (pace, record_time) = Pace::after(quickest, noticed, spec.record_room);
+        Ok(spec
+            .stateless
+            .map_or((pace, record_time), |bound| (STATELESS, record_time + bound)))
     }
 
     /// Has forks answer the sample.
@@ -142,15 +151,17 @@ impl Process {
             processor: Duration::MAX,
             whole: Duration::MAX,
         };
-        let began = Instant::now();
+        // In CPU time, so that a busy moment does not leave fewer trials to choose from.
+        let mut spent_in_all = Duration::ZERO;
         for trial in 0..TRIALS {
-            if trial >= TRIALS_LEAST && began.elapsed() > TRYING {
+            if trial >= TRIALS_LEAST && spent_in_all > TRYING {
                 break;
             }
             let started = Instant::now();
             match self.ask_fork(asked, pace).await {
                 Ok(Response::Inferred(RunnerInferred { forward_micros, .. })) => {
                     let spent = Duration::from_micros(forward_micros);
+                    spent_in_all = spent_in_all.saturating_add(spent);
                     quickest = Quickest {
                         processor: quickest.processor.min(spent),
                         whole: quickest.whole.min(started.elapsed()),
@@ -170,13 +181,44 @@ impl Process {
         self.busy(async { self.exchange(request, pace).await }).await
     }
 
-    async fn exchange(&self, request: &[u8], pace: Pace) -> Result<Response, Fault> {
+    /// Has one fork answer these requests in order. Returns the responses up to its end, which may be early.
+    pub(crate) async fn ask_shared_fork(&self, requests: &[Vec<u8>]) -> Vec<Response> {
+        let _turn = TURN.lock().await;
+        let mut responses = Vec::with_capacity(requests.len());
+        let Ok(mut reader) = self.start_fork(STATELESS).await else {
+            return responses;
+        };
+        let writer = reader.writer();
+        let write = async {
+            // A fork that has ended may still have answered some.
+            let _ = writer.write(&requests.concat()).await;
+            writer.finish();
+        };
+        let read = async {
+            while responses.len() < requests.len() {
+                let Ok(response) = reader.read().await else { break };
+                responses.push(response);
+            }
+            reader.ended().await;
+        };
+        let exchange = futures::future::join(write, read);
+        let _ = self.busy(timeout(STATELESS.whole + KERNEL_FIRST, exchange)).await;
+        responses
+    }
+
+    /// The socket to a new fork.
+    async fn start_fork(&self, pace: Pace) -> Result<Channel, Fault> {
         let unmade =
             |error: std::io::Error| Fault::Unasked(format!("cannot create a socket for a record: {error}"));
         let (ours, theirs) = std::os::unix::net::UnixStream::pair().map_err(unmade)?;
         ours.set_nonblocking(true).map_err(unmade)?;
-        let mut record = Channel::new(UnixStream::from_std(ours).map_err(unmade)?, ANSWER_BYTES_MAX);
+        let channel = Channel::new(UnixStream::from_std(ours).map_err(unmade)?, ANSWER_BYTES_MAX);
         self.order(theirs, pace).await?;
+        Ok(channel)
+    }
+
+    async fn exchange(&self, request: &[u8], pace: Pace) -> Result<Response, Fault> {
+        let mut record = self.start_fork(pace).await?;
         let exchange = async {
             // A fork that has ended may still have answered.
             let _ = record.write(request).await;

@@ -77,6 +77,15 @@ impl Channel {
         &self.socket
     }
 
+    /// The same socket, for writing while this one reads.
+    pub(crate) fn writer(&self) -> Self {
+        Self {
+            socket: Arc::clone(&self.socket),
+            received: BytesMut::new(),
+            limit: self.limit,
+        }
+    }
+
     /// Sends an encoded request, or whatever follows one.
     pub(crate) async fn write(&self, mut bytes: &[u8]) -> Result<(), Broken> {
         while !bytes.is_empty() {

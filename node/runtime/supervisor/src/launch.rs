@@ -162,6 +162,7 @@ pub(crate) fn launch(
     tell_limits(&mut command, config, limits);
     if spec.private.is_some() {
         command.arg("--private").env("GLIBC_TUNABLES", HUGE_PAGES);
+        command.args(spec.stateless.map(|_| "--stateless"));
     }
     if let Some(arena) = &spec.arena {
         command.arg(format!("--arena-bytes={}", arena.bytes()));

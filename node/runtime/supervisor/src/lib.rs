@@ -61,4 +61,4 @@ pub use limits::{Limits, default_threads};
 pub use probe::{probe_gpu, probe_runtime};
 pub use runner::{Generator, Runner};
 pub use status::{EscapeCheck, Pause, RunnerState, RunnerStatus};
-pub use worker::ForwardResult;
+pub use worker::{ChunkResult, ForwardResult, STATELESS_STRING_BYTES_MAX};

@@ -9,7 +9,7 @@ mod generator;
 pub use generator::Generator;
 
 use crate::status::SharedStatus;
-use crate::worker::{ForwardResult, Worker};
+use crate::worker::{ChunkResult, ForwardResult, Worker};
 use crate::{EscapeCheck, InferError, RunnerSpec, RunnerStatus, StartError, SupervisorConfig};
 use crate::{FailureCode, LanguageRelease, Listener, Postprocessor};
 use fieldmark_tensors::Tensor;
@@ -96,6 +96,15 @@ impl Runner {
                 name: self.status().name,
             }),
         }
+    }
+
+    /// Runs a private release on each record, without postprocessing. They share a fork if it is [`RunnerSpec::stateless`].
+    ///
+    /// # Errors
+    /// If the process that forks has ended, which no record can cause.
+    pub async fn infer_each(&self, records: Vec<Vec<Tensor>>) -> Result<ChunkResult, InferError> {
+        let mut worker = self.turn().await;
+        to_the_end(async move { worker.infer_each(records).await }).await
     }
 
     /// What the process returns for a request.

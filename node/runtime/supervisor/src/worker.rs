@@ -5,6 +5,9 @@
 
 mod chosen;
 mod shared;
+mod stateless;
+
+pub use stateless::{ChunkResult, STATELESS_STRING_BYTES_MAX};
 
 use crate::backoff::Backoff;
 use crate::language::fresh::{Fresh, Origin};
@@ -103,10 +106,17 @@ impl Worker {
     }
 
     /// Runs the release once.
-    pub(crate) async fn infer(&mut self, inputs: Vec<Tensor>) -> Result<ForwardResult, InferError> {
+    pub(crate) async fn infer(&mut self, mut inputs: Vec<Tensor>) -> Result<ForwardResult, InferError> {
         if let (Some(fresh), Some(origin)) = (&self.fresh, self.origin()) {
             let (outputs, forward) = Box::pin(fresh.answer(origin, &inputs)).await?;
             return Ok(ForwardResult { outputs, forward });
+        }
+        if !self.admit(&mut inputs) {
+            return Err(InferError::Rejected {
+                name: self.spec.name.clone(),
+                code: FailureCode::Input,
+                message: "expected exactly one record".to_owned(),
+            });
         }
         let window = self.spec.arena.as_ref().and_then(window);
         let wired = self.to_wire(&inputs)?;

@@ -14,6 +14,7 @@ mod pixels;
 mod pooling;
 mod rewrite;
 mod schema;
+mod stateless;
 
 use std::collections::BTreeSet;
 use std::io::{Read, Seek};
@@ -27,6 +28,7 @@ pub(crate) use extend::extend;
 pub(crate) use hidden::hidden_layer;
 pub(super) use import::write;
 pub use pooling::{Pooling, TextVector};
+pub use stateless::{NotStateless, stateless};
 
 use pooling::Pooled;
 use rewrite::{Change, Edit, Field, MessageSpan, Source, rewrite};

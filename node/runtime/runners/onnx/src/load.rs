@@ -6,7 +6,9 @@ use fieldmark_proto::onnx;
 use fieldmark_sandbox::{Device, Failure, FailureCode, RunnerLoad};
 use ort::environment::Environment;
 use ort::ep::CPU;
+use ort::logging::LogLevel;
 use ort::session::Session;
+use ort::session::builder::GraphOptimizationLevel;
 use std::io::Read;
 
 /// How sessions are made.
@@ -22,6 +24,8 @@ pub(crate) struct Settings {
     pub(crate) gpu_memory_bytes_max: Option<u64>,
     /// Whether the process will fork for each request.
     pub(crate) forks: bool,
+    /// Whether the graph was found stateless.
+    pub(crate) is_stateless: bool,
 }
 
 /// Loads the model that `artifact` yields.
@@ -106,6 +110,12 @@ pub(crate) fn session(environment: &Environment, settings: &Settings, model: &[u
         // Each fork would copy what it writes to of an arena.
         let processor = CPU::default().with_arena_allocator(false).build();
         builder = builder.with_execution_providers([processor])?;
+    }
+    if settings.is_stateless {
+        // The optimiser would run other kernels than those that were checked, and logging would slow failing records.
+        builder = builder
+            .with_optimization_level(GraphOptimizationLevel::Disable)?
+            .with_log_level(LogLevel::Fatal)?;
     }
     if let Some(provider) = crate::gpu::execution(settings) {
         builder = builder.with_execution_providers([provider.error_on_failure()])?;

@@ -52,6 +52,7 @@ impl Runtime for Onnx {
         self.environment = Some(warm_up::open(&library).map_err(unusable)?);
         self.settings.threads = 1;
         self.settings.forks = options.private;
+        self.settings.is_stateless = options.stateless;
         locale::hold();
         self.try_out()
             .and_then(|()| warm_up::require_one_thread())

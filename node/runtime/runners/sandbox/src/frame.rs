@@ -49,6 +49,9 @@ pub(crate) struct Channel {
     limit: usize,
     /// Whether the latest request came soon after the answer before it.
     pressed: bool,
+    /// Whether responses are collected in `unsent` while further requests are waiting, which saves a wake-up for each.
+    pub(crate) coalesces: bool,
+    unsent: Vec<u8>,
 }
 
 impl Channel {
@@ -66,6 +69,8 @@ impl Channel {
             socket: BufReader::with_capacity(BUFFER_BYTES, socket),
             limit,
             pressed: false,
+            coalesces: false,
+            unsent: Vec::new(),
         }
     }
 
@@ -117,9 +122,14 @@ impl Channel {
                     bytes,
                     limit: self.limit,
                 })?;
-        let mut frame = Vec::with_capacity(LENGTH_BYTES + bytes);
+        let mut frame = std::mem::take(&mut self.unsent);
+        frame.reserve(LENGTH_BYTES + bytes);
         frame.extend_from_slice(&length.to_le_bytes());
         response.encode_raw(&mut frame);
+        if self.coalesces && !self.socket.buffer().is_empty() && frame.len() < BUFFER_BYTES {
+            self.unsent = frame;
+            return Ok(());
+        }
         Ok(self.socket.get_mut().write_all(&frame)?)
     }
 }

@@ -50,13 +50,10 @@ pub(crate) fn serve(
             (Some(Request::Infer(request)), Some(model)) => {
                 let id = request.id;
                 match infer(model.as_mut(), &request, arena.as_ref(), channel.limit()) {
-                    Ok(inferred) if is_fork => {
-                        let spent = clock::processor_time();
-                        Response::Inferred(RunnerInferred {
-                            forward_micros: micros(spent),
-                            ..inferred
-                        })
-                    }
+                    Ok(inferred) if is_fork => Response::Inferred(RunnerInferred {
+                        forward_micros: micros(clock::processor_time()),
+                        ..inferred
+                    }),
                     Ok(inferred) => Response::Inferred(inferred),
                     // Only a new process can use the GPU again; the supervisor starts one.
                     Err(failure) if options.device != Device::Cpu && failure.device_is_lost() => {
@@ -81,6 +78,7 @@ pub(crate) fn serve(
                     return Ok(());
                 };
                 (channel, is_fork) = (Channel::new(record, limit), true);
+                channel.coalesces = options.stateless;
                 continue;
             }
             _ => return channel.write(failed(0, out_of_order())),

@@ -53,6 +53,8 @@ pub(super) struct Node {
     pub(super) inputs: Vec<String>,
     #[prost(string, repeated, tag = "2")]
     pub(super) outputs: Vec<String>,
+    #[prost(bytes = "vec", tag = "3")]
+    pub(super) name: Vec<u8>,
     #[prost(string, tag = "4")]
     pub(super) operator: String,
     #[prost(message, repeated, tag = "5")]
@@ -69,6 +71,8 @@ pub(super) struct Attribute {
     pub(super) integer: i64,
     #[prost(bytes = "vec", tag = "4")]
     pub(super) text: Vec<u8>,
+    #[prost(float, repeated, tag = "7")]
+    pub(super) floats: Vec<f32>,
     #[prost(int64, repeated, tag = "8")]
     pub(super) integers: Vec<i64>,
     #[prost(bytes = "vec", repeated, tag = "9")]
@@ -167,13 +171,13 @@ pub(super) fn field_size(kind: Kind, field: u32) -> Option<FieldSize<Kind>> {
         (Kind::Model, 2 | 3)
         | (Kind::Opset, 1)
         | (Kind::Pair, 1 | 2)
-        | (Kind::Node, 4 | 7)
+        | (Kind::Node, 3 | 4 | 7)
         | (Kind::Attribute, 1 | 4)
         | (Kind::Weights, 8 | 9)
         | (Kind::Value, 1)
         | (Kind::Size, 2) => FieldSize::text(),
         (Kind::Node, 1 | 2) | (Kind::Attribute, 9) | (Kind::Weights, 6) => FieldSize::texts(),
-        (Kind::Attribute, 8) | (Kind::Weights, 1 | 7) => FieldSize::numbers(),
+        (Kind::Attribute, 7 | 8) | (Kind::Weights, 1 | 7) => FieldSize::numbers(),
         (Kind::Model, 7) => FieldSize::message::<Graph>(Kind::Graph),
         (Kind::Model, 8) => FieldSize::message::<Opset>(Kind::Opset),
         (Kind::Model, 14) | (Kind::Weights, 13) => FieldSize::message::<Pair>(Kind::Pair),

@@ -1,0 +1,67 @@
+//! Loads a release for private records if this node finds its graph stateless. Nothing that the vendor declares is trusted.
+
+use std::time::Duration;
+
+use fieldmark_package::inspect;
+use fieldmark_protocol::release::Release;
+use fieldmark_protocol::{RecordId, Runtime};
+use fieldmark_serving::Model;
+use fieldmark_tensors::Tensor;
+
+use super::Runners;
+
+/// A loaded stateless model.
+#[derive(Debug)]
+pub(crate) struct StatelessModel {
+    pub(crate) model: Model,
+    /// One public record on which it succeeds, and its outputs.
+    pub(crate) sample: Vec<Tensor>,
+    pub(crate) outputs: Vec<Tensor>,
+    /// How much longer than the sample any record can take.
+    pub(crate) bound: Duration,
+    /// How long any record takes at most in a fork of its own.
+    pub(crate) fork_time: Duration,
+}
+
+impl Runners {
+    /// Checks and loads a release. The error is the reason why it needs a process per record.
+    pub(crate) async fn stateless(&self, id: RecordId) -> Result<StatelessModel, String> {
+        let release = self.release(id).map_err(|error| error.message)?;
+        if release.runtime != Runtime::Onnx {
+            return Err("it is not an ONNX model".to_owned());
+        }
+        let mut spec = Box::pin(self.spec(id)).await.map_err(|error| error.message)?;
+        if spec.tokenizer.is_some() || spec.hidden_layer.is_some() || spec.postprocessor.is_some() {
+            return Err("it has a tokenizer or a head".to_owned());
+        }
+        let sample = self.sample(&release).map_err(|error| error.message)?;
+        let sample = first_row(&release, &sample).ok_or("its inputs are not rows of a fixed width")?;
+        // The runner gets the bytes of this file, which is in the content-addressed store.
+        let (artifact, record) = (spec.artifact.clone(), sample.clone());
+        let checked = tokio::task::spawn_blocking(move || inspect::stateless(&artifact, &record)).await;
+        let bound = checked
+            .map_err(|error| error.to_string())?
+            .map_err(|reason| reason.to_string())?;
+        spec.stateless = Some(bound);
+        let timed = Box::pin(self.timed(&release, spec, (sample.clone(), 1), Duration::ZERO)).await;
+        let (model, fork_time, outputs) = timed.map_err(|error| error.message)?;
+        Ok(StatelessModel {
+            model,
+            sample,
+            outputs,
+            bound,
+            fork_time,
+        })
+    }
+}
+
+/// The first record of a sample, in the order of the release's inputs.
+fn first_row(release: &Release, sample: &[Tensor]) -> Option<Vec<Tensor>> {
+    let rows = release.inputs.iter().map(|input| match input.shape.as_slice() {
+        [-1 | 1] | [-1 | 1, 1..=i64::MAX] => {
+            sample.iter().find(|tensor| tensor.name == input.name)?.rows(0, 1)
+        }
+        _ => None,
+    });
+    rows.collect()
+}
