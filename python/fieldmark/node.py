@@ -555,6 +555,8 @@ class Node:
         delta: float | None = None,
         person: str | None = None,
         population: str | None = None,
+        no_population: bool = False,
+        distinct_persons: bool = False,
         trust_models: bool = False,
         scores: StrPath | None = None,
         metric: str | None = None,
@@ -568,6 +570,8 @@ class Node:
         lifetime privacy budget of `epsilon` (default 4) and `delta` (default 1e-6). Records that the node already knows keep
         their existing budget; omit both arguments in that case. `person` is the file's column that identifies the person whom
         a row is about, and `population` names the persons, such as "patients"; the budget is then that of each person.
+        A file with a population's person column needs `person`, or `no_population` for a separate budget. `distinct_persons`
+        accepts new identifiers whose spelling or rows resemble known ones.
 
         With `trust_models`, the records are scored as by `evaluate`, with a GPU, batches and your own servers; `scores` is a
         file of per-record scores from another tool. Both assume that a model scores each record from that record alone.
@@ -590,6 +594,8 @@ class Node:
         mode += _option("metric", metric) + _option("label", label)
         mappings = _mappings(label_map, columns)
         persons = _option("person", person) + _option("population", population)
+        persons += ["--no-population"] if no_population else []
+        persons += ["--distinct-persons"] if distinct_persons else []
         if persons and not Path(dataset).exists():
             raise FieldmarkError("person and population apply to a file; a registered dataset keeps its own", "usage")
         if mode and delta is None and not persons:

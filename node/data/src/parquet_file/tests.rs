@@ -626,6 +626,18 @@ fn nested_columns_are_registered_with_free_text_labels() {
         fields.get(0, &first, "clean").unwrap()["turns"],
         serde_json::json!(["Hi", "Bye"])
     );
+    crate::snapshot::tests::check_copy(&path, &options);
+}
+
+#[test]
+fn a_snapshot_keeps_the_types_of_cells() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("data.parquet");
+    written(&path, Compression::SNAPPY);
+    let expected = crate::TableFile::new(&path, &options()).load().unwrap();
+    let snapshot = crate::snapshot::tests::check_copy(&path, &options());
+    let found = snapshot.load().unwrap();
+    assert_eq!((found.names, found.rows), (expected.names, expected.rows));
 }
 
 #[test]
