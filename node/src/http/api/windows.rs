@@ -44,6 +44,9 @@ pub(crate) async fn enrol(
             order: None,
         },
         mode: asked.mode.unwrap_or(standing),
+        vendor_trust: asked.mode.is_none() && standing == Mode::Trusted,
+        no_population: asked.no_population,
+        lacks_persons: lacks_persons(&handle, &view.task, asked.traffic.clone()).await?,
         traffic: asked.traffic,
         is_dry_run: true,
         population: asked.population,
@@ -55,8 +58,9 @@ pub(crate) async fn enrol(
     let (enrolment, opens_at_ms, price) = checked.ok_or_else(super::models::unexpected)?;
     let forecast = feedback::forecast(&view.task, view.task.statistics.records_max, now_ms());
     let (previewed, cost) = ((view.clone(), enrolment.clone()), price.clone());
-    let (outlook, preview) =
+    let (outlook, mut preview) =
         super::read_with(&handle, move |node, _| preview(node, previewed, price)).await?;
+    preview.vendor_trust = joining.vendor_trust;
     let hopeless = forecast.iter().filter(|forecast| forecast.half_width.is_none());
     let mut warnings = Vec::from_iter(hopeless.map(too_few).chain(outlook.warnings));
     let run_time = match run_time(&handle, &view.task, joining.mode).await {
@@ -110,9 +114,12 @@ pub(crate) async fn draft(
             order: None,
         },
         mode,
+        vendor_trust: false,
         traffic: Vec::new(),
         is_dry_run: true,
         population: None,
+        no_population: false,
+        lacks_persons: lacks_persons(handle, &view.task, Vec::new()).await?,
         period: None,
     };
     let checked = handle
@@ -127,6 +134,14 @@ pub(crate) async fn draft(
     let (outlook, shown) = super::read_with(handle, move |node, _| preview(node, previewed, price)).await?;
     let warnings = [outlook.warnings, shown.warnings.clone()].concat();
     filing::draft_feedback(handle, (&view, &enrolment), (&shown, &warnings), cost).await
+}
+
+async fn lacks_persons(handle: &NodeHandle, task: &Task, traffic: Vec<String>) -> Result<bool, Failure> {
+    let task = task.clone();
+    super::read(handle, move |store| {
+        Ok(feedback::lacks_persons(store, &task, traffic)?)
+    })
+    .await
 }
 
 /// The task whose terms a join accepts, and the mode that the trust policy implies.
@@ -153,14 +168,13 @@ fn preview(
 ) -> Result<(Outlook, JoinPreview), Failure> {
     private_eval::replayable(node, &view.task, &enrolment.traffic)?;
     let mut preview = super::preview::terms(node, view.id, &view.task, enrolment.mode)?;
+    super::preview::add_series_spending(node, &mut preview, &view.task, &price)?;
     let stored = Stored::read(&node.store, &view.task, &enrolment)?;
     let outlook = stored.outlook(node, &view.task, enrolment.mode);
     let (persons, without) = (stored.persons, stored.without_person);
     if !price.per_person {
-        let warning = "your requests name persons, but each is charged as a separate record; join with --population to protect persons";
-        preview
-            .warnings
-            .extend((!persons.is_empty()).then(|| warning.to_owned()));
+        let warning = super::populations::unit_warning(node, &enrolment, !persons.is_empty())?;
+        preview.warnings.extend(warning);
         return Ok((outlook, preview));
     }
     super::preview::for_persons(&mut preview, &view.task);
@@ -169,6 +183,9 @@ fn preview(
     if left_out > 0 {
         let found = persons.len();
         preview.warnings.push(format!("{left_out} of the {found} persons in your stored requests have used up their budget or their windows, and are left out"));
+    }
+    if persons.is_empty() && !view.task.statistics.extra.per_person {
+        preview.warnings.push(format!("this series is charged to population '{}', so only requests that name a person are reported (X-Fieldmark-Person, or --person in a log). If yours name none, join with --no-population", price.source));
     }
     if without > 0 {
         preview.warnings.push(format!("{without} of your stored requests name no person; such requests are left out. Send the header X-Fieldmark-Person, or log them with --person"));

@@ -6,7 +6,7 @@ use std::path::Path;
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::served::labels::{self, Preview};
 use fieldmark_node_core::served::{self, report::is_named};
-use fieldmark_node_data::{RawTable, ReadOptions, alike, cell_time_ms, is_gap, located_table, whole_number};
+use fieldmark_node_data::{RawTable, ReadOptions, TableFile, alike, cell_time_ms, is_gap, whole_number};
 use fieldmark_protocol::ServedId;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_results::traffic::{Feedback, FeedbackOutcome, satisfaction};
@@ -143,7 +143,7 @@ pub fn read(
         text: Some(columns.id.clone()),
         ..reading
     };
-    let (table, locations) = located_table(path, &options)?;
+    let table = TableFile::new(path, &options).load()?;
     let find = |name: &Option<String>| name.as_ref().map(|name| position(path, &table, name)).transpose();
     let (at_id, at_label) = (position(path, &table, &columns.id)?, find(&columns.label)?);
     let (at_rating, at_row) = (find(&columns.rating)?, find(&columns.row)?);
@@ -151,7 +151,7 @@ pub fn read(
     let classes = at_label.and_then(|at| table.classes.get(table.names.get(at)?));
     let (mut imported, at_ms, file) = (Imported::default(), now_ms(), path.display());
     imported.notes.clone_from(&table.notes);
-    for (row, location) in table.rows.iter().zip(locations) {
+    for (row, location) in table.rows.iter().zip(table.locations.iter().copied()) {
         let cell = |at: Option<usize>| at.and_then(|at| row.get(at)).unwrap_or(&Value::Null);
         let number = |at: Option<usize>| Some(text(cell(at))).filter(|text| !is_gap(text));
         let refused = |why: String| invalid(format!("{file}, {location}: {why}; nothing was imported"));
