@@ -8,6 +8,7 @@ pub mod health;
 pub(crate) mod marketplace;
 pub mod persons;
 pub(crate) mod progress;
+pub(crate) mod refresh;
 pub(crate) mod releases;
 pub mod search;
 pub(crate) mod sharing;

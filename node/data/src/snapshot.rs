@@ -26,6 +26,7 @@ use crate::scan::Scanned;
 use crate::source::View;
 use crate::spool::{self, Unordered, broken};
 use crate::summary::Summary;
+use crate::table::Cells as _;
 use crate::used::UsedColumns;
 
 mod blocks;
@@ -155,7 +156,17 @@ impl Snapshot {
             cells: columns.has_spellings().then(Section::default),
             columns,
             buffers: Buffers::default(),
+            person: None,
         })
+    }
+
+    /// Its rows with one attribute, the person, which is this column as it was written.
+    pub(crate) fn rows_by(self: &Arc<Self>, person: &str) -> Option<SnapshotRows> {
+        let mut rows = self.rows(&UsedColumns::default()).ok()?;
+        rows.person = Some(crate::roles::position(&self.header.names, person)?);
+        rows.columns.person = Some(0);
+        rows.cells = Some(Section::default());
+        Some(rows)
     }
 
     /// As [`cells::read`].
@@ -184,6 +195,8 @@ pub(crate) struct SnapshotRows {
     /// `None` if they are skipped.
     cells: Option<Section>,
     buffers: Buffers,
+    /// The column that replaces the attributes; see [`Snapshot::rows_by`].
+    person: Option<usize>,
 }
 
 impl SnapshotRows {
@@ -200,7 +213,14 @@ impl SnapshotRows {
         }
         if let Some(section) = &mut self.cells {
             let cells = section.advance()?;
-            if self.columns.has_spellings() {
+            if let Some(at) = self.person {
+                let stored = StoredCells::decode(cells)?;
+                let cell = stored.cell(at);
+                self.columns
+                    .check_digits(row.location, at, cell)
+                    .map_err(|_| broken())?;
+                row.attributes = vec![Some(cell.text())];
+            } else if self.columns.has_spellings() {
                 row.spellings = self.columns.spellings(&row, &StoredCells::decode(cells)?);
             }
         }

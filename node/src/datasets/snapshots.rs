@@ -19,7 +19,7 @@ use crate::support::{invalid, storage};
 const DIRECTORY: &str = "snapshots";
 
 /// Where a dataset's snapshot is, if it has one.
-pub(super) fn path(home: &Path, data: &Dataset) -> Option<PathBuf> {
+pub(crate) fn path(home: &Path, data: &Dataset) -> Option<PathBuf> {
     data.snapshot.as_ref().map(|snapshot| home.join(&snapshot.file))
 }
 

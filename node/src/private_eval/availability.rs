@@ -7,7 +7,7 @@ use std::time::Duration;
 use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_core::privacy::datasets::{self, Pinned};
 use fieldmark_node_core::series::contributor::{self, State};
-use fieldmark_node_data::{DatasetFile, open_with};
+use fieldmark_node_data::{DataKind, DatasetFile};
 use fieldmark_protocol::machine::{Read, StoreError};
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::Instant;
@@ -56,8 +56,11 @@ pub(crate) async fn recover(
     dataset: &Pinned,
     error: &CommandError,
 ) -> Result<bool, CommandError> {
-    let Some(data) = joined(node, dataset).ok().filter(|data| !data.path.is_empty()) else {
-        return Ok(false);
+    let data = match joined(node, dataset) {
+        Ok(data) if !data.path.is_empty() => data,
+        // A charge of an earlier release does not keep its version.
+        Err(replaced) if !may_pass(&replaced) => return Err(replaced),
+        _ => return Ok(false),
     };
     let (node, reads_all) = (node.clone(), !may_pass(error));
     blocking(move || verify(&node, &data, reads_all)).await
@@ -75,8 +78,11 @@ fn verify(node: &NodeHandle, data: &Dataset, reads_all: bool) -> Result<bool, Co
     let dataset = registered(node.home.path(), data)?;
     // Annotations can name files outside the dataset's path.
     if !is_known || reads_all || dataset.options.target.kind().is_some() {
-        node.checked
-            .keep(&dataset.open(|options| open_with(&data.path, options))?);
+        let file = dataset.open(|options| DatasetFile::open_undecoded(data.path.as_ref(), options))?;
+        // Other readers expect a summary of the decoded content.
+        if !matches!(file.summary().kind, DataKind::Pictures | DataKind::Audio) {
+            node.checked.keep(&file);
+        }
         lock(&verified.0).insert(data.path.clone(), current);
     }
     Ok(!is_known)

@@ -79,6 +79,30 @@ fn join_with_corrected_map(network: &Consortium, acme: &str, join: &str, mapping
     Ok(())
 }
 
+/// `data add --for` refuses codes whatever the other labels are, and drops invalid rows alone, also in a refresh.
+fn add_under_contract(network: &Consortium, who: &str) -> Result<()> {
+    let (add, header) = ("data add o.csv --name o --for fraud", "label,amount,channel");
+    write(
+        network,
+        "o.csv",
+        header,
+        ["1,500,web", "2,300,web", "0,5,shop", "legit,7,shop"],
+    )?;
+    refused(network, who, add, &["most labels are numbers"])?;
+    for (line, invalid) in [(add, "legit,many,shop"), ("data refresh o", "legit,few,web")] {
+        write(
+            network,
+            "o.csv",
+            header,
+            ["fraud,500,web", "legit,3,web", "legit,5,shop", invalid],
+        )?;
+        let added = network.ask(who, line)?;
+        assert_eq!(added.pointer("/dataset/records"), Some(&json!(750)));
+        assert!(added.to_string().contains("dropped 250 of 1000 rows"), "{added}");
+    }
+    Ok(())
+}
+
 #[test]
 fn mismatches_are_listed_before_any_charge_and_mapped_labels_mean_the_same() -> Result<()> {
     let (network, [acme, globex]) = (Consortium::start()?, COMPANIES);
@@ -130,6 +154,7 @@ fn mismatches_are_listed_before_any_charge_and_mapped_labels_mean_the_same() -> 
         ],
     )?;
     join_with_corrected_map(&network, acme, join, mapping)?;
+    add_under_contract(&network, OPERATOR)?;
     let (sums, output) = joined(&network, globex, &join.replace("a.csv", "g.csv"))?;
     assert_eq!(sums.values[..2], [1_000, 2_000]);
     mentions(&output, &["True → fraud"])?;

@@ -34,26 +34,21 @@ fn a_submitted_model_enters_the_next_window_and_followers_report_to_it() -> Resu
     }
     network.publish_package("sides")?;
     let rows = String::from_iter((0..20).map(|number| format!("r{number},right,0.5,9.5\n")));
-    fs::write(
-        network.path("sides.csv"),
-        format!("record_id,label,x0,x1\n{rows}"),
-    )?;
+    let table = format!("record_id,label,x0,x1\n{rows}");
     network.create("tills", KEYS)?;
-    let follow = "challenge join tills --dataset sides.csv --follow --epsilon-max 1.5";
     for company in COMPANIES {
+        fs::write(network.path(&format!("{company}.csv")), &table)?;
+        let follow = format!("challenge join tills --dataset {company}.csv --follow --epsilon-max 1.5");
         ensure!(network.run(company, &format!("{follow} --trust-models"))?.code == Some(2));
-        let joined = network.ask(company, follow)?;
+        let joined = network.ask(company, &follow)?;
         ensure!(at(&joined, "/consent/windows_left") == 1, "{joined}");
     }
     submit(&network)?;
     network.board("tills")?;
 
     // A nightly export overwrites the file, and the next window reports its records.
-    let export = format!(
-        "record_id,label,x0,x1\n{}",
-        rows.replace("r0,right,0.5,9.5\n", "")
-    );
-    fs::write(network.path("sides.csv"), export)?;
+    fs::write(network.path("acme.csv"), table.replace("r0,right,0.5,9.5\n", ""))?;
+    fs::write(network.path("globex.csv"), "")?;
     let next = network.ask(OPERATOR, "challenge next tills")?;
     ensure!(at(&next, "/submitted/0/model") == "late@1.0.0", "{next}");
     let board = network.board("tills-w1")?;
@@ -65,6 +60,7 @@ fn a_submitted_model_enters_the_next_window_and_followers_report_to_it() -> Resu
     ensure!(at(&listed, "/datasets/0/records") == 19, "{listed}");
     let shown = network.ask("acme", "challenge show tills-w1")?;
     ensure!(at(&shown, "/contribution/counts/records") == 19, "{shown}");
+    repair_export(&network, &table)?;
     let reports = audited(network.people.named("acme")?, "report")?;
     let causes = Vec::from_iter(reports.iter().map(|entry| at(entry, "/cause")));
     ensure!(json!(causes) == json!(["user", "consent"]), "{reports:?}");
@@ -76,6 +72,23 @@ fn a_submitted_model_enters_the_next_window_and_followers_report_to_it() -> Resu
     network.ask("acme", "challenge leave tills")?;
     ensure!(at(&network.ask("acme", "challenge show tills")?, "/consent").is_null());
     Ok(())
+}
+
+/// After an empty export, the window reports the previous snapshot, and the dataset is stale until it is refreshed.
+fn repair_export(network: &Consortium, table: &str) -> Result<()> {
+    let shown = network.ask("globex", "challenge show tills-w1")?;
+    ensure!(at(&shown, "/contribution/counts/records") == 20, "{shown}");
+    let health = || {
+        network
+            .ask("globex", "status")
+            .map(|status| at(&status, "/health").to_string())
+    };
+    ensure!(health()?.contains("dataset-stale"));
+    fs::write(network.path("globex.csv"), table)?;
+    network.ask("globex", "data refresh globex")?;
+    until("the end of the condition", LIMIT, || {
+        Ok((!health()?.contains("dataset-stale")).then_some(()))
+    })
 }
 
 /// The rule accepts the author's first model and refuses the second, which the operator then refuses too.

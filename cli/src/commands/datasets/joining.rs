@@ -228,8 +228,8 @@ pub(in crate::commands) fn remapped_findings(
     compare(check, path, report)
 }
 
-/// An error if the label column holds numbers or booleans, and no value of that type can mean a class of the contract. Only the
-/// column's type decides: refusing a text column without a known class would reveal that no record has one.
+/// An error if most labels are numbers or booleans, and no such value can mean a class of the contract. As for invalid rows, the
+/// majority decides: if all labels had to be codes, the refusal would reveal that no record has another.
 fn coded_labels(task: &Task, report: &Report) -> Option<String> {
     let (extra, labels) = (&task.statistics.extra, &report.summary.labels);
     let (classes, rules) = (
@@ -237,8 +237,9 @@ fn coded_labels(task: &Task, report: &Report) -> Option<String> {
         LabelRules::of(&report.reading),
     );
     let is_code = |label: &String| boolean(label).is_some() || cell_number(label).is_some();
-    let is_coded =
-        report.summary.target == TargetKind::Class && !labels.is_empty() && labels.iter().all(is_code);
+    let codes = report.profile.labels.iter().filter(|(label, _)| is_code(label));
+    let coded: u64 = codes.map(|(_, records)| *records).sum();
+    let is_coded = report.summary.target == TargetKind::Class && coded > report.summary.records / 2;
     let has_meaning = rules.by_name
         || !rules.order.is_empty()
         || classes.iter().any(is_code)
@@ -261,7 +262,7 @@ fn coded_labels(task: &Task, report: &Report) -> Option<String> {
         _ => "--label-map VALUE=CLASS,...".to_owned(),
     };
     Some(format!(
-        "the labels are numbers or booleans, but the classes are {}, so no record would count; state their meaning with {option}",
+        "most labels are numbers or booleans, but the classes are {}, so no record would count with such a label; state their meaning with {option}",
         text::joined(&classes)
     ))
 }

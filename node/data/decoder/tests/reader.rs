@@ -106,6 +106,8 @@ fn images_within_the_limit_keep_their_bytes() {
         let expected = sources(open()).unwrap();
         assert_eq!(sources(open().with_image_limits(limits(1200))).unwrap(), expected);
         let unchecked = DatasetFile::open_with_image_limits(folder.path(), &options, limits(1200)).unwrap();
+        let undecoded = DatasetFile::open_undecoded(folder.path(), &options).unwrap();
+        assert_eq!(undecoded.summary().version, unchecked.summary().version);
         assert_eq!(unchecked.summary(), open().summary());
         assert_eq!(sources(unchecked).unwrap(), expected);
     }

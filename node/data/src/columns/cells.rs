@@ -230,7 +230,12 @@ impl Columns {
     }
 
     /// Refuses an identifier that was rounded when it was saved.
-    fn check_digits(&self, location: Location, column: usize, cell: Cell<'_>) -> Result<(), DataError> {
+    pub(crate) fn check_digits(
+        &self,
+        location: Location,
+        column: usize,
+        cell: Cell<'_>,
+    ) -> Result<(), DataError> {
         let is_rounded = match cell {
             Cell::Number(number) => number.abs() >= WHOLE_MAX,
             Cell::Text(text) => has_lost_digits(trimmed(text)),

@@ -7,6 +7,8 @@ use super::DatasetFile;
 use crate::error::DataError;
 use crate::fields::cells::{self, CellColumns, Visit};
 use crate::images::Decoding;
+use crate::options::ReadOptions;
+use crate::persons::Roster;
 use crate::scan::Scanned;
 use crate::snapshot::{self, Snapshot};
 use crate::summary::DataKind;
@@ -49,6 +51,22 @@ impl DatasetFile {
         }
         snapshot::write(&self.path, &self.options, &self.scanned, to)?;
         Self::open_snapshot(to)
+    }
+
+    /// The persons of a snapshot by any of its columns, for counting their records. `None` if it is not a snapshot, or the column
+    /// is missing or cannot be read as identifiers.
+    #[must_use]
+    pub fn roster_by(&self, column: &str, secret: &[u8; 32]) -> Option<Roster> {
+        let mut rows = self.snapshot.as_ref()?.rows_by(column)?;
+        Roster::read(&self.path, &mut rows, secret, self.options.sort_bytes(), None).ok()
+    }
+
+    /// Opens a source to compare its version. Images and audio are hashed but not decoded, so their content cannot delay that.
+    ///
+    /// # Errors
+    /// As [`crate::open_with`].
+    pub fn open_undecoded(path: &Path, options: &ReadOptions) -> Result<Self, DataError> {
+        Self::checked(path, options, Decoding::Skipped)
     }
 
     /// Checks that all records can still be read: by the checksums of a snapshot, and otherwise by reading the source without

@@ -11,7 +11,7 @@ use fieldmark_node_core::privacy::identities::{Identities, KnownPersons};
 use fieldmark_node_core::privacy::{budgets, datasets, populations};
 use fieldmark_node_core::series::feedback;
 use fieldmark_node_core::served::labels;
-use fieldmark_node_data::{ReadOptions, Roster};
+use fieldmark_node_data::{DatasetFile, ReadOptions, Roster};
 use fieldmark_spool::Keys;
 
 use super::extract::{Json, JsonResult};
@@ -265,13 +265,10 @@ fn carry(node: &NodeHandle, new: &Dataset, roster: &Roster, source: &str) -> Res
     ));
     let mut is_complete = !old.is_empty();
     for old in old {
-        let options = ReadOptions {
-            person: person.clone(),
-            ..ReadOptions::of_note(&old.reading).unwrap_or_default()
-        };
-        let file = fieldmark_node_data::open_with(&old.path, &options).ok();
-        let file = file.filter(|file| file.summary().version == old.version);
-        match file.and_then(|file| file.roster(&node.home.dataset_secret).ok()) {
+        match person
+            .as_deref()
+            .and_then(|person| earlier_roster(node, &old, person))
+        {
             Some(own) => persons::carry(node, &own, population, source)?,
             None => is_complete = false,
         }
@@ -283,6 +280,26 @@ fn carry(node: &NodeHandle, new: &Dataset, roster: &Roster, source: &str) -> Res
         ));
     }
     Ok(notes)
+}
+
+/// The persons of a dataset that was registered without this person column: from its snapshot, or else from its unchanged file.
+pub(super) fn earlier_roster(node: &NodeHandle, old: &Dataset, person: &str) -> Option<Roster> {
+    let secret = &node.home.dataset_secret;
+    // `datasets::open` would rebuild the erased snapshot of a removed dataset.
+    let path = crate::datasets::snapshots::path(node.home.path(), old);
+    let snapshot = path.and_then(|path| DatasetFile::open_snapshot(&path).ok());
+    snapshot
+        .and_then(|file| file.roster_by(person, secret))
+        .or_else(|| {
+            let options = ReadOptions {
+                person: Some(person.to_owned()),
+                ..ReadOptions::of_note(&old.reading).unwrap_or_default()
+            };
+            let file = fieldmark_node_data::open_with(&old.path, &options).ok();
+            file.filter(|file| file.summary().version == old.version)?
+                .roster(secret)
+                .ok()
+        })
 }
 
 /// Counts the records of a dataset that have the id of a served request.

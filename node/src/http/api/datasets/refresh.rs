@@ -6,12 +6,8 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use fieldmark_api::challenges::Mode;
 use fieldmark_api::datasets::{AddDataset, AddedDataset};
-use fieldmark_ledger::tasks;
-use fieldmark_node_core::io::{CommandError, Dataset};
-use fieldmark_node_core::series::consent;
-use fieldmark_node_core::series::contributor::{self, State};
+use fieldmark_node_core::io::Dataset;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::task::Task;
 use futures::future::BoxFuture;
@@ -24,12 +20,11 @@ use crate::http::extract::{Json, JsonResult, Path};
 use crate::private_eval::{availability, find};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
+use crate::services::refresh::{check_successor, check_unattended, followed, is_same, shrunk};
 use crate::support::lock;
 
 /// How long a file must stay unchanged before the node reads it by itself.
 const SETTLING: Duration = Duration::from_secs(2);
-/// A file with less than this percentage of the previous records may be truncated, so the node does not take it by itself.
-const KEPT_PERCENT_MIN: u64 = 90;
 
 /// The batch of the latest attempt. Its trial is repeated after a refresh, which must not start another.
 #[derive(Debug, Clone, Default)]
@@ -90,54 +85,15 @@ pub(crate) fn before_charge(node: &NodeHandle, batch: BatchId) -> BoxFuture<'_, 
     })
 }
 
-/// The task of a batch and its dataset, if a standing consent to a challenge reports from that dataset's snapshot.
-fn followed(node: &NodeHandle, batch: BatchId) -> Option<(Task, Dataset)> {
-    let own = contributor::kept(&node.store, batch).ok()??;
-    let data = find(node, &own.dataset)
-        .ok()
-        .filter(|data| data.snapshot.is_some() && own.campaign.is_none())?;
-    let standing = consent::standing(&node.store, &batch.task).ok()??;
-    let view = tasks::task(&node.store, &batch.task).ok()??;
-    (standing.dataset == data.name).then_some((view.task, data))
-}
-
-/// A refresh that nobody watches. It takes only a file that still has the fingerprint `seen`, looks complete, fits the task and costs
-/// no more.
+/// A refresh that nobody watches, of a file that had the fingerprint `seen`.
 pub(super) async fn unattended(
     node: &NodeHandle,
     task: &Task,
     before: &Dataset,
     seen: blake3::Hash,
 ) -> JsonResult<AddedDataset> {
-    let accepts = |new: &Dataset| -> Result<(), Failure> {
-        let size = task.statistics.records_max;
-        let why = if fingerprint::of(&new.path) != seen {
-            "the file is still being written".to_owned()
-        } else if is_same(before, new) {
-            return Ok(());
-        } else if read_policy(node.home.path()).requires_approval() {
-            "an approval covers one version of the data; refresh it, and join again to request a new one"
-                .to_owned()
-        } else if is_awaited(node, &new.name)? {
-            "another task was joined with the previous version, and has not started".to_owned()
-        } else if new.records * 100 < before.records * KEPT_PERCENT_MIN {
-            shrunk(before, new)
-        } else if new.exceeds(size) && !before.exceeds(size) {
-            format!("the data now exceeds the task's records_max of {size}, and a sample of it costs more")
-        } else {
-            return Ok(contributor::fitting(task, new, Mode::Isolated)?);
-        };
-        Err(conflict(why))
-    };
+    let accepts = |new: &Dataset| check_unattended(node, task, (before, new), seen);
     Box::pin(replace(node, before, &accepts)).await
-}
-
-/// Whether a new version would fail a single join that is not charged yet.
-fn is_awaited(node: &NodeHandle, name: &str) -> Result<bool, Failure> {
-    let all = contributor::under_way(&node.store)?;
-    Ok(all.iter().any(|own| {
-        own.state == State::Joined && own.dataset == name && followed(node, own.batch()).is_none()
-    }))
 }
 
 /// Registers a dataset's file again, if `accepts` does and the new version can take the place of `before`.
@@ -156,56 +112,10 @@ async fn replace(node: &NodeHandle, before: &Dataset, accepts: Condition<'_>) ->
         reading: serde_json::from_str(&before.reading).unwrap_or_default(),
         ..AddDataset::default()
     };
-    let accepts = |new: &Dataset| succeeds(node, before, new).and_then(|()| accepts(new));
+    let accepts = |new: &Dataset| check_successor(node, before, new).and_then(|()| accepts(new));
     let turn = availability::turn(node).await;
     let added = Box::pin(register(node.clone(), add, &accepts)).await;
     drop(turn);
     availability::prune(node).await;
     added
-}
-
-/// Refuses a version with another schema, and one that would replace the data of a running campaign.
-fn succeeds(node: &NodeHandle, before: &Dataset, new: &Dataset) -> Result<(), Failure> {
-    let Dataset { name, path, .. } = before;
-    if find(node, name)? != *before {
-        return Err(conflict(format!(
-            "dataset '{name}' was registered again meanwhile; repeat the refresh"
-        )));
-    }
-    if !before.schema.is_empty() && before.schema != new.schema {
-        let mut all = before.schema.iter().chain(&new.schema);
-        let other = all.find(|column| before.schema.contains(column) != new.schema.contains(column));
-        let what = other.map_or("the order of its columns".to_owned(), |column| {
-            format!("column '{}'", column.name)
-        });
-        return Err(conflict(format!(
-            "{path} differs from the schema of dataset '{name}' in {what}; to change the schema, register it with `fieldmark data add`"
-        )));
-    }
-    let consents = consent::list(&node.store)?;
-    match consents
-        .iter()
-        .find(|row| row.follows && row.kind == "campaign" && row.dataset == *name)
-    {
-        Some(row) if !is_same(before, new) => Err(conflict(format!(
-            "the rounds of campaign '{}' read one version of dataset '{name}'; wait for its end, or leave it",
-            row.name
-        ))),
-        _ => Ok(()),
-    }
-}
-
-fn is_same(before: &Dataset, new: &Dataset) -> bool {
-    before.version == new.version && before.reading == new.reading
-}
-
-fn shrunk(before: &Dataset, new: &Dataset) -> String {
-    format!(
-        "the file has {} records instead of {}, so it may be incomplete",
-        new.records, before.records
-    )
-}
-
-fn conflict(message: String) -> Failure {
-    CommandError::new("conflict", message).into()
 }

@@ -57,25 +57,56 @@ impl Ward {
         entries.map(|entry| entry.unwrap().path()).collect()
     }
 
+    fn pinned(&self) -> Pinned {
+        let data = self.data();
+        Pinned {
+            name: data.name,
+            source: data.source,
+            version: data.version,
+            split: None,
+            charged: None,
+        }
+    }
+
     /// The check before a charge.
     async fn check(&self) -> Result<(), CommandError> {
-        let Dataset {
-            name,
-            source,
-            version,
-            ..
-        } = self.data();
-        availability::check(
-            &self.node,
-            &Pinned {
-                name,
-                source,
-                version,
-                split: None,
-                charged: None,
-            },
-        )
-        .await
+        availability::check(&self.node, &self.pinned()).await
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn earlier_spending_finds_its_persons_in_the_snapshot_after_the_file_was_overwritten() {
+    let ward = Ward::new(false).await;
+    fs::write(&ward.file, table(3)).unwrap();
+    let roster =
+        |column: &str| crate::http::api::populations::earlier_roster(&ward.node, &ward.data(), column);
+    assert!(roster("patient").is_none());
+    let mut found = BTreeMap::new();
+    crate::datasets::sample::in_chunks(&roster("age").unwrap(), |persons| {
+        found.extend(persons.into_iter().map(|person| (person.id, person.count)));
+        Ok(())
+    })
+    .unwrap();
+    let key = fieldmark_node_data::PersonKey::new(&ward.node.home.dataset_secret);
+    let expected = (0..20).map(|at| (key.person(&format!("{at}.5")).unwrap(), 1_u64));
+    assert_eq!(found, BTreeMap::from_iter(expected));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_evaluation_counts_as_lost_data_only_if_its_version_is_gone() {
+    for in_place in [false, true] {
+        let ward = Ward::new(in_place).await;
+        let (pinned, error) = (ward.pinned(), CommandError::new("invalid", "failed"));
+        assert!(!availability::recover(&ward.node, &pinned, &error).await.unwrap());
+        fs::write(&ward.file, table(21)).unwrap();
+        let outcome = availability::recover(&ward.node, &pinned, &error).await;
+        assert_eq!(outcome.is_err(), in_place);
+        Box::pin(refresh::refresh(ward.node.clone(), Path("visits".into())))
+            .await
+            .unwrap();
+        availability::recover(&ward.node, &pinned, &error)
+            .await
+            .unwrap_err();
     }
 }
 
