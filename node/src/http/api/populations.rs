@@ -156,8 +156,8 @@ fn series_outside(node: &NodeHandle, population: &str) -> Result<Vec<String>, Fa
     for enrolment in feedback::enrolments(&node.store)? {
         if feedback::excludes_persons(&node.store, &enrolment.dataset)? {
             warnings.push(format!(
-                "feedback series '{}' was joined before population '{population}' existed, so it leaves out requests that name a \
-                 person until it is joined again with --population or --no-population",
+                "feedback series '{}' was joined before population '{population}' existed, so it is paused or, if its stored \
+                 requests name nobody, leaves out those that do. Join it again with --population or --no-population",
                 enrolment.name
             ));
         }
@@ -379,3 +379,6 @@ pub(crate) async fn admit(
     crate::support::blocking(move || persons::admit(&handle, &roster, &population, admission)).await?;
     Ok(Json(AdmittedPersons { admission }))
 }
+
+#[cfg(test)]
+mod tests;
