@@ -81,6 +81,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: the latest report to a series had no labelled records"
+      - alert: FieldmarkDatasetStale
+        expr: fieldmark_node_condition{condition="dataset-stale"} == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: a followed dataset could not be refreshed"
       - alert: FieldmarkAggregatorGone
         expr: fieldmark_node_condition{condition="aggregator-gone"} == 1
         for: 5m
