@@ -2,6 +2,7 @@
 //!
 //! `cargo xtask bench private --only pilot [-- --rows N]` prints {name, value, unit, baseline, baseline_name, ratio} for N rows
 //! (default 100,000) and for ten times as many. It fails if a report lacks records or misses its first planned time.
+//! With `--person`, the unit is a customer with three payments, as in the tutorial.
 
 #![expect(clippy::print_stdout, reason = "a bench prints")]
 
@@ -20,6 +21,8 @@ const MODELS: [&str; 2] = ["fraud-a", "fraud-b"];
 const POLL: Duration = Duration::from_millis(500);
 /// Longer than uploading a report and noticing that takes.
 const UPLOAD_MS: u128 = 10_000;
+/// Once the records are scored, polling pauses until this long before the planned time.
+const WAKE_MS: u128 = 2_000;
 
 struct Measured {
     /// Seconds from joining until the leader has the report, and until the records are scored.
@@ -49,11 +52,12 @@ fn main() -> Result<()> {
             println!("{name:<32} {value:>8.1} {unit:<3} {ratio:>7.3} of {baseline:.1} ({baseline_name})");
         }
     };
-    let small = measure(rows)?;
+    let per_person = arguments.iter().any(|argument| argument == "--person");
+    let small = measure(rows, per_person)?;
     print(rows, "sent", (small.sent_s, "s"), (60.0, "goal for 100,000 rows"));
     print(rows, "scored", (small.scored_s, "s"), (small.sent_s, "sent"));
     let rows = 10 * rows;
-    let large = measure(rows)?;
+    let large = measure(rows, per_person)?;
     print(
         rows,
         "sent",
@@ -70,7 +74,12 @@ fn main() -> Result<()> {
     Ok(())
 }
 
-fn measure(rows: u64) -> Result<Measured> {
+fn measure(rows: u64, per_person: bool) -> Result<Measured> {
+    let (units, options) = if per_person {
+        (rows.div_ceil(3), "--person customer_id")
+    } else {
+        (rows, "")
+    };
     let network = Consortium::start()?;
     for name in MODELS {
         network.publish(
@@ -80,15 +89,18 @@ fn measure(rows: u64) -> Result<Measured> {
     }
     let keys = format!(
         "models = {MODELS:?}\nmetric = 'auroc'\npositive = 'fraud'\nclass = [{{name = 'legit'}}, {{name = 'fraud'}}]\n\
-         records_max = {rows}\nwindow_seconds = 86400"
+         per_person = {per_person}\nrecords_max = {units}\nwindow_seconds = 86400"
     );
     network.create("fraud", &keys)?;
     write_payments(&network.path("payments.csv"), rows)?;
-    network.ask(COMPANY, "data add payments.csv --name payments")?;
+    network.ask(
+        COMPANY,
+        &format!("data add payments.csv --name payments {options}"),
+    )?;
     let process = network.nodes.of(COMPANY)?.0.process();
     // Resets the peak of the resident memory.
     fs::write(format!("/proc/{process}/clear_refs"), "5")?;
-    let (scored_s, sent_s) = join(&network, rows)?;
+    let (scored_s, sent_s) = join(&network, units)?;
     let status = fs::read_to_string(format!("/proc/{process}/status"))?;
     let peak = status
         .split_whitespace()
@@ -102,10 +114,10 @@ fn measure(rows: u64) -> Result<Measured> {
 }
 
 /// Joins, and returns the seconds until the records are scored and until the report is sent.
-fn join(network: &Consortium, rows: u64) -> Result<(f64, f64)> {
+fn join(network: &Consortium, units: u64) -> Result<(f64, f64)> {
     let started = Instant::now();
     let mut shown = network.ask(COMPANY, "challenge join fraud --dataset payments")?;
-    let (mut planned_ms, mut scored_s) = (None, None);
+    let (mut planned_ms, mut scored_s) = (None::<u64>, None::<f64>);
     loop {
         let number = |path: &str| {
             shown
@@ -139,24 +151,28 @@ fn join(network: &Consortium, rows: u64) -> Result<(f64, f64)> {
             ]
             .map(number);
             ensure!(
-                counts == [Some(rows), Some(0), Some(0)],
+                counts == [Some(units), Some(0), Some(0)],
                 "not every record was scored: {shown}"
             );
             return Ok((scored_s.unwrap_or(seconds), seconds));
         }
-        thread::sleep(POLL);
+        let idle_ms = scored_s
+            .and(planned_ms)
+            .map_or(0, |at_ms| u128::from(at_ms).saturating_sub(now_ms + WAKE_MS));
+        thread::sleep(POLL.max(Duration::from_millis(u64::try_from(idle_ms)?)));
         shown = network.ask(COMPANY, "challenge show fraud")?;
     }
 }
 
 fn write_payments(path: &Path, rows: u64) -> Result<()> {
     let mut table = BufWriter::new(File::create(path)?);
-    writeln!(table, "id,amount,hour,account_days,channel,label")?;
+    writeln!(table, "id,customer_id,amount,hour,account_days,channel,label")?;
     for (row, channel) in (0..rows).zip(["app", "shop", "web"].iter().cycle()) {
         let label = if row % 31 == 0 { "fraud" } else { "legit" };
         writeln!(
             table,
-            "p{row},{}.{},{},{},{channel},{label}",
+            "p{row},c{},{}.{},{},{},{channel},{label}",
+            row / 3,
             row % 499,
             row % 97,
             row % 24,

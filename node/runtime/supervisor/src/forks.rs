@@ -274,3 +274,18 @@ pub(crate) fn request(inputs: Vec<fieldmark_proto::v1::Tensor>) -> Request {
         output_region: None,
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn waiting_for_a_cpu_in_the_trial_does_not_multiply_the_plan() {
+        let processor = Duration::from_micros(500);
+        for room in [0, 50, 10_000].map(Duration::from_millis) {
+            let [idle, busy] = [processor, Duration::from_secs(1)]
+                .map(|whole| Pace::after(Quickest { processor, whole }, LOOK, room).1);
+            assert!(busy < idle.mul_f64(1.25), "{idle:?} became {busy:?}");
+        }
+    }
+}

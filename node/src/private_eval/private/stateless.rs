@@ -6,7 +6,7 @@
 use std::hint::black_box;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use fieldmark_fl::schema::ViewOutcome;
 use fieldmark_node_core::io::CommandError;
@@ -32,7 +32,7 @@ use crate::services::handle::NodeHandle;
 pub(super) const CHUNK: u32 = 256;
 /// A small task is timed on a chunk of one in so many of its records, which overestimates its forks.
 const TIMED_FRACTION: u32 = 16;
-/// The trial takes the quickest of up to so many chunks, and starts none after this time.
+/// The trial takes the quickest of up to so many chunks, and starts none after this much CPU time.
 const ROUNDS_MAX: usize = 5;
 const TIMING: Duration = Duration::from_millis(200);
 /// Creating and ending a fork, which its own CPU time leaves out.
@@ -89,6 +89,15 @@ fn request(fit: &Fit, source: &Source, slice: &str, question: &Question<'_>) -> 
     };
     let (request, mut bins) = catch_unwind(AssertUnwindSafe(prepare)).ok()??.pop()?;
     Some((request.inputs, bins.pop().flatten()))
+}
+
+/// A label that equals no class, and is therefore compared with each in every spelling.
+fn unknown_label(classes: &[String]) -> String {
+    let mut label = "Unknown label".to_owned();
+    while classes.contains(&label) {
+        label.push('?');
+    }
+    label
 }
 
 struct Scorer<'a> {
@@ -226,14 +235,16 @@ impl Trial<'_> {
             .scored_max()
             .div_ceil(TIMED_FRACTION)
             .clamp(1, CHUNK);
-        let started = Instant::now();
+        let mut spent = Duration::ZERO;
         let mut quickest = Duration::MAX;
         for _ in 0..ROUNDS_MAX {
             // A draft that is only estimated may have no valid schema yet.
             let sums = Sums::new(&self.task.statistics, &[]).ok();
             let (elsewhere, here) = pace::cpu_timed(self.rehearse(loaded, count, sums)).await;
-            quickest = quickest.min(here + elsewhere?);
-            if started.elapsed() > TIMING {
+            let took = here + elsewhere?;
+            quickest = quickest.min(took);
+            spent += took;
+            if spent > TIMING {
                 break;
             }
         }
@@ -261,6 +272,8 @@ impl Trial<'_> {
             .map(|input| input.shape.iter().product::<i64>().unsigned_abs())
             .sum();
         let generated = self.generated(slice);
+        let classes = question.label_classes(self.decoder.classes());
+        let unknown = unknown_label(classes);
         let mut unmeasured = Duration::ZERO;
         let mut sources = Vec::new();
         for _ in 0..count {
@@ -269,6 +282,8 @@ impl Trial<'_> {
             if black_box(self.fit.and_then(|fit| request(fit, &source, slice, &question))).is_none() {
                 unmeasured += Duration::from_nanos(width * COLUMN_NANOS);
             }
+            // A model can keep the generated label from being searched for, by its class names or by predicting NaN.
+            black_box(question.rules().class(black_box(unknown.as_str()), classes));
             sources.push(Arc::new(source));
         }
         let scorer = Scorer {
@@ -309,5 +324,16 @@ impl Trial<'_> {
                 .into_iter()
                 .collect(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::unknown_label;
+
+    #[test]
+    fn no_class_name_spares_the_trial_the_search_for_a_label() {
+        let classes = [unknown_label(&[])];
+        assert!(!classes.contains(&unknown_label(&classes)));
     }
 }

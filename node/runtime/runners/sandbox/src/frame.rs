@@ -91,7 +91,8 @@ impl Channel {
             self.look(started);
         }
         let request = read_from(&mut self.socket, self.limit);
-        self.pressed = started.elapsed() <= LOOK;
+        // A fork's clock stands still, so it would spin while the node is busy, and the trial would count that as work.
+        self.pressed = !self.coalesces && started.elapsed() <= LOOK;
         request
     }
 
@@ -180,12 +181,27 @@ mod tests {
     use std::os::unix::net::UnixStream;
 
     #[test]
+    fn a_shared_fork_waits_for_its_next_request_without_spinning() {
+        let (ours, mut theirs) = UnixStream::pair().unwrap();
+        let mut channel = Channel::new(File::from(OwnedFd::from(ours)), 1024);
+        channel.coalesces = true;
+        let request = RunnerRequest {
+            request: Some(Request::SelfTest(RunnerSelfTest {})),
+        }
+        .encode_to_vec();
+        let frame = [&u32::try_from(request.len()).unwrap().to_le_bytes()[..], &request].concat();
+        theirs.write_all(&frame.repeat(3)).unwrap();
+        for _ in 0..3 {
+            assert!(channel.read().unwrap().is_some() && !channel.pressed);
+        }
+    }
+
+    #[test]
     fn requests_are_read_however_soon_they_come() {
         let (ours, mut theirs) = UnixStream::pair().unwrap();
         let mut channel = Channel {
-            socket: BufReader::new(File::from(OwnedFd::from(ours))),
-            limit: 1024,
             pressed: true,
+            ..Channel::new(File::from(OwnedFd::from(ours)), 1024)
         };
         let request = RunnerRequest {
             request: Some(Request::SelfTest(RunnerSelfTest {})),
