@@ -43,7 +43,9 @@ pub(crate) fn advised(message: &str, remedy: Option<&Remedy>) -> String {
         Remedy::AddPersons => {
             "add the dataset with `fieldmark data add FILE --name NAME --person COLUMN`, or join a feedback series with --population"
         }
-        Remedy::ChoosePopulation => "pass --population NAME",
+        Remedy::ChoosePopulation => {
+            "pass --population NAME; a feedback series can also be joined with --no-population"
+        }
         Remedy::KeepIdentifiers => {
             "write each person's identifier as before or, if these are other persons, pass --distinct-persons"
         }

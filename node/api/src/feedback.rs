@@ -252,8 +252,8 @@ pub struct EnrolRelease {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
     /// The population whose persons are charged. Default: the one that the series was joined with before, or the node's only
-    /// one. Unless the series or the policy requires persons, requests count separately if the node has no population, the stored
-    /// requests name no person, or the series has already been charged that way.
+    /// one. Unless the series or the policy requires persons, requests count separately if the node has no population or the stored
+    /// requests name no person. A series that has been charged that way moves only to a population that is named here.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub population: Option<String>,
     /// Count every request separately, even if it names a person and the node has a population.

@@ -129,6 +129,7 @@ struct Fields {
     digest: String,
     reason: String,
     dataset: String,
+    population: String,
     mode: Mode,
     model: String,
     days: Option<f64>,

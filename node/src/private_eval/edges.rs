@@ -59,9 +59,10 @@ pub(crate) async fn place_edges(
     node: &NodeHandle,
     task: &mut Task,
     rows: Option<String>,
+    allow_private_data: bool,
 ) -> Result<Option<Similarity>, CommandError> {
     let Some(path) = rows else { return Ok(None) };
-    let (found, fixed) = scored(node, task, path).await?;
+    let (found, fixed) = scored(node, task, path, allow_private_data).await?;
     if let Some(ranking) = &mut task.statistics.extra.ranking {
         // External models cannot be run, and keep their edges.
         knots::place(ranking, &found.scores, fixed);
@@ -84,15 +85,21 @@ pub(crate) async fn similarity(
     node: &NodeHandle,
     task: &Task,
     path: String,
+    allow_private_data: bool,
 ) -> Result<Option<Similarity>, CommandError> {
-    Ok(scored(node, task, path)
+    Ok(scored(node, task, path, allow_private_data)
         .await?
         .0
         .similarity(&task.statistics.extra))
 }
 
 /// The scores of a task's models on public rows, and how many of its edges stay the default ones.
-async fn scored(node: &NodeHandle, task: &Task, path: String) -> Result<(PublicScores, u16), CommandError> {
+async fn scored(
+    node: &NodeHandle,
+    task: &Task,
+    path: String,
+    allow_private_data: bool,
+) -> Result<(PublicScores, u16), CommandError> {
     let extra = &task.statistics.extra;
     let bins =
         edges::bins(extra).ok_or_else(|| invalid("only a binned metric, such as auroc, uses public rows"))?;
@@ -120,6 +127,9 @@ async fn scored(node: &NodeHandle, task: &Task, path: String) -> Result<(PublicS
             &path,
             &Vec::from_iter(signatures.iter().map(|signature| &**signature)),
         )?;
+        if allow_private_data {
+            return Ok(file);
+        }
         check_public(&owner, &file).map(|()| file)
     };
     // Training moves the scores, so half of a campaign's edges stay the default ones.
@@ -178,7 +188,8 @@ fn check_public(node: &NodeHandle, file: &DatasetFile) -> Result<(), CommandErro
     };
     let message = format!(
         "public_rows: {} has records of the private data source '{source}', and bin edges are published without noise; use \
-         public or synthetic rows, or leave them out for the default edges",
+         public or synthetic rows, or leave them out for the default edges. If they may be disclosed, a challenge file takes \
+         `allow_private_data = true`",
         file.path().display()
     );
     Err(CommandError::new("refused", message))

@@ -180,7 +180,7 @@ pub(crate) fn check_examples(store: &dyn Read, home: &Home, task: &Task) -> Resu
     match source_with(store, home, &probe)? {
         Some(source) => Err(Failure::refused(format!(
             "task: a few-shot example is a record of the private data source '{source}', and the task is published with the \
-             challenge; use public or invented examples"
+             challenge; use public or invented examples or, if it may be disclosed, set `allow_private_data = true` in the challenge file"
         ))),
         None => Ok(()),
     }

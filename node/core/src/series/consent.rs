@@ -106,6 +106,10 @@ pub(super) struct Consent {
     delta: f64,
     /// The terms of a feedback series before a renewal. They still apply to earlier windows.
     earlier_terms: Option<RecordId>,
+    /// Whether a feedback series outside the node's populations is paused until its owner joins again. It is decided once, so that no
+    /// later request decides whether a report is sent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    awaits_population: Option<bool>,
     pub(super) choice: Choice,
     is_ended: bool,
     /// Excludes archived windows, unless they were loaded.
@@ -162,6 +166,7 @@ impl Consent {
             window: agreed.task.window,
             delta: agreed.task.privacy.delta(),
             earlier_terms: None,
+            awaits_population: None,
             choice,
             is_ended: false,
             windows: Vec::new(),

@@ -26,12 +26,21 @@ pub struct InvitationPage {
     pub datasets: Vec<String>,
     /// The chosen one; may be empty.
     pub dataset: String,
+    /// Names of the node's populations.
+    pub populations: Vec<String>,
+    /// The one chosen for a feedback series, [`Self::NO_POPULATION`], or empty for the default.
+    pub population: String,
     /// The restricted models that this node may not download yet, each with its licence text.
     pub licenses: Vec<(RequestTerms, Option<String>)>,
     /// Whether joining only files a request.
     pub needs_approval: bool,
     /// Who declined it, and when.
     pub declined: Option<ApprovalDecision>,
+}
+
+impl InvitationPage {
+    /// The choice to count every request separately. It is not a valid name.
+    pub const NO_POPULATION: &str = "(none)";
 }
 
 /// A request for approval.
@@ -129,6 +138,7 @@ pub fn invitation(shown: &InvitationPage, frame: &Frame) -> Page {
             form.actions method="post" action={ (path) "/join" } {
                 @if let Some(terms) = terms {
                     input type="hidden" name="dataset" value=(shown.dataset);
+                    input type="hidden" name="population" value=(shown.population);
                     input type="hidden" name="mode" value=(terms.mode.name());
                     input type="hidden" name="digest" value=(terms.digest());
                     button.primary #join { @if shown.needs_approval { "Request approval" } @else { "Join on these terms" } }
@@ -142,7 +152,7 @@ pub fn invitation(shown: &InvitationPage, frame: &Frame) -> Page {
     page(frame, &shown.form, (&invitation.terms.kind, state), &body)
 }
 
-/// The choice of dataset and mode. A challenge is scored in trusted mode by the command line only.
+/// The choice of data and mode. A challenge is scored in trusted mode by the command line only.
 fn choice(shown: &InvitationPage, path: &str) -> Markup {
     let (kind, preview) = (&shown.invitation.terms.kind, &shown.form.preview);
     html! {
@@ -153,6 +163,15 @@ fn choice(shown: &InvitationPage, path: &str) -> Markup {
                 @if kind != "feedback" {
                     label { "Dataset" select #dataset name="dataset" {
                         @for name in &shown.datasets { option value=(name) selected[*name == shown.dataset] { (name) } }
+                    } }
+                }
+                @if kind == "feedback" && !shown.populations.is_empty() {
+                    label { "Population" select #population name="population" {
+                        option value="" { "Default" }
+                        @for name in &shown.populations { option value=(name) selected[*name == shown.population] { (name) } }
+                        option value=(InvitationPage::NO_POPULATION) selected[shown.population == InvitationPage::NO_POPULATION] {
+                            "None: protect requests, not persons"
+                        }
                     } }
                 }
                 @if kind != "challenge" && !preview.models.is_empty() {

@@ -200,6 +200,7 @@ pub(crate) async fn create(
         &handle,
         &mut campaign.round,
         public_rows,
+        false,
     ))
     .await?;
     let command = Command::Campaign(Request::Create(Box::new(campaign)));

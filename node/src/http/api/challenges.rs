@@ -140,9 +140,10 @@ pub(crate) async fn similarity(
     let Some(path) = spec.public_rows.clone() else {
         return Ok(Json(None));
     };
+    let allow_private_data = spec.allow_private_data;
     let task = unsigned_task(&handle, spec).await?;
     Ok(Json(
-        Box::pin(private_eval::similarity(&handle, &task, path)).await?,
+        Box::pin(private_eval::similarity(&handle, &task, path, allow_private_data)).await?,
     ))
 }
 
@@ -183,11 +184,19 @@ pub(crate) async fn create(
         if !unrunnable.is_empty() {
             return Err(Refused::Mistakes(unrunnable).into());
         }
-        crate::training::fingerprint::check_examples(store, &node.home, &task)?;
+        if !spec.allow_private_data {
+            crate::training::fingerprint::check_examples(store, &node.home, &task)?;
+        }
         Ok((task, challenge, spec))
     })
     .await?;
-    let public_rows = Box::pin(private_eval::place_edges(&handle, &mut task, public_rows)).await?;
+    let public_rows = Box::pin(private_eval::place_edges(
+        &handle,
+        &mut task,
+        public_rows,
+        spec.allow_private_data,
+    ))
+    .await?;
     let mut options = PlanOptions::default();
     if let Some(found) = public_rows {
         options.assumed = Draft(&spec).informed(options.assumed, found);

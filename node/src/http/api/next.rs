@@ -31,7 +31,13 @@ pub(crate) async fn next(
             error.message
         ))
     })?;
-    Box::pin(crate::private_eval::place_edges(&handle, &mut task, public_rows)).await?;
+    Box::pin(crate::private_eval::place_edges(
+        &handle,
+        &mut task,
+        public_rows,
+        false,
+    ))
+    .await?;
     let command = SeriesCommand::CreateChallenge {
         task: task.clone(),
         challenge: challenge.clone(),

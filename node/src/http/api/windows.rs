@@ -100,11 +100,11 @@ pub(crate) async fn enrol(
     }))
 }
 
-/// The terms and the consent form of joining with the default options. Runs no model.
+/// The terms and the consent form of joining with the mode and population of `asked`. Runs no model.
 pub(crate) async fn draft(
     handle: &NodeHandle,
     reference: String,
-    mode: Mode,
+    asked: EnrolRelease,
 ) -> Result<filing::Draft, Failure> {
     let (view, _) = last_window(handle, reference).await?;
     let joining = Joining {
@@ -113,12 +113,12 @@ pub(crate) async fn draft(
             delta: None,
             order: None,
         },
-        mode,
+        mode: asked.mode.unwrap_or_default(),
         vendor_trust: false,
         traffic: Vec::new(),
         is_dry_run: true,
-        population: None,
-        no_population: false,
+        population: asked.population,
+        no_population: asked.no_population,
         lacks_persons: lacks_persons(handle, &view.task, Vec::new()).await?,
         period: None,
     };

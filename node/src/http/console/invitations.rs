@@ -9,10 +9,11 @@ use fieldmark_api::challenges::{JoinChallenge, JoinPreview, PreviewWith};
 use fieldmark_api::feedback::EnrolRelease;
 use fieldmark_api::invites::Invitation;
 use fieldmark_node_core::io::{Command, Dataset};
+use fieldmark_node_core::privacy::populations;
 use fieldmark_node_core::series::campaigns::{Enrolment, Request};
 use fieldmark_pages::console::{self as pages, InvitationPage, Page, Permission};
 
-use super::Visit;
+use super::{Fields, Visit};
 use crate::home::{now_ms, read_policy};
 use crate::http::api::approvals::filing::{self, Draft, Outcome};
 use crate::http::extract::{Json, Path, Query};
@@ -54,6 +55,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Failure> {
         }
     }
     let datasets = api::datasets::list(visit.node()).await?.0.datasets;
+    let populations = read(&visit.handle, |store| Ok(populations::names(store)?)).await?;
     let page = InvitationPage {
         datasets: datasets
             .into_iter()
@@ -61,6 +63,8 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Failure> {
             .map(|data| data.name)
             .collect(),
         dataset: visit.fields.dataset.clone(),
+        populations: Vec::from_iter(populations),
+        population: visit.fields.population.clone(),
         needs_approval: read_policy(visit.handle.home.path()).requires_approval(),
         declined: visit.handle.home.declined(&invitation.series),
         invitation,
@@ -93,10 +97,7 @@ pub(super) async fn join(visit: &Visit) -> Result<String, Failure> {
             result_page(Box::pin(api::campaigns::join(node, record, Json(join))).await?)
         }
         "feedback" => {
-            let join = EnrolRelease {
-                mode: Some(mode),
-                ..EnrolRelease::default()
-            };
+            let join = feedback_options(&visit.fields);
             result_page(Box::pin(api::windows::enrol(node, record, Json(join))).await?)
         }
         _ => result_page(Box::pin(api::joining::join(node, record, Json(one_window(visit)))).await?),
@@ -151,7 +152,7 @@ async fn draft(visit: &Visit, invitation: &Invitation) -> Result<Draft, Failure>
     let (handle, id, mode) = (&visit.handle, invitation.record.to_string(), visit.fields.mode);
     handle.refresh_trust().await?;
     match invitation.terms.kind.as_str() {
-        "feedback" => Box::pin(api::windows::draft(handle, id, mode)).await,
+        "feedback" => Box::pin(api::windows::draft(handle, id, feedback_options(&visit.fields))).await,
         "campaign" => {
             let view = read(handle, move |store| api::campaigns::find(store, &id)).await?;
             let dataset = visit.fields.dataset.clone();
@@ -219,6 +220,16 @@ async fn campaign_preview(visit: &Visit, dataset: String) -> Result<JoinPreview,
     ))
     .await?
     .0)
+}
+
+pub(super) fn feedback_options(fields: &Fields) -> EnrolRelease {
+    let no_population = fields.population == InvitationPage::NO_POPULATION;
+    EnrolRelease {
+        mode: Some(fields.mode),
+        population: (!no_population && !fields.population.is_empty()).then(|| fields.population.clone()),
+        no_population,
+        ..EnrolRelease::default()
+    }
 }
 
 fn one_window(visit: &Visit) -> JoinChallenge {

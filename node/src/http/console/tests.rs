@@ -80,6 +80,20 @@ pub(crate) async fn session(router: &Router, token: &str, next: &str) -> Option<
     header("location").zip(header("set-cookie"))
 }
 
+#[tokio::test]
+async fn a_form_leaves_the_population_only_by_an_explicit_choice() {
+    for (query, expected) in [
+        ("mode=isolated", (None, false)),
+        ("population=", (None, false)),
+        ("population=staff", (Some("staff"), false)),
+        ("population=%28none%29", (None, true)),
+    ] {
+        let request = Request::builder().uri(format!("/?{query}")).body(Body::empty());
+        let join = invitations::feedback_options(&Fields::of(request.unwrap()).await.unwrap());
+        assert_eq!((join.population.as_deref(), join.no_population), expected);
+    }
+}
+
 async fn text(response: Response) -> String {
     String::from_utf8(to_bytes(response.into_body(), usize::MAX).await.unwrap().into()).unwrap()
 }

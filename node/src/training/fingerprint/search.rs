@@ -206,7 +206,14 @@ impl<'a> Search<'a> {
                 let equal = Vec::from_iter(row.intersection(&values).copied());
                 let compared = row.len().min(values.len());
                 let differing = compared - equal.len();
-                if differing <= (compared / 3).max(1) && self.is_distinctive(&equal, differing == 0) {
+                // Two rare values may be one coincidence, as an amount and its logarithm are.
+                let rare = equal
+                    .iter()
+                    .filter(|value| self.occurrences(**value).is_rare())
+                    .count();
+                if differing <= (compared / 3).min(rare.saturating_sub(1)).max(1)
+                    && self.is_distinctive(&equal, differing == 0)
+                {
                     matches.entry(at).or_default().add(&source);
                 }
             }

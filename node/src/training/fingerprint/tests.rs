@@ -77,6 +77,18 @@ fn an_independent_sample_is_accepted_at_every_cardinality() {
 }
 
 #[test]
+fn another_person_with_the_same_amount_and_its_logarithm_is_accepted() {
+    let header = "age,marker,ward,children,amount,log_amount";
+    let mut private = Vec::from_iter(rows(1, 200, 90).iter().map(|row| format!("{row},0,1,0")));
+    private.push("31,2.5,north,0,18347,9.817221".to_owned());
+    for (start, expected) in [("64,7.5", false), ("31,7.5", true)] {
+        let probe = probe_of(header, &[format!("{start},north,0,18347,9.817221")]);
+        let found = with_table(header, &private, |file| search::finds(&probe, file, SECRET));
+        assert_eq!(found.unwrap(), expected, "{start}");
+    }
+}
+
+#[test]
 fn a_row_that_many_persons_share_is_accepted() {
     let mut private = rows(1, 200, 90);
     private.extend(vec![PATIENT.to_owned(); PERSONS_MIN]);

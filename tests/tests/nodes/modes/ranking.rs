@@ -41,6 +41,23 @@ fn write_tables(network: &Consortium) -> Result<()> {
     Ok(())
 }
 
+fn private_rows_need_consent(network: &Consortium) -> Result<()> {
+    let text = fs::read_to_string(network.path("risk.toml"))?;
+    fs::write(
+        network.path("own.toml"),
+        format!("allow_private_data = true\n{text}"),
+    )?;
+    let allowed = network.ask(OPERATOR, "challenge plan own.toml")?;
+    at(&allowed, "/public_rows/rows")?;
+    refused(
+        network,
+        OPERATOR,
+        "challenge create risk.toml",
+        &["private data source"],
+    )?;
+    Ok(())
+}
+
 #[test]
 fn a_challenge_ranks_by_auroc_where_accuracy_ties() -> Result<()> {
     let network = Consortium::start()?;
@@ -76,12 +93,7 @@ fn a_challenge_ranks_by_auroc_where_accuracy_ties() -> Result<()> {
     )?;
     network.ask(OPERATOR, "data add acme.csv --name own")?;
     draft("perfect", ACME)?;
-    refused(
-        &network,
-        OPERATOR,
-        "challenge create risk.toml",
-        &["private data source"],
-    )?;
+    private_rows_need_consent(&network)?;
     draft("perfect", "public")?;
     let plan = network.ask(OPERATOR, "challenge plan risk.toml")?;
     assert_eq!(at(&plan, "/model_correlation")?, 0.0);

@@ -29,7 +29,7 @@ pub struct ConsentHealth {
     pub decided: Vec<(BatchId, Option<String>)>,
     /// Why the terms of the newest window need the owner's consent.
     pub objection: Option<String>,
-    /// Why the series cannot continue with its committee.
+    /// Why the series cannot continue.
     pub blocked: Option<String>,
 }
 
@@ -78,7 +78,14 @@ impl Consent {
         })
     }
 
-    /// Why a series that this node follows cannot continue with the committee of its latest window.
+    /// Why a feedback series is paused.
+    pub(super) fn pause(&self) -> Option<String> {
+        (self.awaits_population == Some(true)).then(|| {
+            format!("'{}' is paused at no cost, because it is not in this node's population; join it again, with or without the population", self.name)
+        })
+    }
+
+    /// Why a series that this node follows cannot continue: the committee of its latest window, or a pause.
     pub(super) fn blocked(&self, store: &dyn Read) -> Result<Option<String>, StoreError> {
         if self.follows()
             && let Some(view) = self.latest(store)?
@@ -89,7 +96,10 @@ impl Consent {
         {
             return Ok(Some(format!("'{}' gets no more reports: {error}", self.name)));
         }
-        Ok(None)
+        match self.pause() {
+            Some(reason) if self.follows() && !self.is_over(store)? => Ok(Some(reason)),
+            _ => Ok(None),
+        }
     }
 
     fn skipped(&self) -> Vec<SkippedWindow> {

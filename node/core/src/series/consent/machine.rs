@@ -145,6 +145,9 @@ impl Consents {
             return consent.end(ctx);
         }
         let is_behind = ctx.shared.policy.keeping.has_spool && !self.is_caught_up;
+        if !is_behind {
+            check_population(ctx, &mut consent)?;
+        }
         // A node that is recovering its own log cannot report yet.
         let waits =
             is_behind && consent.enrolment().is_some() || ctx.is_paused() || own_log::silence(ctx)?.is_some();
@@ -306,6 +309,21 @@ pub(in crate::series) fn stage(ctx: &Context<'_>, view: &TaskView) -> Result<Sta
     Ok(lifecycle::stage(&view.task, phase, ctx.now))
 }
 
+/// Pauses a feedback series that is first found outside the node's populations, unless its stored requests name nobody. It would
+/// leave out all named requests, and an empty report exposes the other companies' scores.
+fn check_population(ctx: &Context<'_>, consent: &mut Consent) -> Result<(), StoreError> {
+    if consent.awaits_population.is_none()
+        && let Some(enrolment) = consent.enrolment().cloned()
+        && feedback::excludes_persons(&ctx.view, &enrolment.dataset)?
+        && let Some(agreed) = tasks::task(&ctx.view, &consent.terms)?
+    {
+        // Unreadable traffic must not stop the node.
+        let lacks_persons = feedback::lacks_persons(&ctx.view, &agreed.task, enrolment.traffic);
+        consent.awaits_population = Some(!lacks_persons.unwrap_or(false));
+    }
+    Ok(())
+}
+
 /// Whether a due window needs no decision: it has a report, or it passed while this node was away.
 fn is_settled(ctx: &Context<'_>, scope: &Scope, view: &TaskView) -> Result<bool, StoreError> {
     let is_closed = ctx.now.saturating_add(SKEW_MS) >= view.task.closes_at_ms;
@@ -347,7 +365,10 @@ fn decide(
     if let Some(window) = consent.tracked_mut(&task) {
         window.is_joined = false;
     }
-    let mut verdict = contributor::permitted(ctx, consent, &view)?;
+    let mut verdict = match consent.pause() {
+        Some(reason) => refuse("refused", reason)?,
+        None => contributor::permitted(ctx, consent, &view)?,
+    };
     match (&scope, verdict.is_ok()) {
         // Only a window that was agreed to may use up requests.
         (Scope::Feedback(_), true) => verdict = feedback::finalise(ctx, &view, &dataset)?,

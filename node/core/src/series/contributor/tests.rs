@@ -78,6 +78,45 @@ fn joined() -> Node {
     node
 }
 
+#[test]
+fn an_earlier_dataset_with_the_person_column_of_a_population_is_refused_before_the_charge() {
+    let mut node = joined();
+    let july = Dataset {
+        columns: vec!["Patient ID".into()],
+        ..datasets::dataset(node.store(), "july").unwrap().unwrap()
+    };
+    let visits = Dataset {
+        name: "visits".into(),
+        source: "patients".into(),
+        reading: r#"{"person":"patient_id"}"#.into(),
+        persons: Some(fieldmark_api::persons::DatasetPersons::default()),
+        ..Dataset::default()
+    };
+    let add = |dataset| PrivacyCommand::AddDataset {
+        dataset,
+        sketch: DatasetSketch::default(),
+        budget: SourceBudget::default(),
+    };
+    let open = PrivacyCommand::OpenPopulation {
+        dataset: visits.clone(),
+        sketch: DatasetSketch::default(),
+        budget: SourceBudget::default(),
+        period: None,
+    };
+    for command in [add(july), open, add(visits)] {
+        node.command(Command::Privacy(command)).unwrap();
+    }
+    let task = tasks::tasks(node.store()).unwrap()[0].id;
+    let refusal = node
+        .command(Command::Series(SeriesCommand::Join {
+            task,
+            dataset: "july".into(),
+        }))
+        .unwrap_err();
+    assert!(refusal.message.contains("population 'patients'"), "{refusal:?}");
+    assert!(contributions(node.store()).unwrap().is_empty());
+}
+
 /// A node that takes part, and what is on its way to it.
 struct Taking {
     node: Node,

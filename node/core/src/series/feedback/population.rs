@@ -6,15 +6,16 @@
 use fieldmark_protocol::ServedId;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::Task;
+use fieldmark_results::Remedy;
 
 use super::{Enrolment, Joining};
-use crate::kernel::context::{Checked, Context, or_refuse, refuse};
+use crate::kernel::context::{Checked, Context, or_refuse, refuse, refuse_with};
 use crate::privacy::datasets::{self, Dataset};
 use crate::privacy::populations::Entering;
 use crate::privacy::{budgets, populations};
 use crate::served::{entry, view};
 
-/// [`Joining::lacks_persons`] for the traffic of the `chosen` models. It reads all stored requests, so the shell calls it.
+/// [`Joining::lacks_persons`] for the traffic of the `chosen` models. It reads all stored requests, so call it rarely.
 ///
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
@@ -94,8 +95,13 @@ pub(super) fn choose(
     let has_spent = own.map_or(true, |own| {
         own.is_some_and(|filter| filter.charges().next().is_some())
     });
-    let is_default = !joining.lacks_persons && !has_spent && !populations::names(&ctx.view)?.is_empty();
-    match needs_one || is_default || has_persons(&ctx.view, dataset)? {
+    let is_default = !joining.lacks_persons && !populations::names(&ctx.view)?.is_empty();
+    let is_chosen = needs_one || has_persons(&ctx.view, dataset)?;
+    if is_default && has_spent && !is_chosen {
+        let message = "this series has reported outside the node's population, in which everyone would be charged for those windows";
+        return refuse_with("conflict", message, Remedy::ChoosePopulation);
+    }
+    match is_chosen || is_default {
         true => Ok(populations::choose(&ctx.view, dataset, joining.population.clone())?.map(Some)),
         false => Ok(Ok(None)),
     }

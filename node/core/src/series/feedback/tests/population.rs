@@ -56,12 +56,27 @@ fn reported(node: &mut Node) -> usize {
 }
 
 #[test]
-fn a_series_from_before_the_population_reports_no_request_that_names_a_person() {
+fn a_series_from_before_the_population_pauses_uncharged_until_it_is_joined_again() {
+    let blocked = |node: &Node| consent::list(node.store()).unwrap().remove(0).blocked;
     let mut node = with_room(50);
     serve(&mut node, "before");
     create_population(&mut node, "patients");
+    let mut node = node.restart();
+    assert!(pass(&mut node, 131_000).is_empty());
+    assert!(contributor::contributions(node.store()).unwrap().is_empty());
+    assert!(blocked(&node).unwrap().contains("paused"));
+    assert_eq!(join(&mut node, false).unwrap(), "patients");
+    assert_eq!(blocked(&node), None);
+}
+
+#[test]
+fn a_later_request_that_names_a_person_is_left_out_and_pauses_nothing() {
+    let mut node = with_room(50);
+    node.serve(&[0.9, 0.1]);
+    create_population(&mut node, "patients");
     serve(&mut node, "after");
-    assert_eq!(reported(&mut node), 4);
+    let mut node = node.restart();
+    assert_eq!(reported(&mut node), 3);
     assert_eq!(Usage::read(node.store()).unwrap().outside_population, 3);
 }
 
