@@ -15,7 +15,8 @@ from fieldmark import exporting
 from fieldmark.program import FieldmarkError, ask
 
 # Columns that a table for a given model may have beside its features.
-_NO_FEATURES = ("record_id", "id", "sample_id", "doc_id", "question_id", "label", "target", "class", "y", "slice", "group")
+_LABELS = ("label", "target", "class", "y", "y_true", "true_label", "ground_truth")
+_NO_FEATURES = ("record_id", "id", "sample_id", "doc_id", "question_id", *_LABELS, "slice", "group")
 # Hidden files are not published. The node searches its datasets for the rows of this one.
 _TRAINING_ROWS_FILE = ".fieldmark-training-rows.csv"
 

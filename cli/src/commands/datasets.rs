@@ -246,11 +246,16 @@ fn check(global: &Global, args: &DatasetCheck, out: &Output) -> anyhow::Result<(
     let persons = persons(path, &options, &mut report)?;
     spinner.finish_and_clear();
     out.observe(&Fact::of_data(report.summary.kind));
-    let errors: Vec<String> = report.errors.iter().map(ToString::to_string).collect();
+    // A join drops invalid rows with a warning, but a check fails on them.
+    let errors = report.errors.iter().map(ToString::to_string);
+    let errors: Vec<String> = errors.chain(report.dropped.iter().cloned()).collect();
+    report.profile.warnings.retain(|line| !errors.contains(line));
     let found = task.as_ref().map(|task| {
-        Check::new(task, mode_for(task))
+        let mut found = Check::new(task, mode_for(task))
             .with_models(global, out)
-            .file(path, &report)
+            .file(path, &report);
+        found.warnings.retain(|line| !errors.contains(line));
+        found
     });
     let mut value = json!({
         "file": args.file,
@@ -275,6 +280,7 @@ fn check(global: &Global, args: &DatasetCheck, out: &Output) -> anyhow::Result<(
     }
     let what = match report.profile.refused {
         _ if errors.is_empty() => "the data does not fit the task; see the errors above".to_owned(),
+        0 => "some rows cannot be used, and a join would drop them; see the errors above".to_owned(),
         1 => "1 row cannot be used; see the error above".to_owned(),
         rows => format!("{rows} rows cannot be used; see the errors above"),
     };

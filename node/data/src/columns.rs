@@ -81,6 +81,9 @@ impl Divided {
             .iter()
             .filter_map(|name| position(names, name))
             .collect();
+        let parses_undeclared = !options.slices.is_empty()
+            || layout.separator == Some(';')
+            || layout.decimal == Some(Decimal::Comma);
         let mut divided = Self::default();
         for (at, name) in names.iter().enumerate().filter(|(at, _)| !roles.has(*at)) {
             let is_undeclared = options
@@ -89,7 +92,7 @@ impl Divided {
                 .is_some_and(|contract| contract.column(name).is_none());
             let kind = match layout.kind(&key(at, name)).unwrap_or(Kind::Numbers) {
                 // It may hold numbers, which conditions read with a decimal point.
-                Kind::Words if is_undeclared && layout.decimal == Some(Decimal::Comma) => Kind::Numbers,
+                Kind::Words if is_undeclared && parses_undeclared => Kind::Numbers,
                 kind => kind,
             };
             let attribute = name.strip_prefix("attr.");

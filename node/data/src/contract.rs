@@ -16,12 +16,15 @@ use crate::predicate::Predicate;
 use crate::roles::alike;
 use crate::survey::may_be_index;
 use crate::table::{Declared, Table};
-use crate::value::{Decimal, number, whole_number};
+use crate::value::{Decimal, is_no_number, number, whole_number};
 
 pub(crate) mod json;
+pub(crate) mod notation;
 
 /// Most causes of dropped rows that are listed one by one.
 const CAUSES_MAX: usize = 20;
+/// Missing numbers may drop one row in this many. Values are rarely missing at random, so more would bias the scores.
+const ROWS_PER_INCOMPLETE: u64 = 100;
 
 /// What a data contract says about reading a table; see [`ReadOptions::under`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -138,18 +141,12 @@ impl ContractSchema {
     }
 }
 
-/// The decimal separator that goes with a delimiter: spreadsheets write semicolons where the comma is taken.
-pub(crate) fn decimal(delimiter: Option<char>) -> Decimal {
-    match delimiter {
-        Some(';') => Decimal::Comma,
-        _ => Decimal::Point,
-    }
-}
-
 /// The rows that were dropped. The counts are stored and shown to approvers, so they hold no value of a cell.
 #[derive(Debug, Default)]
 pub(crate) struct Dropped {
-    pub(crate) rows: u64,
+    rows: u64,
+    /// Those with a missing number.
+    incomplete: u64,
     /// How many rows have each cause, and the first of them.
     causes: BTreeMap<String, (u64, Option<Location>)>,
 }
@@ -178,6 +175,9 @@ impl Dropped {
         let cause = cause.unwrap_or_else(|| "other errors".to_owned());
         self.causes.entry(cause).or_insert((0, error.location())).0 += 1;
         self.rows += 1;
+        if let DataError::Value { expected, found, .. } = error {
+            self.incomplete += u64::from(*expected == "a number" && is_no_number(found.trim()));
+        }
     }
 
     /// One sentence for each cause, given the number of valid rows.
@@ -190,13 +190,17 @@ impl Dropped {
         }))
     }
 
-    /// The error for a file whose rows are mostly invalid. A report on the others would spend the budget on a mistake.
-    pub(crate) fn refusal(&self, path: &Path, kept: u64) -> DataError {
+    /// The error for a file that has lost too many rows. A report on the others would spend the budget on a mistake.
+    pub(crate) fn refusal(&self, path: &Path, kept: u64) -> Option<DataError> {
+        let problem = if self.incomplete > ((self.rows + kept) / ROWS_PER_INCOMPLETE).max(1) {
+            "too many rows have missing numbers, and leaving them out would bias the results"
+        } else if self.rows > kept {
+            "most rows do not fit the data contract"
+        } else {
+            return None;
+        };
         let causes = self.describe(kept).join("\n  ");
-        DataError::options(
-            path,
-            format!("most rows do not fit the data contract:\n  {causes}"),
-        )
+        Some(DataError::options(path, format!("{problem}:\n  {causes}")))
     }
 }
 

@@ -163,6 +163,8 @@ pub struct Report {
     pub profile: Profile,
     /// What is wrong with rows, once for each kind of fault and at most twenty; [`Profile::refused`] counts all rows.
     pub errors: Vec<DataError>,
+    /// See [`DatasetFile::dropped`].
+    pub dropped: Vec<String>,
     /// The options with all that was found out about the file.
     pub reading: ReadOptions,
 }
@@ -177,6 +179,7 @@ pub fn check(path: impl AsRef<Path>, options: &ReadOptions) -> Result<Report, Da
         summary: scanned.summary,
         profile: scanned.profile,
         errors: scanned.errors,
+        dropped: scanned.dropped,
         reading,
     };
     if report.errors.is_empty() && !report.reading.corruptions.is_empty() {

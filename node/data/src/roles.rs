@@ -359,7 +359,7 @@ fn label_columns(
     };
     let usual = of(&[group])?;
     // For a file that is evaluated directly, the caller first looks for the column that holds the models' classes.
-    let is_found_by_classes = options.by_row && options.person.is_none() && !options.classes.is_empty();
+    let is_found_by_classes = options.by_row && options.ignores_copies && options.target == TargetKind::Class;
     let is_optional = options.may_lack_label || options.target == TargetKind::None;
     if stated.is_some() || is_optional || usual.is_empty() && is_found_by_classes {
         return Ok(usual);

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::columns::Columns;
 use crate::contract::Dropped;
+use crate::contract::notation::Notation;
 use crate::error::{DataError, Location, shortened};
 use crate::persons::RecordSet;
 use crate::row::{Buffers, Row};
@@ -74,6 +75,7 @@ pub(crate) struct TableRows {
     /// Rows returned so far.
     labelled: u64,
     dropped: Dropped,
+    notation: Option<Notation>,
     buffers: Buffers,
 }
 
@@ -89,6 +91,7 @@ struct Unlabelled {
 impl TableRows {
     pub(crate) fn new(table: Box<dyn Table>, columns: Columns) -> Self {
         Self {
+            notation: Notation::new(&columns),
             table,
             missing: vec![0; columns.names.len()],
             columns,
@@ -109,6 +112,15 @@ impl TableRows {
             self.dropped.add(error);
         }
         is_dropped
+    }
+
+    /// After the last row, and only once: why the file cannot be read under its data contract.
+    fn refusal(&mut self) -> Option<DataError> {
+        if let Some(error) = self.dropped.refusal(&self.columns.path, self.labelled) {
+            self.dropped = Dropped::default();
+            return Some(error);
+        }
+        self.notation.take()?.refusal(&*self.table, &self.columns)
     }
 
     /// Counts the current row if it is not a labelled record, and returns whether it is left out.
@@ -148,9 +160,8 @@ impl Rows for TableRows {
                     self.survey
                         .iter_mut()
                         .for_each(|survey| survey.is_finished = true);
-                    if self.dropped.rows > self.labelled {
-                        let dropped = std::mem::take(&mut self.dropped);
-                        return Some(Err(dropped.refusal(&self.columns.path, self.labelled)));
+                    if let Some(error) = self.refusal() {
+                        return Some(Err(error));
                     }
                     let (location, found) = self.unlabelled.take_if(|_| self.labelled == 0)?.first;
                     return Some(Err(self.columns.unlabelled_error(location, &found)));
@@ -179,6 +190,9 @@ impl Rows for TableRows {
                     &[]
                 };
                 survey.take(number, table, location, parsed);
+            }
+            if let Some(notation) = self.notation.as_mut().filter(|_| row.is_ok()) {
+                notation.add(table, location);
             }
             match row.map_err(|error| table.blamed(error)) {
                 Err(error) if self.drops(&error) => self.labelled -= 1,

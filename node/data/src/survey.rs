@@ -5,7 +5,6 @@
 
 use std::path::Path;
 
-use crate::contract;
 use crate::date::{self, Order, Spelling};
 use crate::error::{DataError, Location, shortened};
 use crate::layout::{Kind, Layout};
@@ -324,10 +323,7 @@ impl Survey {
         roles.spells_gaps = separator.is_some() || table.sheet().is_some();
         let kept = known.decimal.filter(|_| known.separator == separator);
         let schema = options.contract.as_ref().filter(|_| !pictures);
-        let decimal = options
-            .decimal
-            .or(kept)
-            .or(schema.map(|_| contract::decimal(separator)));
+        let decimal = options.decimal.or(kept.filter(|_| schema.is_none()));
         let kinds = match schema {
             Some(schema) => schema.kinds(table, options),
             None => settled_kinds(table, &names, &roles, &known),

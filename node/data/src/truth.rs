@@ -203,6 +203,23 @@ mod tests {
     }
 
     #[test]
+    fn an_evaluation_looks_for_the_classes_before_an_explicit_name() {
+        for person in [None, Some("user".to_owned())] {
+            let options = ReadOptions {
+                by_row: true,
+                ignores_copies: true,
+                person,
+                ..ReadOptions::default()
+            };
+            let error = opened("id,user,y_true,outcome,a\n1,u,3,no,4\n2,v,5,yes,2\n", &options).unwrap_err();
+            assert!(
+                matches!(error, DataError::Missing { name: "label", .. }),
+                "{error}"
+            );
+        }
+    }
+
+    #[test]
     fn copies_coordinates_and_other_categories_are_not_rivals() {
         for text in [
             "id,label,target,a\n1,0,0,1\n2,1,1.0,2\n",

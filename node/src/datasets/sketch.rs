@@ -8,8 +8,8 @@ use fieldmark_fl::budget::{Cell, CellSketcher, RecordSketch};
 use fieldmark_node_core::io::DatasetSketch;
 use fieldmark_node_core::privacy::identities::Identities;
 use fieldmark_node_data::{
-    DataError, DatasetFile, PersonKey, Picture, Query, Range, Source, Target, View, alike, in_utc,
-    whole_number,
+    DataError, DatasetFile, PersonKey, Picture, Query, Range, Source, Target, View, alike, cell_number,
+    in_utc, whole_number,
 };
 use fieldmark_protocol::PersonId;
 
@@ -47,9 +47,14 @@ pub(crate) fn visiting(
     let person_column = file.reading().person.clone().unwrap_or_default();
     let person_key = PersonKey::new(secret);
     let row_key = blake3::derive_key("fieldmark person v1 row", secret);
+    let columns = possible_features(&file)?;
     for source in file.records_with(secret)? {
-        let source = source?;
+        let mut source = source?;
         visit(&source);
+        cells.insert(&source.record_id, || self::cells(&source));
+        if let Some(columns) = &columns {
+            widen(&mut source, columns);
+        }
         if let Some(person) = source.person {
             persons.insert(person.as_bytes());
             let unseparated = unseparated(&source, &person_column, &person_key);
@@ -71,7 +76,6 @@ pub(crate) fn visiting(
                 records.insert(String::from_iter(text.split_whitespace()).as_bytes());
             }
         }
-        cells.insert(&source.record_id, || self::cells(&source));
     }
     Ok(DatasetSketch {
         records,
@@ -79,6 +83,38 @@ pub(crate) fn visiting(
         persons,
         identities,
     })
+}
+
+/// A column's name, and its index if it is a feature.
+type Column = (String, Option<usize>);
+
+/// The columns that could be features without the file's data contract, in their order; `None` if it has no contract.
+fn possible_features(file: &DatasetFile) -> Result<Option<Vec<Column>>, DataError> {
+    let (options, features) = (file.reading(), &file.summary().columns);
+    if options.contract.is_none() {
+        return Ok(None);
+    }
+    let columns = file.schema()?.into_iter().filter_map(|column| {
+        let at = features.iter().position(|name| *name == column.name);
+        let is_free = matches!(column.role, "input" | "attribute")
+            && !alike(&column.name, "id")
+            && !options.attributes.iter().any(|name| alike(name, &column.name));
+        (at.is_some() || is_free).then_some((column.name, at))
+    });
+    Ok(Some(columns.collect()))
+}
+
+/// Adds the numbers that a data contract has made attributes, so that a table has the same sketch under any contract or none.
+fn widen(source: &mut Source, columns: &[Column]) {
+    let attributes = &source.attributes;
+    for (_, view) in source.views.iter_mut() {
+        if let View::Numbers(numbers) = view {
+            *numbers = Vec::from_iter(columns.iter().filter_map(|(name, at)| match at {
+                Some(at) => numbers.get(*at).copied(),
+                None => cell_number(attributes.get(name)?),
+            }));
+        }
+    }
 }
 
 /// The person with a record's identifier without its separators, if it has any.
@@ -242,6 +278,25 @@ mod tests {
         assert_eq!(clean.records.overlap(&copy.records).shared, 2);
         let other = sketched(&[("r1", "clean", "0.5,0.26"), ("r2", "clean", "0.126,1")]);
         assert_eq!(clean.records.overlap(&other.records).shared, 0);
+    }
+
+    #[test]
+    fn a_data_contract_does_not_hide_a_copy() {
+        use fieldmark_protocol::task::{Contract, ContractColumn};
+
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("data.csv");
+        std::fs::write(&path, "id,a,city,b,label\np7,0.5,Kiel,0.25,x\n").unwrap();
+        let options = fieldmark_node_data::ReadOptions::default().under(&Contract {
+            columns: vec![ContractColumn {
+                name: "b".into(),
+                ..ContractColumn::default()
+            }],
+            ..Contract::default()
+        });
+        let copy = of(fieldmark_node_data::open_with(&path, &options).unwrap(), &[0; 32]).unwrap();
+        let plain = sketched(&[("r1", "clean", "0.5,0.25")]);
+        assert_eq!(plain.records.overlap(&copy.records).shared, 1);
     }
 
     #[test]

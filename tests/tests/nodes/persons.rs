@@ -1,7 +1,7 @@
 //! Datasets with persons on real nodes: one contribution each, a budget each, kills, and a restore.
 //!
 //! What this guards: a person who is in a report twice or without a charge; spending that a new extract, a removal, a kill or a
-//! restore forgets; an identifier that is stored in the clear.
+//! restore forgets; an identifier that is stored in the clear, other than in a registered dataset's snapshot.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -61,6 +61,20 @@ fn counts(budgets: &Value) -> Result<Value> {
     ]))
 }
 
+/// As [`lacks`], for nodes with registered datasets, whose snapshots are full copies.
+pub(crate) fn lacks_outside_snapshots(mark: &str, directory: &Path) -> Result<()> {
+    if !directory.is_dir() || directory.ends_with("ledger") {
+        return lacks(mark, directory);
+    }
+    for entry in fs::read_dir(directory)? {
+        let path = entry?.path();
+        if !(path.ends_with("snapshots") && directory.join("ledger").is_dir()) {
+            lacks_outside_snapshots(mark, &path)?;
+        }
+    }
+    Ok(())
+}
+
 /// Checks every file below a path, and every value of a store, which may be compressed.
 pub(crate) fn lacks(mark: &str, path: &Path) -> Result<()> {
     let mut contents = Vec::new();
@@ -112,7 +126,10 @@ fn a_person_contributes_once_and_their_spending_outlives_the_dataset_and_the_mac
     assert_eq!(counts(&network.ask(GLOBEX, "budget patients")?)?, json!([30, 30]));
 
     mistakes(&network)?;
+    let home = network.path("nodes").join(ACME);
+    ensure!(lacks(MARK, &home).is_err(), "the snapshot was not searched");
     network.ask(ACME, "data remove may")?;
+    lacks(MARK, &home)?;
     let added = add(&network, ACME, "june", 5..32, 7)?;
     assert_eq!(at(&added, "/dataset/persons/known")?, 15);
     fs::write(network.path("secret"), "a long passphrase")?;
@@ -128,7 +145,8 @@ fn a_person_contributes_once_and_their_spending_outlives_the_dataset_and_the_mac
 
     network.nodes.kill(ACME)?;
     restored(&network)?;
-    ["nodes", "caches", "acme.log", "globex.log", "acme.backup"]
+    lacks_outside_snapshots(MARK, &network.path("nodes"))?;
+    ["caches", "acme.log", "globex.log", "acme.backup"]
         .into_iter()
         .try_for_each(|name| lacks(MARK, &network.path(name)))
 }

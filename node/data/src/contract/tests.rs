@@ -112,12 +112,8 @@ fn invalid_rows_are_counted_by_cause_without_their_values_in_every_version() {
 fn exports_are_read_correctly_or_the_cause_is_named() {
     let content = "id;amount;zip;day;label\na;1,5;1;20.12.2026;x\nb;1.234,5;1;2026-01-01;x\nc;1.234;1;;x\nd;4;1;01/02/2026;x\n";
     let mut options = payments();
-    let file = read("a.csv", content, &options).unwrap();
-    assert_eq!(
-        views(&file),
-        [1.5, 1234.5, 4.0].map(|number| View::Numbers(vec![number]))
-    );
-    assert!(file.dropped()[0].contains("--decimal"));
+    let error = read("a.csv", content, &options).unwrap_err().to_string();
+    assert!(error.contains("line 4, column 'amount'") && error.contains("--decimal"));
 
     options.decimal = Some(Decimal::Comma);
     options.slices.push(SliceRule {
@@ -140,11 +136,47 @@ fn exports_are_read_correctly_or_the_cause_is_named() {
 #[test]
 fn what_is_not_the_error_of_one_row_refuses_the_file() {
     for (rows, cause) in [
-        ("a;1.5;1;x\nb;2.5;1;x\nc;3;1;x\n", "--decimal"),
+        ("a;1.250;1;x\nb;3;1;x\n", "--decimal"),
+        ("a;1,250;1;x\nb;3.5;1;x\n", "--decimal"),
+        ("a;1;1;x\nb;2 kg;1;x\nc;3 kg;1;x\n", "most rows"),
         ("a;1;1;x\na;2;1;x\n", "duplicate"),
         ("a;1;1;x\nb;2;\"1;x\nc;3;1;x\n", "unclosed quote"),
     ] {
         let error = read("a.csv", &format!("id;amount;zip;label\n{rows}"), &payments()).unwrap_err();
         assert!(error.to_string().contains(cause), "{error}");
     }
+}
+
+#[test]
+fn either_decimal_separator_is_read_with_either_delimiter() {
+    let mut options = payments();
+    options.slices.push(SliceRule {
+        slice: "low".into(),
+        condition: "fee < 2".into(),
+    });
+    for content in [
+        "id;amount;zip;fee;label\na;1.250;1;1.250;x\nb;2.5;1;2.5;x\n",
+        "id;amount;zip;fee;label\na;1,250;1;1,250;x\nb;2,5;1;2,5;x\n",
+        "id,amount,zip,fee,label\na,\"1,250\",1,\"1,250\",x\nb,\"2,5\",1,\"2,5\",x\n",
+    ] {
+        let file = read("a.csv", content, &payments()).unwrap();
+        assert_eq!(
+            views(&file),
+            [1.25, 2.5].map(|number| View::Numbers(vec![number]))
+        );
+        let file = read("a.csv", content, &options).unwrap();
+        assert_eq!(file.summary().slice_records, [2, 1], "{content}");
+    }
+}
+
+#[test]
+fn an_incomplete_table_needs_a_fill_value() {
+    let count = |missing: usize, fill: Option<f64>| {
+        let rows = (0..200).map(|at| format!("{at},{},1,x\n", if at < missing { "" } else { "1" }));
+        let content = format!("id,amount,zip,label\n{}", String::from_iter(rows));
+        read("a.csv", &content, &ReadOptions { fill, ..payments() }).map(|file| file.summary().records)
+    };
+    assert_eq!(count(2, None).unwrap(), 198);
+    assert!(count(3, None).unwrap_err().to_string().contains("--fill nan"));
+    assert_eq!(count(3, Some(f64::NAN)).unwrap(), 200);
 }

@@ -52,7 +52,7 @@ fn arrays_stored_and_deflated_give_the_same_records() {
     let features: Vec<u8> = (0..8_u8).flat_map(|v| f32::from(v).to_le_bytes()).collect();
     for method in [CompressionMethod::Stored, CompressionMethod::Deflated] {
         let (_dir, path) = stored(method, "<f4", "(2, 2, 2)", &features);
-        let file = crate::open(&path).unwrap();
+        let file = crate::snapshot::tests::check_copy(&path, &crate::ReadOptions::default());
         assert_eq!((file.summary().records, file.summary().features), (2, 4));
         let sources: Vec<Source> = file.records().unwrap().map(Result::unwrap).collect();
         assert_eq!(

@@ -159,6 +159,7 @@ fn every_layout_gives_the_same_records() {
     ] {
         let bytes = one(&rows, merged);
         assert_eq!(raw(&bytes, None).unwrap().0, TICKETS, "{rows}");
+        crate::snapshot::tests::check_copy(&saved(&bytes).1, &ReadOptions::default());
         assert_eq!(
             records(&bytes, &ReadOptions::default()).unwrap(),
             expected,

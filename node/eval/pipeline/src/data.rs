@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use fieldmark_node_data::{
-    DataError, DatasetFile, LabelGroup, ReadOptions, TargetKind, alike, columns_of_labels, open_with,
+    DataError, DatasetFile, LabelGroup, ReadOptions, TargetKind, alike, column_names, columns_of_labels,
+    open_with,
 };
 use fieldmark_prediction::{
     Classifier, Independent, LabelRules, Regressor, Signature, class_of_column, meant,
@@ -221,6 +222,7 @@ fn file(
     }
     let explicit = Vec::from_iter(columns.iter().filter(|name| LabelGroup::Explicit.has(name)));
     match columns.as_slice() {
+        [] if options.label.is_none() => options.label = explicit_label(path, &options),
         [] => {}
         [_, _, ..] if explicit.len() == 1 => options.label = explicit.into_iter().next().cloned(),
         [only] => {
@@ -243,6 +245,13 @@ fn file(
     let (file, mut all) = open_with(path, &options).map(told).map_err(invalid)?;
     all.append(&mut notes);
     Ok((file, all))
+}
+
+/// The only column with a name such as `y_true`.
+fn explicit_label(path: &Path, options: &ReadOptions) -> Option<String> {
+    let mut names = column_names(path, options);
+    names.retain(|name| LabelGroup::Explicit.has(name) && !options.features.contains(name));
+    names.pop_first().filter(|_| names.is_empty())
 }
 
 /// A file with what was done to it without being asked.

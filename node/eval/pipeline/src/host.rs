@@ -105,14 +105,20 @@ impl Registered {
         Ok(file)
     }
 
-    /// Its cells, for prompts. They come from its file if `options` need what a snapshot lacks: another sheet or mapping.
+    /// Its cells, for prompts. They come from its file if `options` need what a snapshot lacks: another sheet or mapping. A
+    /// snapshot has no unlabelled rows either, so these are read from the file while that is unchanged.
     pub(crate) fn load(&self, options: &ReadOptions) -> Result<RawTable, DataError> {
         let known = &self.options;
         let is_copied =
             known.target.kind().is_none() && options.sheet == known.sheet && options.mapping == known.mapping;
-        match self.snapshot.as_ref().filter(|_| is_copied) {
-            Some(path) => DatasetFile::open_snapshot(path)?.load(),
-            None => TableFile::new(&self.path, options).load(),
+        let source = || TableFile::new(&self.path, options).load();
+        let Some(path) = self.snapshot.as_ref().filter(|_| is_copied) else {
+            return source();
+        };
+        let snapshot = DatasetFile::open_snapshot(path)?;
+        match snapshot.unlabelled().map(|_| source()) {
+            Some(Ok(table)) if table.version == self.version => Ok(table),
+            _ => snapshot.load(),
         }
     }
 }
@@ -160,4 +166,29 @@ pub fn absolute(path: &Path) -> anyhow::Result<PathBuf> {
 pub fn block_on<T>(work: impl Future<Output = T>) -> anyhow::Result<T> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     Ok(runtime.context("cannot start threads")?.block_on(work))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn prompts_get_unlabelled_rows_until_the_file_changes() {
+        let folder = tempfile::tempdir().unwrap();
+        let [path, snapshot] = ["a.csv", "snapshot"].map(|name| folder.path().join(name));
+        std::fs::write(&path, "id,text,label\n1,card lost,card\n2,no parcel,\n").unwrap();
+        let file = fieldmark_node_data::open(&path).unwrap();
+        file.write_snapshot(&snapshot).unwrap();
+        let dataset = Registered {
+            name: "a".into(),
+            path,
+            options: file.reading().clone(),
+            version: file.summary().version.clone(),
+            snapshot: Some(snapshot),
+        };
+        assert_eq!(dataset.load(&dataset.options).unwrap().rows.len(), 2);
+        std::fs::write(&dataset.path, "id,text,label\n3,late,post\n4,lost,post\n").unwrap();
+        let table = dataset.load(&dataset.options).unwrap();
+        assert_eq!((table.rows.len(), table.notes.len()), (1, 1));
+    }
 }

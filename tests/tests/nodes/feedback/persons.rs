@@ -69,7 +69,8 @@ fn a_person_has_one_request_in_a_window_and_one_budget_with_their_rows() -> Resu
         &["7 of the 7 persons", "8 of your stored requests name no person"],
     )?;
     server.stop()?;
-    ["nodes", "server", "acme.log"]
+    crate::persons::lacks_outside_snapshots("kunde-", &network.path("nodes"))?;
+    ["server", "acme.log"]
         .into_iter()
         .try_for_each(|name| lacks("kunde-", &network.path(name)))
 }

@@ -41,7 +41,7 @@ fn a_campaign_charges_each_person_once_for_all_their_images_in_both_modes() -> R
         );
     }
     has_its_own_card(&network)?;
-    crate::persons::lacks("mrn-x", &network.path("nodes"))
+    crate::persons::lacks_outside_snapshots("mrn-x", &network.path("nodes"))
 }
 
 /// No node of task version 8 can take part in this campaign, so its result need not keep the base's card.

@@ -187,6 +187,8 @@ fn triplets_are_grouped_and_ungraded_rows_are_left_out() {
         "id,query,positive,negative\n1,cats,x,y\n2,cats,x,z\n",
         "query,passage,label\ncats,x,1\ncats,w,\ncats,y,0\ncats,z,0\ndogs,x,\n",
     ] {
+        let folder = written(&[("a.csv", table)]);
+        crate::snapshot::tests::check_copy(&folder.path().join("a.csv"), &of(Kind::Retrieval));
         let all = read("a.csv", table, &of(Kind::Retrieval));
         assert_eq!(Vec::from_iter(all.iter().map(graded)), [["x/1", "y/0", "z/0"]]);
     }
