@@ -20,7 +20,7 @@ const TRUSTED: &str = "Trusted mode: one assumption replaces a process per recor
   The model scores each record from that record alone, and does not signal through its timing or failures.
   The same holds for a prompt, a server, or a tool that computed the scores. All other guarantees still hold: no
   aggregator sees your report, the committee adds its noise, and the budget is charged the same.";
-const ISOLATED: &str = "Isolated mode: every record gets its own process and a fixed time, on the CPU";
+const ISOLATED: &str = "Isolated mode: every record gets its own process and a fixed time, on the CPU, unless this node verifies that a model is stateless";
 const NO_MODEL: &str = "No model runs on your records: the node computes each report itself, and sends it at a time that does not depend on them.";
 const CONFINED: &str = "The guarantee holds against hostile models. If you trust them, --trust-models is faster and can use a GPU.";
 const OBSERVABLE: &str = "Without namespaces, other processes can count the records. Do not serve untrusted Python models during the evaluation.";

@@ -138,4 +138,10 @@ pub struct Allowance {
     pub model: String,
     /// Seconds per record, with all its views.
     pub seconds: f64,
+    /// Whether this node found its graph stateless and bounded in time, so that records need no process and time limit each.
+    #[serde(default)]
+    pub stateless: bool,
+    /// Why it is not, so that each record gets a process of its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fork_reason: Option<String>,
 }

@@ -243,7 +243,7 @@ fn models(preview: &JoinPreview, isolation: Option<IsolationLevel>) -> Markup {
     html! {
         (table(["Model", "Vendor", "Runtime"], rows, ""))
         p { @match preview.mode {
-            Mode::Isolated => { strong { "Isolated mode. " } "Each record gets its own process and a fixed time, so that a model cannot carry information from one record to another." }
+            Mode::Isolated => { strong { "Isolated mode. " } "Each record gets its own process and a fixed time, so that a model cannot carry information from one record to another. A model that this node verifies to be stateless needs neither." }
             Mode::Trusted => { strong { "Trusted mode. " } "The guarantee assumes that each model scores a record from that record alone, and does not signal through its timing or failures. Fieldmark does not enforce this." }
         } }
         @if preview.mode == Mode::Isolated && preview.models.iter().any(|model| model.runtime.as_deref() == Some("python")) {
@@ -273,7 +273,7 @@ fn contract(form: &ConsentForm) -> Markup {
         @for line in &form.mismatches { p.banner.sentence { (line) } }
         @if form.contract.is_some() && !form.mismatches.is_empty() {
             p {
-                "Records with values outside the contract are still used, at the same privacy cost. "
+                "Records with values outside the contract are still used, at the same privacy cost. Dropped rows are not. "
                 @if !form.preview.models.is_empty() { "The models get those values unchanged. " }
                 "A record with a label outside it is neither scored nor trained on."
             }
