@@ -185,7 +185,7 @@ impl Divided {
     }
 
     fn check(&self, path: &Path, target: TargetKind) -> Result<(), DataError> {
-        let attributes_max = if target.is_free_form() {
+        let attributes_max = if target.is_free_form() || self.options.contract.is_some() {
             FEATURES_MAX
         } else {
             ATTRIBUTES_MAX

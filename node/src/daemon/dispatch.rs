@@ -87,7 +87,7 @@ pub(crate) async fn run(
                 // The clock may have been set back since the core read it.
                 let wait = Duration::from_millis(
                     at_ms
-                        .saturating_sub(crate::home::now_ms())
+                        .saturating_sub(now_ms())
                         .min(fieldmark_node_core::io::IDLE_MS_MAX),
                 );
                 let inputs = inputs.clone();

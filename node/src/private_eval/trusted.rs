@@ -228,7 +228,7 @@ impl Trusted<'_> {
         entrants: &[Entrant],
         prompted: &Prompted,
         (file, secret): (&DatasetFile, &[u8; 32]),
-        cache: Option<&std::path::Path>,
+        cache: Option<&Path>,
         advance: &(dyn Fn(Option<usize>) + Sync),
     ) -> Result<(Sums, Vec<String>), CommandError> {
         let (question, selection) = (self.question().reading(file.reading()), self.selection());

@@ -100,7 +100,9 @@ fn add_under_contract(network: &Consortium, who: &str) -> Result<()> {
         assert_eq!(added.pointer("/dataset/records"), Some(&json!(750)));
         assert!(added.to_string().contains("dropped 250 of 1000 rows"), "{added}");
     }
-    Ok(())
+    let checked = network.run(who, "data check o.csv --for fraud")?;
+    assert_eq!(checked.code, Some(1));
+    mentions(&checked, &["dropped 250 of 1000 rows"])
 }
 
 #[test]

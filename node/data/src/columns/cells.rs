@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use icu_normalizer::ComposingNormalizerBorrowed;
 
 use super::Columns;
+use crate::contract::notation;
 use crate::date;
 use crate::error::{DataError, Location, shortened};
 use crate::layout::Kind;
@@ -13,7 +14,7 @@ use crate::row::{Buffers, CLEAN, Row};
 use crate::source::{Preference, Target, TargetKind, View};
 use crate::table::{Cell, Cells};
 use crate::used::spelling;
-use crate::value::{Decimal, Shape, is_gap, is_no_number, number, shape, trimmed, without_zeros};
+use crate::value::{Decimal, is_gap, is_no_number, number, trimmed, without_zeros};
 
 /// Most bytes of a text.
 const TEXT_BYTES_MAX: usize = fieldmark_fl::corrupt::text::TEXT_BYTES_MAX;
@@ -109,34 +110,20 @@ impl Columns {
         Ok(())
     }
 
-    /// The number in a text. Under a data contract, other rows cannot show whether `1.234` has decimals or thousands, so it has
-    /// thousands only if the decimal separator is stated.
+    /// The number in a text.
     fn number(&self, text: &str) -> Option<f64> {
-        let found = number(text, self.decimal);
-        if self.options.contract.is_none() {
-            return found;
-        }
-        let thousands = if self.decimal == Decimal::Point { ',' } else { '.' };
-        match found {
-            Some(_)
-                if self.options.decimal.is_none()
-                    && text.contains(thousands)
-                    && shape(text) == Shape::Open =>
-            {
-                None
-            }
-            // Models read these words as numbers.
-            None if text.eq_ignore_ascii_case("yes") => Some(1.0),
-            None if text.eq_ignore_ascii_case("no") => Some(0.0),
-            found => found,
+        match self.options.contract {
+            Some(_) => notation::number(text, self.options.decimal),
+            None => number(text, self.decimal),
         }
     }
 
-    /// What to do about a text that is not a number, if the decimal separator was not detected.
+    /// What to do about a text that is not a number, if a data contract requires one.
     fn declared_number_fix(&self) -> Option<&'static str> {
-        self.options.contract.as_ref().map(|_| match self.decimal {
-            Decimal::Point => "use digits and a decimal point, or state the notation with --decimal",
-            Decimal::Comma => "use digits and a decimal comma, or state the notation with --decimal",
+        self.options.contract.as_ref()?;
+        Some(match self.options.decimal {
+            None => "use digits, without a unit",
+            Some(_) => "use digits and the separator given in --decimal",
         })
     }
 
@@ -299,7 +286,7 @@ impl Columns {
             }
             // A number that others would read differently gets the spelling of programs; words stay words.
             (Cell::Text(text), Kind::Numbers) if !self.released && !self.is_plain(text.trim()) => {
-                let found = number(text.trim(), self.decimal);
+                let found = self.number(text.trim());
                 let found = found.filter(|_| !text.trim().starts_with(char::is_alphabetic));
                 Some(found.map_or_else(|| self.word(cell), |number| number.to_string()))
             }
