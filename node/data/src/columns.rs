@@ -184,8 +184,8 @@ impl Divided {
         )
     }
 
-    fn check(&self, path: &Path, target: TargetKind) -> Result<(), DataError> {
-        let attributes_max = if target.is_free_form() || self.options.contract.is_some() {
+    fn check(&self, path: &Path, options: &ReadOptions) -> Result<(), DataError> {
+        let attributes_max = if options.target.is_free_form() || options.contract.is_some() {
             FEATURES_MAX
         } else {
             ATTRIBUTES_MAX
@@ -303,7 +303,7 @@ impl Columns {
                 None => missing(path, &names, "x0"),
             });
         }
-        divided.check(path, options.target)?;
+        divided.check(path, options)?;
         let (mut notes, warnings) = divided.describe();
         notes.extend(
             told_classes(&layout.classes)
