@@ -65,7 +65,13 @@ pub(crate) fn consents(global: &Global, out: &Output) -> anyhow::Result<()> {
                 .iter()
                 .filter_map(|consent| consent.blocked.as_deref().map(text::plain)),
         );
-        lines.extend(found.consents.iter().filter_map(ended_trust));
+        lines.extend(
+            found
+                .consents
+                .iter()
+                .filter(|row| row.blocked.is_none())
+                .filter_map(ended_trust),
+        );
         lines.join("\n") + &requests
     })
 }
@@ -74,6 +80,9 @@ pub(crate) fn consents(global: &Global, out: &Output) -> anyhow::Result<()> {
 pub(super) fn ended_trust(consent: &ConsentRow) -> Option<String> {
     if !consent.follows || consent.trust_basis != Some(TrustBasis::Withdrawn) {
         return None;
+    }
+    if let Some(reason) = &consent.blocked {
+        return Some(text::plain(reason));
     }
     let effect = match consent.kind.as_str() {
         "campaign" => {

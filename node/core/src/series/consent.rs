@@ -110,6 +110,9 @@ pub(super) struct Consent {
     /// later request decides whether a report is sent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     awaits_population: Option<bool>,
+    /// Whether a feedback series relied on logged predictions when its trusted mode ended. That pauses it in the same way.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    awaits_mode: bool,
     pub(super) choice: Choice,
     is_ended: bool,
     /// Excludes archived windows, unless they were loaded.
@@ -167,6 +170,7 @@ impl Consent {
             delta: agreed.task.privacy.delta(),
             earlier_terms: None,
             awaits_population: None,
+            awaits_mode: false,
             choice,
             is_ended: false,
             windows: Vec::new(),

@@ -18,6 +18,7 @@ use super::{CONSENTS, Consent, Scope};
 use crate::kernel::audit::settings::MODELS_BY;
 use crate::kernel::audit::{self, Action};
 use crate::kernel::context::{Checked, Context, refuse_with};
+use crate::series::feedback;
 
 impl Consent {
     /// Records what the trusted mode of a window that the owner has scored rests on.
@@ -64,6 +65,12 @@ impl Consent {
         self.choice.basis = Some(TrustBasis::Withdrawn);
         if let Scope::Feedback(enrolment) = &mut self.choice.scope {
             enrolment.mode = Mode::Isolated;
+            if let Some(agreed) = tasks::task(&ctx.view, &self.terms)? {
+                // Unreadable traffic must not stop the node.
+                self.awaits_mode =
+                    feedback::relies_on_logs(&ctx.view, &agreed.task, enrolment.traffic.clone())
+                        .unwrap_or(true);
+            }
         }
         let what = format!(
             "{} switched to isolated mode, because a vendor of its models is not trusted",

@@ -80,6 +80,13 @@ impl Consent {
 
     /// Why a feedback series is paused.
     pub(super) fn pause(&self) -> Option<String> {
+        if self.awaits_mode {
+            return Some(format!(
+                "'{}' is paused at no cost, because trusted mode has ended and logged predictions no longer count; join it again, in \
+                 trusted mode unless your logs have the models' inputs",
+                self.name
+            ));
+        }
         (self.awaits_population == Some(true)).then(|| {
             format!("'{}' is paused at no cost, because it is not in this node's population; join it again, with or without the population", self.name)
         })

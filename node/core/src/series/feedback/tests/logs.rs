@@ -455,3 +455,49 @@ fn a_request_that_was_stored_during_a_rollback_can_be_forgotten() {
         .unwrap();
     assert_eq!(served::prediction(node.store(), &id).unwrap(), None);
 }
+
+#[test]
+fn a_series_of_logs_pauses_uncharged_when_its_trusted_mode_ends() {
+    for is_logged in [true, false] {
+        let mut node = operating(|task| {
+            task.statistics
+                .extra
+                .collected
+                .insert(fieldmark_protocol::task::Statistic::Logged);
+            task.version = task.version.max(task.statistics.extra.least_version());
+        });
+        node.options.policy.trust.models_by = [node.options.keys.identity.public()].into();
+        let mut node = node.restart();
+        let task = tasks::tasks(node.store()).unwrap()[0].id;
+        let join = |mode: Mode| {
+            let joining = Joining {
+                budget: SourceBudget {
+                    epsilon: Some(8.0),
+                    ..SourceBudget::default()
+                },
+                mode,
+                vendor_trust: mode == Mode::Trusted,
+                ..Joining::default()
+            };
+            Command::Series(SeriesCommand::Enrol { task, joining })
+        };
+        node.command(join(Mode::Trusted)).unwrap();
+        node.serve(&[0.9, 0.1]);
+        if is_logged {
+            log(&mut node, 0..3, 1, 0);
+        }
+        node.options.policy.trust.models_by.clear();
+        let mut node = node.restart();
+        pass(&mut node, 131_000);
+        assert_eq!(
+            contributor::contributions(node.store()).unwrap().is_empty(),
+            is_logged
+        );
+        let is_paused = |node: &Node| consent::list(node.store()).unwrap()[0].blocked.is_some();
+        assert_eq!(is_paused(&node), is_logged);
+        if is_logged {
+            node.command(join(Mode::Isolated)).unwrap();
+            assert!(!is_paused(&node));
+        }
+    }
+}
