@@ -303,7 +303,7 @@ pub fn stand_in(view: &TaskView, name: &str, population: Option<String>) -> Data
 }
 
 /// Makes the members of a window final, in one durable write. They are the records of its report.
-pub(super) fn finalise(ctx: &mut Context<'_>, window: &TaskView, dataset: &str) -> Checked<()> {
+pub(super) fn finalise(ctx: &mut Context<'_>, window: &TaskView, dataset: &str, mode: Mode) -> Checked<()> {
     let refused = |message: &str| Ok(Err(CommandError::new("refused", message)));
     if ctx.shared.policy.keeping.inputs_max == 0 {
         return refused(
@@ -326,7 +326,7 @@ pub(super) fn finalise(ctx: &mut Context<'_>, window: &TaskView, dataset: &str) 
         if let Some(space) = &space {
             served::write(&mut writes, admitted, space);
         }
-        let chosen = entry::finalise(ctx, space.as_deref().unwrap_or(dataset), &window.task)?;
+        let chosen = entry::finalise(ctx, space.as_deref().unwrap_or(dataset), &window.task, mode)?;
         let Some(chosen) = chosen else {
             return refused("the same window was created twice");
         };

@@ -371,7 +371,7 @@ fn decide(
     };
     match (&scope, verdict.is_ok()) {
         // Only a window that was agreed to may use up requests.
-        (Scope::Feedback(_), true) => verdict = feedback::finalise(ctx, &view, &dataset)?,
+        (Scope::Feedback(_), true) => verdict = feedback::finalise(ctx, &view, &dataset, mode)?,
         // The other participants need not wait for this node in every later round.
         (Scope::Campaign, false) => consent.end(ctx)?,
         _ => {}

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use fieldmark_api::challenges::Mode;
 use fieldmark_protocol::ServedId;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_protocol::task::Task;
@@ -55,6 +56,7 @@ pub(crate) fn finalise(
     ctx: &mut Context<'_>,
     space: &str,
     task: &Task,
+    mode: Mode,
 ) -> Result<Option<Vec<ServedId>>, StoreError> {
     let window = Window::new(space, task.closes_at_ms);
     if is_final(&ctx.view, window)? {
@@ -62,12 +64,13 @@ pub(crate) fn finalise(
     }
     // A mark says nothing about the response of another model, and is a target only if it is of a text.
     let is_void = |kept: &Prediction| {
-        kept.truth.as_ref().is_some_and(|truth| truth.is_mark)
-            && (task.statistics.releases != [kept.release] || !kept.output.is_text())
+        kept.is_marked() && (task.statistics.releases != [kept.release] || !kept.output.is_text())
     };
     let is_unlabelled = |kept: &Prediction| match task.reports_ratings() {
         true => kept.rating.is_none(),
-        false => kept.reported_truth().is_none() || is_void(kept),
+        false => {
+            kept.reported_truth().is_none() || is_void(kept) || kept.is_marked() && mode == Mode::Isolated
+        }
     };
     let mut chosen = BTreeSet::new();
     view::scan(&ctx.view, &window.key(PLACE, &[]), |at, value| {
