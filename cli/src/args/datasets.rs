@@ -233,9 +233,9 @@ pub(crate) struct Registration {
     /// Public upper bound on the rows, from which send times are planned [default: their number, rounded up coarsely]
     #[arg(long, value_name = "N", hide_short_help = true)]
     pub(crate) rows_max: Option<u64>,
-    /// Keep no snapshot in the data directory; tasks then read the file, and skip it once it has changed
-    #[arg(long, hide_short_help = true)]
-    pub(crate) in_place: bool,
+    /// Keep no snapshot in the data directory; tasks then read the file, and skip it once it has changed. Later versions keep this, until --in-place=false
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_short_help = true)]
+    pub(crate) in_place: Option<bool>,
     #[command(flatten)]
     pub(crate) corpus: CorpusArgs,
     #[command(flatten)]

@@ -168,9 +168,10 @@ pub struct AddDataset {
     /// Declared upper bound on its rows. Default: their number, rounded up coarsely.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rows_max: Option<u64>,
-    /// Read a table or texts from `path` every time, instead of keeping a snapshot in the data directory.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub in_place: bool,
+    /// Read a table or texts from `path` every time, instead of keeping a snapshot in the data directory. Default: as its last
+    /// version, or false.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub in_place: Option<bool>,
     /// The data reader's options by name, in the same form as in a registered dataset.
     #[serde(default)]
     pub reading: Map<String, Value>,

@@ -183,7 +183,6 @@ pub(in crate::commands) fn remap(
     let body = AddDataset {
         path: PathBuf::from(&dataset.path),
         name: dataset.name.clone(),
-        in_place: dataset.in_place,
         reading: fields(options)?,
         ..AddDataset::default()
     };
@@ -307,7 +306,11 @@ fn refuse_contradictions(
     let (stated, persons) = (args.registration, dataset.persons);
     let is_other = |name: &String| *name != dataset.source;
     let others = [
-        ("--in-place", stated.in_place && dataset.snapshot.is_some()),
+        (
+            "--in-place",
+            stated.in_place == Some(true) && dataset.snapshot.is_some()
+                || stated.in_place == Some(false) && dataset.in_place,
+        ),
         ("--source", stated.source.as_ref().is_some_and(is_other)),
         (
             "--no-population",

@@ -171,13 +171,14 @@ fn import(
             kind: column.kind.to_owned(),
         });
     let source = add.source.clone().unwrap_or_else(|| add.name.clone());
+    let was_in_place = datasets::dataset(&node.store, &add.name)?.is_some_and(|last| last.in_place);
     let mut dataset = Dataset {
         schema: columns.collect(),
-        in_place: add.in_place,
+        in_place: add.in_place.unwrap_or(was_in_place),
         fingerprint,
         ..note(&file, add.name.clone(), source)?
     };
-    if add.in_place || !file.can_snapshot() {
+    if dataset.in_place || !file.can_snapshot() {
         node.checked.keep(&file);
         return Ok((file, dataset));
     }

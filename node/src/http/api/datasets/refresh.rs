@@ -107,7 +107,6 @@ async fn replace(node: &NodeHandle, before: &Dataset, accepts: Condition<'_>) ->
     let add = AddDataset {
         path: before.path.clone().into(),
         name: before.name.clone(),
-        in_place: before.in_place,
         // The oldest registrations have no options.
         reading: serde_json::from_str(&before.reading).unwrap_or_default(),
         ..AddDataset::default()

@@ -34,7 +34,7 @@ impl Ward {
         let body = AddDataset {
             path: file.clone(),
             name: "visits".into(),
-            in_place,
+            in_place: Some(in_place),
             ..AddDataset::default()
         };
         Box::pin(add(node.clone(), Json(body))).await.unwrap();
@@ -198,6 +198,24 @@ async fn an_automatic_refresh_keeps_the_snapshot_unless_the_file_is_whole_and_co
             (ward.records(), ward.snapshots().len()),
             (records, 1),
             "{outcome:?}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn later_versions_stay_in_place_until_a_snapshot_is_requested() {
+    let ward = Ward::new(true).await;
+    for (in_place, snapshots) in [(None, 0), (Some(false), 1), (None, 1), (Some(true), 0)] {
+        let body = AddDataset {
+            path: ward.file.clone(),
+            name: "visits".into(),
+            in_place,
+            ..AddDataset::default()
+        };
+        let Json(added) = Box::pin(add(ward.node.clone(), Json(body))).await.unwrap();
+        assert_eq!(
+            (ward.snapshots().len(), added.dataset.in_place),
+            (snapshots, snapshots == 0)
         );
     }
 }

@@ -24,7 +24,7 @@ async fn register(
         path,
         name: name.to_owned(),
         population: population.map(str::to_owned),
-        in_place: true,
+        in_place: Some(true),
         ..AddDataset::default()
     };
     body.reading.insert("person".into(), "patient".into());
