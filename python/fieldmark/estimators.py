@@ -133,7 +133,9 @@ def _attempt(model: Any, graph: Graph, features: list[Feature], run: Runner, sam
         outputs["variable"] = (graph.add("Reshape", outputs["variable"][0], [-1, width]), graph.dtype, [width])
         description = description if width == 1 else {}
     converted = graph.finish(inputs, outputs)
-    graph.notes += [STORES_ROWS] * stores_rows(model)
+    if stores_rows(model):
+        graph.notes.append(STORES_ROWS)
+        description |= {"stores_rows": True}
     description |= {"inputs": _describe_inputs(inputs), "notes": list(dict.fromkeys(graph.notes))}
     onnx.helper.set_model_props(converted, {_DESCRIPTION_KEY: json.dumps(description)})
     serialised = bytes(converted.SerializeToString())

@@ -133,7 +133,10 @@ class Publishing(unittest.TestCase):
         machine = SVC().fit(rows, self.truth)
         with self.assertRaisesRegex(fieldmark.FieldmarkError, "stores its training rows"):
             node.publish(machine, rows, name="machine")
-        node.publish(machine, rows, name="machine", allow_private_data=True, dry_run=True)
+        node.publish(machine, rows, name="machine", allow_private_data=True)
+        node.pull("machine", out=folder / "machine")
+        with self.assertRaisesRegex(fieldmark.FieldmarkError, "stores its training rows, which cannot be compared"):
+            node.publish(folder / "machine" / "model.onnx", name="imported")
 
     def test_another_model_needs_another_version(self) -> None:
         rows = self.rows[["age", "y"]]

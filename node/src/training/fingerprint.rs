@@ -213,8 +213,21 @@ pub(super) fn again(file: &DatasetFile) -> Result<DatasetFile, DataError> {
 
 /// Refuses a package with a registered record in its sample input, its card, an MLflow input example or a data file.
 fn check_contents(store: &dyn Read, home: &Home, package: &Package) -> Result<(), Failure> {
-    if datasets::datasets(store)?.is_empty() {
+    let registered = datasets::datasets(store)?;
+    if registered.is_empty() {
         return Ok(());
+    }
+    if let Some(data) = registered
+        .iter()
+        .find(|data| DataKind::named(&data.kind).is_some_and(has_cells))
+        && stores_unknown_rows(package)
+    {
+        return Err(Failure::refused(format!(
+            "{}: the model stores its training rows, which cannot be compared with private datasets such as '{}'. A release \
+             cannot be deleted. Use another kind of model, or, if those rows may be disclosed, pass --allow-private-data",
+            package.title(),
+            data.name
+        )));
     }
     for name in package
         .files()
@@ -240,6 +253,16 @@ fn check_contents(store: &dyn Read, home: &Home, package: &Package) -> Result<()
         }
     }
     Ok(())
+}
+
+/// Whether a converted model stores training rows, of which its package has no sample. The stored ones are usually scaled or
+/// encoded, so a search for them would find nothing.
+fn stores_unknown_rows(package: &Package) -> bool {
+    let model = &package.manifest().model;
+    model.runtime == fieldmark_protocol::Runtime::Onnx
+        && !package.folder().join(TRAINING_ROWS_FILE).exists()
+        && fieldmark_package::inspect::file(&package.folder().join(&model.artifact))
+            .is_ok_and(|found| found.conversion.is_some_and(|conversion| conversion.stores_rows))
 }
 
 /// The rows in one file of a package.
