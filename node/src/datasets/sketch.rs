@@ -85,6 +85,17 @@ pub(crate) fn visiting(
     })
 }
 
+/// The records of a JSON file with the keys that its data contract leaves out. A snapshot lacks these, so this reads the source.
+pub(crate) fn of_all_keys(file: &DatasetFile) -> Result<RecordSketch, DataError> {
+    let mut records = RecordSketch::default();
+    file.visit_json_numbers(|numbers| {
+        if !numbers.is_empty() {
+            insert(&mut records, numbers.iter().copied());
+        }
+    })?;
+    Ok(records)
+}
+
 /// A column's name, and its index if it is a feature.
 type Column = (String, Option<usize>);
 

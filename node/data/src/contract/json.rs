@@ -7,10 +7,11 @@ use serde_json::{Map, Value};
 
 use super::{ContractSchema, unprefixed};
 use crate::error::{DataError, Location};
-use crate::json_file::{self, Objects, flattened};
+use crate::file::DatasetFile;
+use crate::json_file::{self, Members, Objects, flattened};
 use crate::options::ReadOptions;
 use crate::predicate::Predicate;
-use crate::roles::{ID_NAMES, LABEL, alike, plain};
+use crate::roles::{ID_NAMES, LABEL, alike, is_id, plain};
 use crate::row::CLEAN;
 use crate::table::{Cell, Cells, Declared, Table};
 
@@ -94,6 +95,62 @@ impl Table for DeclaredJson {
 
     fn version(&mut self) -> Result<String, DataError> {
         self.objects.version()
+    }
+}
+
+impl DatasetFile {
+    /// Passes on the numbers of each object of a JSON source as they would be read without its data contract: those of all keys,
+    /// in the file's order. They serve only to recognise copies. It does nothing for other datasets.
+    ///
+    /// # Errors
+    /// The source cannot be read.
+    pub fn visit_json_numbers(&self, mut visit: impl FnMut(&[f64])) -> Result<(), DataError> {
+        let options = self.reading();
+        let Some(contract) = options
+            .contract
+            .as_ref()
+            .filter(|_| crate::is_json(self.path()) && self.summary().kind == crate::DataKind::Table)
+        else {
+            return Ok(());
+        };
+        let mut reserved = options.attributes.clone();
+        let others = self
+            .schema()?
+            .into_iter()
+            .filter(|column| !matches!(column.role, "input" | "attribute"));
+        reserved.extend(others.map(|column| column.name));
+        let mut excluded: Vec<String> = Vec::new();
+        for (original, keys) in columns(options, contract) {
+            let name = options.mapping.columns.get(&original).unwrap_or(&original);
+            if reserved.iter().any(|other| alike(other, name)) {
+                excluded.extend(keys);
+            }
+        }
+        let number = |(key, value): (String, Value)| {
+            if is_id(&key) || key.starts_with("attr.") || excluded.contains(&normalised(&key)) {
+                return None;
+            }
+            match flattened(value) {
+                Value::String(text) => crate::cell_number(text.trim()),
+                Value::Null => options.fill,
+                other => other.as_f64(),
+            }
+        };
+        // What the contract drops is skipped here too, and so is an array with an element that is not an object.
+        let mut objects = match Objects::<Members<Value>>::open(self.path()) {
+            Err(DataError::Options { .. }) => return Ok(()),
+            opened => opened?,
+        };
+        loop {
+            match objects.read() {
+                Ok(Some((_, Members(members)))) => {
+                    visit(&Vec::from_iter(members.into_iter().filter_map(number)))
+                }
+                Ok(None) => return Ok(()),
+                Err(DataError::Options { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
     }
 }
 

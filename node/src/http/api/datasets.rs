@@ -193,10 +193,12 @@ fn noted(node: &NodeHandle, add: &AddDataset, reading: &ReadOptions) -> Result<N
     super::populations::declare(node, add, &mut dataset, roster.as_ref())?;
     let mut identifiers = Identifiers::of(&file, dataset.attributes.as_deref().unwrap_or_default());
     let mut served = super::populations::ServedIds::new(node, &dataset);
-    let sketch = crate::datasets::sketch::visiting(file, secret, |source| {
+    let all_keys = crate::datasets::sketch::of_all_keys(&file)?;
+    let mut sketch = crate::datasets::sketch::visiting(file, secret, |source| {
         identifiers.add(source);
         served.add(&source.record_id);
     })?;
+    sketch.records.merge(&all_keys);
     Ok(Noted {
         sketch,
         roster,

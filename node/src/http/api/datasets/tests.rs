@@ -219,3 +219,37 @@ async fn later_versions_stay_in_place_until_a_snapshot_is_requested() {
         );
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_json_copy_with_new_ids_and_keys_outside_its_contract_shares_the_budget() {
+    use fieldmark_protocol::task::{Contract, ContractColumn};
+
+    let ward = Ward::new(false).await;
+    let contract = Contract {
+        columns: vec![ContractColumn {
+            name: "fee".into(),
+            ..ContractColumn::default()
+        }],
+        ..Contract::default()
+    };
+    for (name, first_id, options, end) in [
+        ("payments", 100, ReadOptions::default(), ""),
+        ("copy", 500, ReadOptions::default().under(&contract), "{invalid"),
+    ] {
+        let lines = Vec::from_iter((0..20).map(|at| {
+            let (id, label) = (first_id + at, at % 2);
+            format!(r#"{{"id": {id}, "total": {at}.75, "fee": {at}.25, "label": {label}}}"#)
+        }));
+        let path = ward.folder.path().join(format!("{name}.jsonl"));
+        fs::write(&path, format!("{}\n{end}", lines.join("\n"))).unwrap();
+        let reading = serde_json::from_value(serde_json::to_value(options).unwrap()).unwrap();
+        let body = AddDataset {
+            path,
+            name: name.into(),
+            reading,
+            ..AddDataset::default()
+        };
+        let Json(added) = Box::pin(add(ward.node.clone(), Json(body))).await.unwrap();
+        assert_eq!(added.dataset.source, "payments");
+    }
+}
