@@ -83,7 +83,7 @@ impl Divided {
             .collect();
         let parses_undeclared = !options.slices.is_empty()
             || layout.separator == Some(';')
-            || layout.decimal == Some(Decimal::Comma);
+            || options.decimal == Some(Decimal::Comma);
         let mut divided = Self::default();
         for (at, name) in names.iter().enumerate().filter(|(at, _)| !roles.has(*at)) {
             let is_undeclared = options

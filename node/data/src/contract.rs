@@ -81,6 +81,11 @@ impl ReadOptions {
                 .is_some_and(|contract| !contract.is_textual())
     }
 
+    /// The decimal separator, if it is stated or the file has thousands that need it.
+    pub(crate) fn fixed_decimal(&self) -> Option<Decimal> {
+        self.decimal.or_else(|| self.layout.as_ref()?.decimal)
+    }
+
     /// The conditions of the slices. Invalid ones are reported when rows are read.
     fn conditions(&self) -> Vec<Predicate> {
         Vec::from_iter(

@@ -280,6 +280,19 @@ pub enum DataError {
         /// What is wrong and what to do.
         detail: Box<str>,
     },
+    /// A number such as `1,250` under a data contract.
+    #[error(
+        "{}: {location}, column '{column}': the number is ambiguous, because its separator could mark decimals or thousands; pass \
+         --decimal point or --decimal comma",
+        path.display()
+    )]
+    Notation {
+        path: PathBuf,
+        location: Location,
+        column: Box<str>,
+        /// The decimal separator with which the file can be read again, because all its other numbers have it.
+        unanimous: Option<crate::value::Decimal>,
+    },
     /// A Parquet file that cannot be used.
     #[error("{}: {detail}; {fix}", path.display())]
     Parquet {

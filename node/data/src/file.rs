@@ -101,20 +101,30 @@ fn read(
         early = Some((scan(path, &mut *rows, &assumed, keeps_rows), assumed.layout));
         survey = rows.survey();
     }
-    let found = match survey {
+    let mut found = match survey {
         Some(survey) => survey.completed(path, options)?,
         None => format::completed(path, options)?,
     };
-    let scanned = match early.filter(|(_, assumed)| *assumed == found.layout) {
-        Some((scanned, _)) => scanned?,
-        None => scan(
-            path,
-            &mut *format::open_decoding(path, &found, decoding)?,
-            &found,
-            keeps_rows,
-        )?,
+    let scan_with = |found: &ReadOptions| -> Result<Scanned, DataError> {
+        let mut rows = format::open_decoding(path, found, decoding)?;
+        scan(path, &mut *rows, found, keeps_rows)
     };
-    Ok((scanned, found))
+    let mut scanned = match early.filter(|(_, assumed)| *assumed == found.layout) {
+        Some((scanned, _)) => scanned,
+        None => scan_with(&found),
+    };
+    if let Some(&DataError::Notation {
+        unanimous: Some(decimal),
+        ..
+    }) = scanned
+        .as_ref()
+        .map_or_else(Some, |scanned| scanned.errors.last())
+        && let Some(layout) = &mut found.layout
+    {
+        layout.decimal = Some(decimal);
+        scanned = scan_with(&found);
+    }
+    Ok((scanned?, found))
 }
 
 /// A dataset that was read once and found in order.

@@ -113,7 +113,7 @@ impl Columns {
     /// The number in a text.
     fn number(&self, text: &str) -> Option<f64> {
         match self.options.contract {
-            Some(_) => notation::number(text, self.options.decimal),
+            Some(_) => notation::number(text, self.options.fixed_decimal()),
             None => number(text, self.decimal),
         }
     }

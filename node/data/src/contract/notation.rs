@@ -1,6 +1,7 @@
 //! Numbers under a data contract. Each shows its own decimal separator, so no row changes the value of another.
 //!
-//! Without `--decimal`, `1.250` and `1,250` are both 1.25. A file in which they may mean 1250 is refused.
+//! Without `--decimal`, `1.250` and `1,250` are both 1.25. They are 1250 if the file's other numbers all have the other decimal
+//! separator. Where both readings are possible, each needs unanimity, so added rows can get a file refused, but not read differently.
 
 use crate::columns::Columns;
 use crate::error::{DataError, Location, shortened};
@@ -42,7 +43,10 @@ impl Notation {
     /// `None` if the decimal separator is stated or detected.
     pub(crate) fn new(columns: &Columns) -> Option<Self> {
         let options = &columns.options;
-        let contract = options.contract.as_ref().filter(|_| options.decimal.is_none())?;
+        let contract = options
+            .contract
+            .as_ref()
+            .filter(|_| options.fixed_decimal().is_none())?;
         let conditions = options.conditions();
         let named = Vec::from_iter(
             conditions
@@ -90,17 +94,25 @@ impl Notation {
     pub(crate) fn refusal(&self, table: &dyn Table, columns: &Columns) -> Option<DataError> {
         let (point, comma) = (&self.point, &self.comma);
         // Programs that write commas between values write decimal points, and one stray cell does not disprove that.
-        let is_plain = table.written().is_none_or(|(_, delimiter)| delimiter == ',') && comma.certain <= 1;
+        let is_plain = table.written().is_none_or(|(_, delimiter)| delimiter == ',');
+        let has_points = is_plain && (comma.certain <= 1 || point.certain > comma.certain);
+        let unanimous = match (point.certain, comma.certain) {
+            (1.., 0) => Some(Decimal::Point),
+            (0, 1..) => Some(Decimal::Comma),
+            _ => None,
+        };
         let of_point = point
             .ambiguous
-            .filter(|_| point.certain <= comma.certain && !is_plain);
-        let of_comma = comma.ambiguous.filter(|_| comma.certain <= point.certain);
+            .filter(|_| !has_points && unanimous != Some(Decimal::Point));
+        let of_comma = comma.ambiguous.filter(|_| unanimous != Some(Decimal::Comma));
         let (location, at) = of_point.or(of_comma)?;
-        let detail = format!(
-            "{location}, column '{}': the number is ambiguous, because its separator could mark decimals or thousands; pass \
-             --decimal point or --decimal comma",
-            shortened(columns.names.get(at).map_or("", String::as_str))
-        );
-        Some(DataError::options(&columns.path, detail))
+        // With a range, the reading would decide which rows are counted here.
+        let may_change = columns.options.range.is_none() && (!is_plain || of_point.is_none());
+        Some(DataError::Notation {
+            path: columns.path.clone(),
+            location,
+            column: shortened(columns.names.get(at).map_or("", String::as_str)).into(),
+            unanimous: unanimous.filter(|_| may_change),
+        })
     }
 }

@@ -112,7 +112,8 @@ fn invalid_rows_are_counted_by_cause_without_their_values_in_every_version() {
 fn exports_are_read_correctly_or_the_cause_is_named() {
     let content = "id;amount;zip;day;label\na;1,5;1;20.12.2026;x\nb;1.234,5;1;2026-01-01;x\nc;1.234;1;;x\nd;4;1;01/02/2026;x\n";
     let mut options = payments();
-    let error = read("a.csv", content, &options).unwrap_err().to_string();
+    let mixed = format!("{content}e;2.5;1;;x\n");
+    let error = read("a.csv", &mixed, &options).unwrap_err().to_string();
     assert!(error.contains("line 4, column 'amount'") && error.contains("--decimal"));
 
     options.decimal = Some(Decimal::Comma);
@@ -137,7 +138,7 @@ fn exports_are_read_correctly_or_the_cause_is_named() {
 fn what_is_not_the_error_of_one_row_refuses_the_file() {
     for (rows, cause) in [
         ("a;1.250;1;x\nb;3;1;x\n", "--decimal"),
-        ("a;1,250;1;x\nb;3.5;1;x\n", "--decimal"),
+        ("a;1,250;1;x\nb;3.5;1;x\nc;1,5;1;x\nd;2,5;1;x\n", "--decimal"),
         ("a;1;1;x\nb;2 kg;1;x\nc;3 kg;1;x\n", "most rows"),
         ("a;1;1;x\na;2;1;x\n", "duplicate"),
         ("a;1;1;x\nb;2;\"1;x\nc;3;1;x\n", "unclosed quote"),
@@ -179,4 +180,20 @@ fn an_incomplete_table_needs_a_fill_value() {
     assert_eq!(count(2, None).unwrap(), 198);
     assert!(count(3, None).unwrap_err().to_string().contains("--fill nan"));
     assert_eq!(count(3, Some(f64::NAN)).unwrap(), 200);
+}
+
+#[test]
+fn thousands_are_read_if_all_other_numbers_confirm_them() {
+    for (rows, expected) in [
+        ("a;1.250;1;x\nb;2,5;1;x\n", [1_250.0, 2.5]),
+        ("a;1,250;1;x\nb;2.5;1;x\n", [1_250.0, 2.5]),
+        ("a;1,250;1;x\nb;1,234,567;1;x\n", [1_250.0, 1_234_567.0]),
+        ("a;1 250;1;x\nb;1'234.5;1;x\n", [1_250.0, 1_234.5]),
+    ] {
+        let file = read("a.csv", &format!("id;amount;zip;label\n{rows}"), &payments()).unwrap();
+        assert_eq!(views(&file), expected.map(|number| View::Numbers(vec![number])));
+        // The next version does not depend on these rows.
+        let next = payments().following(file.reading());
+        read("a.csv", "id;amount;zip;label\na;1.250;1;x\n", &next).unwrap_err();
+    }
 }
