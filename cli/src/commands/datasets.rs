@@ -99,6 +99,9 @@ fn refresh(global: &Global, name: &str, out: &Output) -> anyhow::Result<()> {
     let client = Client::connect(global)?;
     let added = out.during(&format!("refreshing {name}"), || {
         client.post::<AddedDataset>(&format!("datasets/{}/refresh", encoded(name)), &json!({}))
+    });
+    let added = added.inspect_err(|_| {
+        out.note("a refresh keeps a dataset's options; to pass others, use `fieldmark data add` with the same --name");
     })?;
     for warning in added.warnings.iter().chain(&added.profile.warnings) {
         out.warning(warning);
@@ -215,6 +218,7 @@ fn added_text(args: &DatasetAdd, added: &AddedDataset) -> String {
     };
     let warnings = added.warnings.iter();
     let warnings: String = warnings
+        .filter(|warning| !added.profile.warnings.contains(warning))
         .map(|warning| format!("\nwarning: {}", text::plain(warning)))
         .collect();
     format!(

@@ -120,7 +120,9 @@ pub(in crate::commands) fn text(found: &RunTime) -> String {
         }
     }
     if let Some(pixels) = found.pixels_max {
-        lines += &format!("\n  images with more than {pixels} pixels are scaled down");
+        lines += &format!(
+            "\n  images with more than {pixels} pixels are scaled down, and each is allowed the decoding time of that size (`pixels_max`)"
+        );
     }
     lines
 }

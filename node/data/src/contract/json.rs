@@ -144,7 +144,7 @@ impl DatasetFile {
         loop {
             match objects.read() {
                 Ok(Some((_, Members(members)))) => {
-                    visit(&Vec::from_iter(members.into_iter().filter_map(number)))
+                    visit(&Vec::from_iter(members.into_iter().filter_map(number)));
                 }
                 Ok(None) => return Ok(()),
                 Err(DataError::Options { .. }) => {}

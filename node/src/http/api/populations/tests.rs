@@ -35,7 +35,7 @@ async fn register(
 }
 
 fn text(topic: &str, at: usize) -> String {
-    format!("The patient in room {at} has complained of {topic} since Monday.")
+    format!("There has been {topic} in room {at} since Monday, says the patient there.")
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -120,7 +120,10 @@ fn a_new_version_does_not_stop_a_charged_report() {
 fn a_followed_window_takes_a_new_version_before_its_charge_unless_that_needs_approval() {
     let mut approved = requesting("challenge", |_| {});
     approved.command(verdict(&approved, ApprovalAction::Approve));
-    for (mut company, is_sent) in [(Company::joining("challenge"), true), (approved, false)] {
+    for (mut company, is_sent) in [
+        (Company::joining("challenge").restarted(), true),
+        (approved, false),
+    ] {
         while company.own().is_none() && company.node.now < DUE_MS + 4_000 {
             company.step();
         }
