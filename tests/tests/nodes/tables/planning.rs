@@ -34,11 +34,16 @@ fn planned_on_an_untidy_sample(network: &Consortium) -> Result<()> {
     // Nine persons are too few for a forecast, and `LEGIT` is not a third class.
     let few = sample()?
         .replacen("legit", "LEGIT", 9)
-        // Many rows, but one person.
-        .replace("web,2026-01-01", "embassy,2026-01-01")
         .replace("\n18,", "\n<18,")
         .replace("\n19,", "\n<18,");
-    fs::write(network.path("few.csv"), few)?;
+    // A category with many rows, but one person.
+    let rare = (0..9).map(|row| {
+        format!(
+            "newborn,1.{row},{},5,,web,2026-01-01,visit {row},legit,n{row}\n",
+            9_000 + row
+        )
+    });
+    fs::write(network.path("few.csv"), few + &Vec::from_iter(rare).concat())?;
     let few = network.ask(
         OPERATOR,
         "campaign plan --dataset few.csv --label outcome --person day --companies 2 --records 50",
@@ -46,13 +51,13 @@ fn planned_on_an_untidy_sample(network: &Consortium) -> Result<()> {
     for expected in [
         "each of the 9 persons",
         "no forecast",
-        "'channel' omits 1 of its categories",
+        "'age' omits 1 of its categories",
         "because of '<18'",
         "may show no score",
     ] {
         ensure!(few.to_string().contains(expected), "{expected}: {few}");
     }
-    ensure!(!few.to_string().contains("embassy"), "{few}");
+    ensure!(!few.to_string().contains("newborn"), "{few}");
     ensure!(at(&few, "/metric")? == "auroc", "{few}");
     Ok(())
 }
