@@ -35,7 +35,7 @@ async fn register(
 }
 
 fn text(topic: &str, at: usize) -> String {
-    format!("There has been {topic} in room {at} since Monday, says the patient there.")
+    format!("There has been {topic} in room {at} since Monday according to its patient.")
 }
 
 #[tokio::test(flavor = "multi_thread")]
