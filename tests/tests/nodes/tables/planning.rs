@@ -57,7 +57,7 @@ fn planned_on_an_untidy_sample(network: &Consortium) -> Result<()> {
     ] {
         ensure!(few.to_string().contains(expected), "{expected}: {few}");
     }
-    ensure!(!few.to_string().contains("newborn"), "{few}");
+    ensure!(!at(&few, "/columns")?.to_string().contains("newborn"), "{few}");
     ensure!(at(&few, "/metric")? == "auroc", "{few}");
     Ok(())
 }

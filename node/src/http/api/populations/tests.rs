@@ -16,7 +16,10 @@ async fn register(
     topic: &str,
     population: Option<&str>,
 ) -> Result<Dataset, Failure> {
-    let row = |at: usize| format!("{name}{at},{},{}\n", text(topic, at), ["no", "yes"][at % 2]);
+    // Files with the same label in every row would count as copies.
+    let label =
+        |at: usize| ["no", "yes"][usize::from(blake3::hash(topic.as_bytes()).as_bytes()[at % 32] % 2)];
+    let row = |at: usize| format!("{name}{at},{},{}\n", text(topic, at), label(at));
     let path = node.home.path().with_file_name(format!("{name}.csv"));
     let rows = Vec::from_iter((0..40).map(row)).concat();
     fs::write(&path, format!("patient,text,label\n{rows}")).unwrap();
