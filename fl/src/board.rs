@@ -13,6 +13,7 @@ use crate::rank::{Comparison, RankSet, Ranking, rank};
 use crate::registry::Ranked;
 use crate::registry::released::Reader;
 use crate::schema::{Schema, SchemaError, SchemaParams};
+use crate::sites::Sites;
 use libm::sqrt;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -22,7 +23,7 @@ mod change;
 mod groups;
 mod series;
 
-pub use balance::majority_share;
+pub use balance::{class_shares, majority_share};
 use change::across_deviations;
 pub use change::{Direction, FieldChange, Participation, Turnover, field_change};
 pub use groups::{Group, without_each};
@@ -128,9 +129,8 @@ pub struct ScoreTable {
     pub records: NoisyCount,
     /// Accepted reports.
     pub contributors: u64,
-    /// The most by which one contributor can have moved any score with a report that its proof lets pass, 1 at most: its
-    /// largest share cap/n of the records, and half as much again where views may be missing; nothing if scores are not
-    /// estimable, or come from a ranking metric, for which the proofs give no such bound.
+    /// The most by which one contributor can have moved any score with a report that its proof lets pass. With results for each
+    /// site, it is the largest change on leaving one out. Nothing if scores are not estimable, or the proofs give no such bound.
     pub influence: Option<Micro>,
     /// The metric of the scores, unless they are mean scores.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -174,7 +174,7 @@ pub fn tabulate(release: &Release, input: &BoardInput) -> ScoreTable {
         separable: ranking.separable,
         records: count(&release.records()),
         contributors: input.contributors,
-        influence: influence(release).filter(|_| ranked.is_none()),
+        influence: influence(release),
         ranked,
     }
 }
@@ -295,11 +295,22 @@ pub fn count(records: &Estimate) -> NoisyCount {
     }
 }
 
+fn influence(release: &Release) -> Option<Micro> {
+    match (Sites::of(release), Reader::of(release)) {
+        (Some(sites), _) => sites.influence().map(Micro::from_f64),
+        (None, Some(ranked)) => ranked
+            .influence()
+            .filter(|_| release.shows_any())
+            .map(Micro::from_f64),
+        (None, None) => influence_on_means(release),
+    }
+}
+
 /// A report adds h to a score's Σ(x − ½) and u to its count; its proof allows |h| ≤ cap/2 and 0 ≤ u ≤ cap. Where every view
 /// is there, u is its number of records, and all right instead of all wrong is cap/n. Where views may be missing, u is free:
 /// wrong answers with u = cap take up to cap/n off a high score, right ones with u = 0 add half of cap over the others'
 /// count, and as no score passes 1, the two are at most 3/2·cap/n apart.
-fn influence(release: &Release) -> Option<Micro> {
+fn influence_on_means(release: &Release) -> Option<Micro> {
     // The slice with the fewest records is the easiest to move.
     let counts = (0..release.schema().params().slices).map(|slice| release.views(slice));
     let fewest = counts.min_by(|a, b| a.value.total_cmp(&b.value))?;

@@ -23,6 +23,7 @@
 
 use crate::normal::{Z95, cdf, upper_quantile};
 use crate::registry::released::Reader;
+use crate::sites;
 use libm::{exp, sqrt};
 use serde::{Deserialize, Serialize};
 
@@ -136,6 +137,9 @@ pub fn slice_score(release: &Release, model: u16, slice: u16) -> Score {
 }
 
 fn slice_score_at(release: &Release, model: u16, slice: u16, z: f64) -> Score {
+    if let Some(mean) = sites::score(release, model, Some(slice), z) {
+        return mean;
+    }
     match Reader::of(release) {
         Some(ranked) => ranked.score(model, Some(slice), z),
         None => score_at(&release.cell(model, slice), &release.views(slice), 1.0, false, z),
@@ -172,6 +176,9 @@ pub fn lowest_interval(release: &Release, model: u16, slices: &[u16]) -> Option<
 
 /// A model's field score: the mean of its rates over all slices.
 pub fn field_score(release: &Release, model: u16) -> Score {
+    if let Some(mean) = sites::score(release, model, None, Z95) {
+        return mean;
+    }
     match Reader::of(release) {
         Some(ranked) => ranked.score(model, None, Z95),
         None => mean_score(release, model),
@@ -197,6 +204,9 @@ pub fn mean_score(release: &Release, model: u16) -> Score {
 /// The full interval of a model's field score at z standard deviations, for statements about several scores
 /// together; nothing where the score is not shown.
 pub fn field_interval(release: &Release, model: u16, z: f64) -> Option<Interval> {
+    if let Some(mean) = sites::score(release, model, None, z) {
+        return mean.full();
+    }
     if !(release.shows_any() && release.estimable_slices()) {
         return None;
     }

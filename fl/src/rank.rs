@@ -19,6 +19,7 @@ use crate::interval::{
 use crate::normal::upper_quantile;
 use crate::registry::released::Reader;
 use crate::schema::pairs_of;
+use crate::sites::Sites;
 use libm::sqrt;
 use serde::{Deserialize, Serialize};
 
@@ -122,8 +123,17 @@ pub fn rank(release: &Release) -> Ranking {
         .iter()
         .filter_map(|&(first, second)| compare(release, first, second, z));
     let ranked = Reader::of(release);
-    let comparisons = ranked.map_or_else(|| compared.collect(), |ranked| ranked.comparisons(z));
+    let comparisons = match (Sites::of(release), ranked) {
+        (Some(sites), _) => sites.comparisons(),
+        (None, Some(ranked)) => ranked.comparisons(z),
+        (None, None) => compared.collect(),
+    };
     let is_loss = ranked.is_some_and(|ranked| ranked.metric().sign() < 0.0);
+    rank_by(comparisons, models, is_loss)
+}
+
+/// The rank sets that follow from comparisons. With `is_loss`, the lower value is the better one.
+pub(crate) fn rank_by(comparisons: Vec<Comparison>, models: u16, is_loss: bool) -> Ranking {
     let sets = (0..models)
         .map(|model| rank_set(model, models, &comparisons))
         .map(|set| match is_loss {

@@ -14,6 +14,7 @@ mod counts;
 mod curve;
 mod definitions;
 mod exact;
+mod influence;
 pub mod knots;
 mod layout;
 mod observation;
@@ -207,6 +208,15 @@ impl Definition {
     /// 1 if higher values are better, otherwise −1.
     pub fn sign(&self) -> f64 {
         if self.better == Better::Higher { 1.0 } else { -1.0 }
+    }
+
+    /// The value of a model that guesses, if that does not depend on the data.
+    pub fn chance(&self) -> Option<f64> {
+        match self.name {
+            "auroc" => Some(0.5),
+            "mcc" => Some(0.0),
+            _ => None,
+        }
     }
 }
 

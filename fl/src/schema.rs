@@ -28,6 +28,7 @@ use crate::registry::PairedSum;
 
 mod block;
 mod choice;
+mod limits;
 mod measure;
 mod outcome;
 #[cfg(test)]
@@ -35,6 +36,7 @@ mod tests;
 
 pub use block::{Block, ExtraTable, Family, LOG_LOSS_MAX, SQUARE_STEPS, STEPS, SUM_STEPS};
 pub use choice::{BINS_MAX, CLASSES_MAX, Collected, Extra, GROUPS_MAX, ScoreKind, Statistic};
+pub(crate) use limits::Limit;
 pub use measure::{MeasureError, Measurement, RankedRows};
 pub(crate) use measure::{bin_of, steps_of};
 pub use outcome::{Details, Preferred, RecordOutcome, ViewOutcome};
@@ -123,6 +125,8 @@ pub enum EntryKind {
         /// Index of the other.
         loser: u16,
     },
+    /// 1 per labelled record of this class.
+    Class { class: u16 },
     /// A sum of the ranking metric.
     Ranked { model: u16, slice: u16, cell: u16 },
     /// A sum of how the models differ, in a paired task.
@@ -189,6 +193,11 @@ pub enum SchemaError {
         "{what} need every record to have a view in every slice; disable them, or remove the slices with missing views"
     )]
     NeedsEveryView { what: &'static str },
+    /// A limit on the positives, in a task without a table of them.
+    #[error(
+        "`positives_max` needs a ranking metric of one positive class against the rest, such as auroc or recall"
+    )]
+    NoPositives,
     /// The statistics together do not fit a share.
     #[error(
         "models, slices and statistics need {entries} values and {bits} bits in total, but a share is limited to {ENTRIES_MAX} \
@@ -224,7 +233,7 @@ impl Schema {
     /// (if calibration) `confidence[m]`, (if views may be missing) `views[s]`, (if collected)
     /// `wins[a][b]` and `wins[b][a]` for a < b, then the tables of [`ExtraTable::ALL`] that are
     /// collected, each model by model, slice by slice, cell by cell, and likewise the sums of the ranking metric. A paired task ends with
-    /// its contrasts, products and overflows, each slice by slice and stratum by stratum.
+    /// its contrasts, products and overflows, each slice by slice and stratum by stratum. The records of each class come last.
     ///
     /// # Errors
     /// A parameter outside its limits is named with its limits; statistics that do not fit
@@ -333,6 +342,7 @@ impl Schema {
                     usize::from(cell),
                 )
             }
+            EntryKind::Class { class } => (Family::Classes, 0, usize::from(class)),
             EntryKind::Square { model } => (Family::Squares, inside(model, models)?, 0),
             EntryKind::Difference { first, second } => (Family::Differences, pair(first, second, models)?, 0),
             EntryKind::Confidence { model } => (Family::Confidence, inside(model, models)?, 0),
@@ -393,16 +403,38 @@ impl Schema {
         exchanged.max(self.l2_sensitivity_squared())
     }
 
+    /// The squared sensitivity of a report on all of a dataset's records. Under a limit on the positives, one of them can
+    /// displace another.
+    pub fn l2_report_squared(&self) -> u64 {
+        match self.params.statistics.extra.positives_max {
+            Some(_) => self.l2_exchange_squared(),
+            None => self.l2_sensitivity_squared(),
+        }
+    }
+
+    /// The same for a report on a sample of them, in which one record can displace another. Under a limit on the positives,
+    /// that exchange can also displace or admit a third record, so the two norms add up.
+    pub fn l2_sample_squared(&self) -> u64 {
+        let exchanged = self.l2_exchange_squared();
+        if self.params.statistics.extra.positives_max.is_none() {
+            return exchanged;
+        }
+        let norm = exchanged.isqrt() + self.l2_sensitivity_squared().isqrt() + 2;
+        norm.saturating_mul(norm)
+    }
+
     /// Bits of an encoded measurement: of the record count, and twice (value and slack) of every
-    /// other entry's bound.
+    /// other entry's bound. Proofs of totals need fewer, unless the positives are limited too.
     fn measurement_bits(&self) -> u64 {
         let cap = u64::from(self.cap());
         let bits = |max: u64| u64::from(max.max(1).ilog2()) + 1;
         let entries = self.entries.iter().skip(1);
-        bits(cap)
-            + entries
-                .map(|e| 2 * bits(u64::from(e.per_record_max) * cap))
-                .sum::<u64>()
+        let values: u64 = entries.map(|e| bits(u64::from(e.per_record_max) * cap)).sum();
+        let slacks = match self.params.statistics.extra.positives_max {
+            Some(_) => self.limits().iter().map(|limit| bits(limit.slack_max)).sum(),
+            None => 0,
+        };
+        bits(cap) + values + values.max(slacks)
     }
 
     /// The released vector of a measurement before noise: what truncation of a verified share
@@ -447,6 +479,7 @@ fn entries(block: &Block, params: &SchemaParams) -> Vec<Entry> {
             stratum: narrow(copy % (block.copies / slices)),
             cell: narrow(cell),
         },
+        Family::Classes => EntryKind::Class { class: narrow(cell) },
         Family::Squares => EntryKind::Square { model: narrow(copy) },
         Family::Confidence => EntryKind::Confidence { model: narrow(copy) },
         Family::Views => EntryKind::Views { slice: narrow(copy) },
@@ -517,6 +550,10 @@ fn check(params: &SchemaParams) -> Result<(), SchemaError> {
     if let Some(ranked) = extra.ranked {
         ranked.metric()?;
     }
+    let positives = extra.ranked.and_then(|ranked| ranked.layout()?.positive_cells());
+    if extra.positives_max.is_some() && (positives.is_none() || !extra.proves_totals) {
+        return Err(SchemaError::NoPositives);
+    }
     if extra.missing_views && (statistics.paired || statistics.calibration) {
         let what = if statistics.paired {
             "paired squares"
@@ -527,7 +564,7 @@ fn check(params: &SchemaParams) -> Result<(), SchemaError> {
     }
     let has = |statistic| extra.collected.has(statistic);
     let least = |needed: bool, least: u32| if needed { least } else { 0 };
-    let classes = least(has(Statistic::Confusion), 2);
+    let classes = least(has(Statistic::Confusion) || extra.counts_classes, 2);
     in_range("classes", extra.classes.into(), classes, CLASSES_MAX.into())?;
     let binned = has(Statistic::CalibrationBins)
         || has(Statistic::ScoreHistogram)

@@ -259,7 +259,10 @@ fn agreed(view: &BatchView, task: &Task) -> Option<ContentHash> {
 }
 
 fn is_releasable(transcript: &Transcript, task: &Task) -> bool {
-    transcript.count >= task.reports_needed() && transcript.group_seed.is_some() == task.has_groups()
+    let has_room = !task.is_per_site() || transcript.count <= task.reports_max();
+    transcript.count >= task.reports_needed()
+        && has_room
+        && transcript.group_seed.is_some() == task.has_groups()
 }
 
 fn commitment(

@@ -40,7 +40,7 @@ pub const PROTOCOL_VERSION: u32 = 1;
 /// [`crate::release::Release::task_version`]. For feedback windows of version 3 see [`EXCHANGE_VERSION`], for campaigns
 /// [`TRAINING_VERSION`] and [`HEAD_VERSION`], for models of pairs and of several labels [`crate::manifest::DESCRIPTION_VERSION`].
 pub const TASK_VERSION_MAX: u32 = 11;
-/// Version of tasks whose ranking metric has paired sums.
+/// Version of tasks with paired sums, results for each site, a limit on the positives or expected class shares.
 pub const PAIRED_VERSION: u32 = 11;
 /// Version of tasks that require one contribution per person or score a structured kind, and of series that score logged predictions.
 pub const PERSON_VERSION: u32 = 10;
@@ -72,6 +72,8 @@ pub const BATCH_MIN: u32 = 2;
 pub const REPORTS_MAX: u32 = 100_000;
 /// Most replicate groups of a task.
 pub const REPLICATE_GROUPS_MAX: u32 = 16;
+/// Most reports of a task that releases each by itself.
+pub const SITES_MAX: u32 = 50;
 /// Smallest and largest ε a task may promise, in millionths: 0.01 to 20.
 pub const EPSILON_MICRO: (u64, u64) = (10_000, 20_000_000);
 /// Smallest and largest δ, in units of 1e-12: 1e-12 to 1e-3.
@@ -329,10 +331,41 @@ impl Task {
         }
     }
 
+    /// Whether each report is a replicate group of its own. A campaign's rounds never are, only its comparison.
+    #[must_use]
+    pub fn is_per_site(&self) -> bool {
+        self.statistics.extra.per_site && self.round().is_none()
+    }
+
     /// Whether the accepted reports are divided into groups.
     #[must_use]
-    pub const fn has_groups(&self) -> bool {
-        self.replicate_groups > 1
+    pub fn has_groups(&self) -> bool {
+        self.replicate_groups > 1 || self.is_per_site()
+    }
+
+    /// The number of groups, each with its own noise, in a batch of so many reports.
+    #[must_use]
+    pub fn groups(&self, reports: u64) -> usize {
+        let groups = match self.is_per_site() {
+            true => reports.clamp(1, SITES_MAX.into()),
+            false => self.replicate_groups.into(),
+        };
+        usize::try_from(groups).unwrap_or(1)
+    }
+
+    /// The most reports that a batch can have.
+    #[must_use]
+    pub fn reports_max(&self) -> u64 {
+        let expected = (self.reports_expected != 0).then_some(u64::from(self.reports_expected));
+        let listed = match &self.eligibility {
+            Eligibility::List(list) => Some(list.len() as u64),
+            _ => None,
+        };
+        expected
+            .into_iter()
+            .chain(listed)
+            .min()
+            .unwrap_or(REPORTS_MAX.into())
     }
 
     /// Until when the committee may take, by the clocks of its members: a batch without any public share
@@ -455,7 +488,32 @@ impl Task {
                 needs: "a challenge on datasets",
             });
         }
-        Ok(())
+        self.check_sites()
+    }
+
+    /// Results for each site need room for every report. A limit on the positives displaces records, which only the noise of a
+    /// challenge allows for.
+    fn check_sites(&self) -> Result<(), TaskError> {
+        let extra = &self.statistics.extra;
+        let (what, needs) =
+            if extra.positives_max != 0 && (self.recurrence.is_some() || self.training.is_some()) {
+                ("a limited number of positives", "a challenge on datasets")
+            } else if extra.per_site && self.recurrence.is_some() {
+                (
+                    "each site by itself",
+                    "a challenge or a campaign, not a feedback series",
+                )
+            } else if extra.per_site && self.replicate_groups > 1 {
+                ("each site by itself", "no other replicate groups")
+            } else if self.is_per_site() && self.reports_max() > SITES_MAX.into() {
+                (
+                    "each site by itself",
+                    "at most 50 companies, stated by `eligible` or `reports_expected`",
+                )
+            } else {
+                return Ok(());
+            };
+        Err(TaskError::Needs { what, needs })
     }
 
     /// Every group must be able to have the minimum batch.

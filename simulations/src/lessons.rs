@@ -86,7 +86,7 @@ pub(crate) fn tabulate(wishes: &mut Wishes) {
     };
     let class = |at: usize| ContractClass {
         name: at.to_string(),
-        description: String::new(),
+        ..ContractClass::default()
     };
     let contract = Contract {
         columns: (0..CLASSES).map(column).collect(),

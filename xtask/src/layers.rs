@@ -218,7 +218,7 @@ const LAYERS: &[Layer] = &[
         &[DATASETS, &[SCORERS, TENSORS, PREDICTION]],
     ),
     layer(API, "node/api", &[&[PROTO, PROTOCOL, RESULTS]]),
-    layer(CORE, "node/core", &[BASE, &[API, LEDGER]]),
+    layer(CORE, "node/core", &[BASE, &[API, LEDGER, EVAL]]),
     layer(NET, "node/network/libp2p", &[&[PROTOCOL, HTTP, SKIP]]),
     layer(SWARM, "node/network/swarm", &[]),
     layer(BLOBS, "node/network/blobs", &[&[STORE, NET, SWARM]]),
@@ -249,7 +249,7 @@ const LAYERS: &[Layer] = &[
 
 /// Packages without socket, task, file, clock or thread of their own.
 const PURE: &[&str] = &[
-    PROTO, PROTOCOL, RESULTS, SCORERS, API, LEDGER, FL, ACCOUNTING, CORE, SWARM,
+    PROTO, PROTOCOL, RESULTS, SCORERS, API, LEDGER, FL, ACCOUNTING, EVAL, CORE, SWARM,
 ];
 
 /// Crates that do IO, wait or start threads.

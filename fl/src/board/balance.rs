@@ -1,6 +1,6 @@
 //! How imbalanced the labels are, as far as a released vector shows.
 
-use crate::interval::{Estimate, Release};
+use crate::interval::{Estimate, Interval, Micro, Release, showable};
 use crate::normal::Z95;
 use crate::registry::Kind;
 use crate::schema::{EntryKind, ExtraTable};
@@ -59,4 +59,21 @@ pub fn majority_share(release: &Release, limit: f64) -> Option<f64> {
         (1.0 - limit) * (1.0 - limit) * largest.variance + limit * limit * (all.variance - largest.variance);
     let is_clear = largest.value - limit * all.value > Z95 * libm::sqrt(variance);
     (is_clear && release.shows_any() && all.value > 0.0).then(|| (largest.value / all.value).min(1.0))
+}
+
+/// Each class's fraction of the labelled records, with a 95% interval for the noise. Empty unless the task counts them, and
+/// they are enough to be shown.
+#[must_use]
+pub fn class_shares(release: &Release) -> Vec<(Micro, Interval)> {
+    let counts = Vec::from_iter((0..).map_while(|class| release.count(EntryKind::Class { class })));
+    let all: Estimate = counts.iter().copied().sum();
+    let share = |count: &Estimate| {
+        let share = (count.value / all.value).clamp(0.0, 1.0);
+        let variance =
+            (1.0 - share) * (1.0 - share) * count.variance + share * share * (all.variance - count.variance);
+        let half = Z95 * libm::sqrt(variance) / all.value;
+        let [low, high] = [share - half, share + half].map(|end| Micro::from_f64(end.clamp(0.0, 1.0)));
+        (Micro::from_f64(share), Interval { low, high })
+    };
+    counts.iter().filter(|_| showable(&all)).map(share).collect()
 }

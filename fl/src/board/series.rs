@@ -205,6 +205,17 @@ impl<K: Ord> Series<K> {
         Ok(true)
     }
 
+    /// Adds a window with results for each site; whether it was new. It stays out of the pool, which would mix the sites.
+    pub fn insert_sites(&mut self, key: K, release: &Release) -> bool {
+        let input = BoardInput {
+            contributors: release.sites().len() as u64,
+            ..self.template.clone()
+        };
+        self.windows
+            .insert(key, tabulate(release, &input).into())
+            .is_none()
+    }
+
     /// The scores of a window that was added.
     pub fn window(&self, key: &K) -> Option<&WindowScores> {
         self.windows.get(key)

@@ -45,6 +45,8 @@ pub struct Release {
     values: Vec<f64>,
     noise_variance: f64,
     weights: Option<Weights>,
+    /// The reports that it is the sum of, if each was released by itself.
+    sites: Vec<Release>,
 }
 
 impl Release {
@@ -90,13 +92,46 @@ impl Release {
             values: vector.iter().map(|&value| value as f64).collect(),
             noise_variance: noise_variance as f64,
             weights: None,
+            sites: Vec::new(),
         })
+    }
+
+    /// Takes reports that were each released by itself, with noise of this variance in each entry. Scores and comparisons are then
+    /// means within the sites; counts and other statistics are those of the sum.
+    ///
+    /// # Errors
+    /// As [`Release::new`].
+    pub fn of_sites(
+        schema: &Schema,
+        sites: &[Vec<i128>],
+        noise_variance: u128,
+    ) -> Result<Self, ReleaseError> {
+        let each = sites
+            .iter()
+            .map(|site| Self::with_noise(schema, site, noise_variance));
+        let each: Vec<Self> = each.collect::<Result<_, _>>()?;
+        let total = |at| sites.iter().filter_map(|site| site.get(at)).sum::<i128>();
+        let sum = Vec::from_iter((0..schema.len()).map(total));
+        Ok(Self {
+            sites: each,
+            ..Self::with_noise(schema, &sum, noise_variance * sites.len() as u128)?
+        })
+    }
+
+    /// Each site's own release; empty unless it was made by [`Release::of_sites`].
+    pub fn sites(&self) -> &[Self] {
+        &self.sites
     }
 
     /// The same release with field scores that weight the slices; equal weights change nothing.
     #[must_use]
     pub fn weighted(mut self, weights: &Weights) -> Self {
         self.weights = Some(weights.clone()).filter(|weights| !weights.equal());
+        self.sites = self
+            .sites
+            .into_iter()
+            .map(|site| site.weighted(weights))
+            .collect();
         self
     }
 

@@ -90,13 +90,28 @@ impl Layout {
         }
     }
 
-    pub(super) fn table_of(&self, cell: usize) -> usize {
+    pub(crate) fn table_of(&self, cell: usize) -> usize {
         match self.shape {
             Shape::Classes => usize::from(cell % 3 == 2),
             Shape::Labels => cell / 4,
             Shape::Means(_) => cell / KNOTS.len(),
             _ => 0,
         }
+    }
+
+    /// The positive class, if the sums are one table of that class against the rest.
+    pub(crate) fn positive_class(&self) -> Option<u16> {
+        match self.shape {
+            _ if self.setting.kind != Kind::Class => None,
+            Shape::Binary(positive) => Some(positive),
+            Shape::Histogram => self.setting.positive,
+            _ => None,
+        }
+    }
+
+    /// The cells of that class's records.
+    pub(crate) fn positive_cells(&self) -> Option<core::ops::Range<usize>> {
+        self.positive_class().map(|_| self.cells() / 2..self.cells())
     }
 
     /// The integer that stands for a mass of 1 in a report.

@@ -3,6 +3,7 @@
 //! The vector says nothing about how slices are correlated, nor models unless the task is paired. Intervals then assume the worst
 //! correlation, and are marked conservative.
 
+use super::influence::Limits;
 use super::layout::{Layout, Shape};
 use super::paired::Corrected;
 use super::uncertainty::Reading;
@@ -160,6 +161,29 @@ impl<'r> Reader<'r> {
         self.metric()
             .is_binned()
             .then(|| Some(Micro::from_f64(self.reading(model, slice, 0.0)?.bias)))?
+    }
+
+    /// The most that one report can have moved any model's mean over slices. `None` unless proofs bound the tables' totals.
+    pub fn influence(&self) -> Option<f64> {
+        let schema = self.release.schema();
+        schema.params().statistics.extra.proves_totals.then_some(())?;
+        let mut by_model = vec![0.0; schema.models()];
+        for (slice, share) in self.shares() {
+            let tables = (0..schema.params().models).map(|model| Some(self.sums(model, slice)?.0));
+            let tables: Vec<_> = tables.collect::<Option<_>>()?;
+            let limits = Limits {
+                schema,
+                layout: &self.layout,
+                tables: &tables,
+                deviation: self.sums(0, slice)?.1,
+            };
+            let corrected = self.corrected(slice);
+            for (model, (sum, released)) in by_model.iter_mut().zip(&tables).enumerate() {
+                let table = corrected.as_ref().and_then(|corrected| corrected.table(model));
+                *sum += share * limits.influence(model, table.unwrap_or(released))?;
+            }
+        }
+        by_model.into_iter().reduce(f64::max)
     }
 
     /// The histogram of a model's scores on one slice; `None` for a metric without bins.

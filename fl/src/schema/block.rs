@@ -6,10 +6,9 @@
 //! largest norm is reached when all views of a record fall into the same cell, so a copy adds
 //! `(weight · per_record_max)²` to the squared sensitivity, however many cells it has.
 //!
-//! Tables are not centred: centring would turn one changed cell into as many as there are. That a
-//! record's views add up to at most `per_record_max` over all cells of a copy is what honest
-//! contributors do; proofs bound each entry by itself. Privacy is about an honest contributor's own
-//! records, so its sensitivity need not be proved to others; influence is bounded by the proofs.
+//! Tables are not centred: centring would turn one changed cell into as many as there are. Privacy
+//! is about an honest contributor's own records, so its sensitivity need not be proved to others.
+//! What proofs bound is in `limits.rs`.
 
 use fieldmark_protocol::release::INPUT_BINS_MAX;
 
@@ -39,6 +38,8 @@ const SQUARES_SHARE_PERCENT: u64 = 7;
 const DIFFERENCES_SHARE_PERCENT: u64 = 13;
 /// The same for all wins together.
 const WINS_SHARE_PERCENT: u64 = 25;
+/// The same for the records of each class: in a task with a mean score, and in one whose ranking metric takes many times as much.
+const CLASSES_SHARE_PERCENT: [u64; 2] = [5, 25];
 /// Weights are scaled up to a squared sensitivity of the counts near this, so that rounding
 /// weights to integers costs nothing; only where a task collects more than the plain statistics.
 const FINE_SENSITIVITY: u64 = 1 << 38;
@@ -248,6 +249,8 @@ pub enum Family {
     Ranked,
     /// How the models differ, by slice and stratum.
     Paired(PairedSum),
+    /// Labelled records by class.
+    Classes,
 }
 
 impl Family {
@@ -406,12 +409,28 @@ pub(super) fn blocks(params: &SchemaParams) -> Vec<Block> {
     let weights = Weights::of(params);
     let mut blocks = Vec::from_iter(shapes(params, &weights).into_iter().map(Shape::into_block));
     blocks.extend(ranked(params, weights.counts));
+    blocks.extend(classes(params, weights.counts).map(Shape::into_block));
     let mut start = 0;
     for block in &mut blocks {
         block.start = start;
         start += block.entries();
     }
     blocks
+}
+
+fn classes(params: &SchemaParams, counts: u64) -> Option<Shape> {
+    let extra = &params.statistics.extra;
+    let [of_mean, of_ranked] = CLASSES_SHARE_PERCENT;
+    let percent = if extra.ranked.is_some() {
+        of_ranked
+    } else {
+        of_mean
+    };
+    extra.counts_classes.then(|| Shape {
+        cells: extra.classes.into(),
+        centred: false,
+        ..Shape::sums(Family::Classes, 1, 1, share(counts, percent, 1, 1))
+    })
 }
 
 fn shapes(params: &SchemaParams, weights: &Weights) -> Vec<Shape> {

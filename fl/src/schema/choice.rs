@@ -60,6 +60,15 @@ pub struct Extra {
     pub bins: u16,
     /// Groups compared; 0 when there are none.
     pub groups: u16,
+    /// Whether the records of each class are counted.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub counts_classes: bool,
+    /// Whether proofs bound the total of each table, instead of each cell.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub proves_totals: bool,
+    /// Most positive records in a report. It needs `proves_totals`, and a ranking metric of one class against the rest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub positives_max: Option<u32>,
 }
 
 impl Extra {
@@ -79,6 +88,9 @@ impl Extra {
         classes: 0,
         bins: 0,
         groups: 0,
+        counts_classes: false,
+        proves_totals: false,
+        positives_max: None,
     };
 }
 

@@ -21,7 +21,7 @@ pub use persons::RankedRows;
 use summary::Summary;
 pub(crate) use tables::{bin_of, steps_of};
 
-/// A measured vector within its bounds: `0 ≤ v ≤ per_record_max · n` and `n ≤ cap`.
+/// A measured vector within its bounds: `0 ≤ v ≤ per_record_max · n`, `n ≤ cap`, and the totals that its proof covers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Measurement {
     values: Vec<u64>,
@@ -104,13 +104,21 @@ pub enum MeasureError {
         /// `per_record_max · n`.
         limit: u64,
     },
+    /// A table's total above its bound.
+    #[error(
+        "the table that ends with value {entry} holds more records or positives than the report may have"
+    )]
+    Total {
+        /// Index of the table's last entry.
+        entry: usize,
+    },
 }
 
 impl Measurement {
     /// Checks values against the schema's bounds.
     ///
     /// # Errors
-    /// A wrong length, more records than the cap, or a value above `per_record_max · n`.
+    /// A wrong length, more records than the cap, or a value or a table's total above its bound.
     pub fn new(schema: &Schema, values: Vec<u64>) -> Result<Self, MeasureError> {
         let records = match values.first() {
             Some(&records) if values.len() == schema.len() => records,
@@ -136,6 +144,15 @@ impl Measurement {
                     limit,
                 });
             }
+        }
+        if schema.params().statistics.extra.proves_totals
+            && let Some(limit) = schema
+                .limits()
+                .iter()
+                .find(|limit| limit.slack(&values).is_none())
+        {
+            let entry = limit.entries.last().copied().unwrap_or(0);
+            return Err(MeasureError::Total { entry });
         }
         Ok(Self { values })
     }
@@ -193,7 +210,7 @@ impl Schema {
     }
 
     /// The sums of the ranking metric, if there is one.
-    fn layout(&self) -> Option<Layout> {
+    pub(super) fn layout(&self) -> Option<Layout> {
         self.params().statistics.extra.ranked?.layout()
     }
 
@@ -224,6 +241,12 @@ impl Schema {
                 self.add_table(table, block, details, values);
                 continue;
             }
+            if block.family == Family::Classes {
+                let class = outcome.details.as_ref().and_then(|details| details.class);
+                let count = class.and_then(|class| values.get_mut(usize::from(class)));
+                count.into_iter().for_each(|count| *count += 1);
+                continue;
+            }
             let entries = self.entries().iter().skip(block.start);
             for (value, entry) in values.iter_mut().zip(entries) {
                 *value += summary.contribution(outcome, entry.kind);
@@ -239,6 +262,7 @@ impl Schema {
             || extra.score != ScoreKind::Correct
             || !extra.collected.is_empty()
             || extra.ranked.is_some()
+            || extra.counts_classes
     }
 
     fn check_plain(&self, record: usize, outcome: &RecordOutcome) -> Result<(), MeasureError> {

@@ -153,7 +153,7 @@ impl Flp for Circuit {
         let one_share = Field::from(num_shares as u128).inv();
         let mut output = vec![self.bit_check(gadget, input, joint_rand, one_share)?];
         match &self.content {
-            Content::Statistics(statistics) => output.extend(statistics.check(input)?),
+            Content::Statistics(statistics) => output.extend(statistics.check(input, one_share)?),
             Content::Vector(vector) => {
                 let (values, slack) = vector.decode(input)?;
                 let squares = self.sum_of_squares(gadget, &values)?;

@@ -1,122 +1,128 @@
 //! Reports of statistics: one sum for each entry of a schema.
 //!
-//! The input holds the bits of n (with max = cap) and, for every other entry, the bits of its value v and of a slack s (both
-//! with max = `per_record_max · cap`). What is to be zero is v + s − `per_record_max`·n. All terms are far below the modulus,
-//! so this holds over the integers, and v ≤ `per_record_max`·n follows from s ≥ 0.
+//! The input holds the bits of n (with max = cap), and for every other entry the bits of its value v (with max =
+//! `per_record_max · cap`), followed by those of a slack s for each [`Limit`] that ends with it. What is to be zero is
+//! Σv + s − `per_record`·n − `constant`. All terms are far below the modulus, so this holds over the integers, and the limit follows
+//! from the range of s.
 
+use prio::field::FieldElement as _;
 use prio::flp::FlpError;
 
 use super::circuit::{Field, short_input};
 use super::range::Range;
-use crate::schema::{EntryKind, Measurement, Schema};
+use crate::schema::{Entry, Limit, Measurement, Schema};
 
-/// An entry other than the record count.
+/// An entry, with the limits that end with it and the ranges of their slacks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Bounded {
+    entry: Entry,
     range: Range,
-    per_record_max: u64,
-    weight: u64,
-    centred: bool,
+    limits: Vec<(Limit, Range)>,
 }
 
 /// What a schema asks of its reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Statistics {
-    records: Range,
-    records_weight: u64,
+    /// The record count comes first.
     entries: Vec<Bounded>,
 }
 
 impl Statistics {
     pub(super) fn new(schema: &Schema) -> Self {
-        let cap = u64::from(schema.cap());
-        let is_records = |kind| kind == EntryKind::Records;
-        let entries = schema
-            .entries()
-            .iter()
-            .filter(|entry| !is_records(entry.kind))
-            .map(|entry| Bounded {
-                range: Range::new(u64::from(entry.per_record_max) * cap),
-                per_record_max: u64::from(entry.per_record_max),
-                weight: entry.weight,
-                centred: entry.centred,
-            })
-            .collect();
-        let records_weight = schema
-            .entries()
-            .iter()
-            .find(|entry| is_records(entry.kind))
-            .map_or(1, |entry| entry.weight);
+        let mut limits = schema.limits().into_iter().peekable();
+        let bounded = |(at, entry): (usize, &Entry)| {
+            let own = std::iter::from_fn(|| limits.next_if(|limit| limit.entries.last() == Some(&at)));
+            let with_range = |limit: Limit| {
+                let range = Range::new(limit.slack_max);
+                (limit, range)
+            };
+            Bounded {
+                entry: *entry,
+                range: Range::new(u64::from(entry.per_record_max) * u64::from(schema.cap())),
+                limits: own.map(with_range).collect(),
+            }
+        };
         Self {
-            records: Range::new(cap),
-            records_weight,
-            entries,
+            entries: schema.entries().iter().enumerate().map(bounded).collect(),
         }
     }
 
+    fn limits(&self) -> impl Iterator<Item = &(Limit, Range)> {
+        self.entries.iter().flat_map(|bounded| &bounded.limits)
+    }
+
     pub(super) fn input_len(&self) -> usize {
-        let entries = self.entries.iter().map(|entry| 2 * entry.range.bits);
-        self.records.bits + entries.sum::<usize>()
+        let values: usize = self.entries.iter().map(|bounded| bounded.range.bits).sum();
+        values + self.limits().map(|(_, range)| range.bits).sum::<usize>()
     }
 
     pub(super) fn output_len(&self) -> usize {
-        1 + self.entries.len()
+        self.entries.len()
     }
 
     /// Conditions beside that every input is a bit.
     pub(super) fn conditions(&self) -> usize {
-        self.entries.len()
+        self.limits().count()
     }
 
     pub(super) fn encode(&self, measurement: &Measurement) -> Result<Vec<Field>, FlpError> {
-        let (&records, values) = measurement.values().split_first().ok_or_else(short_input)?;
+        let values = measurement.values();
         if values.len() != self.entries.len() {
             return Err(FlpError::Encode("measurement of another schema".to_owned()));
         }
         let mut out = Vec::with_capacity(self.input_len());
-        self.records.encode(records, &mut out);
-        for (entry, &value) in self.entries.iter().zip(values) {
-            let slack = (entry.per_record_max * records).checked_sub(value);
-            let slack = slack.ok_or_else(|| FlpError::Encode("value above its bound".to_owned()))?;
-            entry.range.encode(value, &mut out);
-            entry.range.encode(slack, &mut out);
+        for (bounded, &value) in self.entries.iter().zip(values) {
+            bounded.range.encode(value, &mut out);
+            for (limit, range) in &bounded.limits {
+                let slack = limit.slack(values);
+                let slack = slack.ok_or_else(|| FlpError::Encode("value above its bound".to_owned()))?;
+                range.encode(slack, &mut out);
+            }
         }
         Ok(out)
     }
 
-    /// What is zero in a valid report.
-    pub(super) fn check(&self, input: &[Field]) -> Result<Vec<Field>, FlpError> {
-        let mut rest = input;
-        let records = self.records.decode(&mut rest).ok_or_else(short_input)?;
-        let check = |entry: &Bounded| {
-            let value = entry.range.decode(&mut rest).ok_or_else(short_input)?;
-            let slack = entry.range.decode(&mut rest).ok_or_else(short_input)?;
-            Ok(value + slack - Field::from(u128::from(entry.per_record_max)) * records)
+    /// The values and the slacks.
+    fn decode(&self, mut input: &[Field]) -> Result<[Vec<Field>; 2], FlpError> {
+        let (mut values, mut slacks) = (Vec::with_capacity(self.entries.len()), Vec::new());
+        for bounded in &self.entries {
+            values.push(bounded.range.decode(&mut input).ok_or_else(short_input)?);
+            for (_, range) in &bounded.limits {
+                slacks.push(range.decode(&mut input).ok_or_else(short_input)?);
+            }
+        }
+        Ok([values, slacks])
+    }
+
+    /// What is zero in a valid report. `one_share` is this party's share of the constant 1.
+    pub(super) fn check(&self, input: &[Field], one_share: Field) -> Result<Vec<Field>, FlpError> {
+        let [values, slacks] = self.decode(input)?;
+        let value = |at: &usize| values.get(*at).copied().unwrap_or_else(Field::zero);
+        let check = |((limit, _), slack): (&(Limit, Range), Field)| {
+            let bound = element(limit.per_record) * value(&0) + element(limit.constant) * one_share;
+            limit
+                .entries
+                .iter()
+                .map(value)
+                .fold(slack - bound, |sum, value| sum + value)
         };
-        self.entries.iter().map(check).collect()
+        Ok(self.limits().zip(slacks).map(check).collect())
     }
 
     /// The entries as they are released: weighted, some centred.
     pub(super) fn output(&self, input: &[Field]) -> Result<Vec<Field>, FlpError> {
-        let mut rest = input;
-        let records = self.records.decode(&mut rest).ok_or_else(short_input)?;
-        let mut output = vec![Field::from(u128::from(self.records_weight)) * records];
-        for entry in &self.entries {
-            let value = entry.range.decode(&mut rest).ok_or_else(short_input)?;
-            entry.range.decode(&mut rest).ok_or_else(short_input)?;
-            let weight = Field::from(u128::from(entry.weight));
-            let centre = Field::from(u128::from(entry.per_record_max)) * records;
-            output.push(
-                weight
-                    * if entry.centred {
-                        value + value - centre
-                    } else {
-                        value
-                    },
-            );
-        }
-        Ok(output)
+        let [values, _] = self.decode(input)?;
+        let records = *values.first().ok_or_else(short_input)?;
+        let released = |(Bounded { entry, .. }, value): (&Bounded, Field)| {
+            let centred = value + value - element(entry.per_record_max.into()) * records;
+            element(entry.weight) * if entry.centred { centred } else { value }
+        };
+        Ok(self.entries.iter().zip(values).map(released).collect())
     }
+}
+
+fn element(value: u64) -> Field {
+    Field::from(u128::from(value))
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::{PublicKey, RecordId};
+use fieldmark_results::sites::SiteAnalysis;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -15,6 +16,7 @@ mod fixed;
 mod headline;
 mod provenance;
 mod ranking;
+mod shares;
 mod trend;
 mod verification;
 
@@ -23,6 +25,7 @@ pub use disclosures::{AuthorEntries, Disclosures, OtherChallenge, Party, Role, W
 pub use fixed::Fixed;
 pub use provenance::{CellOf, EntryOf, GroupOf, Noise, Provenance};
 pub use ranking::{RankingMetric, SliceCurves};
+pub use shares::ClassShare;
 pub use trend::{Change, ContributorChange, Direction, ModelTrend, Point, Trend, TrendWindow};
 pub use verification::Verification;
 
@@ -109,6 +112,12 @@ pub struct Board {
     /// Replicate groups, if the task has any. The leaderboard is computed from their sum.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replicate_groups: Option<Groups>,
+    /// Whether each report is released by itself. Scores, differences and ranks are then means within the sites.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub per_site: bool,
+    /// The results for each site, once they are released.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sites: Option<Box<SiteAnalysis>>,
     /// Number of source records, including the committee's noise.
     pub records: Option<Estimate>,
     /// The committee, leader first.
@@ -130,6 +139,9 @@ pub struct Board {
     /// The noisy fraction of records in the most frequent class, if the sums show that the classes are imbalanced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub majority_share: Option<Fixed>,
+    /// Each class's share of all labelled records, if the data contract states expected shares.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub class_shares: Vec<ClassShare>,
     /// The signed `task.toml` with which language models were prompted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prompt: Option<String>,
@@ -148,7 +160,8 @@ pub struct Board {
     /// The challenge of the previous window.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub previous: Option<RecordId>,
-    /// Largest change in a field score that one contributor could have caused, as a fraction. Absent with a ranking metric.
+    /// Largest change in a field score that one contributor could have caused, in the metric's unit. With `per_site`, the
+    /// largest change on leaving out one site. Absent if the proofs do not bound it.
     pub influence: Option<Fixed>,
     /// Expected confidence interval half-widths for a field score and a slice, computed from the task alone.
     pub expected: Expectation,

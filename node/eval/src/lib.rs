@@ -10,6 +10,7 @@ mod metrics;
 mod persons;
 mod plan;
 mod samples;
+pub mod sites;
 mod verdict;
 
 pub use compared::compared;

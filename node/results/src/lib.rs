@@ -10,6 +10,7 @@ mod metrics;
 pub mod number;
 mod prediction;
 mod profile;
+pub mod sites;
 mod structured;
 pub mod traffic;
 mod trial;

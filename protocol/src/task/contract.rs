@@ -33,6 +33,16 @@ pub struct Contract {
 pub struct ContractClass {
     pub name: String,
     pub description: String,
+    /// The lowest and the highest fraction of the labelled records that it is expected to have, in millionths.
+    pub share_micro: Option<[u32; 2]>,
+}
+
+impl ContractClass {
+    /// The expected range of its share, as fractions.
+    #[must_use]
+    pub fn share(&self) -> Option<[f64; 2]> {
+        self.share_micro.map(|ends| ends.map(|end| f64::from(end) / 1e6))
+    }
 }
 
 /// A column of a contract.
@@ -130,6 +140,31 @@ impl Contract {
         self.classes.iter().map(|class| class.name.clone()).collect()
     }
 
+    /// Whether any class states its expected share.
+    #[must_use]
+    pub fn has_shares(&self) -> bool {
+        self.classes.iter().any(|class| class.share_micro.is_some())
+    }
+
+    /// Checks that some dataset can have the expected shares.
+    fn check_shares(&self) -> Result<(), TaskError> {
+        const WHOLE: u64 = 1_000_000;
+        let ranges = self.classes.iter().map(|class| {
+            let stated = class.share_micro.map(|ends| ends.map(u64::from));
+            stated.unwrap_or([0, WHOLE])
+        });
+        let lowest: u64 = ranges.clone().map(|[low, _]| low).sum();
+        let highest: u64 = ranges.clone().map(|[_, high]| high).sum();
+        let problem = if ranges.clone().any(|[low, high]| low >= high || high > WHOLE) {
+            "`share` must be two fractions from 0 to 1, the lower one first"
+        } else if self.has_shares() && (lowest > WHOLE || highest < WHOLE) {
+            "no dataset can have every class within its `share`, because they cannot add up to 1"
+        } else {
+            return Ok(());
+        };
+        Err(TaskError::Contract(problem))
+    }
+
     /// Checks the limits, and that no name occurs twice.
     ///
     /// # Errors
@@ -152,6 +187,7 @@ impl Contract {
         for class in &self.classes {
             check_entry(&class.name, &class.description)?;
         }
+        self.check_shares()?;
         let names = self.columns.iter().map(|column| &column.name);
         distinct("the columns", &Vec::from_iter(names.chain([&self.label_column])))?;
         distinct("the classes", &self.class_names())
@@ -173,6 +209,7 @@ impl Contract {
         let class = |class: &wire::ContractClass| ContractClass {
             name: class.name.clone(),
             description: class.description.clone(),
+            share_micro: class.share.map(|share| [share.low_micro, share.high_micro]),
         };
         Ok(Self {
             columns: wire
@@ -200,6 +237,10 @@ impl Contract {
         let class = |class: &ContractClass| wire::ContractClass {
             name: class.name.clone(),
             description: class.description.clone(),
+            share: class.share_micro.map(|[low_micro, high_micro]| wire::ShareRange {
+                low_micro,
+                high_micro,
+            }),
         };
         wire::Contract {
             columns: self.columns.iter().map(column).collect(),
@@ -220,6 +261,14 @@ impl Extra {
         }
         self.contract = contract.map(Box::new);
         self
+    }
+
+    /// Whether reports count the records of each class, for the comparison with the contract's expected shares.
+    #[must_use]
+    pub fn counts_classes(&self) -> bool {
+        self.contract
+            .as_ref()
+            .is_some_and(|contract| contract.has_shares())
     }
 
     /// Whether predictions are compared with the dataset's label column. Prompts, supplied scores and preferences have their own
@@ -251,6 +300,10 @@ impl Extra {
             "its classes differ from the task's"
         } else if !contract.classes.is_empty() && (self.target_range.is_some() || !self.compares_labels()) {
             "it has classes, but the task has a target range, a prompt, supplied scores or preferences"
+        } else if contract.has_shares() && self.classes.is_empty() {
+            "`share` needs a task that lists the classes"
+        } else if contract.has_shares() && self.ranking.as_ref().is_some_and(|ranking| ranking.multi_label) {
+            "`share` needs one class for each record, but the task has several labels"
         } else {
             return Ok(());
         };
@@ -274,7 +327,7 @@ mod tests {
     fn task(change: fn(&mut Contract)) -> Task {
         let class = |name: &str| ContractClass {
             name: name.into(),
-            description: String::new(),
+            ..ContractClass::default()
         };
         let mut contract = Contract {
             columns: vec![ContractColumn {
@@ -306,12 +359,32 @@ mod tests {
     }
 
     #[test]
+    fn expected_shares_need_version_11_and_must_be_possible() {
+        let with = |shares: [Option<[u32; 2]>; 2]| {
+            let mut task = task(|_| {});
+            let classes = &mut task.statistics.extra.contract.as_mut().unwrap().classes;
+            (classes[0].share_micro, classes[1].share_micro) = shares.into();
+            task.version = task.statistics.extra.least_version();
+            Task::decode(&task.encode())
+        };
+        let sound = with([None, Some([50_000, 200_000])]).unwrap();
+        let stated = sound.statistics.extra.contract.unwrap().classes[1].share();
+        assert_eq!((sound.version, stated), (11, Some([0.05, 0.2])));
+        let error = |shares| with(shares).unwrap_err().to_string();
+        assert!(error([None, Some([2, 1])]).contains("lower one first"));
+        assert!(error([None, Some([0, 1_000_001])]).contains("from 0 to 1"));
+        assert!(error([Some([0, 400_000]); 2]).contains("add up to 1"));
+        assert!(error([Some([600_000, 900_000]); 2]).contains("add up to 1"));
+    }
+
+    #[test]
     fn contradictory_and_oversized_contracts_are_refused() {
         let error = |change: fn(&mut Contract)| Task::decode(&task(change).encode()).unwrap_err().to_string();
         assert!(error(|c| c.columns[0].max_micro = Some(-1)).contains("greater than"));
         assert!(error(|c| c.columns[0].kind = ColumnKind::Text).contains("number or integer"));
         assert!(error(|c| c.columns[0].categories.push("a".into())).contains("type category"));
         assert!(error(|c| c.label_column = "x".into()).contains("twice"));
+        assert!(error(|c| c.classes[0].share_micro = Some([2, 1])).contains("version"));
         assert!(error(|c| c.classes.reverse()).contains("differ"));
         assert!(error(|c| c.columns[0].unit = "\u{1b}".into()).contains("control character"));
         assert!(error(|c| c.label_description = "a".repeat(CONTRACT_BYTES_MAX)).contains("size"));

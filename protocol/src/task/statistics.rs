@@ -94,6 +94,10 @@ pub struct Extra {
     pub per_person: bool,
     /// See [`super::Task::windows_per_person`]; 0: not stated. It needs `per_person`.
     pub windows_per_person: u32,
+    /// Whether each report is released by itself; see [`super::Task::is_per_site`].
+    pub per_site: bool,
+    /// Most positive records in one report, or persons with one; 0: no limit of their own.
+    pub positives_max: u32,
 }
 
 /// What is measured.
@@ -153,6 +157,8 @@ impl Statistics {
             windows_max.into(),
             windows.into(),
         )?;
+        let positives = self.extra.positives_max.into();
+        range("positives_max", 0, self.records_max.into(), positives)?;
         distinct("the models", &models)?;
         let titles: Vec<String> = self.extra.external.iter().map(ExternalModel::title).collect();
         distinct("the models", &titles)?;
@@ -227,6 +233,8 @@ impl Statistics {
             pixels_max: extra.pixels_max,
             per_person: extra.per_person,
             windows_per_person: extra.windows_per_person,
+            per_site: extra.per_site,
+            positives_max: extra.positives_max,
         }
     }
 }
@@ -258,10 +266,17 @@ impl Extra {
         self.pairing()?.person_rows
     }
 
+    /// Whether a report's proof bounds the total of each table, and not only each cell. Earlier nodes cannot verify such a proof,
+    /// so only tasks that they refuse anyway have it.
+    #[must_use]
+    pub fn proves_totals(&self) -> bool {
+        self.pairing().is_some() || self.per_site || self.positives_max != 0 || self.counts_classes()
+    }
+
     /// The lowest task version that can express these choices.
     #[must_use]
     pub fn least_version(&self) -> u32 {
-        if self.pairing().is_some() {
+        if self.proves_totals() {
             return PAIRED_VERSION;
         }
         if self.per_person || self.scores_logs() || self.structure().is_some() {
@@ -514,6 +529,8 @@ impl Extra {
             pixels_max: wire.pixels_max,
             per_person: wire.per_person,
             windows_per_person: wire.windows_per_person,
+            per_site: wire.per_site,
+            positives_max: wire.positives_max,
         })
     }
 }

@@ -195,7 +195,7 @@ fn measured(
     vdaf: &Vdaf,
     violations: &mut Violations,
 ) -> Result<Vec<Vec<i128>>, StoreError> {
-    let groups = usize::try_from(task.replicate_groups).unwrap_or(1);
+    let groups = task.groups(accepted.len() as u64);
     let mut expected = vec![Vec::new(); groups];
     let honest = evidence.with(|role| matches!(role, Role::Aggregator(_))).next();
     let reports = honest

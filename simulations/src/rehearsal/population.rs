@@ -166,7 +166,7 @@ impl FieldScenario {
     /// Parameters that fit no challenge.
     pub fn run(&self, seed: u64, threads: usize) -> Result<FieldReport, FieldError> {
         let schema = Schema::new(&self.layout())?;
-        let l2_squared = schema.l2_sensitivity_squared();
+        let l2_squared = schema.l2_report_squared();
         let noise = Noise::calibrated(l2_squared, self.epsilon, self.delta, self.aggregators)?;
         let (sampler, rehearsed) = (noise.sampler()?, Rehearsed::new(schema, noise, Vec::new()));
         let mut hasher = blake3::Hasher::new();

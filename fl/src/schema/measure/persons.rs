@@ -31,6 +31,14 @@ impl RankedRows {
         });
     }
 
+    /// Whether any of the rows is positive.
+    pub fn has_positive(&self, schema: &Schema) -> bool {
+        let cells = schema.block(Family::Ranked).map_or(1, |block| block.cells);
+        self.0
+            .iter()
+            .any(|(entry, _)| usize::from(*entry) % cells >= cells / 2)
+    }
+
     pub(super) fn append(&mut self, other: &Self) {
         self.0.extend_from_slice(&other.0);
     }

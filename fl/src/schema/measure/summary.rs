@@ -89,7 +89,10 @@ impl Summary {
                     .and_then(|d| d.wins(self.score, winner, loser))
                     .unwrap_or(0)
             }
-            EntryKind::Cell { .. } | EntryKind::Ranked { .. } | EntryKind::Paired { .. } => 0,
+            EntryKind::Class { .. }
+            | EntryKind::Cell { .. }
+            | EntryKind::Ranked { .. }
+            | EntryKind::Paired { .. } => 0,
         }
     }
 

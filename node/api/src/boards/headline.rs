@@ -1,6 +1,6 @@
 //! A leaderboard's conclusion in words, the same in the terminal, on pages and in `verify`.
 
-use super::{Board, Fixed, ModelRow};
+use super::{Board, ClassShare, Fixed, ModelRow};
 
 impl Board {
     /// The model with the best field score.
@@ -9,9 +9,39 @@ impl Board {
         self.models.first().filter(|row| row.field.score.is_some())
     }
 
-    /// The difference between the two best field scores.
+    /// The first model, if the headline calls it significantly better than every other without any reservation.
+    #[must_use]
+    pub fn unqualified_winner(&self) -> Option<&ModelRow> {
+        let is_sure = self.lead().is_some() && !self.is_misleading() && !self.rests_on_one_company();
+        self.first()
+            .filter(|first| first.rank[1] == 1 && is_sure && self.doubts().is_empty())
+    }
+
+    /// Signs that a company made a mistake, as sentences. They belong to the headline, and wherever else a score is quoted.
+    #[must_use]
+    pub fn doubts(&self) -> Vec<String> {
+        let contradiction = self.sites.as_ref().and_then(|sites| sites.contradiction());
+        ClassShare::warning(&self.class_shares)
+            .into_iter()
+            .chain(contradiction)
+            .collect()
+    }
+
+    /// Whether one company may have made the lead significant.
+    fn rests_on_one_company(&self) -> bool {
+        match &self.sites {
+            Some(sites) => !sites.winner_survives,
+            None => self.is_lead_within_influence() || self.ranking.is_some() && self.influence.is_none(),
+        }
+    }
+
+    /// The difference between the two best field scores; with results for each site, the mean of their differences.
     #[must_use]
     pub fn lead(&self) -> Option<Fixed> {
+        if let Some(sites) = &self.sites {
+            let mean = sites.differences.first()?.mean?;
+            return Some(Fixed::from_f64(mean.value).merit(self.ranking.as_ref()));
+        }
         let second = self.models.get(1)?.field.score?;
         Some(Fixed(self.first()?.field.score?.0.saturating_sub(second.0)).merit(self.ranking.as_ref()))
     }
@@ -19,7 +49,7 @@ impl Board {
     /// Whether one contributor could have caused the lead, by raising one score and lowering the other.
     #[must_use]
     pub fn is_lead_within_influence(&self) -> bool {
-        let both = self.lead().zip(self.influence);
+        let both = self.lead().zip(self.influence).filter(|_| !self.per_site);
         both.is_some_and(|(lead, influence)| influence.0.saturating_mul(2) > lead.0)
     }
 
@@ -39,9 +69,7 @@ impl Board {
             (0, _) if self.is_misleading() => {
                 "With imbalanced classes, that does not show which model is better".to_owned()
             }
-            (0, _)
-                if self.is_lead_within_influence() || self.ranking.is_some() && self.influence.is_none() =>
-            {
+            (0, _) if self.rests_on_one_company() => {
                 "That is significant only if every company was honest".to_owned()
             }
             (0, _) => "Significantly better than every other model".to_owned(),
@@ -56,8 +84,12 @@ impl Board {
             ),
             None => String::new(),
         };
+        let robustness = self.sites.as_ref().and_then(|sites| sites.robustness());
+        let robustness = robustness
+            .map(|sentence| format!(" {sentence}"))
+            .unwrap_or_default();
         Some(format!(
-            "Ahead of {} by {lead}. {significance}.{influence}",
+            "Ahead of {} by {lead}. {significance}.{influence}{robustness}",
             second.name
         ))
     }
@@ -67,10 +99,16 @@ impl Board {
     pub fn headline(&self) -> Option<String> {
         let first = self.first()?;
         let score = first.field.estimate()?;
-        Some(match self.margin() {
-            Some(margin) => format!("{} has the {}, {score}. {margin}", first.name, self.superlative()),
-            None => format!("{} has a field score of {score}.", first.name),
-        })
+        let within = if self.per_site { " within sites" } else { "" };
+        let result = match self.margin() {
+            Some(margin) => format!(
+                "{} has the {}{within}, {score}. {margin}",
+                first.name,
+                self.superlative()
+            ),
+            None => format!("{} has a field score of {score}{within}.", first.name),
+        };
+        Some([vec![result], self.doubts()].concat().join(" "))
     }
 
     /// Reasons to doubt the whole result, which belong above it.

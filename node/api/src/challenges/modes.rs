@@ -40,6 +40,9 @@ pub struct LocalCounts {
     /// Number of records whose counts were scaled down to the task's `count_max`; absent if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scaled: Option<u64>,
+    /// Number of positive records, or persons with one, that were left out to meet the task's `positives_max`; absent if none was.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub positives_left_out: Option<u64>,
     /// Number of records with a label or rating; only for a feedback window.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub labelled: Option<u64>,
@@ -81,7 +84,15 @@ impl LocalCounts {
 format!("{count} of {records} records are too large for the task or could not be decoded in time, and count as unlabelled")
 });
         let scaled = self.scaled.map(|count| format!("{count} of {records} records exceed the task's count_max and were scaled down, so they weigh less"));
-        failed.chain(truncated).chain(oversized).chain(scaled).collect()
+        let positives = self.positives_left_out.map(|count| {
+            format!("{count} positives exceed the task's positives_max, and were left out at random")
+        });
+        failed
+            .chain(truncated)
+            .chain(oversized)
+            .chain(scaled)
+            .chain(positives)
+            .collect()
     }
 }
 

@@ -409,6 +409,9 @@ fn conclude(
     if ctx.now + SKEW_MS < task.closes_at_ms && !enough {
         return invalid("the window is still open");
     }
+    if task.is_per_site() && concluded.accepted.len() as u64 > task.reports_max() {
+        return invalid("the conclusion accepts more reports than the task has sites");
+    }
     for id in &concluded.accepted {
         if member::get(&ctx.view, batch, member::OUTPUT, id.as_bytes())?.is_none() {
             return invalid("the conclusion accepts a report that this node did not accept");

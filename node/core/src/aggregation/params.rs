@@ -43,6 +43,16 @@ pub enum ParamsError {
         /// Numbers in the vector of each.
         entries: usize,
     },
+    /// The sites' shares do not fit into one record.
+    #[error(
+        "{sites} sites of {entries} values each exceed the share limit of {max} values; use fewer models, slices, bins or statistics",
+        max = schema::ENTRIES_MAX
+    )]
+    Sites {
+        sites: usize,
+        /// Numbers in the vector of each.
+        entries: usize,
+    },
     /// A round of training whose gradients fit no report.
     #[error(
         "a round trains {length} parameters with a report norm of at most {norm_max} steps of 1/{steps}; its protocol version \
@@ -104,6 +114,9 @@ pub fn extra_params(extra: &task::Extra) -> schema::Extra {
         classes: narrow(extra.classes.len()),
         bins: u16::try_from(extra.bins).unwrap_or(u16::MAX),
         groups: narrow(extra.groups.len()),
+        counts_classes: extra.counts_classes(),
+        proves_totals: extra.proves_totals(),
+        positives_max: Some(extra.positives_max).filter(|most| *most != 0),
     }
 }
 
@@ -126,11 +139,16 @@ pub fn shape(task: &Task) -> Shape {
     Shape { form, aggregators }
 }
 
-/// Full noises in the total of a batch: one of every aggregator in every replicate group.
+/// Full noises in the total of a full batch: one of every aggregator in every replicate group.
 #[must_use]
 pub fn noises(task: &Task) -> u8 {
-    let members = u32::try_from(task.committee.len()).unwrap_or(u32::MAX);
-    u8::try_from(members.saturating_mul(task.replicate_groups)).unwrap_or(u8::MAX)
+    noises_of(task, task.reports_max())
+}
+
+/// The same in a batch of so many reports. Their number matters only if each is released by itself.
+#[must_use]
+pub fn noises_of(task: &Task, reports: u64) -> u8 {
+    u8::try_from(task.committee.len().saturating_mul(task.groups(reports))).unwrap_or(u8::MAX)
 }
 
 /// The committee timeout to sign into a task. Unless one is stated, a window of over an hour gets half of its length, up to
@@ -146,7 +164,7 @@ pub fn patience_ms(stated_seconds: u64, window_seconds: u64) -> u64 {
 /// How many reports a release needs, in words.
 pub(crate) fn reports_needed_words(task: &Task) -> String {
     let needed = task.reports_needed();
-    if task.has_groups() {
+    if task.replicate_groups > 1 {
         let (groups, each) = (task.replicate_groups, task.min_batch);
         format!("{needed} reports ({groups} groups of at least {each})")
     } else {
@@ -192,7 +210,7 @@ pub fn sensitivity_squared(task: &Task, schema: &Schema) -> u64 {
     if task.covers_exchange() || is_capped {
         schema.l2_exchange_squared()
     } else {
-        schema.l2_sensitivity_squared()
+        schema.l2_report_squared()
     }
 }
 
@@ -215,10 +233,18 @@ fn sensitivities(task: &Task) -> Result<(u64, u64), ParamsError> {
         return Ok([shape.l2_sensitivity_squared(); 2].into());
     }
     let schema = Schema::new(&schema_params(task))?;
-    let (groups, most) = (task.replicate_groups, schema::ENTRIES_MAX);
-    let entries = schema.len();
-    if entries.saturating_mul(usize::try_from(groups).unwrap_or(usize::MAX)) > most {
-        return Err(ParamsError::Groups { groups, entries });
+    let (groups, entries) = (task.groups(task.reports_max()), schema.len());
+    if entries.saturating_mul(groups) > schema::ENTRIES_MAX {
+        return Err(match task.is_per_site() {
+            true => ParamsError::Sites {
+                sites: groups,
+                entries,
+            },
+            false => ParamsError::Groups {
+                groups: task.replicate_groups,
+                entries,
+            },
+        });
     }
     let stated = sensitivity_squared(task, &schema);
     let changed = match task.recurrence {
@@ -267,7 +293,7 @@ pub fn sampled_cost(task: &Task) -> Result<Rho, ParamsError> {
     let replaced = match task.round() {
         // Two clipped gradients differ by at most twice the clip norm.
         Some(_) => task.privacy.l2_squared.saturating_mul(4),
-        None => Schema::new(&schema_params(task))?.l2_exchange_squared(),
+        None => Schema::new(&schema_params(task))?.l2_sample_squared(),
     };
     Ok(Rho::of_gaussian(replaced, task.privacy.sigma_squared)?)
 }

@@ -353,8 +353,8 @@ fn noisy_share(
     }
     let (added, sums) = added(ctx, batch)?;
     let shape = params::shape(task);
-    let groups = usize::try_from(task.replicate_groups).unwrap_or(1);
     let reports = concluded.accepted.len();
+    let groups = task.groups(reports as u64);
     if let Some(group) = groups::group_at(added, reports, groups) {
         let positions = groups::range(group, reports, groups);
         let ordered = concluded.ordered(member::group_seed(&ctx.view, batch)?.as_ref());

@@ -92,7 +92,7 @@ pub(crate) fn verified(
     let holds = inclusion.count == transcript.count
         && path.len() <= 64
         && merkle::verify(report, index, count, &path, &transcript.report_root);
-    let groups = usize::try_from(task.replicate_groups).ok()?;
+    let groups = task.groups(transcript.count);
     let group = groups::group_at(index, count, groups).filter(|_| task.has_groups());
     holds.then(|| Included {
         index: inclusion.index,

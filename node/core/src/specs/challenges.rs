@@ -39,6 +39,7 @@ mod persons;
 mod plan;
 pub mod ranking;
 mod scoring;
+mod sites;
 mod structure;
 pub mod submissions;
 mod window;
@@ -144,6 +145,7 @@ impl SpecError {
                 "models"
             }
             Self::Measures(TaskError::Needs { what, .. }) if ScoreKind::parse(what).is_some() => "metric",
+            Self::Schema(SchemaError::NoPositives) => "positives_max",
             Self::Schema(_) | Self::Measures(_) | Self::Store(_) => "statistics",
             Self::Invalid { key, .. } => key,
             Self::Positive(_) => "positive",
@@ -188,7 +190,7 @@ impl Draft<'_> {
     fn sensitivity_squared(&self, schema: &Schema) -> u64 {
         match self.feedback {
             Some(_) => schema.l2_exchange_squared(),
-            None => schema.l2_sensitivity_squared(),
+            None => schema.l2_report_squared(),
         }
     }
 

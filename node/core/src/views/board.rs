@@ -13,7 +13,7 @@ use fieldmark_protocol::task::{Eligibility, ExternalModel, Task};
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{PublicKey, RecordId};
 
-use crate::aggregation::params::{noises, schema_params};
+use crate::aggregation::params::{noises, noises_of, schema_params};
 use crate::aggregation::reveal;
 use crate::registry::lifecycle::phase_name;
 use crate::specs::challenges::{per_person, ranking};
@@ -28,6 +28,7 @@ mod origin;
 mod provenance;
 mod ranked;
 mod seats;
+mod sites;
 mod strengths;
 mod trend;
 mod verify;
@@ -42,6 +43,7 @@ pub use fieldmark_api::boards::{
 pub(crate) use metrics::context;
 pub use origin::scoring;
 pub use provenance::provenance;
+pub(crate) use sites::{class_shares, doubts};
 pub(crate) use trend::contributor_change;
 pub use trend::{TrendCache, trend};
 pub use verify::{Requirements, VerifyError, proof, verify};
@@ -205,7 +207,10 @@ pub fn weighted(
         eligibility: task.eligibility.name().to_owned(),
         contributors: inputs.batch.transcript().map_or(0, |t| t.count),
         min_batch: task.min_batch,
-        replicate_groups: groups::of_batch(&inputs),
+        replicate_groups: groups::of_batch(&inputs).filter(|_| !task.is_per_site()),
+        per_site: task.is_per_site(),
+        sites: None,
+        class_shares: Vec::new(),
         records: table
             .as_ref()
             .map(|t| estimate(t.records.value, t.records.interval)),
@@ -240,16 +245,33 @@ pub fn weighted(
     board.differences = differences::of_window(&task.statistics, table.as_ref(), &board.models);
     if let Some(release) = sum {
         in_use::complete(&mut board, task, &release);
-        ranked::complete(&mut board, &inputs, &release.weighted(&weights));
+        let release = release.weighted(&weights);
+        ranked::complete(&mut board, &inputs, &release);
+        sites::complete(&mut board, &inputs, &release);
     }
     Ok(board)
 }
 
 /// The sum of a released batch with its noise; `None` before the release, or if it does not fit the task.
 pub(crate) fn noisy_sum(task: &Task, batch: &BatchView) -> Option<interval::Release> {
-    let sum = reveal::sum(task, batch).filter(|_| batch.phase == Phase::Released)?;
-    let schema = Schema::new(&schema_params(task)).ok()?;
-    interval::Release::new(&schema, &sum, task.privacy.sigma_squared, noises(task)).ok()
+    let sums = reveal::group_sums(task, batch).filter(|_| batch.phase == Phase::Released)?;
+    release(task, &Schema::new(&schema_params(task)).ok()?, &sums).ok()
+}
+
+/// The release with these sums of its groups. If those are sites, its scores are means within them.
+fn release(
+    task: &Task,
+    schema: &Schema,
+    sums: &[Vec<i128>],
+) -> Result<interval::Release, interval::ReleaseError> {
+    let sigma_squared = task.privacy.sigma_squared;
+    match task.is_per_site() {
+        true => {
+            let variance = u128::from(sigma_squared) * u128::from(noises_of(task, 1));
+            interval::Release::of_sites(schema, sums, variance)
+        }
+        false => interval::Release::new(schema, &reveal::total(sums), sigma_squared, noises(task)),
+    }
 }
 
 /// The table of the sum of all groups, and what every model would be without one of them.
@@ -274,7 +296,7 @@ fn scored(
         aggregators: noises(task),
         contributors: inputs.batch.transcript().map_or(0, |t| t.count),
     };
-    let table = scores::weighted_board(&input, weights)?;
+    let table = scores::tabulate(&release(task, schema, &sums)?.weighted(weights), &input);
     let without = groups::without(task, &input, sums, weights, &table)?;
     Ok((table, without))
 }
@@ -360,6 +382,10 @@ fn rows(
     }
     let metric = ranking::describe(&task.statistics.extra);
     rows.sort_by_key(|row| std::cmp::Reverse(row.field.score.map(|score| score.merit(metric.as_ref()))));
+    if task.is_per_site() {
+        // Sites have other weights in a difference than in a score, and the differences decide.
+        rows.sort_by_key(|row| row.rank[0]);
+    }
     rows
 }
 

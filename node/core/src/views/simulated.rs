@@ -150,7 +150,7 @@ impl SimulatedSeries {
     /// Creates the next window, and publishes what came of it.
     fn add(&mut self, window: &SimulatedWindow) -> Result<(), SimulatedBoardError> {
         let number = self.task.window + 1;
-        let groups = usize::try_from(self.task.replicate_groups).unwrap_or(usize::MAX);
+        let groups = self.task.groups(window.contributors);
         let expected = self.entries.saturating_mul(groups);
         if window.aggregate.len() != expected {
             return Err(SimulatedBoardError::Length {

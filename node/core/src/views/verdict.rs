@@ -12,7 +12,6 @@ use fieldmark_api::boards::Estimate;
 use fieldmark_api::campaigns::{NamedRelease, Outcome, Verdict};
 use fieldmark_fl::interval::Release as Aggregate;
 use fieldmark_fl::rank;
-use fieldmark_fl::schema::Schema;
 use fieldmark_ledger::batch::{self as ledger_batch, BatchView};
 use fieldmark_ledger::campaigns::{self as ledger, CampaignView};
 use fieldmark_ledger::catalogue::{self, ReleaseView};
@@ -23,8 +22,7 @@ use fieldmark_protocol::task::Task;
 use fieldmark_protocol::trust::TrustPolicy;
 
 use crate::aggregation::course;
-use crate::aggregation::params::{noises, schema_params};
-use crate::{aggregation::reveal, views::board};
+use crate::views::board;
 
 /// The held-out comparison of a release with its parent. `None`, without any read, unless the release is a campaign's result.
 ///
@@ -160,10 +158,7 @@ fn of_comparison(
 
 /// The second model's field score minus the first's; `None` before the release, and if the leaderboard hides the scores.
 fn difference(task: &Task, batch: &BatchView) -> Option<Estimate> {
-    let sum = reveal::sum(task, batch)?;
-    let schema = Schema::new(&schema_params(task)).ok()?;
-    let aggregate = Aggregate::new(&schema, &sum, task.privacy.sigma_squared, noises(task)).ok();
-    let aggregate = aggregate.filter(Aggregate::shows_any)?;
+    let aggregate = board::noisy_sum(task, batch).filter(Aggregate::shows_any)?;
     let (value, interval) = board::between(&rank::rank(&aggregate).comparisons, 1, 0)?;
     Some(board::estimate(value, interval))
 }

@@ -208,6 +208,9 @@ pub(crate) fn board() -> Board {
         contributors: 12,
         min_batch: 5,
         replicate_groups: None,
+        per_site: false,
+        sites: None,
+        class_shares: Vec::new(),
         records: Some(Estimate {
             value: fixed(4312.0),
             lo: fixed(4255.0),

@@ -11,7 +11,7 @@ use crate::private_eval::conformance::Findings;
 fn extra(has_contract: bool) -> Extra {
     let class = |name| ContractClass {
         name,
-        description: String::new(),
+        ..ContractClass::default()
     };
     let contract = Contract {
         columns: vec![ContractColumn {

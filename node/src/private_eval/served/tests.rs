@@ -147,7 +147,7 @@ fn under_a_contract_class_indices_and_other_labels_count_as_unlabelled() {
     let classes = ["cat", "dog"].map(str::to_owned);
     let class = |name| ContractClass {
         name,
-        description: String::new(),
+        ..ContractClass::default()
     };
     let extra = Extra::default().with_contract(Some(Contract {
         classes: classes.clone().map(class).into(),

@@ -26,7 +26,7 @@ impl TableCampaign {
     pub(in crate::private_eval) fn new(target_range: Option<(f64, f64)>) -> Self {
         let class = |name: &&str| ContractClass {
             name: (*name).to_owned(),
-            description: String::new(),
+            ..ContractClass::default()
         };
         let contract = Contract {
             columns: vec![

@@ -75,7 +75,7 @@ pub fn group_sums(task: &Task, view: &BatchView) -> Option<Vec<Vec<i128>>> {
     let vdaf = params::shape(task).vdaf().ok()?;
     let inline = view.shares()?.into_iter().map(|held| held.value.share.inline());
     let inline: Vec<&[u8]> = inline.collect::<Option<_>>()?;
-    let groups = usize::try_from(task.replicate_groups).ok()?;
+    let groups = task.groups(view.transcript().map_or(0, |transcript| transcript.count));
     let bytes = vdaf.aggregate_share_bytes();
     if inline.iter().any(|share| share.len() != groups * bytes) {
         return None;

@@ -71,6 +71,7 @@ pub(super) fn difference(agreed: &Task, now: &Task) -> Option<&'static str> {
             now.replicate_groups != agreed.replicate_groups,
         ),
         ("records_max", now.statistics.records_max != old.records_max),
+        ("per_site", now.statistics.extra.per_site != old.extra.per_site),
         ("slices", now.statistics.slices != old.slices),
         ("statistics", now.statistics != *old),
         ("epsilon", privacy.epsilon_micro != promised.epsilon_micro),

@@ -54,6 +54,7 @@ impl Spec for ChallengeSpec {
         Draft(self).contract_sections().check(false, &mut checks);
         checks.list("models", &self.models, (1, RELEASES_MAX), "models");
         checks.committee(&self.committee);
+        checks.0.extend(Draft(self).site_mistakes());
         for (key, people, what) in [
             ("eligible", &self.eligible, "contributors"),
             ("endorsed_by", &self.endorsed_by, "endorsers"),

@@ -84,6 +84,8 @@ impl Draft<'_> {
             extra.collected.insert(Statistic::Failures);
         }
         super::feedback::collect(self, &mut extra);
+        extra.per_site = self.per_site;
+        extra.positives_max = self.positives_max.unwrap_or(0);
         self.pair(&mut extra)?;
         // Only now, so that requiring persons adds no statistic and no noise.
         extra.per_person = self.per_person;

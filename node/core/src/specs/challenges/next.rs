@@ -244,7 +244,7 @@ fn adapt(store: &dyn Read, before: &Task, task: &mut Task) -> Result<(), NextErr
     // The same ε and δ, with the noise that these models need.
     let schema = Schema::new(&schema_params(task))?;
     let promised = (task.privacy.epsilon(), task.privacy.delta());
-    task.privacy = promise(promised, schema.l2_sensitivity_squared(), 1)?;
+    task.privacy = promise(promised, schema.l2_report_squared(), 1)?;
     Ok(())
 }
 

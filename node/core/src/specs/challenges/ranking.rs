@@ -224,7 +224,7 @@ impl Draft<'_> {
         if follows || self.rule().admits != Admission::default() {
             params.models = params.models.max(MODELS_EXPECTED);
         }
-        fits(&params, self.replicate_groups)
+        fits(&params, self.groups_max())
     }
 
     /// Whether it has a ranking metric or a threshold.

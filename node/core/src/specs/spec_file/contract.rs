@@ -26,6 +26,7 @@ impl ContractSections<'_> {
         let class = |name: &String| {
             let section = self.classes.iter().find(|class| class.name == *name);
             ContractClass {
+                share_micro: None,
                 name: name.clone(),
                 description: section.map(|class| class.description.clone()).unwrap_or_default(),
             }

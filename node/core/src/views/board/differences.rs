@@ -78,11 +78,13 @@ pub(super) fn of_window(
 
 /// The pairs of the newest released window that were compared in several. Unlike scores, differences pool across bin edges.
 pub(super) fn over_windows(windows: &[(&Statistics, &WindowScores)]) -> Vec<PairDifference> {
-    let Some((newest, measured)) = windows.last() else {
+    // The same sites in another window are not a new sample of sites.
+    let Some((newest, measured)) = windows.last().filter(|(newest, _)| !newest.extra.per_site) else {
         return Vec::new();
     };
     let is_alike = |(own, scores): &&(&Statistics, &WindowScores)| {
-        (&own.slices, own.extra.metric()) == (&newest.slices, newest.extra.metric())
+        !own.extra.per_site
+            && (&own.slices, own.extra.metric()) == (&newest.slices, newest.extra.metric())
             && scores.ranked.map(Ranked::quantity) == measured.ranked.map(Ranked::quantity)
     };
     let alike = Vec::from_iter(

@@ -14,7 +14,7 @@ pub(super) fn of_batch(inputs: &BoardInputs) -> Option<Groups> {
     let task = &inputs.task.task;
     let transcript = inputs.batch.transcript();
     task.has_groups().then(|| Groups {
-        groups: task.replicate_groups,
+        groups: u32::try_from(task.groups(transcript.map_or(0, |transcript| transcript.count))).unwrap_or(1),
         reports: transcript.map_or_else(Vec::new, |transcript| sizes(task, transcript.count)),
         seed: transcript.and_then(|transcript| transcript.group_seed),
     })
@@ -23,7 +23,7 @@ pub(super) fn of_batch(inputs: &BoardInputs) -> Option<Groups> {
 /// Reports of each group of a batch.
 fn sizes(task: &Task, reports: u64) -> Vec<u64> {
     let count = usize::try_from(reports).unwrap_or(usize::MAX);
-    let groups = usize::try_from(task.replicate_groups).unwrap_or(1);
+    let groups = task.groups(reports);
     let size = |group| u64::try_from(groups::range(group, count, groups).len()).unwrap_or(u64::MAX);
     (0..groups).map(size).collect()
 }
@@ -37,7 +37,7 @@ pub(super) fn without(
     weights: &Weights,
     whole: &ScoreTable,
 ) -> Result<Vec<WithoutGroups>, BoardError> {
-    if !task.has_groups() {
+    if task.replicate_groups == 1 {
         return Ok(Vec::new());
     }
     let sizes = sizes(task, input.contributors);

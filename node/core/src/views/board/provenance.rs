@@ -45,6 +45,12 @@ const FORMULAS: [(&str, &str); 7] = [
     ),
 ];
 
+/// The formula of scores and ranks in a task with results for each site.
+const SITE_FORMULA: (&str, &str) = (
+    "site-mean",
+    "the random-effects mean of docs/explanation/sites.md over the values of the groups, each of which is one site",
+);
+
 /// The provenance of a challenge's board.
 ///
 /// # Errors
@@ -58,11 +64,12 @@ pub fn provenance(
     let task = &inputs.task.task;
     let schema = Schema::new(&schema_params(task))?;
     let aggregators = task.committee.len();
+    let reports = inputs.batch.transcript().map_or(0, |transcript| transcript.count);
     let noise = Noise {
         sigma_squared: task.privacy.sigma_squared,
         aggregators,
-        groups: task.replicate_groups,
-        variance: u128::from(task.privacy.sigma_squared) * u128::from(params::noises(task)),
+        groups: u32::try_from(task.groups(reports)).unwrap_or(1),
+        variance: u128::from(task.privacy.sigma_squared) * u128::from(params::noises_of(task, reports)),
     };
     let maker = Maker {
         inputs: &inputs,
@@ -85,8 +92,10 @@ pub fn provenance(
         noise,
         groups,
         formulas: FORMULAS
+            .into_iter()
+            .chain(task.is_per_site().then_some(SITE_FORMULA))
             .map(|(name, formula)| (name.to_owned(), formula.to_owned()))
-            .into(),
+            .collect(),
         entries: entries(&schema),
         cells,
     })
@@ -159,7 +168,7 @@ impl Maker<'_> {
                 _ => false,
             };
             cells.push(self.cell(Some(release), "rank".to_owned(), "rank-set", compared));
-            if self.inputs.task.task.has_groups() {
+            if self.inputs.task.task.replicate_groups > 1 {
                 let column = "without_a_group".to_owned();
                 let mut cell = self.cell(Some(release), column, "without-a-group", compared);
                 // One group's noise is not in it.
@@ -228,6 +237,9 @@ impl Maker<'_> {
     ) -> CellOf {
         let all = self.schema.entries().iter().enumerate();
         let used = all.filter(|(_, entry)| entry.kind == EntryKind::Records || takes(entry.kind));
+        let is_score = ["field", "rank"].contains(&column.as_str()) || column.starts_with("slice:");
+        let is_site_mean = is_score && self.inputs.task.task.is_per_site();
+        let formula = if is_site_mean { SITE_FORMULA.0 } else { formula };
         CellOf {
             release: release.copied(),
             model: release.map(|id| model_name(self.inputs, id)),

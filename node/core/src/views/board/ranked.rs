@@ -72,14 +72,20 @@ pub(super) fn complete(board: &mut Board, inputs: &BoardInputs, release: &Releas
     board.majority_share = majority_share(release, IMBALANCED_MAJORITY).map(Fixed::from_f64);
     let mut notices = Vec::from_iter(board.imbalance().filter(|_| !board.is_misleading()));
     if let Some(ranked) = Reader::of(release) {
-        let comparisons = match ranked.is_paired() {
-            true => "The effect of a dishonest contributor on this metric is not bounded.",
-            false => {
-                "Comparisons and rank sets are conservative: this metric has no paired statistics, so they assume the worst \
-                 correlation between models. The effect of a dishonest contributor on it is not bounded."
+        let conservative = "Comparisons and rank sets are conservative: this metric has no paired statistics, so they assume the \
+                            worst correlation between models.";
+        let is_unbounded = board.influence.is_none() && !board.per_site;
+        let comparisons = match (ranked.is_paired(), is_unbounded) {
+            (true, false) => None,
+            (true, true) => {
+                Some("The effect of a dishonest contributor on this metric is not bounded.".to_owned())
             }
+            (false, false) => Some(conservative.to_owned()),
+            (false, true) => Some(format!(
+                "{conservative} The effect of a dishonest contributor on it is not bounded."
+            )),
         };
-        notices.push(comparisons.to_owned());
+        notices.extend(comparisons);
         let errors =
             (0..release.schema().params().models).filter_map(|model| ranked.binning_error(model, None));
         notices.extend(errors.max().map(fixed).map(|error| match ranked.is_paired() {

@@ -94,6 +94,11 @@ impl TrendCache {
         let models = statistics.models().iter().map(RecordId::to_string).collect();
         let empty = Series::new(models, statistics.slices.clone(), schema_params(task))?;
         let series = self.layouts.entry(layout).or_insert(empty);
+        if task.is_per_site() {
+            let release = super::noisy_sum(task, batch);
+            self.folded += u64::from(release.is_some_and(|release| series.insert_sites(*id, &release)));
+            return Ok(());
+        }
         let folded = series.insert(
             *id,
             &SeriesWindow {

@@ -50,7 +50,7 @@ fn example(names: &[impl AsRef<str>], classes: usize) -> (Layout, Model) {
     }
     contract.classes.extend((0..classes).map(|class| ContractClass {
         name: format!("c{class}"),
-        description: String::new(),
+        ..ContractClass::default()
     }));
     let layout = Layout::new(&contract, (classes == 0).then_some((-2.1, 0.1))).unwrap();
     let mut model = Model::constant(&layout);

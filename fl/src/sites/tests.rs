@@ -1,0 +1,1 @@
+//! The analysis against its references.
