@@ -36,6 +36,8 @@ pub use structured::*;
 pub use tally::{Comparison, Tally};
 
 pub(crate) use contrasts::{Contrasts, Placement, product_weight, quantised};
+#[cfg(test)]
+pub(crate) use influence::tests::Bounded;
 pub(crate) use layout::Layout;
 
 /// What models predict.

@@ -142,3 +142,6 @@ fn dot(one: &[f64], other: &[f64]) -> f64 {
 fn mean(values: &[f64]) -> f64 {
     values.iter().sum::<f64>() / values.len() as f64
 }
+
+#[cfg(test)]
+pub(crate) mod tests;

@@ -9,6 +9,7 @@ use rand_chacha::ChaCha20Rng;
 use rand_core::SeedableRng;
 
 mod gradient;
+mod totals;
 
 const CTX: &[u8] = b"fieldmark test task";
 const KEY: [u8; 32] = [42; 32];

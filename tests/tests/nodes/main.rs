@@ -43,6 +43,7 @@ mod search;
 mod server;
 mod shards;
 mod site;
+mod sites;
 mod sources;
 mod tables;
 mod texts;
