@@ -376,6 +376,12 @@ pub(crate) struct Evaluate {
     /// Evaluate on N evenly spaced records, for a quick test
     #[arg(long, value_name = "N", value_parser = text::record_count)]
     pub(crate) limit: Option<u32>,
+    /// Column that names each record's site, such as a hospital: compare models within sites
+    ///
+    /// Adds forest plots, and ranks models by their mean within sites. The column is not a feature unless a model names it. At most
+    /// 50 sites.
+    #[arg(long, value_name = "COLUMN", hide_short_help = true)]
+    pub(crate) site: Option<String>,
     #[command(flatten)]
     pub(crate) metrics: metrics::MetricArgs,
     #[command(flatten)]

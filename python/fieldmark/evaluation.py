@@ -4,7 +4,7 @@ import json
 from collections.abc import Iterable
 from io import BytesIO
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from fieldmark.program import FieldmarkError
 from fieldmark.table import Row, Table
@@ -17,11 +17,22 @@ _NUMBERS = {"score": "float64", "latency": "float64", "repetition": "Int64"}
 
 
 class Evaluation(Table):
-    """A table with one row per model. `predictions` has one row per record and model, if they were requested."""
+    """A table with one row per model. `predictions` has one row per record and model, if they were requested.
 
-    def __init__(self, rows: Iterable[Row], predictions: Path | None = None) -> None:
+    With `site=`, `sites` is the analysis within sites, as in the command's JSON: `sites["winner"]` is the model that is
+    significantly better than every other, if there is one. It is None without a site column, and for a single site.
+    """
+
+    def __init__(
+        self,
+        rows: Iterable[Row],
+        predictions: Path | None = None,
+        sites: dict[str, Any] | None = None,
+        site_metric: str | None = None,
+    ) -> None:
         """Creates the table and reads the file `predictions`, which may be deleted afterwards."""
-        super().__init__(rows)
+        super().__init__(rows if sites is None else _within_sites(rows, sites, site_metric))
+        self.sites = sites
         self._file = None if predictions is None else (predictions.suffix.lower(), predictions.read_bytes())
         self._predictions: pandas.DataFrame | None = None
 
@@ -37,6 +48,27 @@ class Evaluation(Table):
         if self._predictions is None:
             self._predictions = _frame(*self._file)
         return self._predictions
+
+
+def _within_sites(rows: Iterable[Row], sites: dict[str, Any], metric: str | None) -> list[Row]:
+    """Returns the rows with each model's mean within sites and its value at each site, best model first."""
+    scores = {score["model"]: score for score in sites["scores"]}
+
+    def extended(row: Row) -> Row:
+        score = scores[row["model"]]
+        mean = score["mean"] or {}
+        values = zip(sites["sites"], score["sites"], strict=True)
+        return {
+            "model": row["model"],
+            "within_sites": mean.get("value"),
+            "within_lo": mean.get("lo"),
+            "within_hi": mean.get("hi"),
+            "within_metric": metric,
+            **row,
+            **{f"site:{site['name']}": value["value"] if value else None for site, value in values},
+        }
+
+    return sorted(map(extended, rows), key=lambda row: list(scores).index(row["model"]))
 
 
 def _frame(suffix: str, content: bytes) -> "pandas.DataFrame":

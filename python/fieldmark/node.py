@@ -291,6 +291,7 @@ class Node:
         types: str | Iterable[str] = (),
         normaliser: str | None = None,
         language: str | None = None,
+        site: str | None = None,
         isolation: Isolation | None = None,
     ) -> Evaluation:
         """Evaluates models on private data, without spending privacy budget.
@@ -307,6 +308,9 @@ class Node:
         `metric` ranks the models, such as "auroc" or "f1". `positive` is the positive class, and `threshold` the probability
         from which it is predicted. `label_map` maps your labels to classes, as in `{1: "fraud", 0: "legit"}`, and `columns`
         maps your column names to those of the models.
+
+        `site` is the column that names each record's site, such as a hospital. The rows are then ordered by `within_sites`, the
+        mean within sites, and the other scores are pooled. The result's `sites` has the whole analysis.
 
         In retrieval, `query_prompt` and `document_prompt` replace the prompts of embedding models, and a reranker gets
         `candidates` passages of a corpus. `types` selects the entities or objects that are scored; `normaliser` and `language`
@@ -379,6 +383,7 @@ class Node:
             *_option("api-key-env", key_from),
             *_option("repeat", None if repeat == 1 else repeat),
             *_option("limit", limit),
+            *_option("site", site),
             *_option("metric", metric),
             *_option("positive", positive),
             *_option("threshold", threshold),
@@ -390,7 +395,8 @@ class Node:
             written = folder / "predictions.jsonl" if predictions is True else Path(predictions) if predictions else None
             files = [*_option("dataset", dataset), *(f"--scores={file}" for file in saved), *_option("predictions", written)]
             result = self._ask_about(models, "evaluate", *files, *reading)
-            return Evaluation((_scores(model, result.get("scoring", {})) for model in result["models"]), written)
+            rows = [_scores(model, result.get("scoring", {})) for model in result["models"]]
+            return Evaluation(rows, written, result.get("sites"), result.get("site_metric"))
 
     def publish(
         self,

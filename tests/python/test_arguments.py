@@ -44,6 +44,19 @@ class Arguments(unittest.TestCase):
         fieldmark.evaluate("a.csv", "m", positive=0, threshold=0.2, label_map={1: "<=50K"}, columns={"a,b": "c"})
         self.assertEqual(self.words[2:-2], ["--positive=0", "--threshold=0.2", r"--label-map=1=<\=50K", r"--column=a\,b=c"])
 
+    def test_with_sites_the_best_model_within_them_comes_first(self) -> None:
+        self.assertIsNone(fieldmark.evaluate("a.csv", "m", site="hospital").sites)
+        self.assertEqual(self.words[2:-2], ["--site=hospital"])
+        means = {"b": {"value": 0.7, "lo": 0.6, "hi": 0.8}, "a": {"value": 0.5, "lo": 0.4, "hi": 0.6}}
+        scores = [{"model": name, "mean": mean, "sites": [mean, None]} for name, mean in means.items()]
+        sites = {"sites": [{"name": "north"}, {"name": "south"}], "scores": scores, "winner": "b"}
+        models = [{"name": name, "score": 1.0, "slices": {}} for name in "ab"]
+        with patch("fieldmark.node.ask", return_value={"models": models, "sites": sites, "site_metric": "auroc"}):
+            found = fieldmark.evaluate("a.csv", ["a", "b"], site="hospital")
+        shown = [[row[name] for name in ("model", "within_sites", "site:north", "site:south")] for row in found]
+        self.assertEqual(shown, [["b", 0.7, 0.7, None], ["a", 0.5, 0.5, None]])
+        self.assertEqual(found.sites, sites)
+
     def test_predictions_keep_their_strings_and_have_every_column(self) -> None:
         folder = Path(self.enterContext(TemporaryDirectory()))
         for where in (True, folder / "kept.jsonl", str(folder / "kept.csv")):

@@ -8,6 +8,7 @@ mod traffic;
 
 use std::path::Path;
 
+use fieldmark_node::services::traffic::dataset::PREFIX;
 use fieldmark_pipeline::{Host, Outcome, Prompting, Request};
 
 use self::traffic::Traffic;
@@ -68,7 +69,10 @@ pub(crate) fn evaluate(global: &Global, args: &Evaluate, out: &Output) -> anyhow
     if request.models.is_empty() && request.scores.is_none() {
         return Ok(());
     }
-    let needs_records = request.limit.is_some() || request.predictions.is_some() || request.wants_samples;
+    let needs_records = request.limit.is_some()
+        || request.predictions.is_some()
+        || request.wants_samples
+        || request.site.is_some();
     let of_node = (is_packaged && !needs_records && traffic.is_none() && piped.is_none())
         .then(|| node::asked(global, &*host, args, out))
         .transpose()?;
@@ -96,6 +100,11 @@ pub(crate) fn evaluate(global: &Global, args: &Evaluate, out: &Output) -> anyhow
 }
 
 fn request(args: &Evaluate) -> Result<Request, Failure> {
+    if args.site.is_some() && args.data().starts_with(PREFIX) {
+        return Err(Failure::usage(
+            "--site does not apply to recorded traffic; remove it, or evaluate on a table with a site column",
+        ));
+    }
     let (options, reading) = (&args.language, reading::options(&args.reading)?);
     let imported = fieldmark_imports::Options {
         metric: args.metrics.options().metric,
@@ -111,6 +120,7 @@ fn request(args: &Evaluate) -> Result<Request, Failure> {
         is_free_text: false,
         replays_chats: false,
         metrics: args.caps.added_to(args.metrics.options()),
+        site: args.site.clone(),
         kinds: args.kinds.options(),
         wants_worst: options.html.is_some(),
         limit: args.limit,

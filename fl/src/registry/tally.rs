@@ -20,6 +20,8 @@ use crate::paired::{
 };
 use libm::sqrt;
 
+mod effects;
+
 /// Fewest and most groups. With 1,024, a standard error is accurate to 2%.
 const GROUPS: (usize, usize) = (64, 1024);
 /// Models with many classes get fewer groups, to stay near this many sums.

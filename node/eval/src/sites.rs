@@ -7,6 +7,10 @@ use fieldmark_fl::rank::simultaneous_deviations;
 use fieldmark_fl::sites::{Effect, Quantity, Site, Sites};
 use fieldmark_results::sites::{AcrossSites, SiteAnalysis, SiteEstimate, SiteRow, SiteValue};
 
+mod local;
+
+pub use local::SiteTallies;
+
 /// The whole analysis, given the names of the sites and of the models in their order in `sites`.
 #[must_use]
 pub fn analysis(sites: &Sites, site_names: &[String], models: &[String]) -> SiteAnalysis {

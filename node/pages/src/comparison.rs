@@ -34,10 +34,19 @@ pub fn comparison(found: &Evaluated, samples: &Samples) -> String {
         (verdicts::section(found, &models, &metric))
         (facts(found))
         (notes(&found.notes))
-        @if !metrics::is_unranked(found) || found.scoring.is_none() { (leaderboard::ranked(&models, &metric)) }
+        @if let Some((analysis, within)) = metrics::within_sites(found) {
+            (crate::forest::section(analysis, &metrics::title(within)))
+            section aria-labelledby="pooled" {
+                h2 #pooled { "Pooled over all sites" }
+                p.note { "Everything below is pooled. " (metrics::POOLED_NOTE) }
+            }
+        } @else if !metrics::is_unranked(found) || found.scoring.is_none() { (leaderboard::ranked(&models, &metric)) }
         (persons(found, &models, &metric))
         @if let Some(scoring) = found.scoring.as_ref().filter(|scoring| !scoring.metrics.is_empty()) {
-            section aria-labelledby="metrics" { h2 #metrics { "Metrics" } (metrics::section(scoring, &columns)) }
+            section aria-labelledby="metrics" {
+                h2 #metrics { @if found.sites.is_some() { "Pooled metrics" } @else { "Metrics" } }
+                (metrics::section(scoring, &columns))
+            }
         }
         (classes::slices(&models, &metric))
         (classes::section(found, &models))

@@ -10,6 +10,10 @@ use maud::{Markup, html};
 
 use crate::text;
 
+mod sites;
+
+pub use sites::{POOLED_NOTE, within_sites};
+
 /// What replaces the verdict if [`is_unranked`].
 const UNRANKED: &str =
     "The labels are imbalanced, so accuracy alone names no winner; choose a ranking metric with --metric.";
@@ -46,12 +50,14 @@ pub fn headline(found: &Evaluated, title: &str) -> MetricInfo {
     })
 }
 
-/// The models, best first; in the given order if [`is_unranked`].
+/// The models, best first, which is within sites if there are any; in the given order if [`is_unranked`].
 #[must_use]
 pub fn ranked(found: &Evaluated) -> Vec<&LocalScores> {
     let (mut models, metric) = (Vec::from_iter(&found.models), headline(found, ""));
     let merit = |model: &LocalScores| merit(&metric, model.overall.as_ref().map(|overall| overall.value));
-    if !is_unranked(found) {
+    if let Some(sites) = &found.sites {
+        models.sort_by_key(|model| sites.scores.iter().position(|score| score.model == model.name));
+    } else if !is_unranked(found) {
         models.sort_by(|a, b| a.ranks.cmp(&b.ranks).then(merit(b).total_cmp(&merit(a))));
     }
     models
@@ -138,9 +144,12 @@ pub fn settings(scoring: &MetricSummary) -> Vec<(&'static str, String)> {
         .collect()
 }
 
-/// The comparisons by the requested metric, or by those that replace accuracy. `None` if the default verdict applies.
+/// The comparisons within sites, by the requested metric, or by those that replace accuracy. `None` if the default verdict applies.
 #[must_use]
 pub fn verdicts(found: &Evaluated) -> Option<Vec<String>> {
+    if let Some(lines) = sites::verdicts(found) {
+        return Some(lines);
+    }
     if !is_unranked(found) {
         return Some(comparisons(found, found.scoring.as_ref()?.ranking()?));
     }

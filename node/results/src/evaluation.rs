@@ -7,6 +7,7 @@ use fieldmark_protocol::RecordId;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::sites::SiteAnalysis;
 use crate::{Breakdown, Curves, MetricSummary, MetricValue};
 
 /// Scores of models on the same private records.
@@ -45,6 +46,12 @@ pub struct Evaluated {
     /// Paired comparisons of all models on the same records.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub comparisons: Vec<Compared>,
+    /// Results within sites, if a site column was named. `models` and `comparisons` remain pooled over all records.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sites: Option<SiteAnalysis>,
+    /// Name of the metric in `sites`: the requested one, by default `accuracy`, `mae` or that of a structured kind.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub site_metric: Option<String>,
     /// The best model's worst class, if per-record predictions are available.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub worst_class: Option<String>,

@@ -6,6 +6,7 @@ mod compress;
 mod evaluate;
 mod evaluate_kinds;
 mod evaluate_language_models;
+mod evaluate_sites;
 mod explain;
 mod export;
 mod exported_programs;

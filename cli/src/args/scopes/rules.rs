@@ -40,7 +40,7 @@ pub(super) const RULES: &[Rule] = &[
         "when models or --scores are evaluated, or a task is saved", |run| run.has("MODEL --scores --save-task")),
     rule("evaluate", &["--html --predictions --disagreements --metric --positive --threshold", "--error-max --rows-per-person --positives-per-person"],
         "when models or --scores are evaluated", |run| run.has("MODEL --scores")),
-    rule("evaluate", &[RUNNER, SERVER, "--python --judge --repeat --price --no-cache"],
+    rule("evaluate", &[RUNNER, SERVER, "--python --judge --repeat --price --no-cache --site"],
         "when models are run", |run| run.has("MODEL")),
     rule("evaluate", &[DATA, "--text --text-pair --slice --decimal --task --save-task"],
         "to a dataset, not to --scores", |run| !run.has("--scores")),

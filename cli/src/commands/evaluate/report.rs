@@ -31,6 +31,14 @@ pub(super) fn text(found: &Evaluated) -> String {
         let settings = metrics::settings(scoring).into_iter();
         parts.extend(settings.map(|(name, value)| format!("{name}: {}", text::plain(&value))));
     }
+    let mut lines = metrics::verdicts(found).unwrap_or_else(|| verdicts(found));
+    if let Some((analysis, within)) = metrics::within_sites(found) {
+        parts.push(String::new());
+        parts.extend(lines.drain(..).map(|line| text::plain(&line)));
+        let plots = crate::forest::text(analysis, &metrics::title(within));
+        parts.push(format!("\n{}", plots.trim_matches('\n')));
+        parts.push(format!("\nPooled over all sites. {}", metrics::POOLED_NOTE));
+    }
     parts.extend([String::new(), table(found, &metric)]);
     parts.extend(others.map(|table| format!("\n{table}")));
     for table in metrics::breakdown(found, TYPES_MAX) {
@@ -41,7 +49,6 @@ pub(super) fn text(found: &Evaluated) -> String {
             text::table(&header, &table.rows)
         ));
     }
-    let lines = metrics::verdicts(found).unwrap_or_else(|| verdicts(found));
     parts.extend(lines.iter().map(|line| text::plain(line)));
     parts.extend(asked::worst(found));
     parts.extend(metrics::persons_note(found));
@@ -92,13 +99,14 @@ fn slices(found: &Evaluated) -> Vec<&String> {
 }
 
 fn table(found: &Evaluated, metric: &MetricInfo) -> String {
-    let is_ranked = found.models.len() > 1 && !metrics::is_unranked(found);
+    let is_ranked = found.models.len() > 1 && !metrics::is_unranked(found) && found.sites.is_none();
     let (slices, answering) = (slices(found), asked::Columns::of(found));
     let has_balanced = found.task.is_none()
         && !answering.is_any()
         && metric.label != BALANCED
         && found.models.iter().any(|model| model.balanced.is_some());
-    let title = text::plain(&format!("{} [95% CI]", metrics::title(metric)));
+    let pooled = if found.sites.is_some() { "pooled " } else { "" };
+    let title = text::plain(&format!("{pooled}{} [95% CI]", metrics::title(metric)));
     let mut header = Vec::from_iter(is_ranked.then_some("rank"));
     header.extend(["model", title.as_str()]);
     header.extend(

@@ -18,6 +18,7 @@ use crate::models::Models;
 use crate::packaged::{Run, Sink, compare_in_detail};
 use crate::reading::Selection;
 use crate::samples::{SampleObserver, compared, targets};
+use crate::sites::SiteColumn;
 use crate::structured::{self, KindOptions, embeds};
 
 /// The directories of cached responses and of checkpoints, in the host's cache.
@@ -41,6 +42,8 @@ pub struct Request {
     pub replays_chats: bool,
     /// The ranking metric, the positive class and the threshold.
     pub metrics: MetricOptions,
+    /// The column that names each record's site. Only packaged models are compared within sites.
+    pub site: Option<String>,
     /// The options of structured kinds.
     pub kinds: KindOptions,
     /// Whether [`Samples::worst`] is wanted.
@@ -117,6 +120,10 @@ pub fn evaluate(host: &Context, request: &Request) -> anyhow::Result<Outcome> {
         let (prompted, packaged) = language::partition(&**host, request)?;
         if prompted.is_empty() {
             return only_packaged(host, request);
+        }
+        if request.site.is_some() {
+            let message = "--site does not apply to language models that are prompted; remove it, or define a --slice for each site";
+            return Err(CommandError::usage(message).into());
         }
         let data = Data::read(&**host, request)?;
         if request.metrics != MetricOptions::default() {
@@ -259,6 +266,11 @@ fn open(
             reading.target = TargetKind::Structured(kind);
         }
     }
+    if let Some(site) = &request.site
+        && host.dataset(request.data())?.is_none()
+    {
+        SiteColumn::reserve(site, request.data().as_ref(), &mut reading, &models.signatures());
+    }
     if let Some(served) = &request.preprocessed_for {
         models
             .signatures()
@@ -286,11 +298,14 @@ fn run(
     selection: Selection,
     sink: Option<Sink<'_>>,
 ) -> anyhow::Result<(Evaluated, Vec<WorstRecord>)> {
+    let find = |site: &str| SiteColumn::find(site, (request.data(), &file), &models.signatures());
+    let site = request.site.as_deref().map(find).transpose()?;
     let bar = host.records_bar(&format!("evaluating on {}", request.data()));
     bar.set_length(selection.count(usize::try_from(file.summary().records)?) as u64);
     let run = Run {
         secret: host.secret(),
         metrics: request.metrics.clone(),
+        site,
         selection,
         kinds: request.kinds.clone(),
         wants_worst: request.wants_worst,

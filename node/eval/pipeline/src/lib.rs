@@ -9,6 +9,7 @@
 //! | `runner`, `checkpoints`, `packaged` | models in sandboxed runners: predicting, resuming, scoring |
 //! | `observer`, `samples` | what the metrics of the registry read of running models, and of stored results |
 //! | `structured`, `corpus`, `details` | structured kinds: selecting one, embedding a corpus, metrics by type and the worst records |
+//! | `sites` | the site column, and the observations of each site |
 //! | `categories` | the categories that a model knows, and those in the data that it does not |
 //! | `guarded` | the same models for private reports in trusted mode |
 //! | `language` | language models behind servers: tasks, prompts, judges |
@@ -35,6 +36,7 @@ mod reading;
 mod runner;
 mod samples;
 mod served;
+mod sites;
 mod structured;
 pub mod unlabelled;
 
@@ -51,4 +53,5 @@ pub use reading::{Predicted, Reading, Selection};
 pub use runner::{Bins, Candidate, Fit, Inputs, Output};
 pub use samples::SampleObserver;
 pub use served::ServedPipeline;
+pub use sites::SiteColumn;
 pub use structured::{KindOptions, refuse_structured};

@@ -22,6 +22,7 @@ use crate::host::invalid;
 use crate::observer::Observer;
 use crate::reading::{Predicted, Reading, Selection};
 use crate::runner::{Candidate, Fit, Output};
+use crate::sites::{BySite, SiteColumn};
 use crate::structured::{self, KindOptions};
 
 /// A loaded model that is compared with others.
@@ -49,6 +50,8 @@ pub struct Run {
     pub secret: [u8; 32],
     /// The ranking metric, the positive class and the threshold.
     pub metrics: MetricOptions,
+    /// The column by which results are also computed for each site.
+    pub site: Option<SiteColumn>,
     /// The records.
     pub selection: Selection,
     /// The host's cache, and whether checkpoints and embeddings of earlier runs are used.
@@ -93,6 +96,7 @@ pub(crate) async fn compare_in_detail(
     let mut metrics = observer
         .as_ref()
         .map(|observer| Observing::new(observer, &candidates, &summary));
+    let mut sites = BySite::new(run.site.as_ref(), observer.as_ref(), &candidates, &summary)?;
     let is_numbered = is_numbered(&file);
     // For a file that is not registered, the caller has all notes of the reader.
     let unlabelled = file.unlabelled().filter(|_| !file.reading().by_row);
@@ -110,6 +114,7 @@ pub(crate) async fn compare_in_detail(
         advance(records(before + more) - records(before));
     };
     let take = |predicted: &Predicted| {
+        sites.as_mut().map(|sites| sites.add(predicted)).transpose()?;
         std::thread::scope(|threads| {
             if let Some(metrics) = &mut metrics {
                 threads.spawn(|| metrics.add(predicted));
@@ -143,6 +148,7 @@ pub(crate) async fn compare_in_detail(
     for (model, entrant) in found.models.iter_mut().zip(entrants) {
         model.release = entrant.release;
     }
+    sites.map(|sites| sites.finish(&mut found)).transpose()?;
     let worst = details.map(|details| details.finish(&mut found)).transpose()?;
     Ok((found, worst.unwrap_or_default()))
 }
@@ -240,7 +246,7 @@ impl<'s> Observing<'s> {
 }
 
 /// By slice, whether it is derived from another.
-fn generated(summary: &Summary) -> Vec<bool> {
+pub(crate) fn generated(summary: &Summary) -> Vec<bool> {
     Vec::from_iter(
         summary
             .slices

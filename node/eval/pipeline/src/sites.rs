@@ -1,0 +1,208 @@
+//! `evaluate --site`: finds the site column, and passes each record's observations to the tally of its site.
+
+use std::borrow::Cow;
+use std::path::Path;
+
+use fieldmark_eval::sites::SiteTallies;
+use fieldmark_node_data::{DatasetFile, ReadOptions, Source, Summary, alike, column_names, is_gap};
+use fieldmark_prediction::Signature;
+use fieldmark_results::{CommandError, Evaluated};
+
+use crate::host::invalid;
+use crate::observer::Observer;
+use crate::packaged::generated;
+use crate::reading::Predicted;
+use crate::runner::Candidate;
+
+/// Columns that an error lists.
+const LISTED_MAX: usize = 20;
+
+/// The column of a dataset that names each record's site.
+#[derive(Debug, Clone)]
+pub struct SiteColumn {
+    name: String,
+    place: Place,
+}
+
+/// Where a record has its site.
+#[derive(Debug, Clone, Copy)]
+enum Place {
+    Attribute,
+    Group,
+    /// At this index of its numbers.
+    Feature(usize),
+}
+
+impl SiteColumn {
+    /// Keeps a file's site column out of the features, so that only a model that names it gets it.
+    pub(crate) fn reserve(name: &str, path: &Path, reading: &mut ReadOptions, models: &[&Signature]) {
+        // If every model takes its columns by name, a feature does no harm, and its missing values are filled as usual.
+        let named = Signature::used_columns(models).numbers.unwrap_or_default();
+        let is_site = |column: &String| alike(column, name);
+        if reading.target.kind().is_none()
+            && !named.iter().any(is_site)
+            && column_names(path, reading).iter().any(is_site)
+        {
+            reading.attributes.push(name.to_owned());
+        }
+    }
+
+    /// Finds the column in an opened dataset.
+    pub(crate) fn find(
+        stated: &str,
+        (dataset, file): (&str, &DatasetFile),
+        models: &[&Signature],
+    ) -> Result<Self, CommandError> {
+        let (summary, wanted) = (file.summary(), stated.strip_prefix("attr.").unwrap_or(stated));
+        let attributes = file.profile().attributes.iter();
+        let mut columns = Vec::from_iter(attributes.map(|column| (column.name.as_str(), Place::Attribute)));
+        columns.extend((!summary.groups.is_empty()).then_some(("group", Place::Group)));
+        columns.extend(
+            summary
+                .columns
+                .iter()
+                .map(String::as_str)
+                .zip((0..).map(Place::Feature)),
+        );
+        let exact = columns.iter().find(|(name, _)| *name == wanted);
+        let Some(&(name, place)) = exact.or_else(|| columns.iter().find(|(name, _)| alike(name, wanted)))
+        else {
+            let listed = Vec::from_iter(columns.iter().take(LISTED_MAX).map(|(name, _)| *name));
+            let more = if columns.len() > LISTED_MAX { ", …" } else { "" };
+            let available = match listed.as_slice() {
+                [] => "the dataset has no other column".to_owned(),
+                names => format!("available: {}{more}", names.join(", ")),
+            };
+            return Err(invalid(format!(
+                "{dataset}: column '{stated}' given in --site was not found, or is the id, label, slice or text column ({available})"
+            )));
+        };
+        if let (Place::Feature(_), Some(model)) =
+            (place, models.iter().find(|model| takes_all_features(model)))
+        {
+            return Err(invalid(format!(
+                "{dataset}: column '{name}' given in --site is a feature of this dataset, and {} takes all features in their \
+                 order; add the dataset again with --attributes '{name}', or pass the path of its file",
+                model.title
+            )));
+        }
+        let name = name.to_owned();
+        Ok(Self { name, place })
+    }
+
+    /// A record's site. Corruptions change features, so those come from a slice of the file.
+    fn site<'s>(&self, source: &'s Source, file_slices: &[String]) -> Option<Cow<'s, str>> {
+        let site = match self.place {
+            Place::Attribute => Cow::Borrowed(source.attributes.get(&self.name)?.as_str()),
+            Place::Group => Cow::Borrowed(source.group.as_deref()?),
+            Place::Feature(at) => {
+                let view = file_slices
+                    .iter()
+                    .find_map(|slice| source.views.get(slice.as_str()))?;
+                Cow::Owned(view.numbers()?.get(at)?.to_string())
+            }
+        };
+        (!is_gap(&site)).then_some(site)
+    }
+}
+
+fn takes_all_features(model: &Signature) -> bool {
+    matches!(model.inputs.as_slice(), [input] if input.columns.is_empty() && input.datatype != "BYTES")
+}
+
+/// Feeds the tallies of the sites.
+pub(crate) struct BySite<'s> {
+    column: &'s SiteColumn,
+    observer: &'s Observer,
+    candidates: &'s [Candidate],
+    summary: &'s Summary,
+    tallies: SiteTallies,
+}
+
+impl<'s> BySite<'s> {
+    /// `None` without a site column.
+    pub(crate) fn new(
+        column: Option<&'s SiteColumn>,
+        observer: Option<&'s Observer>,
+        candidates: &'s [Candidate],
+        summary: &'s Summary,
+    ) -> Result<Option<Self>, CommandError> {
+        let Some(column) = column else {
+            return Ok(None);
+        };
+        let observer = observer.ok_or_else(|| {
+            CommandError::usage(
+                "--site needs models that all predict numbers or a limited set of classes; these records are scored \
+                 differently, so remove the option",
+            )
+        })?;
+        Ok(Some(Self {
+            tallies: SiteTallies::new(&observer.plan, &column.name)?,
+            column,
+            observer,
+            candidates,
+            summary,
+        }))
+    }
+
+    /// Adds the rows that are in the file, as the overall score does.
+    pub(crate) fn add(&mut self, predicted: &Predicted) -> Result<(), CommandError> {
+        let (generated, mut rows) = (generated(self.summary), Vec::new());
+        for (source, outputs) in predicted.records() {
+            rows.clear();
+            for (slice, _) in generated
+                .iter()
+                .enumerate()
+                .filter(|(_, is_generated)| !**is_generated)
+            {
+                for (model, candidate) in self.candidates.iter().enumerate() {
+                    if let Some(Some(output)) = outputs.get(model * generated.len() + slice) {
+                        rows.push(
+                            self.observer
+                                .observe((model, &candidate.fit), source, &output.prediction),
+                        );
+                    }
+                }
+            }
+            let site = self.column.site(source, &self.summary.file_slices);
+            self.tallies.add(site.as_deref(), source.person, &rows)?;
+        }
+        Ok(())
+    }
+
+    /// Adds the analysis to the pooled result.
+    pub(crate) fn finish(self, found: &mut Evaluated) -> Result<(), CommandError> {
+        self.tallies.apply(found)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_registered_dataset_has_its_sites_in_any_kind_of_column() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("wards.csv");
+        let table = "id,label,group,Home Town,ward,x\na,yes,f,Bern,7,0.5\nb,no,m,,12,0.1\nc,no,f,NA,7,0.2\n";
+        std::fs::write(&path, table).unwrap();
+        let file = fieldmark_node_data::open(&path).unwrap();
+        let snapshot = file.write_snapshot(&folder.path().join("snapshot")).unwrap();
+        let find = |name: &str| SiteColumn::find(name, ("wards", &snapshot), &[]);
+        let sources = Vec::from_iter(file.records().unwrap().map(Result::unwrap));
+        for (name, expected) in [("home_town", "Bern,,"), ("ward", "7,12,7"), ("group", "f,m,f")] {
+            let (column, slices) = (find(name).unwrap(), &snapshot.summary().file_slices);
+            let sites = sources
+                .iter()
+                .map(|source| column.site(source, slices).unwrap_or_default());
+            assert_eq!(Vec::from_iter(sites).join(","), expected);
+        }
+        for name in ["clinic", "label"] {
+            let message = find(name).unwrap_err().message;
+            assert!(
+                message.ends_with("(available: Home Town, group, ward, x)"),
+                "{message}"
+            );
+        }
+    }
+}
