@@ -24,6 +24,7 @@ use thiserror::Error;
 
 mod population;
 pub mod ranked;
+pub mod sites;
 mod tally;
 
 pub use population::{STRUCTURES, Structure};

@@ -18,6 +18,7 @@ mod moments;
 mod noise;
 mod population;
 mod similarity;
+mod sites;
 
 pub use answers::{Answers, Division, Pool};
 pub(crate) use draw::below;
@@ -25,6 +26,8 @@ pub use draw::{Attendance, Window, uniform};
 pub use expect::{Expected, NEEDED_CHANCE, PairChance, least, mean};
 pub use noise::{Noise, NoiseSampler};
 pub use similarity::{score_correlation, sorted_values};
+pub use sites::Flaw;
+pub(crate) use sites::normal;
 
 /// Rates are kept this far from 0 and 1.
 const RATE_MARGIN: f64 = 0.005;
@@ -50,6 +53,8 @@ pub struct Site {
     /// Whether it sends the report that does most harm: as many records as its proof lets pass, on which the last model is always
     /// right and all others are always wrong.
     pub dishonest: bool,
+    /// What is wrong with its records, if anything is.
+    pub flaw: Option<Flaw>,
 }
 
 impl Site {
@@ -65,6 +70,7 @@ impl Site {
             dropout: 0.0,
             late: 0.0,
             dishonest: false,
+            flaw: None,
         }
     }
 
@@ -95,6 +101,8 @@ pub struct Assumed {
     pub prevalence: f64,
     /// Whether bin edges are at the quantiles of the models' scores, rather than the default ones.
     pub has_quantile_edges: bool,
+    /// The standard deviation between sites of a true score, and of the difference of two, in the unit of `score`.
+    pub site_spread: f64,
 }
 
 impl Default for Assumed {
@@ -106,6 +114,7 @@ impl Default for Assumed {
             model_correlation: MODEL_CORRELATION,
             prevalence: 0.1,
             has_quantile_edges: false,
+            site_spread: 0.0,
         }
     }
 }
@@ -115,8 +124,12 @@ impl Default for Assumed {
 pub struct Rehearsed {
     /// What is measured.
     pub schema: Schema,
-    /// Noise of a window.
+    /// Noise of a window; with `per_site`, of each report.
     pub noise: Noise,
+    /// Whether each report is released by itself, so that scores are means within sites.
+    pub per_site: bool,
+    /// Each class's usual fraction of the records, where the task counts them. Empty: all classes are equally frequent.
+    pub class_shares: Vec<f64>,
     /// Who takes part.
     pub sites: Vec<Site>,
     /// What is assumed of scores.
@@ -136,6 +149,8 @@ impl Rehearsed {
         Self {
             schema,
             noise,
+            per_site: false,
+            class_shares: Vec::new(),
             sites,
             assumed: Assumed::default(),
             answers: None,
@@ -167,15 +182,15 @@ impl Rehearsed {
     /// The rates that a site reports, by model and slice.
     fn reported_rates(&self, site: &Site) -> Vec<Vec<f64>> {
         let (models, slices) = (self.schema.models(), self.schema.slices());
-        let rate = |model: usize, slice: usize| match site.dishonest {
-            true => f64::from(u8::from(model + 1 == models)),
-            false => self.rate(site, model, slice),
+        let row = |model| {
+            (0..slices)
+                .map(|slice| self.reported_rate(site, model, slice))
+                .collect()
         };
-        let row = |model| (0..slices).map(|slice| rate(model, slice)).collect();
         (0..models).map(row).collect()
     }
 
-    /// Records that a site's report counts.
+    /// Records that a site's report counts, before any positives are left out.
     #[must_use]
     pub fn counted(&self, site: &Site) -> u32 {
         if site.dishonest {

@@ -14,7 +14,7 @@ mod released;
 mod tests;
 
 pub use pooled::{Effect, Pooled};
-pub(crate) use released::score;
+pub(crate) use released::{effect, score};
 
 /// One site's estimates. One that it has too few records for is `None`.
 #[derive(Clone, Debug, Default, PartialEq)]

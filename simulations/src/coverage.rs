@@ -16,8 +16,10 @@ use crate::parallel;
 
 mod metrics;
 mod page;
+mod sites;
 
 pub use metrics::MetricCoverage;
+pub use sites::SiteCoverage;
 
 /// Challenges in one job: short enough that cores stay busy to the end.
 const BLOCK: u64 = 250;
@@ -96,6 +98,8 @@ pub struct Coverage {
     pub structures: Vec<CoverageRow>,
     /// One row per ranking metric and scenario.
     pub metrics: Vec<MetricCoverage>,
+    /// One row per setting of challenges with results for each site.
+    pub sites: Vec<SiteCoverage>,
     /// Whether every row passed.
     pub passed: bool,
 }
@@ -123,11 +127,21 @@ impl Coverage {
         })?;
         let per_part = usize::try_from(options.challenges.div_ceil(BLOCK)).unwrap_or(usize::MAX);
         let parts: Vec<Vec<Tally>> = tallies.chunks(per_part.max(1)).map(summed).collect();
-        Ok(Self::of(options.challenges, &parts, metrics::run(options)?))
+        Ok(Self::of(
+            options.challenges,
+            &parts,
+            metrics::run(options)?,
+            sites::run(options)?,
+        ))
     }
 
     /// From the tallies of each structure and number of records, in that order.
-    fn of(challenges: u64, parts: &[Vec<Tally>], metrics: Vec<MetricCoverage>) -> Self {
+    fn of(
+        challenges: u64,
+        parts: &[Vec<Tally>],
+        metrics: Vec<MetricCoverage>,
+        sites: Vec<SiteCoverage>,
+    ) -> Self {
         let (mut settings, mut structures) = (Vec::new(), Vec::new());
         for (at, records) in RECORDS.into_iter().enumerate() {
             for (which, protection) in protections().into_iter().enumerate() {
@@ -143,13 +157,15 @@ impl Coverage {
                 }
             }
         }
-        let passed =
-            settings.iter().chain(&structures).all(|row| row.passed) && metrics.iter().all(|row| row.passed);
+        let passed = settings.iter().chain(&structures).all(|row| row.passed)
+            && metrics.iter().all(|row| row.passed)
+            && sites.iter().all(|row| row.passed);
         Self {
             challenges,
             settings,
             structures,
             metrics,
+            sites,
             passed,
         }
     }

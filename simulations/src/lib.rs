@@ -57,13 +57,13 @@ mod world;
 
 use std::path::{Path, PathBuf};
 
-pub use coverage::{Coverage, CoverageOptions, CoverageRow, MetricCoverage, Range};
+pub use coverage::{Coverage, CoverageOptions, CoverageRow, MetricCoverage, Range, SiteCoverage};
 pub use error::SimulationError;
 pub use examples::{EXAMPLES, Example};
 pub use many::{FAILURES_MAX, Many, run_many};
 pub use rehearsal::{
-    ASSUMED, Counts, FieldCell, FieldError, FieldReport, FieldScenario, PairReport, Rehearsal,
-    RehearsalError, ShownReport, Study, StudyReport, WINDOWS_MAX, is_challenge_level,
+    ASSUMED, Counts, FieldCell, FieldError, FieldReport, FieldScenario, HeadlineReport, PairReport,
+    Rehearsal, RehearsalError, ShownReport, Study, StudyReport, WINDOWS_MAX, is_challenge_level,
 };
 pub use report::Report;
 pub use scenario::{Scenario, ScenarioError};

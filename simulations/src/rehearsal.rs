@@ -8,12 +8,12 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use fieldmark_fl::board::{BoardInput, ScoreTable, WindowScores, is_lower_better, tabulate};
-use fieldmark_fl::interval::{Micro, Release, ReleaseError, slice_score};
+use fieldmark_fl::interval::{Micro, Release, ReleaseError, field_score, slice_score};
 use fieldmark_fl::noise::NoiseError;
-use fieldmark_fl::rehearsal::{Answers, Assumed, Expected, NoiseSampler, Rehearsed, Window};
+use fieldmark_fl::rehearsal::{Answers, Assumed, Expected, NoiseSampler, Rehearsed, Window, mean};
 use fieldmark_fl::schema::MeasureError;
 use fieldmark_node_core::specs::challenges::{ChallengeSpec, Draft, PlanOptions, SiteSpec, SpecError};
-use fieldmark_node_core::views::simulated::SimulatedWindow;
+use fieldmark_node_core::views::simulated::{SimulatedBoardError, SimulatedWindow};
 use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
 use serde::{Deserialize, Serialize};
@@ -21,12 +21,14 @@ use serde::{Deserialize, Serialize};
 use crate::parallel;
 
 mod counts;
+mod headlines;
 mod page;
 mod population;
 mod report;
 
 pub use counts::Counts;
 use counts::{Rates, Shown};
+pub use headlines::HeadlineReport;
 pub use population::{FieldCell, FieldError, FieldReport, FieldScenario, is_challenge_level};
 pub use report::{PairReport, ShownReport, StudyReport};
 
@@ -53,6 +55,9 @@ pub enum RehearsalError {
     /// A sum cannot be read.
     #[error(transparent)]
     Release(#[from] ReleaseError),
+    /// A leaderboard cannot be made.
+    #[error(transparent)]
+    Board(#[from] SimulatedBoardError),
     /// Parts of different rehearsals.
     #[error(
         "the parts come from different simulations: the challenge, sites, options and fieldmark version must match"
@@ -102,6 +107,8 @@ struct Stage {
     noise: NoiseSampler,
     windows: u32,
     names: BoardInput,
+    /// The challenge, if its headlines are counted. That takes a whole leaderboard for each simulation.
+    headlined: Option<ChallengeSpec>,
 }
 
 impl Rehearsal {
@@ -201,7 +208,9 @@ impl Stage {
         let draft = Draft(&rehearsal.challenge);
         let rehearsed = draft.rehearsed(&rehearsal.sites, options)?;
         let slices = rehearsal.challenge.slice.iter().map(|slice| slice.name.clone());
+        let has_headlines = rehearsed.per_site || rehearsed.sites.iter().any(|site| !site.is_honest());
         Ok(Self {
+            headlined: (has_headlines && draft.mistakes().is_empty()).then(|| rehearsal.challenge.clone()),
             noise: rehearsed.noise.sampler()?,
             names: BoardInput {
                 models: rehearsal.challenge.models.clone(),
@@ -224,8 +233,9 @@ impl Stage {
 
     /// Plays all windows of a seed; returns those that were released.
     fn play(&self, seed: u64, counts: &mut Counts) -> Result<Vec<SimulatedWindow>, RehearsalError> {
-        let rehearsed = &self.rehearsed;
-        let pools = rehearsed.deal(&mut generator(seed, 0));
+        let mut shared = generator(seed, 0);
+        let pools = self.rehearsed.deal(&mut shared);
+        let rehearsed = self.rehearsed.with_spread(&mut shared);
         let (mut all, mut played) = (Sum::default(), Vec::new());
         let mut before: Option<WindowScores> = None;
         for window in 1..=self.windows {
@@ -241,48 +251,74 @@ impl Stage {
                 noise_variance: rehearsed.noise.variance(),
                 contributors,
             };
-            played.push(SimulatedWindow {
+            let released = SimulatedWindow {
                 aggregate: sum.window.noisy.clone(),
                 contributors,
-            });
-            let table = self.read(&sum, &mut counts.window)?;
+            };
+            let (table, merits) = self.read(&sum, &mut counts.window)?;
+            if let Some(spec) = self.headlined.as_ref().filter(|_| played.is_empty()) {
+                let sites = who.present.iter().filter_map(|at| rehearsed.sites.get(*at));
+                counts
+                    .headlines
+                    .add(spec, &released, &Vec::from_iter(sites), &merits)?;
+            }
+            played.push(released);
             let scores = WindowScores::from(table);
             if let Some(before) = before.replace(scores.clone()) {
                 counts.changed(&before, &scores);
             }
-            all.add(sum);
+            if !rehearsed.per_site {
+                all.add(sum);
+            }
         }
-        if !played.is_empty() {
+        if all.contributors > 0 {
             self.read(&all, &mut counts.together)?;
         }
         counts.seeds += 1;
         Ok(played)
     }
 
-    /// Reads a sum as a board does, and compares it with the truth.
-    fn read(&self, sum: &Sum, shown: &mut Shown) -> Result<ScoreTable, RehearsalError> {
+    /// Reads a sum as a board does, and compares it with the truth. Also returns the true field scores, of which the highest is best.
+    fn read(&self, sum: &Sum, shown: &mut Shown) -> Result<(ScoreTable, Vec<f64>), RehearsalError> {
         let schema = &self.rehearsed.schema;
-        let release = Release::with_noise(schema, &sum.window.noisy, sum.noise_variance)?;
-        let clear = Release::with_noise(schema, &sum.window.clear, 0)?;
+        let (release, rates) = if self.rehearsed.per_site {
+            let vectors = Vec::from_iter(sum.window.sites.iter().map(|site| site.noisy.clone()));
+            let release = Release::of_sites(schema, &vectors, sum.noise_variance)?;
+            let rates = self.rates_within_sites(&sum.window, &release)?;
+            (release, rates)
+        } else {
+            let release = Release::with_noise(schema, &sum.window.noisy, sum.noise_variance)?;
+            (release, self.rates(&sum.window)?)
+        };
         let names = BoardInput {
             contributors: sum.contributors,
             ..self.names.clone()
         };
         let table = tabulate(&release, &names);
+        shown.add(&table, &rates, is_lower_better(&release));
+        let sign = if is_lower_better(&release) { -1.0 } else { 1.0 };
+        let merits = rates.iter().map(|rates| sign * mean(rates.truth.iter().copied()));
+        Ok((table, merits.collect()))
+    }
+
+    /// Each model's rates on the pooled records of a window.
+    fn rates(&self, window: &Window) -> Result<Vec<Rates>, RehearsalError> {
+        let schema = &self.rehearsed.schema;
+        let clear = Release::with_noise(schema, &window.clear, 0)?;
         let rate = |model, slice| 0.5 + clear.cell(model, slice).value / clear.views(slice).value.max(1.0);
         let slices = 0..schema.params().slices;
-        let models = (0u16..).zip(&sum.window.truth);
+        let models = (0u16..).zip(&window.truth);
         let rates = models.map(|(model, right)| Rates {
             clear: slices.clone().map(|slice| rate(model, slice)).collect(),
             truth: right
                 .iter()
-                .zip(&sum.window.records)
+                .zip(&window.records)
                 .map(|(right, records)| right / records.max(1.0))
                 .collect(),
         });
         let mut rates: Vec<Rates> = rates.collect();
-        if table.ranked.is_some() {
-            let expected = Release::with_noise(schema, &sum.window.expected, 0)?;
+        if !window.expected.is_empty() {
+            let expected = Release::with_noise(schema, &window.expected, 0)?;
             for (model, rates) in (0..).zip(&mut rates) {
                 [rates.clear, rates.truth] = [&clear, &expected].map(|sums| {
                     let value = |slice| slice_score(sums, model, slice).value().map_or(0.0, Micro::to_f64);
@@ -290,8 +326,32 @@ impl Stage {
                 });
             }
         }
-        shown.add(&table, &rates, is_lower_better(&release));
-        Ok(table)
+        Ok(rates)
+    }
+
+    /// Their means over the honest sites that have a result.
+    fn rates_within_sites(&self, window: &Window, release: &Release) -> Result<Vec<Rates>, RehearsalError> {
+        let mut sites = Vec::new();
+        for (site, shown) in window.sites.iter().zip(release.sites()) {
+            if shown.shows_any() && field_score(shown, 0).value().is_some() {
+                sites.push((&site.records, self.rates(site)?));
+            }
+        }
+        let means = |model: usize, of: fn(&Rates) -> &[f64]| {
+            let on_slice = |slice: usize| {
+                // Only honest sites have true records.
+                let counted = sites
+                    .iter()
+                    .filter(|(records, _)| records.get(slice) > Some(&0.0));
+                mean(counted.filter_map(|(_, rates)| of(rates.get(model)?).get(slice).copied()))
+            };
+            Vec::from_iter((0..self.rehearsed.schema.slices()).map(on_slice))
+        };
+        let of_model = |model| Rates {
+            clear: means(model, |rates| &rates.clear),
+            truth: means(model, |rates| &rates.truth),
+        };
+        Ok((0..self.rehearsed.schema.models()).map(of_model).collect())
     }
 }
 

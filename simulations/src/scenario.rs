@@ -18,6 +18,8 @@ pub use draw::Draw;
 pub const NODES_MAX: u64 = 2_000;
 /// Longest virtual time of a run: one day.
 pub const DURATION_MS_MAX: u64 = 24 * 3_600 * 1_000;
+/// Most companies with results for each site. That leaves room for a sybil's further identities.
+const SITES_MAX: u64 = 40;
 /// Most partitions and most crashes of a scenario.
 pub const FAULTS_MAX: usize = 64;
 
@@ -191,6 +193,8 @@ pub struct ChallengePlan {
     pub min_batch: u64,
     /// Replicate groups: 1 to 16. Default 1, which is none.
     pub replicate_groups: u64,
+    /// Whether each report is released by itself. It needs at most 40 companies, and no replicate groups. Default false.
+    pub per_site: bool,
     /// How long reports are taken: 5 s to an hour. Default 16 s.
     pub window_ms: u64,
     /// Statistics for paired intervals. Default true.
@@ -217,6 +221,7 @@ impl Default for ChallengePlan {
             budget_epsilon: 4.0,
             min_batch: 4,
             replicate_groups: 1,
+            per_site: false,
             window_ms: 16_000,
             paired: true,
             calibration: true,
@@ -446,7 +451,12 @@ impl Scenario {
                 ("clock_steps", 0, most, plan.clock_steps),
             ]
         };
+        let sites = [
+            ("companies", 2, SITES_MAX, self.companies),
+            ("replicate_groups", 1, 1, self.challenge.replicate_groups),
+        ];
         shares
+            .chain(self.challenge.per_site.then_some(sites).into_iter().flatten())
             .chain(drawn)
             .chain(self.access.iter().map(customers))
             .chain(self.recovery.iter().flat_map(faults))

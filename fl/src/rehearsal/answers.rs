@@ -134,6 +134,14 @@ impl Answers {
         self.rows.get(record).map_or(&[], Vec::as_slice)
     }
 
+    /// Whether a record adds to any of these entries.
+    fn adds_to(&self, record: usize, entries: &[usize]) -> bool {
+        let row = self.row(record);
+        entries
+            .iter()
+            .any(|at| row.get(*at).is_some_and(|value| *value > 0))
+    }
+
     fn mean(&self, records: &[usize]) -> Vec<f64> {
         let mut sum = vec![0.0; self.rows.first().map_or(0, Vec::len)];
         for record in records {
@@ -189,21 +197,27 @@ impl Answers {
     }
 
     /// What a site measures of its records. They are taken from those that are left; once a group has none left, some of it come
-    /// again.
+    /// again. Positives beyond the task's limit are left out.
     pub(super) fn report(
         &self,
+        schema: &Schema,
         (pool, records): (&Pool, u32),
         left: &mut [Vec<usize>],
         rng: &mut ChaCha8Rng,
     ) -> Vec<u64> {
         let mut sums = vec![0u64; self.rows.first().map_or(0, Vec::len)];
         let (mut taken, mut part_before) = (0, 0.0);
+        let (cells, mut positives_left) = positive_limit(schema);
+        let mut stays = |record: &usize| {
+            let fewer = positives_left.checked_sub(self.adds_to(*record, &cells).into());
+            fewer.map(|fewer| positives_left = fewer).is_some()
+        };
         for ((group, left), part) in self.groups.iter().zip(left).zip(&pool.parts) {
             part_before += part;
             let until = to_usize(libm::round(f64::from(records) * part_before));
             for _ in taken..until {
                 let again = || group.records.get(below(group.records.len(), rng)).copied();
-                if let Some(record) = left.pop().or_else(again) {
+                if let Some(record) = left.pop().or_else(again).filter(&mut stays) {
                     sums.iter_mut()
                         .zip(self.row(record))
                         .for_each(|(sum, value)| *sum += u64::from(*value));
@@ -217,13 +231,20 @@ impl Answers {
     /// What a site's report adds on average.
     pub(super) fn totals(&self, rehearsed: &Rehearsed, site: &Site) -> Totals {
         let schema = &rehearsed.schema;
-        let records = f64::from(rehearsed.counted(site));
+        let counted = f64::from(rehearsed.counted(site));
         let own = self
             .groups
             .iter()
             .filter(|group| self.division != Division::ByGroup || group.name == site.name);
         let own: Vec<usize> = own.flat_map(|group| group.records.iter().copied()).collect();
-        let means = schema.entries().iter().zip(self.mean(&own));
+        let (cells, positives_max) = positive_limit(schema);
+        let positives = Vec::from_iter(own.iter().copied().filter(|record| self.adds_to(*record, &cells)));
+        let expected = counted * positives.len() as f64 / own.len().max(1) as f64;
+        let left_out = (expected - f64::from(positives_max)).max(0.0);
+        let records = counted - left_out;
+        let kept = |(all, positive): (f64, f64)| all + (all - positive) * left_out / records.max(1.0);
+        let means = self.mean(&own).into_iter().zip(self.mean(&positives)).map(kept);
+        let means = schema.entries().iter().zip(means);
         let released = means.map(|(entry, mean)| released_mean(entry, records, mean));
         let vector = released.collect();
         let spread = pairs_of(schema.params().models).map(|(first, second)| {
@@ -252,6 +273,15 @@ impl Answers {
         let sum: u32 = (0..schema.params().slices).filter_map(cell).sum();
         f64::from(sum) / f64::from(schema.score_steps()) / schema.slices() as f64
     }
+}
+
+/// The entries to which only positives add, and the most positives in a report. No entries without such a limit.
+fn positive_limit(schema: &Schema) -> (Vec<usize>, u32) {
+    let Some(most) = schema.params().statistics.extra.positives_max else {
+        return (Vec::new(), u32::MAX);
+    };
+    let limits = schema.limits().into_iter().filter(|limit| limit.per_record == 0);
+    (limits.flat_map(|limit| limit.entries).collect(), most)
 }
 
 fn shuffled(records: &[usize], rng: &mut ChaCha8Rng) -> Vec<usize> {

@@ -4,7 +4,7 @@ use super::answers::Pool;
 use super::moments::released_mean;
 use super::population::Population;
 use super::{NoiseSampler, Rehearsed, Site};
-use crate::cast::to_u32;
+use crate::cast::{to_u32, to_u64};
 use crate::schema::{CONFIDENCE_MAX, EntryKind, MeasureError, Measurement, SQUARE_STEPS};
 use rand_chacha::ChaCha8Rng;
 use rand_core::Rng;
@@ -25,7 +25,7 @@ pub struct Attendance {
 pub struct Window {
     /// The sum of all reports, without noise.
     pub clear: Vec<i128>,
-    /// The sum as it is released.
+    /// The sum as it is released; with results for each site, their vectors one after the other.
     pub noisy: Vec<i128>,
     /// Right answers that the honest sites which took part are expected to give: `truth[model][slice]`.
     pub truth: Vec<Vec<f64>>,
@@ -33,6 +33,8 @@ pub struct Window {
     pub records: Vec<f64>,
     /// A vector with their expected sums of the ranking metric; empty without one.
     pub expected: Vec<i128>,
+    /// With results for each site: the same for each report, in the order of the sites that took part.
+    pub sites: Vec<Window>,
 }
 
 impl Window {
@@ -99,7 +101,13 @@ impl Rehearsed {
         rng: &mut ChaCha8Rng,
     ) -> Result<Window, MeasureError> {
         let mut window = self.measure(present, pools, rng, |_| ())?;
-        window.noisy = noise.perturb(&window.clear, rng);
+        for site in &mut window.sites {
+            site.noisy = noise.perturb(&site.clear, rng);
+            window.noisy.extend(&site.noisy);
+        }
+        if !self.per_site {
+            window.noisy = noise.perturb(&window.clear, rng);
+        }
         Ok(window)
     }
 
@@ -115,55 +123,57 @@ impl Rehearsed {
         rng: &mut ChaCha8Rng,
         mut observe: impl FnMut(&[u32]),
     ) -> Result<Window, MeasureError> {
-        let mut clear = vec![0i128; self.schema.len()];
-        let mut truth = vec![vec![0.0; self.schema.slices()]; self.schema.models()];
-        let mut records = vec![0.0; self.schema.slices()];
         let mut population = Population::of(self);
-        let mut expected = population.as_ref().map_or_else(Vec::new, |_| clear.clone());
+        let zeros = vec![0; self.schema.len()];
+        let empty = Window {
+            truth: vec![vec![0.0; self.schema.slices()]; self.schema.models()],
+            records: vec![0.0; self.schema.slices()],
+            expected: population.as_ref().map_or_else(Vec::new, |_| zeros.clone()),
+            clear: zeros,
+            ..Window::default()
+        };
         let mut left = self
             .answers
             .as_ref()
             .map_or_else(Vec::new, |answers| answers.shuffled(rng));
+        let mut sum = empty.clone();
         for (at, site) in present.iter().filter_map(|at| Some((*at, self.sites.get(*at)?))) {
-            let pool = pools.get(at).filter(|_| !site.dishonest);
+            let pool = pools.get(at).filter(|_| site.is_honest());
             let report = match (&self.answers, pool) {
-                (Some(answers), Some(pool)) => answers.report((pool, self.counted(site)), &mut left, rng),
-                _ => {
-                    let mut report = self.report(site, rng, &mut observe);
-                    if let Some(population) = &mut population {
-                        population.draw(site, &mut report, rng);
-                    }
-                    report
+                (Some(answers), Some(pool)) => {
+                    answers.report(&self.schema, (pool, self.counted(site)), &mut left, rng)
                 }
+                _ => self.report(site, population.as_mut(), rng, &mut observe),
             };
-            if let Some(population) = population.as_mut().filter(|_| !site.dishonest) {
-                let mean = pool.map_or_else(|| population.mean(site), |pool| pool.mean.clone());
-                #[expect(clippy::cast_possible_truncation, reason = "float casts saturate")]
-                for ((sum, entry), mean) in expected.iter_mut().zip(self.schema.entries()).zip(mean) {
-                    *sum += match entry.kind {
-                        EntryKind::Paired { .. } => {
-                            libm::round(released_mean(entry, self.counted(site).into(), mean))
-                        }
-                        _ => libm::round(entry.weight as f64 * f64::from(self.counted(site)) * mean),
-                    } as i128;
+            let mut own = Window {
+                clear: self.schema.release(&Measurement::new(&self.schema, report)?),
+                ..empty.clone()
+            };
+            if site.is_honest() {
+                self.add_truth(site, pool, &mut own.truth, &mut own.records);
+                if let Some(population) = &mut population {
+                    own.expected = self.expected_sums(site, pool, population);
                 }
             }
-            let released = self.schema.release(&Measurement::new(&self.schema, report)?);
-            clear
-                .iter_mut()
-                .zip(released)
-                .for_each(|(sum, value)| *sum += value);
-            if !site.dishonest {
-                self.add_truth(site, pool, &mut truth, &mut records);
-            }
+            sum.sites.extend(self.per_site.then(|| own.clone()));
+            sum.add(own);
         }
-        Ok(Window {
-            noisy: Vec::new(),
-            clear,
-            truth,
-            records,
-            expected,
-        })
+        Ok(sum)
+    }
+
+    /// The sums of the ranking metric that a site's report has on average.
+    #[expect(clippy::cast_possible_truncation, reason = "float casts saturate")]
+    fn expected_sums(&self, site: &Site, pool: Option<&Pool>, population: &mut Population<'_>) -> Vec<i128> {
+        let (records, means) = match pool {
+            Some(pool) => (self.counted(site).into(), pool.mean.clone()),
+            None => (population.contents(site).records, population.mean(site)),
+        };
+        let entries = self.schema.entries().iter().zip(means);
+        let sums = entries.map(|(entry, mean)| match entry.kind {
+            EntryKind::Paired { .. } => released_mean(entry, records, mean),
+            _ => entry.weight as f64 * records * mean,
+        });
+        sums.map(|sum| libm::round(sum) as i128).collect()
     }
 
     /// Adds the right answers that a site's records have on average.
@@ -192,12 +202,27 @@ impl Rehearsed {
     }
 
     /// What a site measures: the sums of its records.
-    fn report(&self, site: &Site, rng: &mut ChaCha8Rng, observe: &mut impl FnMut(&[u32])) -> Vec<u64> {
-        let records = self.counted(site);
-        let views = Views::new(self, site);
-        let mut sums: Vec<u64> = (self.schema.entries().iter())
-            .map(|entry| views.constant(entry.kind, records))
-            .collect();
+    fn report(
+        &self,
+        site: &Site,
+        population: Option<&mut Population<'_>>,
+        rng: &mut ChaCha8Rng,
+        observe: &mut impl FnMut(&[u32]),
+    ) -> Vec<u64> {
+        let mut sums = vec![0; self.schema.len()];
+        let contents = match population {
+            Some(population) => population.draw(site, &mut sums, rng),
+            None => self.contents(site),
+        };
+        let (records, views) = (to_u32(contents.records), Views::new(self, site));
+        for (sum, entry) in sums.iter_mut().zip(self.schema.entries()) {
+            *sum += views.constant(entry.kind, records);
+        }
+        for (at, fraction) in self.class_fractions(site, contents) {
+            if let Some(count) = sums.get_mut(at) {
+                *count = to_u64(contents.records * fraction);
+            }
+        }
         let kinds = self.schema.entries().iter().map(|entry| entry.kind).enumerate();
         let variable: Vec<_> = kinds
             .filter(|(_, kind)| views.variable(*kind, &[]).is_some())

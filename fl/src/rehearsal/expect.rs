@@ -12,6 +12,8 @@ use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
 use serde::{Deserialize, Serialize};
 
+mod sites;
+
 /// The power with which models of adjacent rank count as separable.
 pub const NEEDED_CHANCE: f64 = 0.8;
 /// Draws of who takes part, where that is uncertain.
@@ -85,6 +87,9 @@ impl Rehearsed {
     /// # Errors
     /// More records than any sum can hold.
     pub fn expect(&self) -> Result<Expected, ReleaseError> {
+        if self.per_site {
+            return self.expect_sites(1.0);
+        }
         let (released, sums) = self.sums();
         let mut expected = Expected {
             released,
@@ -96,11 +101,15 @@ impl Rehearsed {
         Ok(expected)
     }
 
-    /// What so many released windows together will show if every site has `records` times as many records in each.
+    /// What so many released windows together will show if every site has `records` times as many records in each. Windows with
+    /// results for each site are never pooled, so their number changes nothing.
     ///
     /// # Errors
     /// As [`Rehearsed::expect`].
     pub fn expect_more(&self, records: f64, windows: f64) -> Result<Expected, ReleaseError> {
+        if self.per_site {
+            return self.expect_sites(records);
+        }
         let (_, sums) = self.sums();
         let mut all = Totals::default();
         for sum in &sums {
@@ -134,8 +143,6 @@ impl Rehearsed {
     /// The chance that a window is released, and the expected sums of windows that are; one of nothing where none is.
     fn sums(&self) -> (f64, Vec<Totals>) {
         let totals = self.totals();
-        let certain = self.sites.iter().all(|site| site.presence() >= 1.0);
-        let draws = if certain { 1 } else { ATTENDANCES };
         let sum = |present: &[usize]| {
             let mut sum = Totals::default();
             totals.iter().for_each(|site| sum.add(site, 0.0));
@@ -145,32 +152,28 @@ impl Rehearsed {
                 .for_each(|site| sum.add(site, 1.0));
             sum
         };
+        let (released, attendances) = self.attendances();
+        (released, attendances.iter().map(|present| sum(present)).collect())
+    }
+
+    /// The chance that a window is released, and who takes part in windows that are; one without anybody where none is.
+    fn attendances(&self) -> (f64, Vec<Vec<usize>>) {
+        let certain = self.sites.iter().all(|site| site.presence() >= 1.0);
+        let draws = if certain { 1 } else { ATTENDANCES };
         let present = (0..draws).map(|draw| {
             self.attendance(&mut ChaCha8Rng::seed_from_u64(draw.into()))
                 .present
         });
-        let mut sums: Vec<Totals> = present
-            .filter(|present| present.len() >= self.least_reports)
-            .map(|present| sum(&present))
-            .collect();
-        let released = sums.len() as f64 / f64::from(draws);
-        if sums.is_empty() {
-            sums.push(sum(&[]));
+        let mut attendances = Vec::from_iter(present.filter(|present| present.len() >= self.least_reports));
+        let released = attendances.len() as f64 / f64::from(draws);
+        if attendances.is_empty() {
+            attendances.push(Vec::new());
         }
-        (released, sums)
+        (released, attendances)
     }
 
     fn release(&self, sum: &Totals, noise_variance: u128) -> Result<Release, ReleaseError> {
-        #[expect(
-            clippy::cast_possible_truncation,
-            reason = "float casts saturate, and reading checks the range"
-        )]
-        let vector: Vec<i128> = sum
-            .vector
-            .iter()
-            .map(|value| libm::round(*value) as i128)
-            .collect();
-        Release::with_noise(&self.schema, &vector, noise_variance)
+        Release::with_noise(&self.schema, &sum.rounded(), noise_variance)
     }
 
     fn read(&self, sum: &Totals, noise_variance: u128) -> Result<Expected, ReleaseError> {

@@ -14,6 +14,18 @@ pub(super) struct Totals {
 }
 
 impl Totals {
+    /// The vector in integers.
+    #[expect(
+        clippy::cast_possible_truncation,
+        reason = "float casts saturate, and reading checks the range"
+    )]
+    pub(super) fn rounded(&self) -> Vec<i128> {
+        self.vector
+            .iter()
+            .map(|value| libm::round(*value) as i128)
+            .collect()
+    }
+
     /// Adds a part of others.
     pub(super) fn add(&mut self, other: &Self, part: f64) {
         self.vector.resize(other.vector.len(), 0.0);
@@ -53,7 +65,7 @@ impl Rehearsed {
             let totals = match (alike, found.last()) {
                 (Some(_), Some(last)) => last.clone(),
                 _ => match &self.answers {
-                    Some(answers) if !site.dishonest => answers.totals(self, site),
+                    Some(answers) if site.is_honest() => answers.totals(self, site),
                     _ => self.of_site(site, &weights, population.as_mut()),
                 },
             };
@@ -82,16 +94,22 @@ impl Rehearsed {
     }
 
     fn of_site(&self, site: &Site, weights: &[f64], population: Option<&mut Population<'_>>) -> Totals {
-        let ranked = population
-            .map(|population| population.mean(site))
-            .unwrap_or_default();
-        let records = f64::from(self.counted(site));
+        let (mut further, contents) = match population {
+            Some(population) => (population.mean(site), population.contents(site)),
+            None => (vec![0.0; self.schema.len()], self.contents(site)),
+        };
+        for (at, fraction) in self.class_fractions(site, contents) {
+            if let Some(mean) = further.get_mut(at) {
+                *mean = fraction;
+            }
+        }
+        let records = contents.records;
         let rates = Rates {
             rates: self.reported_rates(site),
             rehearsed: self,
         };
         let released = self.schema.entries().iter().enumerate().map(|(at, entry)| {
-            let value = rates.mean(entry.kind, site) + ranked.get(at).unwrap_or(&0.0);
+            let value = rates.mean(entry.kind, site) + further.get(at).unwrap_or(&0.0);
             released_mean(entry, records, value)
         });
         let spread = pairs_of(self.schema.params().models);
@@ -184,6 +202,7 @@ impl Rates<'_> {
                 f64::from(CONFIDENCE_MAX) * row.iter().sum::<f64>() / row.len().max(1) as f64
             }
             EntryKind::Wins { .. }
+            | EntryKind::Class { .. }
             | EntryKind::Cell { .. }
             | EntryKind::Ranked { .. }
             | EntryKind::Paired { .. } => 0.0,

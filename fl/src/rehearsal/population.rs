@@ -8,6 +8,7 @@
 //! The population is a weighted grid, so expected sums and drawn ones have exactly the same distribution.
 
 use super::draw::uniform;
+use super::sites::Contents;
 use super::{RATE_MARGIN, Rehearsed, Site};
 use crate::cast::to_u64;
 use crate::normal::{cdf, quantile};
@@ -22,6 +23,7 @@ use std::collections::BTreeMap;
 
 mod contrasts;
 mod persons;
+mod positives;
 
 /// Points of the grid. Each stratum, which is a class or a value of the target, has every n-th.
 const POINTS: usize = 1024;
@@ -29,6 +31,9 @@ const POINTS: usize = 1024;
 const SPAN: f64 = 9.0;
 /// The number of values of a regression's target, and their standard deviation as a fraction of its range.
 const TARGETS: (u16, f64) = (8, 0.15);
+
+/// The bits of a model's quality, and whether the labels are inverted.
+type Quality = (u64, bool);
 
 pub(super) struct Population<'r> {
     rehearsed: &'r Rehearsed,
@@ -41,9 +46,9 @@ pub(super) struct Population<'r> {
     rare: Option<u16>,
     edges: Vec<i32>,
     /// By quality, what each point adds to the cells.
-    tables: BTreeMap<u64, Vec<u64>>,
+    tables: BTreeMap<Quality, Vec<u64>>,
     /// In a paired task, by quality: the placements of each point.
-    placements: BTreeMap<u64, Vec<Vec<Placement>>>,
+    placements: BTreeMap<Quality, Vec<Vec<Placement>>>,
 }
 
 /// A model's standard normal error at a point.
@@ -92,7 +97,7 @@ impl<'r> Population<'r> {
             placements: BTreeMap::new(),
         };
         if assumed.has_quantile_edges {
-            let seen = population.observations(assumed.score);
+            let seen = population.observations((assumed.score.to_bits(), false));
             // A Fibonacci lattice stands in for public records.
             let level = |at: u32| (f64::from(at % 987) + 0.5) / 987.0;
             let scores =
@@ -122,9 +127,37 @@ impl<'r> Population<'r> {
         })
     }
 
+    /// Each point's stratum, and a model's error there.
+    fn points(&self) -> impl Iterator<Item = (u16, f64)> {
+        let strata = (0..).take(self.strata.len()).cycle();
+        strata.zip((0..POINTS).map(error))
+    }
+
+    /// As [`Self::observations`], for a regression or a structured kind with this range.
+    fn values(&self, quality: f64, is_inverted: bool, (low, high): (f64, f64)) -> Vec<Observation> {
+        if self.setting.kind.structured().is_some() {
+            let quality = if is_inverted { 1.0 - quality } else { quality };
+            // Most records are all correct or all incorrect. The ramp between them is symmetric, so the mean is the quality.
+            let ramp = quality.min(1.0 - quality).max(f64::EPSILON);
+            let correct = |error| (0.5 + (quality - cdf(error)) / ramp).clamp(0.0, 1.0);
+            let observe = |(_, error): (u16, f64)| self.metric.assumed(correct(error), high / 4.0);
+            return self.points().map(observe).collect();
+        }
+        let deviation = TARGETS.1 * (high - low);
+        let observe = |(stratum, error): (u16, f64)| {
+            let place = (f64::from(stratum) + 0.5) / f64::from(TARGETS.0) - 0.5;
+            let target = low.midpoint(high) + deviation * sqrt(12.0) * place;
+            Observation::Value {
+                target: if is_inverted { low + high - target } else { target },
+                predicted: target + deviation * sqrt(1.0 - quality) * error,
+            }
+        };
+        self.points().map(observe).collect()
+    }
+
     /// The predictions of a model of this quality at all points.
     #[expect(clippy::cast_possible_truncation, reason = "logits have single precision")]
-    fn observations(&self, quality: f64) -> Vec<Observation> {
+    fn observations(&self, (bits, is_inverted): Quality) -> Vec<Observation> {
         let Setting {
             kind,
             classes,
@@ -132,27 +165,9 @@ impl<'r> Population<'r> {
             range_micro,
             ..
         } = self.setting;
-        let strata = (0..).take(self.strata.len()).cycle();
-        let points = strata.zip((0..POINTS).map(error));
-        if let Some((low, high)) = range_micro.map(|(low, high)| (low as f64 / 1e6, high as f64 / 1e6)) {
-            if kind.structured().is_some() {
-                // Most records are all correct or all incorrect. The ramp between them is symmetric, so the mean is the quality.
-                let ramp = quality.min(1.0 - quality).max(f64::EPSILON);
-                let correct = |error| (0.5 + (quality - cdf(error)) / ramp).clamp(0.0, 1.0);
-                return points
-                    .map(|(_, error)| self.metric.assumed(correct(error), high / 4.0))
-                    .collect();
-            }
-            let deviation = TARGETS.1 * (high - low);
-            let observe = |(stratum, error): (u16, f64)| {
-                let place = (f64::from(stratum) + 0.5) / f64::from(TARGETS.0) - 0.5;
-                let target = low.midpoint(high) + deviation * sqrt(12.0) * place;
-                Observation::Value {
-                    target,
-                    predicted: target + deviation * sqrt(1.0 - quality) * error,
-                }
-            };
-            return points.map(observe).collect();
+        let quality = f64::from_bits(bits);
+        if let Some((low, high)) = range_micro {
+            return self.values(quality, is_inverted, (low as f64 / 1e6, high as f64 / 1e6));
         }
         let distance = sqrt(2.0) * quantile(quality.clamp(RATE_MARGIN, 1.0 - RATE_MARGIN));
         let prevalence = self.rare.map_or(0.5, |_| self.rehearsed.assumed.prevalence);
@@ -168,7 +183,7 @@ impl<'r> Population<'r> {
             if kind == Kind::Labels {
                 let all = |applies: bool| (0..usize::from(classes)).filter(|_| applies).collect();
                 return Observation::Labels {
-                    truth: all(truth == scored),
+                    truth: all((truth == scored) != is_inverted),
                     predicted: all(evidence > threshold),
                 };
             }
@@ -185,22 +200,23 @@ impl<'r> Population<'r> {
             let predicted = if evidence > threshold { scored } else { rival };
             Observation::of_logits(
                 &Vec::from_iter((0..classes).map(logit)),
-                truth,
+                (truth + u16::from(is_inverted)) % classes,
                 Some(predicted),
                 positive,
             )
         };
-        points.map(observe).collect()
+        self.points().map(observe).collect()
     }
 
-    fn quality(&self, site: &Site, model: usize, slice: usize) -> f64 {
-        match site.dishonest {
-            true if model + 1 == self.rehearsed.schema.models() => 1.0,
+    fn quality(&self, site: &Site, model: usize, slice: usize) -> Quality {
+        let quality: f64 = match site.dishonest {
             // Every prediction of a regression is then at an end of the range.
-            true if self.setting.kind == Kind::Value => -1e6,
-            true => 0.0,
-            false => self.rehearsed.rate(site, model, slice),
-        }
+            true if model + 1 < self.rehearsed.schema.models() && self.setting.kind == Kind::Value => -1e6,
+            // The predictions stay as they are, and only their labels change.
+            false if site.is_inverted() => self.rehearsed.rate(site, model, slice),
+            _ => self.rehearsed.reported_rate(site, model, slice),
+        };
+        (quality.to_bits(), site.is_inverted())
     }
 
     /// The vector, without weights, of a site that has `count(model × slices + slice, point)` records at each point. Only the sums of
@@ -227,7 +243,7 @@ impl<'r> Population<'r> {
                 continue;
             }
             let quality = self.quality(site, model, slice);
-            let table = self.tables.remove(&quality.to_bits()).unwrap_or_else(|| {
+            let table = self.tables.remove(&quality).unwrap_or_else(|| {
                 let mut table = vec![0; POINTS * cells];
                 for (seen, row) in self
                     .observations(quality)
@@ -244,13 +260,14 @@ impl<'r> Population<'r> {
                     .zip(row)
                     .for_each(|(sum, value)| *sum += records * *value as f64);
             }
-            self.tables.insert(quality.to_bits(), table);
+            self.tables.insert(quality, table);
         }
         vector
     }
 
-    /// What one record or person of a site adds on average.
+    /// What one record or person in a site's report adds on average.
     pub(super) fn mean(&mut self, site: &Site) -> Vec<f64> {
+        self.enter(site);
         let weight = |point: usize| {
             let ((share, cumulative), at) = (
                 self.strata.get(point % self.strata.len())?,
@@ -259,17 +276,23 @@ impl<'r> Population<'r> {
             Some(share * (cumulative.get(at)? - cumulative.get(..at)?.last().unwrap_or(&0.0)))
         };
         let weights: Vec<f64> = (0..POINTS).map_while(weight).collect();
-        let weights = self.of_person(weights);
+        let weights = self.limited(site, self.of_person(site, weights));
         let mut mean = self.sums(site, |_, point| weights.get(point).copied().unwrap_or(0.0));
         self.prepare_placements(site);
         self.add_mean_contrasts(site, &weights, &mut mean);
         mean
     }
 
-    /// Draws a record, and passes each model's point on every slice to `take`. `points` has one place for each slice.
-    fn draw_record(&self, points: &mut [usize], rng: &mut ChaCha8Rng, mut take: impl FnMut(usize, &[usize])) {
+    /// Draws the predictions for a record's uniform number, and passes each model's point on every slice to `take`. `points` has
+    /// one place for each slice.
+    fn draw_record(
+        &self,
+        record: f64,
+        points: &mut [usize],
+        rng: &mut ChaCha8Rng,
+        mut take: impl FnMut(usize, &[usize]),
+    ) {
         let Rehearsed { schema, assumed, .. } = self.rehearsed;
-        let record = uniform(rng);
         let [models_agree, views_agree] =
             [assumed.model_correlation, assumed.view_correlation].map(|chance| uniform(rng) < chance);
         for model in 0..schema.models() {
@@ -283,19 +306,24 @@ impl<'r> Population<'r> {
     }
 
     /// Draws a site's records and adds them to its report.
-    pub(super) fn draw(&mut self, site: &Site, report: &mut [u64], rng: &mut ChaCha8Rng) {
-        let schema = &self.rehearsed.schema;
-        schema.centre_paired(self.rehearsed.counted(site).into(), report);
+    pub(super) fn draw(&mut self, site: &Site, report: &mut [u64], rng: &mut ChaCha8Rng) -> Contents {
+        let expected = self.contents(site);
         if let Some([rows, _]) = self.layout.person_rows() {
-            return self.draw_persons(site, rows, report, rng);
+            return Contents {
+                records: self.draw_persons(site, rows, report, rng).into(),
+                ..expected
+            };
         }
+        let schema = &self.rehearsed.schema;
+        let (records, positives) = self.draw_strata(site, rng);
+        schema.centre_paired(records.len() as u64, report);
         let mut counts = vec![0_u32; schema.models() * schema.slices() * POINTS];
         let mut points = vec![0; schema.slices()];
         self.prepare_placements(site);
         let placements = Vec::from_iter((0..schema.slices()).map(|slice| self.placements_on(site, slice)));
         let mut placed: Vec<Vec<&[Placement]>> = vec![Vec::new(); schema.slices()];
-        for _ in 0..self.rehearsed.counted(site) {
-            self.draw_record(&mut points, rng, |model, points| {
+        for record in &records {
+            self.draw_record(*record, &mut points, rng, |model, points| {
                 let drawn = counts.chunks_mut(POINTS).skip(model * points.len()).zip(points);
                 drawn
                     .filter_map(|(counts, point)| counts.get_mut(*point))
@@ -323,5 +351,10 @@ impl<'r> Population<'r> {
             .iter_mut()
             .zip(sums)
             .for_each(|(value, sum)| *value += to_u64(sum));
+        let share = f64::from(positives) / records.len().max(1) as f64;
+        Contents {
+            records: records.len() as f64,
+            positives: self.rare.map(|rare| (rare, share)),
+        }
     }
 }

@@ -35,6 +35,8 @@ fn hospitals(epsilon: f64, gap: f64) -> Rehearsed {
             count: 3,
         },
         sites: RECORDS.into_iter().enumerate().map(site).collect(),
+        per_site: false,
+        class_shares: Vec::new(),
         answers: None,
         assumed: Assumed {
             gap,

@@ -77,7 +77,7 @@ fn scale(release: &Release) -> Scale {
 }
 
 /// One site's score, with the standard deviations that its intervals imply.
-fn effect(site: &Release, model: u16, slice: Option<u16>) -> Option<Effect> {
+pub(crate) fn effect(site: &Release, model: u16, slice: Option<u16>) -> Option<Effect> {
     let score = match slice {
         Some(slice) => site.shows(slice).then(|| slice_score(site, model, slice))?,
         None => site.shows_any().then(|| field_score(site, model))?,

@@ -195,8 +195,6 @@ fn measured(
     vdaf: &Vdaf,
     violations: &mut Violations,
 ) -> Result<Vec<Vec<i128>>, StoreError> {
-    let groups = task.groups(accepted.len() as u64);
-    let mut expected = vec![Vec::new(); groups];
     let honest = evidence.with(|role| matches!(role, Role::Aggregator(_))).next();
     let reports = honest
         .map(|honest| concluded(&honest.store, view.batch))
@@ -206,11 +204,18 @@ fn measured(
         .map(|[accepted, _]| accepted)
         .unwrap_or_default();
     let accepted = drawn(view.transcript(), &accepted);
+    let groups = task.groups(accepted.len() as u64);
+    let mut expected = vec![Vec::new(); groups];
     for (group, sum) in expected.iter_mut().enumerate() {
         let members = accepted
             .get(groups::range(group, accepted.len(), groups))
             .unwrap_or_default();
-        if u64::try_from(members.len()).unwrap_or(0) < u64::from(task.min_batch) {
+        // A site is a group of one, and the minimum applies to the batch.
+        let is_valid = match task.is_per_site() {
+            true => members.len() == 1 && accepted.len() as u64 >= u64::from(task.min_batch),
+            false => members.len() as u64 >= u64::from(task.min_batch),
+        };
+        if !is_valid {
             violations.push(format!(
                 "group {group} was released with {} reports",
                 members.len()

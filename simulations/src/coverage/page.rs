@@ -97,6 +97,7 @@ impl Coverage {
                 if row.passed { "" } else { "✗" }
             ));
         }
+        page.push_str(&super::sites::markdown(&self.sites));
         for structure in STRUCTURES {
             page.push_str(&format!(
                 "\n## {}\n\n{}.\n\n",
@@ -145,7 +146,7 @@ fn span(range: Option<Range>) -> String {
     })
 }
 
-fn percent(share: f64) -> String {
+pub(super) fn percent(share: f64) -> String {
     format!("{:.1}", share * 100.0)
 }
 

@@ -8,6 +8,8 @@ use fieldmark_fl::rehearsal::{Attendance, mean};
 use fieldmark_fl::schema::pairs_of;
 use serde::{Deserialize, Serialize};
 
+use super::headlines::Headlines;
+
 /// All counts of a study.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counts {
@@ -31,6 +33,9 @@ pub struct Counts {
     pub compared: u64,
     /// Of these, those that were told to have risen or fallen, though no model had changed.
     pub alarms: u64,
+    /// What the headlines said.
+    #[serde(default)]
+    pub headlines: Headlines,
 }
 
 /// What boards showed.
@@ -83,6 +88,7 @@ impl Counts {
             together: shown,
             compared: 0,
             alarms: 0,
+            headlines: Headlines::default(),
         }
     }
 
@@ -111,6 +117,7 @@ impl Counts {
         self.missing += other.missing;
         self.compared += other.compared;
         self.alarms += other.alarms;
+        self.headlines.merge(&other.headlines);
         self.window.merge(&other.window);
         self.together.merge(&other.together);
     }

@@ -6,7 +6,7 @@ use fieldmark_node_core::views::simulated::{self, SimulatedBoardError};
 use fieldmark_pages::{Comparison, HalfWidth, SimulationPage};
 
 use super::report::{ShownReport, StudyReport};
-use super::{ASSUMED, Study};
+use super::{ASSUMED, HeadlineReport, Study};
 
 impl Study {
     /// A page of its own.
@@ -16,7 +16,7 @@ impl Study {
         let boards = simulated::boards(&self.rehearsal.challenge, &self.example);
         let together = format!("{} windows pooled", report.windows);
         let mut settings = vec![("one window", &report.planned, &report.window)];
-        if report.windows > 1 {
+        if report.pools_windows() {
             settings.push((together.as_str(), &report.planned_together, &report.together));
         }
         let half = |(setting, planned, came): &(&str, &ShownReport, &ShownReport)| {
@@ -35,6 +35,13 @@ impl Study {
                 .into_iter()
                 .flat_map(|setting| comparison(&report, setting))
                 .chain(false_alarms(&report))
+                .chain(
+                    report
+                        .headlines
+                        .iter()
+                        .flat_map(HeadlineReport::figures)
+                        .map(headline),
+                )
                 .collect(),
             seed: self.seeds.first().map_or(0, |[first, _]| *first),
             run: run(&boards),
@@ -135,6 +142,15 @@ fn false_alarms(report: &StudyReport) -> Option<Comparison> {
         planned: "at most 5%".to_owned(),
         simulated: percent(Some(report.false_alarms?)),
     })
+}
+
+/// A figure of the headlines, for which there is no plan.
+fn headline((name, value): (&str, f64)) -> Comparison {
+    Comparison {
+        what: format!("Leaderboard of one window: {name}"),
+        planned: "–".to_owned(),
+        simulated: percent(Some(value)),
+    }
 }
 
 fn percent(part: Option<f64>) -> String {

@@ -9,7 +9,7 @@ use fieldmark_node_core::specs::challenges::{Draft, ranking};
 use fieldmark_tables::{Table, TableError, Values};
 use serde::Serialize;
 
-use super::{Shown, Study};
+use super::{HeadlineReport, Shown, Study};
 
 /// The figures of a study, in parts of 1.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -28,6 +28,8 @@ pub struct StudyReport {
     pub sites: usize,
     /// Sites that send the most harmful report.
     pub dishonest: usize,
+    /// Whether scores are means within sites. Windows are then never pooled.
+    pub per_site: bool,
     /// Windows of a simulation.
     pub windows: u32,
     /// ε per source record of each window.
@@ -51,6 +53,9 @@ pub struct StudyReport {
     /// Of the field scores compared with the window before, the share that was told to have changed, though no model had;
     /// absent where nothing was compared.
     pub false_alarms: Option<f64>,
+    /// What the headlines said; absent for a pooled challenge of honest sites.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub headlines: Option<HeadlineReport>,
 }
 
 /// Half-widths of 95% intervals, and how often statements were right. What was never shown is absent.
@@ -100,6 +105,8 @@ impl Study {
             seeds: counts.seeds,
             sites: rehearsal.sites.len(),
             dishonest: rehearsal.sites.iter().filter(|site| site.dishonest).count(),
+            per_site: rehearsal.challenge.per_site,
+            headlines: counts.headlines.report(),
             windows: rehearsal.windows,
             epsilon: rehearsal.challenge.epsilon,
             released: of_windows(counts.released),
@@ -173,6 +180,12 @@ impl Study {
 }
 
 impl StudyReport {
+    /// Whether there are results of several windows together.
+    #[must_use]
+    pub fn pools_windows(&self) -> bool {
+        self.windows > 1 && !self.per_site
+    }
+
     /// A half-width as text.
     #[must_use]
     pub fn half_width(&self, value: f64) -> String {
@@ -216,7 +229,7 @@ impl StudyReport {
                 },
                 at_once(&self.window)
             )
-        } else if windows == 1 {
+        } else if !self.pools_windows() {
             format!(
                 "One window is not enough: it detects {each} with only {} probability.",
                 percent(one)
@@ -243,6 +256,7 @@ impl StudyReport {
                 percent(covered)
             ));
         }
+        words.extend(self.headlines.as_ref().map(HeadlineReport::sentence));
         words
     }
 
@@ -262,7 +276,7 @@ impl StudyReport {
     /// None in practice; see [`Table::new`].
     pub fn table(&self) -> Result<Table, TableError> {
         let mut rows: Vec<(&str, String, Option<f64>)> = Vec::new();
-        for (board, shown) in self.boards() {
+        for (board, shown) in self.boards().into_iter().take(if self.per_site { 2 } else { 4 }) {
             let figures = [
                 ("field half-width", shown.field),
                 ("slice half-width", shown.slice),
@@ -279,6 +293,8 @@ impl StudyReport {
             }
         }
         rows.push(("window", "false alarms".to_owned(), self.false_alarms));
+        let headlines = self.headlines.iter().flat_map(HeadlineReport::figures);
+        rows.extend(headlines.map(|(name, value)| ("window", name.to_owned(), Some(value))));
         Table::new(vec![
             ("board".to_owned(), Values::text(rows.iter().map(|row| row.0))),
             (
@@ -293,6 +309,6 @@ impl StudyReport {
     }
 }
 
-fn share(part: u64, whole: u64) -> Option<f64> {
+pub(super) fn share(part: u64, whole: u64) -> Option<f64> {
     (whole > 0).then(|| part as f64 / whole as f64)
 }

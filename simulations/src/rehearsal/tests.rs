@@ -4,6 +4,8 @@ use fieldmark_node_core::specs::challenges::Draft;
 
 use super::*;
 
+mod sites;
+
 const WARDS: &str = r#"
 name = "wards"
 clean_slice = "clean"

@@ -5,7 +5,7 @@
 
 use serde::Deserialize;
 
-use super::{Adversary, Crash, Deed, EligibilityPlan, Partition, Scenario, When, Who};
+use super::{Adversary, Crash, Deed, EligibilityPlan, Partition, SITES_MAX, Scenario, When, Who};
 use crate::draws::Draws;
 
 /// Ranges that are drawn from.
@@ -35,6 +35,8 @@ pub struct Draw {
     pub adversaries: Option<[u64; 2]>,
     /// Whether who may contribute is drawn, too.
     pub eligibility: bool,
+    /// Whether half of the seeds with at most 40 companies have results for each site, instead of replicate groups.
+    pub per_site: bool,
 }
 
 /// A bound to check: field, least, most, found.
@@ -105,6 +107,12 @@ impl Scenario {
             let mut draws = Draws::of(seed, "groups");
             let fill = fixed.companies / fixed.challenge.min_batch.max(1);
             fixed.challenge.replicate_groups = draws.within(range).min(fill).max(1);
+        }
+        if draw.per_site {
+            fixed.challenge.per_site = Draws::of(seed, "sites").below(2) == 0 && fixed.companies <= SITES_MAX;
+        }
+        if fixed.challenge.per_site {
+            fixed.challenge.replicate_groups = 1;
         }
         if draw.eligibility {
             fixed.challenge.eligibility = eligibility(&mut draws);
@@ -191,6 +199,15 @@ mod tests {
             .map(|adversary| adversary.deed)
             .collect();
         assert_eq!(deeds.len(), Deed::ALL.len());
+    }
+
+    #[test]
+    fn results_for_each_site_are_drawn_instead_of_replicate_groups() {
+        let text = "name = \"sites\"\n[draw]\nreplicate_groups = [2, 2]\nper_site = true";
+        let family = Scenario::parse(text, Path::new("x.toml")).unwrap();
+        let plans = (0..40).map(|seed| family.drawn(seed).challenge);
+        let designs = BTreeSet::from_iter(plans.map(|plan| (plan.per_site, plan.replicate_groups)));
+        assert_eq!(designs, [(false, 2), (true, 1)].into());
     }
 
     #[test]

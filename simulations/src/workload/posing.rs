@@ -16,6 +16,9 @@ use crate::participant::Role;
 use crate::ports::Ports;
 use crate::scenario::{CampaignPlan, EligibilityPlan};
 
+/// With results for each site, the reports that are expected beyond the companies': more than a sybil has further identities.
+const SPARE_SITES: u64 = 10;
+
 impl Workload {
     /// The challenge or campaign, once the operator's node knows all it names.
     pub(super) fn create(
@@ -91,6 +94,11 @@ impl Workload {
             records_max: narrow(plan.records),
             min_batch: narrow(plan.min_batch),
             replicate_groups: narrow(plan.replicate_groups),
+            per_site: plan.per_site,
+            reports_expected: match plan.per_site && plan.eligibility != EligibilityPlan::List {
+                true => narrow(companies.clone().count() as u64 + SPARE_SITES),
+                false => 0,
+            },
             eligible: (plan.eligibility == EligibilityPlan::List).then(|| {
                 companies
                     .map(|participant| participant.identity().to_string())

@@ -37,6 +37,25 @@ fn drawn_seeds_pass_with_every_fault_switched_on() {
     assert_eq!(many.deeds.len(), Deed::ALL.len(), "{:?}", many.deeds);
 }
 
+#[test]
+#[ignore = "slow: many runs or records"]
+fn results_for_each_site_add_up_under_faults() {
+    let text = include_str!("../../scenarios/committee.toml");
+    let sites = scenario(&text.replace("[challenge]\n", "[challenge]\nper_site = true\n"));
+    let outcomes = Vec::from_iter((1..25).map(|seed| pass(&sites, seed).outcome));
+    let released = outcomes.iter().filter(|outcome| **outcome == "released");
+    assert!(released.count() >= 3, "{outcomes:?}");
+}
+
+#[test]
+fn results_for_each_site_add_up_with_or_without_a_list() {
+    for (seed, eligibility) in (1..).zip(["list", "open"]) {
+        let mut sites = with(Deed::InvalidProof, eligibility, 2);
+        sites.challenge.per_site = true;
+        assert_eq!(pass(&sites, seed).outcome, "released");
+    }
+}
+
 /// A calm network in which one adversary does its deed.
 fn with(deed: Deed, eligibility: &str, aggregators: u64) -> Scenario {
     scenario(&format!(

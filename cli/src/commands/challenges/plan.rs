@@ -23,6 +23,8 @@ use crate::failure::Failure;
 use crate::output::{Output, add_field, causes};
 use crate::text;
 
+mod designs;
+
 impl Assumptions {
     /// The same for `fl`, for a challenge.
     ///
@@ -54,7 +56,11 @@ impl Assumptions {
             gap: self.gap.unwrap_or(usual.gap),
             view_correlation: self.view_correlation.unwrap_or(usual.view_correlation),
             model_correlation: self.model_correlation.unwrap_or(usual.model_correlation),
-            prevalence: self.prevalence.unwrap_or(usual.prevalence),
+            prevalence: self
+                .prevalence
+                .or(Draft(spec).prevalence())
+                .unwrap_or(usual.prevalence),
+            site_spread: self.site_spread.unwrap_or(usual.site_spread),
             ..usual
         };
         let reach = assumed.gap * (models.max(1) - 1) as f64 / 2.0;
@@ -164,6 +170,9 @@ fn planned(
         .plan(&options)
         .with_context(|| format!("{}: cannot plan the challenge", path.display()))?;
     let plan = Plan { public_rows, ..plan };
+    if args.assumed.site_spread.is_some() && plan.per_site.is_none() {
+        out.warning("--site-spread has no effect: this challenge cannot have results for each site");
+    }
     plan.gap_warning().iter().for_each(|warning| out.note(warning));
     Ok(plan)
 }
@@ -259,7 +268,10 @@ fn plan_text(spec: &ChallengeSpec, plan: &Plan) -> String {
     ));
     parts.extend(early_close_text(spec, plan));
     parts.extend(groups);
-    parts.extend([cost_table(&plan.statistics), note + "."]);
+    parts.extend(designs::per_site_text(plan, compares, is_ranked));
+    parts.push(cost_table(&plan.statistics));
+    parts.extend(plan.positives_max.map(designs::positives_text));
+    parts.push(note + ".");
     parts.join("\n\n")
 }
 

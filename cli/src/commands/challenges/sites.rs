@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::Context as _;
-use fieldmark_api::challenges::{ChallengeSpec, SiteSpec};
+use fieldmark_api::challenges::{ChallengeSpec, SiteFlaw, SiteSpec};
 use fieldmark_node_data::{Form, ReadOptions, TableFile, alike};
 
 use crate::failure::Failure;
@@ -15,7 +15,13 @@ const SUMS: [&str; 8] = [
     "total", "sum", "all", "gesamt", "summe", "totale", "suma", "somme",
 ];
 /// The columns beside those named after slices.
-const COLUMNS: [&str; 6] = ["site", "records", "dropout", "bias", "hours", "dishonest"];
+const COLUMNS: [&str; 7] = ["site", "records", "dropout", "bias", "hours", "dishonest", "flaw"];
+/// The values of the column `flaw`.
+const FLAWS: [(&str, SiteFlaw); 3] = [
+    ("inverted-labels", SiteFlaw::InvertedLabels),
+    ("other-units", SiteFlaw::OtherUnits),
+    ("chosen-rows", SiteFlaw::ChosenRows),
+];
 
 /// Reads `--sites`.
 pub(crate) fn read(sites: &str, spec: &ChallengeSpec) -> anyhow::Result<Vec<SiteSpec>> {
@@ -159,8 +165,13 @@ impl Row<'_> {
             dropout: self.number("dropout", 0.0, 1.0)?.unwrap_or(0.0),
             hours: self.number("hours", 0.0, 8_760.0)?,
             dishonest: self.is_yes("dishonest")?,
+            flaw: self.flaw(spec)?,
             ..SiteSpec::default()
         };
+        anyhow::ensure!(
+            !found.dishonest || found.flaw.is_none(),
+            "a dishonest site makes up its report, so it cannot also have a flaw; clear one of the two cells"
+        );
         for slice in &spec.slice {
             if self.cell(&slice.name).is_some() {
                 let severity = self
@@ -170,6 +181,19 @@ impl Row<'_> {
             }
         }
         Ok(found)
+    }
+
+    fn flaw(&self, spec: &ChallengeSpec) -> anyhow::Result<Option<SiteFlaw>> {
+        // A slice of this name keeps its column.
+        let is_slice = spec.slice.iter().any(|slice| alike(&slice.name, "flaw"));
+        let Some(text) = self.cell("flaw").filter(|text| !text.is_empty() && !is_slice) else {
+            return Ok(None);
+        };
+        let known = FLAWS.into_iter().find(|(name, _)| alike(name, text));
+        let names = FLAWS.map(|(name, _)| name).join(", ");
+        let (_, flaw) =
+            known.with_context(|| format!("flaw is '{text}', expected one of {names}, or an empty cell"))?;
+        Ok(Some(flaw))
     }
 
     fn is_yes(&self, name: &str) -> anyhow::Result<bool> {
@@ -230,6 +254,23 @@ name = "low-light"
             (Some(1.5), Some(6.0))
         );
         assert!(found[1].dishonest && found[1].site == "site-2");
+    }
+
+    #[test]
+    fn a_site_can_have_one_flaw() {
+        let found = sites("records,flaw\n5000,\n5000,Inverted labels\n400,chosen-rows\n").unwrap();
+        let flaws = Vec::from_iter(found.iter().map(|site| site.flaw));
+        assert_eq!(
+            flaws,
+            [None, Some(SiteFlaw::InvertedLabels), Some(SiteFlaw::ChosenRows)]
+        );
+        let unknown = sites("records,flaw\n400,typos\n").unwrap_err();
+        assert!(
+            unknown.contains("flaw is 'typos', expected one of inverted-labels"),
+            "{unknown}"
+        );
+        let both = sites("records,flaw,dishonest\n400,other-units,yes\n").unwrap_err();
+        assert!(both.contains("cannot also have a flaw"), "{both}");
     }
 
     #[test]

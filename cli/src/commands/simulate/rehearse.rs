@@ -10,7 +10,7 @@ use fieldmark_fl::rehearsal::{Answers, Assumed, Division};
 use fieldmark_fl::schema::Schema;
 use fieldmark_node_core::specs::challenges::{Draft, PlanOptions, ranking};
 use fieldmark_protocol::id::ContentHash;
-use fieldmark_simulations::{ASSUMED, Rehearsal, ShownReport, Study, StudyReport};
+use fieldmark_simulations::{ASSUMED, HeadlineReport, Rehearsal, ShownReport, Study, StudyReport};
 use serde::{Deserialize, Serialize};
 
 use super::own;
@@ -286,6 +286,9 @@ fn expected_sites(
                 "site bias and severity apply only to assumed scores and have no effect on real predictions",
             );
         }
+        if found.iter().any(|site| site.flaw.is_some()) {
+            out.note("a site with a flaw uses assumed scores, not the real predictions");
+        }
         let needed: u64 = found
             .iter()
             .map(|site| u64::from(site.records.min(spec.records_max)))
@@ -323,7 +326,7 @@ fn report_text(report: &StudyReport) -> String {
     let half = |value: Option<f64>| value.map_or("–".to_owned(), |value| report.half_width(value));
     let together = format!("{} windows", report.windows);
     let mut boards = vec![("planned", &report.planned), ("one window", &report.window)];
-    if report.windows > 1 {
+    if report.pools_windows() {
         boards.push(("planned", &report.planned_together));
         boards.push((together.as_str(), &report.together));
     }
@@ -364,5 +367,10 @@ fn report_text(report: &StudyReport) -> String {
         ("windows with enough reports", percent(Some(report.released))),
         ("false alarms", percent(report.false_alarms)),
     ]);
-    format!("{}\n\n{}\n\n{facts}", report.verdict, text::table(&header, &rows))
+    let figures = report.headlines.iter().flat_map(HeadlineReport::figures);
+    let headlines = Vec::from_iter(figures.map(|(name, value)| (name, percent(Some(value)))));
+    let mut parts = vec![report.verdict.clone(), text::table(&header, &rows)];
+    parts.extend((!headlines.is_empty()).then(|| text::fields(&headlines)));
+    parts.push(facts);
+    parts.join("\n\n")
 }

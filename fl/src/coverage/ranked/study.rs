@@ -126,9 +126,9 @@ pub struct Counts {
 /// One metric on one population, ready to be sampled.
 #[derive(Clone, Debug)]
 pub struct Study {
-    schema: Schema,
-    population: Population,
-    truths: Vec<f64>,
+    pub(in crate::coverage) schema: Schema,
+    pub(in crate::coverage) population: Population,
+    pub(in crate::coverage) truths: Vec<f64>,
     /// By pair, the standard deviation of a difference in a sample of one record.
     deviations: Vec<f64>,
 }

@@ -13,12 +13,12 @@ impl Population<'_> {
         }
         for copy in 0..schema.models() * schema.slices() {
             let quality = self.quality(site, copy / schema.slices(), copy % schema.slices());
-            if !self.placements.contains_key(&quality.to_bits()) {
+            if !self.placements.contains_key(&quality) {
                 let seen = self.observations(quality).into_iter();
                 let placements = seen
                     .map(|seen| self.layout.placements(&seen.binned(&self.edges)))
                     .collect();
-                self.placements.insert(quality.to_bits(), placements);
+                self.placements.insert(quality, placements);
             }
         }
     }
@@ -26,7 +26,7 @@ impl Population<'_> {
     /// The placements by model and point; empty if the site lacks the slice, or the task has no paired sums.
     pub(super) fn placements_on(&self, site: &Site, slice: usize) -> Vec<&[Vec<Placement>]> {
         let models = (0..self.rehearsed.schema.models()).filter(|_| site.has_view(slice));
-        let of = |model| self.placements.get(&self.quality(site, model, slice).to_bits());
+        let of = |model| self.placements.get(&self.quality(site, model, slice));
         models.filter_map(of).map(Vec::as_slice).collect()
     }
 

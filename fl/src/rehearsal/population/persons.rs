@@ -4,20 +4,20 @@
 use rand_chacha::ChaCha8Rng;
 use statrs::distribution::{Binomial, DiscreteCDF as _};
 
-use super::{Population, Site};
+use super::{Population, Site, uniform};
 use crate::schema::RankedRows;
 
 impl Population<'_> {
     /// From the chance of each point, the rows that a person contributes there on average.
-    pub(super) fn of_person(&self, mut chances: Vec<f64>) -> Vec<f64> {
+    pub(super) fn of_person(&self, site: &Site, mut chances: Vec<f64>) -> Vec<f64> {
         let Some([rows, positives]) = self.layout.person_rows() else {
             return chances;
         };
-        let prevalence = self.rehearsed.assumed.prevalence;
+        let prevalence = self.positive_share(site);
         let counted = Binomial::new(prevalence, rows.into())
             .map_or(0.0, |own| (0..positives.into()).map(|fewer| own.sf(fewer)).sum());
-        for (chance, class) in chances.iter_mut().zip((0..).take(self.strata.len()).cycle()) {
-            *chance *= if Some(class) == self.rare {
+        for (point, chance) in chances.iter_mut().enumerate() {
+            *chance *= if self.is_positive(site, point) {
                 counted / prevalence
             } else {
                 rows.into()
@@ -26,8 +26,14 @@ impl Population<'_> {
         chances
     }
 
-    /// Draws a site's persons with so many rows each, and adds them to its report.
-    pub(super) fn draw_persons(&self, site: &Site, rows: u32, report: &mut [u64], rng: &mut ChaCha8Rng) {
+    /// Draws a site's persons with so many rows each, and adds them to its report. Returns how many it keeps.
+    pub(super) fn draw_persons(
+        &self,
+        site: &Site,
+        rows: u32,
+        report: &mut [u64],
+        rng: &mut ChaCha8Rng,
+    ) -> u32 {
         let (schema, slices) = (&self.rehearsed.schema, self.rehearsed.schema.slices());
         let observe = |copy: usize| {
             let seen = self.observations(self.quality(site, copy / slices, copy % slices));
@@ -36,10 +42,11 @@ impl Population<'_> {
         };
         let observations = Vec::from_iter((0..schema.models() * slices).map(observe));
         let mut points = vec![0; slices];
+        let (mut kept, mut positives_left) = (0, self.positives_max());
         for _ in 0..self.rehearsed.counted(site) {
             let mut person = RankedRows::default();
             for _ in 0..rows {
-                self.draw_record(&mut points, rng, |model, points| {
+                self.draw_record(uniform(rng), &mut points, rng, |model, points| {
                     for (copy, point) in (model * slices..).zip(points) {
                         if let Some(seen) = observations.get(copy).and_then(|own| own.get(*point)) {
                             person.place(&self.layout, copy, seen);
@@ -47,7 +54,14 @@ impl Population<'_> {
                     }
                 });
             }
+            let Some(left) = positives_left.checked_sub(person.has_positive(schema).into()) else {
+                continue;
+            };
+            positives_left = left;
+            kept += 1;
+            schema.centre_paired(1, report);
             schema.add_rows(&person, report);
         }
+        kept
     }
 }

@@ -29,6 +29,21 @@ pub struct SiteSpec {
     /// Whether the site sends the most harmful report that passes the validity proof.
     #[serde(default)]
     pub dishonest: bool,
+    /// What is wrong with the site's records; absent if nothing is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub flaw: Option<SiteFlaw>,
+}
+
+/// What is wrong with the records of a simulated site.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum SiteFlaw {
+    /// Its label map is inverted.
+    InvertedLabels,
+    /// A feature has another scale, which costs the best model most.
+    OtherUnits,
+    /// It chooses valid rows that favour the last model.
+    ChosenRows,
 }
 
 /// The sites that a plan assumes.
@@ -192,6 +207,51 @@ pub struct Plan {
     /// Cost of the replicate groups; absent if there are none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replicate_groups: Option<GroupsCost>,
+    /// Results for each site beside the pooled design; absent if the challenge could not have them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub per_site: Option<PerSiteCost>,
+    /// Cost of the limit on the positives; absent if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub positives_max: Option<PositivesCost>,
+}
+
+/// What `per_site` costs in width, at the challenge's own ε.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct PerSiteCost {
+    /// Whether the challenge sets `per_site`. The plan's other figures are then those of that design.
+    pub enabled: bool,
+    /// Assumed number of sites.
+    pub sites: usize,
+    /// Assumed standard deviation between sites of a score and of a difference. At 0, the widths are the smallest possible.
+    pub site_spread: f64,
+    /// Expected results from the sum of all reports.
+    pub pooled: DesignRow,
+    /// Expected results from the mean within sites.
+    pub within_sites: DesignRow,
+    /// The sites that are expected to have too few records for a result of their own.
+    pub too_small: Vec<String>,
+}
+
+/// Expected results of one design.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct DesignRow {
+    /// Half-width for a model's field score; 1 if the records are too few.
+    pub field: f64,
+    /// Half-width for the difference between two models' field scores.
+    pub difference: f64,
+    /// Minimum detectable difference between two field scores at 80% power.
+    pub told_apart: f64,
+    /// Probability of a significant difference at the assumed gap: the minimum over adjacently ranked models.
+    pub chance: f64,
+}
+
+/// What `positives_max` costs in noise.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct PositivesCost {
+    /// Most positives in a report.
+    pub limit: u32,
+    /// Factor by which it increases the noise in all entries, because one record can displace another.
+    pub noise_factor: f64,
 }
 
 /// Expected results for one number of records, as fractions.
@@ -237,7 +297,7 @@ pub struct GroupsCost {
 /// One collected statistic.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct StatisticRow {
-    /// `scores`, `paired`, `calibration`, `views` or the name of a statistic.
+    /// `scores`, `paired`, `calibration`, `views`, `class-counts` or the name of a statistic.
     pub name: String,
     /// Number of entries in the vector.
     pub entries: usize,

@@ -3,17 +3,17 @@
 //!
 //! How the operator names models and committee is not looked up: stand-ins sign for all of them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_fl::schema::Schema;
 use fieldmark_ledger::series::WINDOWS_READ_MAX;
 use fieldmark_ledger::store::MemoryStore;
-use fieldmark_protocol::Kind;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::challenge::Challenge;
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::Task;
 use fieldmark_protocol::trust::TrustPolicy;
+use fieldmark_protocol::{Kind, RecordId};
 use serde::{Deserialize, Serialize};
 
 use crate::aggregation::params::schema_params;
@@ -32,7 +32,7 @@ pub use signer::{Signer, publish};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SimulatedWindow {
     /// The sum over all reports in weighted units, in the schema's order, with the noise of every aggregator in every replicate
-    /// group. It may also be the sums of the groups, one after the other.
+    /// group. It may also be the sums of the groups, one after the other. With results for each site, it is their vectors.
     pub aggregate: Vec<i128>,
     /// Accepted reports. With fewer than the challenge needs nothing is released.
     pub contributors: u64,
@@ -79,39 +79,22 @@ pub fn boards(
     spec: &ChallengeSpec,
     windows: &[SimulatedWindow],
 ) -> Result<(Board, Trend), SimulatedBoardError> {
-    let draft = Draft(spec);
-    Refused::if_any(draft.mistakes())?;
-    if windows.len() > WINDOWS_READ_MAX {
-        return Err(SimulatedBoardError::Windows(windows.len()));
-    }
-    let mut series = SimulatedSeries::new(&draft)?;
-    if windows
-        .first()
-        .is_some_and(|window| window.aggregate.len() == series.entries)
-    {
-        series.task = as_one_batch(series.task);
-    }
-    for window in windows {
-        series.add(window)?;
-    }
-    let newest = series.challenge.previous.ok_or(SimulatedBoardError::Windows(0))?;
-    let policy = TrustPolicy {
-        aggregators: series.committee.iter().map(|node| node.author).collect(),
-        ..TrustPolicy::default()
-    };
-    let mut board = board::board(&series.store, &newest, &policy)?;
+    let series = SimulatedSeries::of(spec, windows)?;
+    let (newest, policy) = (series.newest()?, series.policy());
     let mut trend = board::trend(&series.store, &newest, &policy, &mut TrendCache::default())?;
-    board.name.clone_from(&spec.name);
     for (release, label) in series.task.statistics.models().iter().zip(labels(&spec.models)) {
-        for row in board.models.iter_mut().filter(|row| row.release == *release) {
-            row.name.clone_from(&label);
-            // A stand-in signed it.
-            (row.author, row.origin) = (None, None);
-        }
         let models = trend.models.iter_mut().filter(|model| model.release == *release);
         models.for_each(|model| model.name.clone_from(&label));
     }
-    Ok((board, trend))
+    Ok((series.board(spec)?, trend))
+}
+
+/// The board of a single window, as [`boards`] has it. Its models are named by [`labels`].
+///
+/// # Errors
+/// [`SimulatedBoardError`]
+pub fn single(spec: &ChallengeSpec, window: &SimulatedWindow) -> Result<Board, SimulatedBoardError> {
+    SimulatedSeries::of(spec, std::slice::from_ref(window))?.board(spec)
 }
 
 /// A ledger with the windows so far, and the next one.
@@ -126,6 +109,64 @@ struct SimulatedSeries {
 }
 
 impl SimulatedSeries {
+    fn of(spec: &ChallengeSpec, windows: &[SimulatedWindow]) -> Result<Self, SimulatedBoardError> {
+        let draft = Draft(spec);
+        Refused::if_any(draft.mistakes())?;
+        if windows.len() > WINDOWS_READ_MAX {
+            return Err(SimulatedBoardError::Windows(windows.len()));
+        }
+        let mut series = Self::new(&draft)?;
+        if windows
+            .first()
+            .is_some_and(|window| window.aggregate.len() == series.entries)
+        {
+            series.task = as_one_batch(series.task);
+        }
+        for window in windows {
+            series.add(window)?;
+        }
+        Ok(series)
+    }
+
+    fn newest(&self) -> Result<RecordId, SimulatedBoardError> {
+        self.challenge.previous.ok_or(SimulatedBoardError::Windows(0))
+    }
+
+    fn policy(&self) -> TrustPolicy {
+        TrustPolicy {
+            aggregators: self.committee.iter().map(|node| node.author).collect(),
+            ..TrustPolicy::default()
+        }
+    }
+
+    /// The board of the newest window, with the names of the file.
+    fn board(&self, spec: &ChallengeSpec) -> Result<Board, SimulatedBoardError> {
+        let mut board = board::board(&self.store, &self.newest()?, &self.policy())?;
+        board.name.clone_from(&spec.name);
+        let mut renamed = BTreeMap::new();
+        for (release, label) in self.task.statistics.models().iter().zip(labels(&spec.models)) {
+            for row in board.models.iter_mut().filter(|row| row.release == *release) {
+                renamed.insert(std::mem::replace(&mut row.name, label.clone()), label.clone());
+                // A stand-in signed it.
+                (row.author, row.origin) = (None, None);
+            }
+        }
+        if let Some(sites) = &mut board.sites {
+            let plots = sites.scores.iter_mut().chain(&mut sites.differences);
+            let in_plots = plots.flat_map(|plot| std::iter::once(&mut plot.model).chain(&mut plot.minus));
+            let in_rows = sites
+                .sites
+                .iter_mut()
+                .filter_map(|site| site.first_without.as_mut());
+            for name in in_plots.chain(in_rows).chain(&mut sites.winner) {
+                if let Some(label) = renamed.get(name.as_str()) {
+                    name.clone_from(label);
+                }
+            }
+        }
+        Ok(board)
+    }
+
     /// A ledger in which everybody is known, and the first window.
     fn new(draft: &Draft<'_>) -> Result<Self, SimulatedBoardError> {
         let (mut store, mut operator) = (MemoryStore::new(), Signer::identity(1));
@@ -133,8 +174,13 @@ impl SimulatedSeries {
         let committee: Vec<Signer> = seats
             .map(|(seed, _)| Signer::aggregator(seed, &mut store))
             .collect();
-        let mut release = |_| operator.say(&mut store, Kind::Release, Release::example().encode());
-        let releases = draft.releases().map(&mut release).collect();
+        // The results for each site refer to models by name, so the names must differ.
+        let release = |(at, _)| {
+            let mut release = Release::example();
+            release.name = format!("model-{at}");
+            operator.say(&mut store, Kind::Release, release.encode())
+        };
+        let releases = draft.releases().enumerate().map(release).collect();
         let seats = committee.iter().map(Signer::seat).collect();
         let (task, challenge) = draft.task_and_challenge(releases, seats, draft.stand_ins(), 0)?;
         Ok(Self {
@@ -198,7 +244,8 @@ fn as_one_batch(mut task: Task) -> Task {
 }
 
 /// The models as the operator writes them, without the folders and authors that are not needed to tell them apart.
-fn labels(models: &[String]) -> Vec<String> {
+#[must_use]
+pub fn labels(models: &[String]) -> Vec<String> {
     let parts = |model: &String| model.trim().split('/').map(str::to_owned).collect::<Vec<_>>();
     let models: Vec<Vec<String>> = models.iter().map(parts).collect();
     let longest = models.iter().map(Vec::len).max().unwrap_or(1);

@@ -11,13 +11,15 @@ use fieldmark_fl::metrics::guide;
 use fieldmark_fl::privacy::{self, Delta};
 use fieldmark_fl::registry::PairedSum;
 use fieldmark_fl::rehearsal::{Answers, Assumed, Expected, NEEDED_CHANCE, Noise, Rehearsed, Site, least};
-use fieldmark_fl::schema::{ENTRIES_MAX, Family, Schema};
+use fieldmark_fl::schema::{Block, ENTRIES_MAX, Family, Schema};
 use fieldmark_protocol::task::{EPSILON_MICRO, REPLICATE_GROUPS_MAX, REPORTS_MAX};
 
 use super::{
     Draft, EpsilonRow, GroupsCost, Neighbours, Plan, PlanRow, PlannedSites, SiteSpec, SpecError,
     StatisticRow, Verdict, ranking,
 };
+
+mod designs;
 
 /// Most windows that a plan looks for.
 const WINDOWS_MAX: u64 = 1_000;
@@ -70,11 +72,15 @@ impl Draft<'_> {
         let schema = self.schema()?;
         let privacy = self.privacy(&schema)?;
         let least = self.least();
+        let (usual, many) = match self.site_count().filter(|_| self.per_site) {
+            Some(sites) => (sites, sites),
+            None => (self.reports_expected.max(least), least.saturating_mul(10)),
+        };
         let sites = match options.sites.is_empty() {
-            true => self.equal_sites(self.reports_expected.max(least)),
+            true => self.equal_sites(usual),
             false => options.sites.clone(),
         };
-        let reports = BTreeSet::from([least, self.reports_expected.max(least), least.saturating_mul(10)]);
+        let reports = BTreeSet::from([least, usual, many]);
         let expected = match options.sites.is_empty() {
             true => reports
                 .into_iter()
@@ -117,6 +123,8 @@ impl Draft<'_> {
                 .then(|| planned(&rehearsed, &sites))
                 .transpose()?,
             replicate_groups: self.groups_cost(&schema, &self.rehearsed(&sites, options)?)?,
+            per_site: self.per_site_cost(options)?,
+            positives_max: designs::positives_cost(&schema),
         })
     }
 
@@ -144,9 +152,13 @@ impl Draft<'_> {
             dropout: site.dropout,
             late: site.hours.map_or(0.0, |hours| late(window, hours)),
             dishonest: site.dishonest,
+            flaw: site.flaw.map(designs::flaw),
             accuracy: None,
         };
+        let reports_max = self.reports_max().filter(|_| self.per_site);
         Ok(Rehearsed {
+            per_site: self.per_site,
+            class_shares: self.class_shares(),
             noise: Noise {
                 sigma_squared: self.privacy(&schema)?.sigma_squared,
                 count: u8::try_from(noises).unwrap_or(u8::MAX),
@@ -159,7 +171,7 @@ impl Draft<'_> {
             },
             answers: options.answers.clone(),
             least_reports: usize::try_from(self.least()).unwrap_or(usize::MAX),
-            reports_expected: usize::try_from(self.reports_expected).unwrap_or(0),
+            reports_expected: usize::try_from(reports_max.unwrap_or(self.reports_expected)).unwrap_or(0),
         })
     }
 
@@ -304,7 +316,7 @@ impl Draft<'_> {
             epsilon_needed: self.epsilon_needed(sites, options)?,
             words: String::new(),
         };
-        verdict.words = self.words(&verdict, &expected, rehearsed);
+        verdict.words = self.words(&verdict, &expected, rehearsed) + &designs::remark(rehearsed)?;
         Ok(verdict)
     }
 
@@ -337,8 +349,12 @@ impl Draft<'_> {
             (None, gap) => format!("{:.1} points", gap * 100.0),
         };
         let unit = per_person::units(self.per_person);
+        let sites = match self.per_site {
+            true => format!(" at {} sites", rehearsed.sites.len()),
+            false => String::new(),
+        };
         let apart = format!(
-            "with {records} {unit} and ε = {epsilon}, a gap of {gap} between adjacently ranked models is detected with"
+            "with {records} {unit}{sites} and ε = {epsilon}, a gap of {gap} between adjacently ranked models is detected with"
         );
         let dishonest = rehearsed.sites.iter().filter(|site| site.dishonest).count();
         let harm = match dishonest {
@@ -504,7 +520,12 @@ fn windows_needed(rehearsed: &Rehearsed, released: f64) -> Result<Option<u32>, S
 /// What is collected, part by part.
 #[must_use]
 pub fn statistics(schema: &Schema) -> Vec<StatisticRow> {
-    let all = schema.l2_sensitivity_squared();
+    // Under a limit on the positives, the noise covers the replacement of a record.
+    let cost: fn(&Block) -> u64 = match schema.params().statistics.extra.positives_max {
+        Some(_) => Block::l2_squared_exchanged,
+        None => Block::l2_squared,
+    };
+    let all = schema.blocks().iter().map(cost).fold(0, u64::saturating_add);
     let row = |name: &str, entries, part: u64| StatisticRow {
         name: name.to_owned(),
         entries,
@@ -516,7 +537,7 @@ pub fn statistics(schema: &Schema) -> Vec<StatisticRow> {
         let (mut entries, mut part) = (0, 0);
         for block in blocks.filter(|block| families.contains(&block.family)) {
             entries += block.entries();
-            part += block.l2_squared();
+            part += cost(block);
         }
         row(name, entries, part)
     };
@@ -530,11 +551,14 @@ pub fn statistics(schema: &Schema) -> Vec<StatisticRow> {
             "differences",
             &[PairedSum::Contrasts, PairedSum::Products, PairedSum::Overflow].map(Family::Paired),
         ),
+        group("class-counts", &[Family::Classes]),
     ];
     let further = guide::costs(schema);
-    let further = further
-        .iter()
-        .map(|cost| row(cost.statistic.name(), cost.entries, cost.l2_squared));
+    let further = further.iter().map(|collected| {
+        let blocks = schema.blocks().iter();
+        let own = blocks.filter(|block| block.family.statistic() == Some(collected.statistic));
+        row(collected.statistic.name(), collected.entries, own.map(cost).sum())
+    });
     let mut rows: Vec<StatisticRow> = own
         .into_iter()
         .filter(|row| row.entries > 0)

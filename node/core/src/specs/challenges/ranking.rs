@@ -12,7 +12,7 @@ use fieldmark_protocol::task::{BINS_MAX, Extra, PERSON_ROWS_MAX, Pairing, Person
 
 use super::scoring::invalid;
 use super::{Draft, SpecError, edges, structure};
-use crate::aggregation::params::{noises, schema_params};
+use crate::aggregation::params::{noises, noises_of, schema_params};
 
 /// The keys that challenge and campaign files share.
 #[derive(Debug, Clone, Copy)]
@@ -348,6 +348,17 @@ pub fn half_width_text(value: f64, is_ranked: bool) -> String {
 pub(crate) fn expected(task: &Task, records: f64) -> Option<Expected> {
     task.statistics.extra.ranking.as_ref()?;
     one_record(task)?.expect_more(records, 1.0).ok()
+}
+
+/// What to expect of a task with results for each site, if so many sites send full reports and do not differ. `None` for any
+/// other task.
+pub(crate) fn expected_within_sites(task: &Task, reports: u64) -> Option<Expected> {
+    let mut rehearsed = task.is_per_site().then(|| one_record(task))??;
+    let site = Site::usual("", task.statistics.records_max, task.statistics.slices.len());
+    rehearsed.sites = vec![site; task.groups(reports)];
+    rehearsed.noise.count = noises_of(task, 1);
+    rehearsed.per_site = true;
+    rehearsed.expect().ok()
 }
 
 /// A task with one record in each slice and equal models, to be scaled by [`Rehearsed::expect_more`]. `None` for an invalid task.

@@ -1,0 +1,99 @@
+//! A site's positives: how frequent they are, and how many of them a report keeps under the task's limit.
+
+use rand_chacha::ChaCha8Rng;
+
+use super::{Population, Site, uniform};
+use crate::rehearsal::Flaw;
+use crate::rehearsal::sites::Contents;
+
+impl Population<'_> {
+    /// Sets the strata's fractions to those of a site.
+    pub(super) fn enter(&mut self, site: &Site) {
+        let Some(rare) = self.rare else { return };
+        let records = f64::from(self.rehearsed.counted(site).max(1));
+        let allowed = f64::from(self.positives_max()) / records;
+        let prevalence = match site.flaw {
+            _ if site.dishonest => self.rehearsed.assumed.prevalence.min(allowed),
+            Some(Flaw::ChosenRows) => allowed.min(0.5),
+            _ => self.rehearsed.assumed.prevalence,
+        };
+        let other = (1.0 - prevalence) / (self.strata.len() - 1) as f64;
+        for (own, (share, _)) in (0..).zip(&mut self.strata) {
+            *share = if rare == own { prevalence } else { other };
+        }
+    }
+
+    pub(super) fn positives_max(&self) -> u32 {
+        let extra = self.rehearsed.schema.params().statistics.extra;
+        extra.positives_max.unwrap_or(u32::MAX)
+    }
+
+    /// Whether the site labels the records at a point as positive.
+    pub(super) fn is_positive(&self, site: &Site, point: usize) -> bool {
+        let label = (point + usize::from(site.is_inverted())) % self.strata.len();
+        self.rare.map(usize::from) == Some(label)
+    }
+
+    /// The fraction of rows that the entered site labels as positive.
+    pub(super) fn positive_share(&self, site: &Site) -> f64 {
+        let strata = self.strata.iter().enumerate();
+        let positive = strata.filter(|(at, _)| self.is_positive(site, *at));
+        positive.map(|(_, (share, _))| share).sum()
+    }
+
+    /// The chance that a record or a person is positive, and the chance that a positive one stays in the report.
+    fn sampling(&self, site: &Site) -> (f64, f64) {
+        let rows = self.layout.person_rows().map_or(1, |[rows, _]| rows);
+        let positive = 1.0 - libm::pow(1.0 - self.positive_share(site), rows.into());
+        let expected = positive * f64::from(self.rehearsed.counted(site));
+        (positive, (f64::from(self.positives_max()) / expected).min(1.0))
+    }
+
+    /// What a site's report contains on average.
+    pub(in crate::rehearsal) fn contents(&mut self, site: &Site) -> Contents {
+        self.enter(site);
+        let (positive, stays) = self.sampling(site);
+        let kept = 1.0 - positive * (1.0 - stays);
+        Contents {
+            records: f64::from(self.rehearsed.counted(site)) * kept,
+            positives: self
+                .rare
+                .map(|rare| (rare, self.positive_share(site) * stays / kept)),
+        }
+    }
+
+    /// From the rows that a record or a person has at each point, those of one that stays in the report.
+    pub(super) fn limited(&self, site: &Site, mut rows: Vec<f64>) -> Vec<f64> {
+        let (positive, stays) = self.sampling(site);
+        if stays >= 1.0 {
+            return rows;
+        }
+        // A positive person who is left out takes their negative rows along.
+        let of_negatives = (1.0 - positive) / (1.0 - self.positive_share(site));
+        let negative_stays = of_negatives + (1.0 - of_negatives) * stays;
+        let kept = 1.0 - positive * (1.0 - stays);
+        for (point, rows) in rows.iter_mut().enumerate() {
+            *rows *= if self.is_positive(site, point) {
+                stays
+            } else {
+                negative_stays
+            } / kept;
+        }
+        rows
+    }
+
+    /// Draws the uniform number that decides the stratum of each record, and leaves out the positives beyond the limit. Also
+    /// returns the number of those that stay.
+    pub(super) fn draw_strata(&self, site: &Site, rng: &mut ChaCha8Rng) -> (Vec<f64>, u32) {
+        let (mut records, mut positives, most) = (Vec::new(), 0, self.positives_max());
+        for _ in 0..self.rehearsed.counted(site) {
+            let record = uniform(rng);
+            let is_positive = self.is_positive(site, self.point(record, 0.0));
+            if !is_positive || positives < most {
+                positives += u32::from(is_positive);
+                records.push(record);
+            }
+        }
+        (records, positives)
+    }
+}
