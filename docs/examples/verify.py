@@ -4,7 +4,8 @@
     python verify.py board.proof
 
 It prints JSON, or exits with 1. It refuses a proof with a fork or with a record signed beyond a revocation, and computes no
-confidence intervals: `fieldmark verify` handles both. Compare the printed keys with those that you trust.
+confidence intervals: `fieldmark verify` handles both. With results for each site, it prints each site's scores but not their
+random-effects mean, whose weights follow from those intervals. Compare the printed keys with those that you trust.
 """
 
 import json
@@ -372,7 +373,7 @@ class Layout:
 
         w = 20 * s * s
         r = max(1, isqrt(isqrt(36 * m * s * isqrt(s * 10**6) * w**4 // 10**5)))
-        if kind or self.missing or by_slice or collected or classes or groups or bins:
+        if kind or self.missing or by_slice or collected or classes or groups or bins or statistics.integer(33):
             while 4 * (r * r + m * s * w * w) <= 2**38:
                 r, w = 2 * r, 2 * w
         self.records_weight, self.views_weight, self.amplitude = r, w, max(1, w // steps) * steps
@@ -397,16 +398,25 @@ class Layout:
                 self.contrast_units = [units[at // m % 2] for at in range(strata * m)]
                 self.length += s * strata * (2 * m + pairs + is_clipped)
 
-    def total(self, shares: list[bytes], groups: int) -> list[int]:
-        """Adds the shares of all aggregators and replicate groups."""
+        self.has_shares = any(Message(one).repeated(3) for one in Message(statistics.data(30)).repeated(4))
+        self.classes_start = self.length
+        self.length += classes * self.has_shares
+
+    def sums(self, shares: list[bytes], groups: int) -> list[list[int]]:
+        """Adds the shares of all aggregators, and returns the vector of each replicate group or site."""
         require(all(len(share) == 16 * groups * self.length for share in shares), "a share has the wrong length")
         elements = [[int.from_bytes(share[at : at + 16], "little") for at in range(0, len(share), 16)] for share in shares]
         require(all(element < MODULUS for share in elements for element in share), "a share is not in the field")
         sums = [sum(column) % MODULUS for column in zip(*elements, strict=True)]
         signed = [value - MODULUS if value > MODULUS // 2 else value for value in sums]
-        total = [sum(signed[at :: self.length]) for at in range(self.length)]
-        require(all(abs(value) < 2**80 for value in total), "the shares do not belong together")
-        return total
+        require(all(abs(value) < 2**80 for value in signed), "the shares do not belong together")
+        return [signed[at : at + self.length] for at in range(0, len(signed), self.length)]
+
+    def class_shares(self, total: list[int]) -> list[float | None]:
+        """Returns each class's fraction of the labelled records, even where the leaderboard hides it as too noisy."""
+        counts = total[self.classes_start :]
+        labelled = sum(counts)
+        return [floor(min(max(count / labelled, 0), 1) * 1e6 + 0.5) / 1e6 if labelled > 0 else None for count in counts]
 
     def scores(self, total: list[int], sigma: float, model: int) -> tuple[float | None, list[float | None]]:
         """Returns a model's field score and slice scores, with None for a hidden one."""
@@ -472,7 +482,11 @@ def verify(data: bytes) -> dict[str, Any]:
     require(len({transcript for transcript, _ in results}) == 1, "the aggregators' transcripts differ")
     transcript = Message(results[0][0])
     require(transcript.integer(3, 64) >= task.integer(7) * groups, "fewer reports than the minimum batch")
-    require(len(transcript.data(6)) == (32 if groups > 1 else 0), "the transcript does not match the replicate groups")
+    per_site = bool(statistics.integer(33))
+    require(len(transcript.data(6)) == 32 * (groups > 1 or per_site), "the transcript does not match the replicate groups")
+    if per_site:
+        require(groups == 1 and 1 <= transcript.integer(3, 64) <= 50, "a per-site task needs 1 to 50 reports, no groups")
+        groups = transcript.integer(3, 64)
 
     models = []
     for release in statistics.repeated(1):
@@ -481,12 +495,22 @@ def verify(data: bytes) -> dict[str, Any]:
     for external in statistics.repeated(15):
         models.append((blake3(b"fieldmark/v1/external-model\0" + external).digest(), Message(external).data(1).decode()))
     layout, rows = Layout(statistics), []
-    total = layout.total([share for _, share in results], groups)
-    sigma = sqrt(Message(task.data(5)).integer(5, 64) * len(seats) * groups)
-    for at, (release, name) in enumerate(models):
-        field, slices = layout.scores(total, sigma, at)
+    sums = layout.sums([share for _, share in results], groups)
+    total = [sum(column) for column in zip(*sums, strict=True)]
+    variance = Message(task.data(5)).integer(5, 64) * len(seats)
+
+    def scores(vector: list[int], noises: int, model: int) -> dict[str, Any]:
+        field, slices = layout.scores(vector, sqrt(variance * noises), model)
         cells = {key.decode(): {"score": score} for key, score in zip(statistics.repeated(2), slices, strict=True)}
-        rows.append({"release": release.hex(), "name": name, "score": field, "slices": cells})
+        return {"score": field, "slices": cells}
+
+    for at, (release, name) in enumerate(models):
+        found = {"sites": [scores(site, 1, at) for site in sums]} if per_site else scores(total, groups, at)
+        rows.append({"release": release.hex(), "name": name, **found})
+    shares = [
+        {"class": name.decode(), "share": {"value": share}}
+        for name, share in zip(statistics.repeated(8), layout.class_shares(total), strict=False)
+    ]
     return {
         "challenge": challenge.id.hex(),
         "name": challenge.body().data(1).decode(),
@@ -496,6 +520,8 @@ def verify(data: bytes) -> dict[str, Any]:
         "signatures": len(proof.records),
         **({"per_person": True} if statistics.integer(31) else {}),
         "contributors": transcript.integer(3, 64),
+        **({"per_site": True, "not_recomputed": "the means within sites; use `fieldmark verify`"} if per_site else {}),
+        **({"class_shares": shares} if shares else {}),
         "models": rows,
     }
 

@@ -9,7 +9,9 @@ use crate::challenge::SCENARIO_BYTES_MAX;
 use crate::decode::{self, DecodeError};
 use crate::id::IdError;
 use crate::record::PAYLOAD_BYTES_MAX;
-use crate::task::{HEAD_VERSION, Privacy, Round, Statistics, Step, Task, TaskError, Training};
+use crate::task::{
+    Eligibility, HEAD_VERSION, Privacy, Round, SITES_MAX, Statistics, Step, Task, TaskError, Training,
+};
 use crate::text::{self, TextError};
 use crate::{RecordId, wire};
 
@@ -239,6 +241,14 @@ impl Campaign {
         if self.counts_held_out {
             task.statistics.records_max = task.counted(task.statistics.records_max);
         }
+        if task.is_per_site() {
+            let terms = &self.round;
+            let most = comparison_sites_max(terms.reports_expected.max(terms.min_batch), &terms.eligibility);
+            task.reports_expected = match position.reports_expected {
+                0 => most,
+                joined => joined.min(most),
+            };
+        }
         task
     }
 
@@ -393,6 +403,17 @@ impl Campaign {
             nested_later: Vec::new(),
         }
     }
+}
+
+/// The most reports of a comparison with results for each site: the expected number of companies, or all that are listed. It is
+/// known when the campaign is created, so that their vectors are checked to fit one share before any budget is spent.
+#[must_use]
+pub fn comparison_sites_max(expected: u32, eligibility: &Eligibility) -> u32 {
+    let listed = match eligibility {
+        Eligibility::List(list) => u32::try_from(list.len()).unwrap_or(u32::MAX),
+        _ => 0,
+    };
+    expected.max(listed.min(SITES_MAX))
 }
 
 fn range(what: &'static str, (min, max): (u64, u64), found: u64) -> Result<(), CampaignError> {

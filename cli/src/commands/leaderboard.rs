@@ -17,6 +17,7 @@ use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::text;
 
+pub(super) mod class_shares;
 mod speed;
 pub(super) mod table;
 pub(super) mod trend;

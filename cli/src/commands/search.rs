@@ -163,7 +163,7 @@ fn leaderboard(entries: &[(&ReleaseRow, &FieldEvidence)], machine: &Machine) -> 
     };
     let header = [&EVIDENCE[..], &["licence", "size", "fits", "id"][..]].concat();
     let table = text::table(&header, &entries.iter().map(row).collect::<Vec<_>>());
-    format!("{}\n{table}", text::plain(&heading(&first.leaderboard)))
+    format!("{}\n{table}", heading(&first.leaderboard))
 }
 
 /// The columns of [`evidence_cells`].
@@ -177,14 +177,15 @@ pub(super) fn evidence_cells(evidence: &FieldEvidence, release: String, author: 
     vec![evidence.rank_text(), release, author, score, worst]
 }
 
-/// The line above a leaderboard's results.
+/// The lines above a leaderboard's results: what was measured, and any reason to doubt it.
 pub(super) fn heading(board: &LeaderboardSummary) -> String {
     let contributors = text::plural(
         usize::try_from(board.contributors).unwrap_or(usize::MAX),
         "company",
     );
-    format!(
-        "Leaderboard {} by {}: {}{}, {contributors}{}, released {}",
+    let within = if board.per_site { " within sites" } else { "" };
+    let title = format!(
+        "Leaderboard {} by {}: {}{within}{}, {contributors}{}, released {}",
         board.name,
         board.operator.label(),
         board.metric_label,
@@ -195,7 +196,12 @@ pub(super) fn heading(board: &LeaderboardSummary) -> String {
             ""
         },
         text::when(board.released_at_ms)
-    )
+    );
+    let doubts = board
+        .doubts
+        .iter()
+        .map(|doubt| format!("\nWarning: {}", text::plain(doubt)));
+    text::plain(&title) + &String::from_iter(doubts)
 }
 
 fn publishers(rows: &[ReleaseRow]) -> String {

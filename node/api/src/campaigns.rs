@@ -2,8 +2,11 @@
 
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::{PublicKey, RecordId};
+use fieldmark_results::sites::SiteAnalysis;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+
+use crate::boards::ClassShare;
 
 mod spec;
 mod table;
@@ -37,6 +40,12 @@ pub struct CampaignDetail {
     /// What a table campaign has released; absent until the sum of its first round is on this node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub table: Option<Box<JointTable>>,
+    /// The comparison's results for each site, once they are released.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sites: Option<Box<SiteAnalysis>>,
+    /// Each class's share of the comparison's labelled records, if the data contract states expected shares.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub class_shares: Vec<ClassShare>,
 }
 
 /// A node's participation in a campaign.
@@ -131,6 +140,9 @@ pub struct CampaignSummary {
     /// Whether ε is per person, and not per source record.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub per_person: bool,
+    /// Whether the comparison releases each company's report by itself.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub per_site: bool,
     /// Current participants.
     pub participants: Vec<Participant>,
     /// Number of participants that the first round waits for.
@@ -216,6 +228,35 @@ impl CampaignSummary {
             && table.map_or(self.released > 0, |table| {
                 self.result.is_some() && table.model.is_none()
             })
+    }
+
+    /// The class shares to show, and the records that they are of: those of a table's first round, which has the most records and
+    /// comes before any training, or else the comparison's.
+    #[must_use]
+    pub fn class_shares<'a>(
+        &self,
+        table: Option<&'a JointTable>,
+        comparison: &'a [ClassShare],
+    ) -> (&'a [ClassShare], String) {
+        match table.filter(|table| !table.class_shares.is_empty()) {
+            Some(table) => (table.class_shares.as_slice(), self.counted()),
+            None => (comparison, "held-out records".to_owned()),
+        }
+    }
+
+    /// Signs that a company made a mistake, as sentences, except for those that the verdict states.
+    #[must_use]
+    pub fn doubts_beside_verdict(
+        &self,
+        table: Option<&JointTable>,
+        comparison: &[ClassShare],
+    ) -> Vec<String> {
+        let of_comparison = ClassShare::warning(comparison);
+        if self.verdict.is_some() && of_comparison.is_some() {
+            return Vec::new();
+        }
+        let of_table = table.and_then(|table| ClassShare::warning(&table.class_shares));
+        Vec::from_iter(of_table.or(of_comparison))
     }
 
     /// Whether any identity may participate.

@@ -40,6 +40,13 @@ pub struct LeaderboardSummary {
     pub open_to_anyone: bool,
     /// Whether it measures production traffic instead of datasets.
     pub in_production: bool,
+    /// Whether scores and ranks are means within sites.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub per_site: bool,
+    /// Signs that a company made a mistake, as sentences: a class's share outside its expected range, or a site that
+    /// contradicts the others. Show them with every score.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub doubts: Vec<String>,
     /// When the committee released the result, by its clocks, in Unix milliseconds.
     pub released_at_ms: u64,
     /// Position among the released and trusted windows of its series, starting at 1.

@@ -81,6 +81,31 @@ impl Field {
         self.released(name, task, &outcomes)
     }
 
+    /// A released challenge with results for each site: `percent[site][model]` of its records are correct, without noise.
+    pub(crate) fn per_site(&mut self, name: &str, releases: &[RecordId], percent: &[&[usize]]) -> RecordId {
+        let mut task = self.task(releases, &["clean"]);
+        task.statistics.extra.per_site = true;
+        task.version = task.statistics.extra.least_version();
+        task.reports_expected = percent.len().try_into().unwrap();
+        let schema = Schema::new(&schema_params(&task)).unwrap();
+        let site = |percent: &&[usize]| {
+            let outcome = |record: usize| RecordOutcome {
+                correct: percent
+                    .iter()
+                    .map(|correct| vec![record % 100 < *correct])
+                    .collect(),
+                confidence: vec![vec![0.5]; percent.len()],
+                details: None,
+            };
+            schema.release(&schema.measure(&Vec::from_iter((0..1_000).map(outcome))).unwrap())
+        };
+        let vectors = Vec::from_iter(percent.iter().flat_map(site));
+        let (challenge, id) = self.sign_challenge(name, &task);
+        let reports = task.reports_expected.into();
+        publish(&mut self.store, &mut self.nodes, (id, &task), reports, &vectors);
+        challenge
+    }
+
     /// The next window of a challenge, released as [`Self::challenge`] is.
     pub(crate) fn next(
         &mut self,

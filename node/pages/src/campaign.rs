@@ -115,11 +115,16 @@ pub(crate) fn verdict(verdict: Option<&Verdict>) -> Markup {
         @if let Some(verdict) = verdict {
             p {
                 "Held-out comparison with " (release(Some(&verdict.parent))) ": " strong { (verdict.inconclusive().unwrap_or(verdict.outcome.label())) } ", "
-                (difference(verdict)) " (95% confidence interval)."
+                (difference(verdict)) @if verdict.per_site { " within sites" } " (95% confidence interval)."
                 @if !verdict.trusted { " " span.badge.warn { "untrusted committee" } }
             }
+            @for doubt in &verdict.doubts { (warning(doubt)) }
         }
     }
+}
+
+fn warning(doubt: &str) -> Markup {
+    html! { p.banner.warn.typed { span aria-hidden="true" { "⚠ " } (doubt) } }
 }
 
 fn difference(verdict: &Verdict) -> Markup {
@@ -158,6 +163,8 @@ pub fn campaign(
         trend: None,
         identities,
     };
+    let compared = board.map_or(&[][..], |board| board.class_shares.as_slice());
+    let (shares, counted) = campaign.class_shares(joint, compared);
     let body = html! {
         p.eyebrow { "Campaign " (badge(campaign)) }
         h1 { (campaign.name) }
@@ -167,8 +174,10 @@ pub fn campaign(
             (identities.byline(campaign.author, campaign.author_name.as_deref()))
         }
         (worse_banner(campaign.verdict.as_ref()))
+        @for doubt in campaign.doubts_beside_verdict(joint, compared) { (warning(&doubt)) }
         (standing(campaign))
         (figures(campaign))
+        (leaderboard::class_shares::section(shares, &counted))
         (table::sections(campaign, joint))
         @if let Some(board) = board { (comparison(campaign, board, &setting)) }
         (rounds(campaign, identities))
@@ -368,6 +377,12 @@ fn privacy(campaign: &CampaignSummary) -> Markup {
                 aggregator is honest. It protects " (if campaign.per_person { "persons" } else { "records" })
                 ", not companies: patterns shared by many of a company's records can be revealed."
                 @if !campaign.is_statistics() { " The comparison's " (per_person::intervals(campaign.per_person)) "." }
+            }
+            @if campaign.per_site {
+                li {
+                    "The comparison publishes each company's totals separately, with noise and without its name. The aggregators know \
+                    whose they are, and their number of records may tell others. Rounds publish only sums."
+                }
             }
             li {
                 "One dishonest company can shift the mean of a round by " (format!("{:.3}", campaign.influence))

@@ -60,7 +60,7 @@ pub fn challenge(site: Site, page: &ChallengePage<'_>) -> Markup {
 /// What a link preview shows: the warnings and the result, or else the scenario.
 fn description(board: &Board) -> String {
     let headline = board.headline().filter(|_| board.phase == "released");
-    let mut sentences = leaderboard::doubts(board);
+    let mut sentences = leaderboard::doubts_above_headline(board);
     sentences.push(headline.unwrap_or_else(|| board.scenario.clone()));
     sentences.join(" ")
 }
@@ -111,6 +111,7 @@ pub fn with_distinct_names(board: &Board) -> Board {
             row.name = format!("{}/{}", author.fingerprint(), row.name);
         }
     }
+    distinct.rename_in_sites(board);
     distinct
 }
 

@@ -51,6 +51,7 @@ pub(crate) fn summary(evidence: &FieldEvidence, is_under_heading: bool) -> Marku
             @if let Some(origin) = &evidence.origin { p.meta { (origin) } }
             @if !is_under_heading {
                 p.meta { (basis(board)) " · by " bdi { (by_host(board.operator.label(), identity::neutral_label(&board.operator))) } }
+                (doubts(board))
             }
         }
     }
@@ -64,6 +65,7 @@ fn basis(board: &LeaderboardSummary) -> Markup {
             " " abbr.badge.warn title="Anyone could contribute, so all companies may be one party." { "open to anyone" }
         }
         @if board.in_production { " · production traffic" }
+        @if board.per_site { " · mean within sites" }
         " · " (text::day(board.released_at_ms))
     }
 }
@@ -76,7 +78,12 @@ pub(crate) fn about(board: &LeaderboardSummary) -> Markup {
             @if board.windows > 1 { " · window " (board.window) " of " (board.windows) }
         }
         p.meta { "Created by " (identity::byline(&board.operator)) }
+        (doubts(board))
     }
+}
+
+fn doubts(board: &LeaderboardSummary) -> Markup {
+    html! { @for doubt in &board.doubts { p.banner.warn.typed { span aria-hidden="true" { "⚠ " } (doubt) } } }
 }
 
 /// Labelled scores with their confidence intervals, on a common axis.

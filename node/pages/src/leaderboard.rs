@@ -18,6 +18,7 @@ use crate::layout::{PageHost, on_node, trust_policy};
 use crate::phase;
 use crate::text;
 
+pub(crate) mod class_shares;
 mod committee;
 mod differences;
 mod disclosures;
@@ -102,7 +103,10 @@ pub(crate) fn sections(
     let is_released = board.phase == "released";
     html! {
         (overview::alerts(board, disclosures, setting))
-        @if is_released { (field::section(board, setting)) (result::section(board)) (differences::section(board, setting)) } @else { (status(board, reports)) }
+        @if is_released {
+            (field::section(board, setting)) (result::section(board)) (sites(board)) (differences::section(board, setting))
+            (shares(board))
+        } @else { (status(board, reports)) }
         (overview::facts(board, disclosures, setting))
         @if !is_released { (entered(board, setting)) }
         @if let Some(trend) = setting.trend { (trend::section(board, trend, setting)) }
@@ -146,7 +150,9 @@ pub(crate) fn simulated(board: &Board, setting: &Setting<'_>) -> Markup {
             (result::section(board))
             (figures(board))
             (field::section(board, setting))
+            (sites(board))
             (differences::section(board, setting))
+            (shares(board))
             (slices::section(board, setting))
             (groups::section(board, setting))
             (metrics::section(board, setting))
@@ -163,8 +169,17 @@ pub(crate) fn scores(board: &Board, setting: &Setting<'_>) -> Markup {
     html! {
         (warnings(board))
         (field::section(board, setting))
+        (sites(board))
         (slices::section(board, setting))
     }
+}
+
+fn sites(board: &Board) -> Markup {
+    html! { @if let Some(sites) = &board.sites { (crate::forest::section(sites, board.metric_label())) } }
+}
+
+fn shares(board: &Board) -> Markup {
+    class_shares::section(&board.class_shares, "records")
 }
 
 /// Why there is no result.
@@ -202,6 +217,11 @@ fn entered(board: &Board, setting: &Setting<'_>) -> Markup {
 /// Reasons to doubt the whole result, for places that show it without its page.
 #[must_use]
 pub fn doubts(board: &Board) -> Vec<String> {
+    [doubts_above_headline(board), board.doubts()].concat()
+}
+
+/// Those that the headline does not state itself.
+pub(crate) fn doubts_above_headline(board: &Board) -> Vec<String> {
     let mut doubts = board.warnings();
     if has_untrusted_seat(board) {
         doubts.push("An aggregator is not in the trust policy under which this was computed.".to_owned());

@@ -39,6 +39,8 @@ pub fn badge(board: &Board, model: Option<&ModelRow>) -> String {
         (true, ..) => Some("unconfirmed"),
         (_, true, _) => Some("open to anyone"),
         (.., false) => Some("untrusted committee"),
+        _ if board.class_shares.iter().any(|share| share.outside) => Some("unexpected labels"),
+        _ if !board.doubts().is_empty() => Some("sites disagree"),
         _ => board.is_misleading().then_some("imbalanced classes"),
     };
     parts.extend(warning.map(str::to_owned));
@@ -107,6 +109,11 @@ pub fn markdown_table(board: &Board) -> String {
     if let Some(first) = board.first().filter(|_| !notes.is_empty()) {
         notes.insert(0, format!("{} has the {}.", first.name, board.superlative()));
     }
+    notes.extend(
+        board
+            .per_site
+            .then(|| "Scores are means within sites.".to_owned()),
+    );
     notes.extend(weights(board).map(|weights| format!("Slice weights: {weights}.")));
     notes.push(format!(
         "Measured with Fieldmark on the private data of {} (ε = {} per {}; {}). Operator: {}. Released {}. Challenge {}.",
@@ -177,14 +184,13 @@ pub fn every_eval_ever(board: &Board, row: &ModelRow) -> Option<(String, Value)>
             "privacy_unit",
             board.per_person.map(|_| per_person::unit(true).to_owned()),
         ),
+        ("per_site", board.per_site.then(|| "true".to_owned())),
         ("slice_weights", weights(board)),
         ("origin", row.origin.clone()),
     ];
-    details.extend(
-        optional
-            .into_iter()
-            .filter_map(|(key, value)| Some((key, value?))),
-    );
+    for (key, value) in optional {
+        details.extend(value.map(|value| (key, value)));
+    }
     let record = json!({
         "schema_version": "0.3.0",
         "evaluation_id": format!("{benchmark}/{developer}_{model}/{seconds}"),

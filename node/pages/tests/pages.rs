@@ -18,6 +18,9 @@ mod marketplace;
 #[cfg(test)]
 #[path = "pages/publishing.rs"]
 mod publishing;
+#[cfg(test)]
+#[path = "pages/sites.rs"]
+mod sites;
 
 const SITE: Site = Site::NODE;
 
@@ -47,6 +50,7 @@ fn gallery() -> Vec<String> {
         shown(&sample::board()),
         shown(&sample::close_board()),
         shown(&sample::grouped_board()),
+        shown(&sample::sites_board()),
         pages::standalone(&sample::board(), &sample::DISCLOSURES, &BTreeMap::new()),
         pages::catalogue(SITE, &sample::catalogue()).into_string(),
         pages::model(SITE, &sample::model()).into_string(),

@@ -26,7 +26,7 @@ struct Line<'a> {
 /// conservative, bound, hidden, rank_best, rank_worst, worst_slice, withdrawn, checkpoint, trust_policy,
 /// without_group_lowest, without_group_highest, without_group_rank_changes`. Ranks stand beside field scores and
 /// strengths only; numbers are absent where they cannot be estimated, and the last three where there are no
-/// replicate groups.
+/// replicate groups. With results for each site, a model has further rows: `site:N`, `site-spread` and `site-prediction`.
 ///
 /// # Errors
 /// None in practice; see [`Table::new`].
@@ -131,7 +131,7 @@ fn rank_changes(lines: &[Line<'_>]) -> Values {
 
 fn lines<'a>(board: &'a Board, speeds: &BTreeMap<RecordId, Speed>) -> Vec<Line<'a>> {
     let mut lines = Vec::new();
-    for row in &board.models {
+    for (place, row) in board.models.iter().enumerate() {
         let line = |column, cell, rank| Line {
             row,
             column,
@@ -145,6 +145,9 @@ fn lines<'a>(board: &'a Board, speeds: &BTreeMap<RecordId, Speed>) -> Vec<Line<'
             if let Some(cell) = row.slices.get(slice) {
                 add(format!("slice:{slice}"), cell.clone());
             }
+        }
+        for (column, cell) in of_sites(board, place, &row.name) {
+            add(column, cell);
         }
         for metric in &row.metrics {
             add(metric.column(), of_metric(metric));
@@ -179,6 +182,37 @@ fn lines<'a>(board: &'a Board, speeds: &BTreeMap<RecordId, Speed>) -> Vec<Line<'
         }));
     }
     lines
+}
+
+/// A model's score at each site, the standard deviation between them, and the prediction interval for a new one.
+fn of_sites(board: &Board, place: usize, model: &str) -> Vec<(String, Cell)> {
+    let scores = board
+        .sites
+        .as_ref()
+        .map_or(&[][..], |sites| sites.scores.as_slice());
+    // The place tells models of one name apart.
+    let mut candidates = scores.get(place).into_iter().chain(scores);
+    let Some(across) = candidates.find(|across| across.model == model) else {
+        return Vec::new();
+    };
+    let cell = |score: Option<f64>, ends: Option<[f64; 2]>| Cell {
+        lo: ends.map(|[lo, _]| Fixed::from_f64(lo)),
+        hi: ends.map(|[_, hi]| Fixed::from_f64(hi)),
+        ..plain(score.map(Fixed::from_f64))
+    };
+    let mut cells = Vec::new();
+    for (number, site) in (1..).zip(&across.sites) {
+        let estimate = site.map(|site| site.estimate);
+        let mut cell = cell(
+            estimate.map(|one| one.value),
+            estimate.map(|one| [one.lo, one.hi]),
+        );
+        cell.hidden = site.is_none().then(|| "too few records".to_owned());
+        cells.push((format!("site:{number}"), cell));
+    }
+    cells.push(("site-spread".to_owned(), cell(across.spread, None)));
+    cells.push(("site-prediction".to_owned(), cell(None, across.prediction)));
+    cells
 }
 
 fn of_metric(metric: &MetricCell) -> Cell {

@@ -1,5 +1,6 @@
 //! The released histograms and effects of a table campaign, and their comparison with one company's rows.
 
+use fieldmark_api::boards::{ClassShare, Estimate, Fixed};
 use fieldmark_api::campaigns::{
     AdditiveModel, ColumnEffect, JointBin, JointColumn, JointTable, LocalColumn, LocalTable,
 };
@@ -8,6 +9,7 @@ use fieldmark_ledger::campaigns::CampaignView;
 use fieldmark_node_core::series::campaigns;
 use fieldmark_package::table::effects;
 use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_protocol::task::{Contract, ContractClass};
 use fieldmark_results::number::significant;
 
 /// A difference is reported if it exceeds this fraction of the records by so many standard errors.
@@ -28,6 +30,9 @@ pub(crate) fn joint(store: &dyn Read, view: &CampaignView) -> Result<Option<Join
     let training = TableTraining::new(&setup, &sums);
     Ok(training.statistics().map(|statistics| {
         let mut table = distributions(&setup.layout, statistics);
+        if let Some(contract) = &campaign.round.statistics.extra.contract {
+            table.class_shares = class_shares(contract, &statistics.label, statistics.label_noise);
+        }
         if sums.len() > 1 {
             let model = training.result();
             let all = effects(&setup.layout, &model, Some(statistics), Some(campaign));
@@ -86,9 +91,35 @@ fn distributions(layout: &Layout, joint: &Histograms) -> JointTable {
         columns: columns
             .map(|(column, counts)| describe(column, counts, joint.noise))
             .collect(),
+        class_shares: Vec::new(),
         effects: Vec::new(),
         model: None,
     }
+}
+
+/// Each class's share beside its expected range, from the label's histogram and the standard deviation of each count's noise.
+/// Empty if the contract states no shares, or the labelled records are lost in the noise.
+fn class_shares(contract: &Contract, counts: &[f64], noise: f64) -> Vec<ClassShare> {
+    let classes = contract.classes.len() as f64;
+    let labelled: f64 = counts.iter().take(contract.classes.len()).sum();
+    if !contract.has_shares() || labelled <= STANDARD_ERRORS * noise * classes.sqrt() {
+        return Vec::new();
+    }
+    let beside = |(class, count): (&ContractClass, &f64)| {
+        let value = (count / labelled).clamp(0.0, 1.0);
+        let margin =
+            1.96 * noise * ((1.0 - value).powi(2) + (classes - 1.0) * value.powi(2)).sqrt() / labelled;
+        let [value, lo, hi] =
+            [value, value - margin, value + margin].map(|end| Fixed::from_f64(end.clamp(0.0, 1.0)));
+        let expected = class.share().map(|ends| ends.map(Fixed::from_f64));
+        ClassShare {
+            class: class.name.clone(),
+            share: Estimate { value, lo, hi },
+            expected,
+            outside: expected.is_some_and(|[low, high]| hi < low || lo > high),
+        }
+    };
+    contract.classes.iter().zip(counts).map(beside).collect()
 }
 
 /// Compares the exact histograms of a dataset with the joint ones. The result is private data.

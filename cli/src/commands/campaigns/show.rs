@@ -21,11 +21,12 @@ use crate::commands::budgets::account;
 use crate::commands::challenges::{own_text, progress_text};
 use crate::commands::contract;
 use crate::commands::evaluate::outcome;
+use crate::commands::leaderboard::class_shares::shares_text;
 use crate::commands::preview::{eligible, names};
 use crate::commands::publishers::note_namesakes;
 use crate::failure::Failure;
 use crate::output::{Output, add_field};
-use crate::text;
+use crate::{forest, text};
 
 /// How often `--wait` polls the node.
 const POLL: Duration = Duration::from_millis(500);
@@ -230,6 +231,7 @@ fn show_text(found: &CampaignDetail, is_verbose: bool) -> String {
             "The rounds alone cost ε = {rounds} ({released} released), and the comparison {comparison}."
         ));
     }
+    parts.extend(findings(found));
     rows.iter_mut().for_each(|row| row.truncate(header.len()));
     parts.extend(campaign.contract.as_deref().map(contract::describe));
     if !rows.is_empty() {
@@ -238,6 +240,25 @@ fn show_text(found: &CampaignDetail, is_verbose: bool) -> String {
     parts.extend(found.progress.as_ref().map(progress_text));
     parts.extend(campaign.steps.iter().filter_map(withheld));
     parts.join("\n\n")
+}
+
+/// Warnings that the verdict lacks, the comparison's forest plots, and the class shares.
+fn findings(found: &CampaignDetail) -> Vec<String> {
+    let (campaign, table) = (&found.summary, found.table.as_deref());
+    let doubts = campaign.doubts_beside_verdict(table, &found.class_shares);
+    let mut parts = Vec::from_iter(
+        doubts
+            .iter()
+            .map(|doubt| format!("Warning: {}", text::plain(doubt))),
+    );
+    let metric = campaign
+        .ranking
+        .as_ref()
+        .map_or("score", |metric| metric.label.as_str());
+    parts.extend(found.sites.as_deref().map(|sites| forest::text(sites, metric)));
+    let (shares, counted) = campaign.class_shares(table, &found.class_shares);
+    parts.extend(shares_text(shares, &counted));
+    parts
 }
 
 fn norm(norm: Option<f64>) -> String {
@@ -420,7 +441,10 @@ fn terms(campaign: &CampaignSummary) -> Vec<(&'static str, String)> {
         format!("accuracy {before} before and {after} after, as forecast from the operator's own data")
     });
     let metric = campaign.ranking.as_ref().map(|metric| &metric.label);
+    let per_site =
+        "the comparison publishes each company's totals separately, with noise and without its name";
     vec![
+        ("per site", text::optional(campaign.per_site.then_some(per_site))),
         ("privacy cost", privacy),
         ("eligible", eligible(&campaign.eligibility, &campaign.eligible)),
         ("companies", companies),
@@ -437,7 +461,8 @@ fn own_part(campaign: &CampaignSummary, own: &OwnPart) -> [(&'static str, String
     let account = account(own.epsilon_spent, own.epsilon_max, campaign.delta);
     let mode = (!campaign.is_table()).then(|| format!(" in {} mode", own.mode.name()));
     let data = format!("dataset '{}'{}: {account}", own.dataset, text::optional(mode));
-    let current = campaign.steps.last().filter(|_| !campaign.has_ended());
+    let has_site = own.report.as_ref().is_some_and(|report| report.site.is_some());
+    let current = campaign.steps.last().filter(|_| has_site || !campaign.has_ended());
     let report = current
         .zip(own.report.as_ref())
         .map(|(step, report)| format!("{}: {}", step.title(), own_text(report)));

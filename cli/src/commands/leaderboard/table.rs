@@ -5,8 +5,9 @@ use fieldmark_api::boards::{
 };
 use fieldmark_pages::ranks;
 
+use super::class_shares::shares_text;
 use super::speed;
-use crate::text;
+use crate::{forest, text};
 
 /// The leaderboard with its author's fingerprint before each model whose name another author's model on it has too.
 pub(in crate::commands) fn distinguished(found: &BoardWithSpeed) -> BoardWithSpeed {
@@ -21,6 +22,7 @@ pub(in crate::commands) fn distinguished(found: &BoardWithSpeed) -> BoardWithSpe
             model.name = format!("{}/{}", author.fingerprint(), model.name);
         }
     }
+    shown.board.rename_in_sites(&found.board);
     shown
 }
 
@@ -181,7 +183,10 @@ pub(in crate::commands) fn board_text(found: &BoardWithSpeed, disclosures: &Disc
     }
     parts.extend(board.headline().map(|headline| text::plain(&headline)));
     parts.push(models_text(found));
+    let sites = board.sites.as_deref();
+    parts.extend(sites.map(|sites| forest::text(sites, board.metric_label())));
     parts.extend(differences_text(board));
+    parts.extend(shares_text(&board.class_shares, "records"));
     parts.extend(metrics_text(board));
     parts.extend(parents_text(board));
     parts.extend(groups_text(board));
@@ -206,6 +211,17 @@ fn facts_text(board: &Board, disclosures: &Disclosures) -> String {
     let (epsilon, delta) = (text::decimal(board.epsilon), text::decimal(board.delta));
     let intervals = fieldmark_api::per_person::intervals(board.per_person.is_some());
     let unlabelled = board.in_use.as_ref().map(|in_use| estimate(in_use.unlabelled));
+    let (shift, reports) = match board.per_site {
+        true => (
+            "max. score shift without one site",
+            "each is published separately, with noise and without its name",
+        ),
+        false => ("max. score shift by one company", ""),
+    };
+    let metric = board
+        .ranking
+        .as_ref()
+        .map_or(&board.metric, |metric| &metric.label);
     text::fields(&[
         ("operator", text::optional(publication.operator.as_ref())),
         (
@@ -213,14 +229,8 @@ fn facts_text(board: &Board, disclosures: &Disclosures) -> String {
             publication.released_at_ms.map(text::when).unwrap_or_default(),
         ),
         ("cosigned by", cosigners.join(", ")),
-        (
-            "metric",
-            board
-                .ranking
-                .as_ref()
-                .map_or(&board.metric, |metric| &metric.label)
-                .clone(),
-        ),
+        ("metric", metric.clone()),
+        ("reports", reports.to_owned()),
         ("phase", board.phase.clone()),
         ("abort", board.abort.clone().unwrap_or_default()),
         (
@@ -252,7 +262,7 @@ fn facts_text(board: &Board, disclosures: &Disclosures) -> String {
             "any significant difference",
             text::yes(board.separable).to_owned(),
         ),
-        ("max. score shift by one company", number(board.influence)),
+        (shift, number(board.influence)),
         ("checkpoint (records and policy)", board.checkpoint.to_string()),
     ])
 }
@@ -402,6 +412,23 @@ mod tests {
             assert!(text.contains(words), "{words}: {text}");
         }
         assert!(!text_of(json!({}), json!({})).contains("without group"));
+    }
+
+    #[test]
+    fn a_share_outside_its_range_is_in_the_headline_and_beside_the_expected_one() {
+        let share = json!({
+            "class": "yes", "share": { "value": 0.26, "lo": 0.25, "hi": 0.27 }, "expected": [0.05, 0.2], "outside": true,
+        });
+        let model = json!({ "score": 0.5, "lo": 0.4, "hi": 0.6 });
+        let text = text_of(json!({ "class_shares": [share], "per_site": true }), model);
+        for words in [
+            "within sites. Unexpected labels",
+            "[25.0%, 27.0%]",
+            "(outside)",
+            "shift without one site",
+        ] {
+            assert!(text.contains(words), "{words}: {text}");
+        }
     }
 
     #[test]

@@ -109,10 +109,7 @@ fn result(result: &FieldResult) -> String {
         ("worst slice", worst.unwrap_or_default()),
         ("scores", evidence.origin.clone().unwrap_or_default()),
     ]);
-    let mut parts = vec![format!(
-        "{}\n{facts}",
-        text::plain(&heading(&evidence.leaderboard))
-    )];
+    let mut parts = vec![format!("{}\n{facts}", heading(&evidence.leaderboard))];
     let condition = |one: &ConditionScore| {
         let score = match (one.score.score, one.score.lo, one.score.hi) {
             (Some(value), Some(lo), Some(hi)) => Estimate { value, lo, hi }.to_string(),
@@ -233,5 +230,5 @@ fn leaderboard(board: &TaskLeaderboard) -> String {
         evidence_cells(&entry.evidence, release, author.unwrap_or_default())
     };
     let entries = table(&EVIDENCE, &board.entries, row).unwrap_or_default();
-    format!("{}\n{entries}", text::plain(&heading(&board.leaderboard)))
+    format!("{}\n{entries}", heading(&board.leaderboard))
 }

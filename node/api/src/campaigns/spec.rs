@@ -48,6 +48,10 @@ section! {
         /// Default: false.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         pub per_person: bool,
+        /// Whether the comparison releases each company's report by itself, without its name, and compares within companies. Rounds
+        /// stay summed. It then accepts `companies` reports, or one from each company in `eligible`, and at most 50. Default: false.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub per_site: bool,
         /// The metric of the comparison, such as `auroc` or `rmse`. Default: accuracy, or closeness for regression.
         /// Additive campaigns: `auroc` for two classes with `positive`, and `rmse` for regression.
         #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -10,6 +10,9 @@ pub struct JointTable {
     pub records: f64,
     /// The class balance or the distribution of the target; absent if the contract has neither classes nor a target range.
     pub label: Option<JointColumn>,
+    /// Each class's share of the labelled records, if the data contract states expected shares.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub class_shares: Vec<crate::boards::ClassShare>,
     /// The columns, in the contract's order.
     pub columns: Vec<JointColumn>,
     /// The effects, grouped by column, the most important first; empty until all rounds are released and on this node.

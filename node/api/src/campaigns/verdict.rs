@@ -79,6 +79,13 @@ pub struct Verdict {
     /// Whether a better constant would already beat the parent, which is then the untrained base of an additive campaign.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub untrained_parent: bool,
+    /// Whether `difference` is the mean of the differences within sites.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub per_site: bool,
+    /// Signs that a company made a mistake, as sentences: a class's share outside its expected range, or a site that contradicts
+    /// the others.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub doubts: Vec<String>,
 }
 
 impl Verdict {
@@ -95,9 +102,16 @@ impl Verdict {
             .then_some("inconclusive, because a constant prediction can beat that parent too")
     }
 
-    /// `significantly worse than its parent: -0.120 [-0.150, -0.090] (95% confidence interval)`
+    /// `significantly worse than its parent: -0.120 [-0.150, -0.090] (95% confidence interval)`, followed by any doubts.
     #[must_use]
     pub fn describe(&self) -> String {
+        match self.doubts.is_empty() {
+            true => self.result(),
+            false => format!("{}. {}", self.result(), self.doubts.join(" ")),
+        }
+    }
+
+    fn result(&self) -> String {
         let preposition = match self.outcome {
             Outcome::NoSignificantDifference => "from",
             Outcome::Worse | Outcome::Better => "than",
@@ -107,6 +121,7 @@ impl Verdict {
             .ranking
             .as_ref()
             .map_or_else(String::new, |metric| format!(" in {}", metric.label));
+        let metric = metric + if self.per_site { " within sites" } else { "" };
         if let Some(outcome) = self.inconclusive() {
             return format!(
                 "against its untrained parent{metric}: {:+} (95% confidence interval{caveat}); {outcome}",

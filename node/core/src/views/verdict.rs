@@ -12,7 +12,7 @@ use fieldmark_api::boards::Estimate;
 use fieldmark_api::campaigns::{NamedRelease, Outcome, Verdict};
 use fieldmark_fl::interval::Release as Aggregate;
 use fieldmark_fl::rank;
-use fieldmark_ledger::batch::{self as ledger_batch, BatchView};
+use fieldmark_ledger::batch as ledger_batch;
 use fieldmark_ledger::campaigns::{self as ledger, CampaignView};
 use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_ledger::tasks::{self, TaskView};
@@ -136,7 +136,10 @@ fn of_comparison(
         return Ok(None);
     };
     let batch = ledger_batch::batch(store, step.batch())?;
-    let Some(difference) = difference(&step.task, &batch) else {
+    let Some(aggregate) = board::noisy_sum(&step.task, &batch).filter(Aggregate::shows_any) else {
+        return Ok(None);
+    };
+    let Some(difference) = difference(&aggregate) else {
         return Ok(None);
     };
     let ranking = crate::specs::challenges::ranking::describe(&step.task.statistics.extra);
@@ -146,6 +149,8 @@ fn of_comparison(
         .any(|metric| ["auroc", "average-precision", "balanced-accuracy"].contains(&metric.name.as_str()));
     Ok(Some(Verdict {
         untrained_parent: !ignores_constants && course::is_table(store, step)?,
+        per_site: step.task.is_per_site(),
+        doubts: board::doubts(&step.task, &aggregate),
         outcome: Outcome::of(&difference, ranking.as_ref()),
         ranking,
         difference,
@@ -156,10 +161,9 @@ fn of_comparison(
     }))
 }
 
-/// The second model's field score minus the first's; `None` before the release, and if the leaderboard hides the scores.
-fn difference(task: &Task, batch: &BatchView) -> Option<Estimate> {
-    let aggregate = board::noisy_sum(task, batch).filter(Aggregate::shows_any)?;
-    let (value, interval) = board::between(&rank::rank(&aggregate).comparisons, 1, 0)?;
+/// The second model's field score minus the first's; `None` if the leaderboard hides the scores.
+fn difference(aggregate: &Aggregate) -> Option<Estimate> {
+    let (value, interval) = board::between(&rank::rank(aggregate).comparisons, 1, 0)?;
     Some(board::estimate(value, interval))
 }
 

@@ -28,6 +28,7 @@ fn all() -> Vec<(&'static str, String)> {
     vec![
         ("board.html", challenge(sample::board())),
         ("board-groups.html", challenge(sample::grouped_board())),
+        ("board-sites.html", challenge(sample::sites_board())),
         ("board-close.html", challenge(sample::close_board())),
         ("board-open.html", challenge(sample::in_phase("open"))),
         ("board-aborted.html", challenge(sample::in_phase("aborted"))),

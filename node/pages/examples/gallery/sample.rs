@@ -23,6 +23,8 @@ mod sample_models;
 mod sample_server;
 #[path = "sample_simulation.rs"]
 mod sample_simulation;
+#[path = "sample_sites.rs"]
+mod sample_sites;
 
 pub(crate) use sample_boards::{
     close_board, grouped_board, in_phase, in_use_board, pairs_board, too_few, trend,
@@ -31,6 +33,7 @@ pub(crate) use sample_campaign::{campaign, head_campaign};
 pub(crate) use sample_models::{catalogue, identities, issue, model, publisher, task, tasks, trained_model};
 pub(crate) use sample_server::server;
 pub(crate) use sample_simulation::simulation;
+pub(crate) use sample_sites::sites_board;
 
 const SLICES: [&str; 5] = ["clean", "low-light", "blur", "occlusion", "sensor-noise"];
 pub(crate) const MARCH: u64 = 1_772_600_000_000;

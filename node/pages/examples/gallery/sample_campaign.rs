@@ -50,6 +50,8 @@ pub(super) fn verdict(difference: f64) -> Verdict {
         task: id("comparison task"),
         trusted: true,
         untrained_parent: false,
+        per_site: false,
+        doubts: Vec::new(),
     }
 }
 
@@ -83,6 +85,7 @@ pub(crate) fn campaign(released: u32) -> CampaignSummary {
         epsilon_comparison: 2.0,
         epsilon_total: 4.56,
         per_person: false,
+        per_site: false,
         participants: ["atlas", "boreal", "cobalt", "dockside", "ember"].map(one).into(),
         participants_expected: 5,
         min_batch: 4,

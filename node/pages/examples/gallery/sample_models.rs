@@ -69,6 +69,8 @@ fn evidence(rank: u16, score: f64) -> FieldEvidence {
             models: 6,
             contributors: 12,
             open_to_anyone: false,
+            per_site: false,
+            doubts: Vec::new(),
             in_production: false,
             released_at_ms: MARCH,
             window: 3,

@@ -32,6 +32,7 @@ pub fn table_report(campaign: &CampaignSummary, table: &JointTable, local: Optio
                 }
             }
         }
+        (crate::leaderboard::class_shares::section(&table.class_shares, &campaign.counted()))
         (statistics(campaign, table, local))
         (effects(campaign, table))
     };

@@ -8,6 +8,10 @@ use super::Setting;
 use crate::layout::{PageHost, Region, trust_policy};
 use crate::text;
 
+/// What the expected widths leave out, if scores are means within sites.
+const SITES_NOTE: &str = "The expected widths cover only sampling error and noise. A mean within sites has a wider interval, the more \
+                          so the fewer sites there are and the more they differ.";
+
 /// The precision of the scores, observed or expected.
 pub(super) fn uncertainty(board: &Board) -> Markup {
     match board.phase.as_str() {
@@ -95,10 +99,12 @@ fn precision(board: &Board) -> Markup {
                 }
             }
         }
+        @if board.per_site { p { (SITES_NOTE) } }
         @if let Some(influence) = board.influence {
             p {
-                "The validity proofs limit the effect of one dishonest company on a field score to "
-                strong { (influence) } "."
+                @if board.per_site { "Leaving out any one site changes a field score by at most " }
+                @else { "The validity proofs limit the effect of one dishonest company on a field score to " }
+                strong { (influence) } @if board.ranking.is_some() { " (" (board.metric_label()) ")" } "."
             }
         }
     })
@@ -112,6 +118,7 @@ fn plan(board: &Board) -> Markup {
             strong { (expected(board, board.expected.field)) } " for a field score and "
             strong { (expected(board, board.expected.slice)) } " for a slice score."
             @if board.ranking.is_some() { " That assumes typical models and, for classes, 10% positives." }
+            @if board.per_site { " " (SITES_NOTE) }
         }
     })
 }

@@ -65,6 +65,7 @@ fn data(board: &Board, disclosures: &Disclosures) -> Markup {
                 }
             }
             ". Metric: " (board.metric_label()) "."
+            @if board.per_site { " Each company's results are published separately, without its name." }
             @if board.in_use.is_some() { " Scores hold for the requests that received feedback." }
         }
         dd {

@@ -18,19 +18,28 @@ pub(super) fn section(board: &Board) -> Markup {
                 p {
                     "Each report is split into " (board.committee.len()) " encrypted shares. No reader and no single \
                     aggregator can decrypt a contributor's report."
+                    @if board.per_site { " It is published only with the committee's full noise." }
                 }
             }
             div {
                 h3 { span.sign aria-hidden="true" { "✕ " } "Not protected" }
                 ul {
-                    li { "Who contributed and when. Values are hidden, but identities are public." }
+                    @if board.per_site {
+                        li {
+                            strong { "Each company's totals." } " Every report is published by itself, with noise, in random order \
+                            and without its name. The aggregators know whose it is, and its number of records may tell others."
+                        }
+                        li { "Who contributed and when." }
+                    } @else { li { "Who contributed and when. Values are hidden, but identities are public." } }
                     li { "The number of reports." }
                     li {
                         "A company's dataset as a whole. The guarantee covers one " (super::unit(board))
                         @if board.per_person.is_some() { " and weakens for groups of persons." }
                         @else { " and weakens for groups of records, such as those of one person." }
-                        " The other companies together can subtract their reports \
-                        from a result and learn one company's totals, up to the noise."
+                        @if !board.per_site {
+                            " The other companies together can subtract their reports \
+                            from a result and learn one company's totals, up to the noise."
+                        }
                     }
                     li { "Latency, energy and memory, which are measured on public inputs." }
                 }

@@ -19,13 +19,15 @@ pub(super) fn section(board: &Board) -> Markup {
                 },
             }
         }
+        @for doubt in board.doubts() { p.banner.warn.typed { span aria-hidden="true" { "⚠ " } (doubt) } }
     }
 }
 
 fn lead(board: &Board, first: &ModelRow) -> Markup {
+    let within = if board.per_site { " within sites" } else { "" };
     let words = match board.models.len() {
-        1 => "has a field score of".to_owned(),
-        _ => format!("has the {}:", board.superlative()),
+        1 => format!("has a field score{within} of"),
+        _ => format!("has the {}{within}:", board.superlative()),
     };
     html! {
         strong { (first.name) } " " (words) " "

@@ -13,6 +13,7 @@ use fieldmark_ledger::catalogue;
 use fieldmark_node_core::io::Command;
 use fieldmark_node_core::privacy::datasets;
 use fieldmark_node_core::series::campaigns::{self, Charged, Enrolment, Request, Trained};
+use fieldmark_node_core::views::board;
 use fieldmark_package::{Weights, WeightsError, head, parameters};
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::Read;
@@ -56,8 +57,18 @@ pub(crate) async fn show(handle: NodeHandle, Path(reference): Path<String>) -> J
     let trust = handle.trust()?;
     let mut shown = super::read_with(&handle, move |node, store| {
         let view = find(store, &reference)?;
+        let summary = campaigns::summary(store, &view, &trust)?;
+        // If the comparison cannot be read, its own leaderboard reports why.
+        let compared = summary
+            .comparison
+            .and_then(|id| board::board(store, &id, &trust).ok());
+        let (sites, class_shares) = compared
+            .map(|board| (board.sites, board.class_shares))
+            .unwrap_or_default();
         Ok(CampaignDetail {
-            summary: campaigns::summary(store, &view, &trust)?,
+            summary,
+            sites,
+            class_shares,
             own: own(node, store, &view)?,
             progress: None,
             payload: hex::encode(view.campaign.encode()),

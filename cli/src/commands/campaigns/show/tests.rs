@@ -183,3 +183,20 @@ fn a_statistics_campaign_shows_its_distributions_and_only_the_local_file_has_own
     let error = table::released(&campaign(&json!({ "kind": "additive", "released": 0 }))).unwrap_err();
     assert!(error.to_string().ends_with("add --wait"));
 }
+
+#[test]
+fn unexpected_labels_are_shown_after_the_first_round_of_a_table() {
+    let share = json!({
+        "class": "yes", "share": { "value": 0.26, "lo": 0.25, "hi": 0.27 }, "expected": [0.05, 0.2], "outside": true,
+    });
+    let table = json!({ "records": 900.0, "class_shares": [share], "columns": [], "effects": [] });
+    let found = campaign(&json!({ "kind": "additive", "per_site": true, "table": table }));
+    let shown = show_text(&found, false);
+    for words in [
+        "Warning: Unexpected labels",
+        "(outside)",
+        "each company's totals separately",
+    ] {
+        assert!(shown.contains(words), "{words}: {shown}");
+    }
+}

@@ -160,6 +160,12 @@ pub(super) fn mismatch(campaign: &Campaign, base: &ReleaseView) -> Option<String
 #[must_use]
 pub fn held_out_needed(campaign: &Campaign) -> Option<u32> {
     let mut task = compared(campaign)?;
+    let mut sites = 1;
+    if task.is_per_site() {
+        // Each company needs enough records for its own noise.
+        sites = campaign.round.reports_expected.max(1);
+        task.reports_expected = 1;
+    }
     if campaign.kind().is_table() {
         super::table::fit_bins(&mut task, [0.0; 2]);
     }
@@ -191,5 +197,7 @@ pub fn held_out_needed(campaign: &Campaign) -> Option<u32> {
                 .and_then(|ranked| ranked.expect_more(f64::from(*records), 1.0).ok())
                 .is_none_or(|expected| !Expected::is_hidden(expected.field))
     };
-    std::iter::successors(Some(1_u32), |records| records.checked_add(records / 20 + 1)).find(shows)
+    let each =
+        std::iter::successors(Some(1_u32), |records| records.checked_add(records / 20 + 1)).find(shows)?;
+    Some(each.saturating_mul(sites))
 }

@@ -11,8 +11,8 @@ use fieldmark_protocol::challenge::SCENARIO_BYTES_MAX;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::{
-    BATCH_MIN, Extra, PIXELS_RANGE, RECORDS_MAX, REPORTS_MAX, ROUNDS_MAX, SLICES_MAX, ScoreKind, Statistics,
-    TEXT_BYTES_RANGE, WINDOW_MS_MAX,
+    BATCH_MIN, Extra, PIXELS_RANGE, RECORDS_MAX, REPORTS_MAX, ROUNDS_MAX, SITES_MAX, SLICES_MAX, ScoreKind,
+    Statistics, TEXT_BYTES_RANGE, WINDOW_MS_MAX,
 };
 use fieldmark_protocol::{PublicKey, RecordId, text};
 
@@ -87,6 +87,10 @@ impl Spec for CampaignSpec {
         if self.min_batch != 0 {
             checks.range("min_batch", self.min_batch, (BATCH_MIN, REPORTS_MAX));
         }
+        let sites = self.companies.max(self.min_batch);
+        checks.need(!self.per_site || sites <= SITES_MAX, "per_site", || {
+            format!("results for each site allow at most {SITES_MAX} companies, found {sites}; remove the key, or lower `companies`")
+        });
         checks.patience(self.patience_seconds);
         let range_error = target_range(self.target_range).err();
         checks.0.extend(range_error.map(Mistake::from));
@@ -212,7 +216,7 @@ pub fn draft(
         extra.text_bytes_max = spec.text_bytes_max.or(text_limit(release)).unwrap_or(0);
         extra.pixels_max = spec.pixels_max.unwrap_or(0);
     }
-    add_measures(spec, &release.labels, &mut wishes.statistics)?;
+    add_measures(spec, &release.labels, &mut wishes)?;
     let outputs = wishes.head.as_ref().map(|_| release.labels.len().max(1));
     let mut campaign =
         compose_for(wishes, release.task_version()).map_err(|error| refused(&error, outputs))?;
@@ -234,7 +238,7 @@ fn draft_table(
     let trained = table::trained(spec).map_err(|mistake| Refused::Mistakes(vec![mistake]))?;
     let mut wishes = wishes(spec, store, now_ms, (base, trained))?;
     let classes = Vec::from_iter(spec.class.iter().map(|class| class.name.clone()));
-    add_measures(spec, &classes, &mut wishes.statistics)?;
+    add_measures(spec, &classes, &mut wishes)?;
     compose(wishes).map_err(|error| refused(&error, None))
 }
 
@@ -395,6 +399,7 @@ fn wishes(
                 score,
                 target_range,
                 per_person: spec.per_person,
+                per_site: spec.per_site,
                 ..Extra::default()
             },
         },

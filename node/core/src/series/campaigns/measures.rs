@@ -3,15 +3,19 @@
 use fieldmark_api::campaigns::CampaignSpec;
 use fieldmark_api::challenges::Mistake;
 use fieldmark_fl::registry::Definition;
-use fieldmark_fl::schema::SchemaParams;
+use fieldmark_fl::schema::{ENTRIES_MAX, Schema, SchemaParams};
+use fieldmark_protocol::campaign::comparison_sites_max;
 use fieldmark_protocol::task::{Extra, ScoreKind, Statistics};
 
 use super::draft::contract_sections;
-use super::table;
+use super::{Wishes, table};
 use crate::aggregation::params::{extra_params, statistics_params};
 use crate::specs::challenges::ranking::{self, Keys};
 use crate::specs::challenges::{SpecError, target_range};
 use crate::specs::spec_file::Refused;
+
+/// The numbers of bins that are tried in turn if the default does not leave room for every site.
+const FEWER_BINS: [u32; 4] = [24, 16, 12, 8];
 
 /// Adds the metric, the positive class and the threshold of the comparison to `extra`, for a model with these classes.
 ///
@@ -75,10 +79,58 @@ pub fn comparison_metric(
 pub(super) fn add_measures(
     spec: &CampaignSpec,
     classes: &[String],
-    statistics: &mut Statistics,
+    wishes: &mut Wishes,
 ) -> Result<(), Refused> {
+    let sites = match spec.per_site {
+        true => comparison_sites_max(wishes.contributors.max(wishes.min_batch), &wishes.eligibility),
+        false => 1,
+    };
+    let stated = with_measures(spec, classes, wishes.statistics.clone(), sites)?;
+    let fits = |statistics: &Statistics| ranking::fits(&comparison_params(statistics), sites);
+    // A layout that is invalid by itself is reported when the campaign is composed.
+    let schema = Schema::new(&comparison_params(&stated)).ok();
+    let Some(schema) = schema.filter(|_| !fits(&stated)) else {
+        wishes.statistics = stated;
+        return Ok(());
+    };
+    let with_bins = |bins: u32| {
+        let mut spec = spec.clone();
+        spec.bins = Some(bins);
+        with_measures(&spec, classes, wishes.statistics.clone(), sites).ok()
+    };
+    let fewer = FEWER_BINS.into_iter().filter(|_| spec.bins.is_none());
+    let smaller = fewer.filter_map(with_bins).find(fits);
+    wishes.statistics = smaller.ok_or_else(|| {
+        let message = format!(
+            "the comparison of {sites} sites with {} values each exceeds the share limit of {ENTRIES_MAX} values; use fewer \
+             companies, slices or bins",
+            schema.len()
+        );
+        Refused::Mistakes(vec![Mistake::new("per_site", message)])
+    })?;
+    Ok(())
+}
+
+/// The layout of a report on the base and the result.
+fn comparison_params(statistics: &Statistics) -> SchemaParams {
+    SchemaParams {
+        models: 2,
+        ..statistics_params(statistics)
+    }
+}
+
+/// Paired sums are added only if a share has room for those of so many sites.
+fn with_measures(
+    spec: &CampaignSpec,
+    classes: &[String],
+    mut statistics: Statistics,
+    sites: u32,
+) -> Result<Statistics, Refused> {
     let mut extra = statistics.extra.clone();
     if let Some(contract) = contract_sections(spec).contract(classes) {
+        if contract.has_shares() {
+            extra.classes = contract.class_names();
+        }
         extra = extra.with_contract(Some(contract));
         extra.check().map_err(SpecError::Measures)?;
     }
@@ -86,19 +138,16 @@ pub(super) fn add_measures(
     statistics.paired = extra.contract.is_none() && extra.ranking.is_none();
     // The base of an additive campaign is constant, so nothing is gained by pairing with it.
     if spec.kind.is_none() {
-        let mut params = SchemaParams {
-            models: 2,
-            ..statistics_params(statistics)
-        };
+        let mut params = comparison_params(&statistics);
         ranking::pair(
             &mut extra,
             fieldmark_protocol::task::Pairing::default(),
             |paired| {
                 params.statistics.extra = extra_params(paired);
-                ranking::fits(&params, 1)
+                ranking::fits(&params, sites)
             },
         );
     }
     statistics.extra = extra;
-    Ok(())
+    Ok(statistics)
 }

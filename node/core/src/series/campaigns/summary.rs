@@ -113,6 +113,7 @@ pub fn summary(
         epsilon_comparison: campaign.base().map_or(0.0, |_| campaign.comparison.epsilon()),
         epsilon_total: total.map_or(f64::INFINITY, |rho| cost::epsilon(campaign, rho)),
         per_person: round.statistics.extra.per_person,
+        per_site: round.statistics.extra.per_site,
         participants: participants(store, course::members(store, view, as_of_ms)?)?,
         participants_expected: round.reports_expected,
         min_batch: round.min_batch,

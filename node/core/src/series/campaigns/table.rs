@@ -20,6 +20,8 @@ const SLICE: &str = "clean";
 const VERSION: &str = "1.1.0";
 /// The fewest bins of a comparison, unless `bins` is lower.
 const BINS_MIN: u16 = 4;
+/// A site's score is hidden unless its rarer class has 6·σ·√(bins / 2) records. This is the square of twice that, over σ²·bins.
+const SITE_MARGIN: f64 = 72.0;
 
 /// The data contract of a table campaign's file, and its cells.
 ///
@@ -116,6 +118,7 @@ pub(super) fn check_keys(spec: &CampaignSpec, checks: &mut Checks) {
                 "comparison_epsilon",
                 differs(spec.comparison_epsilon, usual.comparison_epsilon),
             ),
+            ("per_site", spec.per_site),
             ("metric", spec.metric.is_some()),
             ("threshold", spec.threshold.is_some()),
             ("bins", spec.bins.is_some()),
@@ -167,7 +170,13 @@ pub(super) fn fit_bins(task: &mut Task, counts: [f64; 2]) -> Option<()> {
     let variance = task.privacy.sigma_squared as f64 * f64::from(noises(task)) / (cell.weight as f64).powi(2);
     let [negatives, positives] = counts.map(|count| count.max(1.0));
     // The binning error falls with the number of bins, and the noise grows with its square root. This about balances the two.
-    let suits = |bins: &u16| f64::from(*bins).powi(3) * variance <= positives.min(negatives).powi(2);
+    let rarer_squared = positives.min(negatives).powi(2);
+    let is_balanced = |bins: f64| bins.powi(3) * variance <= rarer_squared;
+    // A site has only its own part of the records and of the noise's variance.
+    let sites = task.groups(task.reports_max()) as f64;
+    let shows_sites =
+        |bins: f64| !task.is_per_site() || SITE_MARGIN * bins * variance * sites <= rarer_squared;
+    let suits = |bins: &u16| is_balanced((*bins).into()) && shows_sites((*bins).into());
     let bins = (BINS_MIN..=most).rfind(suits).unwrap_or(BINS_MIN.min(most));
     let ranking = task.statistics.extra.ranking.as_mut()?;
     ranking.edges.fill(balanced_edges(positives / negatives, bins));

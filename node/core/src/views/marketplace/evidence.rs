@@ -34,6 +34,8 @@ struct Scores {
     metric_label: String,
     contributors: u64,
     in_production: bool,
+    per_site: bool,
+    doubts: Vec<String>,
     /// Best first.
     rows: Vec<ModelRow>,
     /// The sorted records from which they follow.
@@ -109,6 +111,8 @@ impl Scores {
         };
         Self {
             metric_label: board.metric_label().to_owned(),
+            per_site: board.per_site,
+            doubts: board.doubts(),
             metric: board.metric,
             contributors: board.contributors,
             in_production: board.in_use.is_some(),
@@ -165,6 +169,8 @@ impl Leaderboard {
             contributors: self.scores.contributors,
             open_to_anyone: self.open_to_anyone,
             in_production: self.scores.in_production,
+            per_site: self.scores.per_site,
+            doubts: self.scores.doubts.clone(),
             released_at_ms: self.released_at_ms,
             window: self.window.0,
             windows: self.window.1,

@@ -74,6 +74,11 @@ fn on_one_board(release: &ReleaseView, before: &ReleaseView, board: &Measured) -
             line,
         )
     });
+    if board.is_per_site() {
+        // Only field scores are compared within sites. A slice's sums would mix the sites.
+        let how = "the mean difference within sites on one leaderboard";
+        return Some((Vec::from_iter(mean), how.to_owned()));
+    }
     let slices = regression::on_one_board(&board.aggregate, newer, older);
     let found = mean
         .into_iter()
@@ -98,7 +103,7 @@ fn across_boards(
 ) -> Option<Found> {
     let (newer, older) = ours.place(&release.id).zip(theirs.place(&before.id))?;
     let [one, other] = [ours, theirs].map(|board| ranking::label(&board.inputs.task.task.statistics.extra));
-    if one != other {
+    if one != other || ours.is_per_site() || theirs.is_per_site() {
         return None;
     }
     let names = &theirs.inputs.task.task.statistics.slices;
@@ -165,13 +170,16 @@ impl Comparison<'_> {
         let (label, other) = (release.label(), before.label());
         let metric = ranking::describe(&first.inputs.task.task.statistics.extra);
         let metric = metric.map_or_else(String::new, |metric| format!("{}: ", metric.label));
+        // A gain follows the news of the first board's result, which has that board's warning.
+        let warned = self.boards.iter().skip(usize::from(!is_worse));
+        let warnings = String::from_iter(warned.map(|board| board.warning()));
         Some(News {
             id: news_id(kind, self.model, &about),
             kind,
             at_ms: at_ms.max(release.created_at_ms),
             title: format!("{label} is significantly {way} than {other} in {place}"),
             detail: format!(
-                "{metric}{} ({}; 95% confidence overall)",
+                "{metric}{} ({}; 95% confidence overall){warnings}",
                 lines.join("; "),
                 self.how
             ),

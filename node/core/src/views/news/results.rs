@@ -15,7 +15,7 @@ use fieldmark_protocol::task::ScoreKind;
 use fieldmark_protocol::trust::TrustPolicy;
 
 use super::{News, NewsKind, comparisons, news_id, published};
-use crate::views::board::{context, contributor_change, noisy_sum};
+use crate::views::board::{context, contributor_change, doubts, noisy_sum};
 
 /// Challenges with a model's releases that are read, newest first by their operators' clocks. Each costs
 /// about a millisecond.
@@ -30,6 +30,8 @@ pub(super) struct Measured {
     pub(super) inputs: BoardInputs,
     pub(super) aggregate: Aggregate,
     pub(super) at_ms: u64,
+    /// Signs that a company made a mistake, which accompany every score.
+    doubts: Vec<String>,
     trusted: bool,
     /// The aggregators that the reader does not accept.
     strangers: Vec<fieldmark_protocol::PublicKey>,
@@ -52,6 +54,23 @@ impl Measured {
     /// Name of the challenge.
     pub(super) fn name(&self) -> &str {
         &self.inputs.challenge.challenge.name
+    }
+
+    /// Whether its scores are means within sites. The sum of its reports then has no score.
+    pub(super) fn is_per_site(&self) -> bool {
+        self.inputs.task.task.is_per_site()
+    }
+
+    /// The signs of a mistake, to follow a sentence that lacks its full stop; empty without any.
+    pub(super) fn warning(&self) -> String {
+        match self.doubts.is_empty() {
+            true => String::new(),
+            false => format!(
+                ". Warning for {}: {}",
+                self.name(),
+                self.doubts.join(" ").trim_end_matches('.')
+            ),
+        }
     }
 
     /// Shares that the result is the sum of.
@@ -84,7 +103,13 @@ impl Measured {
             let name = self.inputs.task.task.statistics.slices.get(at)?;
             Some(format!(", {name} {}", shown(scores.slices.get(at)?.value()?)))
         });
-        Some(field + &worst.unwrap_or_default())
+        let within = if self.is_per_site() { " within sites" } else { "" };
+        let doubted = if self.doubts.is_empty() {
+            ""
+        } else {
+            " (with a warning)"
+        };
+        Some(format!("{field}{within}{}{doubted}", worst.unwrap_or_default()))
     }
 }
 
@@ -182,7 +207,9 @@ fn measure(
     let at_ms = crate::views::board::released_at_ms(store, &inputs.batch)?.unwrap_or(0);
     let trusted = crate::views::board::ranks(store, policy, &inputs.task, &inputs.batch)?;
     let strangers = policy.strangers(task, &inputs.task.author);
+    let doubts = doubts(task, &aggregate);
     Ok(Some(Measured {
+        doubts,
         inputs,
         aggregate,
         at_ms,
@@ -202,7 +229,7 @@ fn aggregate(model: &Model, release: &ReleaseView, board: &Measured, previous: O
             |change| change.to_string(),
         );
     let doubt = match board.strangers.as_slice() {
-        _ if board.trusted => String::new(),
+        _ if board.trusted => board.warning(),
         [] => "; an aggregator's key is no longer valid, and nobody whom you trust confirms the result"
             .to_owned(),
         strangers => format!(

@@ -400,3 +400,23 @@ fn answers_that_moved_away_from_the_declared_reference_are_drift_and_others_are_
         item.detail
     );
 }
+
+#[test]
+fn a_site_that_contradicts_the_others_is_reported_and_causes_no_regression() {
+    let mut field = Field::new();
+    let first = field.ada.release(&mut field.store, "1.0.0");
+    let second = field.ada.release(&mut field.store, "2.0.0");
+    // In the sum of all sites, the second release is worse by 0.14.
+    let mut sites: Vec<&[usize]> = vec![&[85, 85]; 4];
+    sites.push(&[85, 15]);
+    field.per_site("wards", &[first, second], &sites);
+    let news = told(&field);
+    let result = of_kind(&news, NewsKind::Aggregate)[0];
+    assert!(
+        result.title.ends_with("within sites (with a warning)"),
+        "{}",
+        result.title
+    );
+    assert!(result.detail.contains("site 5 contradict"), "{}", result.detail);
+    assert!(of_kind(&news, NewsKind::Regression).is_empty());
+}

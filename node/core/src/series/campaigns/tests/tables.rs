@@ -213,3 +213,24 @@ fn a_result_beats_its_constant_base_with_rare_positives_and_with_few_records() {
         );
     }
 }
+
+#[test]
+fn results_for_each_site_are_checked_to_fit_before_any_round() {
+    let file = |keys: &str| format!("per_site = true\n{keys}{FILE}");
+    let campaign = previewed(&file("")).unwrap();
+    assert!(campaign.round.version == 11 && !campaign.round.is_per_site());
+    for (joined, accepted) in [(0, 20), (19, 19), (60, 20)] {
+        let position = TaskPosition {
+            reports_expected: joined,
+            ..TaskPosition::default()
+        };
+        let task = campaign.compared(&position, RecordId::new([8; 32]));
+        assert!(task.is_per_site() && params::check(&task).is_ok());
+        assert_eq!(task.reports_expected, accepted);
+    }
+    assert!(held_out_needed(&campaign) > held_out_needed(&of_kind(CampaignKind::Additive)));
+    let error = |text: String| previewed(&text).unwrap_err().concat();
+    assert!(error(file("bins = 50\n")).contains("the comparison of 20 sites"));
+    assert!(error(file("").replace("companies = 20", "companies = 51")).contains("at most 50 companies"));
+    assert!(error(file("").replace("additive", "statistics")).contains("does not apply"));
+}
