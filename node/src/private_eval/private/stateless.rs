@@ -91,11 +91,14 @@ fn request(fit: &Fit, source: &Source, slice: &str, question: &Question<'_>) -> 
     Some((request.inputs, bins.pop().flatten()))
 }
 
-/// A label that equals no class, and is therefore compared with each in every spelling.
+/// A label that resembles no class, and is therefore compared with each in every spelling.
 fn unknown_label(classes: &[String]) -> String {
     let mut label = "Unknown label".to_owned();
-    while classes.contains(&label) {
-        label.push('?');
+    while classes
+        .iter()
+        .any(|class| fieldmark_node_data::alike(class, &label))
+    {
+        label.push('x');
     }
     label
 }
@@ -333,7 +336,13 @@ mod tests {
 
     #[test]
     fn no_class_name_spares_the_trial_the_search_for_a_label() {
-        let classes = [unknown_label(&[])];
-        assert!(!classes.contains(&unknown_label(&classes)));
+        let usual = unknown_label(&[]);
+        let classes = [usual.to_lowercase(), usual.replace(' ', "_")];
+        let label = unknown_label(&classes);
+        assert!(
+            !classes
+                .iter()
+                .any(|class| fieldmark_node_data::alike(class, &label))
+        );
     }
 }
