@@ -220,7 +220,7 @@ fn check_contents(store: &dyn Read, home: &Home, package: &Package) -> Result<()
     if let Some(data) = registered
         .iter()
         .find(|data| DataKind::named(&data.kind).is_some_and(has_cells))
-        && stores_unknown_rows(package)
+        && stores_unknown_rows(package, &home.dataset_secret)
     {
         return Err(Failure::refused(format!(
             "{}: the model stores its training rows, which cannot be compared with private datasets such as '{}'. A release \
@@ -255,14 +255,23 @@ fn check_contents(store: &dyn Read, home: &Home, package: &Package) -> Result<()
     Ok(())
 }
 
-/// Whether a converted model stores training rows, of which its package has no sample. The stored ones are usually scaled or
-/// encoded, so a search for them would find nothing.
-fn stores_unknown_rows(package: &Package) -> bool {
+/// Whether a converted model stores training rows, of which its package has no readable sample. The stored ones are usually scaled
+/// or encoded, so a search for them would find nothing.
+fn stores_unknown_rows(package: &Package, secret: &[u8; 32]) -> bool {
+    let sample = package.folder().join(TRAINING_ROWS_FILE);
+    if sample.exists() {
+        return !has_searchable_rows(&sample, secret);
+    }
     let model = &package.manifest().model;
     model.runtime == fieldmark_protocol::Runtime::Onnx
-        && !package.folder().join(TRAINING_ROWS_FILE).exists()
         && fieldmark_package::inspect::file(&package.folder().join(&model.artifact))
             .is_ok_and(|found| found.conversion.is_some_and(|conversion| conversion.stores_rows))
+}
+
+fn has_searchable_rows(table: &Path, secret: &[u8; 32]) -> bool {
+    open_table(table)
+        .and_then(|file| Probe::of_file(file, secret))
+        .is_ok_and(|probe| !probe.rows.is_empty())
 }
 
 /// The rows in one file of a package.

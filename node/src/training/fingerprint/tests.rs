@@ -94,3 +94,13 @@ fn a_row_that_many_persons_share_is_accepted() {
     private.extend(vec![PATIENT.to_owned(); PERSONS_MIN]);
     assert!(!is_found(&probe_of(HEADER, &[PATIENT.to_owned()]), &private));
 }
+
+#[test]
+fn an_unreadable_sample_does_not_stand_for_a_models_training_rows() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join(TRAINING_ROWS_FILE);
+    for (content, expected) in [(format!("{HEADER}\n{PATIENT}\n"), true), (String::new(), false)] {
+        fs::write(&path, content).unwrap();
+        assert_eq!(has_searchable_rows(&path, SECRET), expected);
+    }
+}
