@@ -118,6 +118,7 @@ pub fn evaluate(host: &Context, request: &Request) -> anyhow::Result<Outcome> {
         if prompted.is_empty() {
             return only_packaged(host, request);
         }
+        language::Models::check_names(host, request, &prompted)?;
         let data = Data::read(&**host, request)?;
         if request.metrics != MetricOptions::default() {
             let unanswered = Samples {

@@ -15,6 +15,8 @@ use crate::models::is_model_file;
 
 /// The environment variable with the API key, unless the user names another.
 const API_KEY: &str = "FIELDMARK_ENDPOINT_KEY";
+/// The size from which reading a dataset takes longer than asking the servers twice.
+const LARGE_BYTES: u64 = 1 << 20;
 
 /// A model with the servers that share its questions.
 pub(super) struct Asked {
@@ -84,7 +86,25 @@ pub(super) fn is_package(host: &dyn Host, named: &str) -> bool {
     is_written_as_path || is_file || (is_path(named) && is_there) || host.is_release(named)
 }
 
+/// Whether a file takes so long to read that the models are looked up first.
+fn is_large(path: &Path) -> bool {
+    path.metadata().is_ok_and(|file| file.len() >= LARGE_BYTES)
+}
+
 impl Models {
+    /// Refuses a name that no server has before a large dataset is read. The judge depends on the records, so [`Self::find`] follows.
+    pub(crate) fn check_names(host: &Context, request: &Request, names: &[String]) -> anyhow::Result<()> {
+        let path = match host.dataset(request.data()) {
+            Ok(Some(dataset)) => dataset.snapshot.unwrap_or(dataset.path),
+            _ => request.data().into(),
+        };
+        let served = Vec::from_iter(names.iter().filter(|named| !is_package(&**host, named)).cloned());
+        if is_large(&path) && !served.is_empty() {
+            Self::find(host, request, &served, None)?;
+        }
+        Ok(())
+    }
+
     /// Finds servers and what they have; nothing of the data is sent.
     pub(crate) fn find(
         host: &Context,
@@ -255,4 +275,17 @@ fn unknown(named: &str, error: &NoModel) -> CommandError {
     };
     let hint = fieldmark_package::origin::hub_hint(named).unwrap_or_default();
     CommandError::new(code, format!("{what} '{named}' not found, and {error}{hint}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_large_file_has_its_models_looked_up_first() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        assert!(!is_large(file.path()) && !is_large(Path::new("")));
+        file.as_file().set_len(LARGE_BYTES).unwrap();
+        assert!(is_large(file.path()));
+    }
 }
