@@ -110,7 +110,7 @@ pub(super) struct Consent {
     /// later request decides whether a report is sent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     awaits_population: Option<bool>,
-    /// Whether a feedback series relied on logged predictions when its trusted mode ended. That pauses it in the same way.
+    /// Whether a feedback series allowed logged predictions when its trusted mode ended. That pauses it in the same way.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     awaits_mode: bool,
     pub(super) choice: Choice,

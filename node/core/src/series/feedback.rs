@@ -228,37 +228,6 @@ fn traffic(store: &dyn Read, task: &Task, chosen: Vec<String>) -> Result<Vec<Str
     Ok(names)
 }
 
-/// How many stored requests to the `chosen` models meet a condition, and how many there are. It reads all, so call it rarely.
-fn count_stored(
-    store: &dyn Read,
-    task: &Task,
-    chosen: Vec<String>,
-    condition: impl Fn(&served::Prediction) -> bool,
-) -> Result<(u64, u64), StoreError> {
-    let names = traffic(store, task, chosen)?;
-    let mut models = view::models(store)?;
-    models.retain(|model| names.contains(&model.name) || task.statistics.releases.contains(&model.id));
-    let (mut matching, mut all) = (0_u64, 0_u64);
-    view::each(store, |kept| {
-        if models.iter().any(|model| model.id == kept.release) {
-            matching += u64::from(condition(&kept));
-            all += 1;
-        }
-        Ok(())
-    })?;
-    Ok((matching, all))
-}
-
-/// Whether a series' reports may be empty in isolated mode: it scores logs, and served requests are not the majority of its
-/// traffic. Only a join can check whether a log's columns can be replayed.
-pub(super) fn relies_on_logs(store: &dyn Read, task: &Task, chosen: Vec<String>) -> Result<bool, StoreError> {
-    if !task.statistics.extra.scores_logs() {
-        return Ok(false);
-    }
-    let (logged, all) = count_stored(store, task, chosen, served::Prediction::is_logged)?;
-    Ok(2 * logged >= all)
-}
-
 /// Checks the owner's policy and budget against a series.
 fn joinable(ctx: &Context<'_>, view: &TaskView, consent: &Consent, filter: &Filter) -> Checked<()> {
     let Choice { dataset, mode, .. } = &consent.choice;

@@ -18,7 +18,6 @@ use super::{CONSENTS, Consent, Scope};
 use crate::kernel::audit::settings::MODELS_BY;
 use crate::kernel::audit::{self, Action};
 use crate::kernel::context::{Checked, Context, refuse_with};
-use crate::series::feedback;
 
 impl Consent {
     /// Records what the trusted mode of a window that the owner has scored rests on.
@@ -65,12 +64,9 @@ impl Consent {
         self.choice.basis = Some(TrustBasis::Withdrawn);
         if let Scope::Feedback(enrolment) = &mut self.choice.scope {
             enrolment.mode = Mode::Isolated;
-            if let Some(agreed) = tasks::task(&ctx.view, &self.terms)? {
-                // Unreadable traffic must not stop the node.
-                self.awaits_mode =
-                    feedback::relies_on_logs(&ctx.view, &agreed.task, enrolment.traffic.clone())
-                        .unwrap_or(true);
-            }
+            // Its reports could now be empty. The traffic would show that, but no request may decide whether a report is sent.
+            self.awaits_mode = tasks::task(&ctx.view, &self.terms)?
+                .is_some_and(|agreed| agreed.task.statistics.extra.scores_logs());
         }
         let what = format!(
             "{} switched to isolated mode, because a vendor of its models is not trusted",

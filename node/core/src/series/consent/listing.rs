@@ -83,7 +83,7 @@ impl Consent {
         if self.awaits_mode {
             return Some(format!(
                 "'{}' is paused at no cost, because trusted mode has ended and logged predictions no longer count; join it again, in \
-                 trusted mode unless your logs have the models' inputs",
+                 trusted mode if you report logs without the models' inputs",
                 self.name
             ));
         }

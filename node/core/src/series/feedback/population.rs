@@ -13,7 +13,7 @@ use crate::kernel::context::{Checked, Context, or_refuse, refuse, refuse_with};
 use crate::privacy::datasets::{self, Dataset};
 use crate::privacy::populations::Entering;
 use crate::privacy::{budgets, populations};
-use crate::served::entry;
+use crate::served::{entry, view};
 
 /// [`Joining::lacks_persons`] for the traffic of the `chosen` models. It reads all stored requests, so call it rarely.
 ///
@@ -23,8 +23,18 @@ pub fn lacks_persons(store: &dyn Read, task: &Task, chosen: Vec<String>) -> Resu
     if populations::names(store)?.is_empty() {
         return Ok(false);
     }
-    let (named, all) = super::count_stored(store, task, chosen, |kept| kept.person.is_some())?;
-    Ok(all > 0 && named == 0)
+    let names = super::traffic(store, task, chosen)?;
+    let mut models = view::models(store)?;
+    models.retain(|model| names.contains(&model.name) || task.statistics.releases.contains(&model.id));
+    let (mut has_requests, mut has_persons) = (false, false);
+    view::each(store, |kept| {
+        if models.iter().any(|model| model.id == kept.release) {
+            has_requests = true;
+            has_persons |= kept.person.is_some();
+        }
+        Ok(())
+    })?;
+    Ok(has_requests && !has_persons)
 }
 
 /// Whether the series with this dataset leaves out the requests that name a person.

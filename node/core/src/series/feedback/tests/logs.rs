@@ -457,13 +457,11 @@ fn a_request_that_was_stored_during_a_rollback_can_be_forgotten() {
 }
 
 #[test]
-fn a_series_of_logs_pauses_uncharged_when_its_trusted_mode_ends() {
-    for is_logged in [true, false] {
+fn the_task_alone_decides_whether_a_series_pauses_when_its_trusted_mode_ends() {
+    for (scores_logs, is_logged) in [(true, true), (true, false), (false, true)] {
         let mut node = operating(|task| {
-            task.statistics
-                .extra
-                .collected
-                .insert(fieldmark_protocol::task::Statistic::Logged);
+            let logged = scores_logs.then_some(fieldmark_protocol::task::Statistic::Logged);
+            task.statistics.extra.collected.extend(logged);
             task.version = task.version.max(task.statistics.extra.least_version());
         });
         node.options.policy.trust.models_by = [node.options.keys.identity.public()].into();
@@ -491,11 +489,11 @@ fn a_series_of_logs_pauses_uncharged_when_its_trusted_mode_ends() {
         pass(&mut node, 131_000);
         assert_eq!(
             contributor::contributions(node.store()).unwrap().is_empty(),
-            is_logged
+            scores_logs
         );
         let is_paused = |node: &Node| consent::list(node.store()).unwrap()[0].blocked.is_some();
-        assert_eq!(is_paused(&node), is_logged);
-        if is_logged {
+        assert_eq!(is_paused(&node), scores_logs);
+        if scores_logs {
             node.command(join(Mode::Isolated)).unwrap();
             assert!(!is_paused(&node));
         }
