@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::path::Path;
 
 use fieldmark_node_core::io::CommandError;
+use fieldmark_node_core::series::feedback;
 use fieldmark_node_core::served::labels::{self, Preview};
 use fieldmark_node_core::served::{self, report::is_named};
 use fieldmark_node_data::{RawTable, ReadOptions, TableFile, alike, cell_time_ms, is_gap, whole_number};
@@ -221,26 +222,7 @@ pub fn prepare(
     (is_complete, is_queued): (bool, bool),
 ) -> Result<Preview, StoreError> {
     let keys = Keys::new(&home.dataset_secret);
-    // Other requests decide what the traffic store has evicted, and must not decide whether a label reaches its window.
-    let is_known = |item: &Feedback| -> Result<bool, StoreError> {
-        Ok(served::entry::has_seen(store, &keys.prefix(&item.id))?
-            || find(home, store, item)? != Ok(Vec::new()))
-    };
-    for item in items.iter_mut() {
-        let whole = whole_number(&item.id).map(|id| Feedback {
-            id: id.to_owned(),
-            ..item.clone()
-        });
-        if let Some(whole) = whole
-            && !is_known(item)?
-        {
-            if is_known(&whole)? {
-                *item = whole;
-            } else {
-                restore_integer_id(item);
-            }
-        }
-    }
+    resolve_ids(home, store, items, !feedback::enrolments(store)?.is_empty())?;
     let step = if is_complete {
         1
     } else {
@@ -272,6 +254,37 @@ pub fn prepare(
         }
     }
     Ok(preview)
+}
+
+/// Replaces an id such as `4725.0` by `4725`, unless it is known as written. On a node with a series, only the series' marks count:
+/// other requests decide what the traffic store has evicted, and must not decide which request of a window gets a label.
+fn resolve_ids(
+    home: &Home,
+    store: &dyn Read,
+    items: &mut [Feedback],
+    has_series: bool,
+) -> Result<(), StoreError> {
+    let keys = Keys::new(&home.dataset_secret);
+    let is_known = |item: &Feedback| -> Result<bool, StoreError> {
+        Ok(served::entry::has_seen(store, &keys.prefix(&item.id))?
+            || !has_series && find(home, store, item)? != Ok(Vec::new()))
+    };
+    for item in items {
+        let whole = whole_number(&item.id).map(|id| Feedback {
+            id: id.to_owned(),
+            ..item.clone()
+        });
+        if let Some(whole) = whole
+            && !is_known(item)?
+        {
+            if is_known(&whole)? {
+                *item = whole;
+            } else {
+                restore_integer_id(item);
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Divides feedback into requests that the node accepts.
@@ -368,6 +381,34 @@ mod tests {
         prepare(&home, &store, &mut items, (true, false)).unwrap();
         let ids: Vec<&str> = items.iter().map(|item| item.id.as_str()).collect();
         assert_eq!(ids, ["4711.0", "4712", "t-1"]);
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_traffic_store_decides_no_id_on_a_node_with_a_series() {
+        use crate::services::traffic::log;
+
+        let folder = tempfile::tempdir().unwrap();
+        let home = Home::create(&folder.path().join("home"), InitOptions::default()).unwrap();
+        let node = crate::http::testing::start(&std::sync::Arc::new(home));
+        let at_ms = now_ms();
+        let row = serde_json::json!({ "id": "a", "time": at_ms, "probability": 0.75 });
+        let body = serde_json::json!({ "model": "m", "predictions": [row] }).to_string();
+        let mut content = log::json::parse(&node.home, &node.store, body.as_bytes()).unwrap();
+        // Only a server keeps this spelling.
+        let recorded = &mut content.recorded;
+        let occasion = fieldmark_spool::Occasion::Logged { at_ms };
+        let id = Keys::new(&node.home.dataset_secret).id("4711.0", &recorded.models[0].title(), 0, occasion);
+        recorded.samples[0].request = "4711.0".to_owned();
+        recorded.samples[0].id = id;
+        recorded.responses[0].id = id;
+        log::store(&node, content).await.unwrap();
+        for (has_series, expected) in [(false, "4711.0"), (true, "4711")] {
+            let mut items = imported("a.csv", "ticket,category\n4711.0,1\n", &labels())
+                .unwrap()
+                .items;
+            resolve_ids(&node.home, &node.store, &mut items, has_series).unwrap();
+            assert_eq!(items[0].id, expected);
+        }
     }
 
     #[test]
