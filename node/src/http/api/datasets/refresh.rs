@@ -24,7 +24,7 @@ use crate::services::refresh::{check_successor, check_unattended, followed, is_s
 use crate::support::lock;
 
 /// How long a file must stay unchanged before the node reads it by itself.
-const SETTLING: Duration = Duration::from_secs(2);
+pub(super) const SETTLING: Duration = Duration::from_secs(2);
 
 /// The batch of the latest attempt. Its trial is repeated after a refresh, which must not start another.
 #[derive(Debug, Clone, Default)]
@@ -45,26 +45,29 @@ pub(crate) async fn refresh(handle: NodeHandle, Path(name): Path<String>) -> Jso
     Ok(Json(added))
 }
 
-/// Refreshes the snapshot for a window of a followed challenge, if its file has changed. The core then repeats the trial with the new
-/// version. The future's type is erased, because it would nest too deeply in the dispatcher's.
+/// Refreshes the snapshot for a window of a followed challenge, if its file has changed. The trial of the old version then fails before
+/// it loads a model, and the core starts one with the new version. The future's type is erased, because it would nest too deeply in the dispatcher's.
 pub(crate) fn before_charge(node: &NodeHandle, batch: BatchId) -> BoxFuture<'_, ()> {
     Box::pin(async move {
         // The trial reports a store that cannot be read.
         let Some((task, before)) = followed(node, batch) else {
             return;
         };
-        if !fingerprint::has_changed(&before) {
-            return node.health.set_stale(&before.name, None);
-        }
         let previous = lock(&node.state::<Attempted>().0).replace(batch);
-        if previous == Some(batch) {
-            return;
+        if previous != Some(batch) {
+            Box::pin(padded(node, &task, &before)).await;
         }
-        let seen = fingerprint::of(&before.path);
-        tokio::time::sleep(SETTLING).await;
-        let started = Instant::now();
-        let dataset = before.name.as_str();
-        match Box::pin(unattended(node, &task, &before, seen)).await {
+    })
+}
+
+/// Refreshes a snapshot if its file has changed. It takes the same time if not, because one record can be the only change.
+pub(super) async fn padded(node: &NodeHandle, task: &Task, before: &Dataset) {
+    let seen = fingerprint::of(&before.path);
+    tokio::time::sleep(SETTLING).await;
+    let started = Instant::now();
+    let dataset = before.name.as_str();
+    if fingerprint::has_changed(before) {
+        match Box::pin(unattended(node, task, before, seen)).await {
             Ok(Json(added)) if added.dataset.records < before.records => {
                 tracing::warn!(
                     dataset,
@@ -81,8 +84,10 @@ pub(crate) fn before_charge(node: &NodeHandle, batch: BatchId) -> BoxFuture<'_, 
                 node.health.set_stale(dataset, Some(failure.message));
             }
         }
-        timing::pad(started, timing::refresh(&before)).await;
-    })
+    } else {
+        node.health.set_stale(dataset, None);
+    }
+    timing::pad(started, timing::refresh(before)).await;
 }
 
 /// A refresh that nobody watches, of a file that had the fingerprint `seen`.

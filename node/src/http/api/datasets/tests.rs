@@ -203,6 +203,15 @@ async fn an_automatic_refresh_keeps_the_snapshot_unless_the_file_is_whole_and_co
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_followed_window_waits_for_a_refresh_even_if_the_file_is_unchanged() {
+    let ward = Ward::new(false).await;
+    let (data, started) = (ward.data(), tokio::time::Instant::now());
+    Box::pin(refresh::padded(&ward.node, &Task::example(), &data)).await;
+    assert!(started.elapsed() >= refresh::SETTLING + crate::datasets::timing::refresh(&data));
+    assert_eq!(ward.data(), data);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn later_versions_stay_in_place_until_a_snapshot_is_requested() {
     let ward = Ward::new(true).await;
     for (in_place, snapshots) in [(None, 0), (Some(false), 1), (None, 1), (Some(true), 0)] {
