@@ -125,6 +125,7 @@ pub fn evaluate(host: &Context, request: &Request) -> anyhow::Result<Outcome> {
             let message = "--site does not apply to language models that are prompted; remove it, or define a --slice for each site";
             return Err(CommandError::usage(message).into());
         }
+        language::Models::check_names(host, request, &prompted)?;
         let data = Data::read(&**host, request)?;
         if request.metrics != MetricOptions::default() {
             let unanswered = Samples {
