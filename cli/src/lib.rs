@@ -13,6 +13,7 @@ mod args;
 mod client;
 mod commands;
 mod failure;
+mod forest;
 mod output;
 mod table;
 mod text;

@@ -17,6 +17,7 @@ mod headline;
 mod provenance;
 mod ranking;
 mod shares;
+mod sites;
 mod trend;
 mod verification;
 

@@ -25,6 +25,7 @@ mod curves;
 mod evidence;
 mod explanation;
 mod feed;
+mod forest;
 mod identity;
 mod issues;
 mod label;

@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+mod plot;
+
 /// A random-effects meta-analysis over sites. Numbers are rounded to six decimals.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SiteAnalysis {
