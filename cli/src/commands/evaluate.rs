@@ -69,11 +69,7 @@ pub(crate) fn evaluate(global: &Global, args: &Evaluate, out: &Output) -> anyhow
     if request.models.is_empty() && request.scores.is_none() {
         return Ok(());
     }
-    let needs_records = request.limit.is_some()
-        || request.predictions.is_some()
-        || request.wants_samples
-        || request.site.is_some();
-    let of_node = (is_packaged && !needs_records && traffic.is_none() && piped.is_none())
+    let of_node = (is_packaged && !needs_records(&request) && traffic.is_none() && piped.is_none())
         .then(|| node::asked(global, &*host, args, out))
         .transpose()?;
     let Outcome {
@@ -97,6 +93,14 @@ pub(crate) fn evaluate(global: &Global, args: &Evaluate, out: &Output) -> anyhow
     std::mem::forget(samples);
     out.result(&found, || report::text(&found))?;
     failed.map_or(Ok(()), Err)
+}
+
+/// Whether the request needs single records, which a node does not return.
+fn needs_records(request: &Request) -> bool {
+    request.limit.is_some()
+        || request.predictions.is_some()
+        || request.wants_samples
+        || request.site.is_some()
 }
 
 fn request(args: &Evaluate) -> Result<Request, Failure> {
