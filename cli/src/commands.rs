@@ -8,6 +8,7 @@ pub(crate) mod bench;
 pub(crate) mod budgets;
 pub(crate) mod campaigns;
 pub(crate) mod challenges;
+mod chance;
 pub(crate) mod compress;
 pub(crate) mod console;
 mod contract;

@@ -129,9 +129,14 @@ impl Output {
         self.terminal && !self.json && !self.quiet
     }
 
+    /// Whether a user at a terminal can answer a question.
+    pub(crate) fn can_ask(&self) -> bool {
+        self.is_watched() && io::stdin().is_terminal()
+    }
+
     /// Asks a yes-or-no question, with no as the default. `None` if no user is at a terminal.
     pub(crate) fn confirm(&self, question: &str) -> io::Result<Option<bool>> {
-        if !self.is_watched() || !io::stdin().is_terminal() {
+        if !self.can_ask() {
             return Ok(None);
         }
         self.note(&format!("{question} [y/N]"));

@@ -128,7 +128,7 @@ pub(crate) struct Join {
     /// Check the dataset and the budget without joining
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Do not ask for confirmation if values are outside the data contract
+    /// Do not ask for confirmation after warnings, and do not first run the models on a sample of the data
     #[arg(long, hide_short_help = true)]
     pub(crate) yes: bool,
     /// Compute the features now, with a GPU and batches (campaigns that train a head)

@@ -106,7 +106,7 @@ pub(crate) struct New {
     /// Range of a numeric label, such as 0..100
     #[arg(long, value_name = "LOW..HIGH", allow_hyphen_values = true, conflicts_with_all = ["classes", "positive"], value_parser = super::campaigns::target_range, hide_short_help = true)]
     pub(crate) target_range: Option<[f64; 2]>,
-    /// Public rows from which the bin edges of AUROC and average precision are computed
+    /// Public rows from which the expected class shares, and the bin edges of AUROC and average precision, are computed
     #[arg(long, value_name = "FILE")]
     pub(crate) public_rows: Option<PathBuf>,
     /// Aggregators, leader first [default: left to fill in]
@@ -153,7 +153,7 @@ pub(crate) struct Assumptions {
     /// With a ranking metric, this and --gap are the models' AUROC, or R² for regression. The metric's value follows from that.
     #[arg(long, value_name = "FRACTION")]
     pub(crate) score: Option<f64>,
-    /// Fraction of records in the positive class, for a ranking metric [default: 0.1]
+    /// Fraction of records in the positive class, for a ranking metric [default: the middle of its expected share, or 0.1]
     #[arg(long, value_name = "FRACTION", hide_short_help = true)]
     pub(crate) prevalence: Option<f64>,
     /// Mean correlation of correctness between two views of a record, 0 to 1 [default: 0.5]
@@ -164,17 +164,23 @@ pub(crate) struct Assumptions {
     /// Correlation of correctness between two models on the same view, 0 to 1 [default: 0.5]
     #[arg(long, value_name = "FRACTION", hide_short_help = true)]
     pub(crate) model_correlation: Option<f64>,
+    /// Standard deviation between sites of a true score and of a difference, 0 to 1 [default: 0]
+    ///
+    /// It widens the intervals of a challenge with `per_site`. A simulation draws each site's scores with it.
+    #[arg(long, value_name = "FRACTION", hide_short_help = true)]
+    pub(crate) site_spread: Option<f64>,
 }
 
 impl Assumptions {
     /// Options with their values, where they are given.
-    pub(crate) fn all(&self) -> [(&'static str, Option<f64>); 5] {
+    pub(crate) fn all(&self) -> [(&'static str, Option<f64>); 6] {
         [
             ("--gap", self.gap),
             ("--score", self.score),
             ("--prevalence", self.prevalence),
             ("--view-correlation", self.view_correlation),
             ("--model-correlation", self.model_correlation),
+            ("--site-spread", self.site_spread),
         ]
     }
 }
@@ -205,7 +211,7 @@ pub(crate) struct Join {
     /// `fieldmark access license MODEL` prints a licence. The vendor's node then grants access until the window closes.
     #[arg(long, alias = "accept-licence")]
     pub(crate) accept_license: bool,
-    /// Do not ask for confirmation if values are outside the data contract
+    /// Do not ask for confirmation after warnings, and do not first run the models on a sample of the data
     #[arg(long, hide_short_help = true)]
     pub(crate) yes: bool,
     /// Also join each later window when it opens, if its terms are the same

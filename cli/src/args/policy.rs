@@ -12,6 +12,7 @@ use clap::Args;
         runtimes = [\"onnx\", \"gguf\"]\n\
         trusted_mode = false\n\
         min_contributors = 5              # the smallest min_batch of a task\n\
+        per_site = false                  # no tasks that publish this company's own totals\n\
         closed_eligibility = true         # no tasks that anyone may join\n\
         approval = \"required\"             # every join waits for an approver\n\
         isolation = \"full\"                # the weakest isolation level"

@@ -11,7 +11,7 @@ pub(crate) mod sites;
 
 use fieldmark_api::challenges::{
     AbortChallenge, AbortedChallenge, ChallengeDetail, ChallengeSeat, LocalCounts, ModelFailures, NextWindow,
-    OwnContribution, Recurring, RegisteredWindow, ShownReceipt, SubmissionRow, WindowProgress,
+    OwnContribution, OwnSite, Recurring, RegisteredWindow, ShownReceipt, SubmissionRow, WindowProgress,
 };
 use fieldmark_api::per_person;
 use fieldmark_node::home::now_ms;
@@ -167,11 +167,22 @@ fn summary(challenge: &ChallengeDetail) -> String {
         ("clean slice", challenge.clean_slice.clone()),
         ("privacy", privacy(row)),
         ("persons", persons.unwrap_or_default()),
-        ("records", format!("at most {} per report", challenge.records_max)),
+        ("records", records(challenge)),
         ("reports", reports(challenge, &needed)),
         ("eligible", eligible(challenge)),
         ("your report", own),
     ])
+}
+
+fn records(challenge: &ChallengeDetail) -> String {
+    let positives = challenge
+        .positives_max
+        .map(|most| format!(", of which at most {most} are positive"));
+    format!(
+        "at most {} per report{}",
+        challenge.records_max,
+        text::optional(positives)
+    )
 }
 
 fn privacy(row: &fieldmark_api::challenges::ChallengeRow) -> String {
@@ -182,9 +193,13 @@ fn privacy(row: &fieldmark_api::challenges::ChallengeRow) -> String {
 }
 
 fn reports(challenge: &ChallengeDetail, needed: &str) -> String {
-    match challenge.row.phase.as_str() {
+    let count = match challenge.row.phase.as_str() {
         "open" => format!("{needed} needed; they are verified when the window closes"),
         _ => format!("{} accepted, {needed} needed", challenge.row.reports),
+    };
+    match challenge.per_site {
+        true => format!("{count}; each is published by itself, with noise and without its name (per_site)"),
+        false => count,
     }
 }
 
@@ -233,8 +248,21 @@ pub(super) fn own_text(own: &OwnContribution) -> String {
         own.progress
             .map(|progress| format!("{} of {} records evaluated", progress.done, progress.records)),
         own.sends_at_ms.map(|at| format!("send time {}", text::when(at))),
+        own.site.as_ref().map(site_text),
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
+}
+
+fn site_text(site: &OwnSite) -> String {
+    let mark = if site.contradicts {
+        ", marked as contradicting the other sites"
+    } else {
+        ""
+    };
+    format!(
+        "your row is {}{mark} (the leaderboard does not name you)",
+        site.name
+    )
 }
 
 /// What only the owner of the data sees: the exact failures of each model, and warnings.
@@ -255,7 +283,11 @@ fn own_counts(own: &OwnContribution) -> Vec<String> {
         [vec![table], others.warnings()].concat().join("\n")
     });
     let warnings = own.warnings.iter().map(|warning| text::plain(warning));
-    counts.chain(warnings).collect()
+    let site = own.site.as_ref().and_then(OwnSite::warning);
+    counts
+        .chain(warnings)
+        .chain(site.map(|warning| format!("warning: {warning}")))
+        .collect()
 }
 
 fn eligible(challenge: &ChallengeDetail) -> String {
@@ -298,7 +330,14 @@ fn tell(notes: &[String], out: &Output) {
 fn receipt(global: &Global, reference: &str, out: &Output) -> anyhow::Result<()> {
     let path = format!("challenges/{}/receipt", encoded(reference));
     let found = Client::connect(global)?.get::<ShownReceipt>(&path)?;
-    out.result(&found, || receipt_text(&found))
+    out.result(&found, || receipt_text(&found))?;
+    if let Some(site) = &found.site {
+        out.warning(
+            "whoever sees this receipt learns which row of the leaderboard is yours, and so your totals",
+        );
+        site.warning().iter().for_each(|warning| out.warning(warning));
+    }
+    Ok(())
 }
 
 fn receipt_text(found: &ShownReceipt) -> String {
@@ -319,7 +358,9 @@ fn receipt_text(found: &ShownReceipt) -> String {
                 "counted",
                 format!("yes, number {number} of {count} accepted reports"),
             ));
-            if let Some(group) = inclusion.group {
+            if let Some(site) = &found.site {
+                fields.push(("your row", site.name.clone()));
+            } else if let Some(group) = inclusion.group {
                 fields.push(("replicate group", group.to_string()));
             }
             fields.push(("root", inclusion.root.to_string()));

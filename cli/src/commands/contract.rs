@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::Context as _;
-use fieldmark_api::challenges::{ChallengeDetail, Mode};
+use fieldmark_api::challenges::{ChallengeDetail, Mode, PerSite};
 use fieldmark_api::contract::{ColumnSpec, DataContract};
 use fieldmark_api::datasets::Dataset;
 use fieldmark_node::private_eval::conformance::{Findings, note};
@@ -55,6 +55,14 @@ pub(super) fn task_named(client: &Client, name: &str) -> anyhow::Result<Task> {
         found => Task::decode(&hex::decode(&found?.task_payload)?)
             .context("the running node is older than this command; restart it"),
     }
+}
+
+/// Whether a task that [`task_named`] found is of a campaign on tables, which runs no model on the records.
+pub(super) fn is_table_campaign(global: &Global, name: &str, task: &Task) -> anyhow::Result<bool> {
+    Ok(task.round().is_some()
+        && campaigns::find(&Client::connect(global)?, name)?
+            .summary
+            .is_table())
 }
 
 /// How a file is read for a task, as far as `options` leave that open.
@@ -218,6 +226,13 @@ pub(super) fn refuse_errors(found: &Findings) -> anyhow::Result<()> {
         return Ok(());
     }
     Err(Failure::new("refused", found.errors.join("\n  ")).into())
+}
+
+/// Puts first among the warnings that a task publishes the company's own totals, so that a user at a terminal is asked.
+pub(super) fn warn_of_own_totals(task: &Task, found: &mut Findings) {
+    if let Some(per_site) = PerSite::of(task) {
+        found.warnings.insert(0, per_site.notice());
+    }
 }
 
 /// Prints the findings before a join. Errors refuse it. Warnings about values never do, but a user at a terminal is asked.

@@ -13,6 +13,7 @@ use fieldmark_api::datasets::{AddedDataset, Dataset as Row, Datasets};
 use fieldmark_api::persons::Period;
 use fieldmark_node::datasets::identifiers;
 use fieldmark_node::home::Home;
+use fieldmark_node::private_eval::conformance::Findings;
 use fieldmark_node_data::{DataKind, Range, ReadOptions, Report, views};
 use fieldmark_protocol::task::Task;
 use serde_json::json;
@@ -21,6 +22,7 @@ use self::piped::Piped;
 use super::contract::{self, Check};
 use crate::args::Global;
 use crate::args::datasets::{Dataset, DatasetAction, DatasetAdd, DatasetCheck, Views};
+use crate::args::models::RunnerArgs;
 use crate::args::scopes::Fact;
 use crate::client::{Client, data_dir, encoded};
 use crate::failure::Failure;
@@ -254,13 +256,12 @@ fn check(global: &Global, args: &DatasetCheck, out: &Output) -> anyhow::Result<(
     let errors = report.errors.iter().map(ToString::to_string);
     let errors: Vec<String> = errors.chain(report.dropped.iter().cloned()).collect();
     report.profile.warnings.retain(|line| !errors.contains(line));
-    let found = task.as_ref().map(|task| {
-        let mut found = Check::new(task, mode_for(task))
-            .with_models(global, out)
-            .file(path, &report);
+    let compared = args.task.as_deref().zip(task.as_ref());
+    let compared = compared.map(|task| compare(global, task, (path.as_path(), &report), out));
+    let mut found = compared.transpose()?;
+    if let Some(found) = &mut found {
         found.warnings.retain(|line| !errors.contains(line));
-        found
-    });
+    }
     let mut value = json!({
         "file": args.file,
         "summary": report.summary,
@@ -290,6 +291,26 @@ fn check(global: &Global, args: &DatasetCheck, out: &Output) -> anyhow::Result<(
     };
     let message = format!("{}: {what}", args.file.display());
     Err(Failure::new("data", message).into())
+}
+
+/// Compares a file with the task of this name, and runs its models on a sample. Unlike a join, this may fail because of the values.
+fn compare(
+    global: &Global,
+    (name, task): (&str, &Task),
+    (path, report): (&Path, &Report),
+    out: &Output,
+) -> anyhow::Result<Findings> {
+    let check = Check::new(task, mode_for(task)).with_models(global, out);
+    let mut found = check.file(path, report);
+    if found.lacks_labels {
+        let message = "no record has a usable label, so a report would spend privacy budget and add nothing; choose the label \
+            column with --label, or map its values with --label-map VALUE=CLASS";
+        found.errors.push(message.to_owned());
+    }
+    if report.errors.is_empty() && !contract::is_table_campaign(global, name, task)? {
+        super::chance::check(global, &RunnerArgs::default(), task, &mut found, out);
+    }
+    Ok(found)
 }
 
 /// Counts the persons of a valid file, or warns of a column that seems to identify them. That reads the file again.

@@ -68,22 +68,19 @@ pub(crate) fn policy(global: &Global, args: &Policy, out: &Output) -> anyhow::Re
         Some([]) => "none".to_owned(),
         Some(entries) => text::plain(&entries.join(", ")),
     };
+    let permitted = |is_allowed: bool| if is_allowed { "permitted" } else { "forbidden" }.to_owned();
     out.result(&json!({ "path": path, "exists": exists, "rules": rules }), || {
-        let trusted_mode = if rules.trusted_mode == Some(false) {
-            "forbidden"
-        } else {
-            "permitted"
-        };
         text::fields(&[
             ("file", path.display().to_string()),
             ("licenses", listed(&rules.licenses)),
             ("publishers", listed(&rules.publishers)),
             ("runtimes", listed(&rules.runtimes)),
-            ("trusted_mode", trusted_mode.to_owned()),
+            ("trusted_mode", permitted(rules.trusted_mode != Some(false))),
             (
                 "min_contributors",
                 rules.min_contributors.unwrap_or(1).to_string(),
             ),
+            ("per_site", permitted(rules.allows_per_site())),
             (
                 "closed_eligibility",
                 rules.closed_eligibility.unwrap_or(false).to_string(),

@@ -3,7 +3,7 @@
 
 use fieldmark_api::budgets::{Price, format_epsilon};
 use fieldmark_api::campaigns::Participant;
-use fieldmark_api::challenges::{JoinPreview, Mode, PreviewedModel, PreviewedSeat, ReportPart};
+use fieldmark_api::challenges::{JoinPreview, Mode, PerSite, PreviewedModel, PreviewedSeat, ReportPart};
 use fieldmark_api::persons::Period;
 use fieldmark_supervisor::{FileAccess, IsolationLevel};
 
@@ -37,7 +37,12 @@ pub(super) fn fetch(
     client.get(&format!("{path}/preview?dataset={dataset}&mode={mode}"))
 }
 
-/// The first line of a dry run.
+/// What a dry run prints before anything else, if the task publishes the company's own totals.
+pub(super) fn own_totals(per_site: Option<PerSite>) -> Option<String> {
+    per_site.map(|per_site| format!("{}\n  {}", per_site.headline(), per_site.details().join("\n  ")))
+}
+
+/// The outcome of a dry run.
 pub(super) fn verdict(name: &str, refusal: Option<&str>) -> String {
     let outcome = match refusal {
         None => "would succeed, provided that its models run on this machine and finish in time.".to_owned(),
@@ -146,10 +151,19 @@ fn committee(found: &JoinPreview) -> String {
         ]
     };
     let rows: Vec<Vec<String>> = found.committee.iter().map(row).collect();
-    let kept = if is_protected(found) {
-        "As long as one aggregator you trust is honest, they cannot read your report, only the noisy sum of all reports."
-    } else {
-        "You trust none of them, so nothing prevents them from colluding to read your report."
+    let kept = match found.per_site {
+        _ if !is_protected(found) => {
+            "You trust none of them, so nothing prevents them from colluding to read your report."
+        }
+        None => {
+            "As long as one aggregator you trust is honest, they cannot read your report, only the noisy sum of all reports."
+        }
+        Some(PerSite::Report) => {
+            "As long as one aggregator you trust is honest, nobody can read your report without the noise."
+        }
+        Some(PerSite::Comparison) => {
+            "As long as one aggregator you trust is honest, they read only the noisy sum of each round, and your report to the comparison with noise."
+        }
     };
     format!(
         "Who aggregates: each aggregator gets a secret share that reveals nothing on its own\n{}\n  {kept}",
@@ -233,7 +247,10 @@ pub(super) fn sample(found: &JoinPreview) -> Vec<String> {
             text::plural(most as usize, "window")
         )
     });
-    [sampled, counts, windows].into_iter().flatten().collect()
+    [sampled, counts, found.positives_limit(), windows]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 /// What a charge takes of one budget, in parts of the whole: ε does not add up.
@@ -332,6 +349,21 @@ mod tests {
         ] {
             assert!(text.contains(part), "{part:?} is missing from\n{text}");
         }
+    }
+
+    #[test]
+    fn a_preview_with_results_for_each_site_does_not_promise_a_sum() {
+        let mut found = found();
+        assert_eq!(own_totals(found.per_site), None);
+        (found.per_site, found.positives_max) = (Some(PerSite::Report), Some(300));
+        let lead = own_totals(found.per_site).unwrap();
+        assert!(lead.starts_with("This challenge publishes your company's own totals"));
+        assert!(lead.contains("The aggregators know which row is yours"));
+        let text = words(&found);
+        assert!(
+            !text.contains("only the noisy sum") && text.contains("at most 300 positive records"),
+            "{text}"
+        );
     }
 
     #[test]

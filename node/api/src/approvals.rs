@@ -106,6 +106,9 @@ pub struct ApprovalTerms {
     pub traffic: Vec<String>,
     /// Model servers that receive the records themselves, without any privacy protection.
     pub send_data_to: Vec<String>,
+    /// Whether the company's own totals are published, without its name.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub per_site: bool,
 }
 
 impl ApprovalTerms {

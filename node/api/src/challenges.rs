@@ -12,6 +12,7 @@ mod modes;
 mod plan;
 mod preview;
 mod receipt;
+mod sites;
 mod spec;
 mod speed;
 
@@ -21,13 +22,14 @@ pub use entering::{
 };
 pub use modes::{Allowance, LocalCounts, Mode, ModelFailures, RunTime, RunTimeWith, ScoredSums};
 pub use plan::{
-    EpsilonRow, GroupsCost, Neighbours, Plan, PlanRow, PlannedSites, Similarity, SiteSpec, SmallestGap,
-    StatisticRow, Verdict,
+    DesignRow, EpsilonRow, GroupsCost, Neighbours, PerSiteCost, Plan, PlanRow, PlannedSites, PositivesCost,
+    Similarity, SiteFlaw, SiteSpec, SmallestGap, StatisticRow, Verdict,
 };
 pub use preview::{
     JoinPreview, PreviewWith, PreviewedModel, PreviewedSeat, PrivacyLoss, ReportPart, ReportSize, Revealed,
 };
 pub use receipt::{Included, Proof, ShownReceipt};
+pub use sites::{OwnSite, PerSite};
 pub use spec::{ChallengeMistakes, ChallengeSpec, FeedbackSpec, Mistake, PinSpec, SliceSpec, Span};
 pub use speed::{ModelSpeed, ModelSpeeds, Speed};
 
@@ -151,6 +153,12 @@ pub struct ChallengeDetail {
     pub due_at_ms: u64,
     /// Maximum number of source records per report.
     pub records_max: u32,
+    /// Maximum number of positive records per report, or of persons with one; absent if they have no limit of their own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub positives_max: Option<u32>,
+    /// Whether each report is released by itself, without its company's name.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub per_site: bool,
     /// What is measured, such as `accuracy`, `f1` or `supplied`.
     #[serde(default)]
     pub metric: String,
@@ -246,6 +254,9 @@ pub struct OwnContribution {
     /// Exact counts of failures, once the records are scored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub counts: Option<LocalCounts>,
+    /// With `per_site`: this node's row on the leaderboard, once its report is proven to be counted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub site: Option<OwnSite>,
     /// Warnings about the dataset, for its owner only.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,

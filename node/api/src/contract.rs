@@ -2,6 +2,7 @@
 
 use fieldmark_protocol::manifest::{Input, TEXT_PAIR};
 use fieldmark_protocol::task::{ColumnKind, ContractClass, ContractColumn, Task};
+use fieldmark_results::number::significant;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -29,6 +30,10 @@ section! {
         /// What the class means.
         #[serde(default)]
         pub description: String,
+        /// The lowest and the highest fraction of the labelled records that it is expected to have, such as `[0.05, 0.2]`. Companies
+        /// and leaderboards warn of a share outside it. Nodes up to version 0.3.0 cannot join a task that has it. Default: any.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub share: Option<[f64; 2]>,
     }
 }
 
@@ -95,6 +100,7 @@ impl DataContract {
         let class = |class: &ContractClass| ClassSpec {
             name: class.name.clone(),
             description: class.description.clone(),
+            share: class.share(),
         };
         Some(Box::new(Self {
             label: LabelSpec {
@@ -125,10 +131,28 @@ impl DataContract {
             rows.push(row(
                 if is_positive { "positive class" } else { "class" },
                 &class.name,
-                &class.description,
+                &class.summary(),
             ));
         }
         rows
+    }
+}
+
+impl ClassSpec {
+    /// Its expected share, such as `5% to 20%`, if it has one.
+    #[must_use]
+    pub fn share_text(&self) -> Option<String> {
+        let [low, high] = self.share?.map(|end| significant(100.0 * end, 6));
+        Some(format!("{low}% to {high}%"))
+    }
+
+    /// Its description, with its expected share.
+    fn summary(&self) -> String {
+        match (self.share_text(), self.description.as_str()) {
+            (None, description) => description.to_owned(),
+            (Some(share), "") => format!("expected share: {share}"),
+            (Some(share), description) => format!("{description} (expected share: {share})"),
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! Compares a dataset with a task's data contract and models, for its owner. Nothing that is found here reaches a report.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use fieldmark_api::challenges::Mode;
@@ -10,8 +10,8 @@ use fieldmark_node_core::series::contributor;
 use fieldmark_node_data::{
     DataError, DatasetFile, Profile, ReadOptions, Source, Summary, View, alike, as_written, boolean, is_gap,
 };
-use fieldmark_prediction::Signature;
-use fieldmark_protocol::task::{ColumnKind, Task};
+use fieldmark_prediction::{Decoder, Signature};
+use fieldmark_protocol::task::{ColumnKind, Contract, Task};
 use serde::Serialize;
 
 use super::declared::{Declared, label_notes, listed};
@@ -36,6 +36,12 @@ pub struct Findings {
     /// Whether values outside the contract are only counted, for findings that are stored or that others read.
     #[serde(skip)]
     pub hides_values: bool,
+    /// Whether no record has a usable label. That fails `data check`, but never a join, because it depends on the values.
+    #[serde(skip)]
+    pub lacks_labels: bool,
+    /// The dataset that was compared, for further checks.
+    #[serde(skip)]
+    pub data: Option<Box<Dataset>>,
 }
 
 impl Findings {
@@ -77,6 +83,8 @@ impl Findings {
                 None => found.notes.push(note),
             }
         }
+        found.lacks_labels = knows_no_label(&question, models, data);
+        found.data = Some(Box::new(data.clone()));
         found
     }
 
@@ -90,12 +98,7 @@ impl Findings {
         models: &[&Signature],
         (home, data): (&Path, &Dataset),
     ) -> Result<(), CommandError> {
-        let options = ReadOptions::of_note(&data.reading).unwrap_or_default();
-        let open = || match data.snapshot {
-            Some(_) => crate::datasets::open(home, data),
-            // The file need not be registered.
-            None => fieldmark_node_data::open_with(&data.path, &options).map_err(invalid),
-        };
+        let open = || open(home, data);
         if let Some(contract) = DataContract::of(task) {
             self.check_contract(task, &contract.columns, open()?)
                 .map_err(invalid)?;
@@ -155,7 +158,7 @@ impl Findings {
         Ok(())
     }
 
-    /// Adds a warning for each column with values outside the contract, and the number of unlabelled records.
+    /// Adds a warning for each column with values outside the contract, for unlabelled records, and for unexpected shares.
     fn check_contract(
         &mut self,
         task: &Task,
@@ -172,10 +175,18 @@ impl Findings {
         let categorical = checks.iter().filter(|check| check.kind == ColumnKind::Category);
         let categorical: Vec<String> = categorical.map(|check| check.name.clone()).collect();
         let (slices, mut unlabelled) = (file.summary().file_slices.clone(), 0_u64);
+        let contract = task.statistics.extra.contract.as_deref();
+        let expected = contract.filter(|contract| contract.has_shares());
+        let classes = expected.map(Contract::class_names).unwrap_or_default();
+        let mut counts = BTreeMap::<&str, u64>::new();
         // Corrupted views are not checked, so their key does not matter.
         for source in file.with_spellings(&categorical).records_with(&[0; 32])? {
             let source = source?;
             unlabelled += u64::from(question.is_unlabelled(&source.target));
+            let label = source.target.class().filter(|_| expected.is_some());
+            if let Some(class) = label.and_then(|label| question.rules().class(label, &classes)) {
+                *counts.entry(class.as_str()).or_default() += 1;
+            }
             for check in &mut checks {
                 check.add(&source, &slices);
             }
@@ -184,6 +195,9 @@ impl Findings {
             self.warnings
                 .push(format!("{unlabelled} of {records} {UNLABELLED}"));
         }
+        self.lacks_labels |= unlabelled > 0 && unlabelled == records;
+        self.warnings
+            .extend(expected.and_then(|contract| super::shares::warning(&contract.classes, &counts)));
         self.warnings.extend(
             checks
                 .iter()
@@ -233,7 +247,32 @@ pub fn note(name: &str, summary: &Summary, profile: &Profile, reading: &ReadOpti
     }
 }
 
-fn question(task: &Task) -> Question<'_> {
+/// Opens a dataset's snapshot, or else its file, which need not be registered.
+pub(super) fn open(home: &Path, data: &Dataset) -> Result<DatasetFile, CommandError> {
+    let options = ReadOptions::of_note(&data.reading).unwrap_or_default();
+    match data.snapshot {
+        Some(_) => crate::datasets::open(home, data),
+        None => fieldmark_node_data::open_with(&data.path, &options).map_err(invalid),
+    }
+}
+
+/// Whether the models are classifiers, and none of them has a class for any of the dataset's labels.
+fn knows_no_label(question: &Question<'_>, models: &[&Signature], data: &Dataset) -> bool {
+    let options = ReadOptions::of_note(&data.reading).unwrap_or_default();
+    let rules = question.reading(&options).rules();
+    let knows_none = |model: &&Signature| match question.decoder(model) {
+        Ok(decoder @ Decoder::Class(_)) => {
+            let classes = question.label_classes(decoder.classes());
+            data.labels
+                .iter()
+                .all(|label| rules.class(label, classes).is_none())
+        }
+        _ => false,
+    };
+    !models.is_empty() && !data.labels.is_empty() && models.iter().all(knows_none)
+}
+
+pub(super) fn question(task: &Task) -> Question<'_> {
     Question::new(&task.statistics.slices, &task.statistics.extra, task.version)
 }
 

@@ -10,6 +10,7 @@ use crate::modes::relay::joined;
 use crate::modes::{mentions, refused};
 
 mod restricted;
+mod shares;
 
 /// Writes a model that predicts fraud for amounts above 100.
 fn package(network: &Consortium) -> Result<()> {

@@ -2,9 +2,11 @@
 
 use anyhow::Context as _;
 use fieldmark_api::campaigns::{CampaignDetail, JoinCampaign};
-use fieldmark_api::challenges::Mode;
+use fieldmark_api::challenges::{Mode, PerSite};
+use fieldmark_api::datasets::Dataset;
 use fieldmark_api::releases::ReleaseDetail;
 use fieldmark_node::home::{Home, read_policy};
+use fieldmark_node::private_eval::conformance::Findings;
 use fieldmark_node::training::features::{self, Features};
 use fieldmark_node_data::ReadOptions;
 use fieldmark_prediction::LabelRules;
@@ -19,7 +21,7 @@ use crate::client::{Client, data_dir};
 use crate::commands::contract::{self, Check};
 use crate::commands::datasets::joining::{self as dataset, DataChoice, Named};
 use crate::commands::sample::{self, Draw};
-use crate::commands::{approvers, host, preview};
+use crate::commands::{approvers, chance, host, preview};
 use crate::failure::Failure;
 use crate::output::{Output, add_field};
 use crate::text;
@@ -208,7 +210,7 @@ impl<'a> Joining<'a> {
             signed(&self.campaign)?.round,
             registered(&self.client, &self.dataset)?,
         );
-        let found = match self.kind.is_table() {
+        let mut found = match self.kind.is_table() {
             true => Check::new(&task, mode),
             false => Check::new(&task, mode).with_models(self.global, self.out),
         }
@@ -217,6 +219,9 @@ impl<'a> Joining<'a> {
             .and_then(|()| self.unknown_labels())
             .and_then(|_| self.post(mode, true));
         let refused = outcome.as_ref().err().map(crate::output::causes);
+        if refused.is_none() && self.has_scores() {
+            chance::check(self.global, &self.args.runner, &task, &mut found, self.out);
+        }
         let campaign = &self.campaign.summary;
         let path = format!("campaigns/{}", campaign.id);
         let terms = match preview::fetch(&self.client, &path, &dataset.name, mode) {
@@ -234,13 +239,14 @@ impl<'a> Joining<'a> {
             let scope = text::plural(campaign.rounds as usize, "round")
                 + comparison
                 + "; repeated rounds cost more, up to --budget";
-            let mut parts = vec![match refused.as_deref() {
+            let mut parts = Vec::from_iter(preview::own_totals(PerSite::of(&task)));
+            parts.push(match refused.as_deref() {
                 None if self.kind.is_table() => text::plain(&format!(
                     "Nothing was sent or charged. Joining '{}' would succeed.",
                     task.name
                 )),
                 refusal => preview::verdict(&task.name, refusal),
-            }];
+            });
             parts.extend(terms.map(|terms| preview::describe(&terms, &scope)));
             parts.push(found.lines().join("\n"));
             parts.join("\n\n")
@@ -253,19 +259,35 @@ impl<'a> Joining<'a> {
         let Ok(dataset) = registered(&self.client, &self.dataset) else {
             return Ok(Vec::new());
         };
+        let task = signed(&self.campaign)?.round;
+        let mut found = Findings::default();
         if self.campaign.summary.contract.is_some() {
-            let found =
-                Check::new(&signed(&self.campaign)?.round, mode).dataset(self.client.home(), &dataset);
-            contract::confirm(&found, self.args.yes, self.out)?;
-            return Ok(found.warnings);
+            found = Check::new(&task, mode).dataset(self.client.home(), &dataset);
+        } else {
+            self.note_labels(&dataset);
         }
+        // Only for a user who can be asked, and for a campaign that the node would join.
+        if self.has_scores() && self.out.can_ask() && !self.args.yes && self.post(mode, true).is_ok() {
+            chance::check(self.global, &self.args.runner, &task, &mut found, self.out);
+        }
+        contract::warn_of_own_totals(&task, &mut found);
+        contract::confirm(&found, self.args.yes, self.out)?;
+        Ok(found.warnings)
+    }
+
+    /// Whether the base model can be compared with chance: a campaign on tables runs no model.
+    fn has_scores(&self) -> bool {
+        self.campaign.summary.contract.is_some() && !self.kind.is_table()
+    }
+
+    /// Prints how the labels are mapped without a contract.
+    fn note_labels(&self, dataset: &Dataset) {
         let options = ReadOptions::of_note(&dataset.reading).unwrap_or_default();
         let (rules, classes) = (LabelRules::of(&options), &self.classes);
         let mapped = rules.describe("the campaign", classes, &rules.classes(&dataset.labels, classes));
         for note in options.mapping.describe().iter().chain(&mapped) {
             self.out.note(&text::plain(note));
         }
-        Ok(Vec::new())
     }
 
     /// Says who is in the reports and what that costs. Joining reports a dataset or a campaign that cannot be used.

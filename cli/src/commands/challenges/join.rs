@@ -26,7 +26,7 @@ use crate::commands::audit::events;
 use crate::commands::contract::{self, Check};
 use crate::commands::datasets::joining::{self as dataset, DataChoice, Named};
 use crate::commands::sample::{self, Draw};
-use crate::commands::{access, approvers, host, isolation, policy, releases, series};
+use crate::commands::{access, approvers, chance, host, isolation, policy, releases, series};
 use crate::failure::Failure;
 use crate::output::{Output, add_field};
 use crate::text;
@@ -232,17 +232,41 @@ impl<'a> Joining<'a> {
         Ok(Some(RemoteScoring { hosts, isolation }))
     }
 
-    /// Reports withdrawn models and mismatches with the data contract or the largest record. Returns the lines about the data.
+    /// Reports withdrawn models and mismatches with the data contract or the largest record, scores below chance, and `per_site`.
+    /// Returns the lines about the data.
     fn review(&self, named: &Named) -> anyhow::Result<Vec<String>> {
         for release in &self.task.statistics.releases {
             releases::tell_withdrawn(self.global, &release.to_string(), self.out);
         }
-        if self.challenge.contract.is_none() && self.task.statistics.extra.structure().is_none() {
-            return Ok(Vec::new());
+        let has_terms = self.challenge.contract.is_some() || self.task.statistics.extra.structure().is_some();
+        let tries_models = self.tries_models(named);
+        let mut found = match has_terms || tries_models {
+            true => self.findings(&Check::new(&self.task, self.mode), named),
+            false => Findings::default(),
+        };
+        if tries_models {
+            chance::check(self.global, &self.args.runner, &self.task, &mut found, self.out);
         }
-        let found = self.findings(&Check::new(&self.task, self.mode), named);
+        if !has_terms {
+            // The node reports those, as it does for a script.
+            found.errors.clear();
+        }
+        contract::warn_of_own_totals(&self.task, &mut found);
         contract::confirm(&found, self.args.yes, self.out)?;
         Ok(found.lines())
+    }
+
+    /// Whether the models first run on a sample: only for a user who can be asked, and for a challenge that the node would join.
+    fn tries_models(&self, named: &Named) -> bool {
+        let is_admitted = || match named {
+            Named::Registered(dataset) => self
+                .preview(&dataset.name)
+                .is_ok_and(|found| found.refused.is_none()),
+            // The node decides only about registered data, but its policy also applies to downloading and running a model.
+            Named::File(..) | Named::Remapped(..) => self.challenge.protected,
+            Named::Unknown => false,
+        };
+        self.out.can_ask() && !self.args.yes && self.args.scores.is_empty() && self.is_new() && is_admitted()
     }
 
     /// Compares the data with the task. A file is not registered for that.

@@ -7,15 +7,18 @@ use anyhow::Context as _;
 use fieldmark_api::challenges::ChallengeSpec;
 use fieldmark_api::contract::ColumnSpec;
 use fieldmark_fl::registry::{Definition, KindInfo};
-use fieldmark_node::private_eval::kind_of;
+use fieldmark_node::home::Home;
+use fieldmark_node::private_eval::{draft_shares, kind_of};
 use fieldmark_node_core::specs::spec_file::{Spec as _, SpecFile};
 use fieldmark_node_data::boolean;
 use fieldmark_prediction::{Decoder, Signature, binary_names};
+use fieldmark_protocol::task::CLASSES_MAX;
 use serde_json::json;
 use toml::Value;
 
 use crate::args::Global;
 use crate::args::challenges::New;
+use crate::client::data_dir;
 use crate::commands::{access, contract};
 use crate::failure::Failure;
 use crate::output::Output;
@@ -38,6 +41,10 @@ const CONTRACT: &str = "
 name = \"label\"
 description = \"\"
 ";
+const SHARES: &str = "
+# `share` is the expected range of a class's fraction of the records: about half to twice its odds in the public rows. Companies and
+# the leaderboard warn of a share outside it. Correct it if those rows were balanced or filtered, or if the sites differ more.
+# Nodes up to version 0.3.0 cannot join a challenge that has `share`.";
 /// Most categories of a column that are listed, because a contract's size is limited.
 const CATEGORIES_MAX: usize = 250;
 
@@ -72,7 +79,8 @@ pub(super) fn new(global: &Global, args: &New, out: &Output) -> anyhow::Result<(
         );
     }
     let classes = classes(args, &models, &mut notes)?;
-    let text = file(args, kind, &classes, &columns)?;
+    let shares = shares(global, args, &models, &classes, &mut notes)?;
+    let text = file(args, kind, &classes, &shares, &columns)?;
     check(&text)?;
     let path = args
         .out
@@ -83,7 +91,7 @@ pub(super) fn new(global: &Global, args: &New, out: &Output) -> anyhow::Result<(
         .with_context(|| format!("cannot create {}; choose another file with --out", path.display()))?;
     super::tell(&notes, out);
     out.result(
-        &json!({ "file": path, "classes": classes, "columns": columns, "notes": notes }),
+        &json!({ "file": path, "classes": classes, "shares": shares, "columns": columns, "notes": notes }),
         || {
             let (path, committee) = (
                 path.display(),
@@ -165,15 +173,52 @@ fn classes(args: &New, models: &[Signature], notes: &mut Vec<String>) -> Result<
     Ok(classes)
 }
 
+/// The expected range of each class's share; empty without public rows, or with a note on why they do not give it.
+fn shares(
+    global: &Global,
+    args: &New,
+    models: &[Signature],
+    classes: &[String],
+    notes: &mut Vec<String>,
+) -> anyhow::Result<Vec<[f64; 2]>> {
+    let is_counted = (2..=usize::from(CLASSES_MAX)).contains(&classes.len());
+    let Some(rows) = args.public_rows.as_deref().filter(|_| is_counted) else {
+        return Ok(Vec::new());
+    };
+    let (home, rows) = (Home::open(&data_dir(global)?)?, crate::commands::absolute(rows)?);
+    let shares = draft_shares(&home, &rows, &Vec::from_iter(models), classes).unwrap_or_else(|error| {
+        notes.push(format!(
+            "no expected class shares were drafted: {}",
+            error.message
+        ));
+        Vec::new()
+    });
+    if matches!(shares.as_slice(), [[low, high], _] if (*low..=*high).contains(&0.5)) {
+        notes.push(
+            "the classes are nearly balanced, so their shares may not reveal a company's inverted labels"
+                .to_owned(),
+        );
+    }
+    Ok(shares)
+}
+
 fn file(
     args: &New,
     kind: Option<&KindInfo>,
     classes: &[String],
+    shares: &[[f64; 2]],
     columns: &[ColumnSpec],
 ) -> anyhow::Result<String> {
+    // The key is for bin edges. Rows that serve neither purpose stay in the file, whose check then refuses them.
+    let is_binned = args
+        .metric
+        .as_deref()
+        .and_then(Definition::named)
+        .is_some_and(Definition::is_binned);
     let rows = args
         .public_rows
         .as_deref()
+        .filter(|_| is_binned || classes.is_empty())
         .map(crate::commands::absolute)
         .transpose()?;
     let keys: [(&str, Option<Value>); 9] = [
@@ -210,16 +255,25 @@ fn file(
             )
         },
     );
-    for class in classes {
-        text += &format!(
-            "\n[[class]]\nname = {}\ndescription = \"\"\n",
-            Value::from(class.as_str())
-        );
-    }
+    text += &class_sections(classes, shares);
     for column in columns {
         text += &format!("\n[[column]]\n{}", toml::to_string(column)?);
     }
     Ok(text)
+}
+
+fn class_sections(classes: &[String], shares: &[[f64; 2]]) -> String {
+    let mut text = if shares.is_empty() { "" } else { SHARES }.to_owned();
+    for (at, class) in classes.iter().enumerate() {
+        text += &format!(
+            "\n[[class]]\nname = {}\ndescription = \"\"\n",
+            Value::from(class.as_str())
+        );
+        if let Some([low, high]) = shares.get(at) {
+            text += &format!("share = [{low:?}, {high:?}]\n");
+        }
+    }
+    text
 }
 
 /// Refuses what `challenge create` would refuse, except for a committee that is left to fill in.

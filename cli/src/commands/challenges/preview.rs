@@ -14,9 +14,10 @@ use serde_json::{Value, json};
 
 use super::join::Joining;
 use super::{run_time, tell};
+use crate::commands::chance;
 use crate::commands::contract::{self, Check};
 use crate::commands::datasets::joining::Named;
-use crate::commands::preview::{describe, indented, verdict};
+use crate::commands::preview::{describe, indented, own_totals, verdict};
 use crate::commands::sample::Draw;
 use crate::failure::classify;
 use crate::output::{add_field, causes};
@@ -50,12 +51,22 @@ pub(super) fn preview(joining: &Joining<'_>, named: &Named) -> anyhow::Result<()
     if joining.mode == Mode::Trusted {
         found.isolation = joining.own_isolation()?;
     }
-    let mismatches = mismatches(joining, named, &mut found);
+    let mut mismatches = mismatches(joining, named, &mut found);
     let estimate = found
         .refused
         .is_none()
         .then(|| estimate(joining, dataset, &mut found))
         .flatten();
+    // After the estimate, which a slow model would disturb.
+    if found.refused.is_none() && joining.args.scores.is_empty() {
+        chance::check(
+            joining.global,
+            &joining.args.runner,
+            &joining.task,
+            &mut mismatches,
+            joining.out,
+        );
+    }
     if let Some(refused) = &mut found.refused {
         refused.message = crate::advice::advised(&refused.message, refused.remedy.as_deref());
     }
@@ -78,7 +89,8 @@ pub(super) fn preview(joining: &Joining<'_>, named: &Named) -> anyhow::Result<()
             _ => verdict(&found.name, refusal),
         };
         let more = terms(&joining.challenge).chain(estimate.map(|(_, text)| text));
-        [verdict, describe(&found, "one window")].into_iter().chain(more).collect::<Vec<_>>().join("\n\n")
+        let first = own_totals(found.per_site).into_iter();
+        Vec::from_iter(first.chain([verdict, describe(&found, "one window")]).chain(more)).join("\n\n")
     })?;
     let lines = mismatches.lines();
     found.warnings.retain(|warning| !lines.contains(warning));

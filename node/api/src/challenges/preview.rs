@@ -5,7 +5,7 @@ use fieldmark_results::isolation::IsolationLevel;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::Mode;
+use super::{Mode, PerSite};
 use crate::budgets::{Price, format_epsilon};
 use crate::campaigns::Participant;
 use crate::failure::Refusal;
@@ -61,6 +61,12 @@ pub struct JoinPreview {
     /// Fewest reports in a published sum.
     #[serde(default)]
     pub min_batch: u32,
+    /// Which of the company's reports are published by themselves; absent if only sums over companies are.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub per_site: Option<PerSite>,
+    /// Most positive records in a report, or persons with one; absent if they have no limit of their own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub positives_max: Option<u32>,
     /// Bounds on what the report can reveal.
     pub reveals: Revealed,
     /// Human-readable statements of what others can learn about the company as a whole.
@@ -86,6 +92,19 @@ pub struct JoinPreview {
 }
 
 impl JoinPreview {
+    /// The limit on a report's positives as a sentence, if there is one.
+    #[must_use]
+    pub fn positives_limit(&self) -> Option<String> {
+        let unit = if self.per_person {
+            "persons with a positive record"
+        } else {
+            "positive records"
+        };
+        self.positives_max.map(|most| {
+            format!("A report counts at most {most} {unit} (positives_max); if you have more, some are left out at random, at no further cost.")
+        })
+    }
+
     /// The method of the attacker's bound, and how the privacy loss adds up, as sentences.
     #[must_use]
     pub fn accounting(&self) -> Vec<String> {

@@ -5,6 +5,8 @@ use fieldmark_protocol::{PublicKey, RecordId, ReportId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::OwnSite;
+
 /// Status of this node's contribution, with proof.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ShownReceipt {
@@ -12,6 +14,9 @@ pub struct ShownReceipt {
     pub state: String,
     /// Human-readable details.
     pub detail: String,
+    /// With `per_site`: this node's row on the leaderboard. The inclusion proof reveals it too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub site: Option<OwnSite>,
     /// Proof of receipt and inclusion.
     #[serde(flatten)]
     pub proof: Proof,
@@ -35,7 +40,7 @@ pub struct Proof {
 pub struct Included {
     /// Position among the accepted report IDs, in leaf order.
     pub index: u64,
-    /// The report's replicate group, starting at 1 and determined by its position; absent if there are no groups.
+    /// The report's replicate group or site, starting at 1 and determined by its position; absent if there are no groups.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub group: Option<u64>,
     /// Number of accepted reports.

@@ -9,7 +9,7 @@ use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_protocol::machine::StoreError;
 use fieldmark_protocol::release::{HubOrigin, Release};
 use fieldmark_protocol::runtime::Runtime;
-use fieldmark_protocol::task::{Eligibility, Task};
+use fieldmark_protocol::task::{Eligibility, Extra, Task};
 use fieldmark_protocol::{PublicKey, RecordId, card};
 use fieldmark_results::Remedy;
 use fieldmark_results::isolation::{FileAccess, IsolationLevel};
@@ -45,6 +45,8 @@ pub struct Rules {
     pub isolation: Option<IsolationLevel>,
     /// The smallest `min_batch` of a task that gets a report.
     pub min_contributors: Option<u32>,
+    /// Whether a task may publish this company's own totals, without its name. Default: true, or false if `min_contributors` is set.
+    pub per_site: Option<bool>,
     /// Whether a task must restrict which companies may take part. Default: false.
     pub closed_eligibility: Option<bool>,
     /// Whether every report must come from a population, with one contribution and one budget for each person.
@@ -138,6 +140,12 @@ impl<'m> Subject<'m> {
 }
 
 impl Rules {
+    /// Whether tasks with `per_site` are allowed. A company that requires other contributors wants its totals hidden among theirs.
+    #[must_use]
+    pub fn allows_per_site(&self) -> bool {
+        self.per_site.unwrap_or(self.min_contributors.is_none())
+    }
+
     /// Rejects entries that can never match, which are mistakes.
     fn validated(self) -> Result<Self, String> {
         let is_hub = |entry: &str| {
@@ -308,6 +316,24 @@ impl CompanyPolicy {
         Err(CommandError::new(REFUSED, message))
     }
 
+    /// Whether the company's own totals may be published. A campaign is refused from its first round, not only at its comparison.
+    fn allows_sites(&self, extra: &Extra) -> Result<(), CommandError> {
+        let rules = self.rules()?;
+        if !extra.per_site || rules.allows_per_site() {
+            return Ok(());
+        }
+        let rule = match rules.per_site {
+            Some(_) => "per_site = false",
+            None => "min_contributors",
+        };
+        let message = format!(
+            "the task publishes each company's own totals (per_site), which the rule `{rule}` in {} does not allow; ask the \
+             operator for a pooled task, or set `per_site = true` there",
+            self.path
+        );
+        Err(CommandError::new(REFUSED, message))
+    }
+
     fn refusal(&self, finding: &str, rule: &str, allowed: &[String]) -> CommandError {
         let allowed = match allowed.len() {
             0 => "nothing".to_owned(),
@@ -339,6 +365,7 @@ pub(crate) fn task(
 ) -> Result<Result<(), CommandError>, StoreError> {
     let policy = &ctx.shared.policy.company;
     let mut verdict = policy.allows_mode(mode).and(policy.allows_contributors(task));
+    verdict = verdict.and(policy.allows_sites(&task.statistics.extra));
     for id in &task.statistics.releases {
         verdict = verdict.and(release(ctx, id)?);
         if runs_models {

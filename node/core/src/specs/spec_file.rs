@@ -14,6 +14,7 @@ use toml::de::{DeTable, DeValue, Deserializer, Error};
 
 mod checks;
 mod contract;
+mod shares;
 mod syntax;
 mod value;
 

@@ -218,7 +218,10 @@ impl Models {
     }
 
     /// One of them, by its place, ready to be started.
-    pub(crate) async fn servable(&self, at: usize) -> anyhow::Result<Servable> {
+    ///
+    /// # Errors
+    /// There is no such model, or its runtime cannot be prepared.
+    pub async fn servable(&self, at: usize) -> anyhow::Result<Servable> {
         let found = self.found.get(at).context("there is no such model")?;
         let source = Source::Folder(&found.folder);
         Ok(self.builder.servable(&found.release, source).await?)

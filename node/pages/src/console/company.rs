@@ -126,6 +126,10 @@ pub fn consents(all: &[(ConsentRow, Option<OwnContribution>)], visitor: &Visitor
         },
         html! {
             @if let Some(report) = report { (badge(if report.state == "outbox" { "waiting to send" } else { report.state.as_str() })) small { (report.detail) } } @else { "None yet" }
+            @if let Some(site) = report.as_ref().and_then(|report| report.site.as_ref()) {
+                small { "Your row on the leaderboard: " strong { (site.name) } ". The leaderboard does not name you." }
+                @if let Some(warning) = site.warning() { small role="alert" { strong { "Warning: " } (warning) } }
+            }
             @if let Some(window) = consent.skipped.last() { small { "Skipped " (window.name) ": " (window.reason) } }
             @if let Some(reason) = &consent.blocked { small { (reason) } }
         },

@@ -2,7 +2,7 @@
 
 use fieldmark_api::approvals::{ApprovalTerms, ConsentForm};
 use fieldmark_api::budgets::{Price, format_epsilon};
-use fieldmark_api::challenges::{JoinPreview, Mode, PreviewedModel};
+use fieldmark_api::challenges::{JoinPreview, Mode, PerSite, PreviewedModel};
 use fieldmark_api::persons::Period;
 use fieldmark_results::isolation::{FileAccess, IsolationLevel};
 use maud::{Markup, Render as _, html};
@@ -13,6 +13,15 @@ use crate::{identity, text};
 /// What ε protects.
 pub(super) fn unit(preview: &JoinPreview) -> &'static str {
     if preview.per_person { "person" } else { "record" }
+}
+
+/// The notice that opens a page if the task publishes the company's own totals.
+pub(super) fn own_totals(preview: &JoinPreview) -> Markup {
+    html! {
+        @if let Some(per_site) = preview.per_site {
+            p.banner #per-site role="alert" { strong { (per_site.headline()) } " " (per_site.details().join(" ")) }
+        }
+    }
 }
 
 /// The summary and the numbered clauses. There are no `terms` until the data is chosen.
@@ -26,6 +35,9 @@ pub(super) fn form(form: &ConsentForm, terms: Option<&ApprovalTerms>) -> Markup 
         (
             "What leaves",
             match hosts.is_empty() {
+                true if preview.per_site.is_some() => {
+                    html! { "Your totals" small { "published with noise, without your name" } }
+                }
                 true => html! { "Encrypted sums" small { "no individual records" } },
                 false => html! { "Your records" small { "and encrypted sums" } },
             },
@@ -120,6 +132,7 @@ fn data(form: &ConsentForm, terms: Option<&ApprovalTerms>) -> Markup {
                 @if let Some(column) = &form.person_column { " The column " code { (column) } " identifies a person." }
             }
             @if let Some(sample) = form.preview.sample { p { "Known only to you: " (sample.describe(form.preview.per_person)) "." } }
+            @if let Some(limit) = form.preview.positives_limit() { p { (limit) } }
             @if !form.preview.registration.is_empty() {
                 p { "Found when the dataset was registered:" }
                 ul { @for line in &form.preview.registration { li { (line) } } }
@@ -144,13 +157,22 @@ fn leaves(preview: &JoinPreview) -> Markup {
 
 fn recipients(preview: &JoinPreview) -> Markup {
     html! {
-        p { "Aggregators add up the companies' reports. Each receives one secret share of yours, which reveals nothing on its own." }
+        p {
+            @if preview.per_site == Some(PerSite::Report) { "Aggregators verify the companies' reports and add noise." } @else { "Aggregators add up the companies' reports." }
+            " Each receives one secret share of yours, which reveals nothing on its own."
+        }
         ul { @for seat in &preview.committee {
             li { (identity::link(&seat.identity, seat.name.as_deref())) " " (badge(if seat.trusted { "trusted" } else { "not trusted" })) }
         } }
         p {
-            "If at least one of them is honest, none can read your report. They publish only the total of at least "
-            (text::plural(preview.min_batch.into(), "report")) ", with random noise added. Everyone on this network can read that result and pass it on."
+            @let least = text::plural(preview.min_batch.into(), "report");
+            "If at least one of them is honest, none can read your report"
+            @match preview.per_site {
+                None => { ". They publish only the total of at least " (least) }
+                Some(PerSite::Report) => { " without noise. Once they have at least " (least) ", they publish each one by itself" }
+                Some(PerSite::Comparison) => { " without noise. In a round they publish only the total of at least " (least) ", and in the comparison each report by itself" }
+            }
+            ", with random noise added. Everyone on this network can read that result and pass it on."
         }
         p {
             "Who may take part: "
@@ -286,6 +308,9 @@ fn contract(form: &ConsentForm) -> Markup {
                     (Vec::from_iter(contract.classes.iter().map(|class| class.name.as_str())).join(", "))
                     @if let Some([min, max]) = contract.target_range { (min) " to " (max) }
                     small { (contract.label.description) }
+                    @for class in &contract.classes {
+                        @if let Some(share) = class.share_text() { small { "Expected share of " bdi { (class.name) } ": " (share) } }
+                    }
                 },
             ];
             @let columns = contract.columns.iter().map(|column| [

@@ -51,6 +51,7 @@ pub fn request(request: &ApprovalRequest, frame: &Frame) -> Page {
     let can_withdraw = request.can_withdraw && frame.visitor.may(Permission::Withdraw);
     let path = format!("/console/requests/{}", request.id);
     let body = html! {
+        (consent::own_totals(&request.form.preview))
         @if request.state == ApprovalState::Failed { p.banner.bad role="alert" { "The request was approved, but joining failed: " (request.detail) } }
         @else if !is_waiting { p.meta { "This form shows trust and budgets as they were when approval was requested." } }
         (consent::form(&request.form, Some(&request.terms)))
@@ -108,6 +109,7 @@ pub fn invitation(shown: &InvitationPage, frame: &Frame) -> Page {
         .as_ref()
         .filter(|_| can_manage && shown.refusal.is_none());
     let body = html! {
+        (consent::own_totals(&shown.form.preview))
         @if can_manage { (choice(shown, &path)) }
         @if let Some(refusal) = &shown.refusal { p.banner.bad role="alert" { strong { "This node cannot join: " } (refusal) } }
         @for (model, license) in &shown.licenses {

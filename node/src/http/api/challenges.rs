@@ -198,6 +198,7 @@ pub(crate) async fn create(
     ))
     .await?;
     let mut options = PlanOptions::default();
+    options.assumed.prevalence = Draft(&spec).prevalence().unwrap_or(options.assumed.prevalence);
     if let Some(found) = public_rows {
         options.assumed = Draft(&spec).informed(options.assumed, found);
     }
@@ -390,6 +391,13 @@ fn aborts(batch: &BatchView) -> Vec<ChallengeAbort> {
     aborts.collect()
 }
 
+fn slice(slice: &fieldmark_protocol::challenge::Slice) -> SliceText {
+    SliceText {
+        name: slice.name.clone(),
+        description: slice.description.clone(),
+    }
+}
+
 pub(crate) fn detail(
     store: &dyn Read,
     found: &Found,
@@ -418,10 +426,6 @@ pub(crate) fn detail(
             faults,
         });
     }
-    let slice = |s: &fieldmark_protocol::challenge::Slice| SliceText {
-        name: s.name.clone(),
-        description: s.description.clone(),
-    };
     Ok(ChallengeDetail {
         row: row(found),
         clean_slice: found.challenge.challenge.clean_slice.clone(),
@@ -439,6 +443,8 @@ pub(crate) fn detail(
         },
         due_at_ms: task.due_at_ms(),
         records_max: task.statistics.records_max,
+        positives_max: Some(extra.positives_max).filter(|most| *most != 0),
+        per_site: task.is_per_site(),
         metric: extra.metric().to_owned(),
         ranking: ranking::describe(extra),
         prompt: extra.prompt.clone().map(|prompt| prompt.toml),

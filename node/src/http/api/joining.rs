@@ -165,6 +165,7 @@ pub(crate) fn own(handle: &NodeHandle, view: &TaskView) -> Result<Option<OwnCont
         sends_at_ms: Some(own.schedule.leaves_at_ms).filter(|at| *at > 0 && own.waits()),
         progress: handle.evaluations.progress(&view.id.to_string()),
         counts: own.counts.clone(),
+        site: super::receipts::own_site(&handle.store, view)?,
         warnings: data.map_or_else(Vec::new, |data| {
             [
                 private_eval::warnings(handle, &view.task, &data),

@@ -3,7 +3,7 @@
 use fieldmark_api::budgets::Price;
 use fieldmark_api::campaigns::Participant;
 use fieldmark_api::challenges::{
-    JoinPreview, Mode, PreviewWith, PreviewedModel, PreviewedSeat, ReportPart, ReportSize, Revealed,
+    JoinPreview, Mode, PerSite, PreviewWith, PreviewedModel, PreviewedSeat, ReportPart, ReportSize, Revealed,
 };
 use fieldmark_api::failure::Refusal;
 use fieldmark_fl::privacy::{Delta, Relation, Rho, epsilon_of};
@@ -151,7 +151,12 @@ fn for_tables(preview: &mut JoinPreview, round: &Task, is_additive: bool) {
         .parts
         .iter_mut()
         .for_each(|part| part.words.clone_from(&words));
-    preview.shows = disclosures(&round.eligibility, round.min_batch, Some(totals));
+    preview.shows = disclosures(
+        &round.eligibility,
+        round.min_batch,
+        Some(totals),
+        preview.per_site,
+    );
     preview.shows.retain(|line| line != FETCHED);
     (preview.models, preview.isolation) = (Vec::new(), None);
 }
@@ -226,11 +231,13 @@ pub(crate) fn terms(
     }
     let models = task.statistics.releases.iter().map(|id| model(store, id));
     let models = models.chain(task.statistics.extra.external.iter().map(external).map(Ok));
+    let per_site = PerSite::of(task);
     let mut shows = disclosures(
         &task.eligibility,
         task.min_batch,
         task.round()
             .map(|_| "your mean gradients or features, and scores"),
+        per_site,
     );
     shows.extend(protection(&task.statistics.extra).map(str::to_owned));
     Ok(JoinPreview {
@@ -249,6 +256,8 @@ pub(crate) fn terms(
         eligibility: task.eligibility.name().to_owned(),
         eligible,
         min_batch: task.min_batch,
+        per_site,
+        positives_max: Some(task.statistics.extra.positives_max).filter(|most| *most != 0),
         reveals: reveals(task, task.privacy.epsilon(), params::check(task).ok())?,
         shows,
         models: models.collect::<Result<_, _>>()?,
@@ -339,7 +348,12 @@ fn reveals(task: &Task, epsilon: f64, rho: Option<Rho>) -> Result<Revealed, Fail
 }
 
 /// What others can learn about a contributor as a whole, which the per-record guarantee does not cover.
-fn disclosures(eligibility: &Eligibility, min_batch: u32, campaign_totals: Option<&str>) -> Vec<String> {
+fn disclosures(
+    eligibility: &Eligibility,
+    min_batch: u32,
+    campaign_totals: Option<&str>,
+    per_site: Option<PerSite>,
+) -> Vec<String> {
     let (totals, participation) = match campaign_totals {
         Some(totals) => (totals, "Everyone sees"),
         None => ("your record count and each model's score", "The aggregators see"),
@@ -368,14 +382,33 @@ fn disclosures(eligibility: &Eligibility, min_batch: u32, campaign_totals: Optio
             "Anyone may take part, so all other reports could come from a single party, however many there are."
         }
     };
-    vec![
-        format!("ε protects a single record or person, not your totals, such as {totals}."),
+    let pooled = [
         format!("{subtraction} read your totals, up to the noise."),
         others.to_owned(),
         "Comparing results with and without your report also gives an estimate of your totals.".to_owned(),
-        format!("{participation} that you took part, and when. The number of companies is public."),
-        FETCHED.to_owned(),
-    ]
+    ];
+    let elimination = "companies that reveal their own rows narrow down which one is yours.";
+    let mut lines = vec![format!(
+        "ε protects a single record or person, not your totals, such as {totals}."
+    )];
+    match per_site {
+        None => lines.extend(pooled),
+        Some(PerSite::Report) => lines.extend([
+            format!("Anyone can read your totals, up to the noise, however many take part; {elimination}"),
+            others.to_owned(),
+        ]),
+        Some(PerSite::Comparison) => {
+            lines.extend(pooled);
+            lines.push(format!(
+                "In the comparison, anyone can read your totals, up to the noise; {elimination}"
+            ));
+        }
+    }
+    lines.push(format!(
+        "{participation} that you took part, and when. The number of companies is public."
+    ));
+    lines.push(FETCHED.to_owned());
+    lines
 }
 
 fn external(model: &ExternalModel) -> PreviewedModel {
@@ -425,11 +458,20 @@ mod tests {
                 &eligibility,
                 min_batch,
                 is_campaign.then_some("your mean gradients"),
+                None,
             )
             .join(" ");
             assert!(text.contains(expected), "{text}");
             assert_eq!(text.contains("single party"), eligibility == Eligibility::Open);
         }
+    }
+
+    #[test]
+    fn with_results_for_each_site_no_minimum_batch_is_said_to_hide_a_report() {
+        let text = |per_site| disclosures(&Eligibility::Members, 5, None, Some(per_site)).join(" ");
+        let (report, comparison) = (text(PerSite::Report), text(PerSite::Comparison));
+        assert!(report.contains("Anyone can read your totals") && !report.contains("only 5 companies"));
+        assert!(comparison.contains("In the comparison, anyone") && comparison.contains("only 5 companies"));
     }
 
     #[test]

@@ -1,7 +1,12 @@
 //! What a contributor can show for its report: the leader's receipt and the proof that it was counted.
 
-use fieldmark_api::challenges::ShownReceipt;
+use fieldmark_api::challenges::{OwnSite, ShownReceipt};
+use fieldmark_ledger::batch;
+use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_node_core::series::contributor;
+use fieldmark_node_core::views::board::{BoardError, board};
+use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_protocol::trust::TrustPolicy;
 
 use super::challenges::find;
 use super::extract::{Json, JsonResult, Path};
@@ -27,8 +32,30 @@ pub(crate) async fn receipt(handle: NodeHandle, Path(reference): Path<String>) -
         Ok(Json(ShownReceipt {
             state: own.name().to_owned(),
             detail: own.explained(),
+            site: own_site(store, &found.task)?,
             proof,
         }))
     })
     .await
+}
+
+/// This node's row on the leaderboard of a task with `per_site`. Only the private API and the console may show it.
+pub(super) fn own_site(store: &dyn Read, view: &TaskView) -> Result<Option<OwnSite>, StoreError> {
+    if !view.task.is_per_site() {
+        return Ok(None);
+    }
+    let proof = contributor::proof(store, &view.task, &batch::batch(store, view.batch())?)?;
+    let Some(number) = proof.and_then(|proof| proof.inclusion?.group) else {
+        return Ok(None);
+    };
+    let challenge = tasks::challenges_of(store, &view.id)?.into_iter().next();
+    // The analysis of the sites does not depend on whom the reader trusts.
+    let sites = match challenge.map(|one| board(store, &one.id, &TrustPolicy::default())) {
+        Some(Ok(board)) => board.sites.map(|analysis| analysis.sites).unwrap_or_default(),
+        Some(Err(BoardError::Store(error))) => return Err(error),
+        _ => Vec::new(),
+    };
+    let name = format!("site {number}");
+    let contradicts = sites.iter().any(|site| site.name == name && site.contradicts);
+    Ok(Some(OwnSite { name, contradicts }))
 }

@@ -2,7 +2,7 @@
 
 use axum::http::StatusCode;
 use fieldmark_api::access::RequestAccess;
-use fieldmark_api::approvals::{ApprovalDecision, ApprovalState, ConsentForm};
+use fieldmark_api::approvals::{ApprovalDecision, ApprovalState, ApprovalTerms, ConsentForm};
 use fieldmark_api::audit::AuditEvent;
 use fieldmark_api::campaigns::JoinCampaign;
 use fieldmark_api::challenges::{JoinChallenge, JoinPreview, PreviewWith};
@@ -18,6 +18,7 @@ use crate::home::{now_ms, read_policy};
 use crate::http::api::approvals::filing::{self, Draft, Outcome};
 use crate::http::extract::{Json, Path, Query};
 use crate::http::{api, read, read_with};
+use crate::private_eval::{self, chance};
 use crate::services::failure::Failure;
 
 pub(super) async fn show(visit: &Visit) -> Result<Page, Failure> {
@@ -28,7 +29,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Failure> {
         true => Box::pin(draft(visit, &invitation)).await.map(Some),
         false => Ok(None),
     };
-    let (refusal, terms, form) = match drafted {
+    let (refusal, terms, mut form) = match drafted {
         Ok(Some((terms, form))) => (
             form.preview.refused.clone().map(|refusal| refusal.message),
             Some(terms),
@@ -40,6 +41,9 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Failure> {
             Box::pin(without_data(visit, &invitation)).await?,
         ),
     };
+    if let Some(terms) = terms.as_ref().filter(|_| refusal.is_none()) {
+        Box::pin(add_scores(visit, terms, &mut form)).await?;
+    }
     let mut licenses = Vec::new();
     for model in form.preview.models.iter().filter(|model| model.author.is_some()) {
         let release = || Path(model.release.to_string());
@@ -74,6 +78,27 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Failure> {
         licenses,
     };
     Ok(pages::invitation(&page, &visit.frame))
+}
+
+/// Warns of models that score below chance on the chosen dataset. Only showing the form runs them, so they cannot delay a join.
+async fn add_scores(visit: &Visit, terms: &ApprovalTerms, form: &mut ConsentForm) -> Result<(), Failure> {
+    let is_campaign = terms.kind == "campaign";
+    if !form.is_checked || form.preview.models.is_empty() || is_campaign && form.contract.is_none() {
+        return Ok(());
+    }
+    let (record, challenge) = (terms.record, form.preview.challenge);
+    let task = read(&visit.handle, move |store| match is_campaign {
+        true => Ok(api::campaigns::find(store, &record.to_string())?.campaign.round),
+        false => Ok(api::challenges::held(store, challenge)?.task.task),
+    })
+    .await?;
+    if chance::applies(&task) {
+        let data = private_eval::find(&visit.handle, &terms.data.name)?;
+        let found = Box::pin(chance::on_node(&visit.handle, task, data)).await;
+        form.mismatches.extend(found.warnings);
+        form.mappings.extend(found.notes);
+    }
+    Ok(())
 }
 
 /// Joins, or requests approval, if the terms are still those that were shown.

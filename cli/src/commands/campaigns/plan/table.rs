@@ -63,6 +63,7 @@ pub(super) fn plan(global: &Global, args: &Args, out: &Output) -> anyhow::Result
         described.unwrap_or_else(|| ClassSpec {
             name: name.clone(),
             description: String::new(),
+            share: None,
         })
     };
     let names = [&request.classes, &stated.classes]

@@ -97,3 +97,25 @@ fn trusted_mode_can_be_forbidden() {
     let refusal = policy.allows_mode(Mode::Trusted).unwrap_err();
     assert!(refusal.message.contains("`trusted_mode = false`"), "{refusal}");
 }
+
+#[test]
+fn own_totals_are_refused_by_their_rule_and_by_a_minimum_of_contributors() {
+    let verdict = |text: &str, per_site: bool| {
+        let extra = Extra {
+            per_site,
+            ..Extra::default()
+        };
+        let policy = CompanyPolicy::parse("policy.toml", text);
+        policy.allows_sites(&extra).map_err(|error| error.message)
+    };
+    for allowed in ["", "per_site = true", "min_contributors = 5\nper_site = true"] {
+        assert_eq!(verdict(allowed, true), Ok(()), "{allowed}");
+    }
+    for (text, rule) in [
+        ("per_site = false", "`per_site = false`"),
+        ("min_contributors = 5", "`min_contributors`"),
+    ] {
+        assert!(verdict(text, true).unwrap_err().contains(rule), "{text}");
+        assert_eq!(verdict(text, false), Ok(()));
+    }
+}

@@ -3,7 +3,7 @@
 use fieldmark_api::contract::{ClassSpec, ColumnSpec, LabelSpec};
 use fieldmark_protocol::task::{ColumnKind, Contract, ContractClass, ContractColumn, TaskError};
 
-use super::Checks;
+use super::{Checks, shares};
 
 /// The largest bound of a column. Its millionths fit 64 bits.
 const BOUND_MAX: f64 = 1e12;
@@ -26,7 +26,7 @@ impl ContractSections<'_> {
         let class = |name: &String| {
             let section = self.classes.iter().find(|class| class.name == *name);
             ContractClass {
-                share_micro: None,
+                share_micro: section.and_then(shares::micro),
                 name: name.clone(),
                 description: section.map(|class| class.description.clone()).unwrap_or_default(),
             }
@@ -45,8 +45,9 @@ impl ContractSections<'_> {
         })
     }
 
-    /// Reports every invalid column. A table campaign must be able to divide each one into cells.
+    /// Reports every invalid share and column. A table campaign must be able to divide each column into cells.
     pub(crate) fn check(self, is_table: bool, checks: &mut Checks) {
+        shares::check_each(self.classes, checks);
         for (at, spec) in self.columns.iter().enumerate() {
             let problem = match column(spec) {
                 Err(error) => Some(format!("'{}': {error}", spec.name)),
@@ -63,7 +64,7 @@ impl ContractSections<'_> {
         }
     }
 
-    /// Reports every `[[class]]` that is repeated, or is not among the task's `classes`.
+    /// Reports every `[[class]]` that is repeated, or is not among the task's `classes`, and shares that cannot add up.
     pub(crate) fn check_classes(self, classes: &[String], checks: &mut Checks) {
         let mut seen = std::collections::BTreeSet::new();
         for (at, ClassSpec { name, .. }) in self.classes.iter().enumerate() {
@@ -76,6 +77,7 @@ impl ContractSections<'_> {
             };
             checks.say("class", Some(at), message);
         }
+        shares::check_sum(self.classes, classes, checks);
     }
 }
 
@@ -142,6 +144,53 @@ mod tests {
         assert!(Draft(&spec).lacks_classes());
         let extra = Draft(&spec).extra().unwrap();
         assert_eq!(extra.contract.unwrap().class_names(), extra.classes);
+    }
+
+    fn with_shares(no: &str, yes: &str) -> ChallengeSpec {
+        read(&format!(
+            "[[class]]\nname = 'no'\nshare = {no}\n[[class]]\nname = 'yes'\nshare = {yes}\n"
+        ))
+    }
+
+    #[test]
+    fn expected_shares_are_signed_and_shown() {
+        let spec = with_shares("[0.8, 1]", "[0, 0.2]");
+        assert_eq!(spec.mistakes(), []);
+        let (task, _) = Draft(&spec).resolve(&Node::new().store, NOW_MS).unwrap();
+        let signed = DataContract::of(&task).unwrap();
+        assert_eq!((task.version, &signed.classes), (11, &spec.class));
+        assert_eq!(signed.label_rows()[2][2], "expected share: 0% to 20%");
+    }
+
+    #[test]
+    fn mistakes_in_shares_name_their_section_and_the_fix() {
+        for (no, yes, at, fix) in [
+            ("[0, 1]", "[5, 20]", 1, "write share = [0.05, 0.2]"),
+            ("[0, 1]", "[0.2, 0.05]", 1, "write share = [0.05, 0.2]"),
+            ("[0, 1]", "[0.1, 0.1]", 1, "widen it"),
+            ("[-1, 0.2]", "[0, 1]", 0, "from 0 to 1"),
+            (
+                "[0.6, 0.9]",
+                "[0.6, 0.9]",
+                0,
+                "lower ends of `share` add up to 1.2",
+            ),
+            (
+                "[0.1, 0.4]",
+                "[0.1, 0.4]",
+                0,
+                "upper ends of `share` add up to 0.8",
+            ),
+        ] {
+            let mistakes = with_shares(no, yes).mistakes();
+            let first = &mistakes[0];
+            assert_eq!(
+                (first.key.as_str(), first.at),
+                ("class", Some(at)),
+                "{mistakes:?}"
+            );
+            assert!(first.message.contains(fix), "{mistakes:?}");
+        }
     }
 
     #[test]

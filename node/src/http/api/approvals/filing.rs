@@ -245,6 +245,7 @@ fn terms(kind: &str, shown: &JoinPreview, data: &Dataset, epsilon_max: Option<f6
         period: shown.costs.as_ref().and_then(|price| price.period),
         traffic: Vec::new(),
         send_data_to: Vec::new(),
+        per_site: shown.per_site.is_some(),
     }
 }
 

@@ -225,6 +225,7 @@ fn classes(file: &DatasetFile) -> anyhow::Result<Vec<ClassSpec>> {
     Ok(Vec::from_iter(names.iter().map(|name| ClassSpec {
         name: name.clone(),
         description: String::new(),
+        share: None,
     })))
 }
 

@@ -1,0 +1,58 @@
+//! Runs a task's releases on a sample of the owner's data, as `evaluate` runs them, to warn of scores below chance.
+//!
+//! Only `data check --for`, a dry run and a join that can ask its user do so. A model's running time must not decide when the
+//! report of an unattended join is sent.
+
+use fieldmark_api::datasets::Dataset;
+use fieldmark_node::private_eval::chance::{self, ChanceCheck};
+use fieldmark_node::private_eval::conformance::Findings;
+use fieldmark_pipeline::models::Models;
+use fieldmark_protocol::task::Task;
+use fieldmark_results::CommandError;
+
+use super::challenges::run_time;
+use super::host;
+use crate::args::Global;
+use crate::args::models::RunnerArgs;
+use crate::client::Client;
+use crate::output::{Output, causes};
+
+/// Adds warnings about the models that score below chance on the data of `found`, or notes on why that was not checked. It adds no
+/// error, and does nothing for data that has one.
+pub(super) fn check(global: &Global, runner: &RunnerArgs, task: &Task, found: &mut Findings, out: &Output) {
+    let is_usable = chance::applies(task) && found.errors.is_empty() && !found.lacks_labels;
+    let Some(data) = found.data.as_deref().filter(|_| is_usable) else {
+        return;
+    };
+    match run(global, runner, task, data, out) {
+        Ok(mut scores) => {
+            found.warnings.append(&mut scores.warnings);
+            found.notes.append(&mut scores.notes);
+        }
+        Err(error) => found.notes.push(chance::unchecked("a model", &causes(&error))),
+    }
+}
+
+fn run(
+    global: &Global,
+    runner: &RunnerArgs,
+    task: &Task,
+    data: &Dataset,
+    out: &Output,
+) -> anyhow::Result<Findings> {
+    let client = Client::connect(global)?;
+    let names = Vec::from_iter(task.statistics.releases.iter().map(ToString::to_string));
+    run_time::fetch(&client, &names, out)?;
+    let spinner = out.spinner("running the models on a sample of your data");
+    let scores = Models::find(&host::new(global, runner, out), &names, &spinner).and_then(|models| {
+        let check = ChanceCheck::new(task, &models.signatures(), client.home(), data)?;
+        let models = &models;
+        let prepare = |at: usize| async move {
+            let servable = Box::pin(models.servable(at)).await;
+            servable.map_err(|error| CommandError::new("runner", causes(&error)))
+        };
+        fieldmark_pipeline::block_on(Box::pin(check.run(prepare)))
+    });
+    spinner.finish_and_clear();
+    scores
+}
