@@ -148,6 +148,17 @@ impl Sites {
         }
     }
 
+    /// Whether a significant difference loses its significance on leaving out some site.
+    pub fn is_fragile(&self) -> bool {
+        let directions = |sites: &Self| {
+            let significant = sites.comparisons().into_iter().filter(Comparison::is_significant);
+            Vec::from_iter(significant.map(|pair| (pair.first, pair.second, pair.difference.0 > 0)))
+        };
+        let whole = directions(self);
+        let mut rests = (0..self.sites.len()).map(|site| directions(&self.without(site)));
+        rests.any(|rest| whole.iter().any(|pair| !rest.contains(pair)))
+    }
+
     /// The largest change in a model's mean on leaving out one site. It needs three sites.
     pub fn influence(&self) -> Option<f64> {
         let mut largest = 0.0_f64;

@@ -1,10 +1,11 @@
 //! Runs a task's releases on a sample of the owner's data, as `evaluate` runs them, to warn of scores below chance.
 //!
-//! Only `data check --for`, a dry run and a join that can ask its user do so. A model's running time must not decide when the
-//! report of an unattended join is sent.
+//! Only `data check --for`, a dry run and a join that can ask its user do so.
 
+use fieldmark_api::challenges::Mode;
 use fieldmark_api::datasets::Dataset;
-use fieldmark_node::private_eval::chance::{self, ChanceCheck};
+use fieldmark_node::home::Home;
+use fieldmark_node::private_eval::chance::{self, Allowance, ChanceCheck};
 use fieldmark_node::private_eval::conformance::Findings;
 use fieldmark_pipeline::models::Models;
 use fieldmark_protocol::task::Task;
@@ -19,12 +20,18 @@ use crate::output::{Output, causes};
 
 /// Adds warnings about the models that score below chance on the data of `found`, or notes on why that was not checked. It adds no
 /// error, and does nothing for data that has one.
-pub(super) fn check(global: &Global, runner: &RunnerArgs, task: &Task, found: &mut Findings, out: &Output) {
+pub(super) fn check(
+    global: &Global,
+    runner: &RunnerArgs,
+    (task, mode): (&Task, Mode),
+    found: &mut Findings,
+    out: &Output,
+) {
     let is_usable = chance::applies(task) && found.errors.is_empty() && !found.lacks_labels;
     let Some(data) = found.data.as_deref().filter(|_| is_usable) else {
         return;
     };
-    match run(global, runner, task, data, out) {
+    match run(global, runner, (task, mode), data, out) {
         Ok(mut scores) => {
             found.warnings.append(&mut scores.warnings);
             found.notes.append(&mut scores.notes);
@@ -36,11 +43,13 @@ pub(super) fn check(global: &Global, runner: &RunnerArgs, task: &Task, found: &m
 fn run(
     global: &Global,
     runner: &RunnerArgs,
-    task: &Task,
+    (task, mode): (&Task, Mode),
     data: &Dataset,
     out: &Output,
 ) -> anyhow::Result<Findings> {
     let client = Client::connect(global)?;
+    let home = Home::open(client.home())?;
+    let allowance = Allowance::new(&*home.snapshot()?, &home, &home.trust, task, mode)?;
     let names = Vec::from_iter(task.statistics.releases.iter().map(ToString::to_string));
     run_time::fetch(&client, &names, out)?;
     let spinner = out.spinner("running the models on a sample of your data");
@@ -51,7 +60,7 @@ fn run(
             let servable = Box::pin(models.servable(at)).await;
             servable.map_err(|error| CommandError::new("runner", causes(&error)))
         };
-        fieldmark_pipeline::block_on(Box::pin(check.run(prepare)))
+        fieldmark_pipeline::block_on(Box::pin(check.run(allowance, prepare)))
     });
     spinner.finish_and_clear();
     scores

@@ -308,7 +308,13 @@ fn compare(
         found.errors.push(message.to_owned());
     }
     if report.errors.is_empty() && !contract::is_table_campaign(global, name, task)? {
-        super::chance::check(global, &RunnerArgs::default(), task, &mut found, out);
+        super::chance::check(
+            global,
+            &RunnerArgs::default(),
+            (task, mode_for(task)),
+            &mut found,
+            out,
+        );
     }
     Ok(found)
 }

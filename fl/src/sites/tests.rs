@@ -97,6 +97,15 @@ fn an_inverted_site_is_marked_and_the_winner_appears_only_without_it() {
 }
 
 #[test]
+fn a_difference_that_one_heavy_site_makes_significant_is_fragile() {
+    assert!(!sites(Scale::FRACTION, &HONEST).is_fragile());
+    let mut all = sites(Scale::FRACTION, &[[0.8, 0.8]; 5]);
+    assert!(!all.is_fragile());
+    all.sites[0].differences = vec![Some(effect(0.008, 0.001))];
+    assert!(all.winner() == Some(0) && all.is_fragile() && !all.contradicting()[0]);
+}
+
+#[test]
 fn a_site_below_chance_is_marked_even_beside_a_single_other() {
     let scores = [HONEST[0], [0.16, 0.21]];
     assert_eq!(sites(Scale::of(&AUROC), &scores).contradicting(), [false, true]);

@@ -1,29 +1,33 @@
 //! Runs a task's releases on a sample of a dataset, and warns its owner of those that score significantly below chance.
 //!
-//! The models are hostile and nothing has been charged. So they run in the sandbox, in processes of their own, and only when the
-//! owner asks and watches: no join by a script, an approval or a standing consent may wait for this, or depend on its result.
+//! The models are hostile and nothing has been charged. So they run in the sandbox, in processes of their own, for a fixed time, and
+//! only when the owner asks: no join by a script, an approval or a standing consent may depend on the result.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use fieldmark_api::challenges::Mode;
 use fieldmark_fl::registry::{Needs, Observation};
+use fieldmark_ledger::catalogue;
 use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_core::registry::blobs;
 use fieldmark_node_core::series::contributor;
 use fieldmark_node_data::{DatasetFile, Source, View};
 use fieldmark_pipeline::{Candidate, Fit, Predicted};
 use fieldmark_prediction::{DatasetSchema, Decoder, Prediction, Signature};
-use fieldmark_protocol::RecordId;
 use fieldmark_protocol::campaign::NO_RELEASE;
+use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::task::Task;
+use fieldmark_protocol::trust::TrustPolicy;
+use fieldmark_protocol::{RecordId, Runtime};
 use fieldmark_serving::Servable;
 
 use super::conformance::{self, Findings};
 use super::judge::Question;
 use super::shares::INVERTED;
 use super::{blocking, invalid, storage};
-use crate::home::now_ms;
+use crate::home::{Home, now_ms};
 use crate::inference::runners::load;
 use crate::services::handle::NodeHandle;
 
@@ -34,9 +38,10 @@ use score::{Outcomes, Score, Side};
 /// Most records in the sample, and most bytes of their views.
 const RECORDS_MAX: usize = 2_000;
 const BYTES_MAX: usize = 64 << 20;
-/// The time for drawing the sample, and for starting the models and running them on it. What is done by then is used.
+/// The time for drawing the sample. What is read by then is used.
 const READ_TIME: Duration = Duration::from_secs(5);
-const RUN_TIME: Duration = Duration::from_secs(15);
+/// The same for starting the models and running them on it: if all are ONNX models, and otherwise.
+const RUN_TIMES: [Duration; 2] = [Duration::from_secs(4), Duration::from_secs(12)];
 /// The wait for a runner to end. One that is still busy ends with its request's time limit.
 const CLOSE_TIME: Duration = Duration::from_secs(1);
 /// Records in a model's first request. The later ones grow, so that a slow model has a result too.
@@ -54,6 +59,59 @@ pub fn applies(task: &Task) -> bool {
 #[must_use]
 pub fn unchecked(what: &str, cause: &str) -> String {
     format!("not checked whether {what} scores below chance on your data: {cause}")
+}
+
+/// How long the models may run.
+#[derive(Debug, Clone, Copy)]
+pub struct Allowance {
+    time: Duration,
+    /// Whether the check always takes that long. Otherwise a model could signal through the time of the join that follows.
+    is_padded: bool,
+}
+
+impl Allowance {
+    /// Applies the guards of a join in this mode to a check.
+    ///
+    /// # Errors
+    /// The node is evaluating a private task, or a model runs code of a vendor whom the owner does not trust.
+    pub fn new(
+        store: &dyn Read,
+        home: &Home,
+        trust: &TrustPolicy,
+        task: &Task,
+        mode: Mode,
+    ) -> Result<Self, CommandError> {
+        // It would take CPU time from the records of that report.
+        if contributor::free_at(&contributor::contributions(store).map_err(storage)?) > now_ms() {
+            return Err(invalid(
+                "this node is evaluating a private task; try again when its report is sent",
+            ));
+        }
+        let mut is_onnx = true;
+        for id in &task.statistics.releases {
+            let Some(view) = catalogue::release(store, id).map_err(storage)? else {
+                continue;
+            };
+            let is_trusted = mode == Mode::Trusted
+                || view.author == home.identity.public()
+                || [&trust.authors, &trust.models_by]
+                    .iter()
+                    .any(|keys| keys.contains(&view.author));
+            if view.release.runtime.is_code() && !is_trusted {
+                return Err(invalid(format!(
+                    "{} runs its vendor's code; to allow that on private records, run `fieldmark trust add --author {}`",
+                    view.label(),
+                    view.author
+                )));
+            }
+            is_onnx &= view.release.runtime == Runtime::Onnx;
+        }
+        let [of_onnx, of_others] = RUN_TIMES;
+        Ok(Self {
+            time: if is_onnx { of_onnx } else { of_others },
+            is_padded: mode != Mode::Trusted,
+        })
+    }
 }
 
 /// A sample of a dataset, with the models that can be run on it.
@@ -115,15 +173,18 @@ impl ChanceCheck {
     }
 
     /// Runs the models, each of which `prepare` makes ready by its index. Returns only warnings and notes.
-    pub async fn run<F>(mut self, prepare: impl Fn(usize) -> F) -> Findings
+    pub async fn run<F>(mut self, allowance: Allowance, prepare: impl Fn(usize) -> F) -> Findings
     where
         F: Future<Output = Result<Servable, CommandError>>,
     {
-        let mut runs = Vec::new();
+        let (started, mut runs) = (Instant::now(), Vec::new());
         for (at, fit) in std::mem::take(&mut self.fits).into_iter().enumerate() {
-            runs.push(Box::pin(self.score(at, fit, prepare(at))));
+            runs.push(Box::pin(self.score(at, fit, prepare(at), allowance.time)));
         }
         let results = futures::future::join_all(runs).await;
+        if allowance.is_padded {
+            tokio::time::sleep_until((started + allowance.time + CLOSE_TIME).into()).await;
+        }
         findings(results, self.is_campaign)
     }
 
@@ -133,6 +194,7 @@ impl ChanceCheck {
         at: usize,
         fit: Result<Fit, String>,
         servable: impl Future<Output = Result<Servable, CommandError>>,
+        time: Duration,
     ) -> Result<(String, Score), String> {
         let (fit, mut outcomes, mut started) = (fit?, Outcomes::default(), None);
         let name = fit.name.clone();
@@ -141,7 +203,7 @@ impl ChanceCheck {
             started = Some(model.clone());
             self.predict(at, Candidate::new(fit, model), &mut outcomes).await
         };
-        let ended = tokio::time::timeout(RUN_TIME, Box::pin(work)).await;
+        let ended = tokio::time::timeout(time, Box::pin(work)).await;
         if let Some(model) = started {
             // See `CLOSE_TIME`.
             let _ = tokio::time::timeout(CLOSE_TIME, model.close()).await;
@@ -155,7 +217,7 @@ impl ChanceCheck {
             (_, Ok(Err(error))) => error.message,
             (_, Err(_)) => format!(
                 "it is too slow for the {} s of this check; run `fieldmark evaluate` instead",
-                RUN_TIME.as_secs()
+                time.as_secs()
             ),
         };
         Err(unchecked(&name, &cause))
@@ -201,13 +263,8 @@ impl ChanceCheck {
 pub(crate) async fn on_node(node: &NodeHandle, task: Task, data: Dataset) -> Findings {
     let owner = node.clone();
     let drawn = blocking(move || {
-        let contributions = contributor::contributions(&owner.store).map_err(storage)?;
-        // It would take CPU time from the records of that report.
-        if contributor::free_at(&contributions) > now_ms() {
-            return Err(invalid(
-                "this node is evaluating a private task; reload this page when its report is sent",
-            ));
-        }
+        let trust = owner.home.trust_now().map_err(storage)?;
+        let allowance = Allowance::new(&owner.store, &owner.home, &trust, &task, Mode::Isolated)?;
         let mut signatures = Vec::new();
         for id in &task.statistics.releases {
             if !blobs::is_complete(&owner.store, id).map_err(storage)? {
@@ -220,10 +277,12 @@ pub(crate) async fn on_node(node: &NodeHandle, task: Task, data: Dataset) -> Fin
         }
         let models = Vec::from_iter(signatures.iter().map(|signature| &**signature));
         let check = ChanceCheck::new(&task, &models, owner.home.path(), &data)?;
-        Ok((check, task.statistics.releases))
+        Ok((check, allowance, task.statistics.releases))
     });
     match drawn.await {
-        Ok((check, releases)) => Box::pin(check.run(|at| servable(node, releases.get(at).copied()))).await,
+        Ok((check, allowance, releases)) => {
+            Box::pin(check.run(allowance, |at| servable(node, releases.get(at).copied()))).await
+        }
         Err(error) => Findings {
             notes: vec![unchecked("a model", &error.message)],
             ..Findings::default()

@@ -116,7 +116,7 @@ impl Sums {
     ) {
         let is_positive = |details: &Details| self.schema.is_positive(details);
         match &mut self.positives {
-            Some(positives) if outcome.details.as_ref().is_some_and(is_positive) => {
+            Some(positives) if outcome.details.as_deref().is_some_and(is_positive) => {
                 positives.offer(Positive::Record(Box::new(outcome.clone())));
             }
             _ => _ = self.count(outcome, by_model, Schema::add),

@@ -220,7 +220,13 @@ impl<'a> Joining<'a> {
             .and_then(|_| self.post(mode, true));
         let refused = outcome.as_ref().err().map(crate::output::causes);
         if refused.is_none() && self.has_scores() {
-            chance::check(self.global, &self.args.runner, &task, &mut found, self.out);
+            chance::check(
+                self.global,
+                &self.args.runner,
+                (&task, mode),
+                &mut found,
+                self.out,
+            );
         }
         let campaign = &self.campaign.summary;
         let path = format!("campaigns/{}", campaign.id);
@@ -268,7 +274,13 @@ impl<'a> Joining<'a> {
         }
         // Only for a user who can be asked, and for a campaign that the node would join.
         if self.has_scores() && self.out.can_ask() && !self.args.yes && self.post(mode, true).is_ok() {
-            chance::check(self.global, &self.args.runner, &task, &mut found, self.out);
+            chance::check(
+                self.global,
+                &self.args.runner,
+                (&task, mode),
+                &mut found,
+                self.out,
+            );
         }
         contract::warn_of_own_totals(&task, &mut found);
         contract::confirm(&found, self.args.yes, self.out)?;

@@ -462,7 +462,10 @@ fn own_part(campaign: &CampaignSummary, own: &OwnPart) -> [(&'static str, String
     let mode = (!campaign.is_table()).then(|| format!(" in {} mode", own.mode.name()));
     let data = format!("dataset '{}'{}: {account}", own.dataset, text::optional(mode));
     let has_site = own.report.as_ref().is_some_and(|report| report.site.is_some());
-    let current = campaign.steps.last().filter(|_| has_site || !campaign.has_ended());
+    let current = campaign
+        .steps
+        .last()
+        .filter(|_| has_site || !campaign.has_ended());
     let report = current
         .zip(own.report.as_ref())
         .map(|(step, report)| format!("{}: {}", step.title(), own_text(report)));

@@ -245,7 +245,13 @@ impl<'a> Joining<'a> {
             false => Findings::default(),
         };
         if tries_models {
-            chance::check(self.global, &self.args.runner, &self.task, &mut found, self.out);
+            chance::check(
+                self.global,
+                &self.args.runner,
+                (&self.task, self.mode),
+                &mut found,
+                self.out,
+            );
         }
         if !has_terms {
             // The node reports those, as it does for a script.

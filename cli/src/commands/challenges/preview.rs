@@ -62,7 +62,7 @@ pub(super) fn preview(joining: &Joining<'_>, named: &Named) -> anyhow::Result<()
         chance::check(
             joining.global,
             &joining.args.runner,
-            &joining.task,
+            (&joining.task, joining.mode),
             &mut mismatches,
             joining.out,
         );

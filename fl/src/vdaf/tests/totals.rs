@@ -92,10 +92,7 @@ fn the_limits_make_no_report_more_than_a_fifth_larger() {
             let schema = Bounded::new(metric, models, positives_max).schema;
             let [now, before] = [&schema, &earlier(&schema)].map(|schema| {
                 let vdaf = Vdaf::new(schema, 2).unwrap();
-                [
-                    vdaf.input_share_bytes(0),
-                    prio::flp::Flp::proof_len(&vdaf.circuit),
-                ]
+                [vdaf.input_share_bytes(0), vdaf.circuit.proof_len()]
             });
             let ratios = [0, 1].map(|at| now[at] as f64 / before[at] as f64);
             println!("{metric}, {models} models, {positives_max:?}: share and proof {ratios:.2?}");

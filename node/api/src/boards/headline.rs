@@ -31,8 +31,21 @@ impl Board {
     fn rests_on_one_company(&self) -> bool {
         match &self.sites {
             Some(sites) => !sites.winner_survives,
-            None => self.is_lead_within_influence() || self.ranking.is_some() && self.influence.is_none(),
+            None => self.influence.map_or(self.ranking.is_some(), |influence| {
+                self.least_lead()
+                    .is_some_and(|lead| influence.0.saturating_mul(2) > lead.0)
+            }),
         }
+    }
+
+    /// The smallest lead that the first model's confidence intervals allow. Chance and a dishonest report can add up.
+    fn least_lead(&self) -> Option<Fixed> {
+        let first = self.first()?.release;
+        let pairs = self.differences.iter().filter(|pair| pair.first == first);
+        let ends = pairs.flat_map(|pair| [pair.difference.lo, pair.difference.hi]);
+        ends.map(|end| end.merit(self.ranking.as_ref()))
+            .chain(self.lead())
+            .min()
     }
 
     /// The difference between the two best field scores; with results for each site, the mean of their differences.

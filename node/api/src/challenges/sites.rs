@@ -39,7 +39,7 @@ impl PerSite {
     #[must_use]
     pub fn details(self) -> Vec<&'static str> {
         let mut sentences = vec![
-            "Your record count, your share of positives and each model's score on your data become public, up to the noise.",
+            "Your record count, your share of positives and each model's score on your data become public, up to the noise, as does every other statistic of the task.",
             "They appear as one row among the sites, in random order and without your name.",
             "The aggregators know which row is yours, and others may recognise it by its size.",
             "ε per record or person is unchanged.",

@@ -43,7 +43,7 @@ pub use fieldmark_api::boards::{
 pub(crate) use metrics::context;
 pub use origin::scoring;
 pub use provenance::provenance;
-pub(crate) use sites::{class_shares, doubts};
+pub(crate) use sites::doubts;
 pub(crate) use trend::contributor_change;
 pub use trend::{TrendCache, trend};
 pub use verify::{Requirements, VerifyError, proof, verify};
@@ -179,17 +179,17 @@ pub fn weighted(
     let schema = Schema::new(&schema_params(task))?;
     let weights = parse_weights(weights, &task.statistics.slices)?;
     let sums = reveal::group_sums(task, &inputs.batch);
-    let released = inputs.batch.phase == Phase::Released;
     let sum = noisy_sum(task, &inputs.batch);
     let seats = seats::seats(store, &inputs, sums.as_deref(), policy)?;
     let strengths = sum.as_ref().and_then(strengths::of_models);
 
     let metrics = sum.as_ref().map(|sum| metrics::of_models(&inputs, sum));
     let scored = sums
-        .filter(|_| released)
+        .filter(|_| inputs.batch.phase == Phase::Released)
         .map(|sums| scored(&inputs, &schema, sums, &weights))
         .transpose()?;
     let (table, without) = scored.unzip();
+    let records = table.as_ref().map(|table| table.records);
     let challenge = &inputs.challenge.challenge;
     let mut board = Board {
         challenge: inputs.challenge.id,
@@ -211,9 +211,7 @@ pub fn weighted(
         per_site: task.is_per_site(),
         sites: None,
         class_shares: Vec::new(),
-        records: table
-            .as_ref()
-            .map(|t| estimate(t.records.value, t.records.interval)),
+        records: records.map(|count| estimate(count.value, count.interval)),
         notices: notices(&inputs, policy, &seats),
         committee: seats,
         trusted: ranks(store, policy, &inputs.task, &inputs.batch)?,
@@ -238,18 +236,28 @@ pub fn weighted(
             strengths.map(|(_, each)| each).unwrap_or_default(),
         ),
         differences: Vec::new(),
-        caveats: CAVEATS.map(str::to_owned).into(),
+        caveats: caveats(task),
         inputs: inputs.ids(),
         publication: publication(store, &inputs, policy)?,
     };
     board.differences = differences::of_window(&task.statistics, table.as_ref(), &board.models);
     if let Some(release) = sum {
-        in_use::complete(&mut board, task, &release);
-        let release = release.weighted(&weights);
-        ranked::complete(&mut board, &inputs, &release);
-        sites::complete(&mut board, &inputs, &release);
+        complete(&mut board, &inputs, release, &weights);
     }
     Ok(board)
+}
+
+/// Adds what only a released leaderboard has.
+fn complete(
+    board: &mut Board,
+    inputs: &ledger_board::BoardInputs,
+    release: interval::Release,
+    weights: &Weights,
+) {
+    in_use::complete(board, &inputs.task.task, &release);
+    let release = release.weighted(weights);
+    ranked::complete(board, inputs, &release);
+    sites::complete(board, inputs, &release);
 }
 
 /// The sum of a released batch with its noise; `None` before the release, or if it does not fit the task.
@@ -428,8 +436,9 @@ fn expectation(task: &Task, schema: &Schema) -> Expectation {
         records,
         &typical,
     );
-    let ranked = ranking::expected(task, records as f64).map(|expected| [expected.field, expected.slice]);
-    let [field, slice] = ranked
+    let [field, slice] = ranking::expected_within_sites(task, reports)
+        .or_else(|| ranking::expected(task, records as f64))
+        .map(|expected| [expected.field, expected.slice])
         .unwrap_or([width.field.total, width.slice.total])
         .map(Fixed::from_f64);
     Expectation {
@@ -445,6 +454,15 @@ const CAVEATS: [&str; 2] = [
     "The aggregators see who contributed, and everyone sees how many did. Reports are encrypted, but the other contributors \
      together can subtract theirs from a result and learn one company's totals, up to the noise.",
 ];
+
+fn caveats(task: &Task) -> Vec<String> {
+    let [honesty, totals] = CAVEATS;
+    let published = "The aggregators see who contributed. Each company's totals are public, up to the noise, in random order and without \
+                     its name. The aggregators know whose they are, and a company's size may tell others.";
+    [honesty, if task.is_per_site() { published } else { totals }]
+        .map(str::to_owned)
+        .into()
+}
 
 fn notices(inputs: &ledger_board::BoardInputs, policy: &TrustPolicy, seats: &[Seat]) -> Vec<String> {
     let task = &inputs.task.task;

@@ -4,6 +4,7 @@ use fieldmark_api::boards::ClassShare;
 use fieldmark_fl::interval::Release;
 use fieldmark_fl::sites::Sites;
 use fieldmark_ledger::board::BoardInputs;
+use fieldmark_protocol::RecordId;
 use fieldmark_protocol::task::{ContractClass, Task};
 use fieldmark_results::sites::SiteAnalysis;
 
@@ -12,12 +13,13 @@ use super::{Board, Fixed, estimate, model_name};
 /// Metrics of the order of all records, whose pooled value also reflects differences between the companies.
 const ORDER_METRICS: [&str; 2] = ["auroc", "average-precision"];
 
+const FRAGILE: &str = "One site could have decided this: a difference is significant with all sites, but not without one of them.";
+
 /// Adds the shares, the analysis and their notices to a released leaderboard.
 pub(super) fn complete(board: &mut Board, inputs: &BoardInputs, release: &Release) {
     let task = &inputs.task.task;
-    let models = Vec::from_iter(task.statistics.models().iter().map(|id| model_name(inputs, id)));
     board.class_shares = class_shares(task, release);
-    board.sites = analysis(release, &models).map(Box::new);
+    board.sites = analysis(release, &distinct_names(inputs)).map(Box::new);
     if board.per_site {
         // More records at the same sites do not reduce the spread between them.
         board
@@ -49,7 +51,7 @@ pub(super) fn complete(board: &mut Board, inputs: &BoardInputs, release: &Releas
 }
 
 /// The joint share of each class; empty unless the contract states expected shares and the records are enough.
-pub(crate) fn class_shares(task: &Task, release: &Release) -> Vec<ClassShare> {
+fn class_shares(task: &Task, release: &Release) -> Vec<ClassShare> {
     let classes = task
         .statistics
         .extra
@@ -72,13 +74,29 @@ pub(crate) fn class_shares(task: &Task, release: &Release) -> Vec<ClassShare> {
         .collect()
 }
 
-/// As [`Board::doubts`], without the leaderboard.
+/// As [`Board::doubts`], without the leaderboard. It also warns of a difference that rests on one site, which a headline states itself.
 pub(crate) fn doubts(task: &Task, release: &Release) -> Vec<String> {
     let contradiction = analysis(release, &[]).and_then(|sites| sites.contradiction());
+    let is_fragile = Sites::of(release).is_some_and(|sites| sites.is_fragile());
     ClassShare::warning(&class_shares(task, release))
         .into_iter()
         .chain(contradiction)
+        .chain(is_fragile.then(|| FRAGILE.to_owned()))
         .collect()
+}
+
+/// The models' names, with their author's fingerprint where two are equal.
+fn distinct_names(inputs: &BoardInputs) -> Vec<String> {
+    let ids = inputs.task.task.statistics.models();
+    let names = Vec::from_iter(ids.iter().map(|id| model_name(inputs, id)));
+    let distinct = |(id, name): (&RecordId, &String)| {
+        let is_shared = names.iter().filter(|other| *other == name).count() > 1;
+        match inputs.releases.iter().find(|view| view.id == *id && is_shared) {
+            Some(view) => format!("{}/{name}", view.author.fingerprint()),
+            None => name.clone(),
+        }
+    };
+    ids.iter().zip(&names).map(distinct).collect()
 }
 
 fn analysis(release: &Release, models: &[String]) -> Option<SiteAnalysis> {

@@ -1,7 +1,7 @@
 //! Tests of verdicts and summaries, on a ledger in memory.
 
 use fieldmark_api::campaigns::StepKind;
-use fieldmark_fl::schema::RecordOutcome;
+use fieldmark_fl::schema::{RecordOutcome, Schema};
 use fieldmark_ledger::log::{self, Ingest};
 use fieldmark_ledger::payload::Withdrawal;
 use fieldmark_ledger::store::MemoryStore;
@@ -13,6 +13,7 @@ use fieldmark_protocol::task::{Eligibility, Extra, Statistics};
 use fieldmark_protocol::{Kind, Record, RecordId};
 
 use super::*;
+use crate::aggregation::params::schema_params;
 use crate::series::campaigns::{CampaignSummary, HeadWishes, Wishes, compose, summary};
 use crate::testing::{Signer, release};
 use crate::views::simulated::publish;
