@@ -1,8 +1,9 @@
 //! Random-effects meta-analysis of one quantity.
 //!
-//! The variance between sites is Paule and Mandel's estimate. The mean's interval uses Student's distribution with one degree of
-//! freedom fewer than there are sites. That is Hartung and Knapp's interval, except that it never narrows because a few sites
-//! happen to agree, which would cost coverage where their sizes differ.
+//! The mean and its interval are those of Hartung, Knapp, Sidik and Jonkman, except that the interval never narrows because a few
+//! sites happen to agree. Their weights assume some spread between sites even where none shows; otherwise one large site would
+//! often take all the weight, and the interval would cover too rarely. The spread that is reported is Paule and Mandel's estimate,
+//! which has no such margin.
 
 use libm::sqrt;
 
@@ -57,8 +58,12 @@ pub struct Pooled {
     pub between: f64,
     /// The number of sites.
     pub sites: usize,
-    /// The sum of the weights, which is the inverse variance of the mean.
+    /// The variance between sites that the weights assume.
+    assumed: f64,
+    /// The sum of the weights.
     precision: f64,
+    /// The variance of the mean.
+    variance: f64,
     /// The weighted means of the sites' own. Systematic errors are shared, so more sites do not reduce them.
     spread: Spread,
 }
@@ -67,31 +72,33 @@ impl Pooled {
     /// `None` for fewer than two sites.
     pub fn of(effects: &[Effect]) -> Option<Self> {
         (effects.len() >= 2).then_some(())?;
-        let between = between_variance(effects);
-        let (mean, precision) = weighted_mean(effects, between);
+        let assumed = assumed_variance(effects);
+        let (mean, precision) = weighted_mean(effects, assumed);
         let shares = effects
             .iter()
-            .map(|effect| (weight(effect, between) / precision, effect));
+            .map(|effect| (weight(effect, assumed) / precision, effect));
         let spread = shares.fold(Spread::default(), |sum, (share, effect)| {
             sum.with_slice(share, &effect.spread)
         });
         Some(Self {
             mean,
-            between: sqrt(between),
+            between: sqrt(between_variance(effects)),
             sites: effects.len(),
+            assumed,
             precision,
+            variance: dispersion(effects, assumed).max(1.0) / precision,
             spread,
         })
     }
 
     /// A site's fraction of the weight.
     pub fn share(&self, effect: &Effect) -> f64 {
-        weight(effect, self.between * self.between) / self.precision
+        weight(effect, self.assumed) / self.precision
     }
 
     /// The causes of the mean's uncertainty. Its half-width at the normal quantile `z` has the coverage of `z`.
     pub fn spread(&self, z: f64) -> Spread {
-        let deviation = student(z, self.sites as f64) / z / sqrt(self.precision);
+        let deviation = student(z, self.sites as f64) / z * sqrt(self.variance);
         let noise = self.spread.noise.min(deviation);
         Spread {
             noise,
@@ -109,7 +116,7 @@ impl Pooled {
     pub fn prediction(&self) -> Option<[f64; 2]> {
         let spread = Spread {
             noise: 0.0,
-            sampling: sqrt(self.between * self.between + 1.0 / self.precision),
+            sampling: sqrt(self.between * self.between + self.variance),
             ..self.spread
         };
         let quantile = student(Z95, self.sites as f64 - 1.0);
@@ -118,7 +125,7 @@ impl Pooled {
 
     /// Whether a further site is too far from these to be of their population, at the level of the normal quantile `z`.
     pub(super) fn excludes(&self, effect: &Effect, z: f64) -> bool {
-        let variance = effect.variance() + self.between * self.between + 1.0 / self.precision;
+        let variance = effect.variance() + self.between * self.between + self.variance;
         (effect.value - self.mean).abs() > student(z, self.sites as f64) * sqrt(variance) + effect.spread.bias
     }
 }
@@ -140,6 +147,26 @@ fn weighted_mean(effects: &[Effect], between_variance: f64) -> (f64, f64) {
         .map(|(weight, effect)| weight * effect.value)
         .sum();
     (sum / precision, precision)
+}
+
+/// Cochran's Q over its degrees of freedom.
+fn dispersion(effects: &[Effect], between_variance: f64) -> f64 {
+    let (mean, _) = weighted_mean(effects, between_variance);
+    let term =
+        |effect: &Effect| weight(effect, between_variance) * (effect.value - mean) * (effect.value - mean);
+    effects.iter().map(term).sum::<f64>() / (effects.len() - 1) as f64
+}
+
+/// Sidik and Jonkman's τ²: the variance of the values, corrected once for the sites' own. Two sites say too little for that step.
+fn assumed_variance(effects: &[Effect]) -> f64 {
+    let (values, count) = (effects.iter().map(|effect| effect.value), effects.len() as f64);
+    let mean = values.clone().sum::<f64>() / count;
+    let crude = values.map(|value| (value - mean) * (value - mean)).sum::<f64>() / count;
+    if effects.len() > 2 {
+        crude * dispersion(effects, crude)
+    } else {
+        crude
+    }
 }
 
 /// The τ² at which Cochran's Q equals its degrees of freedom. Q is convex and falls, so Newton's method converges from below.

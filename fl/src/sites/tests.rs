@@ -1,4 +1,4 @@
-//! The analysis against statsmodels, and what it concludes about odd sites.
+//! The analysis against metafor, and what it concludes about odd sites.
 
 use super::*;
 use crate::normal::Z95;
@@ -24,37 +24,37 @@ fn sites(scale: Scale, scores: &[[f64; 2]]) -> Sites {
 
 const HONEST: [[f64; 2]; 4] = [[0.84, 0.79], [0.85, 0.79], [0.83, 0.79], [0.84, 0.78]];
 
-/// The references are the row "random effect" of statsmodels 0.15's `combine_effects(values, variances, method_re="iterated",
-/// use_t=True, atol=1e-8)`: the mean, both ends of its interval, and τ.
+/// The references are the mean and both ends of its interval from `rma(y, sei = s, method = "SJ", test = "adhoc")` of R's metafor 3.8,
+/// for two sites with `tau2 = var(y) / 2`; and τ from `method = "PM"`, which equals that of statsmodels' `method_re="iterated"`.
 #[test]
-fn the_mean_its_interval_and_the_spread_are_those_of_statsmodels() {
+fn the_mean_its_interval_and_the_spread_are_those_of_metafor() {
     let cases: [(&[f64], &[f64], [f64; 4]); 4] = [
         (
             &[0.9, 0.89, 0.74, 0.72],
             &[0.018, 0.021, 0.09, 0.045],
-            [0.828_686_757, 0.677_548_788, 0.979_824_726, 0.084_182_532],
+            [0.828_758_921, 0.677_642_281, 0.979_875_562, 0.084_182_532],
         ),
         (
             &[0.051, 0.048, 0.05],
             &[0.01, 0.004, 0.03],
-            [0.048_437_736, 0.032_579_144, 0.064_296_327, 0.0],
+            [0.048_438_934, 0.032_554_117, 0.064_323_752, 0.0],
         ),
         (
             &[0.84, 0.83, 0.85, 0.16, 0.845],
             &[0.01, 0.011, 0.009, 0.012, 0.02],
-            [0.704_961_695, 0.326_522_397, 1.083_400_993, 0.304_506_525],
+            [0.704_961_680, 0.326_522_367, 1.083_400_992, 0.304_506_525],
         ),
         (
             &[0.2, 0.5],
             &[0.05, 0.1],
-            [0.3375, -1.561_801_362, 2.236_801_361, 0.196_850_196],
+            [0.330_434_783, -1.559_213_355, 2.220_082_920, 0.196_850_196],
         ),
     ];
-    // Half-widths of the prediction intervals, from those results and SciPy's quantiles.
+    // Half-widths of the prediction intervals, from those results and R's quantiles.
     let predictions = [
-        Some(0.415_871_051),
-        Some(0.046_832_157),
-        Some(1.061_730_475),
+        Some(0.415_856_883),
+        Some(0.046_909_605),
+        Some(1.061_730_482),
         None,
     ];
     for ((values, deviations, expected), prediction) in cases.into_iter().zip(predictions) {

@@ -177,7 +177,15 @@ impl Mean {
             let root =
                 1.0 - variance + sqrt(variance) * quantile((f64::from(at) + 0.5) / f64::from(QUANTILES));
             let shown = spread.deviation() * pow(root.max(0.0), 1.5);
-            spread.half_width(z * shown.max(least.deviation()) / spread.deviation())
+            // As in `Pooled`, for equal sites and in units of their own variance.
+            let seen = pow(shown / least.deviation(), 2.0);
+            let crude = seen * (count - 1.0) / count;
+            let assumed = if count > 2.0 {
+                seen * crude / (1.0 + crude)
+            } else {
+                crude
+            };
+            spread.half_width(z * least.deviation() * sqrt(seen.max(1.0 + assumed)) / spread.deviation())
         };
         Some(Self {
             value,

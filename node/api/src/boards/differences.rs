@@ -22,6 +22,9 @@ pub struct PairDifference {
     /// Absent if a thousand times the records would not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub records_needed: Option<u64>,
+    /// Whether it is the mean of the differences within sites. More records at the same sites may then not detect it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub within_sites: bool,
     /// In a trend, the number of windows that are pooled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub windows: Option<usize>,
@@ -60,6 +63,7 @@ impl PairDifference {
             Some(records) => {
                 format!("About {records} {units} in all would detect a gap of the estimated size.")
             }
+            None if self.within_sites => "More sites would narrow that.".to_owned(),
             None => format!("A gap of the estimated size is too small to detect even with more {units}."),
         };
         Some(format!(

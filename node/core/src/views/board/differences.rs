@@ -45,6 +45,7 @@ fn shown([first, second]: [RecordId; 2], pair: &Comparison, records: f64, z: f64
         difference: estimate(pair.difference, pair.interval),
         conservative: pair.conservative,
         records_needed: needed,
+        within_sites: false,
         windows: None,
     }
 }

@@ -22,10 +22,10 @@ pub(super) fn complete(board: &mut Board, inputs: &BoardInputs, release: &Releas
     board.sites = analysis(release, &distinct_names(inputs)).map(Box::new);
     if board.per_site {
         // More records at the same sites do not reduce the spread between them.
-        board
-            .differences
-            .iter_mut()
-            .for_each(|pair| pair.records_needed = None);
+        for pair in &mut board.differences {
+            pair.within_sites = true;
+            pair.records_needed = None;
+        }
         for row in &mut board.models {
             row.metrics.retain(|cell| cell.metric != board.metric);
         }
