@@ -234,6 +234,15 @@ impl Derive {
             .collect()
     }
 
+    /// Whether [`Self::source`] only moves the id, target, group, views and spellings of rows.
+    pub(crate) fn adds_nothing(&self) -> bool {
+        self.has_target
+            && self.person.is_none()
+            && self.corruptions.is_empty()
+            && self.rules.conditions.is_empty()
+            && self.rules.attributes.is_empty()
+    }
+
     /// The record of rows that share an id. `views` is empty, and provides memory.
     pub(crate) fn source(
         &self,

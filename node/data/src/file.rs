@@ -430,12 +430,18 @@ impl DatasetFile {
         }
         let summary = &self.scanned.summary;
         let derive = Derive::new(&self.path, &self.options, summary, rows.columns(), secret)?;
+        let has_spellings = rows.columns().has_spellings();
         let feed = match self.scanned.order() {
             None => Feed::Stream(rows),
             Some(order) => Feed::Spooled(self.reordered(&mut *rows, order)?),
         };
+        let has_single_rows = self.snapshot.is_some() && summary.file_slices.len() == 1;
         Ok(Records {
-            has_single_rows: self.snapshot.is_some() && summary.file_slices.len() == 1,
+            has_single_rows,
+            are_rows_records: has_single_rows
+                && !has_spellings
+                && self.only.is_none()
+                && derive.adds_nothing(),
             path: self.path,
             derive,
             summary: self.scanned.summary,
@@ -458,6 +464,8 @@ pub struct Records {
     ahead: Option<Row>,
     /// Whether every row is a record and cannot change, so that none is read ahead.
     has_single_rows: bool,
+    /// Whether a record is also no more than its row, so that [`Rows::overwrite`] reads it.
+    are_rows_records: bool,
     ended: bool,
     /// Memory for the views of the next record.
     views: Option<LiteMap<SliceName, View>>,
@@ -484,18 +492,40 @@ impl Records {
         &self.summary
     }
 
-    /// Reuses the memory of a record that is no longer needed for the next one.
-    pub fn recycle(&mut self, mut used: Source) {
-        let view = used
-            .views
-            .iter_mut()
-            .next()
-            .map(|(_, view)| std::mem::replace(view, View::Numbers(Vec::new())));
+    /// Reads the next record into `chunk[at]`, whose memory it reuses, or appends it if `at` is the length. `chunk` must hold only
+    /// records of this iterator. `None` at the end, where `chunk[at]` is left without content.
+    ///
+    /// # Errors
+    /// As the iterator.
+    #[inline]
+    pub fn read_into<'c>(
+        &mut self,
+        chunk: &'c mut Vec<Source>,
+        at: usize,
+    ) -> Result<Option<&'c Source>, DataError> {
+        let is_read = match chunk.get_mut(at) {
+            Some(used) => self.overwrite(used)?,
+            None => {
+                chunk.extend(self.next().transpose()?);
+                true
+            }
+        };
+        Ok(chunk.get(at).filter(|_| is_read))
+    }
+
+    /// False at the end.
+    fn overwrite(&mut self, used: &mut Source) -> Result<bool, DataError> {
         if let Feed::Stream(rows) = &mut self.feed {
-            rows.recycle(Buffers::new(used.record_id, used.target, view));
+            if self.are_rows_records && !self.ended {
+                let read = rows.overwrite(used);
+                self.ended = !matches!(read, Ok(true));
+                return read;
+            }
+            rows.recycle(Buffers::take(used));
         }
         used.views.clear();
-        self.views = Some(used.views);
+        self.views = Some(std::mem::take(&mut used.views));
+        Ok(self.next().transpose()?.map(|next| *used = next).is_some())
     }
 
     fn row(&mut self) -> Result<Option<Row>, DataError> {

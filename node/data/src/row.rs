@@ -8,7 +8,7 @@ use std::path::Path;
 use fieldmark_protocol::text;
 
 use crate::error::{DataError, Location, shortened};
-use crate::source::{SliceName, Target, TargetKind, View};
+use crate::source::{SliceName, Source, Target, TargetKind, View};
 
 /// Most bytes of a record's id.
 const RECORD_ID_BYTES_MAX: usize = 256;
@@ -42,6 +42,18 @@ pub(crate) struct Buffers {
 }
 
 impl Buffers {
+    /// Leaves the record without its id, target and first view.
+    #[inline]
+    pub(crate) fn take(used: &mut Source) -> Self {
+        let view = used.views.iter_mut().next();
+        Self::new(
+            std::mem::take(&mut used.record_id),
+            std::mem::replace(&mut used.target, Target::Value(0.0)),
+            view.map(|(_, view)| std::mem::replace(view, View::Numbers(Vec::new()))),
+        )
+    }
+
+    #[inline]
     pub(crate) fn new(id: String, target: Target, view: Option<View>) -> Self {
         Self {
             id,

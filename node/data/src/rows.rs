@@ -8,6 +8,7 @@ use crate::contract::notation::Notation;
 use crate::error::{DataError, Location, shortened};
 use crate::persons::RecordSet;
 use crate::row::{Buffers, Row};
+use crate::source::Source;
 use crate::survey::Survey;
 use crate::table::Table;
 
@@ -20,6 +21,21 @@ pub(crate) trait Rows {
     fn next_row(&mut self) -> Option<Result<Row, DataError>>;
     /// Offers memory for the next row.
     fn recycle(&mut self, _buffers: Buffers) {}
+    /// Replaces the id, target, group and only view of a record by those of the next row; false at the end. This saves moving the
+    /// row and the record through several calls.
+    fn overwrite(&mut self, used: &mut Source) -> Result<bool, DataError> {
+        self.recycle(Buffers::take(used));
+        let Some(row) = self.next_row().transpose()? else {
+            return Ok(false);
+        };
+        used.record_id = row.record_id;
+        used.target = row.target;
+        used.group = row.group;
+        if let Some((_, view)) = used.views.iter_mut().next() {
+            *view = row.view;
+        }
+        Ok(true)
+    }
     /// The views of all other records need not be decoded.
     fn restrict(&mut self, _records: &RecordSet) {}
     /// See [`Table::read_ahead`].

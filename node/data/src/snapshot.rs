@@ -200,7 +200,7 @@ pub(crate) struct SnapshotRows {
 }
 
 impl SnapshotRows {
-    #[inline]
+    #[inline(always)]
     fn read(&mut self) -> io::Result<Row> {
         if self.rows.is_finished() {
             let file = &self.snapshot.file;
@@ -229,6 +229,7 @@ impl SnapshotRows {
 }
 
 impl Rows for SnapshotRows {
+    #[inline(always)]
     fn next_row(&mut self) -> Option<Result<Row, DataError>> {
         self.left = self.left.checked_sub(1)?;
         Some(
@@ -237,6 +238,7 @@ impl Rows for SnapshotRows {
         )
     }
 
+    #[inline]
     fn recycle(&mut self, buffers: Buffers) {
         self.buffers = buffers;
     }

@@ -231,6 +231,8 @@ pub(crate) fn text(out: &mut Vec<u8>, text: Option<&str>) {
     out.extend_from_slice(text.as_bytes());
 }
 
+/// Inlined, so that [`Rows::overwrite`] never assembles the row.
+#[inline(always)]
 pub(crate) fn decode(bytes: &[u8], mut buffers: Buffers) -> io::Result<Row> {
     let mut left = Left(bytes);
     let kind = left.byte()?;

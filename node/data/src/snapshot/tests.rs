@@ -49,17 +49,17 @@ fn observed(open: impl Fn() -> DatasetFile) -> Vec<String> {
             .kind()
             .is_none()
             .then(|| Fields::of(&file).unwrap());
-        for (at, source) in file
-            .records_with(&SECRET)
-            .unwrap()
-            .map(Result::unwrap)
-            .enumerate()
-        {
+        let (mut records, mut chunk) = (file.records_with(&SECRET).unwrap(), Vec::new());
+        for at in 0.. {
+            // Every record but the first overwrites the one before.
+            let Some(source) = records.read_into(&mut chunk, 0).unwrap() else {
+                break;
+            };
             let cells = Vec::from_iter(
                 source
                     .views
                     .keys()
-                    .map(|slice| fields.as_ref()?.get(at, &source, slice)),
+                    .map(|slice| fields.as_ref()?.get(at, source, slice)),
             );
             lines.push(format!("{source:?} {cells:?}"));
         }

@@ -285,34 +285,33 @@ fn read(
     (send, wishes): (&mpsc::Sender<Vec<Source>>, Option<Receiver<()>>),
     recycled: &Receiver<Vec<Source>>,
 ) -> Result<(), CommandError> {
-    let (mut chunk, mut bytes) = (Vec::new(), 0);
+    // Records beyond `filled` are those of a recycled chunk, and are overwritten.
+    let (mut chunk, mut filled, mut bytes) = (Vec::new(), 0, 0);
     let mut records = file.records_with(secret).map_err(invalid)?;
-    let mut used = Vec::new().into_iter();
     for at in 0.. {
         if chunk.capacity() == 0 {
             if wishes.as_ref().is_some_and(|wishes| wishes.recv().is_err()) {
                 return Ok(());
             }
-            chunk.reserve_exact(CHUNK);
-            used = recycled.try_recv().unwrap_or_default().into_iter();
+            chunk = recycled.try_recv().unwrap_or_else(|_| Vec::with_capacity(CHUNK));
         }
-        if let Some(source) = used.next() {
-            records.recycle(source);
-        }
-        let Some(source) = records.next().transpose().map_err(invalid)? else {
+        let Some(source) = records.read_into(&mut chunk, filled).map_err(invalid)? else {
             break;
         };
         if !selection.contains(at) {
             continue;
         }
         bytes += source.views.values().map(View::bytes).sum::<usize>();
-        chunk.push(source);
-        let is_full = chunk.len() == CHUNK || bytes >= CHUNK_BYTES;
-        if is_full && send.blocking_send(std::mem::take(&mut chunk)).is_err() {
-            return Ok(());
+        filled += 1;
+        if filled == CHUNK || bytes >= CHUNK_BYTES {
+            chunk.truncate(filled);
+            (filled, bytes) = (0, 0);
+            if send.blocking_send(std::mem::take(&mut chunk)).is_err() {
+                return Ok(());
+            }
         }
-        bytes = if is_full { 0 } else { bytes };
     }
+    chunk.truncate(filled);
     if !chunk.is_empty() {
         // The other side left only when it already has an error of its own.
         let _ = send.blocking_send(chunk);

@@ -183,10 +183,9 @@ fn reading_ahead_and_reusing_memory_change_nothing() {
     );
     let (expected, mut records) = (sources(file.again().unwrap()), file.records().unwrap());
     assert_eq!(expected.len(), 20_000);
+    let mut chunk = Vec::new();
     for expected in expected {
-        let found = records.next().unwrap().unwrap();
-        assert_eq!(found, expected);
-        records.recycle(found);
+        assert_eq!(records.read_into(&mut chunk, 0).unwrap(), Some(&expected));
     }
     let error = refused(&format!("{text}x,x,1,\"open")).to_string();
     assert!(
