@@ -7,6 +7,7 @@ use fieldmark_fl::paired::{Answers, Difference};
 use fieldmark_protocol::PersonId;
 use fieldmark_results::{Baseline, Compared, Evaluated, LocalScores, Overall};
 use fieldmark_scorers::{ABSOLUTE_ERROR, ACCURACY, Target};
+use rustc_hash::FxHashMap;
 
 use crate::errors::Errors;
 use crate::metrics::finite;
@@ -58,7 +59,7 @@ pub struct Verdict {
     is_regression: bool,
     answers: Answers,
     /// The index of each class; `None` once the targets have turned out not to be classes.
-    classes: Option<BTreeMap<String, u16>>,
+    classes: Option<FxHashMap<String, u16>>,
     models: Vec<Tally>,
     disagreements: u64,
 }
@@ -70,7 +71,7 @@ struct Tally {
     slices: Vec<Errors>,
     overall: Errors,
     /// How often it predicted each class.
-    predicted: BTreeMap<String, u64>,
+    predicted: FxHashMap<String, u64>,
 }
 
 impl Verdict {
@@ -88,7 +89,7 @@ impl Verdict {
                 true => Answers::of_numbers(count),
                 false => Answers::of_classes(count),
             },
-            classes: (!is_regression).then(BTreeMap::new),
+            classes: (!is_regression).then(FxHashMap::default),
             models: vec![tally; count],
             disagreements: 0,
             scope,
@@ -175,10 +176,10 @@ impl Verdict {
     #[must_use]
     pub fn finish(mut self, dataset: &str) -> Evaluated {
         let rows = self.answers.rows();
-        let are_classes = |classes: &BTreeMap<String, u16>| {
+        let are_classes = |classes: &FxHashMap<String, u16>| {
             self.scope.has_classes || classes.len() >= 2 && classes.len() * 2 <= rows
         };
-        let classes = self.classes.take().filter(are_classes).unwrap_or_default();
+        let classes = BTreeMap::from_iter(self.classes.take().filter(are_classes).unwrap_or_default());
         let sizes = self.answers.classes();
         let size = |(name, index): (&String, &u16)| Some((name.clone(), *sizes.get(usize::from(*index))?));
         let counts: BTreeMap<String, u64> = classes.iter().filter_map(size).collect();
@@ -321,7 +322,10 @@ fn worst(counts: &BTreeMap<String, u64>, models: &[LocalScores]) -> Option<Strin
 /// A warning if a model predicts other classes than its commonest at less than a fifth of the rate at which they occur.
 fn nearly_constant(name: &str, model: &Tally, counts: &BTreeMap<String, u64>) -> Option<String> {
     let rows = counts.values().sum::<u64>() as f64;
-    let (class, count) = model.predicted.iter().max_by_key(|(_, count)| **count)?;
+    let (class, count) = model
+        .predicted
+        .iter()
+        .max_by_key(|(class, count)| (**count, *class))?;
     let (predicted, actual) = (
         *count as f64 / rows,
         counts.get(class).map_or(0.0, |count| *count as f64 / rows),

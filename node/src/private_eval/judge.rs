@@ -363,7 +363,7 @@ impl<'a> Question<'a> {
 /// A word or a set of labels, as the only class of a model that is certain of it.
 fn certain(class: String) -> Prediction {
     let scores = Classification {
-        logits: vec![0.0],
+        logits: vec![0.0].into(),
         named: Some(Named::Class(0)),
     };
     Prediction::Class([class].into(), scores)

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use fieldmark_eval::{Capability, MetricPlan, Probabilities, Targets};
 use fieldmark_fl::registry::{Kind, Needs, Observation};
 use fieldmark_node_data::{DatasetFile, Source, alike, boolean};
-use fieldmark_prediction::{LabelRules, Prediction, Signature, class_of_column};
+use fieldmark_prediction::{Classifier, Decoder, LabelRules, Prediction, Signature, class_of_column};
 use fieldmark_results::{CommandError, MetricOptions};
+use rustc_hash::FxHashMap;
 
 use crate::host::invalid;
 use crate::runner::Fit;
@@ -18,6 +19,8 @@ pub struct Observer {
     pub plan: MetricPlan,
     /// By model: the shared classes in its spelling, and its own classes in the data's spelling.
     spellings: Vec<(Vec<String>, Arc<[String]>)>,
+    /// By model; `None` unless it is a classifier with scores.
+    indices: Vec<Option<ClassIndices>>,
 }
 
 impl Observer {
@@ -67,7 +70,7 @@ impl Observer {
         let Some(plan) = MetricPlan::new(options, targets.as_ref(), models)? else {
             return Ok((fits, None));
         };
-        let mut spellings = Vec::new();
+        let (mut spellings, mut indices) = (Vec::new(), Vec::new());
         for (fit, signature) in fits.iter_mut().zip(signatures) {
             let (classes, decision) = (shared(fit), &signature.rules.decision);
             if let Some(threshold) = options.threshold.filter(|_| fit.decoder.structured().is_none()) {
@@ -83,6 +86,12 @@ impl Observer {
                     fit.name
                 ));
             }
+            indices.push(ClassIndices::new(
+                fit,
+                &file.summary().labels,
+                &classes,
+                plan.setting.positive,
+            ));
             let own = fit
                 .decoder
                 .classes()
@@ -90,7 +99,14 @@ impl Observer {
                 .map(|class| data_spelling(fit, class).to_owned());
             spellings.push((classes, own.collect()));
         }
-        Ok((fits, Some(Self { plan, spellings })))
+        Ok((
+            fits,
+            Some(Self {
+                plan,
+                spellings,
+                indices,
+            }),
+        ))
     }
 
     /// The observation of a model, given with its index, on a record.
@@ -101,6 +117,11 @@ impl Observer {
         source: &Source,
         prediction: &Prediction,
     ) -> Observation {
+        if let Some(Some(indices)) = self.indices.get(model)
+            && let Some(observed) = indices.observe(source, prediction)
+        {
+            return observed;
+        }
         match (self.spellings.get(model), fit.target(source)) {
             (Some((classes, _)), Some(target)) => {
                 fit.decoder
@@ -146,6 +167,60 @@ impl Observer {
             values,
             is_multi_label: self.plan.setting.kind == Kind::Labels,
         }))
+    }
+}
+
+/// What a classifier's `observe` looks up by name for every record, looked up once.
+#[derive(Debug)]
+struct ClassIndices {
+    classifier: Classifier,
+    /// By label of the data: its index among the shared classes, and among the model's.
+    labels: FxHashMap<String, (u16, u16)>,
+    /// By class of the model: its index among the shared classes.
+    shared: Vec<Option<u16>>,
+    /// The positive class among the model's.
+    positive: Option<u16>,
+}
+
+impl ClassIndices {
+    fn new(fit: &Fit, labels: &[String], shared: &[String], positive: Option<u16>) -> Option<Self> {
+        let classifier = match &fit.decoder {
+            Decoder::Class(classifier) if fit.decoder.provides() > Needs::Prediction => classifier.clone(),
+            _ => return None,
+        };
+        let index = |classes: &[String], class: &str| {
+            u16::try_from(classes.iter().position(|other| other == class)?).ok()
+        };
+        let own = |class: &str| index(&classifier.classes, class).unwrap_or(u16::MAX);
+        let label = |label: &String| {
+            let class = fit.class(label);
+            Some((label.clone(), (index(shared, class)?, own(class))))
+        };
+        Some(Self {
+            labels: labels.iter().filter_map(label).collect(),
+            shared: classifier
+                .classes
+                .iter()
+                .map(|class| index(shared, class))
+                .collect(),
+            positive: positive.and_then(|class| Some(own(shared.get(usize::from(class))?))),
+            classifier,
+        })
+    }
+
+    /// `None` for an unknown label or an invalid prediction.
+    fn observe(&self, source: &Source, prediction: &Prediction) -> Option<Observation> {
+        let scores = match prediction {
+            Prediction::Class(_, scores) if !prediction.is_invalid() => scores,
+            _ => return None,
+        };
+        let (truth, own) = *self.labels.get(source.target.class()?)?;
+        let mut observed = self.classifier.observe_scores(scores, own, self.positive);
+        if let Observation::Class(class) = &mut observed {
+            class.truth = truth;
+            class.predicted = scores.class().and_then(|own| *self.shared.get(own)?);
+        }
+        Some(observed)
     }
 }
 
@@ -235,4 +310,80 @@ fn targets(fits: &[Fit], file: &DatasetFile) -> Option<Targets> {
         classes,
         counts,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use fieldmark_prediction::{Classification, Named};
+    use fieldmark_protocol::manifest::{Input, Output, Role};
+
+    use super::*;
+
+    fn classifier(role: Role) -> Signature {
+        Signature {
+            requests: Default::default(),
+            strings: Default::default(),
+            title: "colours@1.0.0".into(),
+            inputs: vec![Input {
+                name: "features".into(),
+                datatype: "FP32".into(),
+                shape: vec![-1, 1],
+                columns: Vec::new(),
+                categories: BTreeMap::new(),
+                picture: None,
+            }],
+            outputs: vec![Output {
+                name: "scores".into(),
+                datatype: "FP32".into(),
+                shape: vec![-1, 3],
+                role: Some(role),
+            }],
+            labels: vec!["White".into(), "red".into(), "black".into()],
+            is_language: false,
+            rules: Default::default(),
+        }
+    }
+
+    #[test]
+    fn indices_give_the_same_observations_as_names() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("colours.csv");
+        std::fs::write(&path, "record_id,x,label\na,0.5,black\nb,1.5,white\n").unwrap();
+        for (role, positive) in [
+            (Role::Logits, None),
+            (Role::Logits, Some("white")),
+            (Role::DecisionValues, Some("black")),
+        ] {
+            let (file, model) = (fieldmark_node_data::open(&path).unwrap(), classifier(role));
+            let options = MetricOptions {
+                positive: positive.map(str::to_owned),
+                ..MetricOptions::default()
+            };
+            let fitted = || Observer::fit(&[&model], ("colours", &file), &options).unwrap();
+            let ((fits, by_index), mut by_name) = (fitted(), fitted().1.unwrap());
+            let by_index = by_index.unwrap();
+            assert_eq!(by_index.indices[0].as_ref().unwrap().labels.len(), 2);
+            by_name.indices.clear();
+            for source in file.records().unwrap().map(Result::unwrap) {
+                for logits in [
+                    [2.0, 0.5, -1.0],
+                    [0.0, 3.0, 3.0],
+                    [0.0, 1.0, 2.0],
+                    [0.0, f32::NAN, 1.0],
+                ] {
+                    for named in [None, Some(Named::Class(2)), Some(Named::Other)] {
+                        let logits = logits.as_slice().into();
+                        let prediction = Prediction::Class(
+                            model.labels.as_slice().into(),
+                            Classification { logits, named },
+                        );
+                        assert_eq!(
+                            by_index.observe((0, &fits[0]), &source, &prediction),
+                            by_name.observe((0, &fits[0]), &source, &prediction)
+                        );
+                    }
+                }
+            }
+        }
+    }
 }

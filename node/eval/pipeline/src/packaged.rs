@@ -256,6 +256,7 @@ struct Scoring<'s> {
     verdict: Verdict,
     observer: Option<&'s Observer>,
     generated: Vec<bool>,
+    /// By model; empty with a single view.
     agreements: Vec<Agreement>,
     /// Buffers for one row's scores, and for whether each model was correct in each slice of a record.
     scores: Vec<f64>,
@@ -289,7 +290,10 @@ impl<'s> Scoring<'s> {
                 has_classes: true,
             }),
             generated: generated(summary),
-            agreements: vec![Agreement::default(); candidates.len()],
+            agreements: match summary.slices.len() {
+                0 | 1 => Vec::new(),
+                _ => vec![Agreement::default(); candidates.len()],
+            },
             scores: Vec::new(),
             correct: vec![false; candidates.len() * summary.slices.len()],
             candidates,
@@ -314,10 +318,10 @@ impl<'s> Scoring<'s> {
         let (candidates, summary) = (self.candidates, self.summary);
         for (slice, name) in summary.slices.iter().enumerate() {
             let is_generated = self.generated.get(slice) == Some(&true);
+            let output = |model: usize| outputs.get(model * slices + slice)?.as_ref();
             let row = || {
-                candidates
-                    .iter()
-                    .zip(outputs.iter().skip(slice).step_by(slices).flatten())
+                (candidates.iter().enumerate())
+                    .filter_map(|(model, candidate)| Some((candidate, output(model)?)))
             };
             self.scores.clear();
             for (candidate, output) in row() {
@@ -332,9 +336,10 @@ impl<'s> Scoring<'s> {
                 is_generated,
                 scores: &self.scores,
             });
-            let correct = self.correct.iter_mut().skip(slice).step_by(slices);
-            for (correct, score) in correct.zip(&self.scores) {
-                *correct = *score == 1.0;
+            for (model, score) in self.scores.iter().enumerate() {
+                if let Some(correct) = self.correct.get_mut(model * slices + slice) {
+                    *correct = *score == 1.0;
+                }
             }
             if is_generated {
                 continue;
@@ -363,8 +368,12 @@ impl<'s> Scoring<'s> {
                 })?;
             }
         }
-        for (agreement, correct) in self.agreements.iter_mut().zip(self.correct.chunks(slices)) {
-            agreement.add(correct);
+        for (model, agreement) in self.agreements.iter_mut().enumerate() {
+            agreement.add(
+                self.correct
+                    .get(model * slices..(model + 1) * slices)
+                    .unwrap_or_default(),
+            );
         }
         Ok(())
     }

@@ -285,22 +285,24 @@ impl Scores {
                 row.iter().all(|score| *score >= 0.0) && (row.iter().sum::<f64>() - 1.0).abs() < SUM_TOLERANCE
             }
         };
-        let logits = match row {
-            [second] if are_probabilities => vec![narrow((1.0 - second).max(0.0).ln()), narrow(second.ln())],
-            [second] => vec![0.0, narrow(*second)],
-            row if are_probabilities => row.iter().map(|score| narrow(score.max(0.0).ln())).collect(),
-            row => row.iter().map(|score| narrow(*score)).collect(),
-        };
-        // `max` would hide what is no number.
-        let broken = row.iter().any(|score| score.is_nan());
-        Classification {
-            logits: if broken {
-                vec![f32::NAN; logits.len()]
-            } else {
-                logits
-            },
+        let mut answer = Classification {
+            logits: Default::default(),
             named: None,
+        };
+        let logits = &mut answer.logits;
+        match row {
+            [second] if are_probabilities => {
+                logits.extend([(1.0 - second).max(0.0).ln(), second.ln()].map(narrow))
+            }
+            [second] => logits.extend([0.0, narrow(*second)]),
+            row if are_probabilities => logits.extend(row.iter().map(|score| narrow(score.max(0.0).ln()))),
+            row => logits.extend(row.iter().map(|score| narrow(*score))),
         }
+        // `max` would hide what is no number.
+        if row.iter().any(|score| score.is_nan()) {
+            logits.fill(f32::NAN);
+        }
+        answer
     }
 }
 

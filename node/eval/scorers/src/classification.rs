@@ -1,10 +1,14 @@
 //! What a classifier says of one record.
 
+use std::hint::select_unpredictable;
+
+use smallvec::SmallVec;
+
 /// What a classifier answered about one record.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Classification {
-    /// A number for each class, of which the softmax is the probabilities.
-    pub logits: Vec<f32>,
+    /// A number for each class, of which the softmax is the probabilities. Up to four need no allocation.
+    pub logits: SmallVec<[f32; 4]>,
     /// The class, where the model says it itself.
     pub named: Option<Named>,
 }
@@ -36,11 +40,16 @@ impl Classification {
         match self.named {
             Some(Named::Class(class)) => Some(class),
             Some(Named::Other) => None,
-            None if self.logits.iter().any(|logit| logit.is_nan()) => None,
             None => {
-                let scores = self.logits.iter().copied().enumerate();
-                let best = scores.reduce(|best, next| if next.1 > best.1 { next } else { best });
-                best.map(|(class, _)| class)
+                let (mut best, mut most) = (0, *self.logits.first()?);
+                for (class, &logit) in self.logits.iter().enumerate() {
+                    if logit.is_nan() {
+                        return None;
+                    }
+                    best = select_unpredictable(logit > most, class, best);
+                    most = most.max(logit);
+                }
+                Some(best)
             }
         }
     }

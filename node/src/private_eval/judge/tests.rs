@@ -28,7 +28,7 @@ fn scores(classes: &[String], logits: &[f32]) -> Prediction {
     Prediction::Class(
         classes.into(),
         Classification {
-            logits: logits.to_vec(),
+            logits: logits.into(),
             named: None,
         },
     )
@@ -74,7 +74,7 @@ fn the_class_that_a_model_names_is_its_answer_however_likely() {
     let question = Question::new(&slices, &extra, 1);
     let source = source(Target::Class("yes".to_owned()), &["clean"]);
     let said = |named| {
-        let logits = vec![3.0, 1.0];
+        let logits = vec![3.0, 1.0].into();
         let said = Prediction::Class(
             own(&["yes", "no"]).into(),
             Classification {

@@ -393,12 +393,13 @@ fn averaged_output(signature: &Signature) -> Option<Output> {
 #[expect(clippy::cast_possible_truncation, reason = "the average is FP32")]
 fn numbers(prediction: &Prediction) -> Vec<f32> {
     match prediction {
-        Prediction::Class(_, scores) => softmax(scores.logits.clone()),
+        Prediction::Class(_, scores) => scores.probabilities().unwrap_or_default(),
         other => other.numbers().iter().map(|value| *value as f32).collect(),
     }
 }
 
 fn softmax(logits: Vec<f32>) -> Vec<f32> {
+    let logits = logits.into();
     Classification { logits, named: None }
         .probabilities()
         .unwrap_or_default()

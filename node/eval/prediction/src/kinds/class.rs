@@ -70,10 +70,7 @@ impl ModelKind for Classifier {
         // Scores are in the model's own order of classes.
         let place = |class: &str| index(own, class).unwrap_or(u16::MAX);
         let positive = positive.and_then(|positive| Some(place(classes.get(usize::from(positive))?)));
-        let mut observed = match self.provides() {
-            Needs::Probabilities => Observation::of_logits(&scores.logits, place(label), None, positive),
-            _ => of_decision_values(&scores.logits, place(label), positive),
-        };
+        let mut observed = self.observe_scores(scores, place(label), positive);
         if let Observation::Class(class) = &mut observed {
             (class.truth, class.predicted) = (named.truth, named.predicted);
         }
@@ -120,6 +117,18 @@ impl ModelKind for Classifier {
 
     fn has_probabilities(&self) -> bool {
         self.has_scores() && self.provides() != Needs::Scores
+    }
+}
+
+impl Classifier {
+    /// The observation of valid scores, without a predicted class. `truth` and `positive` index the model's own classes.
+    #[must_use]
+    #[inline]
+    pub fn observe_scores(&self, scores: &Classification, truth: u16, positive: Option<u16>) -> Observation {
+        match self.provides() {
+            Needs::Probabilities => Observation::of_logits(&scores.logits, truth, None, positive),
+            _ => of_decision_values(&scores.logits, truth, positive),
+        }
     }
 }
 

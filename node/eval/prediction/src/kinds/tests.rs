@@ -240,7 +240,7 @@ fn rounding_is_the_same_prediction_and_a_shift_by_the_batch_is_not() {
         Prediction::Class(
             ["a", "b"].map(str::to_owned).into(),
             Classification {
-                logits: logits.into(),
+                logits: logits.as_slice().into(),
                 named: None,
             },
         )
