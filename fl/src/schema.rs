@@ -193,9 +193,10 @@ pub enum SchemaError {
         "{what} need every record to have a view in every slice; disable them, or remove the slices with missing views"
     )]
     NeedsEveryView { what: &'static str },
-    /// A limit on the positives, in a task without a table of them.
+    /// A limit on the positives, in a task whose metric it would distort.
     #[error(
-        "`positives_max` needs a ranking metric of one positive class against the rest, such as auroc or recall"
+        "`positives_max` needs a metric of one positive class that does not depend on that class's share, such as auroc or recall; \
+         any other would be wrong once a company is above the limit"
     )]
     NoPositives,
     /// The statistics together do not fit a share.
@@ -403,13 +404,19 @@ impl Schema {
         exchanged.max(self.l2_sensitivity_squared())
     }
 
-    /// The squared sensitivity of a report on all of a dataset's records. Under a limit on the positives, one of them can
-    /// displace another.
-    pub fn l2_report_squared(&self) -> u64 {
-        match self.params.statistics.extra.positives_max {
-            Some(_) => self.l2_exchange_squared(),
-            None => self.l2_sensitivity_squared(),
+    /// A block's part of the squared sensitivity of a report on all of a dataset's records. Under a limit on the positives, one
+    /// of them can displace another from the ranking metric.
+    pub fn l2_block_squared(&self, block: &Block) -> u64 {
+        match (self.params.statistics.extra.positives_max, block.family) {
+            (Some(_), Family::Ranked | Family::Paired(_)) => block.l2_squared_exchanged(),
+            _ => block.l2_squared(),
         }
+    }
+
+    /// The sum of those parts.
+    pub fn l2_report_squared(&self) -> u64 {
+        let parts = self.blocks.iter().map(|block| self.l2_block_squared(block));
+        parts.fold(0, u64::saturating_add)
     }
 
     /// The same for a report on a sample of them, in which one record can displace another. Under a limit on the positives,
@@ -550,8 +557,10 @@ fn check(params: &SchemaParams) -> Result<(), SchemaError> {
     if let Some(ranked) = extra.ranked {
         ranked.metric()?;
     }
-    let positives = extra.ranked.and_then(|ranked| ranked.layout()?.positive_cells());
-    if extra.positives_max.is_some() && (positives.is_none() || !extra.proves_totals) {
+    let layout = extra.ranked.and_then(|ranked| ranked.layout());
+    if extra.positives_max.is_some()
+        && !(extra.proves_totals && layout.is_some_and(|layout| layout.can_sample_positives()))
+    {
         return Err(SchemaError::NoPositives);
     }
     if extra.missing_views && (statistics.paired || statistics.calibration) {

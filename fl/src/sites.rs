@@ -197,10 +197,8 @@ impl Sites {
             .chance
             .filter(|_| matches!(quantity, Quantity::Score(_)));
         let is_reversed = chance.is_some_and(|chance| {
-            let better = others
-                .iter()
-                .filter(|other| other.value - other.spread.half_width(z) > chance);
-            own.value + own.spread.half_width(z) < chance && 2 * better.count() > others.len()
+            let better = others.iter().filter(|other| other.interval()[0] > chance);
+            own.interval()[1] < chance && 2 * better.count() > others.len()
         });
         is_reversed || Pooled::of(&others).is_some_and(|pooled| pooled.excludes(&own, z))
     }

@@ -29,7 +29,7 @@ pub fn majority_share(release: &Release, limit: f64) -> Option<f64> {
     let setting = extra.ranked.map(|ranked| ranked.setting).unwrap_or_default();
     let is_weighted = extra
         .ranked
-        .is_some_and(|ranked| ranked.caps().person_rows.is_some());
+        .is_some_and(|ranked| ranked.caps().person_rows.is_some() || extra.positives_max.is_some());
     if is_weighted || setting.kind != Kind::Class || setting.bins == 0 && ranked.len() != 4 {
         ranked.clear();
     }

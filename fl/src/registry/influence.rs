@@ -4,6 +4,7 @@
 //! tables can contain. The result is then raised for the metric's curvature, which matters only where one report can hold much of
 //! a class. `docs/explanation/sites.md` has the formula.
 
+use super::RMSE;
 use super::layout::{KNOTS, Layout, Shape};
 use super::uncertainty::gradient;
 use crate::schema::Schema;
@@ -33,6 +34,15 @@ impl Limits<'_> {
         let largest = in_direction(1.0)
             .zip(in_direction(-1.0))
             .map(|(up, down)| up.max(down));
+        // A root falls faster than its tangent, and the contrasts can lower the squared errors by more than any table can.
+        let of_root = |linear: f64| linear.max(value - libm::sqrt((value * (value - 2.0 * linear)).max(0.0)));
+        let largest = largest.map(|linear| {
+            if *self.layout.metric == RMSE {
+                of_root(linear)
+            } else {
+                linear
+            }
+        });
         largest.into_iter().chain(self.width(table)).reduce(f64::min)
     }
 

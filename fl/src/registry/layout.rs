@@ -109,6 +109,11 @@ impl Layout {
         }
     }
 
+    /// Whether the metric keeps its value on a random sample of that class's records.
+    pub(crate) fn can_sample_positives(&self) -> bool {
+        self.positive_class().is_some() && self.metric.ignores_prevalence(&self.setting)
+    }
+
     /// The cells of that class's records.
     pub(crate) fn positive_cells(&self) -> Option<core::ops::Range<usize>> {
         self.positive_class().map(|_| self.cells() / 2..self.cells())

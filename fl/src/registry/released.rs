@@ -33,7 +33,16 @@ impl<'r> Reader<'r> {
 
     /// Whether its sums weight the classes in a way that this metric ignores, so that precision and the like would be wrong.
     pub fn distorts_prevalence(&self) -> bool {
-        self.layout.person_rows().is_some() && self.metric().ignores_prevalence(&self.layout.setting)
+        let is_limited = self
+            .release
+            .schema()
+            .params()
+            .statistics
+            .extra
+            .positives_max
+            .is_some();
+        (is_limited || self.layout.person_rows().is_some())
+            && self.metric().ignores_prevalence(&self.layout.setting)
     }
 
     /// Every metric that follows from the same sums, including this one.

@@ -4,7 +4,7 @@ use super::draw::{below, uniform};
 use super::moments::{Totals, released_mean};
 use super::{Rehearsed, Site};
 use crate::cast::to_usize;
-use crate::schema::{EntryKind, MeasureError, RecordOutcome, Schema, pairs_of};
+use crate::schema::{Entry, EntryKind, MeasureError, RecordOutcome, Schema, pairs_of};
 use libm::{log, pow, sqrt};
 use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
@@ -197,7 +197,7 @@ impl Answers {
     }
 
     /// What a site measures of its records. They are taken from those that are left; once a group has none left, some of it come
-    /// again. Positives beyond the task's limit are left out.
+    /// again. Positives beyond the task's limit do not enter the ranking metric.
     pub(super) fn report(
         &self,
         schema: &Schema,
@@ -208,19 +208,18 @@ impl Answers {
         let mut sums = vec![0u64; self.rows.first().map_or(0, Vec::len)];
         let (mut taken, mut part_before) = (0, 0.0);
         let (cells, mut positives_left) = positive_limit(schema);
-        let mut stays = |record: &usize| {
-            let fewer = positives_left.checked_sub(self.adds_to(*record, &cells).into());
-            fewer.map(|fewer| positives_left = fewer).is_some()
-        };
         for ((group, left), part) in self.groups.iter().zip(left).zip(&pool.parts) {
             part_before += part;
             let until = to_usize(libm::round(f64::from(records) * part_before));
             for _ in taken..until {
                 let again = || group.records.get(below(group.records.len(), rng)).copied();
-                if let Some(record) = left.pop().or_else(again).filter(&mut stays) {
-                    sums.iter_mut()
-                        .zip(self.row(record))
-                        .for_each(|(sum, value)| *sum += u64::from(*value));
+                let Some(record) = left.pop().or_else(again) else {
+                    continue;
+                };
+                let fewer = positives_left.checked_sub(self.adds_to(record, &cells).into());
+                positives_left = fewer.unwrap_or(0);
+                for ((sum, value), entry) in sums.iter_mut().zip(self.row(record)).zip(schema.entries()) {
+                    *sum += u64::from(unranked(entry).filter(|_| fewer.is_none()).unwrap_or(*value));
                 }
             }
             taken = until;
@@ -231,7 +230,7 @@ impl Answers {
     /// What a site's report adds on average.
     pub(super) fn totals(&self, rehearsed: &Rehearsed, site: &Site) -> Totals {
         let schema = &rehearsed.schema;
-        let counted = f64::from(rehearsed.counted(site));
+        let records = f64::from(rehearsed.counted(site));
         let own = self
             .groups
             .iter()
@@ -239,12 +238,17 @@ impl Answers {
         let own: Vec<usize> = own.flat_map(|group| group.records.iter().copied()).collect();
         let (cells, positives_max) = positive_limit(schema);
         let positives = Vec::from_iter(own.iter().copied().filter(|record| self.adds_to(*record, &cells)));
-        let expected = counted * positives.len() as f64 / own.len().max(1) as f64;
+        let expected = records * positives.len() as f64 / own.len().max(1) as f64;
         let left_out = (expected - f64::from(positives_max)).max(0.0);
-        let records = counted - left_out;
-        let kept = |(all, positive): (f64, f64)| all + (all - positive) * left_out / records.max(1.0);
-        let means = self.mean(&own).into_iter().zip(self.mean(&positives)).map(kept);
-        let means = schema.entries().iter().zip(means);
+        let kept = |(entry, (all, positive)): (&Entry, (f64, f64))| {
+            let instead = unranked(entry).map_or(positive, f64::from);
+            all + (instead - positive) * left_out / records.max(1.0)
+        };
+        let means = self.mean(&own).into_iter().zip(self.mean(&positives));
+        let means = schema
+            .entries()
+            .iter()
+            .zip(schema.entries().iter().zip(means).map(kept));
         let released = means.map(|(entry, mean)| released_mean(entry, records, mean));
         let vector = released.collect();
         let spread = pairs_of(schema.params().models).map(|(first, second)| {
@@ -282,6 +286,16 @@ fn positive_limit(schema: &Schema) -> (Vec<usize>, u32) {
     };
     let limits = schema.limits().into_iter().filter(|limit| limit.per_record == 0);
     (limits.flat_map(|limit| limit.entries).collect(), most)
+}
+
+/// What a record that does not enter the ranking metric adds to one of its entries; `None` for other entries.
+fn unranked(entry: &Entry) -> Option<u32> {
+    let is_ranking = matches!(entry.kind, EntryKind::Ranked { .. } | EntryKind::Paired { .. });
+    is_ranking.then_some(if entry.centred {
+        entry.per_record_max / 2
+    } else {
+        0
+    })
 }
 
 fn shuffled(records: &[usize], rng: &mut ChaCha8Rng) -> Vec<usize> {

@@ -309,14 +309,12 @@ impl<'r> Population<'r> {
     pub(super) fn draw(&mut self, site: &Site, report: &mut [u64], rng: &mut ChaCha8Rng) -> Contents {
         let expected = self.contents(site);
         if let Some([rows, _]) = self.layout.person_rows() {
-            return Contents {
-                records: self.draw_persons(site, rows, report, rng).into(),
-                ..expected
-            };
+            self.draw_persons(site, rows, report, rng);
+            return expected;
         }
         let schema = &self.rehearsed.schema;
         let (records, positives) = self.draw_strata(site, rng);
-        schema.centre_paired(records.len() as u64, report);
+        schema.centre_paired(self.rehearsed.counted(site).into(), report);
         let mut counts = vec![0_u32; schema.models() * schema.slices() * POINTS];
         let mut points = vec![0; schema.slices()];
         self.prepare_placements(site);
@@ -351,10 +349,10 @@ impl<'r> Population<'r> {
             .iter_mut()
             .zip(sums)
             .for_each(|(value, sum)| *value += to_u64(sum));
-        let share = f64::from(positives) / records.len().max(1) as f64;
+        let share = f64::from(positives) / expected.records.max(1.0);
         Contents {
-            records: records.len() as f64,
             positives: self.rare.map(|rare| (rare, share)),
+            ..expected
         }
     }
 }

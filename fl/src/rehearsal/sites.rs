@@ -26,7 +26,7 @@ pub enum Flaw {
 /// The records in a report.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Contents {
-    /// Their number, without the positives that exceed the limit.
+    /// Their number.
     pub(super) records: f64,
     /// The positive class of a ranking metric, and its fraction of them.
     pub(super) positives: Option<(u16, f64)>,

@@ -52,9 +52,10 @@ impl Schema {
     pub fn is_positive(&self, details: &Details) -> bool {
         let positive = self.layout().and_then(|layout| layout.positive_class());
         let mut views = details.views.iter().flatten().flatten();
-        views.any(
-            |view| matches!(view.observation, Observation::Class(class) if Some(class.truth) == positive),
-        )
+        details.other_rows.has_positive(self)
+            || views.any(
+                |view| matches!(view.observation, Observation::Class(class) if Some(class.truth) == positive),
+            )
     }
 
     /// Bounds each table of a copy by the record count.

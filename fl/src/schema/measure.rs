@@ -195,18 +195,24 @@ impl Schema {
     /// As [`Schema::measure`], naming the record by the given index; nothing is added then, and the sums can take others.
     pub fn add(&self, record: usize, outcome: &RecordOutcome, sums: &mut [u64]) -> Result<(), MeasureError> {
         self.add_unranked(record, outcome, sums)?;
-        if let Some((details, layout)) = outcome.details.as_ref().zip(self.layout()) {
-            if layout.person_rows().is_some() {
-                let mut rows = RankedRows::default();
-                rows.push(self.params().statistics.extra.ranked, details);
-                rows.append(&details.other_rows);
-                self.add_rows(&rows, sums);
-            } else {
-                self.add_ranked(&layout, details, sums);
-                self.add_paired(&layout, details, sums);
-            }
+        if let Some(details) = &outcome.details {
+            self.add_ranking(details, sums);
         }
         Ok(())
+    }
+
+    /// Adds a record that [`Schema::add_unranked`] has counted to the sums of the ranking metric.
+    pub fn add_ranking(&self, details: &Details, sums: &mut [u64]) {
+        let Some(layout) = self.layout() else { return };
+        if layout.person_rows().is_some() {
+            let mut rows = RankedRows::default();
+            rows.push(self.params().statistics.extra.ranked, details);
+            rows.append(&details.other_rows);
+            self.add_rows(&rows, sums);
+        } else {
+            self.add_ranked(&layout, details, sums);
+            self.add_paired(&layout, details, sums);
+        }
     }
 
     /// The sums of the ranking metric, if there is one.

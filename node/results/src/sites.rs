@@ -113,6 +113,25 @@ impl SiteAnalysis {
         })
     }
 
+    /// Says how many sites the means rest on, unless that is all of them.
+    #[must_use]
+    pub fn incompleteness(&self) -> Option<String> {
+        let (with_value, all) = (
+            self.scores.first()?.sites.iter().flatten().count(),
+            self.sites.len(),
+        );
+        (with_value < all).then(|| {
+            format!("Only {with_value} of {all} sites have enough records of each class for a result.")
+        })
+    }
+
+    /// [`Self::robustness`], if there is a winner that does not survive.
+    #[must_use]
+    pub fn reservation(&self) -> Option<String> {
+        self.robustness()
+            .filter(|_| self.winner.is_some() && !self.winner_survives)
+    }
+
     /// Whether the ranking survives leaving out any one site, as a sentence. `None` for a single model, and without any mean.
     #[must_use]
     pub fn robustness(&self) -> Option<String> {

@@ -216,7 +216,7 @@ impl ChanceCheck {
             }
             (_, Ok(Err(error))) => error.message,
             (_, Err(_)) => format!(
-                "it is too slow for the {} s of this check; run `fieldmark evaluate` instead",
+                "it is too slow for the {} s of this check; evaluate it on this dataset instead",
                 time.as_secs()
             ),
         };
@@ -383,6 +383,11 @@ fn findings(results: Vec<Result<(String, Score), String>>, is_campaign: bool) ->
         };
         found.warnings.push(format!(
             "{name} scores significantly below chance on your data: {score}. {cause}{untrained}"
+        ));
+    }
+    if let Some((name, _)) = sound.filter(|_| found.warnings.is_empty()) {
+        found.notes.push(format!(
+            "{name} scores significantly above chance on your data, so the labels are not inverted"
         ));
     }
     if found.warnings.is_empty() && !scores.is_empty() {

@@ -93,7 +93,10 @@ pub(super) fn warning(classes: &[ContractClass], counts: &BTreeMap<&str, u64>) -
         _ if least <= high && most >= low => {
             "With so few records, that may be sampling error; if the labels are correct, nothing needs to change".to_owned()
         }
-        Some((one, other)) => format!("Swapping '{}' and '{}' would fit, so {INVERTED}", one.name, other.name),
+        Some((one, other)) => format!(
+            "Swapping '{}' and '{}' would fit. Unless your population really differs, {INVERTED}",
+            one.name, other.name
+        ),
         None => "Check whether the export was filtered or sampled by label, and whether your labels mean what the contract \
                  describes; export all records, or tell the operator if your population differs"
             .to_owned(),

@@ -19,20 +19,11 @@ mod reservoir;
 
 use reservoir::Reservoir;
 
-/// What is known of a person so far.
-#[derive(Debug, Default)]
-struct Person {
-    is_counted: bool,
-    /// Under a limit on the positives: their first record, which is counted only if they are in the report.
-    first: Option<Box<RecordOutcome>>,
-    rows: RankedRows,
-}
-
-/// A positive record, or a person with one.
+/// What a positive record, or a person with one, would add to the ranking metric.
 #[derive(Debug)]
 enum Positive {
-    Record(Box<RecordOutcome>),
-    Person(Person),
+    Record(Box<Details>),
+    Person(RankedRows),
 }
 
 /// A report while its records are added.
@@ -41,9 +32,9 @@ pub(super) struct Sums {
     schema: Schema,
     titles: Vec<String>,
     values: Vec<u64>,
-    /// Present if the task takes several rows of a person.
-    persons: Option<BTreeMap<PersonId, Person>>,
-    /// Present if the task limits the positives. They are added last.
+    /// Present if the task takes several rows of a person: whether each was counted, and their rows so far.
+    persons: Option<BTreeMap<PersonId, (bool, RankedRows)>>,
+    /// Present if the task limits the positives. They count like all records, but only this sample enters the ranking metric.
     positives: Option<Reservoir<Positive>>,
     /// The records that were drawn. A person's first one stands for them in all but the ranking metric.
     pub(super) drawn: Option<RecordSet>,
@@ -83,22 +74,21 @@ impl Sums {
         let Some((persons, person)) = self.persons.as_mut().zip(source.person) else {
             return self.add_outcome(&outcome, by_model);
         };
-        let mut known = persons.remove(&person).unwrap_or_default();
+        let (mut is_counted, mut rows) = persons.remove(&person).unwrap_or_default();
+        if !is_counted
+            && self
+                .drawn
+                .as_ref()
+                .is_none_or(|drawn| drawn.is_first(&source.record_id))
+        {
+            is_counted = self.count(&outcome, by_model, Schema::add_unranked);
+        }
         if let Some(details) = &outcome.details {
-            known
-                .rows
-                .push(self.schema.params().statistics.extra.ranked, details);
+            rows.push(self.schema.params().statistics.extra.ranked, details);
         }
-        let is_first = self
-            .drawn
-            .as_ref()
-            .is_none_or(|drawn| drawn.is_first(&source.record_id));
-        if is_first && self.positives.is_some() {
-            known.first.get_or_insert_with(|| Box::new(outcome));
-        } else if is_first && !known.is_counted {
-            known.is_counted = self.count(&outcome, by_model, Schema::add_unranked);
-        }
-        self.persons.get_or_insert_default().insert(person, known);
+        self.persons
+            .get_or_insert_default()
+            .insert(person, (is_counted, rows));
     }
 
     /// Adds a record that exceeds the task's largest. It counts as unlabelled, for all models alike.
@@ -114,28 +104,15 @@ impl Sums {
         outcome: &RecordOutcome,
         by_model: impl Iterator<Item = &'v [Option<ViewOutcome>]>,
     ) {
-        let is_positive = |details: &Details| self.schema.is_positive(details);
-        match &mut self.positives {
-            Some(positives) if outcome.details.as_deref().is_some_and(is_positive) => {
-                positives.offer(Positive::Record(Box::new(outcome.clone())));
-            }
-            _ => _ = self.count(outcome, by_model, Schema::add),
-        }
-    }
-
-    /// Adds a person's rows, after their first record if that is not counted yet.
-    fn add_person(&mut self, person: &Person) {
-        // A person whose first record is in no slice counts without it.
-        let absent = || {
-            RecordOutcome::detailed(Details {
-                is_unlabelled: false,
-                ..Details::unlabelled(self.schema.models(), self.schema.slices())
-            })
+        let is_limited = |details: &&Details| self.positives.is_some() && self.schema.is_positive(details);
+        let Some(details) = outcome.details.as_deref().filter(is_limited) else {
+            self.count(outcome, by_model, Schema::add);
+            return;
         };
-        let absent = (!person.is_counted).then(absent);
-        let mut firsts = person.first.as_deref().into_iter().chain(&absent);
-        if person.is_counted || firsts.any(|first| self.count(first, views_of(first), Schema::add_unranked)) {
-            self.schema.add_rows(&person.rows, &mut self.values);
+        if self.count(outcome, by_model, Schema::add_unranked)
+            && let Some(positives) = &mut self.positives
+        {
+            positives.offer(Positive::Record(Box::new(details.clone())));
         }
     }
 
@@ -176,20 +153,27 @@ impl Sums {
 
     /// The values of the report.
     pub(super) fn finish(mut self) -> Result<(Vec<u64>, LocalCounts), CommandError> {
-        for person in self.persons.take().into_iter().flat_map(BTreeMap::into_values) {
-            match &mut self.positives {
-                Some(positives) if person.rows.has_positive(&self.schema) => {
-                    positives.offer(Positive::Person(person))
+        // A person whose first record is in no slice counts without it.
+        let absent = RecordOutcome::detailed(Details {
+            is_unlabelled: false,
+            ..Details::unlabelled(self.schema.models(), self.schema.slices())
+        });
+        for (is_counted, rows) in self.persons.take().into_iter().flat_map(BTreeMap::into_values) {
+            if is_counted || self.count(&absent, std::iter::empty(), Schema::add_unranked) {
+                match &mut self.positives {
+                    Some(positives) if rows.has_positive(&self.schema) => {
+                        positives.offer(Positive::Person(rows))
+                    }
+                    _ => self.schema.add_rows(&rows, &mut self.values),
                 }
-                _ => self.add_person(&person),
             }
         }
         let (sample, left_out) = self.positives.take().map(Reservoir::finish).unwrap_or_default();
         self.counts.positives_left_out = (left_out > 0).then_some(left_out);
         for positive in sample {
             match positive {
-                Positive::Record(outcome) => _ = self.count(&outcome, views_of(&outcome), Schema::add),
-                Positive::Person(person) => self.add_person(&person),
+                Positive::Record(details) => self.schema.add_ranking(&details, &mut self.values),
+                Positive::Person(rows) => self.schema.add_rows(&rows, &mut self.values),
             }
         }
         let measurement = Measurement::new(&self.schema, self.values).map_err(invalid)?;
@@ -197,11 +181,5 @@ impl Sums {
     }
 }
 
-/// A record's views by model.
-fn views_of(outcome: &RecordOutcome) -> impl Iterator<Item = &[Option<ViewOutcome>]> {
-    outcome
-        .details
-        .iter()
-        .flat_map(|details| &details.views)
-        .map(Vec::as_slice)
-}
+#[cfg(test)]
+mod tests;

@@ -91,7 +91,7 @@ fn the_model_that_recognises_the_hospital_wins_only_when_sites_are_pooled() -> R
         register(&network, hospital, case)?;
     }
 
-    // The hospitals have 240, 1,980, 336 and 2,640 positives, of which 4,576 count, beside 10,404 negatives.
+    // The hospitals have 240, 1,980, 336 and 2,640 positives, in 15,600 rows. Those beyond the limit still count as records.
     let pooled = hold(&network, "pooled", "positives_max = 2020")?;
     assert_eq!(
         pooled.pointer("/models/0/name"),
@@ -99,11 +99,11 @@ fn the_model_that_recognises_the_hospital_wins_only_when_sites_are_pooled() -> R
         "{pooled}"
     );
     assert!(
-        (number(&pooled, "/records/value")? - 14_980.0).abs() < 200.0,
+        (number(&pooled, "/records/value")? - 15_600.0).abs() < 200.0,
         "{pooled}"
     );
     assert!(
-        (number(&pooled, "/class_shares/1/share/value")? - 0.305).abs() < 0.02,
+        (number(&pooled, "/class_shares/1/share/value")? - 0.333).abs() < 0.02,
         "{pooled}"
     );
     assert!(number(&pooled, "/influence")? > 0.1);

@@ -154,8 +154,8 @@ fn no_valid_report_moves_a_score_by_more_than_the_stated_influence() {
         "r2",
     ] {
         for (models, companies) in [(1, 5), (2, 5), (2, 100), (4, 30)] {
-            let has_positives = !["log-loss", "rmse", "r2"].contains(&metric);
-            let task = Bounded::new(metric, models, has_positives.then_some(250));
+            let is_limited = ["auroc", "recall"].contains(&metric);
+            let task = Bounded::new(metric, models, is_limited.then_some(250));
             let honest = task.schema.release(&task.honest(&mut random));
             let honest = Vec::from_iter(honest.iter().map(|value| value * companies));
             let score = |release: &Release| field_score(release, 0).value().map(|value| value.to_f64());
@@ -179,6 +179,15 @@ fn no_valid_report_moves_a_score_by_more_than_the_stated_influence() {
                 "{metric}: the bound is loose, {closest}"
             );
         }
+    }
+}
+
+#[test]
+fn a_limit_on_the_positives_is_refused_for_a_metric_that_it_would_distort() {
+    for metric in ["average-precision", "precision", "f1", "rmse"] {
+        let mut params = Bounded::new(metric, 2, None).schema.params();
+        params.statistics.extra.positives_max = Some(10);
+        assert_eq!(Schema::new(&params), Err(crate::schema::SchemaError::NoPositives));
     }
 }
 

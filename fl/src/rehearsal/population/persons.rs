@@ -26,14 +26,8 @@ impl Population<'_> {
         chances
     }
 
-    /// Draws a site's persons with so many rows each, and adds them to its report. Returns how many it keeps.
-    pub(super) fn draw_persons(
-        &self,
-        site: &Site,
-        rows: u32,
-        report: &mut [u64],
-        rng: &mut ChaCha8Rng,
-    ) -> u32 {
+    /// Draws a site's persons with so many rows each, and adds them to its report.
+    pub(super) fn draw_persons(&self, site: &Site, rows: u32, report: &mut [u64], rng: &mut ChaCha8Rng) {
         let (schema, slices) = (&self.rehearsed.schema, self.rehearsed.schema.slices());
         let observe = |copy: usize| {
             let seen = self.observations(self.quality(site, copy / slices, copy % slices));
@@ -42,7 +36,7 @@ impl Population<'_> {
         };
         let observations = Vec::from_iter((0..schema.models() * slices).map(observe));
         let mut points = vec![0; slices];
-        let (mut kept, mut positives_left) = (0, self.positives_max());
+        let mut positives_left = self.positives_max();
         for _ in 0..self.rehearsed.counted(site) {
             let mut person = RankedRows::default();
             for _ in 0..rows {
@@ -54,14 +48,11 @@ impl Population<'_> {
                     }
                 });
             }
-            let Some(left) = positives_left.checked_sub(person.has_positive(schema).into()) else {
-                continue;
-            };
-            positives_left = left;
-            kept += 1;
             schema.centre_paired(1, report);
-            schema.add_rows(&person, report);
+            if let Some(left) = positives_left.checked_sub(person.has_positive(schema).into()) {
+                positives_left = left;
+                schema.add_rows(&person, report);
+            }
         }
-        kept
     }
 }

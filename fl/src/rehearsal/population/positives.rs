@@ -52,17 +52,13 @@ impl Population<'_> {
     /// What a site's report contains on average.
     pub(in crate::rehearsal) fn contents(&mut self, site: &Site) -> Contents {
         self.enter(site);
-        let (positive, stays) = self.sampling(site);
-        let kept = 1.0 - positive * (1.0 - stays);
         Contents {
-            records: f64::from(self.rehearsed.counted(site)) * kept,
-            positives: self
-                .rare
-                .map(|rare| (rare, self.positive_share(site) * stays / kept)),
+            records: self.rehearsed.counted(site).into(),
+            positives: self.rare.map(|rare| (rare, self.positive_share(site))),
         }
     }
 
-    /// From the rows that a record or a person has at each point, those of one that stays in the report.
+    /// From the rows that a record or a person has at each point, those that enter the ranking metric on average.
     pub(super) fn limited(&self, site: &Site, mut rows: Vec<f64>) -> Vec<f64> {
         let (positive, stays) = self.sampling(site);
         if stays >= 1.0 {
@@ -71,28 +67,27 @@ impl Population<'_> {
         // A positive person who is left out takes their negative rows along.
         let of_negatives = (1.0 - positive) / (1.0 - self.positive_share(site));
         let negative_stays = of_negatives + (1.0 - of_negatives) * stays;
-        let kept = 1.0 - positive * (1.0 - stays);
         for (point, rows) in rows.iter_mut().enumerate() {
             *rows *= if self.is_positive(site, point) {
                 stays
             } else {
                 negative_stays
-            } / kept;
+            };
         }
         rows
     }
 
     /// Draws the uniform number that decides the stratum of each record, and leaves out the positives beyond the limit. Also
-    /// returns the number of those that stay.
+    /// returns the number of all positives.
     pub(super) fn draw_strata(&self, site: &Site, rng: &mut ChaCha8Rng) -> (Vec<f64>, u32) {
         let (mut records, mut positives, most) = (Vec::new(), 0, self.positives_max());
         for _ in 0..self.rehearsed.counted(site) {
             let record = uniform(rng);
             let is_positive = self.is_positive(site, self.point(record, 0.0));
             if !is_positive || positives < most {
-                positives += u32::from(is_positive);
                 records.push(record);
             }
+            positives += u32::from(is_positive);
         }
         (records, positives)
     }

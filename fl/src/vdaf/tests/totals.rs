@@ -85,7 +85,7 @@ fn the_limits_make_no_report_more_than_a_fifth_larger() {
     for (metric, positives_max) in [
         ("auroc", Some(200)),
         ("auroc", None),
-        ("f1", Some(200)),
+        ("recall", Some(200)),
         ("rmse", None),
     ] {
         for models in [1, 2, 8] {

@@ -27,6 +27,16 @@ impl Board {
             .collect()
     }
 
+    /// The doubts, and what else the headline says of the sites: for places that quote a score or a rank without it.
+    #[must_use]
+    pub fn reservations(&self) -> Vec<String> {
+        let of_sites = self
+            .sites
+            .iter()
+            .flat_map(|sites| [sites.incompleteness(), sites.reservation()]);
+        self.doubts().into_iter().chain(of_sites.flatten()).collect()
+    }
+
     /// Whether one company may have made the lead significant.
     fn rests_on_one_company(&self) -> bool {
         match &self.sites {
@@ -112,6 +122,7 @@ impl Board {
     pub fn headline(&self) -> Option<String> {
         let first = self.first()?;
         let score = first.field.estimate()?;
+        let incompleteness = self.sites.as_ref().and_then(|sites| sites.incompleteness());
         let within = if self.per_site { " within sites" } else { "" };
         let result = match self.margin() {
             Some(margin) => format!(
@@ -121,7 +132,11 @@ impl Board {
             ),
             None => format!("{} has a field score of {score}{within}.", first.name),
         };
-        Some([vec![result], self.doubts()].concat().join(" "))
+        Some(
+            [vec![result], Vec::from_iter(incompleteness), self.doubts()]
+                .concat()
+                .join(" "),
+        )
     }
 
     /// Reasons to doubt the whole result, which belong above it.

@@ -85,7 +85,7 @@ format!("{count} of {records} records are too large for the task or could not be
 });
         let scaled = self.scaled.map(|count| format!("{count} of {records} records exceed the task's count_max and were scaled down, so they weigh less"));
         let positives = self.positives_left_out.map(|count| {
-            format!("{count} positives exceed the task's positives_max, and were left out at random")
+            format!("{count} positives exceed the task's positives_max, and were left out of the ranking metric at random")
         });
         failed
             .chain(truncated)

@@ -101,7 +101,7 @@ impl JoinPreview {
             "positive records"
         };
         self.positives_max.map(|most| {
-            format!("A report counts at most {most} {unit} (positives_max); if you have more, some are left out at random, at no further cost.")
+            format!("The ranking metric counts at most {most} {unit} (positives_max); if you have more, some are left out at random, at no further cost.")
         })
     }
 

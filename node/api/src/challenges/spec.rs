@@ -62,8 +62,9 @@ section! {
         /// and draws forest plots, but each company's totals become public. It needs `eligible` or `reports_expected`. Default: false.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         pub per_site: bool,
-        /// With a ranking metric of a `positive` class: most positive records in one report, which limits a company's influence. A
-        /// company with more reports a random sample of them. The noise is 1.6 to 2 times as large. Default: `records_max`.
+        /// With a metric that does not depend on the `positive` class's share, such as `auroc` or `recall`: most positive records that
+        /// one report adds to it, which limits a company's influence. A company with more adds a random sample of them. The noise is
+        /// up to twice as large. Default: `records_max`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub positives_max: Option<u32>,
         /// Number of reports at which the window closes early. Default: close only at the deadline.

@@ -39,6 +39,7 @@ pub(super) fn verdicts(found: &Evaluated) -> Option<Vec<String>> {
             "With only {sites} sites the confidence intervals are wide, because they allow for differences between sites."
         ));
     }
+    lines.extend(analysis.reservation());
     lines.extend(pooled_leader(found, &best.model, metric));
     lines.extend(analysis.contradiction());
     Some(lines)

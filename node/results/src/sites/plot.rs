@@ -41,6 +41,12 @@ impl AcrossSites {
         };
         let widen = |[lo, hi]: [f64; 2], end: f64| [lo.min(end), hi.max(end)];
         let [lo, hi] = ends.fold([first; 2], widen);
+        // A constant model has the same score everywhere, and no interval.
+        let [lo, hi] = if hi - lo < 1e-4 {
+            [lo - 0.05, hi + 0.05]
+        } else {
+            [lo, hi]
+        };
         let room = (hi - lo) / 2.0;
         let mean = self.mean.map(|mean| [mean.lo, mean.hi]);
         let summaries = mean.into_iter().chain(self.prediction).flatten();

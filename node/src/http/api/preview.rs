@@ -308,6 +308,7 @@ fn words(name: &str) -> &'static str {
         ("metric", _) => "the sums of the ranking metric, such as confusion counts or score histograms",
         ("differences", _) => "how the models differ in that metric, and the products of those differences",
         ("update", _) => "clipped gradients or features; the comparison sends scores instead",
+        ("class-counts", _) => "labelled records by class",
         ("views", _) => "record count per slice",
         (_, Some(Statistic::Confusion)) => "confusion matrix: counts by true and predicted class",
         (_, Some(Statistic::CalibrationBins)) => "accuracy by confidence bin",
@@ -476,7 +477,14 @@ mod tests {
 
     #[test]
     fn every_statistic_is_told_in_words_of_its_own() {
-        let own = ["scores", "paired", "calibration", "views", "update"];
+        let own = [
+            "scores",
+            "paired",
+            "calibration",
+            "views",
+            "update",
+            "class-counts",
+        ];
         let names = own.into_iter().chain(Statistic::ALL.map(Statistic::name));
         let told: std::collections::BTreeSet<&str> = names.map(words).collect();
         assert!(!told.contains(""));

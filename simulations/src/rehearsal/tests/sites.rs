@@ -137,7 +137,13 @@ fn every_report_keeps_the_limit_on_the_positives() {
     let keys = format!("{SHARES}positives_max = 300");
     let study = study(&keys, Some((SiteFlaw::InvertedLabels, 5_000)), 1);
     let board = simulated::single(&study.rehearsal.challenge, &study.example[0]).unwrap();
-    // Four sites have 4,500 negatives and the inverted one 500, beside 300 positives each.
+    // Four sites have 500 positives and the inverted one 4,500. The limit does not hide that.
     let share = board.class_shares[1].share.value.to_f64();
-    assert!((share - 1_500.0 / 20_000.0).abs() < 0.01, "{share}");
+    assert!((share - 6_500.0 / 25_000.0).abs() < 0.015, "{share}");
+    assert!(
+        board.models[0]
+            .metrics
+            .iter()
+            .all(|cell| cell.metric != "average-precision")
+    );
 }

@@ -364,6 +364,10 @@ impl Draft<'_> {
                 rehearsed.sites.len()
             ),
         };
+        let harm = match rehearsed.sites.iter().filter(|site| site.flaw.is_some()).count() {
+            0 => harm,
+            count => format!("{harm}; the gap and the widths include the `flaw` of {count} of the sites"),
+        };
         if verdict.separable {
             let chance = match percent {
                 ..99.0 => format!("at least {percent}%"),
@@ -520,11 +524,7 @@ fn windows_needed(rehearsed: &Rehearsed, released: f64) -> Result<Option<u32>, S
 /// What is collected, part by part.
 #[must_use]
 pub fn statistics(schema: &Schema) -> Vec<StatisticRow> {
-    // Under a limit on the positives, the noise covers the replacement of a record.
-    let cost: fn(&Block) -> u64 = match schema.params().statistics.extra.positives_max {
-        Some(_) => Block::l2_squared_exchanged,
-        None => Block::l2_squared,
-    };
+    let cost = |block: &Block| schema.l2_block_squared(block);
     let all = schema.blocks().iter().map(cost).fold(0, u64::saturating_add);
     let row = |name: &str, entries, part: u64| StatisticRow {
         name: name.to_owned(),

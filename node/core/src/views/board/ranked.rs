@@ -131,7 +131,7 @@ fn curves(
             } else {
                 rounded(&found.precision_recall)
             },
-            calibration: if has_probabilities && statistics.extra.person_rows().is_none() {
+            calibration: if has_probabilities && !is_distorted && statistics.extra.person_rows().is_none() {
                 rounded(&found.calibration)
             } else {
                 Vec::new()

@@ -44,8 +44,8 @@ pub(super) fn complete(board: &mut Board, inputs: &BoardInputs, release: &Releas
     let positives_max = task.statistics.extra.positives_max;
     board.notices.extend((positives_max != 0).then(|| {
         format!(
-            "A report counts at most {positives_max} positives. A company with more leaves some out at random, which changes metrics that \
-             depend on their share, such as precision, but neither AUROC nor recall."
+            "The ranking metric counts at most {positives_max} positives of a report; a company with more leaves some out at random. Figures \
+             of its sums that depend on the share of positives, such as precision, are therefore not shown."
         )
     }));
 }

@@ -394,7 +394,16 @@ mod tests {
             headline.contains("by 0.100") && headline.contains("One company could have caused this lead"),
             "{headline}"
         );
-        board.influence = Some(super::super::Fixed(40_000));
+        // The lead exceeds twice this influence, but its lower confidence limit does not.
+        let least = board.differences[0].difference.lo.0;
+        board.influence = Some(super::super::Fixed(least / 2 + 1));
+        assert!(
+            board
+                .headline()
+                .unwrap()
+                .ends_with("only if every company was honest.")
+        );
+        board.influence = Some(super::super::Fixed(least / 2));
         assert!(
             board
                 .headline()

@@ -112,7 +112,7 @@ impl Scores {
         Self {
             metric_label: board.metric_label().to_owned(),
             per_site: board.per_site,
-            doubts: board.doubts(),
+            doubts: board.reservations(),
             metric: board.metric,
             contributors: board.contributors,
             in_production: board.in_use.is_some(),

@@ -307,7 +307,7 @@ fn a_leaderboard_of_errors_puts_the_lowest_first() {
             .starts_with("b has the best MAE (lower is better)")
     );
     // The two slices may have the same records.
-    assert!(board.influence.is_none() && board.differences[0].conservative);
+    assert!(board.influence.is_some() && board.differences[0].conservative);
     let [pooled] = trend.differences[..] else {
         panic!("{trend:?}")
     };
