@@ -207,22 +207,26 @@ impl Answers {
     ) -> Vec<u64> {
         let mut sums = vec![0u64; self.rows.first().map_or(0, Vec::len)];
         let (mut taken, mut part_before) = (0, 0.0);
-        let (cells, mut positives_left) = positive_limit(schema);
+        let mut drawn = Vec::new();
         for ((group, left), part) in self.groups.iter().zip(left).zip(&pool.parts) {
             part_before += part;
             let until = to_usize(libm::round(f64::from(records) * part_before));
             for _ in taken..until {
                 let again = || group.records.get(below(group.records.len(), rng)).copied();
-                let Some(record) = left.pop().or_else(again) else {
-                    continue;
-                };
-                let fewer = positives_left.checked_sub(self.adds_to(record, &cells).into());
-                positives_left = fewer.unwrap_or(0);
-                for ((sum, value), entry) in sums.iter_mut().zip(self.row(record)).zip(schema.entries()) {
-                    *sum += u64::from(unranked(entry).filter(|_| fewer.is_none()).unwrap_or(*value));
-                }
+                drawn.extend(left.pop().or_else(again));
             }
             taken = until;
+        }
+        let (cells, mut positives_left) = positive_limit(schema);
+        if !cells.is_empty() {
+            drawn = shuffled(&drawn, rng);
+        }
+        for record in drawn {
+            let fewer = positives_left.checked_sub(self.adds_to(record, &cells).into());
+            positives_left = fewer.unwrap_or(0);
+            for ((sum, value), entry) in sums.iter_mut().zip(self.row(record)).zip(schema.entries()) {
+                *sum += u64::from(unranked(entry).filter(|_| fewer.is_none()).unwrap_or(*value));
+            }
         }
         sums
     }

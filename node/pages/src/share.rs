@@ -40,7 +40,7 @@ pub fn badge(board: &Board, model: Option<&ModelRow>) -> String {
         (_, true, _) => Some("open to anyone"),
         (.., false) => Some("untrusted committee"),
         _ if board.class_shares.iter().any(|share| share.outside) => Some("unexpected labels"),
-        _ if !board.doubts().is_empty() => Some("sites disagree"),
+        _ if board.sites.iter().any(|sites| sites.contradiction().is_some()) => Some("sites disagree"),
         _ if !board.reservations().is_empty() => Some("rests on few sites"),
         _ => board.is_misleading().then_some("imbalanced classes"),
     };

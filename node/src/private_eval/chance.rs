@@ -27,7 +27,7 @@ use super::conformance::{self, Findings};
 use super::judge::Question;
 use super::shares::INVERTED;
 use super::{blocking, invalid, storage};
-use crate::home::{Home, now_ms};
+use crate::home::{Home, now_ms, read_policy};
 use crate::inference::runners::load;
 use crate::services::handle::NodeHandle;
 
@@ -73,7 +73,7 @@ impl Allowance {
     /// Applies the guards of a join in this mode to a check.
     ///
     /// # Errors
-    /// The node is evaluating a private task, or a model runs code of a vendor whom the owner does not trust.
+    /// The node is evaluating a private task, the policy forbids the mode, or a model runs code of a vendor whom the owner does not trust.
     pub fn new(
         store: &dyn Read,
         home: &Home,
@@ -87,16 +87,17 @@ impl Allowance {
                 "this node is evaluating a private task; try again when its report is sent",
             ));
         }
-        let mut is_onnx = true;
+        let policy = read_policy(home.path());
+        policy.allows_mode(mode)?;
+        let (allows_trust, mut is_onnx) = (policy.allows_mode(Mode::Trusted).is_ok(), true);
         for id in &task.statistics.releases {
             let Some(view) = catalogue::release(store, id).map_err(storage)? else {
                 continue;
             };
             let is_trusted = mode == Mode::Trusted
                 || view.author == home.identity.public()
-                || [&trust.authors, &trust.models_by]
-                    .iter()
-                    .any(|keys| keys.contains(&view.author));
+                || trust.authors.contains(&view.author)
+                || allows_trust && trust.models_by.contains(&view.author);
             if view.release.runtime.is_code() && !is_trusted {
                 return Err(invalid(format!(
                     "{} runs its vendor's code; to allow that on private records, run `fieldmark trust add --author {}`",

@@ -19,7 +19,7 @@ mod reservoir;
 
 use reservoir::Reservoir;
 
-/// What a positive record, or a person with one, would add to the ranking metric.
+/// What a positive record, or a person's positive rows, would add to the ranking metric.
 #[derive(Debug)]
 enum Positive {
     Record(Box<Details>),
@@ -158,14 +158,17 @@ impl Sums {
             is_unlabelled: false,
             ..Details::unlabelled(self.schema.models(), self.schema.slices())
         });
-        for (is_counted, rows) in self.persons.take().into_iter().flat_map(BTreeMap::into_values) {
+        for (is_counted, mut rows) in self.persons.take().into_iter().flat_map(BTreeMap::into_values) {
             if is_counted || self.count(&absent, std::iter::empty(), Schema::add_unranked) {
-                match &mut self.positives {
-                    Some(positives) if rows.has_positive(&self.schema) => {
-                        positives.offer(Positive::Person(rows))
-                    }
-                    _ => self.schema.add_rows(&rows, &mut self.values),
+                // Their negative rows always count. They often score high, so leaving them out would flatter the models.
+                if let Some(positives) = self
+                    .positives
+                    .as_mut()
+                    .filter(|_| rows.has_positive(&self.schema))
+                {
+                    positives.offer(Positive::Person(rows.split_off_positives(&self.schema)));
                 }
+                self.schema.add_rows(&rows, &mut self.values);
             }
         }
         let (sample, left_out) = self.positives.take().map(Reservoir::finish).unwrap_or_default();

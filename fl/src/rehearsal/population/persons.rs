@@ -49,10 +49,11 @@ impl Population<'_> {
                 });
             }
             schema.centre_paired(1, report);
-            if let Some(left) = positives_left.checked_sub(person.has_positive(schema).into()) {
-                positives_left = left;
-                schema.add_rows(&person, report);
+            match positives_left.checked_sub(person.has_positive(schema).into()) {
+                Some(left) => positives_left = left,
+                None => drop(person.split_off_positives(schema)),
             }
+            schema.add_rows(&person, report);
         }
     }
 }

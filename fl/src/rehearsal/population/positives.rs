@@ -41,12 +41,12 @@ impl Population<'_> {
         positive.map(|(_, (share, _))| share).sum()
     }
 
-    /// The chance that a record or a person is positive, and the chance that a positive one stays in the report.
-    fn sampling(&self, site: &Site) -> (f64, f64) {
+    /// The chance that a positive record, or a person's positive rows, enter the ranking metric.
+    fn sampling(&self, site: &Site) -> f64 {
         let rows = self.layout.person_rows().map_or(1, |[rows, _]| rows);
         let positive = 1.0 - libm::pow(1.0 - self.positive_share(site), rows.into());
         let expected = positive * f64::from(self.rehearsed.counted(site));
-        (positive, (f64::from(self.positives_max()) / expected).min(1.0))
+        (f64::from(self.positives_max()) / expected).min(1.0)
     }
 
     /// What a site's report contains on average.
@@ -60,20 +60,12 @@ impl Population<'_> {
 
     /// From the rows that a record or a person has at each point, those that enter the ranking metric on average.
     pub(super) fn limited(&self, site: &Site, mut rows: Vec<f64>) -> Vec<f64> {
-        let (positive, stays) = self.sampling(site);
-        if stays >= 1.0 {
-            return rows;
-        }
-        // A positive person who is left out takes their negative rows along.
-        let of_negatives = (1.0 - positive) / (1.0 - self.positive_share(site));
-        let negative_stays = of_negatives + (1.0 - of_negatives) * stays;
-        for (point, rows) in rows.iter_mut().enumerate() {
-            *rows *= if self.is_positive(site, point) {
-                stays
-            } else {
-                negative_stays
-            };
-        }
+        let stays = self.sampling(site);
+        let positives = rows
+            .iter_mut()
+            .enumerate()
+            .filter(|(point, _)| self.is_positive(site, *point));
+        positives.for_each(|(_, rows)| *rows *= stays);
         rows
     }
 

@@ -39,6 +39,14 @@ impl RankedRows {
             .any(|(entry, _)| usize::from(*entry) % cells >= cells / 2)
     }
 
+    /// Moves the positive rows into a set of their own. Adding both sets equals adding all rows at once.
+    #[must_use]
+    pub fn split_off_positives(&mut self, schema: &Schema) -> Self {
+        let cells = schema.block(Family::Ranked).map_or(1, |block| block.cells);
+        let is_positive = |(entry, _): &mut (u16, u8)| usize::from(*entry) % cells >= cells / 2;
+        Self(self.0.extract_if(.., is_positive).collect())
+    }
+
     pub(super) fn append(&mut self, other: &Self) {
         self.0.extend_from_slice(&other.0);
     }

@@ -17,24 +17,25 @@ impl Board {
             .filter(|first| first.rank[1] == 1 && is_sure && self.doubts().is_empty())
     }
 
-    /// Signs that a company made a mistake, as sentences. They belong to the headline, and wherever else a score is quoted.
+    /// Signs that a company made a mistake or has no result, as sentences. They belong to the headline, and wherever else a score is
+    /// quoted.
     #[must_use]
     pub fn doubts(&self) -> Vec<String> {
-        let contradiction = self.sites.as_ref().and_then(|sites| sites.contradiction());
-        ClassShare::warning(&self.class_shares)
-            .into_iter()
-            .chain(contradiction)
-            .collect()
-    }
-
-    /// The doubts, and what else the headline says of the sites: for places that quote a score or a rank without it.
-    #[must_use]
-    pub fn reservations(&self) -> Vec<String> {
         let of_sites = self
             .sites
             .iter()
-            .flat_map(|sites| [sites.incompleteness(), sites.reservation()]);
-        self.doubts().into_iter().chain(of_sites.flatten()).collect()
+            .flat_map(|sites| [sites.contradiction(), sites.incompleteness()]);
+        ClassShare::warning(&self.class_shares)
+            .into_iter()
+            .chain(of_sites.flatten())
+            .collect()
+    }
+
+    /// The doubts, and whether a winner rests on one site: for places that quote a rank without the headline.
+    #[must_use]
+    pub fn reservations(&self) -> Vec<String> {
+        let of_winner = self.sites.as_ref().and_then(|sites| sites.reservation());
+        self.doubts().into_iter().chain(of_winner).collect()
     }
 
     /// Whether one company may have made the lead significant.
@@ -122,7 +123,6 @@ impl Board {
     pub fn headline(&self) -> Option<String> {
         let first = self.first()?;
         let score = first.field.estimate()?;
-        let incompleteness = self.sites.as_ref().and_then(|sites| sites.incompleteness());
         let within = if self.per_site { " within sites" } else { "" };
         let result = match self.margin() {
             Some(margin) => format!(
@@ -132,11 +132,7 @@ impl Board {
             ),
             None => format!("{} has a field score of {score}{within}.", first.name),
         };
-        Some(
-            [vec![result], Vec::from_iter(incompleteness), self.doubts()]
-                .concat()
-                .join(" "),
-        )
+        Some([vec![result], self.doubts()].concat().join(" "))
     }
 
     /// Reasons to doubt the whole result, which belong above it.

@@ -76,11 +76,11 @@ fn class_shares(task: &Task, release: &Release) -> Vec<ClassShare> {
 
 /// As [`Board::doubts`], without the leaderboard. It also warns of a difference that rests on one site, which a headline states itself.
 pub(crate) fn doubts(task: &Task, release: &Release) -> Vec<String> {
-    let contradiction = analysis(release, &[]).and_then(|sites| sites.contradiction());
+    let of_sites = analysis(release, &[]).map(|sites| [sites.contradiction(), sites.incompleteness()]);
     let is_fragile = Sites::of(release).is_some_and(|sites| sites.is_fragile());
     ClassShare::warning(&class_shares(task, release))
         .into_iter()
-        .chain(contradiction)
+        .chain(of_sites.into_iter().flatten().flatten())
         .chain(is_fragile.then(|| FRAGILE.to_owned()))
         .collect()
 }
