@@ -69,7 +69,7 @@ fn hold(network: &Consortium, name: &str, keys: &str) -> Result<Value> {
     for (hospital, (_, positives)) in HOSPITALS.into_iter().zip(CASES) {
         let join = format!("challenge join {name} --dataset patients --trust-models");
         let joined = network.run(hospital, &join)?.success()?;
-        assert_eq!(joined.stderr.contains("55%"), positives == 55, "{joined:?}");
+        assert_eq!(joined.stdout.contains("55%"), positives == 55, "{joined:?}");
     }
     network.board(name)
 }
