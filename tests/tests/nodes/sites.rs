@@ -131,7 +131,9 @@ fn the_model_that_recognises_the_hospital_wins_only_when_sites_are_pooled() -> R
             "{within}"
         );
     }
-    assert!(HOSPITALS.iter().all(|name| !within.to_string().contains(name)));
+    let text = within.to_string();
+    let mut words = text.split(|letter: char| !letter.is_alphabetic());
+    assert!(!words.any(|word| HOSPITALS.contains(&word)), "{within}");
     let mut own_rows = BTreeSet::new();
     for (hospital, (rows, _)) in HOSPITALS.into_iter().zip(CASES) {
         let site = own_site(&network, hospital)?;

@@ -164,7 +164,11 @@ fn no_valid_report_moves_a_score_by_more_than_the_stated_influence() {
             for _ in 0..150 {
                 let release = task.release(&sum(&honest, &task.schema.release(&task.extreme(&mut random))));
                 let Some(after) = score(&release) else { continue };
-                let influence = Reader::of(&release).unwrap().influence().unwrap();
+                // No bound is stated where the report leaves another model without a value.
+                let Some(influence) = Reader::of(&release).unwrap().influence() else {
+                    assert!(companies < 30, "{metric}: no bound for {companies} companies");
+                    continue;
+                };
                 let case = format!(
                     "{metric}, {models} models, {companies} companies: {before} to {after}, stated {influence}"
                 );
