@@ -4,13 +4,15 @@
 //! tables can contain. The result is then raised for the metric's curvature, which matters only where one report can hold much of
 //! a class. `docs/explanation/sites.md` has the formula.
 
-use super::RMSE;
 use super::layout::{KNOTS, Layout, Shape};
 use super::uncertainty::gradient;
+use super::{R2, RMSE};
 use crate::schema::Schema;
 
 /// A report's cell can exceed the released one by so many standard deviations of the noise.
 const NOISE_DEVIATIONS: f64 = 2.0;
+/// A report with a larger share of the rows can hold most of the targets' variance, the denominator of R².
+const R2_SHARE_MAX: f64 = 0.1;
 
 /// The limits of one report, on one slice of a release.
 pub(super) struct Limits<'a> {
@@ -112,7 +114,7 @@ impl Limits<'_> {
         of_contrasts + self.tables.iter().enumerate().map(of_table).sum::<f64>()
     }
 
-    /// The factor by which an effect can exceed its linear approximation. `None` if one report can hold a whole class.
+    /// The factor by which an effect can exceed its linear approximation. `None` if one report can hold too much of a class.
     fn curvature(&self, table: &[f64], value: f64, slopes: &[f64]) -> Option<f64> {
         let part = self.best_part(table, slopes, 0.0);
         let rest = Vec::from_iter(table.iter().zip(&part).map(|(whole, part)| whole - part));
@@ -122,7 +124,9 @@ impl Limits<'_> {
             self.rows_max(stratum.cells.start) / rows.max(f64::MIN_POSITIVE)
         });
         let held = held.fold(0.0, f64::max);
-        (held < 1.0).then(|| (exact.abs() / dot(&part, slopes).max(1e-12)).max(1.0 / (1.0 - held)))
+        let is_r2 = *self.layout.metric == R2;
+        let held_max = if is_r2 { R2_SHARE_MAX } else { 1.0 };
+        (held < held_max).then(|| (exact.abs() / dot(&part, slopes).max(1e-12)).max(1.0 / (1.0 - held)))
     }
 
     /// The distance between the best and the worst value; `None` if there is no worst.
