@@ -41,8 +41,10 @@ pub fn badge(board: &Board, model: Option<&ModelRow>) -> String {
         (.., false) => Some("untrusted committee"),
         _ if board.class_shares.iter().any(|share| share.outside) => Some("unexpected labels"),
         _ if board.sites.iter().any(|sites| sites.contradiction().is_some()) => Some("sites disagree"),
-        _ if !board.reservations().is_empty() => Some("rests on few sites"),
-        _ => board.is_misleading().then_some("imbalanced classes"),
+        _ if board.is_misleading() => Some("imbalanced classes"),
+        _ if board.reservations().is_empty() => None,
+        _ if board.per_site => Some("rests on few sites"),
+        _ => Some("may rest on one company"),
     };
     parts.extend(warning.map(str::to_owned));
     let colour = if warning.is_some() { "#8a4b00" } else { "#0d6b54" };

@@ -27,6 +27,7 @@ struct Line<'a> {
 /// without_group_lowest, without_group_highest, without_group_rank_changes`. Ranks stand beside field scores and
 /// strengths only; numbers are absent where they cannot be estimated, and the last three where there are no
 /// replicate groups. With results for each site, a model has further rows: `site:N`, `site-spread` and `site-prediction`.
+/// The last column, `warning`, has the leaderboard's reservations beside field scores, and marks a site that contradicts the others.
 ///
 /// # Errors
 /// None in practice; see [`Table::new`].
@@ -64,7 +65,20 @@ pub fn table(board: &Board, speeds: &BTreeMap<RecordId, Speed>) -> Result<Table,
         ("without_group_rank_changes", rank_changes(&lines)),
     ]);
     columns.extend(metric_columns(board.ranking.as_ref(), lines.len()));
+    columns.push(("warning", warnings(board, &lines)));
     named(columns)
+}
+
+fn warnings(board: &Board, lines: &[Line<'_>]) -> Values {
+    let of_board = [board.warnings(), board.reservations()].concat().join(" ");
+    let sites = board.sites.iter().flat_map(|analysis| &analysis.sites);
+    let marked = (1..).zip(sites).filter(|(_, site)| site.contradicts);
+    let marked = Vec::from_iter(marked.map(|(number, _): (u32, _)| format!("site:{number}")));
+    Values::text(lines.iter().map(|line| match &line.column {
+        column if column == "field" => of_board.clone(),
+        column if marked.contains(column) => "This site contradicts the others.".to_owned(),
+        _ => String::new(),
+    }))
 }
 
 /// `metric` and `lower_is_better`, which describe the field and slice scores. Only a ranking metric adds them.

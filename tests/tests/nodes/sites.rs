@@ -117,6 +117,14 @@ fn the_model_that_recognises_the_hospital_wins_only_when_sites_are_pooled() -> R
         .success()?;
     let page = fs::read_to_string(network.path("pooled.html"))?;
     assert!(expected.iter().all(|phrase| page.contains(phrase)), "{page}");
+    network
+        .run(OPERATOR, "leaderboard pooled --format csv --out pooled.csv")?
+        .success()?;
+    let table = fs::read_to_string(network.path("pooled.csv"))?;
+    assert!(
+        expected[1..].iter().all(|phrase| table.contains(phrase)),
+        "{table}"
+    );
 
     let within = hold(&network, "within", "per_site = true")?;
     assert_eq!(

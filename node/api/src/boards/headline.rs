@@ -31,10 +31,21 @@ impl Board {
             .collect()
     }
 
-    /// The doubts, and whether a winner rests on one site: for places that quote a rank without the headline.
+    /// The doubts, and whether a winner rests on one company: for places that quote a rank without the headline.
     #[must_use]
     pub fn reservations(&self) -> Vec<String> {
-        let of_winner = self.sites.as_ref().and_then(|sites| sites.reservation());
+        let of_winner = match &self.sites {
+            Some(sites) => sites.reservation(),
+            None => self
+                .first()
+                .filter(|first| first.rank[1] == 1 && self.lead().is_some() && self.rests_on_one_company())
+                .map(|first| {
+                    format!(
+                        "The lead of {} is significant only if every company was honest.",
+                        first.name
+                    )
+                }),
+        };
         self.doubts().into_iter().chain(of_winner).collect()
     }
 

@@ -403,6 +403,7 @@ mod tests {
                 .unwrap()
                 .ends_with("only if every company was honest.")
         );
+        assert!(board.reservations()[0].ends_with("only if every company was honest."));
         board.influence = Some(super::super::Fixed(least / 2));
         assert!(
             board
