@@ -135,8 +135,9 @@ impl Limits<'_> {
         if (most - least).is_finite() {
             return Some(most - least);
         }
-        // Errors are bounded in a private task. The denominators of structured kinds are not.
-        if !matches!(self.layout.shape, Shape::Means(_)) || self.layout.setting.kind.structured().is_some() {
+        // Errors are bounded in a private task. The denominators of R² and of structured kinds are not.
+        let is_ratio = *self.layout.metric == R2 || self.layout.setting.kind.structured().is_some();
+        if is_ratio || !matches!(self.layout.shape, Shape::Means(_)) {
             return None;
         }
         let with_all_errors_at = |knot: usize| {

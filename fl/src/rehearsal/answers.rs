@@ -218,14 +218,15 @@ impl Answers {
             taken = until;
         }
         let (cells, mut positives_left) = positive_limit(schema);
+        let left_out = without_positives(schema, &cells);
         if !cells.is_empty() {
             drawn = shuffled(&drawn, rng);
         }
         for record in drawn {
             let fewer = positives_left.checked_sub(self.adds_to(record, &cells).into());
             positives_left = fewer.unwrap_or(0);
-            for ((sum, value), entry) in sums.iter_mut().zip(self.row(record)).zip(schema.entries()) {
-                *sum += u64::from(unranked(entry).filter(|_| fewer.is_none()).unwrap_or(*value));
+            for ((sum, value), instead) in sums.iter_mut().zip(self.row(record)).zip(&left_out) {
+                *sum += u64::from(instead.filter(|_| fewer.is_none()).unwrap_or(*value));
             }
         }
         sums
@@ -244,15 +245,15 @@ impl Answers {
         let positives = Vec::from_iter(own.iter().copied().filter(|record| self.adds_to(*record, &cells)));
         let expected = records * positives.len() as f64 / own.len().max(1) as f64;
         let left_out = (expected - f64::from(positives_max)).max(0.0);
-        let kept = |(entry, (all, positive)): (&Entry, (f64, f64))| {
-            let instead = unranked(entry).map_or(positive, f64::from);
+        let kept = |(instead, (all, positive)): (Option<u32>, (f64, f64))| {
+            let instead = instead.map_or(positive, f64::from);
             all + (instead - positive) * left_out / records.max(1.0)
         };
         let means = self.mean(&own).into_iter().zip(self.mean(&positives));
         let means = schema
             .entries()
             .iter()
-            .zip(schema.entries().iter().zip(means).map(kept));
+            .zip(without_positives(schema, &cells).into_iter().zip(means).map(kept));
         let released = means.map(|(entry, mean)| released_mean(entry, records, mean));
         let vector = released.collect();
         let spread = pairs_of(schema.params().models).map(|(first, second)| {
@@ -292,14 +293,19 @@ fn positive_limit(schema: &Schema) -> (Vec<usize>, u32) {
     (limits.flat_map(|limit| limit.entries).collect(), most)
 }
 
-/// What a record that does not enter the ranking metric adds to one of its entries; `None` for other entries.
-fn unranked(entry: &Entry) -> Option<u32> {
-    let is_ranking = matches!(entry.kind, EntryKind::Ranked { .. } | EntryKind::Paired { .. });
-    is_ranking.then_some(if entry.centred {
-        entry.per_record_max / 2
-    } else {
-        0
-    })
+/// What a record or person adds to each entry if their positive rows are left out; `None` where that changes nothing. `cells` are the
+/// entries of [`positive_limit`].
+fn without_positives(schema: &Schema, cells: &[usize]) -> Vec<Option<u32>> {
+    let of_entry = |(at, entry): (usize, &Entry)| {
+        let is_of_positives =
+            cells.contains(&at) || matches!(entry.kind, EntryKind::Paired { stratum: 1, .. });
+        is_of_positives.then_some(if entry.centred {
+            entry.per_record_max / 2
+        } else {
+            0
+        })
+    };
+    schema.entries().iter().enumerate().map(of_entry).collect()
 }
 
 fn shuffled(records: &[usize], rng: &mut ChaCha8Rng) -> Vec<usize> {

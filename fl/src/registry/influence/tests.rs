@@ -164,9 +164,13 @@ fn no_valid_report_moves_a_score_by_more_than_the_stated_influence() {
             for _ in 0..150 {
                 let release = task.release(&sum(&honest, &task.schema.release(&task.extreme(&mut random))));
                 let Some(after) = score(&release) else { continue };
-                // No bound is stated where the report leaves another model without a value.
+                // No bound is stated where the report leaves another model without a value, or can hold much of R²'s denominator.
                 let Some(influence) = Reader::of(&release).unwrap().influence() else {
-                    assert!(companies < 30, "{metric}: no bound for {companies} companies");
+                    let is_hidden = |model| field_score(&release, model).value().is_none();
+                    assert!(
+                        companies < 30 && (metric == "r2" || (0..models).any(is_hidden)),
+                        "{metric}: no bound for {companies} companies"
+                    );
                     continue;
                 };
                 let case = format!(
