@@ -21,12 +21,14 @@ use thiserror::Error;
 mod balance;
 mod change;
 mod groups;
+mod labelling;
 mod series;
 
 pub use balance::{class_shares, majority_share};
 use change::across_deviations;
 pub use change::{Direction, FieldChange, Participation, Turnover, field_change};
 pub use groups::{Group, without_each};
+pub use labelling::LabelBias;
 pub use series::{Series, SeriesTable, SeriesWindow, WindowScores};
 
 /// Everything a table is made of.

@@ -132,6 +132,8 @@ pub enum Reason {
     NoVariation,
     /// The release declares no reference distribution.
     NoReference,
+    /// The labelled requests differ from the others.
+    BiasedLabels,
 }
 
 impl Reason {
@@ -142,6 +144,7 @@ impl Reason {
             Self::TooFewOfAClass => "too few records of some class for this noise",
             Self::TooFewOfAGroup => "too few records of some group for this noise",
             Self::NoVariation => "labels or predictions have almost no variance",
+            Self::BiasedLabels => "labels are not a random sample",
             Self::NoReference => "the release declares no reference distribution",
         }
     }
@@ -194,8 +197,11 @@ pub fn metrics(release: &Release, model: u16, context: &Context) -> Vec<Measured
     found
 }
 
-/// Takes the value of a metric over too few records to be shown.
+/// Takes the value of a metric over too few records to be shown, or over labelled requests that differ from the others.
 fn hide(release: &Release, measured: &mut Measured) {
+    if release.label_bias().is_some() {
+        measured.value = MetricValue::none(Reason::BiasedLabels);
+    }
     let shows = measured
         .slice
         .map_or_else(|| release.shows_any(), |slice| release.shows(slice));

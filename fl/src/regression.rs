@@ -16,7 +16,7 @@
 //! findings of one comparison hold together with 95%.
 
 use crate::board::{Participation, Turnover, count, is_lower_better};
-use crate::interval::{Estimate, Interval, Micro, Ratio, Release, Sampling, showable};
+use crate::interval::{Estimate, Interval, Micro, Ratio, Release, Sampling};
 use crate::normal::upper_quantile;
 use crate::rank::FAMILY_ERROR;
 use crate::registry::released::Reader;
@@ -61,7 +61,7 @@ pub fn on_one_board(release: &Release, newer: u16, older: u16) -> Vec<Difference
     slices
         .filter_map(|slice| {
             let records = release.views(slice);
-            showable(&records).then_some(())?;
+            release.shows(slice).then_some(())?;
             let (new, old) = (release.cell(newer, slice), release.cell(older, slice));
             let spread = deviation(&new, &records) + deviation(&old, &records);
             let ratio = Ratio {
@@ -159,7 +159,7 @@ fn of_metric(newer: (&Release, u16, u16), older: (&Release, u16, u16), z: f64) -
 fn rate(standing: Standing<'_>, slice: u16, z: f64) -> Option<(f64, (f64, f64))> {
     let (release, model) = (standing.release, standing.model);
     let (params, records) = (release.schema().params(), release.views(slice));
-    if model >= params.models || slice >= params.slices || !showable(&records) {
+    if model >= params.models || slice >= params.slices || !release.shows(slice) {
         return None;
     }
     let ratio = Ratio {

@@ -28,6 +28,7 @@ use crate::registry::PairedSum;
 
 mod block;
 mod choice;
+mod labelling;
 mod limits;
 mod measure;
 mod outcome;
@@ -36,6 +37,7 @@ mod tests;
 
 pub use block::{Block, ExtraTable, Family, LOG_LOSS_MAX, SQUARE_STEPS, STEPS, SUM_STEPS};
 pub use choice::{BINS_MAX, CLASSES_MAX, Collected, Extra, GROUPS_MAX, ScoreKind, Statistic};
+pub use labelling::{LABEL_GROUPS_MAX, LABEL_LEVELS, LabelTable};
 pub(crate) use limits::Limit;
 pub use measure::{MeasureError, Measurement, RankedRows};
 pub(crate) use measure::{bin_of, steps_of};
@@ -127,6 +129,8 @@ pub enum EntryKind {
     },
     /// 1 per labelled record of this class.
     Class { class: u16 },
+    /// 1 per request in this cell of a feedback window's label check.
+    Labelling { table: LabelTable, cell: u16 },
     /// A sum of the ranking metric.
     Ranked { model: u16, slice: u16, cell: u16 },
     /// A sum of how the models differ, in a paired task.
@@ -234,7 +238,8 @@ impl Schema {
     /// (if calibration) `confidence[m]`, (if views may be missing) `views[s]`, (if collected)
     /// `wins[a][b]` and `wins[b][a]` for a < b, then the tables of [`ExtraTable::ALL`] that are
     /// collected, each model by model, slice by slice, cell by cell, and likewise the sums of the ranking metric. A paired task ends with
-    /// its contrasts, products and overflows, each slice by slice and stratum by stratum. The records of each class come last.
+    /// its contrasts, products and overflows, each slice by slice and stratum by stratum. The records of each class
+    /// and the label check come last.
     ///
     /// # Errors
     /// A parameter outside its limits is named with its limits; statistics that do not fit
@@ -344,6 +349,7 @@ impl Schema {
                 )
             }
             EntryKind::Class { class } => (Family::Classes, 0, usize::from(class)),
+            EntryKind::Labelling { table, cell } => (Family::Labelling, table as usize, usize::from(cell)),
             EntryKind::Square { model } => (Family::Squares, inside(model, models)?, 0),
             EntryKind::Difference { first, second } => (Family::Differences, pair(first, second, models)?, 0),
             EntryKind::Confidence { model } => (Family::Confidence, inside(model, models)?, 0),
@@ -487,6 +493,10 @@ fn entries(block: &Block, params: &SchemaParams) -> Vec<Entry> {
             cell: narrow(cell),
         },
         Family::Classes => EntryKind::Class { class: narrow(cell) },
+        Family::Labelling => EntryKind::Labelling {
+            table: LabelTable::ALL.get(copy).copied().unwrap_or(LabelTable::Labels),
+            cell: narrow(cell),
+        },
         Family::Squares => EntryKind::Square { model: narrow(copy) },
         Family::Confidence => EntryKind::Confidence { model: narrow(copy) },
         Family::Views => EntryKind::Views { slice: narrow(copy) },
@@ -579,6 +589,12 @@ fn check(params: &SchemaParams) -> Result<(), SchemaError> {
         || has(Statistic::ScoreHistogram)
         || (has(Statistic::Drift) && extra.classes == 0);
     in_range("bins", extra.bins.into(), least(binned, 2), BINS_MAX.into())?;
+    in_range(
+        "label groups",
+        extra.label_groups.into(),
+        0,
+        LABEL_GROUPS_MAX.into(),
+    )?;
     let groups = least(has(Statistic::GroupConfusion), 2);
     in_range("groups", extra.groups.into(), groups, GROUPS_MAX.into())
 }

@@ -40,7 +40,7 @@ pub const PROTOCOL_VERSION: u32 = 1;
 /// [`crate::release::Release::task_version`]. For feedback windows of version 3 see [`EXCHANGE_VERSION`], for campaigns
 /// [`TRAINING_VERSION`] and [`HEAD_VERSION`], for models of pairs and of several labels [`crate::manifest::DESCRIPTION_VERSION`].
 pub const TASK_VERSION_MAX: u32 = 11;
-/// Version of tasks with paired sums, results for each site, a limit on the positives or expected class shares.
+/// Version of tasks with paired sums, results for each site, a limit on the positives, expected class shares, a label check or a default label.
 pub const PAIRED_VERSION: u32 = 11;
 /// Version of tasks that require one contribution per person or score a structured kind, and of series that score logged predictions.
 pub const PERSON_VERSION: u32 = 10;
@@ -462,6 +462,7 @@ impl Task {
             }
         }
         self.check_purpose()?;
+        self.check_labels()?;
         self.check_structure()?;
         if let Some(training) = &self.training {
             training.check(self)?;

@@ -67,7 +67,8 @@ pub(crate) enum FeedbackAction {
     Show(Show),
     /// Check a model's traffic for drops and drift, or a metric against a limit
     ///
-    /// Exits with 0 if the check passes, 8 on an alert, 9 if there is too little data for a verdict, and 10 if the data is stale.
+    /// Exits with 0 if the check passes, 8 on an alert, 9 if there is too little data for a verdict or the labels are not a random
+    /// sample, and 10 if the data is stale.
     #[command(
         after_help = "Examples:\n  fieldmark feedback check fraud-model\n  fieldmark feedback check fraud-model --metric recall --min 0.6 --last 14d"
     )]
@@ -184,6 +185,26 @@ pub(crate) struct Check {
     /// The data is stale if the latest prediction is older than this [default: 7d]
     #[arg(long, value_name = "DURATION", value_parser = seconds)]
     pub(crate) max_age: Option<u64>,
+    #[command(flatten)]
+    pub(crate) labelling: LabellingArgs,
+}
+
+// What an absent label means.
+#[derive(Debug, Args)]
+pub(crate) struct LabellingArgs {
+    /// Class of a request that has no label after --label-wait, such as legit if only chargebacks are labelled
+    #[arg(long, value_name = "CLASS", requires_all = ["label_wait", "model"])]
+    pub(crate) default_label: Option<String>,
+    /// How long labels take to arrive, such as 14d; younger requests are not scored [default: the saved options]
+    #[arg(long, value_name = "DURATION", value_parser = wait_seconds)]
+    pub(crate) label_wait: Option<u64>,
+    /// Save --default-label and --label-wait for this model's reports, checks and alerts; without them, remove what is saved
+    #[arg(long, requires = "model")]
+    pub(crate) save: bool,
+}
+
+fn wait_seconds(text: &str) -> Result<u64, String> {
+    (Span::Text(text.to_owned()).seconds()).map_or_else(|| seconds(text), Ok)
 }
 
 #[derive(Debug, Args)]
@@ -202,6 +223,8 @@ pub(crate) struct Show {
     pub(crate) normaliser: Option<String>,
     #[command(flatten)]
     pub(crate) metrics: super::metrics::MetricArgs,
+    #[command(flatten)]
+    pub(crate) labelling: LabellingArgs,
 }
 
 #[derive(Debug, Clone, Args)]
@@ -222,8 +245,15 @@ pub(crate) struct RequestSeries {
     #[arg(long, value_name = "DURATION", default_value = "7d", value_parser = seconds)]
     pub(crate) every: u64,
     /// How long a window waits for labels, such as 3d
-    #[arg(long, value_name = "DURATION", value_parser = seconds)]
+    #[arg(long, visible_alias = "label-wait", value_name = "DURATION", value_parser = seconds)]
     pub(crate) label_delay: Option<u64>,
+    /// Class of a request that has no label after --label-delay, such as legit if only chargebacks are labelled
+    #[arg(long, value_name = "CLASS", requires = "label_delay")]
+    #[arg(conflicts_with_all = ["ratings", "target_range", "label_rate", "no_label_check"])]
+    pub(crate) default_label: Option<String>,
+    /// Do not test whether the labelled requests are a random sample; nodes before 0.4.0 need this
+    #[arg(long, conflicts_with = "ratings", hide_short_help = true)]
+    pub(crate) no_label_check: bool,
     /// Number of windows
     #[arg(long, value_name = "N", default_value_t = 52)]
     pub(crate) windows: u32,
@@ -358,6 +388,8 @@ pub(crate) struct Give {
 
 #[derive(Debug, Args)]
 pub(crate) struct JoinWindows {
+    #[command(flatten)]
+    _weights: super::datasets::NoWeights,
     /// Name of the series, or ID prefix of one of its windows
     #[arg(value_name = "SERIES")]
     pub(crate) reference: String,

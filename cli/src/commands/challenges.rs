@@ -224,8 +224,11 @@ fn scored_requests(challenge: &ChallengeDetail) -> Option<String> {
     } else {
         ""
     };
-    task.recurrence
-        .map(|_| format!("hold for the requests that received feedback{logs}"))
+    let requests = match &task.statistics.extra.default_label {
+        Some(label) => format!("count a request without a label as '{}'", text::plain(label)),
+        None => "hold for the requests that received feedback".to_owned(),
+    };
+    task.recurrence.map(|_| format!("{requests}{logs}"))
 }
 
 fn label_delay(series: &Recurring) -> Option<String> {

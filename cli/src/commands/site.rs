@@ -155,7 +155,7 @@ pub(crate) fn export(
         (BoardFormat::EveryEvalEver, None) => {
             let message = "Every Eval Ever has one file per model; specify a directory with --out, or one model with --model";
             let row = model.ok_or_else(|| Failure::usage(message))?;
-            let (_, record) = fieldmark_pages::every_eval_ever(board, row).ok_or_else(no_score)?;
+            let (_, record) = fieldmark_pages::every_eval_ever(board, row).ok_or_else(|| no_score(board))?;
             return Output::new(true, false).result(&record, String::new);
         }
         _ => fieldmark_pages::markdown_table(board),
@@ -166,8 +166,14 @@ pub(crate) fn export(
     super::leaderboard::write(file, text.as_bytes(), out)
 }
 
-fn no_score() -> Failure {
-    Failure::not_found("no field score to export: there are too few records to estimate one")
+fn no_score(board: &Board) -> Failure {
+    let reason = board
+        .label_bias()
+        .unwrap_or("there are too few records to estimate one");
+    Failure::not_found(format!(
+        "no field score to export: {}",
+        crate::text::plain(reason)
+    ))
 }
 
 fn write_records(board: &Board, model: Option<&ModelRow>, root: &Path, out: &Output) -> anyhow::Result<()> {
@@ -177,7 +183,7 @@ fn write_records(board: &Board, model: Option<&ModelRow>, root: &Path, out: &Out
         .filter_map(|row| fieldmark_pages::every_eval_ever(board, row))
         .collect();
     if records.is_empty() {
-        return Err(no_score().into());
+        return Err(no_score(board).into());
     }
     for (path, record) in records {
         let file = root.join(path);

@@ -7,8 +7,12 @@
 //! A ranking metric's pool can leave out windows with too few records, which add mostly noise. The choice reads only the
 //! record counts, whose noise is independent of the metric's sums, so intervals keep their coverage. A mean score divides by
 //! those counts and would be biased by the choice, so its pool has every window.
+//!
+//! No pool has a window whose labels cannot identify its scores.
 
-use super::{BoardError, BoardInput, NoisyCount, Participation, ScoreTable, names, tabulate, weighted_board};
+use super::{
+    BoardError, BoardInput, LabelBias, NoisyCount, Participation, ScoreTable, names, tabulate, weighted_board,
+};
 use crate::interval::{Interval, Release, Score, Weights};
 use crate::rank::{Comparison, RankSet};
 use crate::registry::Ranked;
@@ -50,6 +54,9 @@ pub struct WindowScores {
     /// The metric of the scores, unless they are mean scores.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ranked: Option<Ranked>,
+    /// Present if the labels are not a random sample.
+    #[serde(skip)]
+    pub label_bias: Option<LabelBias>,
 }
 
 impl WindowScores {
@@ -75,6 +82,7 @@ impl From<ScoreTable> for WindowScores {
             records: table.records,
             contributors: table.contributors,
             ranked: table.ranked,
+            label_bias: None,
         }
     }
 }
@@ -192,14 +200,15 @@ impl<K: Ord> Series<K> {
             contributors: window.contributors,
             ..self.template.clone()
         };
-        let scores = WindowScores::from(weighted_board(&input, &self.weights)?);
-        self.all.add(window);
-        if scores.ranked.is_some() {
-            let mut alone = Pool::default();
-            alone.add(window);
-            if alone.has_records(&self.schema) {
-                self.filled.add(window);
-            }
+        let mut scores = WindowScores::from(weighted_board(&input, &self.weights)?);
+        let mut alone = Pool::default();
+        alone.add(window);
+        scores.label_bias = (alone.release(&self.schema)).and_then(|release| release.label_bias().cloned());
+        if !scores.label_bias.as_ref().is_some_and(LabelBias::hides_scores) {
+            self.all.add(window);
+        }
+        if scores.ranked.is_some() && alone.has_records(&self.schema) {
+            self.filled.add(window);
         }
         self.windows.insert(key, scores);
         Ok(true)
@@ -224,6 +233,11 @@ impl<K: Ord> Series<K> {
     /// Whether the pool has enough records for a score on some slice.
     pub fn has_records(&self) -> bool {
         self.pool().has_records(&self.schema)
+    }
+
+    /// Whether the pool's labels cannot identify its scores. That can show only when several windows are added up.
+    pub fn is_unidentified(&self) -> bool {
+        (self.pool().release(&self.schema)).is_some_and(|release| release.is_unidentified())
     }
 
     /// Many small windows can together outweigh their noise, and are then kept.

@@ -1,6 +1,7 @@
 //! A released vector read as estimates with known noise.
 
 use super::{Weights, estimable, showable};
+use crate::board::LabelBias;
 use crate::schema::{Entry, EntryKind, ExtraTable, Schema};
 use thiserror::Error;
 
@@ -47,6 +48,7 @@ pub struct Release {
     weights: Option<Weights>,
     /// The reports that it is the sum of, if each was released by itself.
     sites: Vec<Release>,
+    label_bias: Option<LabelBias>,
 }
 
 impl Release {
@@ -87,13 +89,16 @@ impl Release {
         if let Some((entry, &found)) = bad {
             return Err(ReleaseError::Value { entry, found });
         }
-        Ok(Self {
+        let mut release = Self {
             schema: schema.clone(),
             values: vector.iter().map(|&value| value as f64).collect(),
             noise_variance: noise_variance as f64,
             weights: None,
             sites: Vec::new(),
-        })
+            label_bias: None,
+        };
+        release.label_bias = LabelBias::of(&release);
+        Ok(release)
     }
 
     /// Takes reports that were each released by itself, with noise of this variance in each entry. Scores and comparisons are then
@@ -174,15 +179,25 @@ impl Release {
             .unwrap_or_else(|| self.records())
     }
 
-    /// Whether the slice has enough records for its cells to be shown; see
-    /// [`super::CELL_RECORDS_MIN`].
-    pub fn shows(&self, slice: u16) -> bool {
-        showable(&self.views(slice))
+    /// How the labelled requests of a feedback window differ from the others, if its label check finds that they do.
+    pub fn label_bias(&self) -> Option<&LabelBias> {
+        self.label_bias.as_ref()
     }
 
-    /// Whether there are enough records for anything to be shown.
+    /// Whether the labels cannot identify the metric that ranks.
+    pub fn is_unidentified(&self) -> bool {
+        self.label_bias().is_some_and(LabelBias::hides_scores)
+    }
+
+    /// Whether the slice's scores are shown: the labels identify them, and the records are enough; see
+    /// [`super::CELL_RECORDS_MIN`].
+    pub fn shows(&self, slice: u16) -> bool {
+        !self.is_unidentified() && showable(&self.views(slice))
+    }
+
+    /// The same for all slices together.
     pub fn shows_any(&self) -> bool {
-        showable(&self.records())
+        !self.is_unidentified() && showable(&self.records())
     }
 
     /// Records without a view in any of these disjoint slices: of served predictions, those that were sampled and never

@@ -13,7 +13,7 @@
 use fieldmark_protocol::release::INPUT_BINS_MAX;
 
 use super::choice::{ScoreKind, Statistic};
-use super::{CONFIDENCE_MAX, SchemaParams, pairs};
+use super::{CONFIDENCE_MAX, LABEL_LEVELS, LabelTable, SchemaParams, pairs};
 use crate::registry::PairedSum;
 
 mod ranking;
@@ -40,6 +40,8 @@ const DIFFERENCES_SHARE_PERCENT: u64 = 13;
 const WINS_SHARE_PERCENT: u64 = 25;
 /// The same for the records of each class: in a task with a mean score, and in one whose ranking metric takes many times as much.
 const CLASSES_SHARE_PERCENT: [u64; 2] = [5, 25];
+/// The same for the three tables of a label check together.
+const LABELLING_SHARE_PERCENT: [u64; 2] = [24, 60];
 /// Weights are scaled up to a squared sensitivity of the counts near this, so that rounding
 /// weights to integers costs nothing; only where a task collects more than the plain statistics.
 const FINE_SENSITIVITY: u64 = 1 << 38;
@@ -251,6 +253,8 @@ pub enum Family {
     Paired(PairedSum),
     /// Labelled records by class.
     Classes,
+    /// The tables of a label check.
+    Labelling,
 }
 
 impl Family {
@@ -410,6 +414,7 @@ pub(super) fn blocks(params: &SchemaParams) -> Vec<Block> {
     let mut blocks = Vec::from_iter(shapes(params, &weights).into_iter().map(Shape::into_block));
     blocks.extend(ranked(params, weights.counts));
     blocks.extend(classes(params, weights.counts).map(Shape::into_block));
+    blocks.extend(labelling(params, weights.counts).map(Shape::into_block));
     let mut start = 0;
     for block in &mut blocks {
         block.start = start;
@@ -430,6 +435,19 @@ fn classes(params: &SchemaParams, counts: u64) -> Option<Shape> {
         cells: extra.classes.into(),
         centred: false,
         ..Shape::sums(Family::Classes, 1, 1, share(counts, percent, 1, 1))
+    })
+}
+
+/// One request is in at most two of the tables, but an exchange in the pool can change all three.
+fn labelling(params: &SchemaParams, counts: u64) -> Option<Shape> {
+    let extra = &params.statistics.extra;
+    let [of_mean, of_ranked] = LABELLING_SHARE_PERCENT;
+    let percent = extra.ranked.map_or(of_mean, |_| of_ranked);
+    let tables = LabelTable::ALL.len();
+    (extra.label_groups > 0).then(|| Shape {
+        cells: usize::from(extra.label_groups * LABEL_LEVELS),
+        centred: false,
+        ..Shape::sums(Family::Labelling, tables, 1, share(counts, percent, tables, 1))
     })
 }
 

@@ -63,6 +63,9 @@ pub struct Extra {
     /// Whether the records of each class are counted.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub counts_classes: bool,
+    /// Groups of classes in the tables of a label check, at most [`super::LABEL_GROUPS_MAX`]; 0 without one.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub label_groups: u16,
     /// Whether proofs bound the total of each table, instead of each cell.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub proves_totals: bool,
@@ -89,9 +92,14 @@ impl Extra {
         bins: 0,
         groups: 0,
         counts_classes: false,
+        label_groups: 0,
         proves_totals: false,
         positives_max: None,
     };
+}
+
+const fn is_zero(count: &u16) -> bool {
+    *count == 0
 }
 
 #[cfg(test)]

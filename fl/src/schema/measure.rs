@@ -235,11 +235,12 @@ impl Schema {
             self.check_details(record, details)?;
             self.centre_paired(1, sums);
         }
-        for block in self
-            .blocks()
-            .iter()
-            .filter(|block| !matches!(block.family, Family::Ranked | Family::Paired(_)))
-        {
+        for block in self.blocks().iter().filter(|block| {
+            !matches!(
+                block.family,
+                Family::Ranked | Family::Paired(_) | Family::Labelling
+            )
+        }) {
             let Some(values) = sums.get_mut(block.start..block.start + block.entries()) else {
                 continue;
             };

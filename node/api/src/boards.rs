@@ -95,7 +95,7 @@ pub struct Board {
     pub abort: Option<String>,
     /// BLAKE3 hash of the input record IDs and the trust policy.
     pub checkpoint: ContentHash,
-    /// ε of this window, per `unit`.
+    /// ε of this window, per `unit`. For a company that reports a sample of its data, see `epsilon_sampled` in the disclosures.
     pub epsilon: f64,
     /// δ of the (ε, δ) guarantee.
     pub delta: f64,
@@ -386,6 +386,13 @@ pub struct InUse {
     /// series scores no logs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub logged: Option<Estimate>,
+    /// The class that requests without a label were given.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub default_label: Option<String>,
+    /// How the labelled requests differ from the others, if the label check finds that they do. Metrics that they cannot identify
+    /// are hidden.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub label_bias: Option<String>,
 }
 
 /// Summary of a leaderboard's pairwise strengths.

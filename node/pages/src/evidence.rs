@@ -30,7 +30,7 @@ fn score(cell: &Cell) -> Markup {
     html! {
         @if let (Some(score), Some(lo), Some(hi)) = (cell.score, cell.lo, cell.hi) {
             span.score { strong { (score) } " " span.interval { (text::interval(lo, hi)) } }
-        } @else if cell.hidden.is_some() { span.none { "too few records" } }
+        } @else if let Some(reason) = &cell.hidden { span.none { (reason) } }
         @else { span.none { (text::cell(cell)) } }
     }
 }

@@ -92,7 +92,12 @@ fn completed(node: &NodeHandle, mut spec: ChallengeSpec) -> Result<ChallengeSpec
             .map(|info| info.metric.name.to_owned());
     }
     let mut spec = Draft(&spec).completed(&node.store).map_err(storage)?;
-    if let Some(signature) = first.filter(|_| Draft(&spec).is_ranked() && Draft(&spec).kind().is_none()) {
+    let has_default = spec
+        .feedback
+        .as_ref()
+        .is_some_and(|series| series.default_label.is_some());
+    let needs_classes = has_default || Draft(&spec).is_ranked();
+    if let Some(signature) = first.filter(|_| needs_classes && Draft(&spec).kind().is_none()) {
         let decoder = Decoder::of(&signature);
         spec.multi_label |= matches!(decoder, Decoder::Labels(_));
         if Draft(&spec).lacks_classes() {

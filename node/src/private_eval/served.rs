@@ -1,13 +1,14 @@
 //! Feedback windows: each request that entered one is a record. Its stored input is replayed on every model of the series, so
 //! that nothing that the served model remembers is reported. In trusted mode, a series may score a model's logged prediction where
 //! that is not possible. All models are scored on the same requests: one without a label, or that any model cannot be scored on,
-//! counts as a record in no slice, that is, as unlabelled.
+//! counts as a record in no slice, that is, as unlabelled. If the series has a default label, a request without a label gets that.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use fieldmark_fl::schema::{Details, RecordOutcome, ViewOutcome};
 use fieldmark_node_core::io::CommandError;
+use fieldmark_node_core::served::entry::Members;
 use fieldmark_node_core::{series::feedback, served};
 use fieldmark_node_data::{Source, Target};
 use fieldmark_prediction::{Decoder, Request, Signature};
@@ -33,6 +34,7 @@ use crate::services::traffic::columns;
 
 mod annotated;
 mod inputs;
+mod labelling;
 mod logs;
 
 pub(crate) use inputs::replayable;
@@ -43,8 +45,10 @@ pub(crate) use logs::{LogSample, log_problems};
 const RESTARTS: u32 = 6;
 
 /// What entered the window of a batch; `None` for a batch that is no window.
-pub(super) fn members(store: &dyn Read, batch: BatchId) -> Result<Option<Vec<ServedId>>, CommandError> {
-    feedback::members(store, batch).map_err(storage)
+pub(super) fn members(store: &dyn Read, batch: BatchId) -> Result<Option<Members>, CommandError> {
+    let unlabelled = feedback::unlabelled(store, batch).map_err(storage)?;
+    let records = feedback::members(store, batch).map_err(storage)?;
+    Ok(records.map(|records| Members { records, unlabelled }))
 }
 
 /// The predictions for a member of a window; none if it was erased or cannot be read.
@@ -55,9 +59,12 @@ fn member(store: &dyn Read, id: &ServedId) -> Result<Vec<served::Prediction>, Co
     }
 }
 
-/// A member with its label; `None` without one, or if it is outside the contract. `own` are the classes of its model.
+/// A member with its label, or else the series' default label; `None` without either, or if it is outside the contract. `own` are the classes of its model.
 fn labelled(question: &Question<'_>, kept: &served::Prediction, own: &[String]) -> Option<Source> {
-    let truth = kept.reported_truth()?;
+    let Some(truth) = kept.reported_truth() else {
+        let default = (question.extra.default_label.clone()).filter(|_| !kept.is_too_large())?;
+        return Some(source_of(&kept.request_id, Target::Class(default)));
+    };
     let target = match question.extra.target_range {
         Some(_) => Target::Value(logs::number(&truth.label)?),
         // The label is stored in the served model's spelling, which may be 0 or 1.
@@ -70,14 +77,18 @@ fn labelled(question: &Question<'_>, kept: &served::Prediction, own: &[String]) 
     };
     let is_outside =
         question.is_unlabelled(&target) || truth.by_position && question.extra.contract.is_some();
-    (!is_outside).then(|| Source {
+    (!is_outside).then(|| source_of(&kept.request_id, target))
+}
+
+fn source_of(id: &ServedId, target: Target) -> Source {
+    Source {
         person: None,
-        record_id: kept.request_id.to_string(),
+        record_id: id.to_string(),
         target,
         group: None,
         attributes: std::collections::BTreeMap::new(),
         views: std::iter::empty().collect(),
-    })
+    }
 }
 
 /// A label under the name that stands in the place of its class.
@@ -136,11 +147,7 @@ impl Challenger<'_> {
 }
 
 /// Trusted mode: scores a window with ordinary runners, one request at a time, or adds up its ratings.
-pub(super) async fn trusted(
-    node: &NodeHandle,
-    task: &Task,
-    members: &[ServedId],
-) -> Result<Sums, CommandError> {
+pub(super) async fn trusted(node: &NodeHandle, task: &Task, members: &Members) -> Result<Sums, CommandError> {
     let mut models = Vec::new();
     for id in task
         .statistics
@@ -159,13 +166,13 @@ pub(super) async fn window(
     node: &NodeHandle,
     task: &Task,
     (models, is_trusted): (&[(Model, Option<Limits>)], bool),
-    members: &[ServedId],
+    members: &Members,
 ) -> Result<Sums, CommandError> {
     let scorer = Scorer::new(node, task, models, is_trusted)?;
     let question = scorer.question;
     let (mut sums, mut known) = (empty_sums(node, task)?, Models::default());
     let (mut scored, mut logged, mut unscored) = (0, 0, 0);
-    for id in members {
+    for id in &members.records {
         let predictions = member(&node.store, id)?;
         let Some(kept) = predictions.first() else {
             continue;
@@ -206,8 +213,15 @@ pub(super) async fn window(
             .details
             .iter_mut()
             .for_each(|details| details.is_logged = found.is_logged);
+        let before = sums.counts.records;
         sums.add_outcome(&outcome, views.chunks(question.slices.len().max(1)));
+        if let Some((source, view)) = source.as_ref().zip(found.views.first())
+            && sums.counts.records > before
+        {
+            scorer.count_labelled(view, source, own, &mut sums);
+        }
     }
+    Box::pin(scorer.count_unlabelled(node, members, &mut sums)).await?;
     let counts = &mut sums.counts;
     (counts.labelled, counts.logged, counts.unscored) = (Some(scored), Some(logged), Some(unscored));
     Ok(sums)

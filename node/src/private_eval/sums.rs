@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use fieldmark_api::challenges::{LocalCounts, ModelFailures};
 use fieldmark_fl::schema::{
-    Details, MeasureError, Measurement, RankedRows, RecordOutcome, Schema, ViewOutcome,
+    Details, LabelTable, MeasureError, Measurement, RankedRows, RecordOutcome, Schema, ViewOutcome,
 };
 use fieldmark_node_core::aggregation::params::statistics_params;
 use fieldmark_node_core::io::CommandError;
@@ -149,6 +149,25 @@ impl Sums {
             }
         }
         is_added
+    }
+
+    /// Counts a request in a label check, by a prediction whose class is in `group`.
+    pub(super) fn add_prediction(&mut self, table: LabelTable, view: &ViewOutcome, group: Option<u16>) {
+        self.schema.add_prediction(table, view, group, &mut self.values);
+    }
+
+    /// Adds unlabelled records until the report has this many.
+    pub(super) fn fill_with_unlabelled(&mut self, records: usize) {
+        let unlabelled = Details::unlabelled(self.schema.models(), self.schema.slices());
+        let unlabelled = RecordOutcome::detailed(unlabelled);
+        for _ in self.counts.records..records as u64 {
+            self.count(&unlabelled, std::iter::empty(), Schema::add);
+        }
+    }
+
+    /// Counts a request in a label check, by the group of its label.
+    pub(super) fn add_label(&mut self, group: u16) {
+        self.schema.add_label(group, &mut self.values);
     }
 
     /// The values of the report.

@@ -54,6 +54,27 @@ impl Task {
     pub const fn reports_ratings(&self) -> bool {
         self.recurrence.is_some() && self.statistics.extra.supplied.is_some()
     }
+
+    /// A default label and a label check belong to a series that is scored against classes or numbers, and exclude each other.
+    pub(super) fn check_labels(&self) -> Result<(), TaskError> {
+        let extra = &self.statistics.extra;
+        let has_labels = self.recurrence.is_some() && extra.supplied.is_none() && extra.structure().is_none();
+        let waits = self.recurrence.is_some_and(|series| series.label_delay_ms > 0);
+        let is_multi_label = extra.ranking.as_ref().is_some_and(|ranking| ranking.multi_label);
+        let (what, needs) = match &extra.default_label {
+            Some(_) if !waits => ("a default label", "a feedback series with a label delay"),
+            Some(label) if !extra.classes.contains(label) || is_multi_label => {
+                ("a default label", "mutually exclusive classes that include it")
+            }
+            Some(_) if extra.checks_labels => ("a default label", "no label check"),
+            None if extra.checks_labels && !has_labels => (
+                "whether labels are a random sample",
+                "a feedback series on classes or numbers",
+            ),
+            _ => return Ok(()),
+        };
+        Err(TaskError::Needs { what, needs })
+    }
 }
 
 impl Recurrence {

@@ -98,6 +98,11 @@ pub struct Extra {
     pub per_site: bool,
     /// Most positive records in one report, or persons with one; 0: no limit of their own.
     pub positives_max: u32,
+    /// Whether a feedback window also counts labelled and unlabelled requests by the first model's prediction, which shows
+    /// whether its labels are a random sample.
+    pub checks_labels: bool,
+    /// The class of a request that has no label once a feedback window's label delay has passed. It is one of `classes`.
+    pub default_label: Option<String>,
 }
 
 /// What is measured.
@@ -169,12 +174,13 @@ impl Statistics {
         self.extra.check()
     }
 
-    /// The most records that a report scores, whatever their labels.
+    /// The most records that a report scores, whatever their labels. A label check also scores a sample of unlabelled requests.
     #[must_use]
     pub fn scored_max(&self) -> u32 {
         let each = |rows: PersonRows| rows.negatives.saturating_add(rows.positives);
+        let samples = 1 + u32::from(self.extra.checks_labels);
         self.records_max
-            .saturating_mul(self.extra.person_rows().map_or(1, each))
+            .saturating_mul(self.extra.person_rows().map_or(samples, each))
     }
 
     pub(super) fn from_wire(wire: wire::Statistics) -> Result<Self, TaskError> {
@@ -235,6 +241,8 @@ impl Statistics {
             windows_per_person: extra.windows_per_person,
             per_site: extra.per_site,
             positives_max: extra.positives_max,
+            checks_labels: extra.checks_labels,
+            default_label: extra.default_label.clone().unwrap_or_default(),
         }
     }
 }
@@ -270,7 +278,12 @@ impl Extra {
     /// so only tasks that they refuse anyway have it.
     #[must_use]
     pub fn proves_totals(&self) -> bool {
-        self.pairing().is_some() || self.per_site || self.positives_max != 0 || self.counts_classes()
+        self.pairing().is_some()
+            || self.per_site
+            || self.positives_max != 0
+            || self.counts_classes()
+            || self.checks_labels
+            || self.default_label.is_some()
     }
 
     /// The lowest task version that can express these choices.
@@ -531,6 +544,8 @@ impl Extra {
             windows_per_person: wire.windows_per_person,
             per_site: wire.per_site,
             positives_max: wire.positives_max,
+            checks_labels: wire.checks_labels,
+            default_label: Some(wire.default_label.clone()).filter(|label| !label.is_empty()),
         })
     }
 }

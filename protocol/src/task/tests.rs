@@ -332,3 +332,37 @@ fn a_feedback_window_says_whether_its_noise_covers_an_exchange() {
     };
     assert!(!task.covers_exchange());
 }
+
+#[test]
+fn a_default_label_and_a_label_check_need_a_series_of_version_11() {
+    let mut task = rich();
+    task.version = TASK_VERSION_MAX;
+    task.recurrence = Some(Recurrence {
+        period_ms: PERIOD_MS.1,
+        windows: WINDOWS_MAX,
+        rate_ppm: 1,
+        label_delay_ms: 1,
+        follows_releases: false,
+    });
+    let mut checked = task.clone();
+    checked.statistics.extra.checks_labels = true;
+    task.statistics.extra.default_label = Some("denied".into());
+    let is_refused = |task: &Task, change: fn(&mut Task)| {
+        let mut changed = task.clone();
+        change(&mut changed);
+        changed.check().is_err()
+    };
+    for valid in [&task, &checked] {
+        assert_eq!(&Task::decode(&valid.encode()).unwrap(), valid);
+        assert!(is_refused(valid, |task| task.version = 10));
+        assert!(is_refused(valid, |task| task.recurrence = None));
+    }
+    assert!(is_refused(&task, |task| task.statistics.extra.checks_labels = true));
+    assert!(is_refused(&task, |task| task
+        .recurrence
+        .as_mut()
+        .unwrap()
+        .label_delay_ms = 0));
+    assert!(is_refused(&task, |task| task.statistics.extra.default_label =
+        Some("other".into())));
+}

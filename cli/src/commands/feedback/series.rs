@@ -240,8 +240,8 @@ pub(super) fn windows(global: &Global, out: &Output) -> anyhow::Result<()> {
     out.result(&answer, || windows_text(&answer))
 }
 
-const LABELLED_FIRST: &str = "Reports take the labelled or rated requests first, and scores hold for those. `fieldmark feedback show` \
-     prints their share of your traffic.";
+const LABELLED_FIRST: &str = "Without a default label, reports take the labelled or rated requests first, and scores hold for those. \
+     `fieldmark feedback show` prints their share of your traffic.";
 
 fn windows_text(answer: &Windows) -> String {
     if answer.series.is_empty() && answer.windows.is_empty() {

@@ -33,7 +33,6 @@ pub(super) fn file(args: &RequestSeries, public_rows: Option<&str>) -> String {
     };
     let opens_in = args.every.saturating_add(args.label_delay.unwrap_or(0));
     let eligible = (!args.eligible.is_empty()).then_some(&args.eligible);
-    let follows = !args.no_follow && !args.ratings && has_releases(args);
     let mut file = keys(&[
         ("name", json!(name)),
         ("scenario", json!(format!("{measure} on production traffic."))),
@@ -60,11 +59,22 @@ pub(super) fn file(args: &RequestSeries, public_rows: Option<&str>) -> String {
         ("threshold", json!(args.threshold)),
     ]);
     file += "\n[feedback]\n";
-    file += &keys(&[
+    file += &feedback_keys(args);
+    for slice in slices {
+        file += &format!("\n[[slice]]\nname = {}\n", json!(slice));
+    }
+    file
+}
+
+fn feedback_keys(args: &RequestSeries) -> String {
+    let follows = !args.no_follow && !args.ratings && has_releases(args);
+    keys(&[
         ("period_seconds", json!(args.every)),
         ("windows", json!(args.windows)),
         ("rate", json!(1.0)),
         ("label_delay", json!(args.label_delay)),
+        ("default_label", json!(args.default_label)),
+        ("check_labels", json!(args.no_label_check.then_some(false))),
         ("follow_releases", json!(follows.then_some(true))),
         (
             "score_logs",
@@ -73,11 +83,7 @@ pub(super) fn file(args: &RequestSeries, public_rows: Option<&str>) -> String {
         ("label_rate", json!(args.label_rate)),
         ("requests", json!(args.requests)),
         ("input_bytes", json!(args.input_bytes)),
-    ]);
-    for slice in slices {
-        file += &format!("\n[[slice]]\nname = {}\n", json!(slice));
-    }
-    file
+    ])
 }
 
 fn has_releases(args: &RequestSeries) -> bool {
@@ -92,7 +98,11 @@ fn classes(args: &RequestSeries) -> Option<Vec<String>> {
         return Some(args.classes.clone());
     }
     let positive = args.positive.as_ref().filter(|_| !has_releases(args))?;
-    Some(vec![format!("not {positive}"), positive.clone()])
+    let default = args.default_label.clone().filter(|label| label != positive);
+    Some(vec![
+        default.unwrap_or_else(|| format!("not {positive}")),
+        positive.clone(),
+    ])
 }
 
 /// A line for each key that has a value. These JSON values are also TOML.
@@ -165,10 +175,29 @@ mod tests {
         let options = [
             "m --no-logs",
             "m --no-logs --target-range -5,5",
+            "m --no-label-check",
             "m",
             "external:m --metric auroc --positive fraud",
+            "m --no-logs --default-label legit --label-wait 3d",
         ];
-        assert_eq!(options.map(version), [1, 9, 10, 11]);
+        assert_eq!(options.map(version), [1, 9, 10, 11, 11, 11]);
+    }
+
+    #[test]
+    fn a_default_label_is_a_class_of_the_task_and_replaces_the_label_check() {
+        let extra = |options| Draft(&spec(options)).extra().unwrap();
+        assert!(extra("external:m --positive fraud").checks_labels);
+        let extra = extra("external:m --positive fraud --default-label legit --label-wait 30d");
+        assert_eq!(extra.classes, ["legit", "fraud"]);
+        assert_eq!(
+            (extra.default_label.as_deref(), extra.checks_labels),
+            (Some("legit"), false)
+        );
+
+        let mut unknown = spec("m --classes a,b --default-label a --label-delay 1h");
+        unknown.feedback.as_mut().unwrap().default_label = Some("c".into());
+        let error = Draft(&unknown).extra().unwrap_err().to_string();
+        assert!(error.contains("'c' is not one of the classes (a, b)"), "{error}");
     }
 
     #[test]

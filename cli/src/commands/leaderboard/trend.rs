@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use fieldmark_api::boards::{Cell, Change, Direction, Disclosures, Fixed, ModelTrend, PairDifference, Trend};
+use fieldmark_api::boards::{
+    Cell, Change, Direction, Disclosures, Fixed, ModelTrend, PairDifference, Trend, TrendWindow,
+};
 use fieldmark_api::per_person::later_windows;
 
 use crate::text;
@@ -75,10 +77,14 @@ pub(in crate::commands) fn trend_text(trend: &Trend) -> String {
         lines.push("the pooled interval assumes that each window has different records".to_owned());
     }
     lines.extend(later_windows(trend.per_person.as_ref(), false));
+    let bias = |window: &TrendWindow| Some(format!("{}: {}", window.name, window.label_bias.as_ref()?));
+    lines.extend(windows.iter().rev().find_map(bias).map(|line| text::plain(&line)));
     let changes = || trend.models.iter().flat_map(|model| &model.changes);
     if windows.iter().filter(|window| window.phase == "released").count() < 2 {
         lines.push("a trend needs at least two windows with a result".to_owned());
-    } else if changes().all(|change| change.observed() == Direction::Unclear) {
+    } else if windows.iter().all(|window| window.label_bias.is_none())
+        && changes().all(|change| change.observed() == Direction::Unclear)
+    {
         lines.push("no significant change between consecutive windows".to_owned());
     }
     let name = |at: usize| {

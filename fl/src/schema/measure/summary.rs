@@ -90,6 +90,7 @@ impl Summary {
                     .unwrap_or(0)
             }
             EntryKind::Class { .. }
+            | EntryKind::Labelling { .. }
             | EntryKind::Cell { .. }
             | EntryKind::Ranked { .. }
             | EntryKind::Paired { .. } => 0,

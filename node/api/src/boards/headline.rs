@@ -27,8 +27,15 @@ impl Board {
             .flat_map(|sites| [sites.contradiction(), sites.incompleteness()]);
         ClassShare::warning(&self.class_shares)
             .into_iter()
+            .chain(self.label_bias().map(str::to_owned))
             .chain(of_sites.flatten())
             .collect()
+    }
+
+    /// How the labelled requests of a feedback window differ from the others, if they do.
+    #[must_use]
+    pub fn label_bias(&self) -> Option<&str> {
+        self.in_use.as_ref()?.label_bias.as_deref()
     }
 
     /// The doubts, and whether a winner rests on one company: for places that quote a rank without the headline.
@@ -132,7 +139,9 @@ impl Board {
     /// The result in a few sentences; nothing before it is released.
     #[must_use]
     pub fn headline(&self) -> Option<String> {
-        let first = self.first()?;
+        let Some(first) = self.first() else {
+            return self.label_bias().map(str::to_owned);
+        };
         let score = first.field.estimate()?;
         let within = if self.per_site { " within sites" } else { "" };
         let result = match self.margin() {

@@ -76,6 +76,9 @@ pub struct TrendWindow {
     pub contributors: u64,
     /// Number of source records, including noise, once the result is released.
     pub records: Option<Estimate>,
+    /// How its labelled requests differ from the others, if the label check finds that they do.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub label_bias: Option<String>,
 }
 
 /// One model's results across windows.

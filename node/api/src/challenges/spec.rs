@@ -253,6 +253,13 @@ section! {
         /// Default: it covers those up to its opening, and waits for three quarters of its length.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub label_delay: Option<Span>,
+        /// The class of a request that has no label after `label_delay`, which it needs. Default: such a request is not scored.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub default_label: Option<String>,
+        /// Whether reports compare labelled with unlabelled requests, so that results hide the metrics that the labels would bias. It needs
+        /// task version 11. Default: true for classes or numbers with `score_logs` or a ranking metric, unless `paired = false`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub check_labels: Option<bool>,
         /// Whether new releases of the models enter the next window by themselves. Default: false.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         pub follow_releases: bool,

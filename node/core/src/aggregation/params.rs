@@ -115,8 +115,20 @@ pub fn extra_params(extra: &task::Extra) -> schema::Extra {
         bins: u16::try_from(extra.bins).unwrap_or(u16::MAX),
         groups: narrow(extra.groups.len()),
         counts_classes: extra.counts_classes(),
+        label_groups: label_groups(extra),
         proves_totals: extra.proves_totals(),
         positives_max: Some(extra.positives_max).filter(|most| *most != 0),
+    }
+}
+
+/// The groups of classes in a task's label check; 0 without one. A regression has as many cells as two groups.
+#[must_use]
+pub fn label_groups(extra: &task::Extra) -> u16 {
+    match narrow(extra.classes.len()) {
+        _ if !extra.checks_labels => 0,
+        _ if extra.positive.is_some() || extra.target_range.is_some() => 2,
+        0 => schema::LABEL_GROUPS_MAX,
+        classes => classes.min(schema::LABEL_GROUPS_MAX),
     }
 }
 

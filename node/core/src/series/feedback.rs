@@ -6,7 +6,8 @@
 //! one durable write, before anything is measured. A window without requests is reported like any other, or a report would reveal
 //! that there were some.
 //!
-//! Layout in `Column::Served`: `b` ‖ batch → members; `u` ‖ batch → the terms of their admission, if they are persons.
+//! Layout in `Column::Served`: `b` ‖ batch → members; `b` ‖ batch ‖ `u` → the unlabelled requests of its label check;
+//! `u` ‖ batch → the terms of their admission, if they are persons.
 
 use fieldmark_api::challenges::Mode;
 use fieldmark_api::consents::TrustBasis;
@@ -102,6 +103,18 @@ pub struct Joining {
 /// [`StoreError`] when the store fails or is damaged.
 pub fn members(store: &dyn Read, batch: BatchId) -> Result<Option<Vec<ServedId>>, StoreError> {
     served::read(store, &served::key(MEMBERS, &[&batch.key()]))
+}
+
+/// The unlabelled requests that a window's label check compares with its members.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn unlabelled(store: &dyn Read, batch: BatchId) -> Result<Vec<ServedId>, StoreError> {
+    Ok(served::read(store, &unlabelled_key(batch))?.unwrap_or_default())
+}
+
+fn unlabelled_key(batch: BatchId) -> Vec<u8> {
+    served::key(MEMBERS, &[&batch.key(), b"u"])
 }
 
 /// Joins the series of a task, once everything that would refuse its windows has been checked.
@@ -299,7 +312,11 @@ pub(super) fn finalise(ctx: &mut Context<'_>, window: &TaskView, dataset: &str, 
         let Some(chosen) = chosen else {
             return refused("the same window was created twice");
         };
-        let chosen = population::reportable(&ctx.view, dataset, chosen)?;
+        let unlabelled = population::reportable(&ctx.view, dataset, chosen.unlabelled)?;
+        if !unlabelled.is_empty() {
+            served::write(&mut writes, unlabelled_key(batch), &unlabelled);
+        }
+        let chosen = population::reportable(&ctx.view, dataset, chosen.records)?;
         for id in &chosen {
             writes.put(Column::Served, view::entered_key(id), batch.key());
         }

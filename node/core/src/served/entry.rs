@@ -28,9 +28,9 @@ mod place;
 mod pool;
 mod series;
 
+pub use members::{Members, input, member};
 pub(crate) use members::{drop_closed, finalise};
 pub(super) use members::{erase, forget, migrate};
-pub use members::{input, member};
 pub(crate) use persons::PersonWindows;
 pub use pool::places;
 pub(crate) use series::Series;

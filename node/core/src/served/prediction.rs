@@ -250,8 +250,13 @@ impl Prediction {
     /// The truth, if it may enter a report.
     #[must_use]
     pub fn reported_truth(&self) -> Option<&Truth> {
-        let too_large = self.enters.as_ref().is_some_and(|entry| entry.too_large);
-        self.truth.as_ref().filter(|truth| !truth.local && !too_large)
+        (self.truth.as_ref()).filter(|truth| !truth.local && !self.is_too_large())
+    }
+
+    /// Whether its window had no room for its input, so that it cannot be scored.
+    #[must_use]
+    pub fn is_too_large(&self) -> bool {
+        self.enters.as_ref().is_some_and(|entry| entry.too_large)
     }
 
     /// Whether its label only marks the served response as correct or incorrect. That label comes from a model which may remember

@@ -23,10 +23,12 @@ mod differences;
 mod disclosures;
 mod groups;
 mod in_use;
+mod labelling;
 mod metrics;
 mod origin;
 mod provenance;
 mod ranked;
+mod sampling;
 mod seats;
 mod sites;
 mod strengths;
@@ -43,6 +45,7 @@ pub use fieldmark_api::boards::{
 pub(crate) use metrics::context;
 pub use origin::scoring;
 pub use provenance::provenance;
+pub use sampling::sampled_epsilon;
 pub(crate) use sites::doubts;
 pub(crate) use trend::contributor_change;
 pub use trend::{TrendCache, trend};
@@ -258,6 +261,7 @@ fn complete(
     let release = release.weighted(weights);
     ranked::complete(board, inputs, &release);
     sites::complete(board, inputs, &release);
+    labelling::complete(board, &release);
 }
 
 /// The sum of a released batch with its noise; `None` before the release, or if it does not fit the task.

@@ -154,6 +154,8 @@ pub(crate) fn in_use_board() -> Board {
         windows: 52,
         rate: fixed(0.25),
         logged: None,
+        default_label: None,
+        label_bias: None,
         unlabelled: Some(Estimate {
             value: fixed(113.0),
             lo: fixed(81.0),
@@ -178,6 +180,7 @@ pub(crate) fn trend() -> Trend {
         trusted: true,
         contributors: 12,
         records: None,
+        label_bias: None,
     };
     let model = |name: &str, first: usize, scores: &[f64]| {
         let point = |(at, score): (usize, &f64)| Point {

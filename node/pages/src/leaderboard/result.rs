@@ -14,6 +14,7 @@ pub(super) fn section(board: &Board) -> Markup {
                     p.headline { (lead(board, first)) }
                     @if let Some(margin) = board.margin() { p { (margin) } }
                 },
+                None if board.label_bias().is_some() => p.headline { "No scores can be estimated from these labels." },
                 None => p.headline {
                     "No scores can be estimated: there are too few records relative to the privacy noise."
                 },

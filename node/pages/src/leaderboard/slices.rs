@@ -44,7 +44,7 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
             "Score per slice; stronger shading means a worse score. ▼ marks each model's worst slice. Each cell has its own \
             95% confidence interval. The worst-slice interval is wider, because it covers the worst of all slices. \
             Intervals marked c (conservative) or e (clipped to the range) may have more than 95% coverage."
-            @if cells(board).any(|cell| cell.hidden.is_some()) {
+            @if board.label_bias().is_none() && cells(board).any(|cell| cell.hidden.is_some()) {
                 " Cells that may have fewer than " (CELL_RECORDS_MIN) " records are too unreliable to show, and never \
                 count as the worst slice."
             }

@@ -56,6 +56,9 @@ pub(super) fn section(board: &Board, trend: &Trend, setting: &Setting<'_>) -> Ma
             contributors differ from the previous window's, which may explain a change."
             @if let Some(metric) = &trend.ranking { " The score is " (metric.label) "." }
         }
+        @if trend.windows.iter().any(|window| window.label_bias.is_some()) {
+            p.note { "A window has no point if its labels are not a random sample and would bias its score." }
+        }
         @if let Some(persons) = later_windows(trend.per_person.as_ref(), board.in_use.is_some()) { p.note { (persons) } }
         @if points().next().is_none() { p.empty { "No window has been released yet." } }
         @else {

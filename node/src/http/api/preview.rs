@@ -240,6 +240,12 @@ pub(crate) fn terms(
         per_site,
     );
     shows.extend(protection(&task.statistics.extra).map(str::to_owned));
+    shows.extend(task.statistics.extra.default_label.iter().map(|label| {
+        format!(
+            "A request that has no label after the series' label delay is scored as '{label}'. Import all other labels in time, \
+             or the result is wrong."
+        )
+    }));
     Ok(JoinPreview {
         challenge: Series::of(store, &id)?.map_or(id, |series| series.id),
         task: id,
@@ -309,6 +315,9 @@ fn words(name: &str) -> &'static str {
         ("differences", _) => "how the models differ in that metric, and the products of those differences",
         ("update", _) => "clipped gradients or features; the comparison sends scores instead",
         ("class-counts", _) => "labelled records by class",
+        ("label-check", _) => {
+            "labelled and unlabelled requests by prediction, and labels by class, which shows your label rate"
+        }
         ("views", _) => "record count per slice",
         (_, Some(Statistic::Confusion)) => "confusion matrix: counts by true and predicted class",
         (_, Some(Statistic::CalibrationBins)) => "accuracy by confidence bin",
@@ -484,6 +493,7 @@ mod tests {
             "views",
             "update",
             "class-counts",
+            "label-check",
         ];
         let names = own.into_iter().chain(Statistic::ALL.map(Statistic::name));
         let told: std::collections::BTreeSet<&str> = names.map(words).collect();

@@ -273,3 +273,20 @@ fn texts_are_cut_between_characters() {
     assert!(!truncate(&mut inputs, 5) && truncate(&mut inputs, 4));
     assert_eq!(inputs, [Tensor::texts("text", [1], ["ab"])]);
 }
+
+#[test]
+fn a_request_without_a_label_gets_the_default_label_unless_it_cannot_be_scored() {
+    let extra = Extra {
+        classes: classes("cat,dog"),
+        default_label: Some("dog".into()),
+        ..Extra::default()
+    };
+    let question = Question::new(&[], &extra, extra.least_version());
+    let label = |truth, too_large| {
+        let source = labelled(&question, &served(truth, too_large), &extra.classes)?;
+        source.target.class().map(str::to_owned)
+    };
+    assert_eq!(label(None, false).as_deref(), Some("dog"));
+    assert_eq!(label(Some("cat"), false).as_deref(), Some("cat"));
+    assert_eq!([label(None, true), label(Some("cat"), true)], [None, None]);
+}

@@ -43,7 +43,7 @@ fn logs_with_rare_positives_and_few_late_labels_give_the_auroc_of_scikit_learn()
     create(
         &network,
         "fraud",
-        "external:fraud-model --metric auroc --positive fraud --records-max 2000 --every 80s",
+        "external:fraud-model --metric auroc --positive fraud --records-max 2000 --every 80s --no-label-check",
     )?;
     refused(
         &network,
@@ -112,6 +112,50 @@ fn check_auroc(network: &Consortium, truth: f64) -> Result<()> {
             "hold for the labelled requests",
         ],
     )
+}
+
+/// Each bank flags 30% of its payments and labels only the 10% with a chargeback, all of which it flagged.
+#[test]
+#[ignore = "slow: waits for a window"]
+fn chargebacks_alone_give_no_precision_and_with_a_default_label_the_true_one() -> Result<()> {
+    let network = Consortium::with_companies(&BANKS)?;
+    let mut joined = Value::Null;
+    for (name, options) in [("plain", ""), ("waits", "--default-label legit")] {
+        let line = |number: u32| {
+            let score = if number % 10 < 3 { 0.9 } else { 0.1 };
+            let label = if number.is_multiple_of(10) { "fraud" } else { "" };
+            format!("{name}{number},2026-01-01T00:00:00Z,{score},{label}\n")
+        };
+        let rows = String::from_iter((0..3_000).map(line));
+        fs::write(
+            network.path(&format!("{name}.csv")),
+            format!("id,at,p_fraud,outcome\n{rows}"),
+        )?;
+        let terms = "--metric precision --positive fraud --records-max 1000 --every 40s";
+        create(&network, name, &format!("external:{name} {terms} {options}"))?;
+        for bank in BANKS {
+            joined = network.ask(bank, &join(name, "--trust-models"))?;
+            let columns = "--id id --time at --prediction p_fraud --label outcome";
+            network.ask(bank, &format!("feedback log {name} {name}.csv {columns}"))?;
+        }
+        ensure_before(first_opening(&joined)?, "logging")?;
+    }
+    let preview = network.ask("acme", &join("plain", "--trust-models --dry-run"))?;
+    let warnings = preview["warnings"].to_string();
+    ensure!(warnings.contains("--default-label"), "{warnings}");
+    sleep_until(first_opening(&joined)?);
+
+    let board = network.board("plain")?;
+    assert_eq!(at(&board, "/models/0/hidden")?, "labels are not a random sample");
+    let page = printed(network.people.named("acme")?, "leaderboard plain")?;
+    mentions(&page, &["not a random sample", "--default-label"])?;
+    // About 900 flagged payments give a standard error of 0.016.
+    let board = network.board("waits")?;
+    ensure!(
+        (number(&board, "/models/0/score")? - 1.0 / 3.0).abs() < 0.1,
+        "{board}"
+    );
+    Ok(())
 }
 
 /// Copies a table of `fixtures/metrics` with a time, and further columns that follow from the label.

@@ -47,7 +47,9 @@ impl Traffic {
             u32::try_from(requests.saturating_mul(recurrence.rate_ppm.into()) / 1_000_000).ok()
         };
         let traffic = ForecastTraffic {
-            label_rate: self.label_rate.unwrap_or(1.0),
+            label_rate: (self.label_rate)
+                .filter(|_| task.statistics.extra.default_label.is_none())
+                .unwrap_or(1.0),
             candidates: self
                 .requests
                 .and_then(sampled)

@@ -40,6 +40,7 @@ impl Series {
             period_ms: recurrence.period_ms,
             length_ms: task.closes_at_ms.saturating_sub(task.opens_at_ms),
             label_delay_ms: recurrence.label_delay_ms,
+            has_default_label: task.statistics.extra.default_label.is_some(),
             persons,
             excludes_persons: false,
         })

@@ -48,16 +48,26 @@ pub fn input(store: &dyn Read, id: &ServedId) -> Result<Option<Vec<u8>>, StoreEr
     store.get(Column::Served, &input_key(id))
 }
 
-/// Makes the members of a window final, and returns them in the order in which they were served; `None` if they were final.
+/// The requests of a window's report.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Members {
+    /// Its records, in the order in which they were served.
+    pub records: Vec<ServedId>,
+    /// For a label check: the unlabelled ones among as many requests that are chosen by their draws alone.
+    pub unlabelled: Vec<ServedId>,
+}
+
+/// Makes the members of a window final; `None` if they were final.
 ///
-/// Each place offers one request. Labelled ones come first, and then the smallest draws. `space` is the series' dataset, or its
+/// Each place offers one request. Labelled ones come first, and then the smallest draws. With a default label only the draws
+/// count, because the labelled requests would otherwise be overrepresented. `space` is the series' dataset, or its
 /// [`super::PersonWindows::space`].
 pub(crate) fn finalise(
     ctx: &mut Context<'_>,
     space: &str,
     task: &Task,
     mode: Mode,
-) -> Result<Option<Vec<ServedId>>, StoreError> {
+) -> Result<Option<Members>, StoreError> {
     let window = Window::new(space, task.closes_at_ms);
     if is_final(&ctx.view, window)? {
         return Ok(None);
@@ -66,40 +76,60 @@ pub(crate) fn finalise(
     let is_void = |kept: &Prediction| {
         kept.is_marked() && (task.statistics.releases != [kept.release] || !kept.output.is_text())
     };
+    let extra = &task.statistics.extra;
     let is_unlabelled = |kept: &Prediction| match task.reports_ratings() {
         true => kept.rating.is_none(),
+        false if extra.default_label.is_some() => false,
         false => {
             kept.reported_truth().is_none() || is_void(kept) || kept.is_marked() && mode == Mode::Isolated
         }
     };
-    let mut chosen = BTreeSet::new();
+    let records_max = task.statistics.records_max as usize;
+    let (mut chosen, mut sample) = (BTreeSet::new(), BTreeSet::new());
     view::scan(&ctx.view, &window.key(PLACE, &[]), |at, value| {
-        let candidates = Place::decode(at, value)?.candidates.into_iter();
-        if let Some(Candidate { first, .. }) =
-            candidates.min_by_key(|candidate| (is_unlabelled(&candidate.first), candidate.draw))
-        {
-            chosen.insert((
-                is_unlabelled(&first),
-                pool::draw_of(at),
+        let (candidates, draw) = (Place::decode(at, value)?.candidates, pool::draw_of(at));
+        let preferred =
+            (candidates.iter()).min_by_key(|candidate| (is_unlabelled(&candidate.first), candidate.draw));
+        if let Some(Candidate { first, .. }) = preferred {
+            let entry = (
+                is_unlabelled(first),
+                draw,
                 first.at_ms,
                 first.request_id,
-                is_void(&first),
-            ));
+                is_void(first),
+            );
+            keep_smallest(&mut chosen, entry, records_max);
         }
-        if chosen.len() as u64 > task.statistics.records_max.into() {
-            chosen.pop_last();
+        let drawn = candidates.iter().min_by_key(|candidate| candidate.draw);
+        if let Some(Candidate { first, .. }) = drawn.filter(|_| extra.checks_labels) {
+            keep_smallest(
+                &mut sample,
+                (draw, first.request_id, is_unlabelled(first)),
+                records_max,
+            );
         }
         Ok(())
     })?;
-    let mut members = BTreeSet::new();
+    let mut records = BTreeSet::new();
     for (.., at_ms, id, is_void) in chosen {
         if is_void {
             super::relabel(ctx, &id, None)?;
         }
-        members.insert((at_ms, id));
+        records.insert((at_ms, id));
     }
     ctx.write(|writes| write(writes, window.key(FINAL, &[]), &Final { is_final: true }));
-    Ok(Some(members.into_iter().map(|(_, id)| id).collect()))
+    let unlabelled = sample.into_iter().filter(|(.., is_unlabelled)| *is_unlabelled);
+    Ok(Some(Members {
+        records: records.into_iter().map(|(_, id)| id).collect(),
+        unlabelled: unlabelled.map(|(_, id, _)| id).collect(),
+    }))
+}
+
+fn keep_smallest<T: Ord>(kept: &mut BTreeSet<T>, new: T, count: usize) {
+    kept.insert(new);
+    if kept.len() > count {
+        kept.pop_last();
+    }
 }
 
 /// Deletes the pools of windows that have closed; returns when the next ones are due.
@@ -185,6 +215,7 @@ pub(in crate::served) fn migrate(ctx: &mut Context<'_>) -> Result<(), StoreError
         Place {
             key,
             room: u64::MAX,
+            ignores_labels: false,
             candidates: vec![Candidate::of(kept, claim.draw, &[])],
         }
         .save(ctx);

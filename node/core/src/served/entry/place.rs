@@ -37,6 +37,8 @@ pub(super) struct Place {
     pub(super) key: Vec<u8>,
     /// In bytes.
     pub(super) room: u64,
+    /// Whether only their draws decide which requests stay, as a series with a default label needs.
+    pub(super) ignores_labels: bool,
     pub(super) candidates: Vec<Candidate>,
 }
 
@@ -46,6 +48,8 @@ struct StoredPlace {
     room: u64,
     #[prost(message, repeated, tag = "2")]
     candidates: Vec<StoredCandidate>,
+    #[prost(bool, tag = "3")]
+    ignores_labels: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -114,6 +118,7 @@ impl Place {
         Ok(Self {
             key: key.to_vec(),
             room: stored.room,
+            ignores_labels: stored.ignores_labels,
             candidates,
         })
     }
@@ -139,6 +144,7 @@ impl Place {
         });
         let stored = StoredPlace {
             room: self.room,
+            ignores_labels: self.ignores_labels,
             candidates: candidates.collect(),
         };
         ctx.put(Column::Served, self.key.as_slice(), stored.encode_to_vec());
@@ -168,7 +174,8 @@ impl Place {
         }
         ctx.write(|writes| Mark::Placed(self.key.clone()).put(writes, &id));
         self.candidates.push(new);
-        (self.candidates).sort_by_key(|candidate| (!candidate.first.has_feedback(), candidate.draw));
+        let ignores_labels = self.ignores_labels;
+        (self.candidates).sort_by_key(|one| (ignores_labels || !one.first.has_feedback(), one.draw));
         let (room, mut bytes, mut count) = (self.room, 0, 0);
         self.remove(ctx, |candidate| {
             (bytes, count) = (bytes + candidate.bytes, count + 1);

@@ -159,6 +159,7 @@ impl Pools {
         Ok(Some(Place {
             key,
             room: room + REQUEST_BYTES,
+            ignores_labels: series.has_default_label,
             candidates: Vec::new(),
         }))
     }

@@ -26,6 +26,7 @@ pub(crate) struct Series {
     pub(crate) period_ms: u64,
     pub(crate) length_ms: u64,
     pub(crate) label_delay_ms: u64,
+    pub(crate) has_default_label: bool,
     /// Present if it was joined with a population. It then takes only requests with a person.
     pub(crate) persons: Option<PersonWindows>,
     /// Whether it takes only requests without a person, because it is not in the node's population.

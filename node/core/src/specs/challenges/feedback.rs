@@ -34,8 +34,11 @@ pub(super) fn ratings(spec: &ChallengeSpec) -> Option<SuppliedScore> {
 }
 
 /// Adds the counts that a series needs.
-pub(super) fn collect(spec: &ChallengeSpec, extra: &mut Extra) {
-    let Some(series) = &spec.feedback else { return };
+pub(super) fn collect(spec: &ChallengeSpec, extra: &mut Extra) -> Result<(), SpecError> {
+    let Some(series) = &spec.feedback else {
+        return Ok(());
+    };
+    choose_labels(spec, series, extra)?;
     // Means such as the failure rate divide by the number of labelled records.
     let has_means = !extra.collected.is_empty();
     extra
@@ -45,12 +48,48 @@ pub(super) fn collect(spec: &ChallengeSpec, extra: &mut Extra) {
     if has_means && extra.least_version() >= METRIC_VERSION || extra.target_range.is_some() {
         extra.collected.insert(Statistic::Unlabelled);
     }
+    Ok(())
+}
+
+/// Sets the default label and the label check.
+fn choose_labels(spec: &ChallengeSpec, series: &FeedbackSpec, extra: &mut Extra) -> Result<(), SpecError> {
+    let has_labels = extra.supplied.is_none() && extra.structure().is_none();
+    let Some(label) = &series.default_label else {
+        if series.check_labels == Some(true) && !has_labels {
+            return invalid(
+                "feedback",
+                "`check_labels` needs models that predict a class or a number; remove it",
+            );
+        }
+        // A series that is kept open to older nodes stays so.
+        let is_current = series.score_logs || extra.ranking.is_some() || extra.proves_totals();
+        let is_default = has_labels && is_current && spec.paired != Some(false);
+        extra.checks_labels = series.check_labels.unwrap_or(is_default);
+        return Ok(());
+    };
+    let problem = if !has_labels || extra.target_range.is_some() || spec.multi_label {
+        "needs models that predict one class for each request".to_owned()
+    } else if series.label_delay.is_none() {
+        "needs a label delay, the time after which a request without a label gets it, such as 30d".to_owned()
+    } else if series.check_labels == Some(true) || series.label_rate.is_some() {
+        "gives every request a label, so a label check and a label rate do not apply; remove them".to_owned()
+    } else if !extra.classes.contains(label) {
+        format!("is not one of the classes ({})", extra.classes.join(", "))
+    } else {
+        extra.default_label = Some(label.clone());
+        return Ok(());
+    };
+    invalid("feedback", format!("the default label '{label}' {problem}"))
 }
 
 /// Whether it is a series that released nodes can report to.
 pub(super) fn is_single(spec: &ChallengeSpec) -> bool {
-    let is_plain =
-        |series: &FeedbackSpec| series.label_delay.is_none() && !series.follow_releases && !series.score_logs;
+    let is_plain = |series: &FeedbackSpec| {
+        series.label_delay.is_none()
+            && !series.follow_releases
+            && !series.score_logs
+            && series.check_labels != Some(true)
+    };
     let is_field = matches!(spec.slice.as_slice(), [slice] if slice.name == FIELD_SLICE);
     spec.feedback.as_ref().is_some_and(is_plain)
         && is_field

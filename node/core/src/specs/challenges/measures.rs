@@ -83,7 +83,7 @@ impl Draft<'_> {
         if extra.least_version() > 1 && extra.score != ScoreKind::Preference {
             extra.collected.insert(Statistic::Failures);
         }
-        super::feedback::collect(self, &mut extra);
+        super::feedback::collect(self, &mut extra)?;
         extra.per_site = self.per_site;
         extra.positives_max = self.positives_max.unwrap_or(0);
         self.pair(&mut extra)?;

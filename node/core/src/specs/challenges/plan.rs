@@ -552,6 +552,7 @@ pub fn statistics(schema: &Schema) -> Vec<StatisticRow> {
             &[PairedSum::Contrasts, PairedSum::Products, PairedSum::Overflow].map(Family::Paired),
         ),
         group("class-counts", &[Family::Classes]),
+        group("label-check", &[Family::Labelling]),
     ];
     let further = guide::costs(schema);
     let further = further.iter().map(|collected| {

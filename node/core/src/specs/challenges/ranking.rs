@@ -236,15 +236,26 @@ impl Draft<'_> {
     /// Whether its classes are yet to be taken from its models.
     #[must_use]
     pub fn lacks_classes(&self) -> bool {
-        let needs = self.is_ranked() || self.feedback.is_some() && self.positive.is_some();
+        let needs = self.is_ranked()
+            || self.feedback.is_some() && self.positive.is_some()
+            || self.default_label().is_some();
         needs && self.kind().is_none() && self.classes.is_empty() && self.target_range.is_none()
     }
 
     pub(super) fn class_names(&self) -> Vec<String> {
-        match self.lacks_classes() {
-            true => placeholder_classes(self.positive.as_deref()),
-            false => self.classes.clone(),
+        if !self.lacks_classes() {
+            return self.classes.clone();
         }
+        let mut classes = placeholder_classes(self.positive.as_deref());
+        let default = self.default_label().filter(|label| !classes.contains(*label));
+        if let Some((other, label)) = classes.first_mut().zip(default) {
+            other.clone_from(label);
+        }
+        classes
+    }
+
+    fn default_label(&self) -> Option<&String> {
+        self.0.feedback.as_ref()?.default_label.as_ref()
     }
 }
 

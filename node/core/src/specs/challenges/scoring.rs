@@ -178,6 +178,17 @@ impl Draft<'_> {
                 spec.classes = view.release.labels;
             }
         }
+        // A label check learns nothing from free text, and would double the planned time.
+        let first = ids
+            .first()
+            .map(|id| catalogue::release(store, id))
+            .transpose()?
+            .flatten();
+        if first.is_some_and(|view| crate::served::text::is_free(&view.release))
+            && let Some(series) = &mut spec.feedback
+        {
+            series.check_labels.get_or_insert(false);
+        }
         let is_run_isolated = [None, Some(ScoreKind::Preference), Some(ScoreKind::Supplied)]
             .iter()
             .all(|kind| *kind != self.score().ok());

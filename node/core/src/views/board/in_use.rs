@@ -25,6 +25,8 @@ pub(super) fn of_task(task: &Task, sum: Option<&Release>) -> Option<InUse> {
         rate: Fixed(i64::from(recurrence.rate_ppm)),
         unlabelled: lacking.map(|lacking| estimate(lacking.value, lacking.interval)),
         logged: logged.map(|logged| estimate(logged.value, logged.interval)),
+        default_label: task.statistics.extra.default_label.clone(),
+        label_bias: sum.and_then(|sum| Some(super::labelling::describe(task, sum.label_bias()?))),
     })
 }
 
@@ -39,10 +41,16 @@ pub(super) fn complete(board: &mut Board, task: &Task, sum: &Release) {
         "labelled"
     };
     // Full reports hide the label rate, so this cannot depend on it.
-    board.notices.push(format!(
-        "The scores hold for the {feedback} requests, which may be few and may differ from the others. Reports take those \
-         first, so their share of the traffic can be smaller than their share of the records."
-    ));
+    board.notices.push(match &task.statistics.extra.default_label {
+        Some(label) => format!(
+            "A request that had no label after the label delay counts as '{label}'. The scores are wrong if other labels were \
+             missing or late."
+        ),
+        None => format!(
+            "The scores hold for the {feedback} requests, which may be few and may differ from the others. Reports take those \
+             first, so their share of the traffic can be smaller than their share of the records."
+        ),
+    });
     let Some(logged) = sum.logged() else { return };
     let noise = logged.variance.sqrt();
     if logged.value <= MARK_DEVIATIONS * noise && task.statistics.extra.external.is_empty() {

@@ -81,6 +81,11 @@ pub(crate) fn doubts(task: &Task, release: &Release) -> Vec<String> {
     let is_fragile = Sites::of(release).is_some_and(|sites| sites.is_fragile());
     ClassShare::warning(&class_shares(task, release))
         .into_iter()
+        .chain(
+            release
+                .label_bias()
+                .map(|bias| super::labelling::describe(task, bias)),
+        )
         .chain(of_sites.into_iter().flatten().flatten())
         .chain(is_fragile.then(|| FRAGILE.to_owned()))
         .collect()

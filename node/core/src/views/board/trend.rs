@@ -21,7 +21,7 @@ use fieldmark_protocol::trust::TrustPolicy;
 
 use super::{
     BoardError, Cell, Change, ContributorChange, Direction, Estimate, ModelTrend, Point, Trend, TrendWindow,
-    cell, estimate, fixed,
+    estimate, fixed, labelling,
 };
 use crate::aggregation::params::schema_params;
 use crate::aggregation::reveal;
@@ -118,10 +118,15 @@ impl TrendCache {
         let has_records = |layout: &ContentHash| self.layouts.get(layout).is_some_and(Series::has_records);
         let newest = layouts.len().checked_sub(1)?;
         let window = layouts.iter().rposition(has_records).unwrap_or(newest);
-        let view = self.layouts.get(layouts.get(window)?)?.view();
+        let series = self.layouts.get(layouts.get(window)?)?;
+        let (view, is_unidentified) = (series.view(), series.is_unidentified());
         let is_several = view.windows.len() > 1;
         let table = view.pooled.filter(|_| is_several)?;
-        Some((window, table.rows.iter().map(|row| cell(&row.field)).collect()))
+        let cells = table
+            .rows
+            .iter()
+            .map(|row| labelling::cell(&row.field, is_unidentified));
+        Some((window, cells.collect()))
     }
 }
 
@@ -209,6 +214,7 @@ fn shown(window: &Window, batch: &BatchView, scores: Option<&WindowScores>, trus
         trusted,
         contributors: batch.transcript().map_or(0, |t| t.count),
         records: scores.map(|scores| estimate(scores.records.value, scores.records.interval)),
+        label_bias: scores.and_then(|scores| Some(labelling::describe(task, scores.label_bias.as_ref()?))),
     }
 }
 
@@ -238,6 +244,8 @@ fn points(windows: &[Window], places: &[Place<'_>]) -> Vec<Point> {
     let point = |&(window, scores, at): &Place<'_>| {
         let rank = scores.ranks.get(at)?;
         let names = windows.get(window)?.task.task.statistics.slices.iter().cloned();
+        let is_unidentified = (scores.label_bias.as_ref()).is_some_and(scores::LabelBias::hides_scores);
+        let cell = |score| labelling::cell(score, is_unidentified);
         Some(Point {
             window,
             field: cell(scores.fields.get(at)?),

@@ -35,6 +35,7 @@ struct Scores {
     contributors: u64,
     in_production: bool,
     per_site: bool,
+    has_label_bias: bool,
     doubts: Vec<String>,
     /// Best first.
     rows: Vec<ModelRow>,
@@ -112,6 +113,7 @@ impl Scores {
         Self {
             metric_label: board.metric_label().to_owned(),
             per_site: board.per_site,
+            has_label_bias: board.label_bias().is_some(),
             doubts: board.reservations(),
             metric: board.metric,
             contributors: board.contributors,
@@ -281,7 +283,12 @@ impl Evidence {
                 continue;
             };
             let is_latest = covered.is_empty();
-            let current = scores.scored().map(|row| row.release);
+            let scored = scores.scored().map(|row| row.release);
+            let current = scored.filter(|model| covered.insert(*model)).collect();
+            if scores.has_label_bias {
+                // Earlier windows probably had the same labels, and too few of them to show it.
+                covered.extend(task.statistics.models());
+            }
             self.leaderboards.push(Leaderboard {
                 id,
                 name: window.challenge.challenge.name.clone(),
@@ -292,7 +299,7 @@ impl Evidence {
                 released_at_ms: board::released_at_ms(store, batch)?.unwrap_or(0),
                 window: (position + 1, trusted.len()),
                 is_latest,
-                current: current.filter(|model| covered.insert(*model)).collect(),
+                current,
                 scores,
             });
         }

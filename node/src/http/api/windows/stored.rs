@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_api::challenges::Mode;
 use fieldmark_api::feedback::{Enrolment, Forecast};
+use fieldmark_fl::selection::{Census, Key, assess};
 use fieldmark_node_core::series::feedback::{self, Traffic};
 use fieldmark_node_core::served::totals::{self, HOUR_MS};
 use fieldmark_node_core::served::{self, Prediction, view};
@@ -32,6 +33,8 @@ pub(super) struct Stored {
     logs: Vec<LogSample>,
     /// That of the model with the most feedback.
     traffic: Option<Traffic>,
+    /// How that model's labels differ from a random sample.
+    label_bias: Option<String>,
 }
 
 /// What the owner should know before joining.
@@ -51,6 +54,8 @@ struct Due {
     /// Those of the last period.
     recent: u64,
     latest: Option<Prediction>,
+    classes: Vec<String>,
+    census: Census,
 }
 
 impl Stored {
@@ -65,7 +70,8 @@ impl Stored {
         };
         let until_ms = now_ms().saturating_sub(series.label_delay_ms);
         let from_ms = until_ms.saturating_sub(series.period_ms);
-        let mut by_model = BTreeMap::from_iter(models.iter().map(|model| (model.id, Due::default())));
+        let mut by_model =
+            BTreeMap::from_iter(models.iter().map(|model| (model.id, Due::new(&model.labels))));
         let mut last_logged: BTreeMap<RecordId, Prediction> = BTreeMap::new();
         view::each(store, |kept| {
             let Some(due) = by_model.get_mut(&kept.release) else {
@@ -80,6 +86,7 @@ impl Stored {
                 keep_latest(&mut last_logged, &kept);
             }
             if is_in && kept.at_ms < until_ms {
+                due.count_class(&kept);
                 due.requests += 1;
                 due.recent += u64::from(kept.at_ms >= from_ms);
                 due.with_feedback += u64::from(match task.reports_ratings() {
@@ -108,6 +115,7 @@ impl Stored {
         let busiest = by_model
             .into_values()
             .max_by_key(|due| (due.recent > 0, due.with_feedback, due.requests));
+        stored.label_bias = busiest.as_ref().and_then(Due::label_bias);
         stored.traffic = busiest.map_or(Ok(None), |due| due.traffic(store, (from_ms, until_ms)))?;
         Ok(stored)
     }
@@ -160,6 +168,13 @@ impl Stored {
         let follows = task.recurrence.is_some_and(|series| series.follows_releases);
         let lacks_inputs = !self.logs.is_empty() && self.logs.iter().all(|log| log.input.is_empty());
         warnings.extend((follows && lacks_inputs && extra.scores_logs()).then(|| NEW_RELEASES.to_owned()));
+        let needs_random_labels = extra.default_label.is_none() && !task.reports_ratings();
+        warnings.extend(self.label_bias.iter().filter(|_| needs_random_labels).map(|finding| {
+            format!(
+                "your stored labels are not a random sample: {finding}. The series' scores would be biased or hidden. Label requests \
+                 at random, or, if a missing label means a known class, ask the operator for a series with --default-label"
+            )
+        }));
         warnings.extend(self.has_earlier_logs.then(|| LOG_AGAIN.to_owned()));
         warnings.extend(
             chat::Mode::of(node, task, is_trusted)
@@ -175,6 +190,33 @@ impl Stored {
 }
 
 impl Due {
+    fn new(classes: &[String]) -> Self {
+        Self {
+            classes: classes.to_vec(),
+            census: Census::new(classes.len()),
+            ..Self::default()
+        }
+    }
+
+    /// Counts a classifier's request by its predicted class and its label.
+    fn count_class(&mut self, kept: &Prediction) {
+        let index = |name: &str| self.classes.iter().position(|class| class == name);
+        let Some(predicted) = index(&kept.answer).map(Key::Predicted) else {
+            return;
+        };
+        let hour = kept.at_ms / HOUR_MS;
+        self.census.add_predictions(hour, predicted, 1);
+        if let Some(label) = kept.label() {
+            for key in index(label).map(Key::Label).into_iter().chain([predicted]) {
+                self.census.add_labelled(hour, key, 1);
+            }
+        }
+    }
+
+    fn label_bias(&self) -> Option<String> {
+        Some(assess(&self.census.counts()).cause?.describe(&self.classes))
+    }
+
     /// The traffic of the last period, or of all earlier times if that had none.
     fn traffic(
         mut self,

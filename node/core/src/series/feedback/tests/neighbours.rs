@@ -1,6 +1,7 @@
 //! What one served prediction can change in what the windows release.
 
-use fieldmark_fl::schema::{Details, RecordOutcome, Schema, ViewOutcome};
+use fieldmark_fl::schema::{Details, LabelTable, Measurement, RecordOutcome, Schema, ViewOutcome};
+use fieldmark_protocol::task::PAIRED_VERSION;
 use proptest::prelude::*;
 
 use super::*;
@@ -18,11 +19,27 @@ struct Said {
     truth: Option<bool>,
 }
 
-/// What each window of a series would release of a stream, before noise, and the layout.
-fn released(stream: &[Option<Said>], records_max: u32) -> (Schema, Vec<Vec<i128>>) {
+/// What a series does about requests without a label.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Unlabelled {
+    Counted,
+    Compared,
+    AreDogs,
+}
+
+/// A node that has served a stream, once all windows have been reported.
+fn after(stream: &[Option<Said>], records_max: u32, unlabelled: Unlabelled) -> Node {
     let mut node = enrolled_in(|task| {
         task.statistics.records_max = records_max;
         task.recurrence.as_mut().unwrap().rate_ppm = 1_000_000;
+        if unlabelled != Unlabelled::Counted {
+            task.version = PAIRED_VERSION;
+            task.recurrence.as_mut().unwrap().label_delay_ms = 10_000;
+            let extra = &mut task.statistics.extra;
+            extra.classes = vec!["cat".into(), "dog".into()];
+            extra.checks_labels = unlabelled == Unlabelled::Compared;
+            extra.default_label = (unlabelled == Unlabelled::AreDogs).then(|| "dog".into());
+        }
     });
     for step in 1..=60 {
         for (place, said) in (0..).zip(stream) {
@@ -41,21 +58,43 @@ fn released(stream: &[Option<Said>], records_max: u32) -> (Schema, Vec<Vec<i128>
         node.now = step * STEP_S * 1_000;
         node.driver.step([(node.now, Input::Timer)]).unwrap();
     }
-    let (mut task, _) = example_terms(&node);
-    task.statistics.records_max = records_max;
-    let schema = Schema::new(&params::schema_params(&task)).unwrap();
-    let window = |number| {
-        let entered = entered(&node, number);
-        let outcomes: Vec<_> = entered.iter().map(|id| outcome(&node, id)).collect();
-        schema.release(&schema.measure(&outcomes).unwrap())
+    node
+}
+
+/// What each window of a series would release of a stream, before noise, and the layout.
+fn released(stream: &[Option<Said>], records_max: u32, unlabelled: Unlabelled) -> (Schema, Vec<Vec<i128>>) {
+    let node = after(stream, records_max, unlabelled);
+    let mut all = tasks::tasks(node.store()).unwrap();
+    all.sort_by_key(|view| view.task.window);
+    let schema = Schema::new(&params::schema_params(&all[0].task)).unwrap();
+    let window = |view: &TaskView| {
+        let mut sums = vec![0; schema.len()];
+        let predict = |table, id: &ServedId, sums: &mut [u64]| {
+            let kept = served::prediction(node.store(), id).unwrap().unwrap();
+            let view = ViewOutcome::of_logits(&kept.probabilities, None, None).unwrap();
+            schema.add_prediction(table, &view, view.answer, sums);
+        };
+        for id in &entered(&node, view.task.window) {
+            let outcome = outcome(&node, id, unlabelled);
+            schema.add(0, &outcome, &mut sums).unwrap();
+            if let Some(class) = outcome.details.unwrap().class {
+                predict(LabelTable::Labelled, id, &mut sums);
+                schema.add_label(class, &mut sums);
+            }
+        }
+        for id in &crate::series::feedback::unlabelled(node.store(), view.batch()).unwrap() {
+            predict(LabelTable::Unlabelled, id, &mut sums);
+        }
+        schema.release(&Measurement::new(&schema, sums).unwrap())
     };
-    let windows = (0..3).map(window).collect();
+    let windows = all.iter().map(window).collect();
     (schema, windows)
 }
 
-fn outcome(node: &Node, id: &ServedId) -> RecordOutcome {
+fn outcome(node: &Node, id: &ServedId, unlabelled: Unlabelled) -> RecordOutcome {
     let kept = served::prediction(node.store(), id).unwrap().unwrap();
     let class = kept.reported_truth().map(|truth| u16::from(truth.label == "dog"));
+    let class = class.or((unlabelled == Unlabelled::AreDogs).then_some(1));
     let view = class.and_then(|class| ViewOutcome::of_logits(&kept.probabilities, Some(class), None));
     RecordOutcome::detailed(Details {
         class,
@@ -79,29 +118,56 @@ fn in_a_full_window_a_prediction_hides_another() {
             truth: Some(true),
         })
     };
-    let (schema, with) = released(&[said(1, 0.9), said(2, 0.1)], 1);
-    let (_, without) = released(&[None, said(2, 0.1)], 1);
+    let (schema, with) = released(&[said(1, 0.9), said(2, 0.1)], 1, Unlabelled::Counted);
+    let (_, without) = released(&[None, said(2, 0.1)], 1, Unlabelled::Counted);
     let distance = squared_distance(&with[0], &without[0]);
     assert!(distance > schema.l2_sensitivity_squared());
     assert_eq!(distance, schema.l2_exchange_squared());
 }
 
+#[test]
+fn a_default_label_and_the_sample_of_a_label_check_ignore_which_requests_are_labelled() {
+    let said = |draw| {
+        Some(Said {
+            at_s: 1,
+            draw,
+            cat: 0.9,
+            truth: (draw % 2 == 0).then_some(true),
+        })
+    };
+    let stream = Vec::from_iter((0..8).map(said));
+    let requests =
+        |draws: &[u64]| BTreeSet::from_iter(draws.iter().map(|draw| traffic::id_of(&format!("r{draw}"), 0)));
+    assert_eq!(
+        entered(&after(&stream, 4, Unlabelled::AreDogs), 0),
+        requests(&[0, 1, 2, 3])
+    );
+
+    let node = after(&stream, 4, Unlabelled::Compared);
+    assert_eq!(entered(&node, 0), requests(&[0, 2, 4, 6]));
+    let all = tasks::tasks(node.store()).unwrap();
+    let first = all.iter().find(|view| view.task.window == 0).unwrap();
+    let sample = unlabelled(node.store(), first.batch()).unwrap();
+    assert_eq!(BTreeSet::from_iter(sample), requests(&[1, 3]));
+}
+
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(24))]
+    #![proptest_config(ProptestConfig::with_cases(48))]
 
     #[test]
     fn one_prediction_changes_one_window_by_what_is_charged(
         stream in prop::collection::vec((0u64..260, any::<u64>(), 0.0f32..1.0, any::<Option<bool>>()), 1..24),
         missing in any::<prop::sample::Index>(),
         records_max in 1u32..5,
+        unlabelled in prop::sample::select(vec![Unlabelled::Counted, Unlabelled::Compared, Unlabelled::AreDogs]),
     ) {
         let said = |&(at_s, draw, cat, truth): &(u64, u64, f32, Option<bool>)| Some(Said { at_s: at_s.max(1), draw, cat, truth });
         let mut stream: Vec<Option<Said>> = stream.iter().map(said).collect();
         stream.sort_by_key(|said| said.map(|said| said.at_s));
-        let (schema, with) = released(&stream, records_max);
+        let (schema, with) = released(&stream, records_max, unlabelled);
         let missing = missing.index(stream.len());
         stream[missing] = None;
-        let (_, without) = released(&stream, records_max);
+        let (_, without) = released(&stream, records_max, unlabelled);
         let distances: Vec<u64> = with.iter().zip(&without).map(|(a, b)| squared_distance(a, b)).collect();
         prop_assert!(distances.iter().all(|distance| *distance <= schema.l2_exchange_squared()));
         prop_assert!(distances.iter().filter(|distance| **distance > 0).count() <= 1, "{distances:?}");

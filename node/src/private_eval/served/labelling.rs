@@ -1,0 +1,91 @@
+//! The label check of a feedback window: which group of classes a prediction and a label belong to.
+
+use fieldmark_fl::schema::{LabelTable, ViewOutcome};
+use fieldmark_node_core::aggregation::params::label_groups;
+use fieldmark_node_core::io::CommandError;
+use fieldmark_node_data::{Source, Target};
+use fieldmark_prediction::Decoder;
+use fieldmark_protocol::task::Extra;
+
+use super::logs::Models;
+use super::{Members, Scorer, annotated, member, source_of};
+use crate::private_eval::sums::Sums;
+use crate::services::handle::NodeHandle;
+
+impl Scorer<'_> {
+    /// Counts a labelled request by the first model's `view` and by its label. `own` are the classes of the model that received it.
+    pub(super) fn count_labelled(
+        &self,
+        view: &ViewOutcome,
+        source: &Source,
+        own: &[String],
+        sums: &mut Sums,
+    ) {
+        let (question, extra) = (&self.question, self.question.extra);
+        if !extra.checks_labels {
+            return;
+        }
+        sums.add_prediction(
+            LabelTable::Labelled,
+            view,
+            view.answer.map(|class| group(extra, class)),
+        );
+        let first = self.challengers.first().map(|first| first.decoder.classes());
+        let classes = question.label_classes(first.unwrap_or(own));
+        let class = (source.target.class()).and_then(|label| question.rules().class(label, classes));
+        let index = classes.iter().position(|other| Some(other) == class);
+        if let Some(index) = index.and_then(|index| u16::try_from(index).ok()) {
+            sums.add_label(group(extra, index));
+        }
+    }
+
+    /// Counts unlabelled requests by the first model's prediction. Like labelled ones, they count only if every model can be scored.
+    pub(super) async fn count_unlabelled(
+        &self,
+        node: &NodeHandle,
+        members: &Members,
+        sums: &mut Sums,
+    ) -> Result<(), CommandError> {
+        let (extra, requests) = (self.question.extra, &members.unlabelled);
+        if extra.checks_labels {
+            // The proof bounds the table by the record count, so one erased member would otherwise invalidate the whole report.
+            sums.fill_with_unlabelled(members.records.len().max(requests.len()));
+        }
+        if (self.challengers.first()).is_some_and(|first| matches!(first.decoder, Decoder::Text)) {
+            return Ok(());
+        }
+        let mut known = Models::default();
+        for id in requests {
+            let predictions = member(&node.store, id)?;
+            let predictions = known.of(&node.store, &predictions);
+            let is_usable = predictions.first().is_some_and(|(kept, model)| {
+                !kept.is_too_large() && annotated::is_same_kind(&self.question, model)
+            });
+            if !is_usable {
+                continue;
+            }
+            // Only the prediction is read, so any label will do.
+            let target = match extra.target_range {
+                Some(_) => Target::Value(0.0),
+                None => Target::Class(extra.classes.first().cloned().unwrap_or_default()),
+            };
+            let scored = self.score(node, id, &predictions, &source_of(id, target)).await?;
+            if let Some(view) = scored.as_ref().and_then(|scored| scored.views.first()) {
+                sums.add_prediction(
+                    LabelTable::Unlabelled,
+                    view,
+                    view.answer.map(|class| group(extra, class)),
+                );
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The group of a class: 1 for the positive class and 0 for the others, or without one its index modulo the number of groups.
+fn group(extra: &Extra, class: u16) -> u16 {
+    match extra.positive {
+        Some(positive) => u16::from(class == positive),
+        None => class % label_groups(extra).max(1),
+    }
+}
