@@ -13,4 +13,5 @@ pub(crate) mod releases;
 pub mod search;
 pub(crate) mod sharing;
 pub mod traffic;
+pub(crate) mod turns;
 pub mod webhook;

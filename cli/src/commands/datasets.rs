@@ -4,6 +4,7 @@ pub(super) mod joining;
 pub(super) mod piped;
 pub(super) mod reading;
 mod report;
+mod waiting;
 
 use std::path::{Path, PathBuf};
 
@@ -60,7 +61,9 @@ fn add(global: &Global, args: &DatasetAdd, out: &Output) -> anyhow::Result<()> {
     let body = args
         .registration
         .request(path, &args.name, args.epsilon, &options)?;
-    let added = client.post::<AddedDataset>("datasets", &body)?;
+    let added = waiting::explained(client.home(), out, || {
+        client.post::<AddedDataset>("datasets", &body)
+    })?;
     spinner.finish_and_clear();
     if let Some(kind) = DataKind::named(&added.views.kind) {
         out.observe(&Fact::of_data(kind));
@@ -100,7 +103,10 @@ fn mode_for(task: &Task) -> Mode {
 fn refresh(global: &Global, name: &str, out: &Output) -> anyhow::Result<()> {
     let client = Client::connect(global)?;
     let added = out.during(&format!("refreshing {name}"), || {
-        client.post::<AddedDataset>(&format!("datasets/{}/refresh", encoded(name)), &json!({}))
+        let path = format!("datasets/{}/refresh", encoded(name));
+        waiting::explained(client.home(), out, || {
+            client.post::<AddedDataset>(&path, &json!({}))
+        })
     });
     let added = added.inspect_err(|_| {
         out.note("a refresh keeps a dataset's options; to pass others, use `fieldmark data add` with the same --name");

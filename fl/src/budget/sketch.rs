@@ -75,6 +75,11 @@ impl RecordSketch {
         self.trim();
     }
 
+    /// Removes the records of another sketch.
+    pub fn remove(&mut self, other: &Self) {
+        self.0.retain(|hash| !other.0.contains(hash));
+    }
+
     /// Whether no record was added.
     #[must_use]
     pub fn is_empty(&self) -> bool {

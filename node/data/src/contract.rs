@@ -1,7 +1,7 @@
 //! Reading a table under a data contract: its layout follows from the contract, the options and the header, never from its rows.
 //!
 //! An invalid row is dropped and counted. What cannot be blamed on one row still refuses the file: a repeated id, because dropping
-//! either row would let the other decide, and an unclosed quote, because it leaves open where the next row starts.
+//! either row would let the other decide, and a stray quote, because it leaves open where the next row starts.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -101,6 +101,11 @@ impl ContractSchema {
     pub(crate) fn column(&self, name: &str) -> Option<ColumnType> {
         let found = self.columns.iter().find(|(own, _)| alike(own, unprefixed(name)));
         found.map(|(_, kind)| *kind)
+    }
+
+    /// Whether any of its columns is a text.
+    pub(crate) fn has_text(&self) -> bool {
+        self.columns.iter().any(|(_, kind)| *kind == ColumnType::Text)
     }
 
     /// Whether it has nothing but texts.

@@ -26,6 +26,8 @@ pub(crate) struct CsvTable {
     names: Vec<String>,
     separator: char,
     skipped: Vec<String>,
+    /// Under a data contract: whether it has a text column, whose lines can resemble rows.
+    contract_has_text: Option<bool>,
 }
 
 /// How well a delimiter splits the first rows of a file; greater is better.
@@ -88,7 +90,7 @@ impl CsvTable {
             .iter()
             .flat_map(|separator| [(*separator, false), (*separator, true)]);
         for (separator, spaced) in manners {
-            let mut table = Self::start(path, encoding, separator, spaced)?;
+            let mut table = Self::start(path, options, separator, spaced)?;
             let mut first = Vec::new();
             for _ in 0..rows {
                 match table.next_names() {
@@ -128,21 +130,22 @@ impl CsvTable {
             let path = path.to_owned();
             return Err(open.unwrap_or(DataError::Empty { path }));
         };
-        let mut table = Self::start(path, encoding, separator, spaced)?;
+        let mut table = Self::start(path, options, separator, spaced)?;
         for _ in 0..=fit.title_rows.0 {
             table.next_names().map_err(|error| table.broken(error))?;
         }
         Ok(table)
     }
 
-    fn start(path: &Path, encoding: Option<&str>, separator: char, spaced: bool) -> Result<Self, DataError> {
-        let source = Source::open(path, encoding)?;
+    fn start(path: &Path, options: &ReadOptions, separator: char, spaced: bool) -> Result<Self, DataError> {
+        let source = Source::open(path, options.encoding.as_deref())?;
         Ok(Self {
             path: path.to_owned(),
             records: Records::new(source, u8::try_from(separator).unwrap_or(b','), spaced),
             names: Vec::new(),
             separator,
             skipped: Vec::new(),
+            contract_has_text: options.contract.as_ref().map(|contract| contract.has_text()),
         })
     }
 
@@ -191,6 +194,19 @@ impl CsvTable {
         is_alone && self.records.get(0).is_some_and(|value| value.trim_end() == "```")
     }
 
+    /// Under a data contract: whether two stray quotes may have merged several rows into the current one. Reading or dropping it
+    /// would let one row remove others.
+    fn may_be_merged(&self) -> bool {
+        let width = || {
+            self.names
+                .iter()
+                .rposition(|name| !name.is_empty())
+                .map_or(0, |at| at + 1)
+        };
+        self.contract_has_text
+            .is_some_and(|has_text| !(has_text && self.fits()) && self.records.may_hold_another_row(width()))
+    }
+
     /// Whether the current row fits the header: beyond it, and for columns without a name, nothing need be there.
     fn fits(&self) -> bool {
         let (found, expected) = (self.records.len(), self.names.len());
@@ -228,6 +244,14 @@ impl Table for CsvTable {
             }
         }
         let location = Location::Line(self.records.line);
+        if self.may_be_merged() {
+            return Some(Err(DataError::Csv {
+                path: self.path.clone(),
+                location: Some(location),
+                detail: "a quoted value continues into a line that looks like another row".to_owned(),
+                fix: "double any quote inside a value; if the line break is intended, remove that column or save the table as Parquet",
+            }));
+        }
         if self.fits() {
             return Some(Ok(location));
         }

@@ -19,7 +19,7 @@ use crate::home::now_ms;
 use crate::http::api::datasets::refresh;
 use crate::private_eval::{self, availability};
 use crate::services::handle::NodeHandle;
-use crate::services::{downloads, webhook};
+use crate::services::{downloads, turns, webhook};
 use crate::support::lock;
 use crate::training::improve;
 
@@ -103,10 +103,14 @@ pub(crate) async fn run(
                 running.retain(|_, job| !job.task.is_finished());
                 let (providers, added) = watch::channel(Vec::new());
                 let task = jobs.spawn(async move {
+                    let trial = trial_turn(&work, &handle).await;
                     let result = work_on(*work, &handle, &endpoint, &slots, added).await;
                     if let Some(result) = result {
                         // A node that ends does its jobs again after its next start.
                         let _ = inputs.send(Input::Done { job, result }).await;
+                    }
+                    if let Some(trial) = trial {
+                        trial.end(&handle).await;
                     }
                 });
                 running.insert(job, Running { task, providers });
@@ -145,6 +149,14 @@ fn report(output: Output, handle: &NodeHandle) {
         }
         _ => {}
     }
+}
+
+/// Waits for the turn of a job that is a trial.
+async fn trial_turn(job: &Job, handle: &NodeHandle) -> Option<turns::Trial> {
+    let Job::Model(ModelJob::Trial { batch, .. }) = job else {
+        return None;
+    };
+    Some(turns::Trial::begin(handle, *batch).await)
 }
 
 /// Runs one job; `None` only when the node ends meanwhile.

@@ -42,7 +42,7 @@ const BYTES_MAX: usize = 64 << 20;
 const READ_TIME: Duration = Duration::from_secs(5);
 /// The same for starting the models and running them on it: if all are ONNX models, and otherwise.
 const RUN_TIMES: [Duration; 2] = [Duration::from_secs(4), Duration::from_secs(12)];
-/// The wait for a runner to end. One that is still busy ends with its request's time limit.
+/// The wait for a killed runner to disappear.
 const CLOSE_TIME: Duration = Duration::from_secs(1);
 /// Records in a model's first request. The later ones grow, so that a slow model has a result too.
 const FIRST_CHUNK: usize = 16;
@@ -206,8 +206,8 @@ impl ChanceCheck {
         };
         let ended = tokio::time::timeout(time, Box::pin(work)).await;
         if let Some(model) = started {
-            // See `CLOSE_TIME`.
-            let _ = tokio::time::timeout(CLOSE_TIME, model.close()).await;
+            // A model that kept computing could signal what it has seen, by delaying the report that follows.
+            let _ = tokio::time::timeout(CLOSE_TIME, model.kill()).await;
         }
         let cause = match (outcomes.score(), ended) {
             (Some(score), Ok(Ok(()))) => return Ok((name, score)),

@@ -21,10 +21,10 @@ use fieldmark_fl::budget::{CellSketch, RecordSketch};
 use fieldmark_fl::head::Head;
 use fieldmark_node_core::io::{CommandError, Dataset, DatasetSketch};
 use fieldmark_node_core::privacy::datasets;
-use fieldmark_node_data::{DataError, DataKind, DatasetFile, ReadOptions, open_with};
+use fieldmark_node_data::{DataError, DataKind, DatasetFile, ReadOptions, alike, open_with};
 use fieldmark_package::Package;
 use fieldmark_package::head::{self, FINGERPRINT_FILE};
-use fieldmark_protocol::machine::Read;
+use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::manifest::{CARD_FILE, HEAD_FILE};
 use fieldmark_protocol::task::Task;
 use serde::{Deserialize, Serialize};
@@ -198,11 +198,53 @@ pub(crate) fn source_of_file(
     let mut registered = datasets::datasets(store).map_err(storage)?.into_iter();
     let same = registered
         .find(|data| data.version == file.summary().version || Path::new(&data.path) == file.path());
-    let overlapping = datasets::source_with_any_row(store, &sketch).map_err(storage)?;
-    match same.map(|data| data.source).or(overlapping) {
-        None => source_with(store, home, &probe_file(file, home).map_err(invalid)?),
+    if let Some(data) = same {
+        return Ok(Some(data.source));
+    }
+    let probe = probe_file(file, home).map_err(invalid)?;
+    source_of_rows(store, home, (sketch, &probe), datasets::source_with_any_row)
+}
+
+/// The source that has some rows, by the stored sketches with the criterion `overlapping`, or by a search.
+///
+/// A table's sketch has only its numeric columns, which unrelated rows often share. Where a registered table explains a match, and
+/// can be searched on all those columns, the search alone decides. Earlier versions and removed datasets have only sketches.
+fn source_of_rows(
+    store: &dyn Read,
+    home: &Home,
+    (mut sketch, probe): (DatasetSketch, &Probe),
+    overlapping: fn(&dyn Read, &DatasetSketch) -> Result<Option<String>, StoreError>,
+) -> Result<Option<String>, CommandError> {
+    let mut found = overlapping(store, &sketch).map_err(storage)?;
+    for data in datasets::datasets(store).map_err(storage)? {
+        if found.is_some()
+            && is_searchable_by_name(&data, probe)
+            && let Ok(file) = crate::datasets::open(home.path(), &data)
+            && let Ok(own) = crate::datasets::sketch::of(file, &home.dataset_secret)
+        {
+            sketch.records.remove(&own.records);
+            found = overlapping(store, &sketch).map_err(storage)?;
+        }
+    }
+    match found {
+        None => source_with(store, home, probe),
         found => Ok(found),
     }
+}
+
+/// Whether a complete probe has all numeric columns of a table, and at least two of its columns. The search needs two for ordinary rows.
+fn is_searchable_by_name(data: &Dataset, probe: &Probe) -> bool {
+    let is_shared = |name: &&String| !name.is_empty() && probe.columns.keys().any(|own| alike(own, name));
+    let numeric = data.columns.iter().filter(is_shared).count();
+    let others = data
+        .attributes
+        .iter()
+        .flatten()
+        .filter(|name| !data.columns.contains(name));
+    probe.is_complete
+        && DataKind::named(&data.kind) == Some(DataKind::Table)
+        && numeric as u64 == data.features
+        && numeric + others.filter(is_shared).count() >= 2
 }
 
 /// Opens a dataset for another pass.
@@ -363,12 +405,14 @@ fn source_of(
     let same = datasets::datasets(store)?
         .into_iter()
         .find(|dataset| dataset.version == version);
-    match same
-        .map(|dataset| dataset.source)
-        .or(datasets::overlapping_source(store, &sketch)?)
-    {
-        None => Ok(source_with(store, home, &probe)?),
-        found => Ok(found),
+    match same {
+        Some(dataset) => Ok(Some(dataset.source)),
+        None => Ok(source_of_rows(
+            store,
+            home,
+            (sketch, &probe),
+            datasets::overlapping_source,
+        )?),
     }
 }
 

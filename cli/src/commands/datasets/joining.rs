@@ -12,6 +12,7 @@ use fieldmark_prediction::LabelRules;
 use fieldmark_protocol::task::Task;
 use serde_json::Value;
 
+use super::waiting;
 use crate::args::datasets::Registration;
 use crate::args::scopes::Fact;
 use crate::client::Client;
@@ -188,7 +189,9 @@ pub(in crate::commands) fn remap(
     };
     let added = out
         .during(&format!("reading {}", dataset.path), || {
-            client.post::<AddedDataset>("datasets", &body)
+            waiting::explained(client.home(), out, || {
+                client.post::<AddedDataset>("datasets", &body)
+            })
         })?
         .into_read();
     out.note(&format!(
@@ -445,10 +448,10 @@ pub(in crate::commands) fn register(
     }
     let add = |options: &ReadOptions| {
         let post = |epsilon| {
-            client.post::<AddedDataset>(
-                "datasets",
-                &args.registration.request(path.clone(), &name, epsilon, options)?,
-            )
+            let body = args.registration.request(path.clone(), &name, epsilon, options)?;
+            waiting::explained(client.home(), out, || {
+                client.post::<AddedDataset>("datasets", &body)
+            })
         };
         match post(args.budget) {
             // An existing source or population keeps its budget, and --budget only limits this join.

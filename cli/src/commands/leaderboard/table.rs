@@ -250,6 +250,7 @@ fn facts_text(board: &Board, disclosures: &Disclosures) -> String {
             "privacy",
             format!("ε = {epsilon} at δ = {delta} per {}; {intervals}", board.unit),
         ),
+        ("privacy if sampled", sampled_text(disclosures)),
         (
             "persons",
             text::optional(board.per_person.map(|terms| terms.limit())),
@@ -265,6 +266,14 @@ fn facts_text(board: &Board, disclosures: &Disclosures) -> String {
         (shift, number(board.influence)),
         ("checkpoint (records and policy)", board.checkpoint.to_string()),
     ])
+}
+
+/// The guarantee for a company that reports a sample of its data; empty if the leaderboard's own ε covers that.
+fn sampled_text(disclosures: &Disclosures) -> String {
+    text::optional(disclosures.epsilon_sampled.map(|epsilon| {
+        let epsilon = fieldmark_api::budgets::format_epsilon(epsilon.to_f64());
+        format!("ε ≤ {epsilon} for a company that has more data than the task takes")
+    }))
 }
 
 /// A score, or a dash.
@@ -429,6 +438,16 @@ mod tests {
         ] {
             assert!(text.contains(words), "{words}: {text}");
         }
+    }
+
+    #[test]
+    fn the_epsilon_of_a_sampled_dataset_is_rounded_up() {
+        let disclosures = Disclosures {
+            epsilon_sampled: Some(Fixed(4_251_000)),
+            ..Disclosures::default()
+        };
+        let text = board_text(&one_model(json!({}), json!({})), &disclosures);
+        assert!(text.contains("ε ≤ 4.26 for a company"), "{text}");
     }
 
     #[test]

@@ -4,7 +4,7 @@ use fieldmark_protocol::{PublicKey, RecordId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::Estimate;
+use super::{Estimate, Fixed};
 use crate::campaigns::worse_warning;
 
 /// An identity with its published name, which nobody vouches for.
@@ -50,6 +50,10 @@ pub struct Disclosures {
     /// The campaign results on this leaderboard that are significantly worse than their parents. A proof does not cover them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub worse_than_parent: Vec<WorseResult>,
+    /// An upper bound on ε for a company that has more data than the task takes, and reports a sample. Absent for a feedback
+    /// window, whose ε covers that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub epsilon_sampled: Option<Fixed>,
 }
 
 /// A campaign's result that is significantly worse than its parent on the held-out comparison.

@@ -149,6 +149,38 @@ fn what_is_not_the_error_of_one_row_refuses_the_file() {
 }
 
 #[test]
+fn two_stray_quotes_refuse_the_file_instead_of_merging_its_rows() {
+    let texts = under(&[("note", ColumnKind::Text)]);
+    let count = |rows: &str, options: &ReadOptions| {
+        let content = format!("id,amount,zip,note,label\nv,1,1,ok,x\nw,1,1,ok,x\n{rows}");
+        read("a.csv", &content, options).map(|file| file.summary().records)
+    };
+    let same_column = "a,1,1,\"tall,x\nb,2,1,ok,x\nc,3,1,6 ft 2\",x\n";
+    let other_column = "a,1,\"1,ok,x\nb,2,1,ok,x\nc,3,1,6 ft 2\",x\n";
+    for (rows, options) in [
+        (same_column, &payments()),
+        (other_column, &payments()),
+        (other_column, &texts),
+    ] {
+        for end in ["\n", "\r\n", "\r"] {
+            let error = count(&rows.replace('\n', end), options).unwrap_err().to_string();
+            assert!(
+                error.contains("line 4") && error.contains("another row"),
+                "{error}"
+            );
+        }
+    }
+    assert_eq!(
+        count("a,1,1,\"first line\nsecond, and last\",x\n", &payments()).unwrap(),
+        3
+    );
+    assert_eq!(
+        count("a,1,1,\"list:\none, two, three, four, five\",x\n", &texts).unwrap(),
+        3
+    );
+}
+
+#[test]
 fn either_decimal_separator_is_read_with_either_delimiter() {
     let mut options = payments();
     options.slices.push(SliceRule {

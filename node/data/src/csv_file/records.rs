@@ -133,6 +133,16 @@ impl Records {
         self.len() > 1 && self.values().skip(1).all(|value| value.starts_with(' '))
     }
 
+    /// Whether the current row has several lines, and one after the first has enough delimiters for a row of `width` values.
+    pub(super) fn may_hold_another_row(&self, width: usize) -> bool {
+        let text = self.text.as_bytes();
+        memchr::memchr2(b'\n', b'\r', text).is_some_and(|first| {
+            text[first + 1..]
+                .split(|byte| matches!(byte, b'\n' | b'\r'))
+                .any(|line| memchr::memchr_iter(self.separator, line).count() + 1 >= width)
+        })
+    }
+
     /// Reads the next row that is no empty line; false at the end.
     pub(super) fn advance(&mut self) -> Result<bool, Broken> {
         if let Some(ahead) = &mut self.ahead {

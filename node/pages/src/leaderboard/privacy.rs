@@ -1,7 +1,8 @@
 //! What protects the contributors, and what does not: said on every board.
 
+use fieldmark_api::budgets::format_epsilon;
 use fieldmark_api::per_person;
-use fieldmark_node_core::views::board::Board;
+use fieldmark_node_core::views::board::{Board, sampled_epsilon};
 use maud::{Markup, html};
 
 use crate::layout::Region;
@@ -72,6 +73,10 @@ fn promise(board: &Board) -> Markup {
         " by at most a factor of e"
         sup { "ε" } ", plus δ: "
         strong.nobreak { "ε = " (board.epsilon) } ", " strong.nobreak { "δ = " (text::power(board.delta)) } "."
+        @if let Some(epsilon) = sampled_epsilon(board.epsilon, board.delta).filter(|_| board.in_use.is_none()) {
+            " A company that has more data than the task takes reports a sample, for which the bound is "
+            strong.nobreak { "ε = " (format_epsilon(epsilon)) } "."
+        }
     }
 }
 

@@ -39,6 +39,7 @@ pub(super) fn disclosures(name: &str) -> Disclosures {
         without_result: 1,
         later_windows: 1,
         latest: Some(other),
+        epsilon_sampled: None,
         worse_than_parent: vec![WorseResult {
             release: sample::id("worse"),
             name: name.to_owned(),

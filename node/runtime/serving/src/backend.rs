@@ -62,6 +62,11 @@ pub trait Instance: fmt::Debug + Send + Sync {
 
     /// Ends it; returns once it is gone.
     fn close(&self) -> Doing<'_, ()>;
+
+    /// Ends it without finishing its request. Default: as [`Instance::close`].
+    fn kill(&self) -> Doing<'_, ()> {
+        self.close()
+    }
 }
 
 /// Inputs that were not answered.
@@ -145,6 +150,10 @@ impl Instance for Runner {
 
     fn close(&self) -> Doing<'_, ()> {
         Box::pin(self.clone().shutdown())
+    }
+
+    fn kill(&self) -> Doing<'_, ()> {
+        Box::pin(Self::kill(self.clone()))
     }
 }
 

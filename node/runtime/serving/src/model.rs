@@ -262,6 +262,11 @@ impl Model {
     pub async fn close(&self) {
         self.pool.close().await;
     }
+
+    /// Ends the runners at once, for all clones. Running and waiting requests fail.
+    pub async fn kill(&self) {
+        self.pool.kill().await;
+    }
 }
 
 /// Counts a client that leaves, for what answers it is dropped then, and takes its request out of the queue.

@@ -156,6 +156,12 @@ impl Pool {
         }
         futures::future::join_all(self.instances.iter().map(|instance| instance.close())).await;
     }
+
+    /// Ends the runners at once; running and waiting requests fail.
+    pub(crate) async fn kill(&self) {
+        self.queue.close();
+        futures::future::join_all(self.instances.iter().map(|instance| instance.kill())).await;
+    }
 }
 
 impl Drop for Pool {

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Instant;
 use tokio::runtime::Handle;
-use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio::sync::{Mutex, OwnedMutexGuard, Semaphore};
 
 /// A loaded release in an isolated process of its own. Clones share the process; it ends with the last one.
 #[derive(Debug, Clone)]
@@ -30,6 +30,8 @@ pub struct Runner {
     postprocessor: Option<Arc<dyn Postprocessor>>,
     generator: Option<Box<Generator>>,
     is_private: bool,
+    /// Has no permits, and is closed by [`Runner::kill`].
+    alive: Arc<Semaphore>,
 }
 
 impl Runner {
@@ -59,6 +61,7 @@ impl Runner {
             postprocessor,
             generator,
             is_private,
+            alive: Arc::new(Semaphore::new(0)),
         })
     }
 
@@ -92,9 +95,7 @@ impl Runner {
                 code: FailureCode::Output,
                 message,
             }),
-            Err(_) => Err(InferError::Stopped {
-                name: self.status().name,
-            }),
+            Err(_) => Err(self.stopped()),
         }
     }
 
@@ -122,8 +123,9 @@ impl Runner {
             let forward = started.elapsed();
             return Ok(ForwardResult { outputs, forward });
         }
-        let mut worker = self.turn().await;
-        to_the_end(async move { worker.infer_chosen(inputs).await }).await
+        let (mut worker, alive) = (self.turn().await, Arc::clone(&self.alive));
+        let result = to_the_end(async move { unless_killed(&alive, worker.infer_chosen(inputs)).await });
+        result.await.ok_or_else(|| self.stopped())?
     }
 
     /// How many requests its process works on at once, if it is a language model's. Those are broken off when they are dropped.
@@ -198,9 +200,32 @@ impl Runner {
         to_the_end(async move { worker.stop().await }).await;
     }
 
+    /// Kills the process, for all clones of this handle, even in the middle of a request. Only a fork of a private release
+    /// finishes the records that it was given by [`Runner::infer_each`].
+    pub async fn kill(self) {
+        self.alive.close();
+        let mut worker = self.turn().await;
+        to_the_end(async move { worker.kill().await }).await;
+    }
+
+    fn stopped(&self) -> InferError {
+        InferError::Stopped {
+            name: self.status().name,
+        }
+    }
+
     /// Waits until this caller may ask; others come in the order of their arrival.
     async fn turn(&self) -> OwnedMutexGuard<Worker> {
         self.worker.clone().lock_owned().await
+    }
+}
+
+/// Breaks an exchange off once the runner is killed. The exchange holds the process, which ends with it.
+async fn unless_killed<T>(alive: &Semaphore, exchange: impl Future<Output = T>) -> Option<T> {
+    tokio::select! {
+        biased;
+        _ = alive.acquire() => None,
+        output = exchange => Some(output),
     }
 }
 

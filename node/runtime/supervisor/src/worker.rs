@@ -207,6 +207,14 @@ impl Worker {
         });
     }
 
+    /// The same, without giving the process time to exit.
+    pub(crate) async fn kill(&mut self) {
+        if let Some(process) = self.process.take() {
+            process.end().await;
+        }
+        self.stop().await;
+    }
+
     fn to_wire(&self, inputs: &[Tensor]) -> Result<Vec<v1::Tensor>, InferError> {
         let arena = self.spec.arena.as_ref();
         let one = |input: &Tensor| {

@@ -26,6 +26,7 @@ use crate::home::now_ms;
 use crate::private_eval::availability;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
+use crate::services::turns::Work;
 
 /// Lists the private datasets registered on this node.
 #[utoipa::path(get, path = "/datasets", responses((status = OK, body = Datasets), Failure))]
@@ -261,9 +262,17 @@ pub(crate) async fn add(handle: NodeHandle, Json(add): Json<AddDataset>) -> Json
     if !add.path.is_absolute() {
         return Err(Failure::invalid("'path' must be an absolute path"));
     }
+    let work = Work::begin(&handle).await;
+    work.detached(|work| add_in_turn(handle, add, work)).await
+}
+
+async fn add_in_turn(handle: NodeHandle, add: AddDataset, mut work: Work) -> JsonResult<AddedDataset> {
     let turn = availability::turn(&handle).await;
     let added = Box::pin(register(handle.clone(), add, &|_| Ok(()))).await;
     drop(turn);
+    if let Ok(Json(added)) = &added {
+        work.plan_for(&added.dataset);
+    }
     availability::prune(&handle).await;
     added
 }

@@ -19,6 +19,7 @@ use crate::datasets::sample::in_chunks;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 use crate::services::persons;
+use crate::services::turns::Work;
 
 /// Most ids of a dataset that are looked up among the served requests.
 const SERVED_CHECKED_MAX: u64 = 20_000;
@@ -363,13 +364,21 @@ impl<'a> ServedIds<'a> {
 #[utoipa::path(post, path = "/admissions", responses((status = OK, body = AdmittedPersons), Failure))]
 pub(crate) async fn admit(
     handle: NodeHandle,
-    Json(AdmitPersons { task, dataset }): Json<AdmitPersons>,
+    Json(request): Json<AdmitPersons>,
 ) -> JsonResult<AdmittedPersons> {
-    let (node, name) = (handle.clone(), dataset.clone());
-    let read = move || {
-        let data = crate::private_eval::find(&node, &name)?;
-        Ok::<_, CommandError>((persons::roster(&node, &data)?, data.source))
-    };
+    let work = Work::begin(&handle).await;
+    work.detached(|work| admit_in_turn(handle, request, work)).await
+}
+
+async fn admit_in_turn(
+    handle: NodeHandle,
+    request: AdmitPersons,
+    mut work: Work,
+) -> JsonResult<AdmittedPersons> {
+    let AdmitPersons { task, dataset } = request;
+    let (node, data) = (handle.clone(), crate::private_eval::find(&handle, &dataset)?);
+    work.plan_for(&data);
+    let read = move || Ok::<_, CommandError>((persons::roster(&node, &data)?, data.source));
     let (roster, population) = crate::support::blocking(read).await?;
     let held = handle
         .command(SeriesCommand::Hold { task, dataset })

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::Result;
 use fieldmark_tests::{Consortium, OPERATOR, until};
@@ -81,6 +81,25 @@ fn only_trust_in_an_authors_models_selects_trusted_mode() -> Result<()> {
         json!({ "records": 100, "truncated": 0, "models": models })
     );
     assert_eq!(own["counts"], trusted.counts);
+    Ok(())
+}
+
+#[test]
+#[ignore = "slow: waits for nodes"]
+fn a_dataset_is_registered_only_after_an_isolated_report_has_left() -> Result<()> {
+    let network = with_classifier()?;
+    network.create(
+        "tickets",
+        "models = ['keywords']\nrecords_max = 200\nwindow_seconds = 86400",
+    )?;
+    let author = &network.people.named(OPERATOR)?.identity;
+    network.ask(ACME, &format!("trust add --author {author}"))?;
+    network.ask(ACME, &join(ACME, "tickets", ""))?;
+    let sends_at_ms = until("the report to be planned", SCORED_MAX, || {
+        Ok(network.ask(ACME, "challenge show tickets")?["contribution"]["sends_at_ms"].as_u64())
+    })?;
+    network.ask(ACME, &format!("data add {ACME}.csv --name copy"))?;
+    assert!(SystemTime::now() >= UNIX_EPOCH + Duration::from_millis(sends_at_ms));
     Ok(())
 }
 

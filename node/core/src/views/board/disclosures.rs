@@ -95,7 +95,12 @@ pub(super) fn with_log(
         }
         _ => Vec::new(),
     };
+    let task = &inputs.task.task;
+    let sampled = super::sampled_epsilon(task.privacy.epsilon(), task.privacy.delta());
     Ok(Disclosures {
+        epsilon_sampled: sampled
+            .filter(|_| task.recurrence.is_none())
+            .map(super::Fixed::from_f64),
         witnesses: witnesses(store, inputs, policy, operator_log)?,
         eligible: eligible.into_iter().collect::<Result<_, _>>()?,
         authors: authors(store, inputs, &related)?,

@@ -3,6 +3,7 @@
 //! The adapter (`bootstrap/generation.py`) returns one token per exchange. A response is therefore streamed over ordinary frames,
 //! and ends when its caller stops fetching it. A private record is a single exchange with a fork.
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -10,7 +11,7 @@ use fieldmark_tensors::{PARAMETERS, Tensor};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{Runner, to_the_end};
+use super::{Runner, to_the_end, unless_killed};
 use crate::language::asking::{TIMED_TOKENS, system_prompt};
 use crate::{Endpoint, FailureCode, InferError, Listener};
 use fieldmark_protocol::manifest::{ANSWER_TOKENS, Language};
@@ -121,9 +122,11 @@ impl Runner {
         };
         while started.elapsed() < after {
             let (is_first, inputs) = (first.is_some(), first.take().unwrap_or_else(next));
+            let alive = Arc::clone(&self.alive);
             let result;
-            (result, worker) = to_the_end(async move { (worker.infer(inputs).await, worker) }).await;
-            let outputs = result?.outputs;
+            (result, worker) =
+                to_the_end(async move { (unless_killed(&alive, worker.infer(inputs)).await, worker) }).await;
+            let outputs = result.ok_or_else(|| self.stopped())??.outputs;
             let step = outputs
                 .first()
                 .and_then(|output| serde_json::from_slice(output.text_elements().first()?).ok());

@@ -37,6 +37,28 @@ async fn a_hang_is_killed_and_the_next_request_works() {
 }
 
 #[tokio::test]
+async fn killing_a_runner_ends_a_request_that_its_caller_has_abandoned() {
+    let mut config = config();
+    config.limits.request_timeout = Duration::from_mins(10);
+    let (_folder, runner) = start(&config, archive::SPIN).await;
+    let pid = pid_of(&runner);
+    let abandoned = tokio::time::timeout(Duration::from_millis(200), runner.infer(x(&[-1.0])));
+    abandoned.await.unwrap_err();
+    assert_eq!(runner.status().state, RunnerState::Busy);
+    let killed = async {
+        runner.clone().kill().await;
+        while test_kill_process(pid).is_ok() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(5), killed)
+        .await
+        .unwrap();
+    let error = runner.infer(x(&[1.0])).await.unwrap_err();
+    assert!(matches!(error, InferError::Stopped { .. }), "{error}");
+}
+
+#[tokio::test]
 #[ignore = "slow: starts many processes"]
 async fn a_runaway_is_ended_by_its_cpu_time_and_the_next_request_works() {
     let mut config = config();

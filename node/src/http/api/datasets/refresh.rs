@@ -21,6 +21,7 @@ use crate::private_eval::{availability, find};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 use crate::services::refresh::{check_successor, check_unattended, followed, is_same, shrunk};
+use crate::services::turns::Work;
 use crate::support::lock;
 
 /// How long a file must stay unchanged before the node reads it by itself.
@@ -33,7 +34,15 @@ struct Attempted(Arc<Mutex<Option<BatchId>>>);
 /// Registers the current content of a dataset's file, with its stored schema and options. On failure, the previous version remains.
 #[utoipa::path(post, path = "/datasets/{name}/refresh", responses((status = OK, body = AddedDataset), Failure))]
 pub(crate) async fn refresh(handle: NodeHandle, Path(name): Path<String>) -> JsonResult<AddedDataset> {
+    find(&handle, &name)?;
+    let work = Work::begin(&handle).await;
+    work.detached(|work| refresh_in_turn(handle, name, work)).await
+}
+
+async fn refresh_in_turn(handle: NodeHandle, name: String, mut work: Work) -> JsonResult<AddedDataset> {
+    // A window may have refreshed it during the wait.
     let before = find(&handle, &name)?;
+    work.plan_for(&before);
     let Json(mut added) = Box::pin(replace(&handle, &before, &|_| Ok(()))).await?;
     if added.dataset.records < before.records {
         added.warnings.push(shrunk(&before, &added.dataset));

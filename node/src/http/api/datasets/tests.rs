@@ -262,3 +262,71 @@ async fn a_json_copy_with_new_ids_and_keys_outside_its_contract_shares_the_budge
         assert_eq!(added.dataset.source, "payments");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_version_is_not_read_during_a_trial() {
+    let ward = Ward::new(false).await;
+    let batch = fieldmark_protocol::aggregation::BatchId {
+        task: RecordId::new([1; 32]),
+        window: 0,
+    };
+    let trial = crate::services::turns::Trial::begin(&ward.node, batch).await;
+    fs::write(&ward.file, table(25)).unwrap();
+    let body = AddDataset {
+        path: ward.file.clone(),
+        name: "visits".into(),
+        ..AddDataset::default()
+    };
+    let mut added = Box::pin(add(ward.node.clone(), Json(body)));
+    let mut refreshed = Box::pin(refresh::refresh(ward.node.clone(), Path("visits".into())));
+    let either = futures::future::select(&mut added, &mut refreshed);
+    let waited = tokio::time::timeout(std::time::Duration::from_secs(1), either).await;
+    assert!(waited.is_err() && ward.records() == 20);
+    drop(refreshed);
+    trial.end(&ward.node).await;
+    added.await.unwrap();
+    assert_eq!(ward.records(), 25);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_public_table_is_accepted_if_only_its_numeric_columns_coincide_with_private_rows() {
+    use rand_core::{Rng as _, SeedableRng as _};
+
+    let ward = Ward::new(false).await;
+    let rows = |seed: u64, count: usize| {
+        let mut random = rand_chacha::ChaCha8Rng::seed_from_u64(seed);
+        Vec::from_iter((0..count).map(|_| {
+            let [years, children, city, job, label] =
+                [60, 4, 20, 20, 2].map(|levels| random.next_u32() % levels);
+            format!("{years},{children},city-{city},job-{job},{label}")
+        }))
+    };
+    let write = |name: &str, first_id: usize, rows: &[String]| {
+        let path = ward.folder.path().join(format!("{name}.csv"));
+        let lines = Vec::from_iter((first_id..).zip(rows).map(|(id, row)| format!("r{id},{row}\n")));
+        fs::write(
+            &path,
+            format!("id,years,children,city,job,label\n{}", lines.concat()),
+        )
+        .unwrap();
+        path
+    };
+    let source_of = |rows: &[String]| {
+        let file = fieldmark_node_data::open(write("public", 50_000, rows)).unwrap();
+        crate::training::fingerprint::source_of_file(&ward.node.store, &ward.node.home, &file).unwrap()
+    };
+    let private = rows(1, 600);
+    let body = AddDataset {
+        path: write("customers", 1_000, &private),
+        name: "customers".into(),
+        ..AddDataset::default()
+    };
+    Box::pin(add(ward.node.clone(), Json(body))).await.unwrap();
+    // There are only 240 pairs of numbers, so most rows of an independent sample have those of a customer.
+    assert_eq!(source_of(&rows(2, 300)), None);
+    assert_eq!(source_of(&private[100..140]).as_deref(), Some("customers"));
+    Box::pin(remove(ward.node.clone(), Path("customers".into())))
+        .await
+        .unwrap();
+    assert_eq!(source_of(&private[100..140]).as_deref(), Some("customers"));
+}
