@@ -382,6 +382,12 @@ pub(crate) struct Evaluate {
     /// 50 sites.
     #[arg(long, value_name = "COLUMN", hide_short_help = true)]
     pub(crate) site: Option<String>,
+    /// Column with sampling weights, such as 50 where one negative in 50 was kept
+    ///
+    /// Metrics then equal scikit-learn's with sample_weight. Confidence intervals do not depend on the scale of the weights. The
+    /// column is not a feature unless a model names it.
+    #[arg(long, value_name = "COLUMN", hide_short_help = true)]
+    pub(crate) weight: Option<String>,
     #[command(flatten)]
     pub(crate) metrics: metrics::MetricArgs,
     #[command(flatten)]

@@ -21,6 +21,8 @@ class Evaluation(Table):
 
     With `site=`, `sites` is the analysis within sites, as in the command's JSON: `sites["winner"]` is the model that is
     significantly better than every other, if there is one. It is None without a site column, and for a single site.
+
+    With `weight=`, `weighting` has the `column` and the effective sample size, `effective_records`. Otherwise it is None.
     """
 
     def __init__(
@@ -29,10 +31,12 @@ class Evaluation(Table):
         predictions: Path | None = None,
         sites: dict[str, Any] | None = None,
         site_metric: str | None = None,
+        weighting: dict[str, Any] | None = None,
     ) -> None:
         """Creates the table and reads the file `predictions`, which may be deleted afterwards."""
         super().__init__(rows if sites is None else _within_sites(rows, sites, site_metric))
         self.sites = sites
+        self.weighting = weighting
         self._file = None if predictions is None else (predictions.suffix.lower(), predictions.read_bytes())
         self._predictions: pandas.DataFrame | None = None
 
@@ -82,5 +86,5 @@ def _frame(suffix: str, content: bytes) -> "pandas.DataFrame":
     else:
         frame = pandas.DataFrame([json.loads(line) for line in content.splitlines() if line.strip()])
     others = [name for name in frame.columns if name not in _COLUMNS]
-    numbers = _NUMBERS | {name: "float64" for name in others if name == "positive_probability"}
+    numbers = _NUMBERS | {name: "float64" for name in others if name in ("positive_probability", "sample_weight")}
     return frame.reindex(columns=[*_COLUMNS, *others]).astype(numbers)

@@ -159,6 +159,7 @@ class Node:
         time: str = "time",
         prediction: str | None = None,
         probabilities: str | Iterable[str] = (),
+        confidence: str | None = None,
         classes: Iterable[Any] = (),
         positive: Any = None,
         threshold: float | None = None,
@@ -175,7 +176,8 @@ class Node:
 
         `data` is a DataFrame, an Arrow table, a file or a directory. `model` is any name, by default the one in a DataFrame's
         column "model". The other arguments are the options of `fieldmark feedback log`; `inputs=True` is `--all-inputs`.
-        Without `prediction` and `probabilities`, the column "prediction" is used.
+        Without `prediction` and `probabilities`, the column "prediction" is used. `confidence` is a column with the
+        probability of the predicted class.
 
         Repeating a call changes nothing. Invalid rows raise an error that names the first. If the node is stopped,
         the rows are `queued` for it.
@@ -190,7 +192,7 @@ class Node:
         if prediction is None and not any(word.startswith("--probabilities=") for word in words):
             prediction = "prediction"
         named = {"id": id, "time": time, "prediction": prediction, "label": label, "slice": slice, "person": person}
-        options = {**named, "positive": positive, "threshold": threshold, "target": target}
+        options = {**named, "confidence": confidence, "positive": positive, "threshold": threshold, "target": target}
         words += [word for name, value in options.items() for word in _option(name, value)]
         words += ["--all-inputs"] * (inputs is True) + ["--dry-run"] * dry_run + _mappings(label_map, columns)
         with exporting.scratch() as folder:
@@ -292,6 +294,7 @@ class Node:
         normaliser: str | None = None,
         language: str | None = None,
         site: str | None = None,
+        weight: str | None = None,
         isolation: Isolation | None = None,
     ) -> Evaluation:
         """Evaluates models on private data, without spending privacy budget.
@@ -311,6 +314,9 @@ class Node:
 
         `site` is the column that names each record's site, such as a hospital. The rows are then ordered by `within_sites`, the
         mean within sites, and the other scores are pooled. The result's `sites` has the whole analysis.
+
+        `weight` is the column with sampling weights, like scikit-learn's `sample_weight`. All scores are then weighted, and the
+        result's `weighting` has the effective sample size.
 
         In retrieval, `query_prompt` and `document_prompt` replace the prompts of embedding models, and a reranker gets
         `candidates` passages of a corpus. `types` selects the entities or objects that are scored; `normaliser` and `language`
@@ -384,6 +390,7 @@ class Node:
             *_option("repeat", None if repeat == 1 else repeat),
             *_option("limit", limit),
             *_option("site", site),
+            *_option("weight", weight),
             *_option("metric", metric),
             *_option("positive", positive),
             *_option("threshold", threshold),
@@ -396,7 +403,7 @@ class Node:
             files = [*_option("dataset", dataset), *(f"--scores={file}" for file in saved), *_option("predictions", written)]
             result = self._ask_about(models, "evaluate", *files, *reading)
             rows = [_scores(model, result.get("scoring", {})) for model in result["models"]]
-            return Evaluation(rows, written, result.get("sites"), result.get("site_metric"))
+            return Evaluation(rows, written, result.get("sites"), result.get("site_metric"), result.get("weighting"))
 
     def publish(
         self,

@@ -44,6 +44,10 @@ class Arguments(unittest.TestCase):
         fieldmark.evaluate("a.csv", "m", positive=0, threshold=0.2, label_map={1: "<=50K"}, columns={"a,b": "c"})
         self.assertEqual(self.words[2:-2], ["--positive=0", "--threshold=0.2", r"--label-map=1=<\=50K", r"--column=a\,b=c"])
 
+    def test_weights_are_passed_on(self) -> None:
+        self.assertIsNone(fieldmark.evaluate("a.csv", "m", weight="w").weighting)
+        self.assertEqual(self.words[2:-2], ["--weight=w"])
+
     def test_with_sites_the_best_model_within_them_comes_first(self) -> None:
         self.assertIsNone(fieldmark.evaluate("a.csv", "m", site="hospital").sites)
         self.assertEqual(self.words[2:-2], ["--site=hospital"])

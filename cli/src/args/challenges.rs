@@ -86,6 +86,8 @@ pub(crate) enum ChallengeAction {
 
 #[derive(Debug, Args)]
 pub(crate) struct New {
+    #[command(flatten)]
+    _weights: super::datasets::NoWeights,
     /// Challenge name
     pub(crate) name: String,
     /// Published models to compare

@@ -72,6 +72,21 @@ fn period(text: &str) -> Result<Period, &'static str> {
     serde_json::from_value(text.into()).map_err(|_| "expected year, quarter or month")
 }
 
+fn no_weights(_: &str) -> Result<String, &'static str> {
+    Err(
+        "private tasks cannot use weights, because their privacy guarantee lets every record count at most once; use an \
+         unweighted random sample, or get weighted results locally with evaluate --weight",
+    )
+}
+
+/// Refuses `--weight` with the reason, in the commands that feed private tasks.
+#[derive(Debug, Args)]
+pub(crate) struct NoWeights {
+    /// Refused: private tasks cannot use sample weights
+    #[arg(id = "weight", long = "weight", value_name = "COLUMN", hide = true, value_parser = no_weights)]
+    _weight: Option<String>,
+}
+
 /// The population whose persons are charged.
 #[derive(Debug, Args)]
 pub(crate) struct PopulationArgs {
@@ -237,6 +252,8 @@ pub(crate) struct Registration {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_short_help = true)]
     pub(crate) in_place: Option<bool>,
     #[command(flatten)]
+    _weights: NoWeights,
+    #[command(flatten)]
     pub(crate) corpus: CorpusArgs,
     #[command(flatten)]
     pub(crate) reading: Reading,
@@ -249,6 +266,8 @@ pub(crate) struct DatasetCheck {
     /// Also list every mismatch with this challenge, series or campaign (needs a running node)
     #[arg(long = "for", value_name = "NAME")]
     pub(crate) task: Option<String>,
+    #[command(flatten)]
+    _weights: NoWeights,
     #[command(flatten)]
     pub(crate) corpus: CorpusArgs,
     #[command(flatten)]

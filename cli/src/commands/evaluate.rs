@@ -87,7 +87,11 @@ pub(crate) fn evaluate(global: &Global, args: &Evaluate, out: &Output) -> anyhow
     found.dataset = piped.map_or(found.dataset, |_| "stdin".to_owned());
     outcome::write(&mut found, &samples, options, out)?;
     for note in &found.notes {
-        out.note(&text::inert(note));
+        // The Python module shows warnings, but not notes.
+        match note.strip_prefix("warning: ") {
+            Some(warning) => out.warning(warning),
+            None => out.note(&text::inert(note)),
+        }
     }
     // The command ends here; to free millions of texts one by one would take a while.
     std::mem::forget(samples);
@@ -101,6 +105,7 @@ fn needs_records(request: &Request) -> bool {
         || request.predictions.is_some()
         || request.wants_samples
         || request.site.is_some()
+        || request.weight.is_some()
 }
 
 fn request(args: &Evaluate) -> Result<Request, Failure> {
@@ -109,12 +114,17 @@ fn request(args: &Evaluate) -> Result<Request, Failure> {
             "--site does not apply to recorded traffic; remove it, or evaluate on a table with a site column",
         ));
     }
+    if args.weight.is_some() && args.data().starts_with(PREFIX) {
+        return Err(Failure::usage(
+            "--weight does not apply to recorded traffic; remove it, or evaluate on a table with a weight column",
+        ));
+    }
     let (options, reading) = (&args.language, reading::options(&args.reading)?);
     let imported = fieldmark_imports::Options {
         metric: args.metrics.options().metric,
         scale: options.scale,
         reading: reading.clone(),
-        comparison: None,
+        ..fieldmark_imports::Options::default()
     };
     Ok(Request {
         models: args.references.clone(),
@@ -125,6 +135,7 @@ fn request(args: &Evaluate) -> Result<Request, Failure> {
         replays_chats: false,
         metrics: args.caps.added_to(args.metrics.options()),
         site: args.site.clone(),
+        weight: args.weight.clone(),
         kinds: args.kinds.options(),
         wants_worst: options.html.is_some(),
         limit: args.limit,

@@ -107,6 +107,23 @@ pub static ACCURACY: Definition = rate(
     ),
 );
 
+/// The mean of any per-record score from 0 to 1, observed with [`super::Observation::of_score`]. It is not in [`ALL`].
+pub static MEAN_SCORE: Definition = Definition {
+    kinds: &[Kind::Value],
+    ..rate(
+        "mean-score",
+        "mean score",
+        "mean of the per-record scores",
+        Formula::Means(
+            &[Term::Mean {
+                of: |seen| seen.error(),
+                bound: |_| 1.0,
+            }],
+            first,
+        ),
+    )
+};
+
 /// Accuracy with equal weight for each class.
 pub static BALANCED_ACCURACY: Definition = Definition {
     kinds: &[Kind::Class],

@@ -4,6 +4,10 @@
 
 use super::curve::{Area, Curves, Pair, Step, plus};
 
+/// Negative rows of typical weight that are imagined above all scores. If negatives were down-sampled, a sample often lacks those
+/// that decide the average precision; without these, its simulated coverage falls to 62%.
+const UNSEEN_NEGATIVES: f64 = 2.0;
+
 /// The scores of one model. From its highest bit, each has the score (32 bits), the record (31) and whether it is positive (1).
 #[derive(Clone, Debug, Default)]
 pub(super) struct Scores(Vec<u64>);
@@ -71,10 +75,6 @@ impl Scores {
     /// The area, the influence of each record, and the size of both classes. The squares of the influences add up to the area's
     /// variance. If records are persons, `rows_max` is as how many rows those of each class count at most. An influence is then that
     /// of leaving the person out, which is larger for one who has much of a class.
-    #[expect(
-        clippy::cast_possible_truncation,
-        reason = "single precision suffices for a variance"
-    )]
     pub(super) fn area(
         &mut self,
         area: &Area,
@@ -96,6 +96,75 @@ impl Scores {
         };
         let weight = |row: u64| size(row).map_or(1.0, |[own, counted]| counted / own);
         let all = self.sort(weight)?;
+        let share = |row: u64, all: f64| match size(row) {
+            Some([_, counted]) => (record(row), weight(row) * all / (all - counted).max(1.0)),
+            None => (record(row), libm::sqrt(all / (all - 1.0).max(1.0))),
+        };
+        let (value, influences) = self.influences(area, (records, all), weight, share);
+        Some((value, influences, all))
+    }
+
+    /// As [`Self::area`], if each score has the index of its record and weight in `rows` in place of the record. The sizes of the
+    /// classes are Kish's. The last result is how much [`UNSEEN_NEGATIVES`] would lower the area.
+    pub(super) fn weighted_area(
+        &mut self,
+        area: &Area,
+        records: u32,
+        rows: &[(u32, f64)],
+    ) -> Option<(f64, Vec<f32>, Pair, f64)> {
+        let entry = |row: u64| {
+            rows.get(record(row))
+                .map_or((0, 0.0), |(own, weight)| (*own as usize, *weight))
+        };
+        let weight = |row: u64| entry(row).1;
+        let all = self.sort(weight)?;
+        let mut totals = vec![[0.0; 2]; records as usize];
+        for row in &self.0 {
+            if let Some(own) = totals.get_mut(entry(*row).0) {
+                *own = plus(*own, counts(&[*row], weight));
+            }
+        }
+        let share = |row: u64, all: f64| {
+            let (own, weight) = entry(row);
+            let [negatives, positives] = totals.get(own).copied().unwrap_or_default();
+            let rest = all - if row & 1 == 1 { positives } else { negatives };
+            (own, weight * all / rest.max(weight))
+        };
+        let (value, influences) = self.influences(area, (records, all), weight, share);
+        let squares = totals
+            .iter()
+            .map(|own| own.map(|total| total * total))
+            .fold([0.0; 2], plus);
+        let unseen = [
+            UNSEEN_NEGATIVES * counts(&self.0, |row| weight(row) * weight(row))[0] / all[0],
+            0.0,
+        ];
+        let lowered = self.steps(all, weight).map(|(_, step)| {
+            let above = plus(step.above, unseen);
+            (area.tied)(&Step { above, ..step }).0
+        });
+        let loss = if area.is_top_heavy {
+            value - lowered.sum::<f64>()
+        } else {
+            0.0
+        };
+        let sizes = [all[0] * all[0] / squares[0], all[1] * all[1] / squares[1]];
+        Some((value, influences, sizes, loss))
+    }
+
+    /// The area of sorted rows and each record's influence. Given a row and the size of its class, `share` returns its record and
+    /// the factor of its derivative.
+    #[expect(
+        clippy::cast_possible_truncation,
+        reason = "single precision suffices for a variance"
+    )]
+    fn influences(
+        &self,
+        area: &Area,
+        (records, all): (u32, Pair),
+        weight: impl Fn(u64) -> f64 + Copy,
+        share: impl Fn(u64, f64) -> (usize, f64),
+    ) -> (f64, Vec<f32>) {
         // A row acts through the totals and through every step below its own.
         let (mut value, mut indirect) = (0.0, [0.0; 2]);
         for (_, step) in self.steps(all, weight) {
@@ -114,23 +183,24 @@ impl Scores {
                 } else {
                     (negative, all[0])
                 };
-                let scale = match size(row) {
-                    Some([_, counted]) => weight(row) * all / (all - counted).max(1.0),
-                    None => libm::sqrt(all / (all - 1.0).max(1.0)),
-                };
-                if let Some(influence) = influences.get_mut(record(row)) {
+                let (record, scale) = share(row, all);
+                if let Some(influence) = influences.get_mut(record) {
                     *influence += (slope * scale) as f32;
                 }
             }
         }
-        Some((value, influences, all))
+        (value, influences)
     }
 
-    pub(super) fn curves(&mut self) -> Option<Curves> {
-        let all = self.sort(|_| 1.0)?;
+    /// `rows` is empty, or as for [`Self::weighted_area`].
+    pub(super) fn curves(&mut self, rows: &[(u32, f64)]) -> Option<Curves> {
+        // A calibration curve counts the records behind a point, so the mean weight must be 1.
+        let mean = rows.iter().map(|(_, weight)| weight).sum::<f64>() / rows.len() as f64;
+        let weight = |row: u64| rows.get(record(row)).map_or(1.0, |(_, weight)| weight / mean);
+        let all = self.sort(weight)?;
         let score = |row: &u64| f64::from(f32::from_bits(descending((row >> 32) as u32)));
         let steps = self
-            .steps(all, |_| 1.0)
+            .steps(all, weight)
             .filter_map(|(tied, step)| Some((score(tied.first()?), step.own)));
         Some(Curves::new(steps, all, 0.0))
     }

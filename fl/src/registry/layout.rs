@@ -348,8 +348,12 @@ impl Layout {
                 binary_counts(&[tn, fp, fn_, tp], least),
             ],
             _ => {
-                let counts =
-                    |&[tp, fn_, fp]: &[f64; 3]| binary_counts(&[records - tp - fn_ - fp, fp, fn_, tp], least);
+                let counts = |&[tp, fn_, fp]: &[f64; 3]| {
+                    // Sums of weights cancel only up to rounding, which would turn 0 / 0 into 1.
+                    let tn =
+                        Some(records - tp - fn_ - fp).filter(|tn| least > 0.0 || tn.abs() > 1e-12 * records);
+                    binary_counts(&[tn.unwrap_or(0.0), fp, fn_, tp], least)
+                };
                 sums.as_chunks().0.iter().map(counts).collect()
             }
         };

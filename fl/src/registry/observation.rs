@@ -69,6 +69,14 @@ pub enum Observation {
 }
 
 impl Observation {
+    /// Of a record that already has its score, for [`super::MEAN_SCORE`].
+    pub fn of_score(score: f64) -> Self {
+        Self::Value {
+            target: 0.0,
+            predicted: score,
+        }
+    }
+
     /// Of a structured kind, with at most eight terms.
     pub fn of_terms(terms: impl IntoIterator<Item = f64>) -> Self {
         let mut terms = terms.into_iter();

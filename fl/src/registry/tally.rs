@@ -21,6 +21,9 @@ use crate::paired::{
 use libm::sqrt;
 
 mod effects;
+mod weights;
+
+use weights::Weights;
 
 /// Fewest and most groups. With 1,024, a standard error is accurate to 2%.
 const GROUPS: (usize, usize) = (64, 1024);
@@ -53,6 +56,7 @@ pub struct Tally {
     caps: Caps,
     /// With a cap on a person's rows: the binary table of each record and model.
     tables: Vec<[f64; 4]>,
+    weights: Option<Weights>,
 }
 
 /// Sums of one group. Local means are unbounded, so they are kept as a count, a sum and a sum of squares.
@@ -112,6 +116,7 @@ impl Tally {
             origin: None,
             caps: Caps::default(),
             tables: Vec::new(),
+            weights: None,
         }
     }
 
@@ -140,8 +145,18 @@ impl Tally {
         (self.starts_record, self.person) = (true, person);
     }
 
+    /// Sets the sampling weight of the rows that follow, which must be finite; those with 0 are left out. Call it before the first
+    /// row or never, and not with a cap on a person's rows. It costs 8 bytes per record, and 16 per row for AUROC.
+    pub fn weigh(&mut self, weight: f64) {
+        self.weights.get_or_insert_default().set(weight);
+    }
+
     /// Adds a row to the current record, with one observation for each model.
     pub fn add(&mut self, row: &[Observation]) {
+        let weight = self.weights.as_ref().map_or(1.0, |weights| weights.current);
+        if weight == 0.0 {
+            return;
+        }
         let known = self.person.map(|person| {
             let (record, rows) = self.persons.entry(person).or_insert((self.records, 0));
             *rows = rows.saturating_add(1);
@@ -154,13 +169,18 @@ impl Tally {
             self.sources += 1;
         }
         self.rows += 1;
+        let key = match &mut self.weights {
+            Some(weights) => weights.add(
+                row.first(),
+                self.record,
+                self.setting.classes,
+                !self.scores.is_empty(),
+            ),
+            None => self.record,
+        };
         for (model, seen) in row.iter().enumerate() {
             if let (Some(scores), Some(class)) = (self.scores.get_mut(model), seen.class()) {
-                scores.push(
-                    class.score,
-                    self.record,
-                    Some(class.truth) == self.setting.positive,
-                );
+                scores.push(class.score, key, Some(class.truth) == self.setting.positive);
             }
             for (layout, sums) in &mut self.sums {
                 let start = (model * self.groups + self.group) * width(layout);
@@ -172,7 +192,9 @@ impl Tally {
                 }
                 if layout.terms().is_empty() {
                     layout.place(seen, |cell, mass| {
-                        sums.get_mut(cell).into_iter().for_each(|sum| *sum += mass)
+                        sums.get_mut(cell)
+                            .into_iter()
+                            .for_each(|sum| *sum += weight * mass)
                     });
                 }
                 for (term, [count, sum, squares]) in layout.terms().iter().zip(sums.as_chunks_mut().0) {
@@ -186,7 +208,9 @@ impl Tally {
                             .map(|target| target - *self.origin.get_or_insert(target)),
                     };
                     if let Some(value) = value {
-                        (*count, *sum, *squares) = (*count + 1.0, *sum + value, *squares + value * value);
+                        let weighted = weight * value;
+                        (*count, *sum, *squares) =
+                            (*count + weight, *sum + weighted, *squares + weighted * value);
                     }
                 }
             }
@@ -195,7 +219,8 @@ impl Tally {
 
     /// A model's curves; `None` unless scores were kept and both classes occur.
     pub fn curves(&mut self, model: usize) -> Option<Curves> {
-        self.scores.get_mut(model)?.curves()
+        let rows = self.weights.as_ref().map(|weights| weights.rows.as_slice());
+        self.scores.get_mut(model)?.curves(rows.unwrap_or_default())
     }
 
     /// All models by one of the tally's metrics. For AUROC and average precision, the result holds 4 bytes per record and model.
@@ -207,13 +232,15 @@ impl Tally {
             .collect();
         let sizes = self.persons.values().map(|(_, rows)| f64::from(*rows));
         let persons = (!self.persons.is_empty()).then(|| effective_persons(self.rows as f64, sizes));
+        let (effective, weighted_size) = self.weights.as_ref().map(Weights::effective).unzip();
         Comparison {
             layout,
             models,
-            records: persons.unwrap_or(self.records.into()),
+            records: effective.or(persons).unwrap_or(self.records.into()),
+            weighted_size,
             has_persons: persons.is_some(),
             sources: self.sources as f64,
-            rows: self.rows as f64,
+            rows: self.weights.as_ref().map_or(self.rows as f64, Weights::total),
         }
     }
 
@@ -237,10 +264,15 @@ impl Tally {
     }
 
     fn estimated(&mut self, layout: &Layout, model: usize) -> Option<Estimated> {
+        if let (Formula::Curve(area), Some(weights)) = (layout.metric.formula, &self.weights) {
+            let scores = self.scores.get_mut(model)?;
+            let (value, errors, sizes, loss) = scores.weighted_area(area, self.records, &weights.rows)?;
+            return Some(Estimated::new(value, errors, sizes.to_vec(), [loss, 0.0]));
+        }
         if let Formula::Curve(area) = layout.metric.formula {
             let rows_max = (!self.persons.is_empty()).then(|| self.caps.person_rows.unwrap_or([u32::MAX; 2]));
             let (value, errors, all) = self.scores.get_mut(model)?.area(area, self.records, rows_max)?;
-            return Some(Estimated::new(value, errors, all.to_vec()));
+            return Some(Estimated::new(value, errors, all.to_vec(), [0.0; 2]));
         }
         let (_, sums) = self.sums.iter().find(|(other, _)| other.shape == layout.shape)?;
         let weighted = self.weighted_tables(model);
@@ -273,7 +305,11 @@ impl Tally {
             .iter()
             .map(|change| (scale * (change - mean)) as f32)
             .collect();
-        Some(Estimated::new(whole, errors, totals))
+        let unseen = self
+            .weights
+            .as_ref()
+            .map(|weights| weights.unseen(layout, &totals, whole));
+        Some(Estimated::new(whole, errors, totals, unseen.unwrap_or_default()))
     }
 }
 
@@ -286,15 +322,18 @@ struct Estimated {
     deviation: f64,
     /// Its sums; for an area, the sizes of both classes.
     totals: Vec<f64>,
+    /// With weights, how far rows that the sample may lack would lower and raise it.
+    unseen: [f64; 2],
 }
 
 impl Estimated {
-    fn new(value: f64, errors: Vec<f32>, totals: Vec<f64>) -> Self {
+    fn new(value: f64, errors: Vec<f32>, totals: Vec<f64>, unseen: [f64; 2]) -> Self {
         Self {
             value,
             deviation: sqrt(dot(&errors, &errors)),
             errors,
             totals,
+            unseen,
         }
     }
 
@@ -322,10 +361,13 @@ fn dot(one: &[f32], other: &[f32]) -> f64 {
 pub struct Comparison {
     layout: Layout,
     models: Vec<Option<Estimated>>,
-    /// The number of records, or the effective number of persons.
+    /// The number of records, or the effective number of persons or weighted records.
     records: f64,
     has_persons: bool,
+    /// With weights, the effective number of rows of a record or person.
+    weighted_size: Option<f64>,
     sources: f64,
+    /// Their number, or their total weight.
     rows: f64,
 }
 
@@ -340,9 +382,24 @@ impl Comparison {
 
     /// From the value to the ends of its interval.
     fn distances(&self, model: &Estimated, z: f64) -> [f64; 2] {
+        let Some(size) = self.weighted_size else {
+            return self.sampling_distances(model, z);
+        };
+        // Without any variation, the rows of a record or person are taken for one.
+        let varies = model.deviation > 1e-9;
+        let scale = (z / Z95).powi(2) * if varies { 1.0 } else { size };
+        let [down, up] = match self.layout.shape {
+            Shape::Binary(_) if !varies => [0.0; 2],
+            _ => self.sampling_distances(model, z),
+        };
+        [down.max(scale * model.unseen[0]), up.max(scale * model.unseen[1])]
+    }
+
+    fn sampling_distances(&self, model: &Estimated, z: f64) -> [f64; 2] {
+        let is_weighted = self.weighted_size.is_some();
         let (range, varies) = (self.layout.metric.range, model.deviation > 1e-9);
         let is_structured = self.layout.metric.structured().is_some();
-        let z = if self.has_persons {
+        let z = if self.has_persons || is_weighted {
             student(z, self.records.min(model.influential()))
         } else if is_structured {
             student(z, self.records)
@@ -351,7 +408,7 @@ impl Comparison {
         };
         let is_table =
             matches!(self.layout.shape, Shape::Binary(_)) && (self.rows == self.records || !varies);
-        if is_table || self.is_conservative() {
+        if is_table && !is_weighted || self.is_conservative() {
             let sums: Vec<f64> = model
                 .totals
                 .iter()
@@ -362,7 +419,7 @@ impl Comparison {
             }
         }
         let independent = match self.layout.metric.formula {
-            Formula::Curve(area) if area.is_symmetric && varies && !self.has_persons => {
+            Formula::Curve(area) if area.is_symmetric && varies && !self.has_persons && !is_weighted => {
                 return [z * model.deviation; 2];
             }
             Formula::Curve(_) => model.totals.iter().copied().fold(self.records, f64::min),
@@ -399,6 +456,11 @@ impl Comparison {
     /// The difference that z² further records would make if two models disagreed on all of them. So many can go unseen, so no
     /// paired interval is narrower. For a proportion, this is Tango's interval of models that never disagree.
     fn unseen_disagreement(&self, model: &Estimated, z: f64) -> f64 {
+        if let Some(size) = self.weighted_size {
+            let of_predictions = f64::from(self.layout.metric.needs == Needs::Prediction);
+            return (of_predictions * (z / Z95).powi(2) * size * (model.unseen[0] + model.unseen[1]))
+                .min(1.0);
+        }
         let is_count = self.layout.metric.needs == Needs::Prediction
             && matches!(self.layout.setting.kind, Kind::Class | Kind::Labels);
         let size = if self.has_persons {
@@ -449,9 +511,13 @@ impl Comparison {
         let combined = |a: f64, b: f64| sqrt((a * a + b * b - 2.0 * correlation * a * b).max(0.0));
         let ([one_down, one_up], [other_down, other_up]) = (self.distances(one, z), self.distances(other, z));
         let (value, standard_error) = (one.value - other.value, combined(one.deviation, other.deviation));
-        let least = self
+        let mut least = self
             .unseen_disagreement(one, z)
             .min(self.unseen_disagreement(other, z));
+        if self.weighted_size.is_some() {
+            // The skewed intervals of strongly correlated models can cancel on one side.
+            least = least.max(student(z, self.records) * standard_error);
+        }
         // One record shows no variation at all.
         (self.records > 1.0).then(|| Difference {
             estimate: Estimate {

@@ -105,6 +105,8 @@ struct Case {
     truth: Vec<Vec<f32>>,
     output: Vec<Vec<f32>>,
     values: BTreeMap<String, f64>,
+    #[serde(default)]
+    weights: Vec<f64>,
 }
 
 fn observation(setting: &Setting, truth: &[f32], output: &[f32]) -> Observation {
@@ -142,6 +144,7 @@ fn local_and_noiseless_private_values_equal_those_of_scikit_learn() {
             truth,
             output,
             values,
+            ..
         } = serde_json::from_str(line).unwrap();
         let rows: Vec<_> = truth
             .iter()
@@ -177,6 +180,44 @@ fn local_and_noiseless_private_values_equal_those_of_scikit_learn() {
         }
     }
     assert!(compared.len() >= 19, "{compared:?}");
+}
+
+#[test]
+fn weighted_values_equal_those_of_scikit_learn_at_any_scale() {
+    let mut compared = BTreeSet::new();
+    for (number, line) in include_str!("../../tests/metrics/weighted.jsonl")
+        .lines()
+        .enumerate()
+    {
+        let case: Case = serde_json::from_str(line).unwrap();
+        // A power of two changes no rounding, so the intervals must be equal.
+        let mut tallies = [1.0, 2_f64.powi(-700)].map(|scale| {
+            let mut tally = Tally::new(case.setting, ALL.iter().copied(), 1);
+            for ((truth, output), weight) in case.truth.iter().zip(&case.output).zip(&case.weights) {
+                for (truth, weight) in [(&case.truth[0], 0.0), (truth, scale * weight)] {
+                    tally.begin_record();
+                    tally.weigh(weight);
+                    tally.add(&[observation(&case.setting, truth, output)]);
+                }
+            }
+            tally
+        });
+        for (name, expected) in case.values {
+            let metric = Definition::named(&name).unwrap();
+            let [found, scaled] = tallies
+                .each_mut()
+                .map(|tally| tally.compare(metric).estimate(0).unwrap());
+            let context = format!("case {number}: {name} is {expected}; found {found:?}");
+            assert!(
+                (found.value - expected).abs() < 1e-5 * expected.abs().max(1.0),
+                "{context}"
+            );
+            assert!(found.low <= found.value && found.value <= found.high, "{context}");
+            assert_eq!(found, scaled, "{context}");
+            compared.insert(name);
+        }
+    }
+    assert!(compared.len() >= 18, "{compared:?}");
 }
 
 #[test]

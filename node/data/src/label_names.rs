@@ -3,7 +3,7 @@
 //! Every reader accepts the [`LabelGroup::Explicit`] names. The others depend on the kind of table: `answer` is the label of a
 //! question, but may be a feature of a classifier. Adding a name to a group changes how existing files are read.
 
-use crate::roles::alike;
+use crate::roles::{alike, plain};
 use LabelGroup::{Answer, Category, Class, Dataset, Explicit, FreeText, Output, Scores, Summary};
 
 /// What a name means, or in which tables it is the label.
@@ -90,4 +90,113 @@ pub fn label_names<S: AsRef<str>>(columns: &[S], groups: &[LabelGroup]) -> Vec<&
         }
     }
     found
+}
+
+/// Spellings of "weight", and what precedes or follows them in the name of a column of sample weights.
+const WEIGHT: [&str; 6] = ["weights", "weight", "wght", "wgt", "wts", "wt"];
+const WEIGHT_QUALIFIERS: [&str; 31] = [
+    "sample",
+    "samples",
+    "sampling",
+    "samp",
+    "class",
+    "instance",
+    "example",
+    "row",
+    "record",
+    "case",
+    "obs",
+    "observation",
+    "importance",
+    "survey",
+    "design",
+    "final",
+    "fnl",
+    "analysis",
+    "population",
+    "pop",
+    "probability",
+    "propensity",
+    "frequency",
+    "freq",
+    "household",
+    "hh",
+    "ipw",
+    "downsample",
+    "downsampling",
+    "eval",
+    "p",
+];
+/// Inverse probability weights, and the weights of the ACS, IPUMS, NHANES, BRFSS and ESS surveys.
+const OTHER_WEIGHTS: [&str; 12] = [
+    "ipw",
+    "iptw",
+    "inverseprobabilityweight",
+    "pwgtp",
+    "wgtp",
+    "perwt",
+    "wtfinl",
+    "wtint2yr",
+    "wtmec2yr",
+    "llcpwt",
+    "anweight",
+    "pspwght",
+];
+
+/// Whether a column may hold sample weights, by its name. `weight` and `wt` do, although they may also be the weight of a
+/// parcel, so callers leave out the inputs of models. `body_weight` and `weight_kg` do not.
+#[must_use]
+pub fn looks_like_weights(name: &str) -> bool {
+    let name = plain_weight_name(name);
+    let is_qualifier = |rest: &str| rest.is_empty() || WEIGHT_QUALIFIERS.contains(&rest);
+    let has = |word: &&str| {
+        name.strip_suffix(word).is_some_and(is_qualifier) || name.strip_prefix(word).is_some_and(is_qualifier)
+    };
+    WEIGHT.iter().any(has) || OTHER_WEIGHTS.contains(&name.as_str())
+}
+
+/// Whether a column is worth a warning where no model says what its inputs are. A feature called `weight` is not.
+#[must_use]
+pub fn is_likely_weights(name: &str, is_feature: bool) -> bool {
+    looks_like_weights(name) && !(is_feature && alike(name, "weight"))
+}
+
+/// R writes `sample.weight`.
+fn plain_weight_name(name: &str) -> String {
+    plain(name.strip_prefix("attr.").unwrap_or(name))
+        .filter(|c| *c != '.')
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sample_weights_are_told_from_physical_weights() {
+        for name in [
+            "sample_weight",
+            "Weights",
+            "wt",
+            "class-weight",
+            "instanceWeight",
+            "attr.sampling_weight",
+            "fnlwgt",
+            "PWGTP",
+        ] {
+            assert!(looks_like_weights(name), "{name}");
+        }
+        for name in [
+            "body_weight",
+            "weight_kg",
+            "parcel_weight",
+            "birthwt",
+            "height",
+            "p",
+            "",
+        ] {
+            assert!(!looks_like_weights(name), "{name}");
+        }
+        assert!(!is_likely_weights("Weight", true) && is_likely_weights("weights", true));
+    }
 }

@@ -29,7 +29,8 @@ pub fn compared(dataset: &str, samples: &Samples) -> Evaluated {
         models: samples.models.clone(),
         slices: samples.slices.clone(),
         has_classes: false,
-    });
+    })
+    .weighted_by(samples.weight_column.as_deref());
     let is_regression = samples.metric == ABSOLUTE_ERROR.name;
     let (mut previous, mut scores, mut slices) = (None, Vec::new(), Vec::new());
     for record in &samples.records {
@@ -38,6 +39,7 @@ pub fn compared(dataset: &str, samples: &Samples) -> Evaluated {
         if previous.replace(key) != Some(key) {
             verdict.begin_record_of(record.person);
         }
+        record.weight.into_iter().for_each(|weight| verdict.weigh(weight));
         scores.clear();
         scores.extend((0..samples.models.len()).map(|model| f64::from(record.score(model))));
         slices.clear();

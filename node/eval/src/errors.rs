@@ -13,13 +13,13 @@ pub(crate) struct Errors {
 }
 
 impl Errors {
-    /// Takes a prediction that is off by `error`.
-    pub(crate) fn add(&mut self, truth: f64, error: f64) {
-        self.records += 1.0;
-        self.absolute += error.abs();
-        self.squares += error * error;
-        let before = truth - self.mean;
-        self.mean += before / self.records;
+    /// Takes a prediction that is off by `error`, with a positive weight.
+    pub(crate) fn add(&mut self, truth: f64, error: f64, weight: f64) {
+        self.records += weight;
+        self.absolute += weight * error.abs();
+        self.squares += weight * error * error;
+        let before = weight * (truth - self.mean);
+        self.mean += (truth - self.mean) / (self.records / weight);
         self.spread += before * (truth - self.mean);
     }
 
@@ -50,7 +50,7 @@ mod tests {
         assert_eq!((errors.explained(), errors.mean_absolute()), (None, None));
         // scikit-learn 1.8: r2_score([3, -0.5, 2, 7], [2.5, 0.0, 2, 8]) and its siblings.
         for (truth, predicted) in [(3.0, 2.5), (-0.5, 0.0), (2.0, 2.0), (7.0, 8.0)] {
-            errors.add(truth, predicted - truth);
+            errors.add(truth, predicted - truth, 1.0);
         }
         assert!((errors.explained().unwrap() - 0.948_608_137).abs() < 1e-9);
         assert_eq!(errors.mean_absolute(), Some(0.5));
@@ -60,8 +60,8 @@ mod tests {
     #[test]
     fn a_truth_that_never_changes_explains_nothing() {
         let mut errors = Errors::default();
-        errors.add(1.6e9, 0.0);
-        errors.add(1.6e9, 1.0);
+        errors.add(1.6e9, 0.0, 1.0);
+        errors.add(1.6e9, 1.0, 1.0);
         assert_eq!(errors.explained(), None);
     }
 }

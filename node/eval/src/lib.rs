@@ -6,14 +6,17 @@
 
 mod compared;
 mod errors;
+mod label_check;
 mod metrics;
 mod persons;
 mod plan;
 mod samples;
 pub mod sites;
 mod verdict;
+mod weighted;
 
 pub use compared::compared;
+pub use label_check::LabelCheck;
 pub use metrics::{MetricResults, Metrics, ModelMetrics};
 pub use plan::{Capability, MetricPlan, Targets, ranking_metric};
 pub use samples::{Answer, Probabilities, Samples, Scored, WorstRecord};

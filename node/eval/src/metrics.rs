@@ -24,6 +24,7 @@ pub struct Metrics {
     /// The person of the current record, if the requested metric needs a row of theirs.
     person: Option<PersonId>,
     chosen: OneRowEach,
+    is_weighted: bool,
 }
 
 /// The result of [`Metrics`].
@@ -65,7 +66,16 @@ impl Metrics {
             slices,
             person: None,
             chosen: OneRowEach::default(),
+            is_weighted: false,
         }
+    }
+
+    /// Sets the sampling weight of the rows that follow; see [`Tally::weigh`]. There is then no value per person.
+    pub fn weigh(&mut self, weight: f64) {
+        self.is_weighted = true;
+        self.overall.weigh(weight);
+        let others = self.slices.iter_mut().chain([&mut self.capped]);
+        others.flatten().for_each(|tally| tally.weigh(weight));
     }
 
     /// Begins the next record. Rows of one record are not treated as independent, and neither are those of one person.
@@ -89,6 +99,7 @@ impl Metrics {
             self.overall.add(row);
             self.capped.iter_mut().for_each(|tally| tally.add(row));
             self.person
+                .filter(|_| !self.is_weighted)
                 .into_iter()
                 .for_each(|person| self.chosen.offer(person, row));
         }

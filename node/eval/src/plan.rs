@@ -22,7 +22,7 @@ pub struct Targets {
     pub kind: Kind,
     /// The classes or labels of the data and of all models, in the data's spelling.
     pub classes: Vec<String>,
-    /// Records by class, or for multi-label data by set of labels.
+    /// Records by class, or for multi-label data by set of labels. With weights, only their proportions have a meaning.
     pub counts: Vec<u64>,
 }
 

@@ -15,6 +15,8 @@ pub struct Samples {
     /// Names of conditions that some records fulfil.
     pub slices: Vec<String>,
     pub records: Vec<Scored>,
+    /// The column from which every record has its [`Scored::weight`].
+    pub weight_column: Option<String>,
     /// What was decided or left out, to be told.
     pub notes: Vec<String>,
     /// The records of a structured kind with the lowest scores, worst first.
@@ -40,6 +42,8 @@ pub struct Scored {
     pub id: String,
     /// The person whom it is about, if that is known.
     pub person: Option<PersonId>,
+    /// Its sampling weight, if the records are weighted: finite and at least 0.
+    pub weight: Option<f64>,
     /// What the models read, where it is known.
     pub text: Option<Box<str>>,
     /// The right answer, where there is one.

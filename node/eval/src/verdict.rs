@@ -11,6 +11,7 @@ use rustc_hash::FxHashMap;
 
 use crate::errors::Errors;
 use crate::metrics::finite;
+use crate::weighted::WeightedScores;
 
 /// Most distinct targets that are treated as classes unless they are declared to be.
 const INFERRED_CLASSES_MAX: usize = 256;
@@ -62,6 +63,10 @@ pub struct Verdict {
     classes: Option<FxHashMap<String, u16>>,
     models: Vec<Tally>,
     disagreements: u64,
+    /// Of the rows that follow.
+    weight: f64,
+    /// With weights, these replace the scores of `answers`, which then only counts.
+    weighted: Option<WeightedScores>,
 }
 
 /// What is summed for one model besides its paired scores.
@@ -92,18 +97,36 @@ impl Verdict {
             classes: (!is_regression).then(FxHashMap::default),
             models: vec![tally; count],
             disagreements: 0,
+            weight: 1.0,
+            weighted: None,
             scope,
         }
     }
 
+    /// The same for rows with sampling weights, if there is a column of them.
+    #[must_use]
+    pub fn weighted_by(mut self, column: Option<&str>) -> Self {
+        self.weighted =
+            column.map(|column| WeightedScores::new(column, self.models.len(), self.is_regression));
+        self
+    }
+
+    /// Sets the weight of the rows that follow, in a verdict that is [weighted](Self::weighted_by). It is finite and at least 0.
+    pub fn weigh(&mut self, weight: f64) {
+        self.weight = weight;
+    }
+
     /// Begins the next record. Rows of one record are not treated as independent.
     pub fn begin_record(&mut self) {
-        self.answers.begin_record();
+        self.begin_record_of(None);
     }
 
     /// Begins the next record, which is not independent of the person's other records.
     pub fn begin_record_of(&mut self, person: Option<PersonId>) {
         self.answers.begin_record_of(person);
+        if let Some(weighted) = &mut self.weighted {
+            weighted.begin_record_of(person);
+        }
     }
 
     /// Adds a row to the current record.
@@ -112,27 +135,32 @@ impl Verdict {
             Some(Target::Value(value)) => value,
             _ => 0.0,
         };
-        for (model, score) in self.models.iter_mut().zip(row.scores) {
+        let weight = self.weight;
+        for (model, score) in self.models.iter_mut().zip(row.scores).filter(|_| weight > 0.0) {
             for slice in row.slices {
                 model
                     .slices
                     .get_mut(*slice)
                     .into_iter()
-                    .for_each(|sums| sums.add(value, *score));
+                    .for_each(|sums| sums.add(value, *score, weight));
             }
             if self.is_regression {
-                model.overall.add(value, *score);
+                model.overall.add(value, *score, weight);
             }
         }
         let scores = row.scores.iter().copied();
-        match (row.is_generated, self.is_regression) {
-            (true, _) => {}
-            (false, true) => self.answers.number(value, scores),
-            (false, false) => {
-                let class = self.class(row.target);
-                self.disagreements += u64::from(is_disputed(scores.clone()));
-                self.answers.scored(class.unwrap_or_default(), scores);
-            }
+        if row.is_generated {
+            return;
+        }
+        let class = self.class(row.target).unwrap_or_default();
+        if self.is_regression {
+            self.answers.number(value, scores);
+        } else {
+            self.disagreements += u64::from(is_disputed(scores.clone()));
+            self.answers.scored(class, scores);
+        }
+        if let Some(weighted) = &mut self.weighted {
+            weighted.add(class, value, row.scores, weight);
         }
     }
 
@@ -166,7 +194,7 @@ impl Verdict {
         None
     }
 
-    /// How much better the first model is than the second.
+    /// How much better the first model is than the second, without weights.
     #[must_use]
     pub fn difference(&self, first: usize, second: usize) -> Option<Difference> {
         self.answers.difference(first, second)
@@ -197,12 +225,11 @@ impl Verdict {
                 score: *count as f64 / rows.max(1) as f64,
             });
         let named = self.scope.models.iter().zip(&self.models);
-        Evaluated {
+        let mut found = Evaluated {
             dataset: dataset.to_owned(),
             records: self.answers.records() as u64,
             persons: Some(self.answers.persons() as u64).filter(|persons| *persons > 0),
             comparisons: comparisons(models.len(), |first, second| self.difference(first, second)),
-            worst_class: worst(&counts, &models),
             baseline,
             disagreements: (models.len() > 1 && !self.is_regression).then_some(self.disagreements),
             notes: named
@@ -212,6 +239,20 @@ impl Verdict {
             classes: counts,
             models,
             ..Evaluated::default()
+        };
+        if let Some(weighted) = self.weighted.take() {
+            weighted.apply(&mut found, self.metric(), &classes);
+        }
+        found.worst_class = worst(&found.classes, &found.models);
+        found
+    }
+
+    /// The metric of the overall scores.
+    fn metric(&self) -> &str {
+        if self.is_regression {
+            "r2"
+        } else {
+            &self.scope.metric
         }
     }
 
@@ -242,12 +283,7 @@ impl Verdict {
         Some(LocalScores {
             name: self.scope.models.get(at)?.clone(),
             overall: score.map(|score| Overall {
-                metric: if self.is_regression {
-                    "r2"
-                } else {
-                    &self.scope.metric
-                }
-                .to_owned(),
+                metric: self.metric().to_owned(),
                 value: score.value,
                 records: self.answers.records() as u64,
                 lo: score.low,
@@ -313,7 +349,11 @@ fn worst(counts: &BTreeMap<String, u64>, models: &[LocalScores]) -> Option<Strin
             .filter_map(|model| model.classes.get(class))
             .sum::<f64>()
     };
-    let known = counts.iter().filter(|(_, count)| **count >= WORST_MIN);
+    // A class whose weights are all 0 has no score.
+    let is_scored = |class: &String| models.iter().any(|model| model.classes.contains_key(class));
+    let known = counts
+        .iter()
+        .filter(|(class, count)| **count >= WORST_MIN && is_scored(class));
     let (worst, _) = known.min_by(|one, other| together(one.0).total_cmp(&together(other.0)))?;
     let is_perfect = together(worst) >= models.len() as f64;
     (!is_perfect && counts.len() > 2).then(|| worst.clone())

@@ -78,6 +78,7 @@ fn facts(found: &Evaluated) -> Markup {
         dl.facts {
             div { dt { "Records" } dd { (text::count(found.records)) } }
             @if let Some(persons) = found.persons { div { dt { "Persons" } dd { (text::count(persons)) } } }
+            @if let Some(note) = metrics::weights_note(found) { div { dt { "Weighted by" } dd { bdi { (note) } } } }
             @if let Some(task) = &found.task { div { dt { "Task" } dd { bdi { (task) } } } }
             @if let Some(label) = &found.label { div { dt { "Label" } dd { bdi { (label) } } } }
             @if let Some(baseline) = &found.baseline {

@@ -113,12 +113,32 @@ pub fn per_person_title(scoring: Option<&MetricSummary>) -> &'static str {
 /// How the two scores of records with persons differ; `None` without persons.
 #[must_use]
 pub fn persons_note(found: &Evaluated) -> Option<String> {
+    // Weighted results have no score per person, and name the persons in `weights_note`.
+    found.weighting.is_none().then_some(())?;
     Some(format!(
         "Scores and comparisons use all rows; their confidence intervals treat the rows of each person as dependent (persons: {}). \
          Under \"{}\" every person has the same weight, as on a leaderboard that takes one row of each.",
         text::count(found.persons?),
         per_person_title(found.scoring.as_ref())
     ))
+}
+
+/// How the results are weighted, to follow the words "weighted by"; `None` if they are not.
+#[must_use]
+pub fn weights_note(found: &Evaluated) -> Option<String> {
+    let weighting = found.weighting.as_ref()?;
+    let mut note = format!(
+        "\"{}\": effective sample size {:.0} of {} records",
+        weighting.column, weighting.effective_records, found.records
+    );
+    let zeros = weighting.zero_weight_records;
+    note.extend((zeros > 0).then(|| format!(", {zeros} with weight 0")));
+    note.extend(
+        found
+            .persons
+            .map(|persons| format!("; the rows of each of {persons} persons count as dependent")),
+    );
+    Some(note + "; counts of records are unweighted")
 }
 
 /// The positive class with the reason for it, and the threshold, each with its heading.

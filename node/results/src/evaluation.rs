@@ -29,6 +29,9 @@ pub struct Evaluated {
     /// Number of persons, if records name theirs. Confidence intervals then treat a person's records as dependent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub persons: Option<u64>,
+    /// The sampling weights, if any. All scores, curves and comparisons are then weighted; counts of records are not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub weighting: Option<Weighting>,
     /// The label column; absent for an image directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub label: Option<String>,
@@ -66,6 +69,17 @@ pub struct Evaluated {
     pub view_correlation: Option<f64>,
     /// Assumptions made about the models.
     pub notes: Vec<String>,
+}
+
+/// The sampling weights of an evaluation.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct Weighting {
+    /// The column with the weights.
+    pub column: String,
+    /// Kish's effective sample size, (Σw)² / Σw² over the records.
+    pub effective_records: f64,
+    /// Number of records with the weight 0, which count in no score.
+    pub zero_weight_records: u64,
 }
 
 /// Majority-class baseline: the score from always predicting the most frequent class.

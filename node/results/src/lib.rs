@@ -16,7 +16,7 @@ pub mod traffic;
 mod trial;
 
 pub use error::{CommandError, Remedy};
-pub use evaluation::{Answering, Baseline, Compared, Evaluated, LocalScores, Overall};
+pub use evaluation::{Answering, Baseline, Compared, Evaluated, LocalScores, Overall, Weighting};
 pub use metrics::{Curves, IMBALANCED_MAJORITY, MetricInfo, MetricOptions, MetricSummary, MetricValue};
 pub use prediction::{LabelProbability, OutputTensor, Prediction};
 pub use profile::{ColumnProfile, Profile, Spread};

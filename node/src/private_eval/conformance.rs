@@ -60,7 +60,17 @@ impl Findings {
             .iter()
             .filter(|_| question.kind().is_none())
             .flat_map(|model| ColumnSpec::of_inputs(&model.inputs));
-        let missing: BTreeSet<String> = (stated.into_iter().flatten().chain(taken))
+        let inputs = Vec::from_iter(stated.into_iter().flatten().chain(taken));
+        // A model without column names takes every feature.
+        let features = data.columns.iter().filter(|_| !inputs.is_empty());
+        let unused = features.chain(data.attributes.iter().flatten()).filter(|name| {
+            fieldmark_node_data::looks_like_weights(name)
+                && !inputs.iter().any(|input| alike(&input.name, name))
+        });
+        found
+            .warnings
+            .extend(unused.map(|name| fieldmark_node_data::ignored_weights_warning(name)));
+        let missing: BTreeSet<String> = (inputs.into_iter())
             .filter(|column| !contributor::has_column(data, &column.name, kind(column)))
             .map(|column| column.name)
             .collect();

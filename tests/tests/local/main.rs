@@ -7,6 +7,7 @@ mod evaluate;
 mod evaluate_kinds;
 mod evaluate_language_models;
 mod evaluate_sites;
+mod evaluate_weights;
 mod explain;
 mod export;
 mod exported_programs;

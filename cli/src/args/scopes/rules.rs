@@ -38,7 +38,7 @@ pub(super) const RULES: &[Rule] = &[
     // Runs that skip a whole group of options.
     rule("evaluate", &[DATA, FORMAT, COLUMNS, "--dataset --limit --slice --task --person"],
         "when models or --scores are evaluated, or a task is saved", |run| run.has("MODEL --scores --save-task")),
-    rule("evaluate", &["--html --predictions --disagreements --metric --positive --threshold", "--error-max --rows-per-person --positives-per-person"],
+    rule("evaluate", &["--html --predictions --disagreements --metric --positive --threshold", "--error-max --rows-per-person --positives-per-person --weight"],
         "when models or --scores are evaluated", |run| run.has("MODEL --scores")),
     rule("evaluate", &[RUNNER, SERVER, "--python --judge --repeat --price --no-cache --site"],
         "when models are run", |run| run.has("MODEL")),

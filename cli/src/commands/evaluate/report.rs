@@ -23,6 +23,7 @@ pub(super) fn text(found: &Evaluated) -> String {
     };
     let metric = metrics::headline(found, asked::metric(found));
     let (mut parts, others) = (vec![about], other_metrics(found, &metric));
+    parts.extend(metrics::weights_note(found).map(|note| format!("weighted by {}", text::plain(&note))));
     if let Some(scoring) = found
         .scoring
         .as_ref()
@@ -105,15 +106,16 @@ fn table(found: &Evaluated, metric: &MetricInfo) -> String {
         && !answering.is_any()
         && metric.label != BALANCED
         && found.models.iter().any(|model| model.balanced.is_some());
-    let pooled = if found.sites.is_some() { "pooled " } else { "" };
-    let title = text::plain(&format!("{pooled}{} [95% CI]", metrics::title(metric)));
+    let qualifier = match (&found.sites, &found.weighting) {
+        (Some(_), _) => "pooled ",
+        (_, Some(_)) => "weighted ",
+        _ => "",
+    };
+    let persons = found.persons.filter(|_| found.weighting.is_none());
+    let title = text::plain(&format!("{qualifier}{} [95% CI]", metrics::title(metric)));
     let mut header = Vec::from_iter(is_ranked.then_some("rank"));
     header.extend(["model", title.as_str()]);
-    header.extend(
-        found
-            .persons
-            .map(|_| metrics::per_person_title(found.scoring.as_ref())),
-    );
+    header.extend(persons.map(|_| metrics::per_person_title(found.scoring.as_ref())));
     header.extend(has_balanced.then_some(BALANCED));
     header.extend(answering.names());
     header.extend(slices.iter().map(|slice| slice.as_str()));
@@ -125,11 +127,7 @@ fn table(found: &Evaluated, metric: &MetricInfo) -> String {
         });
         let mut cells = Vec::from_iter(is_ranked.then(|| ranks(model.ranks)));
         cells.extend([model.name.clone(), metrics::estimate(metric, overall.as_ref())]);
-        cells.extend(
-            found
-                .persons
-                .map(|_| metrics::estimate(metric, model.per_person.as_ref())),
-        );
+        cells.extend(persons.map(|_| metrics::estimate(metric, model.per_person.as_ref())));
         cells.extend(has_balanced.then(|| model.balanced.map_or_else(none, percent)));
         cells.extend(answering.cells(model));
         let by_slice = slices

@@ -179,6 +179,15 @@ pub enum ScoresError {
         second_target: Box<str>,
     },
     #[error(
+        "{path}: record `{record}` has another weight in an earlier row or file. Give each record one weight"
+    )]
+    DifferentWeights { path: PathBuf, record: String },
+    #[error(
+        "--weight applies only to tables and predictions files. Save these results with --predictions, and add the weights to \
+         that file"
+    )]
+    NoWeights,
+    #[error(
         "the files have no records in common: {first} covers {first_has}, and {second} covers {second_has}. Run the models on \
          the same task"
     )]

@@ -201,6 +201,7 @@ impl Sample<'_> {
             stated: score.filter(|_| !failed),
             own_id: None,
             person: None,
+            weight: None,
             print: Some(print(&*self.input.raw.0)),
             text: kept(&self.input.raw.0),
             truth: kept(&truth.join(" or ")),

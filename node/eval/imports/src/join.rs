@@ -176,6 +176,14 @@ impl Joined {
             let place = self.place(&found, next);
             next = place + 1;
             self.check(&found, place, file)?;
+            if let Some((weight, record)) = found.weight.zip(self.records.get_mut(place))
+                && *record.weight.get_or_insert(weight) != weight
+            {
+                return Err(ScoresError::DifferentWeights {
+                    path: self.files.last().cloned().unwrap_or_default(),
+                    record: found.id.into(),
+                });
+            }
             self.put(found, place, model);
         }
         Ok(())

@@ -56,6 +56,8 @@ pub struct Options {
     pub scale: Option<Scale>,
     /// How tables are read: `label`, `id`, `person`, `encoding` and `sheet`. `id` may name several columns, separated by commas.
     pub reading: ReadOptions,
+    /// For [`read`]: the column with sampling weights, in tables and predictions files.
+    pub weight: Option<String>,
     /// For [`read_raw`]: how the task scores predictions, unless `metric` states it.
     pub comparison: Option<Comparison>,
 }
@@ -69,12 +71,14 @@ pub fn read(files: &[PathBuf], options: &Options) -> Result<Samples, ScoresError
     let (format, formats) = formats(files)?;
     let (format, read) = match format {
         Format::Table | Format::Predictions => table::read(files, options)?,
+        _ if options.weight.is_some() => return Err(ScoresError::NoWeights),
         _ => (
             format,
             read_results(files, &formats, options.metric.as_deref().into())?,
         ),
     };
     let mut samples = whole(read, options.scale)?;
+    samples.weight_column.clone_from(&options.weight);
     if options.reading.person.is_some() && samples.records.iter().all(|record| record.person.is_none()) {
         let note = "warning: --person has no effect: these files name no persons, so all records count as independent";
         samples.notes.push(note.to_owned());

@@ -122,6 +122,7 @@ impl Reading<'_> {
             stated: score,
             own_id,
             person: None,
+            weight: None,
             print: (!line.hash.is_empty()).then(|| print(&*line.hash)),
             text: self.texts.then(|| kept(&line.asked.text())).flatten(),
             truth: self.texts.then(|| kept(&read.truth)).flatten(),

@@ -35,6 +35,9 @@ const COLUMNS: [&str; 17] = [
     "label_probabilities",
 ];
 
+/// The last column of the file of a weighted evaluation.
+const WEIGHT: &str = "sample_weight";
+
 /// How many of the first [`COLUMNS`] mark a file as a predictions file.
 const COLUMNS_REQUIRED: usize = 10;
 

@@ -336,6 +336,7 @@ fn runs(
             run.answers.push(Found {
                 own_id,
                 person: None,
+                weight: None,
                 ..tested.found(*record, score)
             });
         }
@@ -432,6 +433,7 @@ impl Tested<'_> {
             stated: (!self.has_failed()).then_some(score),
             own_id: None,
             person: None,
+            weight: None,
             print: Some(record.print),
             text: kept(&self.text()),
             truth: self.truth().and_then(kept),

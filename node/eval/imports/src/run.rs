@@ -43,6 +43,8 @@ pub(crate) struct Found {
     pub(crate) own_id: Option<Box<str>>,
     /// From the column of a table that `--person` names.
     pub(crate) person: Option<PersonId>,
+    /// From the column that `--weight` names.
+    pub(crate) weight: Option<f64>,
 }
 
 /// One of several rows of a record.

@@ -12,7 +12,10 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use fieldmark_node_data::{ReadOptions, TableFile};
+use fieldmark_node_data::{
+    PathOptions, ReadOptions, RowKind, TableFile, VALID_WEIGHT, looks_like_weights, sample_weight,
+    unweighted_note,
+};
 use serde_json::Value;
 
 use crate::error::{ScoresError, list};
@@ -24,6 +27,7 @@ mod cell;
 mod columns;
 mod keys;
 mod names;
+mod partly_labelled;
 mod predicted;
 mod problem;
 pub(crate) mod raw;
@@ -71,12 +75,13 @@ enum Loaded {
 
 fn load(path: &Path, options: &Options) -> Result<Loaded, ScoresError> {
     let wanted = options.metric.as_deref().into();
-    if let Some(runs) = predictions::read(path, wanted)? {
+    if let Some(runs) = predictions::read(path, wanted, options.weight.as_deref())? {
         return Ok(Loaded::Predictions(runs));
     }
     let reading = ReadOptions {
         // Several columns are looked up here.
         id: options.reading.id.clone().filter(|id| !id.contains(',')),
+        paths: PathOptions::new(RowKind::Records, options.metric.iter().cloned().collect()),
         ..options.reading.clone()
     };
     // Below lines such as `sep=;`, a header of model names is found only by its `id`.
@@ -90,7 +95,9 @@ fn load(path: &Path, options: &Options) -> Result<Loaded, ScoresError> {
         .into_iter()
         .map(|row| row.into_iter().map(cell).collect());
     let rows: Vec<Vec<String>> = rows.collect();
-    if let Some(mut runs) = predictions::read_resaved(path, wanted, &raw.names, &rows)? {
+    if let Some(mut runs) =
+        predictions::read_resaved(path, wanted, options.weight.as_deref(), &raw.names, &rows)?
+    {
         runs.notes.splice(0..0, raw.notes);
         return Ok(Loaded::Predictions(runs));
     }
@@ -184,6 +191,8 @@ struct Table {
     label: Option<usize>,
     /// The column that `--person` names.
     person: Option<usize>,
+    /// By row; empty without `--weight`.
+    weights: Vec<f64>,
     /// The metric whose rows were kept, if a column names the metric of each row.
     metric: Option<String>,
     notes: Vec<String>,
@@ -198,6 +207,8 @@ impl Table {
     ) -> Result<Self, ScoresError> {
         let metric = options.metric.as_deref();
         let mut table = Self::named(path, names, rows, metric);
+        let weight = table.assign_weight(options.weight.as_deref());
+        let weight = weight.map_err(|problem| table.error(problem))?;
         table
             .assign_person(&options.reading)
             .and_then(|()| table.assign_roles(&options.reading))
@@ -205,6 +216,13 @@ impl Table {
         table.drop_summary_rows();
         table.keep_one_metric(metric)?;
         table.count_cells();
+        if let Some(column) = weight.and_then(|at| table.columns.get(at)) {
+            let weights = table.rows.iter().enumerate().map(|(at, row)| {
+                sample_weight(column.cell(row))
+                    .ok_or_else(|| table.error(table.invalid_cell(column, at, VALID_WEIGHT)))
+            });
+            table.weights = weights.collect::<Result<_, _>>()?;
+        }
         Ok(table)
     }
 
@@ -220,6 +238,7 @@ impl Table {
             ids: Vec::new(),
             label: None,
             person: None,
+            weights: Vec::new(),
             metric: None,
             notes: Vec::new(),
         }
@@ -231,6 +250,19 @@ impl Table {
                 column.cells.add(column.cell(row));
             }
         }
+    }
+
+    /// Finds the column that `--weight` names. Neither it nor one that looks like weights holds the scores of a model.
+    fn assign_weight(&mut self, stated: Option<&str>) -> Result<Option<usize>, TableProblem> {
+        let weight = stated.map(|name| self.position("--weight", name)).transpose()?;
+        for column in &mut self.columns {
+            if weight == Some(column.at) || looks_like_weights(&column.name) {
+                (column.role, column.metric) = (Role::Detail, None);
+                self.notes
+                    .extend(weight.is_none().then(|| unweighted_note(&column.name)));
+            }
+        }
+        Ok(weight)
     }
 
     fn assign_person(&mut self, reading: &ReadOptions) -> Result<(), TableProblem> {

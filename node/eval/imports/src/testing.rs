@@ -18,6 +18,7 @@ pub(crate) fn read(files: &[(&str, &str)], flags: &str) -> Result<Samples, Strin
     };
     let mut options = Options {
         metric: flag("--metric"),
+        weight: flag("--weight"),
         scale: flag("--scale").map(|scale| scale.parse().unwrap()),
         ..Options::default()
     };

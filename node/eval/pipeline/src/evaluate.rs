@@ -20,6 +20,7 @@ use crate::reading::Selection;
 use crate::samples::{SampleObserver, compared, targets};
 use crate::sites::SiteColumn;
 use crate::structured::{self, KindOptions, embeds};
+use crate::weights::{self, WeightColumn};
 
 /// The directories of cached responses and of checkpoints, in the host's cache.
 pub(crate) const RESPONSES: &str = "answers";
@@ -44,6 +45,8 @@ pub struct Request {
     pub metrics: MetricOptions,
     /// The column that names each record's site. Only packaged models are compared within sites.
     pub site: Option<String>,
+    /// The column with sampling weights, for packaged models and for `scores`.
+    pub weight: Option<String>,
     /// The options of structured kinds.
     pub kinds: KindOptions,
     /// Whether [`Samples::worst`] is wanted.
@@ -114,6 +117,7 @@ pub fn is_packaged(host: &dyn Host, request: &Request) -> anyhow::Result<bool> {
 /// # Errors
 /// Models or data are not found or do not fit, or no model could be evaluated.
 pub fn evaluate(host: &Context, request: &Request) -> anyhow::Result<Outcome> {
+    weights::check_options(request)?;
     let mut outcome = if let Some((files, options)) = &request.scores {
         imported(&**host, files, options, request)?
     } else {
@@ -124,6 +128,10 @@ pub fn evaluate(host: &Context, request: &Request) -> anyhow::Result<Outcome> {
         if request.site.is_some() {
             let message = "--site does not apply to language models that are prompted; remove it, or define a --slice for each site";
             return Err(CommandError::usage(message).into());
+        }
+        if request.weight.is_some() {
+            let what = "language models that are prompted; save their --predictions, add the weights to that file, and compare it with --scores";
+            return Err(weights::refusal(what).into());
         }
         language::Models::check_names(host, request, &prompted)?;
         let data = Data::read(&**host, request)?;
@@ -146,7 +154,7 @@ pub fn evaluate(host: &Context, request: &Request) -> anyhow::Result<Outcome> {
         outcome.found.scoring.get_or_insert_default();
     }
     if let Some(path) = &request.predictions {
-        let mut writer = PredictionsWriter::create(path, &outcome.samples.metric, &outcome.samples.models)?;
+        let mut writer = PredictionsWriter::of(path, &outcome.samples)?;
         for record in &outcome.samples.records {
             writer.push(record)?;
         }
@@ -163,7 +171,11 @@ fn imported(
 ) -> anyhow::Result<Outcome> {
     let spinner = host.spinner("reading scores");
     let mut metrics = request.metrics.clone();
-    let mut samples = read_scores(files, options, &mut metrics)?;
+    let options = fieldmark_imports::Options {
+        weight: request.weight.clone(),
+        ..options.clone()
+    };
+    let mut samples = read_scores(files, &options, &mut metrics)?;
     structured::check_mean(&samples.metric)?;
     spinner.finish_and_clear();
     let selection = Selection::limited(request.limit, samples.records.len());
@@ -176,6 +188,11 @@ fn imported(
         [only] => only.display().to_string(),
         several => format!("{} files", several.len()),
     };
+    if let Some(column) = &samples.weight_column
+        && samples.records.iter().all(|record| record.weight == Some(0.0))
+    {
+        return Err(weights::all_zero(&name, column).into());
+    }
     Ok(Outcome {
         found: compared(&name, &mut samples, &metrics)?,
         samples,
@@ -272,6 +289,11 @@ fn open(
     {
         SiteColumn::reserve(site, request.data().as_ref(), &mut reading, &models.signatures());
     }
+    if let Some(weight) = &request.weight
+        && host.dataset(request.data())?.is_none()
+    {
+        WeightColumn::reserve(weight, request.data().as_ref(), &mut reading);
+    }
     if let Some(served) = &request.preprocessed_for {
         models
             .signatures()
@@ -301,12 +323,23 @@ fn run(
 ) -> anyhow::Result<(Evaluated, Vec<WorstRecord>)> {
     let find = |site: &str| SiteColumn::find(site, (request.data(), &file), &models.signatures());
     let site = request.site.as_deref().map(find).transpose()?;
+    let find = |weight: &str| {
+        WeightColumn::find(
+            host,
+            weight,
+            (request.data(), &file),
+            &models.signatures(),
+            &selection,
+        )
+    };
+    let weight = request.weight.as_deref().map(find).transpose()?;
     let bar = host.records_bar(&format!("evaluating on {}", request.data()));
     bar.set_length(selection.count(usize::try_from(file.summary().records)?) as u64);
     let run = Run {
         secret: host.secret(),
         metrics: request.metrics.clone(),
         site,
+        weight,
         selection,
         kinds: request.kinds.clone(),
         wants_worst: request.wants_worst,
@@ -342,11 +375,12 @@ fn only_packaged(host: &Context, request: &Request) -> anyhow::Result<Outcome> {
             .map(|model| model.title.clone())
             .collect(),
         metric: own.unwrap_or_else(|| scorer.name.to_owned()),
+        weight_column: request.weight.clone(),
         ..Samples::default()
     };
     let writer = request.predictions.as_ref();
     let mut writer = writer
-        .map(|path| PredictionsWriter::create(path, &samples.metric, &samples.models).map_err(invalid))
+        .map(|path| PredictionsWriter::of(path, &samples).map_err(invalid))
         .transpose()?;
     let wants_records = writer.is_some() || request.wants_samples;
     let mut sink = |record: Scored| {

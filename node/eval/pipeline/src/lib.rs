@@ -10,6 +10,8 @@
 //! | `observer`, `samples` | what the metrics of the registry read of running models, and of stored results |
 //! | `structured`, `corpus`, `details` | structured kinds: selecting one, embedding a corpus, metrics by type and the worst records |
 //! | `sites` | the site column, and the observations of each site |
+//! | `weights` | the column of sampling weights, and the warning about one that is not applied |
+//! | `partly_labelled` | whether the labelled rows of a table are a random sample of it |
 //! | `categories` | the categories that a model knows, and those in the data that it does not |
 //! | `guarded` | the same models for private reports in trusted mode |
 //! | `language` | language models behind servers: tasks, prompts, judges |
@@ -32,6 +34,7 @@ mod language;
 pub mod models;
 mod observer;
 mod packaged;
+mod partly_labelled;
 mod reading;
 mod runner;
 mod samples;
@@ -39,6 +42,7 @@ mod served;
 mod sites;
 mod structured;
 pub mod unlabelled;
+mod weights;
 
 pub use categories::{inferred_roles, input_warnings, signature, string_inputs, unknown_categories};
 pub use corpus::Indexed;
@@ -55,3 +59,4 @@ pub use samples::SampleObserver;
 pub use served::ServedPipeline;
 pub use sites::SiteColumn;
 pub use structured::{KindOptions, refuse_structured};
+pub use weights::WeightColumn;

@@ -12,6 +12,7 @@ use rustc_hash::FxHashMap;
 
 use crate::host::invalid;
 use crate::runner::Fit;
+use crate::weights::{WeightColumn, as_counts};
 
 /// The metrics of some models on a dataset.
 #[derive(Debug)]
@@ -33,10 +34,26 @@ impl Observer {
         (name, file): (&str, &DatasetFile),
         options: &MetricOptions,
     ) -> Result<(Vec<Fit>, Option<Self>), CommandError> {
+        Self::fit_weighted(signatures, (name, file), options, None)
+    }
+
+    /// As [`Self::fit`]. Weights decide whether labels are imbalanced, and which class is rare.
+    pub(crate) fn fit_weighted(
+        signatures: &[&Signature],
+        (name, file): (&str, &DatasetFile),
+        options: &MetricOptions,
+        weights: Option<&WeightColumn>,
+    ) -> Result<(Vec<Fit>, Option<Self>), CommandError> {
         let fits = signatures
             .iter()
             .map(|signature| Fit::with_positive(signature, (name, file), options.positive.as_deref()));
-        Self::new(fits.collect::<Result<_, _>>()?, signatures, file, options)
+        Self::new(
+            fits.collect::<Result<_, _>>()?,
+            signatures,
+            file,
+            options,
+            weights,
+        )
     }
 
     /// The same for models that are already fitted. Those of a structured kind already have the threshold.
@@ -45,6 +62,7 @@ impl Observer {
         signatures: &[&Signature],
         file: &DatasetFile,
         options: &MetricOptions,
+        weights: Option<&WeightColumn>,
     ) -> Result<(Vec<Fit>, Option<Self>), CommandError> {
         let options = &MetricOptions {
             positive: options
@@ -54,7 +72,7 @@ impl Observer {
                 .transpose()?,
             ..options.clone()
         };
-        let targets = targets(&fits, file);
+        let targets = targets(&fits, file, weights);
         let shared = |fit: &Fit| {
             let classes = targets.iter().flat_map(|targets| &targets.classes);
             Vec::from_iter(classes.map(|class| own_spelling(fit, class).to_owned()))
@@ -274,7 +292,7 @@ fn data_spelling<'s>(fit: &'s Fit, class: &'s str) -> &'s str {
 }
 
 /// `None` unless all models make the same kind of prediction.
-fn targets(fits: &[Fit], file: &DatasetFile) -> Option<Targets> {
+fn targets(fits: &[Fit], file: &DatasetFile, weights: Option<&WeightColumn>) -> Option<Targets> {
     let first = fits.first()?;
     let kind = first
         .decoder
@@ -282,7 +300,16 @@ fn targets(fits: &[Fit], file: &DatasetFile) -> Option<Targets> {
         .filter(|kind| fits.iter().all(|fit| fit.decoder.kind() == Some(*kind)))?;
     // Several labels may spell one class.
     let mut counts = BTreeMap::new();
-    for (label, count) in &file.profile().labels {
+    let labels = &file.profile().labels;
+    let sizes = match weights {
+        Some(weights) => as_counts(&Vec::from_iter(
+            labels
+                .keys()
+                .map(|label| weights.labels.get(label).copied().unwrap_or(0.0)),
+        )),
+        None => labels.values().copied().collect(),
+    };
+    for (label, count) in labels.keys().zip(sizes) {
         counts
             .entry(first.class(label))
             .or_insert((label.clone(), 0_u64))

@@ -20,10 +20,12 @@ use crate::details::Details;
 use crate::evaluate::CHECKPOINTS;
 use crate::host::invalid;
 use crate::observer::Observer;
+use crate::partly_labelled::PartlyLabelled;
 use crate::reading::{Predicted, Reading, Selection};
 use crate::runner::{Candidate, Fit, Output};
 use crate::sites::{BySite, SiteColumn};
 use crate::structured::{self, KindOptions};
+use crate::weights::{self, WeightColumn};
 
 /// A loaded model that is compared with others.
 #[derive(Debug)]
@@ -52,6 +54,8 @@ pub struct Run {
     pub metrics: MetricOptions,
     /// The column by which results are also computed for each site.
     pub site: Option<SiteColumn>,
+    /// The column with sampling weights. It excludes `site`.
+    pub weight: Option<WeightColumn>,
     /// The records.
     pub selection: Selection,
     /// The host's cache, and whether checkpoints and embeddings of earlier runs are used.
@@ -92,15 +96,14 @@ pub(crate) async fn compare_in_detail(
     let (summary, label) = (file.summary().clone(), file.label().map(str::to_owned));
     let candidates = candidates(entrants, fits, &summary, run);
     let mut details = Details::new(&candidates, &file, run);
-    let mut scoring = Scoring::new(&candidates, &summary, observer.as_ref())?;
+    let mut scoring = Scoring::new(&candidates, &summary, observer.as_ref(), run.weight.as_ref())?;
     let mut metrics = observer
         .as_ref()
-        .map(|observer| Observing::new(observer, &candidates, &summary));
+        .map(|observer| Observing::new(observer, &candidates, &summary, run.weight.as_ref()));
     let mut sites = BySite::new(run.site.as_ref(), observer.as_ref(), &candidates, &summary)?;
+    let mut partly = PartlyLabelled::new(&file, &candidates, run);
     let is_numbered = is_numbered(&file);
-    // For a file that is not registered, the caller has all notes of the reader.
-    let unlabelled = file.unlabelled().filter(|_| !file.reading().by_row);
-    let (unlabelled, person) = (unlabelled.map(str::to_owned), file.reading().person.clone());
+    let (on_data, person) = (data_notes(&file, entrants, run), file.reading().person.clone());
     let mut numbers = (0..)
         .filter(|at| run.selection.contains(*at))
         .map(|at| is_numbered.then_some(at + 1));
@@ -115,6 +118,7 @@ pub(crate) async fn compare_in_detail(
     };
     let take = |predicted: &Predicted| {
         sites.as_mut().map(|sites| sites.add(predicted)).transpose()?;
+        partly.iter_mut().for_each(|it| it.add(&candidates, predicted));
         std::thread::scope(|threads| {
             if let Some(metrics) = &mut metrics {
                 threads.spawn(|| metrics.add(predicted));
@@ -138,19 +142,29 @@ pub(crate) async fn compare_in_detail(
         label,
         ..scoring.finish(name, metrics.map(|observing| observing.metrics))
     };
-    found.notes.splice(0..0, unlabelled.into_iter().chain(notes));
-    found.notes.extend(
-        person
-            .filter(|_| found.persons.is_none())
-            .as_deref()
-            .map(no_persons),
-    );
+    found.notes.splice(0..0, on_data.into_iter().chain(notes));
+    let unused = person.filter(|_| found.persons.is_none());
+    found.notes.extend(unused.as_deref().map(no_persons));
+    if let Some(partly) = partly {
+        Box::pin(partly.finish(&candidates, run, &mut found)).await?;
+    }
     for (model, entrant) in found.models.iter_mut().zip(entrants) {
         model.release = entrant.release;
     }
     sites.map(|sites| sites.finish(&mut found)).transpose()?;
     let worst = details.map(|details| details.finish(&mut found)).transpose()?;
     Ok((found, worst.unwrap_or_default()))
+}
+
+fn data_notes(file: &DatasetFile, entrants: &[Entrant], run: &Run) -> Vec<String> {
+    // For a file that is not registered, the caller has all notes of the reader.
+    let unlabelled = file.unlabelled().filter(|_| !file.reading().by_row);
+    let mut notes = Vec::from_iter(unlabelled.map(str::to_owned));
+    if run.weight.is_none() {
+        let models = Vec::from_iter(entrants.iter().map(|entrant| &*entrant.signature));
+        notes.extend(weights::unused(file, &models));
+    }
+    notes
 }
 
 fn candidates(entrants: &[Entrant], fits: Vec<Fit>, summary: &Summary, run: &Run) -> Vec<Candidate> {
@@ -208,17 +222,24 @@ struct Observing<'s> {
     observer: &'s Observer,
     candidates: &'s [Candidate],
     summary: &'s Summary,
+    weight: Option<&'s WeightColumn>,
     metrics: Metrics,
 }
 
 impl<'s> Observing<'s> {
-    fn new(observer: &'s Observer, candidates: &'s [Candidate], summary: &'s Summary) -> Self {
+    fn new(
+        observer: &'s Observer,
+        candidates: &'s [Candidate],
+        summary: &'s Summary,
+        weight: Option<&'s WeightColumn>,
+    ) -> Self {
         let is_whole = |slice: &String| summary.file_slices == std::slice::from_ref(slice);
         let metrics = Metrics::new(observer.plan.clone(), summary.slices.iter().map(is_whole));
         Self {
             observer,
             candidates,
             summary,
+            weight,
             metrics,
         }
     }
@@ -227,6 +248,9 @@ impl<'s> Observing<'s> {
         let (generated, mut row) = (generated(self.summary), Vec::new());
         for (source, outputs) in predicted.records() {
             self.metrics.begin_record_of(source.person);
+            if let Some(column) = self.weight {
+                self.metrics.weigh(column.of(source));
+            }
             for (slice, is_generated) in generated.iter().enumerate() {
                 row.clear();
                 for (model, candidate) in self.candidates.iter().enumerate() {
@@ -261,6 +285,7 @@ struct Scoring<'s> {
     summary: &'s Summary,
     verdict: Verdict,
     observer: Option<&'s Observer>,
+    weight: Option<&'s WeightColumn>,
     generated: Vec<bool>,
     /// By model; empty with a single view.
     agreements: Vec<Agreement>,
@@ -274,6 +299,7 @@ impl<'s> Scoring<'s> {
         candidates: &'s [Candidate],
         summary: &'s Summary,
         observer: Option<&'s Observer>,
+        weight: Option<&'s WeightColumn>,
     ) -> Result<Self, CommandError> {
         let mut metrics = candidates
             .iter()
@@ -286,6 +312,7 @@ impl<'s> Scoring<'s> {
         }
         Ok(Self {
             observer,
+            weight,
             verdict: Verdict::new(Scope {
                 metric: metric.to_owned(),
                 models: candidates
@@ -294,7 +321,8 @@ impl<'s> Scoring<'s> {
                     .collect(),
                 slices: summary.slices.clone(),
                 has_classes: true,
-            }),
+            })
+            .weighted_by(weight.map(WeightColumn::name)),
             generated: generated(summary),
             agreements: match summary.slices.len() {
                 0 | 1 => Vec::new(),
@@ -320,7 +348,9 @@ impl<'s> Scoring<'s> {
             .class()
             .filter(|_| details.is_none())
             .map(Target::Text);
+        let weight = self.weight.map(|column| column.of(source));
         self.verdict.begin_record_of(source.person);
+        self.verdict.weigh(weight.unwrap_or(1.0));
         let (candidates, summary) = (self.candidates, self.summary);
         for (slice, name) in summary.slices.iter().enumerate() {
             let is_generated = self.generated.get(slice) == Some(&true);
@@ -366,6 +396,7 @@ impl<'s> Scoring<'s> {
                 sink(Scored {
                     id: number.map_or_else(|| source.record_id.clone(), |number| number.to_string()),
                     person: source.person,
+                    weight,
                     text: view().and_then(text),
                     truth: Some(source.target.to_string().into()),
                     view: (self.summary.file_slices.len() > 1).then(|| name.as_str().into()),
@@ -374,12 +405,8 @@ impl<'s> Scoring<'s> {
                 })?;
             }
         }
-        for (model, agreement) in self.agreements.iter_mut().enumerate() {
-            agreement.add(
-                self.correct
-                    .get(model * slices..(model + 1) * slices)
-                    .unwrap_or_default(),
-            );
+        for (agreement, correct) in self.agreements.iter_mut().zip(self.correct.chunks(slices)) {
+            agreement.add(correct);
         }
         Ok(())
     }
@@ -410,8 +437,8 @@ impl<'s> Scoring<'s> {
         if let Some(metrics) = metrics {
             metrics.finish().apply(&mut found, &self.summary.slices);
         }
-        found.view_correlation =
-            view_correlation(&self.agreements).filter(|_| is_complete && *target == TargetKind::Class);
+        found.view_correlation = view_correlation(&self.agreements)
+            .filter(|_| is_complete && *target == TargetKind::Class && self.weight.is_none());
         // As on a leaderboard, every slice has the same weight.
         for model in &mut found.models {
             let sum: Option<f64> = model.slices.values().copied().sum();

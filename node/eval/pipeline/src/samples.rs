@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_eval::{Answer, Capability, MetricPlan, Metrics, Probabilities, Samples, Targets};
+use fieldmark_fl::cast::to_u64;
 use fieldmark_fl::registry::{Kind, Observation};
 use fieldmark_node_data::{alike, boolean};
 use fieldmark_prediction::{Prediction, Recorded};
@@ -10,6 +11,7 @@ use fieldmark_results::{CommandError, Evaluated, MetricOptions};
 use fieldmark_scorers::{ABSOLUTE_ERROR, ACCURACY, Target};
 
 use crate::host::invalid;
+use crate::weights::as_counts;
 
 /// Most distinct targets and predictions that are treated as classes.
 const CLASSES_MAX: usize = 256;
@@ -39,6 +41,7 @@ pub(crate) fn compared(
         if previous.replace(key) != Some(key) {
             metrics.begin_record_of(record.person);
         }
+        record.weight.into_iter().for_each(|weight| metrics.weigh(weight));
         for repetition in 0..record.answers.iter().map(Vec::len).max().unwrap_or(0) {
             row.clear();
             row.extend(record.answers.iter().enumerate().map(|(model, answers)| {
@@ -217,7 +220,7 @@ pub(crate) fn targets(samples: &Samples) -> Option<Targets> {
     let (mut counts, mut correct, mut incorrect) = (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
     for record in &samples.records {
         let truth = record.truth.as_deref()?;
-        *counts.entry(truth).or_insert(0_u64) += 1;
+        *counts.entry(truth).or_insert(0.0) += record.weight.unwrap_or(1.0);
         for answer in record
             .answers
             .iter()
@@ -266,7 +269,10 @@ pub(crate) fn targets(samples: &Samples) -> Option<Targets> {
     is_usable.then(|| Targets {
         kind: if is_multi_label { Kind::Labels } else { Kind::Class },
         classes,
-        counts: counts.into_values().collect(),
+        counts: match samples.weight_column {
+            Some(_) => as_counts(&Vec::from_iter(counts.into_values())),
+            None => counts.into_values().map(to_u64).collect(),
+        },
     })
 }
 

@@ -17,7 +17,7 @@ use crate::runner::Candidate;
 /// Columns that an error lists.
 const LISTED_MAX: usize = 20;
 
-/// The column of a dataset that names each record's site.
+/// The column of a dataset that names each record's site. The weight column is found and read in the same way.
 #[derive(Debug, Clone)]
 pub struct SiteColumn {
     name: String,
@@ -53,6 +53,16 @@ impl SiteColumn {
         (dataset, file): (&str, &DatasetFile),
         models: &[&Signature],
     ) -> Result<Self, CommandError> {
+        Self::of_option("--site", stated, (dataset, file), models)
+    }
+
+    /// As [`Self::find`], for the column that any option names.
+    pub(crate) fn of_option(
+        option: &str,
+        stated: &str,
+        (dataset, file): (&str, &DatasetFile),
+        models: &[&Signature],
+    ) -> Result<Self, CommandError> {
         let (summary, wanted) = (file.summary(), stated.strip_prefix("attr.").unwrap_or(stated));
         let attributes = file.profile().attributes.iter();
         let mut columns = Vec::from_iter(attributes.map(|column| (column.name.as_str(), Place::Attribute)));
@@ -74,14 +84,14 @@ impl SiteColumn {
                 names => format!("available: {}{more}", names.join(", ")),
             };
             return Err(invalid(format!(
-                "{dataset}: column '{stated}' given in --site was not found, or is the id, label, slice or text column ({available})"
+                "{dataset}: column '{stated}' given in {option} was not found, or is the id, label, slice or text column ({available})"
             )));
         };
         if let (Place::Feature(_), Some(model)) =
             (place, models.iter().find(|model| takes_all_features(model)))
         {
             return Err(invalid(format!(
-                "{dataset}: column '{name}' given in --site is a feature of this dataset, and {} takes all features in their \
+                "{dataset}: column '{name}' given in {option} is a feature of this dataset, and {} takes all features in their \
                  order; add the dataset again with --attributes '{name}', or pass the path of its file",
                 model.title
             )));
@@ -90,8 +100,16 @@ impl SiteColumn {
         Ok(Self { name, place })
     }
 
+    pub(crate) fn name(&self) -> &str {
+        &self.name
+    }
+
+    pub(crate) fn is_feature(&self) -> bool {
+        matches!(self.place, Place::Feature(_))
+    }
+
     /// A record's site. Corruptions change features, so those come from a slice of the file.
-    fn site<'s>(&self, source: &'s Source, file_slices: &[String]) -> Option<Cow<'s, str>> {
+    pub(crate) fn site<'s>(&self, source: &'s Source, file_slices: &[String]) -> Option<Cow<'s, str>> {
         let site = match self.place {
             Place::Attribute => Cow::Borrowed(source.attributes.get(&self.name)?.as_str()),
             Place::Group => Cow::Borrowed(source.group.as_deref()?),

@@ -112,8 +112,8 @@ pub(crate) async fn fit(
 ) -> Result<(DatasetFile, Vec<Fit>, Option<Observer>), CommandError> {
     let signatures = Vec::from_iter(entrants.iter().map(|entrant| &*entrant.signature));
     let Some(kind) = file.summary().target.kind() else {
-        let (fits, observer) = Observer::fit(&signatures, (name, &file), &run.metrics)?;
-        return Ok((file, fits, observer));
+        let fitted = Observer::fit_weighted(&signatures, (name, &file), &run.metrics, run.weight.as_ref());
+        return fitted.map(|(fits, observer)| (file, fits, observer));
     };
     let settings = |corpus| Settings {
         types: run.kinds.types.clone(),
@@ -126,8 +126,8 @@ pub(crate) async fn fit(
     let fits = signatures
         .iter()
         .map(|model| Fit::structured(model, (name, &file), kind, settings(None)));
-    let (mut fits, observer) =
-        Observer::new(fits.collect::<Result<_, _>>()?, &signatures, &file, &run.metrics)?;
+    let fits = fits.collect::<Result<_, _>>()?;
+    let (mut fits, observer) = Observer::new(fits, &signatures, &file, &run.metrics, None)?;
     let Some(corpus) = file.corpus() else {
         return Ok((file, fits, observer));
     };

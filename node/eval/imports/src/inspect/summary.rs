@@ -125,6 +125,7 @@ impl Summary<'_> {
                 stated: None,
                 own_id: None,
                 person: None,
+                weight: None,
                 print: Some(print(&*self.input.0)),
                 text: kept(&self.input.0),
                 truth: kept(&self.target.text()),

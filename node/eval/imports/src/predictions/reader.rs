@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use fieldmark_eval::{Answer, Probabilities};
+use fieldmark_node_data::{VALID_WEIGHT, alike, looks_like_weights, sample_weight, unweighted_note};
 use fieldmark_tables::ParquetReader;
 use serde::de::{Deserialize as _, IgnoredAny};
 
@@ -29,9 +30,13 @@ type Row<'a> = [&'a str; COLUMNS.len()];
 type RowKey = (usize, Box<str>, Box<str>);
 
 /// Reads a file in one of the formats that are written; `None` if it is some other file.
-pub(crate) fn read(path: &Path, wanted: Wanted<'_>) -> Result<Option<FileRuns>, ScoresError> {
+pub(crate) fn read(
+    path: &Path,
+    wanted: Wanted<'_>,
+    weight: Option<&str>,
+) -> Result<Option<FileRuns>, ScoresError> {
     let open = || File::open(path).map_err(ScoresError::io(path));
-    let mut runs = Runs::new(path, wanted.is_raw);
+    let mut runs = Runs::new(path, wanted.is_raw, weight);
     let is_read = match FileType::of(path) {
         Some(FileType::Csv) => runs.read_csv(open()?.take(HEADER_BYTES_MAX), open()?)?,
         Some(FileType::Parquet) => runs.read_parquet(open()?)?,
@@ -45,15 +50,18 @@ pub(crate) fn read(path: &Path, wanted: Wanted<'_>) -> Result<Option<FileRuns>, 
 pub(crate) fn read_resaved(
     path: &Path,
     wanted: Wanted<'_>,
+    weight: Option<&str>,
     names: &[String],
     rows: &[Vec<String>],
 ) -> Result<Option<FileRuns>, ScoresError> {
     let Some(places) = Places::of(names.iter().map(String::as_str)) else {
         return Ok(None);
     };
-    let mut runs = Runs::new(path, wanted.is_raw);
+    let mut runs = Runs::new(path, wanted.is_raw, weight);
+    let weight = runs.weight_column(names.iter().map(String::as_str))?;
     for row in rows {
-        runs.add(places.row(|at| row.get(at).map(|cell| unescaped(cell))))?;
+        let field = |at: usize| row.get(at).map(|cell| unescaped(cell));
+        runs.add(places.row(field), weight.and_then(field))?;
     }
     runs.finish(wanted.metric).map(Some)
 }
@@ -88,6 +96,8 @@ struct Runs<'p> {
     rows: usize,
     /// Whether any score is accepted.
     is_raw: bool,
+    /// The column that `--weight` names.
+    weight: Option<&'p str>,
     /// The last repetition, and how often the repetitions have started again. A record may have
     /// several rows in one slice.
     seen: HashMap<RowKey, (u32, u32)>,
@@ -95,15 +105,54 @@ struct Runs<'p> {
 }
 
 impl<'p> Runs<'p> {
-    fn new(path: &'p Path, is_raw: bool) -> Self {
+    fn new(path: &'p Path, is_raw: bool, weight: Option<&'p str>) -> Self {
         Self {
             path,
             runs: Vec::new(),
             rows: 0,
             is_raw,
+            weight,
             seen: HashMap::new(),
             notes: Vec::new(),
         }
+    }
+
+    /// The index of the weight column. Without `--weight`, a column that looks like one gets a warning.
+    fn weight_column<'n>(
+        &mut self,
+        names: impl Iterator<Item = &'n str> + Clone,
+    ) -> Result<Option<usize>, ScoresError> {
+        let Some(stated) = self.weight else {
+            let unused = names.filter(|name| !self.is_raw && looks_like_weights(name));
+            self.notes.extend(unused.map(unweighted_note));
+            return Ok(None);
+        };
+        let found = names.clone().position(|name| alike(name, stated));
+        found.map(Some).ok_or_else(|| {
+            let problem = TableProblem::UnknownColumn {
+                flag: "--weight",
+                name: stated.to_owned(),
+                known: names.map(str::to_owned).collect(),
+            };
+            ScoresError::table(self.path, problem)
+        })
+    }
+
+    /// The weight of the current row, if `--weight` is given.
+    fn parsed_weight(&self, cell: Option<&str>) -> Result<Option<f64>, ScoresError> {
+        let cell = cell.unwrap_or_default();
+        let parse = |column: &str| {
+            sample_weight(cell).ok_or_else(|| {
+                let problem = TableProblem::Cell {
+                    column: column.to_owned(),
+                    row: format!("row {}", self.rows),
+                    value: cell.chars().take(60).collect(),
+                    expected: VALID_WEIGHT,
+                };
+                ScoresError::table(self.path, problem)
+            })
+        };
+        self.weight.map(parse).transpose()
     }
 
     fn read_csv(&mut self, start: impl std::io::Read, file: File) -> Result<bool, ScoresError> {
@@ -112,13 +161,18 @@ impl<'p> Runs<'p> {
             return Ok(false);
         }
         let mut start = csv::Reader::from_reader(start);
-        let Some(places) = start.headers().ok().and_then(|names| Places::of(names.iter())) else {
+        let names = start.headers().cloned().unwrap_or_default();
+        let Some(places) = Places::of(names.iter()) else {
             return Ok(false);
         };
+        let weight = self.weight_column(names.iter())?;
         let (mut file, mut record) = (csv::Reader::from_reader(file), csv::StringRecord::new());
         loop {
             match file.read_record(&mut record) {
-                Ok(true) => self.add(places.row(|at| record.get(at).map(unescaped)))?,
+                Ok(true) => self.add(
+                    places.row(|at| record.get(at).map(unescaped)),
+                    weight.and_then(|at| record.get(at)),
+                )?,
                 Ok(false) => return Ok(true),
                 // The reader of tables knows other encodings.
                 Err(error) if matches!(error.kind(), csv::ErrorKind::Utf8 { .. }) => return Ok(false),
@@ -134,9 +188,11 @@ impl<'p> Runs<'p> {
         let Some(places) = Places::of(file.names().iter().map(String::as_str)) else {
             return Ok(false);
         };
+        let weight = self.weight_column(file.names().iter().map(String::as_str))?;
         for row in file.rows() {
             let row = row.map_err(|error| ScoresError::io(self.path)(std::io::Error::other(error)))?;
-            self.add(places.row(|at| row.get(at).map(String::as_str)))?;
+            let field = |at: usize| row.get(at).map(String::as_str);
+            self.add(places.row(field), weight.and_then(field))?;
         }
         Ok(true)
     }
@@ -147,16 +203,26 @@ impl<'p> Runs<'p> {
         if Places::of(first.0.iter().map(|(name, _)| &**name)).is_none() {
             return Ok(false);
         }
+        let weight = self.weight_column(first.0.iter().map(|(name, _)| &**name))?;
+        let weight = weight.and_then(|at| first.0.get(at)).map(|(name, _)| &**name);
         let torn = lines::each(self.path, Format::Predictions, |line| {
             let Fields::<Words<'_>>(fields) = json::line(line)?;
-            let field = |column| fields.iter().find(|(name, _)| name == column);
-            Ok(self.add(COLUMNS.map(|column| field(column).map_or("", |(_, value)| &*value.0)))?)
+            let field = |column: &str| {
+                fields
+                    .iter()
+                    .find(|(name, _)| name == column)
+                    .map(|(_, value)| &*value.0)
+            };
+            Ok(self.add(
+                COLUMNS.map(|column| field(column).unwrap_or_default()),
+                weight.and_then(field),
+            )?)
         })?;
         self.notes.extend(torn);
         Ok(true)
     }
 
-    fn add(&mut self, row: Row<'_>) -> Result<(), ScoresError> {
+    fn add(&mut self, row: Row<'_>, weight: Option<&str>) -> Result<(), ScoresError> {
         // Concatenated files repeat the header, and spreadsheets add empty rows.
         if row
             .iter()
@@ -182,7 +248,7 @@ impl<'p> Runs<'p> {
             status,
             ..,
         ] = row;
-        let answer = self.answer(row)?;
+        let (answer, weight) = (self.answer(row)?, self.parsed_weight(weight)?);
         let place = self
             .runs
             .iter()
@@ -215,12 +281,11 @@ impl<'p> Runs<'p> {
                 id: id.into(),
                 view: (view != View::default()).then(|| Box::new(view)),
                 print: Some(target_print(target)),
-                text: None,
                 truth: text(target),
                 answer,
                 stated: number(score),
-                own_id: None,
-                person: None,
+                weight,
+                ..Found::default()
             });
         }
         Ok(())

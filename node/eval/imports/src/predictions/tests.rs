@@ -258,3 +258,33 @@ fn a_file_that_a_spreadsheet_saved_again_is_recognised() {
     let error = testing::read(&[("a.csv", &file("1")), ("b.csv", "id,c\n1,1\n")], "").unwrap_err();
     assert!(error.contains("a.csv is a predictions file"), "{error}");
 }
+
+#[test]
+fn weights_are_read_back_or_named() {
+    let folder = tempfile::tempdir().unwrap();
+    let samples = Samples {
+        models: vec!["m".into()],
+        metric: "accuracy".into(),
+        weight_column: Some("w".into()),
+        ..Samples::default()
+    };
+    let options = crate::Options {
+        weight: Some(WEIGHT.into()),
+        ..crate::Options::default()
+    };
+    for extension in EXTENSIONS {
+        let files = [folder.path().join(format!("weighted.{extension}"))];
+        let mut writer = PredictionsWriter::of(&files[0], &samples).unwrap();
+        for (id, weight) in [("a", Some(1.0 / 3.0)), ("b", Some(0.0))] {
+            let record = record(id, None, "x", vec![vec![answer(1.0, "x")]]);
+            writer.push(&Scored { weight, ..record }).unwrap();
+        }
+        writer.finish().unwrap();
+        let records = crate::read(&files, &options).unwrap().records;
+        assert!((records[0].weight.unwrap() - 1.0 / 3.0).abs() < 1e-15 && records[1].weight == Some(0.0));
+        assert_noted(
+            &read_back(&files).unwrap(),
+            "'sample_weight' looks like sample weights",
+        );
+    }
+}

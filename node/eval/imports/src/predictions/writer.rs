@@ -6,11 +6,11 @@ use std::fs::File;
 use std::io::{self, BufWriter, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 
-use fieldmark_eval::{Answer, Probabilities, Scored};
+use fieldmark_eval::{Answer, Probabilities, Samples, Scored};
 use fieldmark_tables::{ParquetWriter, Table, Values};
 use tempfile::NamedTempFile;
 
-use super::{COLUMNS, FAILED, FileType, OK, TRUNCATED, UNPARSED, escaped};
+use super::{COLUMNS, FAILED, FileType, OK, TRUNCATED, UNPARSED, WEIGHT, escaped};
 use crate::error::ScoresError;
 
 /// A Parquet row group ends at this many rows or bytes of text, which bounds the memory.
@@ -25,6 +25,8 @@ pub struct PredictionsWriter {
     path: PathBuf,
     metric: String,
     models: Vec<String>,
+    /// The number of columns.
+    width: usize,
     sink: Sink,
 }
 
@@ -50,6 +52,19 @@ impl PredictionsWriter {
     /// # Errors
     /// If the extension is not supported, the file exists, or its directory cannot be written to.
     pub fn create(path: &Path, metric: &str, models: &[String]) -> Result<Self, ScoresError> {
+        Self::new(path, metric, models, COLUMNS.len())
+    }
+
+    /// Starts a file for the records of these samples. If they are weighted, it has the further column `sample_weight`.
+    ///
+    /// # Errors
+    /// As [`Self::create`].
+    pub fn of(path: &Path, samples: &Samples) -> Result<Self, ScoresError> {
+        let width = COLUMNS.len() + usize::from(samples.weight_column.is_some());
+        Self::new(path, &samples.metric, &samples.models, width)
+    }
+
+    fn new(path: &Path, metric: &str, models: &[String], width: usize) -> Result<Self, ScoresError> {
         let file_type = file_type(path)?;
         if path.symlink_metadata().is_ok() {
             return Err(failure(path, io::ErrorKind::AlreadyExists.into()));
@@ -61,7 +76,8 @@ impl PredictionsWriter {
             path: path.to_owned(),
             metric: metric.to_owned(),
             models: models.to_vec(),
-            sink: Sink::new(file_type, file).map_err(|error| failure(path, error))?,
+            width,
+            sink: Sink::new(file_type, file, width).map_err(|error| failure(path, error))?,
         })
     }
 
@@ -80,7 +96,8 @@ impl PredictionsWriter {
                     (answer, object.as_deref()),
                     repetition,
                 );
-                self.sink.push(&row).map_err(|error| failure(&self.path, error))?;
+                let row = row.get(..self.width).unwrap_or_default();
+                self.sink.push(row).map_err(|error| failure(&self.path, error))?;
             }
         }
         Ok(())
@@ -127,9 +144,15 @@ enum Field<'a> {
     Text(Option<&'a str>),
     Number(Option<f32>),
     Count(Option<u32>),
+    Weight(Option<f64>),
 }
 
-type Row<'a> = [Field<'a>; COLUMNS.len()];
+type Row<'a> = [Field<'a>];
+
+/// The names of the fields of [`row`].
+fn names() -> impl Iterator<Item = &'static str> {
+    COLUMNS.into_iter().chain([WEIGHT])
+}
 
 fn row<'a>(
     record: &'a Scored,
@@ -137,7 +160,7 @@ fn row<'a>(
     metric: &'a str,
     (answer, object): (&'a Answer, Option<&'a str>),
     repetition: u32,
-) -> Row<'a> {
+) -> [Field<'a>; COLUMNS.len() + 1] {
     let probabilities = answer.probabilities.as_deref();
     let is_multi_label = probabilities.is_some_and(|found| found.is_multi_label);
     let status = match answer {
@@ -172,6 +195,7 @@ fn row<'a>(
         Field::Number(probabilities.and_then(|found| found.positive)),
         Field::Text(object.filter(|_| !is_multi_label)),
         Field::Text(object.filter(|_| is_multi_label)),
+        Field::Weight(record.weight),
     ]
 }
 
@@ -197,18 +221,18 @@ enum Sink {
 }
 
 impl Sink {
-    fn new(file_type: FileType, file: File) -> io::Result<Self> {
+    fn new(file_type: FileType, file: File, width: usize) -> io::Result<Self> {
         Ok(match file_type {
             FileType::Csv => {
                 let mut csv = csv::Writer::from_writer(file);
-                csv.write_record(COLUMNS)?;
+                csv.write_record(names().take(width))?;
                 Self::Csv(Box::new(csv))
             }
             FileType::JsonLines => Self::JsonLines(BufWriter::new(file)),
             FileType::Parquet => {
                 let writer =
-                    ParquetWriter::new(file, &Group::new().into_table()?).map_err(io::Error::other)?;
-                Self::Parquet(Box::new(writer), Group::new())
+                    ParquetWriter::new(file, &Group::new(width).into_table()?).map_err(io::Error::other)?;
+                Self::Parquet(Box::new(writer), Group::new(width))
             }
         })
     }
@@ -222,7 +246,7 @@ impl Sink {
                 if group.rows < GROUP_ROWS_MAX && group.bytes < GROUP_BYTES_MAX {
                     return Ok(());
                 }
-                let full = std::mem::replace(group, Group::new());
+                let full = std::mem::replace(group, Group::new(row.len()));
                 writer.append(&full.into_table()?).map_err(io::Error::other)
             }
         }
@@ -248,6 +272,7 @@ fn write_csv(csv: &mut csv::Writer<File>, row: &Row<'_>) -> io::Result<()> {
             Field::Text(Some(text)) => csv.write_field(&*escaped(text)),
             Field::Number(Some(number)) => csv.write_field(number.to_string()),
             Field::Count(Some(count)) => csv.write_field(count.to_string()),
+            Field::Weight(Some(weight)) => csv.write_field(weight.to_string()),
             _ => csv.write_field(""),
         }?;
     }
@@ -256,7 +281,7 @@ fn write_csv(csv: &mut csv::Writer<File>, row: &Row<'_>) -> io::Result<()> {
 
 fn write_json(file: &mut BufWriter<File>, row: &Row<'_>) -> io::Result<()> {
     let mut separator = '{';
-    for (name, field) in COLUMNS.iter().zip(row) {
+    for (name, field) in names().zip(row) {
         write!(file, "{separator}\"{name}\":")?;
         separator = ',';
         match field {
@@ -267,6 +292,7 @@ fn write_json(file: &mut BufWriter<File>, row: &Row<'_>) -> io::Result<()> {
             }
             Field::Number(number) => serde_json::to_writer(&mut *file, number),
             Field::Count(count) => serde_json::to_writer(&mut *file, count),
+            Field::Weight(weight) => serde_json::to_writer(&mut *file, weight),
         }?;
     }
     file.write_all(b"}\n")
@@ -280,16 +306,18 @@ struct Group {
 }
 
 impl Group {
-    fn new() -> Self {
+    fn new(width: usize) -> Self {
         let empty = |field| match field {
             Field::Text(_) => Values::Text(Vec::new()),
-            Field::Number(_) => Values::Number(Vec::new()),
+            Field::Number(_) | Field::Weight(_) => Values::Number(Vec::new()),
             Field::Count(_) => Values::Whole(Vec::new()),
         };
         Self {
             columns: row(&Scored::default(), "", "", (&Answer::default(), None), 1)
+                .into_iter()
+                .take(width)
                 .map(empty)
-                .into(),
+                .collect(),
             rows: 0,
             bytes: 0,
         }
@@ -304,6 +332,7 @@ impl Group {
                     values.push(text.map(str::to_owned));
                 }
                 (Values::Number(values), Field::Number(number)) => values.push(number.map(widened)),
+                (Values::Number(values), Field::Weight(weight)) => values.push(weight),
                 (Values::Whole(values), Field::Count(count)) => values.push(count.map(i64::from)),
                 _ => {}
             }
@@ -311,7 +340,7 @@ impl Group {
     }
 
     fn into_table(self) -> io::Result<Table> {
-        let columns = COLUMNS.map(str::to_owned).into_iter().zip(self.columns);
+        let columns = names().map(str::to_owned).zip(self.columns);
         Table::new(columns.collect()).map_err(io::Error::other)
     }
 }

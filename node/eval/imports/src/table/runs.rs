@@ -96,7 +96,7 @@ impl<'t> Content<'t> {
     }
 }
 
-fn number(cell: &str) -> Option<f32> {
+pub(super) fn number(cell: &str) -> Option<f32> {
     match Cell::of(cell) {
         Cell::Score(number) if cell.contains(char::is_numeric) => Some(number),
         _ => None,
@@ -111,6 +111,9 @@ pub(super) fn of(
     metric: &str,
 ) -> Result<FileRuns, ScoresError> {
     content.check(table).map_err(|problem| table.error(problem))?;
+    if let Content::Predictions(predicted) = content {
+        super::partly_labelled::check(table, predicted, keys).map_err(|problem| table.error(problem))?;
+    }
     let groups = keys.groups();
     let has_names = table.with(Role::Model).or(table.with(Role::MetricName)).is_some();
     if has_names && table.ids.is_empty() && groups.len() == table.rows.len() {
@@ -149,6 +152,7 @@ pub(super) fn of(
                 answers.push(Found {
                     id: id.as_str().into(),
                     person: cell(person).and_then(|cell| key.person(cell)),
+                    weight: table.weights.get(at).copied(),
                     print: cell(text).map(print),
                     text: cell(text).and_then(kept),
                     truth: cell(truth).and_then(|cell| content.truth(cell)),

@@ -42,6 +42,29 @@ fn the_person_column_groups_records_and_is_not_a_model() {
 }
 
 #[test]
+fn labels_on_only_the_flagged_rows_are_refused_and_random_ones_are_scored() {
+    let rows = |is_labelled: fn(usize) -> bool| {
+        let row = |at: usize| {
+            let class = |is_fraud: bool| if is_fraud { "fraud" } else { "legit" };
+            let label = if is_labelled(at) {
+                class(at.is_multiple_of(10))
+            } else {
+                ""
+            };
+            format!(" r{at},{label},{}", class(at % 10 < 3))
+        };
+        format!("id,label,screen{}", String::from_iter((0..700).map(row)))
+    };
+    let parts = ["not a random sample", "100.0% of the predictions of 'fraud'"];
+    assert_refused(&rows(|at| at % 10 < 3), "--label label", &parts);
+    assert_read(
+        &rows(|at| at.is_multiple_of(7)),
+        "--label label",
+        "screen 80 of 100",
+    );
+}
+
+#[test]
 fn columns_of_scores_are_models() {
     let read = table(
         "id;text;label;gpt2;llama;length a;Hi;ham;1;yes;2 b;Win!;spam;;no;4",
@@ -142,6 +165,11 @@ fn columns_like_the_ground_truth_need_a_flag() {
     assert_refused(confidence, "", &["--label label", "--metric score"]);
     assert_read(confidence, "--label label", "prediction 50 of 4");
     assert_read(confidence, "--metric score", "scores 80 of 4");
+    let pycaret = "id,label,prediction_label,prediction_score 1,1,1,0.9 2,0,1,0.9 3,0,0,0.7 4,1,0,0.7";
+    for flags in ["", "--label label"] {
+        let read = table(pycaret, flags);
+        assert!(read.metric == "accuracy" && summary(&read).ends_with(" 50 of 4"));
+    }
     let spelled = "id,label,a 1,yes,1 2,no,0";
     assert_noted(&table(spelled, ""), "use `--label label`");
     assert_read(spelled, "--label label", "a 100 of 2");
@@ -459,4 +487,20 @@ fn a_table_without_scores_is_refused_with_its_columns() {
         "",
         &["expected one column per model", "found `id`, `text`"],
     );
+}
+
+#[test]
+fn a_weight_column_is_not_a_model() {
+    let rows = "id,a,b,wt\n1,1,0,1\n2,0,1,0.5\n";
+    let (weighted, unweighted) = (table(rows, "--weight wt"), table(rows, ""));
+    assert_eq!([&weighted.models, &unweighted.models], [&["a", "b"]; 2]);
+    assert_eq!(weighted.records[1].weight, Some(0.5));
+    assert_noted(&unweighted, "'wt' looks like sample weights");
+    for (rows, expected) in [
+        ("id,a,b,wt\n1,1,0,1\n2,0,1,-2\n", "record `2` is `-2`"),
+        ("id,model,score,wt\n1,a,1,1\n1,b,0,2\n", "another weight"),
+    ] {
+        let error = tables(&[("scores.csv", rows)], "--weight wt").unwrap_err();
+        assert!(error.contains(expected), "{error}");
+    }
 }

@@ -66,6 +66,7 @@ impl Data {
             }
         };
         let person = person_column(host, request, &mut columns, &records)?;
+        notes.extend(unused_weights(&columns));
         let tasks = prompts.iter_mut();
         notes.extend(tasks.filter_map(|(_, task)| task.resolve_targets(&records)));
         let task = match prompts.first() {
@@ -167,7 +168,7 @@ impl Data {
             slices: self.slice_names(),
             records: self.records.iter().enumerate().map(row).collect(),
             notes: self.notes.clone(),
-            worst: Vec::new(),
+            ..Samples::default()
         }
     }
 
@@ -245,6 +246,16 @@ fn read_tasks(
         }
     }
     Ok((prompts, records))
+}
+
+/// Warns of the columns that look like sample weights. A prompt may well read one that is just called `weight`.
+fn unused_weights(columns: &[String]) -> impl Iterator<Item = String> {
+    let weights = columns
+        .iter()
+        .filter(|name| fieldmark_node_data::is_likely_weights(name, true));
+    weights.map(|name| {
+        format!("warning: column '{name}' looks like sample weights, but the results of prompted models are unweighted")
+    })
 }
 
 /// The stated or registered person column. It is removed from `columns`, so that an inferred task does not read it.

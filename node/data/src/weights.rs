@@ -1,0 +1,74 @@
+//! Sample weights: what a valid one is, and the warnings about a column of them that is not applied.
+
+use crate::error::shortened;
+
+/// What [`sample_weight`] accepts, for errors.
+pub const VALID_WEIGHT: &str = "a finite weight of 0 or more";
+
+/// The weight in a cell; `None` if it is missing, negative, not finite or not a number.
+#[must_use]
+pub fn sample_weight(cell: &str) -> Option<f64> {
+    let with_comma = || {
+        // `1,250` may be a thousand times `1.25`.
+        let (whole, fraction) = cell.trim().split_once(',')?;
+        (whole == "0" || fraction.len() != 3).then(|| format!("{whole}.{fraction}").parse().ok())?
+    };
+    let weight: f64 = cell.trim().parse().ok().or_else(with_comma)?;
+    (weight.is_finite() && weight >= 0.0).then_some(weight)
+}
+
+/// The note of a local evaluation without `--weight` about a column that looks like weights.
+#[must_use]
+pub fn unweighted_note(column: &str) -> String {
+    let column = shortened(column);
+    format!(
+        "warning: column '{column}' looks like sample weights, but the results are unweighted; to apply them, pass --weight '{column}'"
+    )
+}
+
+/// The warning about such a column in data for private tasks.
+#[must_use]
+pub fn ignored_weights_warning(column: &str) -> String {
+    format!(
+        "column '{}' looks like sample weights, which private tasks do not apply: their results describe these records, not the \
+         population that was sampled; only evaluate takes --weight",
+        shortened(column)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_finite_numbers_from_zero_are_weights() {
+        for (cell, weight) in [
+            ("0", 0.0),
+            (" 50 ", 50.0),
+            ("2.5e-3", 0.0025),
+            ("2,5", 2.5),
+            ("0,125", 0.125),
+        ] {
+            assert_eq!(sample_weight(cell), Some(weight), "{cell}");
+        }
+        for cell in ["", "-1", "nan", "inf", "1e999", "NA", "heavy", "1,250", "true"] {
+            assert_eq!(sample_weight(cell), None, "{cell}");
+        }
+    }
+
+    #[test]
+    fn a_check_names_sample_weights_but_not_the_weight_of_a_parcel() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("parcels.csv");
+        std::fs::write(
+            &path,
+            "id,label,weight,sample_weight\na,late,2.5,1\nb,early,0.4,50\n",
+        )
+        .unwrap();
+        let file = crate::open(&path).unwrap();
+        assert_eq!(
+            file.profile().warnings,
+            [ignored_weights_warning("sample_weight")]
+        );
+    }
+}
