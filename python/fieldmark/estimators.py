@@ -9,12 +9,13 @@ import sys
 import warnings
 from collections.abc import Callable
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any, TypeAlias
 
 import numpy
 import onnx
 
-from fieldmark import parity, trees
+from fieldmark import multilabel, parity, targets, trees
 from fieldmark.graphs import OPSETS, Column, ConversionError, Feature, Graph, MissingSchemaError, group_inputs, spelled
 from fieldmark.preprocessing import NESTED, delegate, mark_inputs, transform
 
@@ -48,8 +49,10 @@ def convert(model: Any, run: Runner, sample: Any = None, stated: dict[str, list[
     `stated` has the names and categories of the columns, for a model that does not record them.
     """
     model = _adapted(model)
+    if type(targets.last_estimator(model)).__module__.partition(".")[0] in targets.SURVIVAL_LIBRARIES:
+        raise ConversionError(targets.SURVIVAL)
     if not hasattr(model, "predict") and not hasattr(model, "transform"):
-        raise ConversionError(f"an object of type {type(model).__name__} is not an estimator")
+        raise ConversionError(f"an object of type {type(model).__name__} has neither `predict` nor `transform`")
     if sample is not None:
         sample = getattr(sample, "iloc", sample)[:: -(-len(sample) // _SAMPLE_ROWS_MAX)]
     if hasattr(sample, "columns"):
@@ -66,8 +69,12 @@ def convert(model: Any, run: Runner, sample: Any = None, stated: dict[str, list[
             raise
         except Exception as error:  # skl2onnx and ONNX Runtime have many types of their own.
             errors.append(error)
-    cause = next((error for error in errors if isinstance(error, ConversionError)), errors[0])
-    raise ConversionError(str(cause).strip().partition("\n")[0]) from cause
+    if cause := next((error for error in errors if isinstance(error, ConversionError)), None):
+        raise ConversionError(str(cause).strip().partition("\n")[0]) from cause
+    final = targets.last_estimator(model)
+    if not any(name.endswith("_") or name == "_Booster" for name in getattr(final, "__dict__", ["_"])):
+        raise ConversionError(f"its {type(final).__name__} has not been fitted") from errors[0]
+    raise ConversionError(f"the converter does not support this {type(final).__name__}, or a step before it") from errors[0]
 
 
 def column_names(model: Any) -> list[str] | None:
@@ -114,8 +121,12 @@ def _attempt(model: Any, graph: Graph, features: list[Feature], run: Runner, sam
         dtypes = sample.dtypes if hasattr(sample, "columns") else [sample.dtype] * len(features)
         for feature, dtype in zip(features, dtypes, strict=True):
             feature.dtype = "float32" if dtype == "float32" else "float64"
-    classifier, scores = None, None
-    if _is_classifier(model):
+    classifier, scores, final = None, None, targets.last_estimator(model)
+    if label_count := multilabel.label_count(final):
+        tensor, is_probability = multilabel.convert(graph, *_final_step(graph, model, columns), partial(_binary_member, graph))
+        outputs, description = _multi_label_outputs(graph, tensor, label_count)
+        scores = partial(multilabel.probabilities, model, final) if is_probability else None
+    elif _is_classifier(model):
         classifier = _classifier(graph, model, columns)
         outputs, description = _class_outputs(graph, classifier, _classes(model.classes_))
         if classifier.scores is not None:
@@ -132,6 +143,9 @@ def _attempt(model: Any, graph: Graph, features: list[Feature], run: Runner, sam
         width = numpy.size(model.predict(batches[0][0])) // len(generated)
         outputs["variable"] = (graph.add("Reshape", outputs["variable"][0], [-1, width]), graph.dtype, [width])
         description = description if width == 1 else {}
+    if not label_count and classifier is None and (name := targets.unscored_output(model)):
+        outputs = dict(zip([name, *list(outputs)[1:]], outputs.values(), strict=True))
+        description = {"roles": dict.fromkeys(outputs, "unscored")}
     converted = graph.finish(inputs, outputs)
     if stores_rows(model):
         graph.notes.append(STORES_ROWS)
@@ -141,6 +155,9 @@ def _attempt(model: Any, graph: Graph, features: list[Feature], run: Runner, sam
     serialised = bytes(converted.SerializeToString())
     for original, rows in batches:
         found = run(serialised, parity.as_tensors(inputs, features, rows, graph.dtype))
+        if label_count:
+            _check_labels(model.predict(original), None if scores is None else scores(original), found[0])
+            continue
         if classifier is None:
             method = model.predict if hasattr(model, "predict") else model.transform
             parity.check_numbers("predictions", method(original), found[0])
@@ -153,9 +170,17 @@ def _attempt(model: Any, graph: Graph, features: list[Feature], run: Runner, sam
     return serialised
 
 
+def _check_labels(predictions: Any, probabilities: Any, found: Any) -> None:
+    """Compares a multi-label model with its original."""
+    is_tied = numpy.zeros(found.shape, bool)
+    if probabilities is not None:
+        is_tied = numpy.abs(probabilities - 0.5) <= 2 * parity.check_numbers("probabilities", probabilities, found) + 1e-7
+    for expected, own, ties in zip(multilabel.applies(predictions).T, (found >= 0.5).T, is_tied.T, strict=True):
+        parity.check_classes(_labels(expected), _labels(own), ties)
+
+
 def _is_classifier(model: Any) -> bool:
-    classes = getattr(model, "classes_", None)
-    return isinstance(classes, numpy.ndarray) and hasattr(model, "predict") and not getattr(model, "multilabel_", False)
+    return isinstance(getattr(model, "classes_", None), numpy.ndarray) and hasattr(model, "predict")
 
 
 def _classes(values: Any) -> Any:
@@ -195,6 +220,10 @@ def _classifier(graph: Graph, model: Any, columns: list[Column], *, decision: bo
         votes = zip(model.estimators_, weights / weights.sum(), strict=True)
         members = [graph.add("Mul", _classifier(graph, member, columns).scores, weight) for member, weight in votes]
         return _Classifier(graph.add("Sum", *members))
+    if targets.objective(model) == "binary:logitraw":
+        # Its `predict_proba` returns margins, which `predict` compares with 0.5.
+        margin = graph.add("Gather", trees.convert(graph, model, columns), 1, axis=1)
+        return _Classifier(None, False, graph.cast(graph.add("Greater", margin, graph.real(0.5)), "int64"))
     if (tensor := trees.convert(graph, model, columns, decision=decision)) is not None:
         return _Classifier(tensor, not decision)
     is_probability = hasattr(model, "predict_proba") and not decision
@@ -248,30 +277,51 @@ def _calibrated(graph: Graph, member: Any, columns: list[Column]) -> str:
     if hasattr(calibrator, "a_"):
         margin = graph.add("Sub", graph.add("Mul", score, graph.real(-calibrator.a_)), graph.real(calibrator.b_))
         return trees.inverse_link(graph, margin, "logit")
-    # Linear interpolation: each segment adds its rise, times the fraction of it that lies below the score.
-    x, y = graph.real(calibrator.X_thresholds_), graph.real(calibrator.y_thresholds_)
-    fractions = graph.add("Div", graph.add("Sub", score, x[:-1]), numpy.diff(x))
-    rises = graph.add("MatMul", graph.add("Clip", fractions, graph.real(0), graph.real(1)), numpy.diff(y)[:, None])
-    return graph.add("Min", graph.add("Add", rises, y[0]), y[-1])
+    return targets.interpolate(graph, score, calibrator.X_thresholds_, calibrator.y_thresholds_)
 
 
-def _class_outputs(graph: Graph, classifier: _Classifier, classes: Any) -> tuple[dict[str, Any], dict[str, Any]]:
-    """Returns the outputs of a classifier and their description."""
-    description: dict[str, Any] = {"labels": _labels(classes), "roles": {"label": "class"}}
+def _binary_member(graph: Graph, model: Any, columns: list[Column]) -> tuple[str | None, str]:
+    """Converts the classifier of one label; see `multilabel.Member`."""
+    # The probabilities of an SVM are fitted afterwards, and may contradict its predictions.
+    is_svm = hasattr(targets.last_estimator(model), "support_vectors_")
+    classifier = _classifier(graph, model, columns, decision=is_svm)
+    classes = _classes(model.classes_)
+    label = _label(graph, classifier, classes)
+    if classes.dtype == object:
+        table = {"keys_strings": classes.tolist(), "values_int64s": [0, 1]}
+        label = graph.add("LabelEncoder", label, domain="ai.onnx.ml", **table)
+    is_soft = classifier.is_probability and classifier.threshold is None
+    return classifier.scores if is_soft else None, graph.add("Reshape", label, [-1, 1])
+
+
+def _multi_label_outputs(graph: Graph, tensor: str, count: int) -> tuple[dict[str, Any], dict[str, Any]]:
+    """Returns the output of a multi-label classifier and its description. No library records the names of the labels."""
+    labels = [f"label_{index}" for index in range(count)]
+    graph.notes.append(f"multi-label: {count} labels in the order of training, which `import --labels` names")
+    description = {"labels": labels, "roles": {"probabilities": "independent-probabilities"}}
+    return {"probabilities": (tensor, graph.dtype, [count])}, description
+
+
+def _label(graph: Graph, classifier: _Classifier, classes: Any) -> str:
+    """Returns the predicted class of each row."""
     if classifier.threshold is not None:
         index, threshold = classifier.threshold
         # Trees return single precision, in which a forest's 3 of 10 votes must still reach 0.3.
         score = graph.cast(graph.add("Gather", classifier.scores, index, axis=1), "float32")
         is_positive = graph.cast(graph.add("GreaterOrEqual", score, numpy.float32(threshold)), "int64")
-        label = graph.add("Gather", classes[[1 - index, index]], is_positive)
-        if classifier.is_probability and 0 < threshold < 1:
-            description["threshold"] = classifier.threshold
-    elif classifier.label is None:
-        label = graph.add("Gather", classes, graph.add("ArgMax", classifier.scores, axis=1, keepdims=0))
-    else:
-        label = graph.add("Reshape", classifier.label, [-1])
-        label = label if classes.dtype == object else graph.cast(label, "int64")
-    outputs: dict[str, Any] = {"label": (label, classes.dtype.name, [])}
+        return graph.add("Gather", classes[[1 - index, index]], is_positive)
+    if classifier.label is None:
+        return graph.add("Gather", classes, graph.add("ArgMax", classifier.scores, axis=1, keepdims=0))
+    label = graph.add("Reshape", classifier.label, [-1])
+    return label if classes.dtype == object else graph.cast(label, "int64")
+
+
+def _class_outputs(graph: Graph, classifier: _Classifier, classes: Any) -> tuple[dict[str, Any], dict[str, Any]]:
+    """Returns the outputs of a classifier and their description."""
+    description: dict[str, Any] = {"labels": _labels(classes), "roles": {"label": "class"}}
+    if classifier.threshold is not None and classifier.is_probability and 0 < classifier.threshold[1] < 1:
+        description["threshold"] = classifier.threshold
+    outputs: dict[str, Any] = {"label": (_label(graph, classifier, classes), classes.dtype.name, [])}
     if classifier.scores is not None:
         name, role = ("probabilities",) * 2 if classifier.is_probability else ("scores", "decision-values")
         outputs[name], description["roles"][name] = (classifier.scores, graph.dtype, [len(classes)]), role
@@ -288,12 +338,15 @@ def _other_outputs(graph: Graph, model: Any, columns: list[Column]) -> tuple[dic
         scores = trees.isolation_scores(graph, model, columns)
         label = graph.add("Where", graph.add("Less", scores, graph.real(0)), -1, 1)
         return {"label": (label, "int64", [1]), "scores": (scores, graph.dtype, [1])}, {}
-    is_multi_label = hasattr(model, "classes_")
-    tensor = None if is_multi_label else trees.convert(graph, model, columns)
+    tensor = trees.convert(graph, model, columns)
     if type(model).__name__ in ("SVR", "NuSVR"):
         tensor = _kernel_machine(graph, model, columns)
+    if type(model).__name__ == "TransformedTargetRegressor":
+        width = getattr(model.transformer_, "n_features_in_", 1)
+        [(inner, _, _)] = _other_outputs(graph, model.regressor_, columns)[0].values()
+        tensor = targets.inverse_transform(graph, model.transformer_, graph.add("Reshape", inner, [-1, width]), width)
     if tensor is None:
-        outputs = delegate(graph, model, columns, **({"zipmap": False} if is_multi_label else {}))
+        outputs = delegate(graph, model, columns)
         if len(outputs) > 1:
             return outputs, {}
         [(tensor, _, _)] = outputs.values()

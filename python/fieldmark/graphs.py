@@ -107,6 +107,12 @@ class Graph:
         self.nodes.append(helper.make_node(operator, names, [output], **attributes))
         return output
 
+    def smallest(self, tensor: str, count: int) -> tuple[str, str]:
+        """Returns the smallest values of each row, and their indices."""
+        values, indices = self.add("TopK", tensor, [count], largest=0), next(self._names)
+        self.nodes[-1].output.append(indices)
+        return values, indices
+
     def real(self, values: Any) -> Any:
         """Returns a constant in the graph's precision."""
         return numpy.asarray(values, self.dtype)

@@ -91,8 +91,9 @@ def check_numbers(what: str, expected: Any, found: Any) -> Any:
     if what == "probabilities":
         tolerance = _PROBABILITY_ABSOLUTE + _PROBABILITY_RELATIVE * numpy.abs(expected)
     else:
-        tolerance = _VALUE_SPREAD * numpy.nanstd(expected, axis=0) + _VALUE_RELATIVE * numpy.abs(expected)
-    differences = numpy.where(numpy.isnan(expected) & numpy.isnan(found), 0, numpy.abs(expected - found))
+        spread = numpy.nanstd(numpy.where(numpy.isinf(expected), numpy.nan, expected), axis=0)
+        tolerance = _VALUE_SPREAD * spread + _VALUE_RELATIVE * numpy.abs(expected)
+    differences = numpy.where((expected == found) | numpy.isnan(expected) & numpy.isnan(found), 0, numpy.abs(expected - found))
     if wrong := (~(differences <= numpy.nan_to_num(tolerance))).any(axis=1).sum():
         largest = f"by up to {differences.max():.2g}"
         raise ConversionError(f"the {what} differ from the original's on {wrong} of {len(found)} rows, {largest}")

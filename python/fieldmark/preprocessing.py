@@ -16,6 +16,11 @@ from fieldmark.graphs import OPSETS, Column, ConversionError, Graph, is_missing,
 
 UNKNOWN_STRING = "(an unknown category)"
 UNKNOWN_NUMBER = 987654
+# What `pandas.read_csv` reads as a missing value by default, besides an empty cell.
+_MISSING_STRINGS = (
+    *("#N/A", "#N/A N/A", "#NA", "-1.#IND", "-1.#QNAN", "-NaN", "-nan", "1.#IND", "1.#QNAN"),
+    *("<NA>", "N/A", "NA", "NULL", "NaN", "None", "n/a", "nan", "null"),
+)
 # Converters that replace skl2onnx's own inside its meta-estimators, by class.
 NESTED: dict[type, Any] = {}
 
@@ -47,6 +52,8 @@ def category_index(graph: Graph, column: Column, categories: Sequence[Any]) -> s
     if is_string:
         if column.imputed:
             indices.setdefault(spelled(missing), indices.get(spelled(fill), len(categories)))
+        if "" in indices:
+            indices |= {word: indices[""] for word in _MISSING_STRINGS if word not in indices}
         table = {"keys_strings": list(indices), "values_int64s": list(indices.values()), "default_int64": len(categories)}
         return graph.add("LabelEncoder", graph.read([column], is_string=True), domain="ai.onnx.ml", **table)
     if isinstance(fill, str):

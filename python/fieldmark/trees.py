@@ -51,22 +51,27 @@ class Booster:
         """Reads the columns and the classes, which a booster numbers from 0."""
         self.booster_ = booster
         self.is_xgboost = hasattr(booster, "save_raw")
+        self.is_multi_label = False
         if self.is_xgboost:
             learner = json.loads(booster.save_config())["learner"]
+            self.is_multi_label = int(learner["learner_model_param"].get("num_target", 1)) > 1
             self.objective, count = learner["objective"]["name"], int(learner["learner_model_param"]["num_class"])
             self.feature_names_in_, self.n_features_in_ = booster.feature_names, booster.num_features()
         else:
             header = booster.dump_model(num_iteration=1)
             self.objective, count = header.get("objective", "custom"), header["num_class"]
             self.feature_names_in_, self.n_features_in_ = booster.feature_name(), booster.num_feature()
-        if self.objective in ("custom", "binary:logitraw", "binary:hinge"):
+        if self.objective in ("custom", "binary:hinge"):
             raise ConversionError(f"the objective '{self.objective}' is not supported")
-        if self.objective.startswith(("binary", "multi")):
+        if self.objective.startswith(("binary", "multi")) and self.objective != "binary:logitraw":
             self.classes_ = numpy.arange(max(count, 2))
 
     def predict(self, rows: Any) -> Any:
         """Returns classes or values."""
-        return self.predict_proba(rows).argmax(axis=1) if hasattr(self, "classes_") else self._outputs(rows)
+        if not hasattr(self, "classes_"):
+            return self._outputs(rows)
+        probabilities = self.predict_proba(rows)
+        return probabilities > 0.5 if self.is_multi_label else probabilities.argmax(axis=1)
 
     def predict_proba(self, rows: Any) -> Any:
         """Returns the probability of each class."""
@@ -310,8 +315,9 @@ def _histogram_node(tree: Any, target: int, index: int) -> _Node:
 def _forest(graph: Graph, model: Any, columns: list[Column]) -> _Margins:
     members, trees = getattr(model, "estimators_", [model]), []
     for member in members:
-        values = member.tree_.value.reshape(member.tree_.node_count, -1)
-        values = values / values.sum(axis=1, keepdims=True) if hasattr(model, "classes_") else values
+        values = member.tree_.value
+        values = values / values.sum(axis=2, keepdims=True) if hasattr(model, "classes_") else values
+        values = values.reshape(member.tree_.node_count, -1)
         trees.append((0, partial(_forest_node, member.tree_.__getstate__()["nodes"].tolist(), values / len(members))))
     width = values.shape[1]
     return _ensemble(graph, graph.cast(graph.matrix(columns), "float32"), columns, trees, width), width, None

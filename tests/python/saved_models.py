@@ -16,10 +16,15 @@ import numpy
 import pandas
 import xgboost
 from people import people, pipeline
-from sklearn.ensemble import RandomForestRegressor
-from sklearn.linear_model import LogisticRegression
+from sklearn.compose import TransformedTargetRegressor
+from sklearn.ensemble import RandomForestClassifier, RandomForestRegressor
+from sklearn.impute import SimpleImputer
+from sklearn.linear_model import LogisticRegression, Ridge
 from sklearn.metrics import roc_auc_score
 from sklearn.model_selection import FixedThresholdClassifier
+from sklearn.multiclass import OneVsRestClassifier
+from sklearn.pipeline import make_pipeline
+from sklearn.preprocessing import OneHotEncoder, QuantileTransformer
 from sklearn.svm import SVC
 
 import fieldmark
@@ -94,6 +99,48 @@ class SavedModels(unittest.TestCase):
             f"flavors:\n  sklearn:\n    pickled_model: model.skops\nsignature:\n  inputs: '{columns}'\n"
         )
         numpy.testing.assert_allclose(self.imported("run")["value"], model.predict(rows), rtol=1e-5)
+
+    def test_a_transformed_target_is_predicted_on_its_own_scale(self) -> None:
+        rows, price = self.rows[["y"]], numpy.exp(self.rows.y / self.rows.y.std())
+        quantiles = QuantileTransformer(n_quantiles=50, output_distribution="normal")
+        for file, transform in {
+            "a.pkl": {"func": numpy.log1p, "inverse_func": numpy.expm1},
+            "b.pkl": {"transformer": quantiles},
+        }.items():
+            model = TransformedTargetRegressor(Ridge(), **transform).fit(rows, price)
+            joblib.dump(model, file)
+            numpy.testing.assert_allclose(self.imported(file)["value"], model.predict(rows), rtol=1e-4, atol=1e-5)
+
+    def test_multi_label_models_are_matched_with_the_label_columns(self) -> None:
+        rows = self.rows[["y"]]
+        tags = pandas.DataFrame({"urgent": self.yes, "bug": rows.y > rows.y.median()}).astype(int)
+        rows.join(tags).to_csv("tags.csv", index=False)
+        # Two trees often tie, and then predict no label.
+        for model in (OneVsRestClassifier(LogisticRegression()), RandomForestClassifier(2, random_state=0)):
+            joblib.dump(model.fit(rows, tags), "tags.joblib")
+            [found] = fieldmark.evaluate("tags.csv", "./tags.joblib", label="urgent,bug")
+            self.assertAlmostEqual(found["overall"], model.score(rows, tags), places=4)
+        ask(["import", "--from", "tags.joblib", "--labels=urgent,bug", "named"])
+        self.assertIn('labels = ["urgent", "bug"]', Path("named/fieldmark.toml").read_text())
+
+    def test_a_hazard_ratio_is_not_scored_as_a_time(self) -> None:
+        rows = self.rows[["y"]].assign(days=numpy.arange(len(self.rows)) + 1.0)
+        xgboost.XGBRegressor(objective="survival:cox", n_estimators=3, n_jobs=1).fit(rows[["y"]], rows.days).save_model(
+            "cox.json"
+        )
+        rows.to_csv("days.csv", index=False)
+        with self.assertRaisesRegex(fieldmark.FieldmarkError, "survival model's hazard ratio"):
+            ask(["evaluate", "./cox.json", "--dataset=days.csv", "--label=days", "--target=value"])
+
+    def test_none_is_a_missing_value_unless_the_model_knows_it(self) -> None:
+        Path("data.csv").write_text("veneer,label\n" + "None,yes\nBrick,no\nBrick,no\nStone,no\nStone,no\n" * 20)
+        for keep_default_na in (True, False):
+            rows = pandas.read_csv("data.csv", keep_default_na=keep_default_na)
+            imputer = SimpleImputer(strategy="constant", fill_value="absent")
+            model = make_pipeline(imputer, OneHotEncoder(), LogisticRegression()).fit(rows[["veneer"]], rows.label)
+            joblib.dump(model, "veneer.joblib")
+            [found] = fieldmark.evaluate("data.csv", "./veneer.joblib", label="label")
+            self.assertEqual(found["overall"], 1)
 
     def test_a_conversion_that_differs_is_refused(self) -> None:
         model = lightgbm.LGBMClassifier(n_estimators=5, linear_tree=True, n_jobs=1, verbose=-1).fit(self.rows[["y"]], self.yes)

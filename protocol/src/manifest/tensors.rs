@@ -295,11 +295,27 @@ impl Input {
 }
 
 impl Output {
-    /// How to compare models whose output has [`Role::Unscored`].
+    /// Why an output with [`Role::Unscored`] has no metrics, and how to compare such models. The converter of saved models names an
+    /// output after what it holds.
     #[must_use]
     pub fn unscored(&self) -> String {
+        let reason = match self.name.as_str() {
+            _ if self.datatype == "BYTES" => "",
+            "hazard_ratio" => ": a survival model's hazard ratio does not predict the time to the event",
+            "ranking_score" => {
+                ": a ranker's score orders the items of a query, and does not predict their relevance"
+            }
+            "raw_margin" => ": a classifier's raw margin is neither a probability nor a predicted value",
+            "cluster" => ": the index of a cluster is neither a class nor a predicted value",
+            "inlier" => {
+                ": an outlier detector's 1 (inlier) or -1 (outlier) is neither a class nor a predicted value"
+            }
+            _ => {
+                ": like a ranker's score, a survival model's hazard or a value on a log scale, it does not predict the target"
+            }
+        };
         format!(
-            "the model can be served, but Fieldmark has no scorer for its output '{}'; score each record with your own metric, \
+            "the model can be served, but Fieldmark has no scorer for its output '{}'{reason}; score each record with your own metric, \
              and compare models by passing those scores with --scores",
             self.name
         )

@@ -11,7 +11,7 @@ use fieldmark_protocol::release::Threshold;
 pub(crate) struct Log {
     /// Name of the model, optionally with @VERSION; it need not be a release
     pub(crate) model: String,
-    /// Table with one row per prediction, or a directory of its parts
+    /// Table of predictions, or a directory of its parts; any COLUMN may be a path such as response.score
     pub(crate) file: PathBuf,
     /// Column with the request ids
     #[arg(long, value_name = "COLUMN")]
@@ -25,6 +25,9 @@ pub(crate) struct Log {
     /// One column per class, one with a list, or one for the positive class
     #[arg(long, alias = "probability", value_name = "A,B", value_delimiter = ',')]
     pub(crate) probabilities: Vec<String>,
+    /// Column with the probability of the predicted class, as PyCaret and Hugging Face pipelines log it
+    #[arg(long, value_name = "COLUMN", requires = "prediction", conflicts_with_all = ["probabilities", "threshold"])]
+    pub(crate) confidence: Option<String>,
     /// Classes of a new model [default: from the names of the probability columns]
     #[arg(long, value_name = "A,B", value_delimiter = ',', allow_hyphen_values = true)]
     pub(crate) classes: Vec<String>,

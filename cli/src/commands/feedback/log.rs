@@ -36,6 +36,7 @@ struct Summary<'a> {
     classes: &'a [String],
     prediction: String,
     inputs: &'a [String],
+    warnings: Vec<String>,
     #[serde(flatten)]
     progress: &'a Progress,
     #[serde(flatten)]
@@ -75,9 +76,13 @@ pub(super) fn log(global: &Global, args: &Log, out: &Output) -> anyhow::Result<(
         classes: &reader.model().labels,
         prediction: reader.describe(),
         inputs: reader.inputs(),
+        warnings: reader.warnings(),
         progress: &reader.progress,
         delivered: delivered?,
     };
+    for warning in &summary.warnings {
+        out.warning(&text::plain(warning));
+    }
     if args.dry_run {
         out.note("Dry run: nothing was stored.");
     }
@@ -98,6 +103,7 @@ fn open(home: &Home, args: &Log) -> anyhow::Result<LogReader> {
             time: args.time.clone(),
             prediction: args.prediction.clone(),
             probabilities: args.probabilities.clone(),
+            confidence: args.confidence.clone(),
             label: args.label.clone(),
             slice: args.slice.clone(),
             person: args.person.clone(),
@@ -189,6 +195,20 @@ impl Summary<'_> {
             ("corrected", line(labels.corrected, " replaced a different label")),
             ("mapped labels", mapped_text(labels)),
             ("rejected", line(self.progress.rejected, "")),
+            (
+                "request events",
+                line(
+                    self.progress.skipped.request_events,
+                    " skipped; only responses are logged",
+                ),
+            ),
+            (
+                "failed requests",
+                line(
+                    self.progress.skipped.failed_requests,
+                    " skipped, because they have no prediction",
+                ),
+            ),
         ])
     }
 
@@ -200,6 +220,7 @@ impl Summary<'_> {
                 rows,
                 rejected,
                 errors,
+                ..
             },
         ) = (&self.delivered.outcome, self.progress);
         let warnings = [

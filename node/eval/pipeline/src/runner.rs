@@ -47,8 +47,10 @@ pub struct Inputs {
     /// How views become tensors.
     pub preparation: Preparation,
     unknown: Mutex<Unknown>,
-    /// Whether the manifest lists the categories, so that an unknown one is passed as a missing value.
+    /// Whether the manifest lists the categories.
     lists_categories: bool,
+    /// Whether the model gets their codes, so that an unknown one is passed as a missing value. A string is passed as it is.
+    takes_codes: bool,
     bins: Option<Box<dyn Bins>>,
 }
 
@@ -110,6 +112,13 @@ impl Fit {
             let rules = LabelRules::of(file.reading());
             fit.notes
                 .extend(rules.describe(&fit.name, fit.decoder.classes(), &spellings));
+        } else if fit.decoder.classes() != signature.labels {
+            fit.notes.push(format!(
+                "{} has no label names: its outputs are matched with the label columns in this order, which must be that of \
+                 training: {}",
+                fit.name,
+                fit.decoder.classes().join(", ")
+            ));
         }
         Ok(Self { spellings, ..fit })
     }
@@ -223,6 +232,8 @@ impl Fit {
                 preparation,
                 unknown: Mutex::default(),
                 lists_categories: signature.inputs.iter().any(|input| !input.categories.is_empty()),
+                takes_codes: (signature.inputs.iter())
+                    .all(|input| input.categories.is_empty() || input.datatype != "BYTES"),
                 bins,
             }),
             decoder,
@@ -237,9 +248,11 @@ impl Fit {
     pub fn finish(&self) -> Result<Vec<String>, CommandError> {
         let unknown = self.inputs.unknown.lock().unwrap_or_else(PoisonError::into_inner);
         let note = |(knows_none, text): (bool, String)| match (self.inputs.lists_categories, knows_none) {
-            (false, _) => Ok(text),
-            (true, false) => Ok(format!("{text}, because others are treated as missing values")),
             (true, true) => Err(invalid(format!("{text}; its manifest lists them"))),
+            (true, false) if self.inputs.takes_codes => {
+                Ok(format!("{text}, because others are treated as missing values"))
+            }
+            _ => Ok(text),
         };
         unknown.describe(&self.name).into_iter().map(note).collect()
     }
@@ -252,7 +265,10 @@ fn for_targets(
     positive: Option<&str>,
 ) -> Result<(Decoder, BTreeMap<String, String>), Unfit> {
     signature.check_scored()?;
-    let (decoder, labels) = (Decoder::of(signature), &file.summary().labels);
+    let (mut decoder, labels) = (Decoder::of(signature), &file.summary().labels);
+    if let (Decoder::Labels(independent), Some(columns)) = (&mut decoder, &file.reading().label) {
+        independent.name_after(columns);
+    }
     match (file.summary().target, &decoder) {
         (TargetKind::Value, _) => Ok((Decoder::Value(Regressor::new(signature)?), BTreeMap::new())),
         (TargetKind::Preference, _) => Err(Unfit::Answer(

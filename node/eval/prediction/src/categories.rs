@@ -83,6 +83,21 @@ impl Signature {
         listed.into_iter().flatten().chain(encoded.into_iter().flatten())
     }
 
+    /// The words that the graph's encoder looks up in a column of strings. For a converted model, these include the spellings of
+    /// a missing value, such as `None`, which its manifest does not list.
+    pub(crate) fn encoded_words<'s>(
+        &'s self,
+        input: &Input,
+        at: usize,
+    ) -> impl Iterator<Item = &'s String> + use<'s> {
+        let encoded = self.strings.encoded.get(&(input.name.clone(), at));
+        let words = encoded
+            .filter(|_| input.datatype == "BYTES")
+            .into_iter()
+            .flatten();
+        words.filter(|word| !word.is_empty() && shortest_form(word).is_none())
+    }
+
     fn column_names<'i>(&self, input: &'i Input) -> &'i [String] {
         match input.columns.as_slice() {
             [] if self.inputs.len() > 1 => std::slice::from_ref(&input.name),

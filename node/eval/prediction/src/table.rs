@@ -119,8 +119,9 @@ impl Columns {
             let is_only = inputs.len() == 1 && names.len() == 1;
             let is_text = source == ValueSource::Text || is_only || given.is_text(own);
             let is_string = datatype == Datatype::Bytes || input.categories.contains_key(name);
+            let categories = signature.known_categories(input, at, name);
             Ok(Column {
-                known: Vocabulary::new(signature.known_categories(input, at, name)),
+                known: Vocabulary::new(categories.chain(signature.encoded_words(input, at))),
                 is_as_written: is_string && signature.strings.as_written && source != ValueSource::Text,
                 name: own.to_owned(),
                 is_text,

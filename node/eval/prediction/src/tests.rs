@@ -444,3 +444,47 @@ fn a_regression_is_one_number_for_each_record() {
     assert!(regressor.read(&[wide]).is_err());
     assert!(Regressor::new(&outputs(&[], &[("y", "FP32", "[-1, 7]", "")])).is_err());
 }
+
+#[test]
+fn a_hazard_ratio_is_not_read_as_a_predicted_value() {
+    let signature = outputs(&[], &[("hazard_ratio", "FP64", "[-1, 1]", "role = 'unscored'")]);
+    let why = Regressor::new(&signature).unwrap_err().to_string();
+    assert!(why.contains("a survival model's hazard ratio"), "{why}");
+}
+
+#[test]
+fn only_unnamed_labels_are_named_after_the_label_columns() {
+    let named = |labels: &[&str], columns: &str| {
+        let signature = outputs(
+            labels,
+            &[("p", "FP64", "[-1, 2]", "role = 'independent-probabilities'")],
+        );
+        let mut model = crate::Independent::new(&signature).unwrap();
+        model.name_after(columns);
+        model.labels
+    };
+    let unnamed = ["label_0", "label_1"];
+    assert_eq!(named(&unnamed, "urgent, bug"), ["urgent", "bug"]);
+    assert_eq!(named(&unnamed, "label_1,label_0"), unnamed);
+    assert_eq!(named(&unnamed, "bug"), unnamed);
+    assert_eq!(named(&["bug", "urgent"], "urgent,bug"), ["bug", "urgent"]);
+}
+
+#[test]
+fn a_missing_value_that_the_graph_knows_is_not_an_unknown_category() {
+    let mut signature = input(
+        "datatype = 'BYTES'\nshape = [-1, 1]\ncolumns = ['veneer']\ncategories = { veneer = ['Brick'] }\n",
+    );
+    let column = (signature.inputs[0].name.clone(), 0);
+    signature.strings.as_written = true;
+    (signature.strings.encoded).insert(column, own(&["Brick", "", "None"]).into_iter().collect());
+    let preparation = Preparation::new(&signature, &table(&[], &["veneer"])).unwrap();
+    let is_unknown = |word: &str| {
+        let record = Record {
+            view: &View::Numbers(Vec::new()),
+            words: &[("veneer".to_owned(), word.to_owned())].into(),
+        };
+        preparation.unknown_words(&record).count() == 1
+    };
+    assert_eq!(["Brick", "None", "Marble"].map(is_unknown), [false, false, true]);
+}

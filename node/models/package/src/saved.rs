@@ -26,7 +26,7 @@ use crate::python::Interpreter;
 use crate::transformers::Installation;
 use crate::{PackageError, RunnerBuilder, files, folder};
 
-const SCRIPTS: [(&str, &str); 8] = [
+const SCRIPTS: [(&str, &str); 10] = [
     ("versions.py", include_str!("saved/versions.py")),
     ("convert.py", include_str!("saved/convert.py")),
     ("exported.py", include_str!("saved/exported.py")),
@@ -45,6 +45,14 @@ const SCRIPTS: [(&str, &str); 8] = [
     (
         "preprocessing.py",
         include_str!("../../../../python/fieldmark/preprocessing.py"),
+    ),
+    (
+        "multilabel.py",
+        include_str!("../../../../python/fieldmark/multilabel.py"),
+    ),
+    (
+        "targets.py",
+        include_str!("../../../../python/fieldmark/targets.py"),
     ),
     ("trees.py", include_str!("../../../../python/fieldmark/trees.py")),
 ];

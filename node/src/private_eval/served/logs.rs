@@ -201,7 +201,7 @@ fn restored(
     let names = names(extra, &model.labels, classes).ok_or("its classes are not those of the series")?;
     let has_probabilities = kept.probabilities.len() == names.len();
     if !has_probabilities && !kept.is_unanswered && needs_probabilities(extra) {
-        return Err("the series needs probabilities; log them with --probabilities".to_owned());
+        return Err("the series needs probabilities; log that of each class with --probabilities, or for two classes that of the predicted one with --confidence".to_owned());
     }
     let predicted = model
         .labels

@@ -3,6 +3,7 @@
 //! How a row is read follows from the options, the names of its columns and the model, never from other rows.
 
 mod annotated;
+mod consistency;
 pub mod json;
 mod known;
 mod outputs;
@@ -14,7 +15,7 @@ use std::borrow::Cow;
 
 use fieldmark_fl::registry::{Kind, STRUCTURED};
 use fieldmark_node_core::io::CommandError;
-use fieldmark_node_data::{Mapping, PersonKey, cell_time_ms, is_gap, whole_number};
+use fieldmark_node_data::{BatchRow, Mapping, PersonKey, cell_time_ms, is_missing_id, is_sql_null, whole_number};
 use fieldmark_protocol::release::Threshold;
 use fieldmark_results::traffic::{
     Feedback, FeedbackOutcome, ID_BYTES_MAX, INPUT_BYTES_MAX, RecordOutcome, Recorded, Response, Sample,
@@ -91,6 +92,8 @@ pub struct Fields<T> {
     pub time: T,
     pub prediction: Option<T>,
     pub probabilities: Vec<T>,
+    /// The probability of the predicted class.
+    pub confidence: Option<T>,
     pub label: Option<T>,
     pub slice: Option<T>,
     pub person: Option<T>,
@@ -104,6 +107,7 @@ impl<T> Fields<T> {
             time: convert(&self.time),
             prediction: self.prediction.as_ref().map(&mut convert),
             probabilities: self.probabilities.iter().map(&mut convert).collect(),
+            confidence: self.confidence.as_ref().map(&mut convert),
             label: self.label.as_ref().map(&mut convert),
             slice: self.slice.as_ref().map(&mut convert),
             person: self.person.as_ref().map(&mut convert),
@@ -184,11 +188,12 @@ impl Upload {
         &self,
         layout: &Layout,
         row: &Fields<Cow<'_, str>>,
+        place: BatchRow,
         content: &mut Content,
     ) -> Result<usize, String> {
         let (model, mapping) = (&layout.outputs.model, &self.options.mapping);
         let request = name("id", &row.id)?
-            .filter(|id| !is_gap(id))
+            .filter(|id| !is_missing_id(id))
             .ok_or("the id is missing")?;
         let at_ms = cell_time_ms(&row.time)?;
         if at_ms > self.at_ms + AHEAD_MS_MAX {
@@ -203,6 +208,7 @@ impl Upload {
         // A label has its prediction's time, so that logging it again never undoes a correction.
         let label = label.map(|label| Feedback {
             id: request.to_owned(),
+            row: (place.rows > 1).then_some(place.row),
             model: Some(model.name.clone()),
             predicted_at_ms: Some(at_ms),
             at_ms,
@@ -212,15 +218,15 @@ impl Upload {
         let (input, outlying) = self.input(layout, &row.inputs)?;
         let id = self
             .keys
-            .id(request, &model.title(), 0, Occasion::Logged { at_ms });
+            .id(request, &model.title(), place.row, Occasion::Logged { at_ms });
         let texts = 2 * request.len() + answer.len() + row.label.as_deref().map_or(0, str::len);
         let bytes = size_of::<Sample>() + texts + input.len() + size_of_val(probabilities.as_slice());
         content.recorded.samples.push(Sample {
             id,
             model: model.id,
             request: request.to_owned(),
-            row: 0,
-            rows: 1,
+            row: place.row,
+            rows: place.rows,
             at_ms,
             slice: slice.map(str::to_owned),
             person: row.person.as_ref().and_then(|person| self.persons.person(person)),
@@ -267,5 +273,5 @@ fn name<'t>(what: &str, text: &'t str) -> Result<Option<&'t str>, String> {
     let text = whole_number(text)
         .filter(|_| text.ends_with(".0"))
         .unwrap_or(text);
-    Ok(Some(text).filter(|text| !text.is_empty()))
+    Ok(Some(text).filter(|text| !text.is_empty() && !is_sql_null(text)))
 }

@@ -110,3 +110,33 @@ fn labels_that_could_be_misread_are_refused_or_named() -> Result<()> {
     assert_eq!(number(&ask("show eta")?, "/models/0/metrics/mae/value")?, 1.25);
     node.stop()
 }
+
+#[test]
+fn a_confidence_gives_the_auroc_and_is_refused_as_a_probability() -> Result<()> {
+    let (programs, folder) = (Programs::beside_this_test()?, tempfile::tempdir()?);
+    let user = Participant::init(&programs, folder.path(), "bank", &["contributor"])?;
+    let (node, _) = Node::started(&user, folder.path(), &NodeOptions::default())?;
+    let run = |line: &str| {
+        let mut command = user.command(&Vec::from_iter(["feedback"].into_iter().chain(line.split(' '))));
+        command.current_dir(folder.path());
+        answer(&programs, command, LIMIT)
+    };
+    // The positives have the probabilities 0.9 and 0.3, and the negatives 0.6 and 0.1, so three of four pairs are in order.
+    let mut table = "id,t,class,score,outcome,sample_weight\n".to_owned();
+    for (id, row) in (0..200).zip(["1,0.9,1", "0,0.7,1", "1,0.6,0", "0,0.9,0"].iter().cycle()) {
+        table += &format!("c{id},2025-03-01,{row},1\n");
+    }
+    fs::write(folder.path().join("t.csv"), table)?;
+    let log = "log churn t.csv --id id --time t --prediction class --label outcome --positive 1";
+    let refused = run(&format!("{log} --probabilities score"))?.success();
+    ensure!(refused.is_err_and(|why| format!("{why:#}").contains("--confidence")));
+    let logged = run(&format!("{log} --confidence score"))?.success()?.json()?;
+    assert_eq!(count(&logged, "/stored")?, 200);
+    ensure!(text(&logged, "/warnings/0")?.contains("'sample_weight' looks like sample weights"));
+    let shown = run("show churn --metric auroc")?.success()?.json()?;
+    ensure!(
+        (number(&shown, "/models/0/metrics/auroc/value")? - 0.75).abs() < 1e-6,
+        "{shown}"
+    );
+    node.stop()
+}

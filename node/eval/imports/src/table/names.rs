@@ -68,7 +68,7 @@ const NAMES: [(Role, &str); 11] = [
     (
         Role::Detail,
         "mean average avg total sum difference diff delta weight level age year date timestamp context contexts \
-         retrievedcontexts tokensin tokensout",
+         retrievedcontexts tokensin tokensout predictionscore confidencescore",
     ),
 ];
 
@@ -80,7 +80,7 @@ const DETAILS: &str = "latency duration time seconds ms cost price usd tokens le
 const PREDICTIONS: &str =
     "prediction predictions predicted pred response output completion generation answer label class";
 const BARE_PREDICTIONS: &str = "ypred yhat predictedlabel predictedclass predictedanswer predlabel modelanswer \
-    modeloutput modelresponse actualoutput";
+    modeloutput modelresponse actualoutput predictionlabel";
 
 /// Names that say that a column holds scores, but not of which metric.
 const GENERIC: &str = "score scores correct iscorrect accuracy acc exactmatch right result";

@@ -41,6 +41,22 @@ impl Independent {
         })
     }
 
+    /// Whether its labels are the placeholders `label_0`, `label_1`, … of a model that does not record their names.
+    #[must_use]
+    pub fn is_unnamed(&self) -> bool {
+        let mut labels = self.labels.iter().enumerate();
+        labels.all(|(at, label)| *label == format!("label_{at}"))
+    }
+
+    /// Names unnamed labels after a dataset's label `columns`, which are separated by commas, if there is one for each.
+    pub fn name_after(&mut self, columns: &str) {
+        let columns = Vec::from_iter(columns.split(',').map(|name| name.trim().to_owned()));
+        let is_own = |column: &String| self.labels.iter().any(|label| alike(label, column));
+        if self.is_unnamed() && columns.len() == self.labels.len() && !columns.iter().all(is_own) {
+            self.labels = columns;
+        }
+    }
+
     /// A probability for each label of each record that a model was asked about.
     ///
     /// # Errors
@@ -80,8 +96,12 @@ impl Independent {
         let known = names.map(|name| {
             place(name).ok_or_else(|| {
                 let labels = &self.labels;
+                let fix = match self.is_unnamed() {
+                    true => "; list one column for each with --label A,B in the order of training, or import the model with --labels",
+                    false => "",
+                };
                 Unfit::Answer(format!(
-                    "the data has the label '{name}', but the multi-label model's labels are {labels:?}"
+                    "the data has the label '{name}', but the multi-label model's labels are {labels:?}{fix}"
                 ))
             })
         });

@@ -38,6 +38,16 @@ impl Conversion {
     /// The metadata key.
     pub(super) const KEY: &str = "fieldmark.conversion";
 
+    /// Describes a model of another converter whose outputs hold `meaning` instead of the target.
+    pub(super) fn unscored(found: &Finding, meaning: &str) -> Self {
+        let outputs = found.outputs.iter();
+        Self {
+            roles: outputs.map(|slot| (slot.name.clone(), Role::Unscored)).collect(),
+            notes: vec![format!("output: {meaning}, which is not scored")],
+            ..Self::default()
+        }
+    }
+
     /// Replaces what was inferred from the graph's operators.
     pub(super) fn apply(self, found: &mut Finding) {
         for slot in &mut found.inputs {

@@ -6,6 +6,7 @@
 //! that only a later ONNX Runtime knows. `import` does that ([`import`]), everything else says so.
 
 mod answers;
+mod catboost;
 mod extend;
 mod hidden;
 mod import;
@@ -207,6 +208,8 @@ pub(super) fn inspect(model: impl Read + Seek) -> Result<(Finding, Mend), Inspec
         description.and_then(|pair| serde_json::from_str::<Conversion>(&pair.value).ok())
     {
         conversion.apply(&mut finding);
+    } else if let Some(meaning) = catboost::unscored_output(&model) {
+        Conversion::unscored(&finding, &meaning).apply(&mut finding);
     }
     Ok((finding, mend))
 }

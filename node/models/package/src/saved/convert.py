@@ -48,16 +48,27 @@ def converted(order: dict[str, Any]) -> bytes:
 
     from fieldmark.estimators import convert
     from fieldmark.graphs import ConversionError
+    from fieldmark.targets import SURVIVAL, SURVIVAL_LIBRARIES
 
     try:
         model = load(FOLDER / "model", order["format"])
+    except ModuleNotFoundError as error:
+        library = str(error.name).partition(".")[0]
+        cause = f"it cannot be loaded without the module '{library}', which the converter does not install"
+        cause += "; save it in ONNX format with CatBoost" if library == "catboost" else ""
+        raise ConversionError(SURVIVAL if library in SURVIVAL_LIBRARIES else cause) from error
     except Exception as error:
         cause = f"{type(error).__name__}: {error}".partition("\n")[0][:250]
         advice = "it may be damaged, or need your own code or another library"
         raise ConversionError(f"it cannot be loaded ({cause}); {advice}") from error
     # The sandbox allows no worker processes.
     with joblib.parallel_config("sequential"):
-        return convert(model, run, stated=dict(order["columns"]))
+        try:
+            return convert(model, run, stated=dict(order["columns"]))
+        except (ConversionError, MemoryError):
+            raise
+        except Exception as error:
+            raise ConversionError(f"the converter does not support this {type(model).__name__}") from error
 
 
 def main() -> str | None:

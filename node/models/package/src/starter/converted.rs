@@ -107,14 +107,16 @@ impl Draft {
             .iter()
             .enumerate()
             .all(|(at, label)| *label == at.to_string());
+        let is_independent = |output: &Output| output.role.is_some_and(Role::is_independent);
+        let is_converted_multi_label = self.conversion.is_some() && self.outputs.iter().any(is_independent);
         let output = self
             .outputs
             .iter_mut()
             .find(|output| output.role == Some(Role::Class));
         let output = output.filter(|output| output.datatype != "BYTES");
-        if !are_indices
-            || output.is_none() && self.runtime != fieldmark_protocol::runtime::Runtime::Transformers
-        {
+        let has_indices =
+            output.is_some() || self.runtime == fieldmark_protocol::runtime::Runtime::Transformers;
+        if !(is_converted_multi_label || are_indices && has_indices) {
             return Err(format!(
                 "--labels names the classes 0, 1, …, but this model already has the classes {:?}; omit it",
                 self.labels

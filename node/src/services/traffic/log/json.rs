@@ -5,7 +5,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use fieldmark_node_core::io::CommandError;
-use fieldmark_node_data::{Mapping, Members};
+use fieldmark_node_data::{BatchRow, Mapping, Members};
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::release::Threshold;
 use fieldmark_spool::Content;
@@ -13,6 +13,7 @@ use serde::Deserialize;
 use serde::de::{self, Deserializer, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
+use super::consistency::Consistency;
 use super::{Fields, Known, Layout, LogOutcome, ModelOptions, Target, Upload};
 use crate::home::Home;
 use crate::services::handle::NodeHandle;
@@ -55,6 +56,7 @@ struct Row<'a> {
     prediction: Option<&'a RawValue>,
     #[serde(alias = "probability")]
     probabilities: Option<&'a RawValue>,
+    confidence: Option<&'a RawValue>,
     label: Option<&'a RawValue>,
     slice: Option<&'a RawValue>,
     person: Option<&'a RawValue>,
@@ -146,6 +148,7 @@ pub(super) fn content(upload: &Upload, rows: &[&RawValue]) -> Result<Content, St
         bytes += upload.add(
             layout,
             &cells,
+            BatchRow::SINGLE,
             content.get_or_insert_with(|| upload.content(layout)),
         )?;
         (bytes <= CONTENT_BYTES_MAX)
@@ -155,7 +158,15 @@ pub(super) fn content(upload: &Upload, rows: &[&RawValue]) -> Result<Content, St
     for (row, number) in rows.iter().zip(1..) {
         add(row).map_err(|why| format!("row {number}: {}", with_keys(why)))?;
     }
-    Ok(content.unwrap_or_default())
+    let content = content.unwrap_or_default();
+    if let Some(Layout { outputs, .. }) = layouts.first() {
+        let mut consistency = Consistency::default();
+        consistency.add(outputs, &content.recorded.responses);
+        if let Some(found) = consistency.contradiction(outputs).filter(|found| found.is_clear) {
+            return Err(with_keys(found.message));
+        }
+    }
+    Ok(content)
 }
 
 /// The keys of a row as the names of columns, and its cells.
@@ -186,6 +197,7 @@ fn fields<'a>(
     let names = Fields {
         prediction: row.prediction.map(|_| "prediction".to_owned()),
         probabilities: scored,
+        confidence: row.confidence.map(|_| "confidence".to_owned()),
         label: Some("label".to_owned()),
         inputs: columns,
         ..Fields::default()
@@ -199,6 +211,7 @@ fn fields<'a>(
         time: scalar("time", row.time)?,
         prediction: output("prediction", row.prediction)?,
         probabilities,
+        confidence: optional("confidence", row.confidence)?,
         label: output("label", row.label)?,
         slice: optional("slice", row.slice)?,
         person: optional("person", row.person)?,
@@ -259,7 +272,15 @@ fn with_keys(mut message: String) -> String {
     let message = phrases
         .iter()
         .fold(message, |message, (option, key)| message.replace(option, key));
-    let keys = ["classes", "target", "positive", "threshold", "probabilities"];
+    let keys = [
+        "classes",
+        "target",
+        "positive",
+        "threshold",
+        "prediction",
+        "probabilities",
+        "confidence",
+    ];
     keys.iter().fold(message, |message, key| {
         message.replace(&format!("--{key}"), &format!("\"{key}\""))
     })

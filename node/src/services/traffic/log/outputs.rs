@@ -30,6 +30,10 @@ pub(super) struct Outputs {
     scorer: Option<Decoder>,
     /// The name of the column with the prediction, unless that holds a probability.
     predicted: Option<String>,
+    /// Whether a column holds the probability of the predicted class.
+    pub(super) has_confidence: bool,
+    /// Whether there is one column of probabilities, whose name does not contain its class.
+    pub(super) has_unnamed_probability: bool,
     /// The class of each probability column; empty if they are not known.
     scored: Vec<usize>,
     /// The classes in the order of the model's outputs; empty if that is not known.
@@ -40,8 +44,10 @@ pub(super) struct Outputs {
 
 impl Outputs {
     pub(super) fn new(options: &ModelOptions, known: &Known, names: &Fields<String>) -> Result<Self, String> {
+        check_confidence(names, target(options, known))?;
         let is_probability = |name: &String| {
             names.probabilities.is_empty()
+                && names.confidence.is_none()
                 && target(options, known) == Target::Class
                 && (options.threshold.is_some() || classes::of_probability(name).is_some())
         };
@@ -80,9 +86,11 @@ impl Outputs {
         let is_declared = decision.positive.as_ref() == positive.and_then(|at| labels.get(at));
         let threshold = options.threshold.or(decision.threshold.filter(|_| is_declared));
         let mut outputs = Self {
+            has_unnamed_probability: matches!(named.as_slice(), [name] if find(name, labels).is_none()),
             scorer: annotated::scorer(&model, options, names)?,
             model,
             predicted,
+            has_confidence: names.confidence.is_some(),
             scored: Vec::new(),
             order,
             positive,
@@ -140,11 +148,19 @@ impl Outputs {
         }
     }
 
+    /// The class of the only probability column, if there are two classes.
+    pub(super) fn single_class(&self) -> Option<usize> {
+        self.scored.first().copied().filter(|_| self.scored.len() == 1)
+    }
+
     /// How predictions are read, for the user to check.
     pub(super) fn describe(&self) -> String {
         let name = |class: &usize| self.model.labels.get(*class).map_or("", String::as_str);
         let source = match self.scored.as_slice() {
             [only] => format!("the probability is that of '{}'; ", name(only)),
+            _ if self.has_confidence && self.model.labels.len() == 2 => {
+                "the probability is that of the predicted class; ".to_owned()
+            }
             _ => String::new(),
         };
         source
@@ -172,12 +188,25 @@ impl Outputs {
             Some((column, cell)) => self.prediction(column, cell, mapping)?,
             None => self.decide(&probabilities).cloned().unwrap_or_default(),
         };
+        let probabilities = match &row.confidence {
+            Some(cell) => self.around(&answer, probability(cell)?),
+            None => probabilities,
+        };
         #[expect(
             clippy::cast_possible_truncation,
             reason = "probabilities are stored in single precision"
         )]
         let probabilities = probabilities.iter().map(|value| *value as f32).collect();
         Ok((answer, probabilities))
+    }
+
+    /// The probabilities that follow from the `confidence` in the predicted class; none for more than two classes.
+    fn around(&self, predicted: &str, confidence: f64) -> Vec<f64> {
+        match self.model.labels.as_slice() {
+            [first, _] if first == predicted => vec![confidence, 1.0 - confidence],
+            [_, _] => vec![1.0 - confidence, confidence],
+            _ => Vec::new(),
+        }
     }
 
     /// The label in a cell, without its id and time; `None` if there is none.
@@ -216,6 +245,7 @@ impl Outputs {
     }
 
     fn prediction(&self, column: &str, cell: &str, mapping: &Mapping) -> Result<String, String> {
+        let cell = if fieldmark_node_data::is_sql_null(cell) { "" } else { cell };
         let labels = &self.model.labels;
         if let Some(model) = self.scorer.as_ref().and_then(Decoder::structured) {
             return annotated::prediction(model, cell);
@@ -261,11 +291,14 @@ impl Outputs {
                 cells => (&self.order, cells.iter().map(|cell| probability(cell)).collect()),
             },
             [_] if count != 2 => {
-                return Err(format!("expected a probability for each of the {count} classes"));
+                return Err(format!(
+                    "expected a probability for each of the {count} classes; pass that of the predicted class as --confidence"
+                ));
             }
             [_] if self.scored.is_empty() => {
                 return Err(format!(
-                    "the class of the probability is not known; state it with --positive ({})",
+                    "the class of the probability is not known; state it with --positive ({}), or pass the probability of the \
+                     predicted class as --confidence",
                     listed(&self.model.labels)
                 ));
             }
@@ -303,6 +336,20 @@ impl Outputs {
     }
 }
 
+fn check_confidence(names: &Fields<String>, target: Target) -> Result<(), String> {
+    let problem = match names.confidence {
+        Some(_) if target != Target::Class => "applies only to classifiers; remove it",
+        Some(_) if names.prediction.is_none() => {
+            "is the probability of the predicted class, so it needs --prediction"
+        }
+        Some(_) if !names.probabilities.is_empty() => {
+            "cannot be combined with --probabilities; give one of them"
+        }
+        _ => return Ok(()),
+    };
+    Err(format!("--confidence {problem}"))
+}
+
 pub(super) fn target(options: &ModelOptions, known: &Known) -> Target {
     options
         .target
@@ -321,6 +368,9 @@ fn target_of(model: &ServedModel) -> Target {
 
 fn kind(model: &ServedModel) -> String {
     match target_of(model) {
+        Target::Text if model.output == ServedOutput::Other => {
+            "an output that is not scored, such as a hazard, a ranker's score or an embedding".to_owned()
+        }
         Target::Class => format!("one of the classes {}", listed(&model.labels)),
         Target::Value => "a number".to_owned(),
         Target::Text => "free text".to_owned(),
@@ -379,8 +429,9 @@ fn new_classes(options: &ModelOptions, named: &[String]) -> Result<Vec<String>, 
         ([name], None) => classes::around(if name.is_empty() { "1" } else { name }),
         ([], None) => {
             return Err(format!(
-                "'{}' is a new model, so state what it predicts: a class with --classes A,B, a probability with --probabilities, \
-                 a number with --target value, or free text with --target text",
+                "'{}' is a new model, so state what it predicts: a class with --classes A,B (and its probability with \
+                 --confidence), a fixed class's probability with --probabilities, a number with --target value, or free text \
+                 with --target text",
                 options.name
             ));
         }

@@ -2,12 +2,15 @@
 
 use std::path::Path;
 
-use fieldmark_node_data::{ReadOptions, TableFile, TableStream, alike};
+use fieldmark_node_data::{
+    PathEnd, PathOptions, ReadOptions, RowKind, Skipped, TableFile, TableStream, alike, looks_like_weights,
+};
 use fieldmark_protocol::machine::Read;
 use fieldmark_results::traffic::{LISTED_MAX, ServedModel};
 use fieldmark_spool::Content;
 use serde::Serialize;
 
+use super::consistency::Consistency;
 use super::{Fields, Known, Layout, ModelOptions, Upload};
 use crate::home::Home;
 use crate::support::invalid;
@@ -35,6 +38,8 @@ pub struct Progress {
     pub rejected: u64,
     /// Where the first [`LISTED_MAX`] of them are, and what is wrong with them.
     pub errors: Vec<String>,
+    /// The entries of the log that have no prediction. They are not among the rows.
+    pub skipped: Skipped,
 }
 
 /// Reads a log.
@@ -45,6 +50,7 @@ pub struct LogReader {
     upload: Upload,
     layout: Layout,
     is_finished: bool,
+    consistency: Consistency,
     pub progress: Progress,
 }
 
@@ -60,7 +66,10 @@ impl LogReader {
         options: ModelOptions,
     ) -> anyhow::Result<Self> {
         let (known, mut names) = (Known::find(home, store, &options.name)?, source.columns);
+        let mut stated = Vec::new();
+        names.map(|name| stated.push(name.clone()));
         let reading = ReadOptions {
+            paths: PathOptions::new(RowKind::Predictions, stated),
             id: Some(names.id.clone()),
             text: Some(names.time.clone()),
             mapping: options.mapping.clone(),
@@ -80,6 +89,8 @@ impl LogReader {
         if let Some(error) = missing.into_iter().next() {
             return Err(error.into());
         }
+        let names = names_of_paths(&table, &columns, names);
+        check_unnamed(&table, &columns, &options, &known).map_err(invalid)?;
         let upload = Upload::new(home, options, known);
         Ok(Self {
             layout: upload.layout(names).map_err(invalid)?,
@@ -87,6 +98,7 @@ impl LogReader {
             columns,
             upload,
             is_finished: false,
+            consistency: Consistency::default(),
             progress: Progress::default(),
         })
     }
@@ -115,11 +127,38 @@ impl LogReader {
         self.table.notes()
     }
 
+    /// What may make results on the rows read so far misleading.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        let Layout { names, outputs, .. } = &self.layout;
+        let mut roles = Vec::new();
+        names.map(|name| roles.push(name.clone()));
+        let taken = self.upload.known.signature.iter();
+        roles.extend(taken.flat_map(|signature| signature.columns()));
+        let is_weight =
+            |name: &&String| looks_like_weights(name) && !roles.iter().any(|role| alike(role, name));
+        let weights = self.table.names().iter().filter(is_weight).map(|name| {
+            format!(
+                "the column '{name:.40}' looks like sample weights, but results on a log are unweighted; if rows were sampled at \
+                 different rates, such as by class, they do not describe all traffic"
+            )
+        });
+        let classes = outputs.model.labels.len();
+        let unused = (outputs.has_confidence && classes > 2).then(|| {
+            format!(
+                "--confidence is not stored: with {classes} classes, it does not determine the other probabilities. The log gives \
+                 accuracy, precision, recall and F1; for AUROC and log-loss, log a column for each class with --probabilities"
+            )
+        });
+        let contradiction = self.consistency.contradiction(outputs).map(|found| found.message);
+        weights.chain(unused).chain(contradiction).collect()
+    }
+
     /// The next valid rows; `None` at the end.
     ///
     /// # Errors
-    /// The file is damaged, or most rows of the first batch are invalid. That suggests a wrong option, and a stored prediction cannot
-    /// be replaced.
+    /// The file is damaged, or most rows of the first batch are invalid, or its probabilities contradict its predicted classes.
+    /// That suggests a wrong option, and a stored prediction cannot be replaced.
     pub fn next_batch(&mut self) -> anyhow::Result<Option<Content>> {
         let (mut content, mut bytes, is_first) =
             (self.upload.content(&self.layout), 0, self.progress.rows == 0);
@@ -139,6 +178,7 @@ impl LogReader {
                 rows,
                 rejected,
                 errors,
+                ..
             } = &mut self.progress;
             *rows += 1;
             *rejected += u64::from(added.is_err());
@@ -149,16 +189,27 @@ impl LogReader {
                 Err(_) => {}
             }
         }
+        self.progress.skipped = self.table.skipped();
         let Progress {
             rows,
             rejected,
             errors,
+            ..
         } = &self.progress;
         if let Some(first) = errors.first().filter(|_| is_first && rejected * 2 > *rows) {
             return Err(invalid(format!(
                 "{first}. Nothing was logged, because {rejected} of the first {rows} rows are invalid"
             ))
             .into());
+        }
+        let outputs = &self.layout.outputs;
+        self.consistency.add(outputs, &content.recorded.responses);
+        // Later batches only add to the warnings, so that a log is never cut short by what its other rows hold.
+        let contradiction = is_first
+            .then(|| self.consistency.contradiction(outputs))
+            .flatten();
+        if let Some(found) = contradiction.filter(|found| found.is_clear) {
+            return Err(invalid(format!("{}. Nothing was logged", found.message)).into());
         }
         Ok(Some(content).filter(|content| !content.recorded.samples.is_empty()))
     }
@@ -170,8 +221,61 @@ impl LogReader {
         self.upload.add(
             &self.layout,
             &self.columns.map(|at| self.table.text(*at)),
+            self.table.batch_row(),
             content,
         )
+    }
+}
+
+/// Names each path after its last key, so that `response.p_fraud` means what a column `p_fraud` does. Paths that end with the same
+/// key keep their names.
+fn names_of_paths(table: &TableStream, columns: &Fields<usize>, mut names: Fields<String>) -> Fields<String> {
+    let rename = |names: &mut [String], columns: &[usize]| {
+        let key = |(name, at): (&String, &usize)| match table.path_end(*at) {
+            Some(PathEnd::Name(key)) => key.to_owned(),
+            _ => name.clone(),
+        };
+        let keys = Vec::from_iter(names.iter().zip(columns).map(key));
+        for (name, key) in names.iter_mut().zip(&keys) {
+            if name != key && keys.iter().filter(|other| *other == key).count() == 1 {
+                name.clone_from(key);
+            }
+        }
+    };
+    rename(names.prediction.as_mut_slice(), columns.prediction.as_slice());
+    rename(names.label.as_mut_slice(), columns.label.as_slice());
+    rename(&mut names.probabilities, &columns.probabilities);
+    rename(&mut names.inputs, &columns.inputs);
+    names
+}
+
+/// Refuses probabilities whose classes would have to be guessed from a path such as `outputs[0].data` or `scores[0]`.
+fn check_unnamed(
+    table: &TableStream,
+    columns: &Fields<usize>,
+    options: &ModelOptions,
+    known: &Known,
+) -> Result<(), String> {
+    let classes = known
+        .model
+        .as_ref()
+        .map_or(options.classes.len(), |model| model.labels.len());
+    let has_positive = options.positive.is_some();
+    let (scores, is_single) = match columns.probabilities.as_slice() {
+        [] if options.threshold.is_some() => (columns.prediction.as_slice(), true),
+        scores => (scores, scores.len() == 1),
+    };
+    let is_open = |at: &&usize| match table.path_end(**at) {
+        Some(PathEnd::Index) if is_single => !has_positive && classes <= 2,
+        Some(PathEnd::Index | PathEnd::Container) => classes == 0 && !(is_single && has_positive),
+        Some(PathEnd::Name(_)) | None => false,
+    };
+    match scores.iter().find(is_open).and_then(|at| table.names().get(*at)) {
+        Some(path) => Err(format!(
+            "the path '{path}' does not name a class; for a single probability, state its class with --positive, and for \
+             several, state their order with --classes A,B"
+        )),
+        None => Ok(()),
     }
 }
 

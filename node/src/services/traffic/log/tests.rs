@@ -186,3 +186,72 @@ fn ids_keep_their_digits_and_inputs_their_order() {
         assert!(why.starts_with("row 2: "), "{why}");
     }
 }
+
+/// The outcome of 100 rows, made from the probabilities 0.005, 0.015, … of class 1.
+fn hundred_rows(mut options: Value, row: impl Fn(usize, f64) -> Value) -> String {
+    let rows = (0..100).map(|at| {
+        let mut row = row(at, (at as f64 + 0.5) / 100.0);
+        (row["id"], row["time"]) = (json!(at), json!(AT_MS));
+        row
+    });
+    (options["model"], options["predictions"]) = (json!("m"), rows.collect());
+    parse(&options.to_string(), Known::default()).map_or_else(|why| why, |_| "stored".to_owned())
+}
+
+#[test]
+fn a_confidence_is_the_probability_of_the_predicted_class() {
+    let cases = json!([
+        [{ "positive": 1 }, { "prediction": 0, "confidence": 0.75 }, "0/1 → 0 [0.75, 0.25]"],
+        [{ "positive": 1 }, { "prediction": 1, "confidence": 0.25 }, "0/1 → 1 [0.75, 0.25]"],
+        [{ "classes": ["POSITIVE", "NEGATIVE"] }, { "prediction": "POSITIVE", "confidence": 0.75 }, "NEGATIVE/POSITIVE → POSITIVE [0.25, 0.75]"],
+        [{ "classes": ["a", "b", "c"] }, { "prediction": "b", "confidence": 0.75 }, "a/b/c → b []"],
+        [{ "positive": 1 }, { "prediction": 1, "confidence": 75 }, "is not between 0 and 1"],
+        [{ "positive": 1 }, { "confidence": 0.75 }, "needs \"prediction\""],
+        [{ "target": "value" }, { "prediction": 1, "confidence": 0.75 }, "only to classifiers"],
+    ]);
+    for case in cases.as_array().unwrap() {
+        let found = outcome(&body(case[0].clone(), case[1].clone()), Known::default());
+        assert!(found.contains(case[2].as_str().unwrap()), "{case}: {found}");
+    }
+}
+
+#[test]
+fn a_probability_that_contradicts_the_predicted_class_is_refused_at_any_threshold() {
+    for threshold in [0.1, 0.5, 0.8] {
+        let logged = |key: &str, value: fn(f64, bool) -> f64| {
+            hundred_rows(
+                json!({ "positive": 1 }),
+                |_, p| json!({ "prediction": u8::from(p >= threshold), key: value(p, p >= threshold) }),
+            )
+        };
+        let confidence = |p: f64, is_positive: bool| if is_positive { p } else { 1.0 - p };
+        assert_eq!(logged("probability", |p, _| p), "stored");
+        assert_eq!(logged("confidence", confidence), "stored");
+        assert!(logged("probability", confidence).contains("pass it as \"confidence\""));
+        assert!(logged("probability", |p, _| 1.0 - p).contains("holds the probability of '0'"));
+        assert!(logged("confidence", |p, _| p).contains("pass it as \"probabilities\""));
+        assert!(logged("confidence", |p, _| 1.0 - p).contains("pass it as \"probabilities\""));
+    }
+    // Two thresholds, and a rule that flags some rows whatever their probability.
+    let overridden = hundred_rows(json!({ "positive": 1 }), |at, p| {
+        let is_flagged = p >= [0.3, 0.7][at % 2] || at % 20 == 0;
+        json!({ "prediction": u8::from(is_flagged), "probability": p })
+    });
+    assert_eq!(overridden, "stored");
+}
+
+#[test]
+fn probabilities_in_another_order_are_refused() {
+    let logged = |classes: [&str; 3]| {
+        hundred_rows(json!({ "classes": classes }), |_, p| {
+            // The costly class is predicted long before it is the most probable.
+            let probabilities = [(1.0 - p) * (1.0 - p), 2.0 * p * (1.0 - p), p * p];
+            let class = ["a", "b", "c"][usize::from(p > 0.3) + usize::from(p > 0.5)];
+            json!({ "prediction": class, "probabilities": probabilities })
+        })
+    };
+    assert_eq!(logged(["a", "b", "c"]), "stored");
+    for classes in [["c", "b", "a"], ["b", "a", "c"], ["b", "c", "a"]] {
+        assert!(logged(classes).contains("in another order"), "{classes:?}");
+    }
+}
