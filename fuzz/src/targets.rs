@@ -9,6 +9,7 @@ mod local;
 mod machine;
 mod membership;
 mod packages;
+mod paths;
 mod proofs;
 mod samples;
 mod shares;
@@ -335,6 +336,12 @@ pub const TARGETS: &[Target] = &[
         "the snapshot of a dataset",
         snapshot::file,
         snapshot::files,
+    ),
+    named(
+        "column-path",
+        "a path into JSON, base64, CSV payloads and tensors",
+        paths::log,
+        paths::logs,
     ),
     named("csv", "a CSV dataset", files::csv, files::csvs),
     named(

@@ -3,7 +3,8 @@
 //! `cargo xtask bench serving -- [--only PART]` prints one line for each number: {name, value, unit, baseline,
 //! baseline_name, ratio}; a ratio is value over baseline, and every baseline but the goals is measured in
 //! the same run. PART is a part of a name, such as `json`, `feedback` or `feedback/import`. A line with a `goal` should
-//! have at least that ratio. `--requests N` is the number of requests of `feedback/limits` and `feedback/log`, by default ten million.
+//! have at least that ratio. `--requests N` is the number of requests of `feedback/limits` and `feedback/log`, by default ten million;
+//! `feedback/log-sagemaker` takes a tenth of them.
 //!
 //! `--forward-us N` is the time of the same forward called in process, which `cargo xtask bench serving` measures
 //! first (`node/runtime/runners/torch/benches/forward.rs`), because only the runner's package reaches libtorch.
@@ -113,7 +114,7 @@ impl Row {
 /// One of the benches, by the name that `--only` selects.
 type Bench = (&'static str, fn(&Options) -> Result<Vec<Row>>);
 
-const BENCHES: [Bench; 12] = [
+const BENCHES: [Bench; 13] = [
     ("ready", ready::rows),
     ("json", json_requests::rows),
     ("upload", upload::rows),
@@ -124,6 +125,7 @@ const BENCHES: [Bench; 12] = [
     ("feedback/upstream", feedback::upstream::rows),
     ("feedback/import", feedback::import),
     ("feedback/log", feedback::log::rows),
+    ("feedback/log-sagemaker", feedback::log::sagemaker),
     ("feedback/predict", feedback::log::predict),
     ("feedback/limits", feedback::limits::rows),
 ];

@@ -6,12 +6,13 @@ use std::path::{Path, PathBuf};
 use crate::content;
 use crate::error::{DataError, io_error, shortened};
 use crate::images::METADATA;
-use crate::partitions;
+use crate::raw::is_json;
+use crate::{foreign, partitions, table_formats};
 
 /// Endings of files that hold tables.
 const TABLES: [&str; 6] = ["csv", "tsv", "tab", "parquet", "pq", "npz"];
 /// Names of sets, the first of which that is there is read: models are compared on what none was trained with.
-const SETS: [&str; 9] = [
+pub(crate) const SETS: [&str; 9] = [
     "test",
     "validation",
     "valid",
@@ -32,9 +33,9 @@ const LITTER: [&str; 6] = [
     "$RECYCLE.BIN",
 ];
 /// Most parts of a table.
-pub(crate) const PARTS_MAX: usize = 10_000;
+pub(crate) const PARTS_MAX: usize = 1_000_000;
 /// Deepest folder that is looked into.
-const DEPTH_MAX: usize = 4;
+const DEPTH_MAX: usize = 16;
 /// Files that an error names.
 const NAMED_MAX: usize = 5;
 
@@ -67,17 +68,26 @@ struct Inside {
     tables: Vec<String>,
     /// One of the files that are no tables.
     other: Option<String>,
+    /// Whether JSON files are among those. Beside other data they are not parts of a table, but describe it.
+    has_json: bool,
 }
 
 impl Inside {
     fn read(folder: &Path) -> Result<Self, DataError> {
         let failed = |e| io_error(folder, "list", e);
         let (mut folders, mut tables, mut other) = (Vec::new(), Vec::new(), None);
+        let (mut json, mut has_other_data) = (Vec::new(), false);
         for entry in fs::read_dir(folder).map_err(failed)? {
             let entry = entry.map_err(failed)?;
             let name = entry.file_name().to_string_lossy().into_owned();
             if is_litter(&name) {
                 continue;
+            }
+            let is_json_part =
+                is_json(name.as_ref()) && name != "dataset_info.json" && entry.path().is_file();
+            if !partitions::is_companion(&name) {
+                has_other_data |= !is_json_part;
+                json.extend(is_json_part.then(|| name.clone()));
             }
             if entry.path().is_dir() {
                 folders.push(name);
@@ -89,15 +99,23 @@ impl Inside {
         }
         // Compressed files next to other data are archives of it.
         let is_plain = |name: &String| !content::is_compressed(name.as_ref());
-        if !folders.is_empty() || tables.iter().any(is_plain) {
-            tables.retain(is_plain);
+        let plain = tables.iter().filter(|name| is_plain(name)).min().cloned();
+        if !folders.is_empty() || plain.is_some() {
+            // Log rotation compresses only the older parts.
+            tables.retain(|name| is_plain(name) || plain.as_deref().map(form) == Some(form(name)));
         }
+        let has_json = !json.is_empty();
+        if !has_other_data && has_json {
+            tables = json;
+        }
+        tables.retain(|name| !partitions::is_archive(&folder.join(name)));
         folders.sort_unstable();
         tables.sort_unstable();
         Ok(Self {
             folders,
             tables,
             other,
+            has_json,
         })
     }
 }
@@ -108,7 +126,22 @@ impl Folder {
         Self::within(folder, Vec::new(), 0)
     }
 
+    /// A table whose parts are all the files that are there.
+    fn plain(folder: &Path, parts: Vec<PathBuf>, mut notes: Vec<String>) -> Result<Self, DataError> {
+        notes.extend(table_formats::check_parts(folder, &parts)?);
+        let path = folder.to_owned();
+        Ok(Self { path, parts, notes })
+    }
+
     fn within(folder: &Path, mut notes: Vec<String>, depth: usize) -> Result<Self, DataError> {
+        if let Some(parts) = table_formats::current_files(folder)? {
+            notes.push(format!(
+                "reading the latest version of a Delta Lake table (files: {})",
+                parts.len()
+            ));
+            let path = folder.to_owned();
+            return Ok(Self { path, parts, notes });
+        }
         let pictures = |notes| Self {
             path: folder.to_owned(),
             parts: Vec::new(),
@@ -118,25 +151,36 @@ impl Folder {
             return Ok(pictures(notes));
         }
         let inside = Inside::read(folder)?;
+        if inside.tables.iter().all(|name| is_json(name.as_ref())) {
+            foreign::refuse(folder)?;
+        }
         if !inside.tables.is_empty() {
             let parts = parts(folder, inside.tables, &mut notes)?;
-            return Ok(Self {
-                path: folder.to_owned(),
-                parts: parts.into_iter().map(|name| folder.join(name)).collect(),
+            return Self::plain(
+                folder,
+                parts.into_iter().map(|name| folder.join(name)).collect(),
                 notes,
-            });
+            );
         }
         if let Some(other) = inside.other.filter(|_| inside.folders.is_empty()) {
-            return Err(DataError::options(folder, unlabelled(&other)));
+            let json = "; JSON files are read as one table only if the directory has no other files";
+            let detail = unlabelled(&other) + if inside.has_json { json } else { "" };
+            return Err(DataError::options(folder, detail));
         }
         if partitions::are_partitions(&inside.folders) {
-            return Ok(Self {
-                path: folder.to_owned(),
-                parts: partitions::files(folder)?,
-                notes,
-            });
+            return Self::plain(folder, partitions::files(folder)?, notes);
         }
         let set = chosen(&inside.folders);
+        if (inside.folders.len() > 1 || inside.has_json)
+            && let Some(parts) = partitions::tree(folder)?
+        {
+            notes.push(format!(
+                "{} files are read as one table, from the subdirectories {}",
+                parts.len(),
+                listed(&inside.folders)
+            ));
+            return Self::plain(folder, parts, notes);
+        }
         let next = match inside.folders.as_slice() {
             [only] => Some(only),
             folders => folders.iter().find(|name| set.is_some() && set_of(name) == set),
@@ -206,8 +250,14 @@ fn parts(folder: &Path, mut names: Vec<String>, notes: &mut Vec<String>) -> Resu
     let are_alike = |names: &[String]| {
         let mut forms = names.iter().map(|name| form(name));
         let first = forms.next();
-        forms.all(|form| Some(form) == first)
+        // Loggers name JSON parts after requests or hosts.
+        let is_logged = |name: &String| is_json(name.as_ref()) && set_of(name).is_none();
+        forms.all(|form| Some(form) == first) || names.iter().all(is_logged)
     };
+    let is_filled = |name: &String| !folder.join(name).metadata().is_ok_and(|about| about.len() == 0);
+    if !are_alike(&names) && chosen(&names).is_none() && names.iter().any(is_filled) {
+        names.retain(is_filled);
+    }
     if !are_alike(&names)
         && let Some(set) = chosen(&names)
     {
@@ -239,6 +289,7 @@ fn parts(folder: &Path, mut names: Vec<String>, notes: &mut Vec<String>) -> Resu
 
 /// What the names of a table's parts share: what stands before their number, and the ending.
 fn form(name: &str) -> (&str, &str) {
+    let name = name.strip_suffix(".gz").unwrap_or(name);
     let (stem, ending) = name.rsplit_once('.').unwrap_or((name, ""));
     (
         stem.split(|c: char| c.is_ascii_digit()).next().unwrap_or(stem),
@@ -305,7 +356,7 @@ mod tests {
         for (other, problem) in [
             ("site=a/0.parquet", "partition keys differ"),
             ("year=2/000000_0", "expected a .parquet"),
-            ("_delta_log/0.json", "deleted rows"),
+            ("_delta_log/0.json", "Delta Lake"),
         ] {
             let error = found(&["year=1/0.parquet", other]).unwrap_err();
             assert!(error.contains(problem), "{error}");

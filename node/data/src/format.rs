@@ -1,7 +1,7 @@
 //! Which reader a dataset gets, by what its path is and how its file begins.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::annotated::{self, AnnotatedRows};
 use crate::columns::Columns;
@@ -13,11 +13,13 @@ use crate::error::{DataError, io_error};
 use crate::folder::Folder;
 use crate::free_form;
 use crate::images::{Decoding, ImageRows};
-use crate::json_file::{self, JsonTable};
+use crate::json_file;
+use crate::markers::Markers;
 use crate::npz::NpzTable;
 use crate::options::ReadOptions;
 use crate::parquet_file::ParquetTable;
-use crate::parts::Parts;
+use crate::parts::{Open, Parts};
+use crate::path_table;
 use crate::raw;
 use crate::roles::{LABEL, alike, is_header, position};
 use crate::row::Row;
@@ -135,7 +137,7 @@ pub(crate) enum Purpose {
 
 impl Purpose {
     fn is_header(self, names: &[String], options: &ReadOptions) -> bool {
-        let names = &options.mapping.renamed(names);
+        let names = &options.mapping.renamed(&path_table::with_paths(names, options));
         match self {
             Self::Dataset => is_header(names, options, false),
             Self::Inspection => false,
@@ -150,10 +152,13 @@ pub(crate) fn table(
     options: &ReadOptions,
     purpose: Purpose,
 ) -> Result<Box<dyn Table>, DataError> {
-    match open_path(path, options, purpose)? {
-        Opened::Table(table) => Ok(table),
-        Opened::Pictures(folder) => Err(DataError::Format { path: folder.path }),
-    }
+    open_path(path, options, purpose)?.table()
+}
+
+/// Whether any column that the options name is a path into the values of a table. So it is if that cannot be determined.
+pub(crate) fn reads_paths(path: &Path, options: &ReadOptions) -> bool {
+    let is_flat = |table: Box<dyn Table>| (0..table.names().len()).all(|at| table.json_path(at).is_none());
+    path_table::has_paths(options) && !table(path, options, Purpose::Raw).is_ok_and(is_flat)
 }
 
 /// Refuses a table in which the label, or a column that is asked for, cannot be read: another would take its place.
@@ -194,12 +199,32 @@ enum Opened {
     Pictures(Folder),
 }
 
+impl Opened {
+    fn table(self) -> Result<Box<dyn Table>, DataError> {
+        match self {
+            Self::Table(table) => Ok(table),
+            Self::Pictures(folder) => Err(DataError::Format { path: folder.path }),
+        }
+    }
+}
+
 fn open_path(path: &Path, options: &ReadOptions, purpose: Purpose) -> Result<Opened, DataError> {
     if purpose == Purpose::Dataset && options.target.is_free_form() {
         return free_form::open(path, options).map(Opened::Table);
     }
     let opened = match find(path, options, purpose)? {
-        Opened::Table(table) => Opened::Table(options.mapping.table(path, table)?),
+        Opened::Table(table) => {
+            let has_nested = purpose == Purpose::Raw && options.contract.is_none();
+            let open = |options: &ReadOptions| find(path, options, purpose)?.table();
+            let table = path_table::wrap(path, table, options, has_nested, open)?;
+            let table = options.mapping.table(path, table)?;
+            let is_answer = options.label.as_ref().is_some_and(|label| alike(label, "answer"));
+            let markers = Markers::find(path, table.names(), purpose == Purpose::Dataset && !is_answer);
+            Opened::Table(match markers {
+                Some(markers) => crate::mapping::checked(table, markers),
+                None => table,
+            })
+        }
         pictures => pictures,
     };
     let (Opened::Table(table), Some(label)) = (&opened, &options.label) else {
@@ -217,11 +242,16 @@ fn open_path(path: &Path, options: &ReadOptions, purpose: Purpose) -> Result<Ope
 fn find(path: &Path, options: &ReadOptions, purpose: Purpose) -> Result<Opened, DataError> {
     let found = std::fs::metadata(path).map_err(|error| io_error(path, "open", error))?;
     if !found.is_dir() {
+        crate::table_formats::check_file(path)?;
         return file(path, options, purpose, |names| purpose.is_header(names, options)).map(Opened::Table);
     }
     let folder = Folder::find(path)?;
     if folder.parts.is_empty() {
         return Ok(Opened::Pictures(folder));
+    }
+    if folder.parts.iter().all(|part| raw::is_json(part)) {
+        let open = json_opener(&folder.path, &folder.parts, options, purpose)?;
+        return Ok(Opened::Table(Box::new(Parts::new(folder, open)?)));
     }
     let options = options.clone();
     let open = move |path: &Path, first: Option<&[String]>| {
@@ -234,6 +264,26 @@ fn find(path: &Path, options: &ReadOptions, purpose: Purpose) -> Result<Opened, 
         })
     };
     Ok(Opened::Table(Box::new(Parts::new(folder, Box::new(open))?)))
+}
+
+/// Finds the columns of a table in JSON `files`, and returns what opens each with them: a file may lack a key that others have.
+fn json_opener(
+    path: &Path,
+    files: &[PathBuf],
+    options: &ReadOptions,
+    purpose: Purpose,
+) -> Result<Open, DataError> {
+    if let Some(schema) = &options.contract {
+        let columns = DeclaredJson::columns(files, options, schema)?;
+        return Ok(Box::new(move |file: &Path, _: Option<&[String]>| {
+            Ok(Box::new(DeclaredJson::open(file, &columns)?) as Box<dyn Table>)
+        }));
+    }
+    let keys = json_file::keys(path, files, options.by_row || purpose == Purpose::Raw)?;
+    let options = options.clone();
+    Ok(Box::new(move |file: &Path, _: Option<&[String]>| {
+        json_file::table(file, &keys, &options)
+    }))
 }
 
 /// The rows of a file; `header` says whether names of columns are those of its header.
@@ -254,17 +304,18 @@ pub(crate) fn file(
     refuse_others(path, text)?;
     match extension {
         _ if text => Ok(Box::new(CsvTable::open(path, options, header)?)),
-        _ if raw::is_json(path) && !json_file::is_document(path) => match &options.contract {
-            Some(schema) => Ok(Box::new(DeclaredJson::open(path, options, schema)?)),
-            None => Ok(Box::new(JsonTable::open(path, options)?)),
-        },
+        _ if raw::is_json(path) && (path_table::has_paths(options) || !json_file::is_document(path)) => {
+            json_opener(path, &[path.to_owned()], options, purpose)?(path, None)
+        }
         "npz" => Ok(Box::new(NpzTable::open(path)?)),
         _ if workbook::EXTENSIONS.contains(&extension) => Ok(Box::new(WorkbookTable::open(
             path,
             options.sheet.as_deref(),
             header,
         )?)),
-        "parquet" | "pq" if purpose == Purpose::Raw => Ok(Box::new(ParquetTable::open_nested(path)?)),
+        "parquet" | "pq" if purpose == Purpose::Raw || options.paths.reads_nested => {
+            Ok(Box::new(ParquetTable::open_nested(path)?))
+        }
         "parquet" | "pq" => Ok(Box::new(ParquetTable::open(path)?)),
         _ => Err(DataError::Format {
             path: path.to_owned(),

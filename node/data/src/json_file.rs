@@ -6,11 +6,13 @@ use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
 
 use serde::de::{Deserialize, DeserializeOwned, Deserializer, IgnoredAny, MapAccess, Visitor};
+use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use crate::content::{BOM, Content, extension};
 use crate::error::{DataError, Location, io_error, shortened};
 use crate::options::ReadOptions;
+use crate::path_table::RowKind;
 use crate::table::{Cell, Cells, Declared, Table};
 
 /// Most bytes of a file that is one JSON array, and of one line.
@@ -114,33 +116,93 @@ impl Objects<Value> {
     }
 }
 
-/// Objects as rows. An absent key is a missing value.
-pub(crate) struct JsonTable {
-    objects: Objects<Members<Value>>,
-    names: Vec<String>,
-    positions: BTreeMap<String, usize>,
-    row: Vec<Value>,
+/// A JSON value in a table.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct JsonCell {
+    /// See [`flattened`].
+    value: Value,
+    /// Whether it is the text of a boolean, an array or an object.
+    is_flattened: bool,
 }
 
-impl JsonTable {
-    pub(crate) fn open(path: &Path, options: &ReadOptions) -> Result<Self, DataError> {
-        let keys = keys(path, options)?;
+impl JsonCell {
+    /// The value of a JSON text. Arrays and objects are kept as they are written, and not parsed.
+    pub(crate) fn of_json(text: String) -> Self {
+        let is_flattened = text.starts_with(['[', '{', 't', 'f']);
+        let scalar = (!is_flattened).then(|| serde_json::from_str(&text).ok());
+        Self {
+            value: scalar.flatten().unwrap_or(Value::String(text)),
+            is_flattened,
+        }
+    }
+
+    pub(crate) fn cell(&self) -> Cell<'_> {
+        cell(&self.value)
+    }
+
+    pub(crate) fn json(&self) -> Value {
+        let text = self.value.as_str().filter(|_| self.is_flattened);
+        let nested = text.and_then(|text| serde_json::from_str(text).ok());
+        nested.unwrap_or_else(|| self.value.clone())
+    }
+}
+
+impl From<Value> for JsonCell {
+    fn from(value: Value) -> Self {
+        Self {
+            is_flattened: value.is_boolean() || value.is_array() || value.is_object(),
+            value: flattened(value),
+        }
+    }
+}
+
+impl From<Box<RawValue>> for JsonCell {
+    fn from(raw: Box<RawValue>) -> Self {
+        Self::of_json(Box::<str>::from(raw).into_string())
+    }
+}
+
+/// The rows of a file whose columns are these [`keys`].
+pub(crate) fn table(
+    path: &Path,
+    keys: &[String],
+    options: &ReadOptions,
+) -> Result<Box<dyn Table>, DataError> {
+    Ok(match options.paths.reads_nested {
+        true => Box::new(JsonTable::<Box<RawValue>>::open(path, keys, options)?),
+        false => Box::new(JsonTable::<Value>::open(path, keys, options)?),
+    })
+}
+
+/// Objects as rows, whose members are parsed as `V`. An absent key is a missing value.
+struct JsonTable<V> {
+    objects: Objects<Members<V>>,
+    names: Vec<String>,
+    positions: BTreeMap<String, usize>,
+    row: Vec<JsonCell>,
+    /// A log is read from its cells, in which `1.0` is `1`.
+    has_values: bool,
+}
+
+impl<V: DeserializeOwned> JsonTable<V> {
+    fn open(path: &Path, keys: &[String], options: &ReadOptions) -> Result<Self, DataError> {
         Ok(Self {
             objects: Objects::open(path)?,
             names: keys.iter().map(|key| key.trim().to_owned()).collect(),
-            row: vec![Value::Null; keys.len()],
-            positions: keys.into_iter().zip(0..).collect(),
+            row: vec![JsonCell::default(); keys.len()],
+            positions: keys.iter().cloned().zip(0..).collect(),
+            has_values: options.paths.rows != RowKind::Predictions,
         })
     }
 }
 
-impl Cells for JsonTable {
+impl<V> Cells for JsonTable<V> {
     fn cell(&self, column: usize) -> Cell<'_> {
-        self.row.get(column).map_or(Cell::Missing, cell)
+        self.row.get(column).map_or(Cell::Missing, JsonCell::cell)
     }
 }
 
-impl Table for JsonTable {
+impl<V: DeserializeOwned + Into<JsonCell>> Table for JsonTable<V> {
     fn names(&self) -> &[String] {
         &self.names
     }
@@ -152,10 +214,10 @@ impl Table for JsonTable {
     fn advance(&mut self) -> Option<Result<Location, DataError>> {
         let object = self.objects.read().transpose()?;
         Some(object.map(|(location, Members(members))| {
-            self.row.fill(Value::Null);
+            self.row.fill(JsonCell::default());
             for (key, value) in members {
                 if let Some(slot) = self.positions.get(&key).and_then(|at| self.row.get_mut(*at)) {
-                    *slot = flattened(value);
+                    *slot = value.into();
                 }
             }
             location
@@ -164,6 +226,14 @@ impl Table for JsonTable {
 
     fn version(&mut self) -> Result<String, DataError> {
         self.objects.version()
+    }
+
+    fn json(&self, column: usize) -> Option<Value> {
+        let cell = self
+            .row
+            .get(column)
+            .filter(|cell| self.has_values && !cell.value.is_null());
+        cell.map(JsonCell::json)
     }
 }
 
@@ -210,14 +280,14 @@ pub(crate) fn cell(value: &Value) -> Cell<'_> {
     }
 }
 
-/// All keys, in an order that agrees with every object. Some models take columns by position, so in private data one record
+/// All keys in the `files` of the table at `path`, in an order that agrees with every object. Some models take columns by position, so in private data one record
 /// must not decide the order for the others: objects that contradict each other, or leave the order open, are refused.
-fn keys(path: &Path, options: &ReadOptions) -> Result<Vec<String>, DataError> {
-    let mut objects = Objects::<Members<IgnoredAny>>::open(path)?;
+pub(crate) fn keys(path: &Path, files: &[PathBuf], is_by_name: bool) -> Result<Vec<String>, DataError> {
     // For each key, how many distinct keys directly precede it.
     let mut preceding: BTreeMap<String, usize> = BTreeMap::new();
     let (mut adjacent, mut by_appearance, mut last) = (BTreeSet::new(), Vec::new(), Vec::new());
-    while let Some((location, Members(members))) = objects.read()? {
+    for object in records(files, Objects::<Members<IgnoredAny>>::read) {
+        let (file, (location, Members(members))) = object?;
         let keys: Vec<String> = members.into_iter().map(|(key, _)| key).collect();
         if keys == last {
             continue;
@@ -229,7 +299,7 @@ fn keys(path: &Path, options: &ReadOptions) -> Result<Vec<String>, DataError> {
                     "{location}: duplicate key '{}'; rename or remove one",
                     shortened(key)
                 );
-                return Err(DataError::options(path, detail));
+                return Err(DataError::options(file, detail));
             }
             by_appearance.extend((!preceding.contains_key(key)).then(|| key.clone()));
             let is_new = previous
@@ -251,18 +321,36 @@ fn keys(path: &Path, options: &ReadOptions) -> Result<Vec<String>, DataError> {
         }
         last.clone_from(&keys);
     }
-    match topological_order(preceding, &adjacent, options.by_row) {
+    match topological_order(preceding, &adjacent, is_by_name) {
         Some(keys) if keys.is_empty() => Err(DataError::Empty {
             path: path.to_owned(),
         }),
         Some(keys) => Ok(keys),
-        None if options.by_row => Ok(by_appearance),
+        None if is_by_name => Ok(by_appearance),
         None => {
             let detail = "the order of the columns is ambiguous, because the records have different keys or list them in different orders; \
                           write all records with the same keys in the same order, with null for missing values";
             Err(DataError::options(path, detail.to_owned()))
         }
     }
+}
+
+/// What `read` finds in each of several files, with that file. One file is open at a time.
+pub(crate) fn records<T: DeserializeOwned, R>(
+    files: &[PathBuf],
+    read: fn(&mut Objects<T>) -> Result<Option<R>, DataError>,
+) -> impl Iterator<Item = Result<(&PathBuf, R), DataError>> {
+    files.iter().flat_map(move |file| {
+        let mut opened = Some(Objects::open(file));
+        std::iter::from_fn(move || {
+            let next = opened.take()?.and_then(|mut objects| {
+                let record = read(&mut objects)?;
+                opened = record.is_some().then_some(Ok(objects));
+                Ok(record.map(|record| (file, record)))
+            });
+            next.transpose()
+        })
+    })
 }
 
 /// Kahn's algorithm, with ties in alphabetical order; `None` for a cycle, or for a tie that is not allowed.

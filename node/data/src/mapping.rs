@@ -8,7 +8,10 @@ use serde_json::Value;
 
 use crate::error::{DataError, Location, shortened};
 use crate::format::{self, Purpose};
+use crate::json_path::JsonPath;
+use crate::markers::Markers;
 use crate::options::ReadOptions;
+use crate::path_table::{BatchRow, Skipped};
 use crate::roles::{alike, position};
 use crate::table::{Cell, Cells, Declared, Table};
 use crate::value::Decimal;
@@ -99,7 +102,12 @@ impl Mapping {
             return Ok(table);
         }
         let names = self.header(path, table.names())?;
-        Ok(Box::new(Renamed { table, names }))
+        let markers = Markers::default();
+        Ok(Box::new(Renamed {
+            table,
+            names,
+            markers,
+        }))
     }
 
     /// A header with the new names. All are replaced at once, so two columns can be swapped.
@@ -207,9 +215,20 @@ pub fn column_names(path: &Path, options: &ReadOptions) -> BTreeSet<String> {
     table.iter().flat_map(|table| table.names()).cloned().collect()
 }
 
+/// The same table, in which a marked row is an error.
+pub(crate) fn checked(table: Box<dyn Table>, markers: Markers) -> Box<dyn Table> {
+    let names = table.names().to_vec();
+    Box::new(Renamed {
+        table,
+        names,
+        markers,
+    })
+}
+
 struct Renamed {
     table: Box<dyn Table>,
     names: Vec<String>,
+    markers: Markers,
 }
 
 impl Cells for Renamed {
@@ -234,7 +253,8 @@ impl Table for Renamed {
         self.table.declared(column)
     }
     fn advance(&mut self) -> Option<Result<Location, DataError>> {
-        self.table.advance()
+        let row = self.table.advance()?;
+        Some(row.and_then(|location| self.markers.check(&*self.table, location)))
     }
     fn version(&mut self) -> Result<String, DataError> {
         self.table.version()
@@ -268,6 +288,15 @@ impl Table for Renamed {
     }
     fn blamed(&self, error: DataError) -> DataError {
         self.table.blamed(error)
+    }
+    fn json_path(&self, column: usize) -> Option<&JsonPath> {
+        self.table.json_path(column)
+    }
+    fn batch_row(&self) -> BatchRow {
+        self.table.batch_row()
+    }
+    fn skipped_requests(&self) -> Skipped {
+        self.table.skipped_requests()
     }
     fn has_pictures(&self) -> bool {
         self.table.has_pictures()

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::contract::ContractSchema;
 use crate::layout::Layout;
 use crate::mapping::Mapping;
+use crate::path_table::PathOptions;
 use crate::source::TargetKind;
 use crate::used::UsedColumns;
 use crate::value::Decimal;
@@ -142,6 +143,9 @@ pub struct ReadOptions {
     /// The columns that the models at hand read.
     #[serde(skip)]
     pub used: UsedColumns,
+    /// Further columns that may be paths into nested values, and what the rows of a batch are.
+    #[serde(skip)]
+    pub paths: PathOptions,
 }
 
 impl ReadOptions {

@@ -9,7 +9,7 @@ use crate::partitions;
 use crate::table::{Cell, Cells, Declared, Table};
 
 /// Opens a part; the names are those of the first, where one was opened before.
-type Open = Box<dyn Fn(&Path, Option<&[String]>) -> Result<Box<dyn Table>, DataError>>;
+pub(crate) type Open = Box<dyn Fn(&Path, Option<&[String]>) -> Result<Box<dyn Table>, DataError>>;
 
 /// The rows of all parts.
 pub(crate) struct Parts {
@@ -34,15 +34,20 @@ impl Parts {
     /// Opens all parts once, to see that they have the same columns.
     pub(crate) fn new(folder: Folder, open: Open) -> Result<Self, DataError> {
         let (path, files, mut notes) = (folder.path, folder.parts, folder.notes);
-        let Some(first) = files.first() else {
+        let mut opened = files.iter().enumerate().filter_map(|(at, file)| {
+            let part = open_filled(&open, file, None).transpose()?;
+            Some(part.map(|part| (at, file, part)))
+        });
+        let Some((at, first, part)) = opened.next().transpose()? else {
             return Err(DataError::Empty { path });
         };
-        let part = open(first, None)?;
         let mut names = part.names().to_vec();
         notes.extend(part.skipped());
         let mut declared: Vec<Declared> = (0..names.len()).map(|column| part.declared(column)).collect();
-        for file in files.iter().skip(1) {
-            let part = open(file, Some(&names))?;
+        for file in files.iter().skip(at + 1) {
+            let Some(part) = open_filled(&open, file, Some(&names))? else {
+                continue;
+            };
             let places = places(file, &names, part.names(), first)?;
             for (declared, place) in declared.iter_mut().zip(places) {
                 // What the parts do not agree on is looked at.
@@ -73,7 +78,7 @@ impl Parts {
             declared,
             notes,
             part,
-            at: 0,
+            at,
             hasher: blake3::Hasher::new(),
             ended: false,
         })
@@ -86,16 +91,18 @@ impl Parts {
             self.hasher.update(blake3::hash(key.as_bytes()).as_bytes());
             self.hasher.update(blake3::hash(value.as_bytes()).as_bytes());
         }
-        let Some(file) = self.files.get(self.at + 1) else {
-            self.ended = true;
-            return Ok(());
-        };
         let stored = self.names.get(..self.places.len()).unwrap_or_default();
-        self.part = (self.open)(file, Some(stored))?;
-        self.partition = partitions::values(&self.root, file);
-        let first = self.files.first().map_or(Path::new(""), PathBuf::as_path);
-        self.places = places(file, stored, self.part.names(), first)?;
-        self.at += 1;
+        let previous = self.files.get(self.at).unwrap_or(&self.root);
+        for (at, file) in self.files.iter().enumerate().skip(self.at + 1) {
+            if let Some(part) = open_filled(&self.open, file, Some(stored))? {
+                self.places = places(file, stored, part.names(), previous)?;
+                self.partition = partitions::values(&self.root, file);
+                self.part = part;
+                self.at = at;
+                return Ok(());
+            }
+        }
+        self.ended = true;
         Ok(())
     }
 
@@ -105,6 +112,21 @@ impl Parts {
             [_] => location,
             _ => location.in_part(self.at as u64 + 1),
         }
+    }
+}
+
+/// Opens a part; `None` if it has no columns, as when a job had no rows for it.
+fn open_filled(
+    open: &Open,
+    file: &Path,
+    names: Option<&[String]>,
+) -> Result<Option<Box<dyn Table>>, DataError> {
+    if file.metadata().is_ok_and(|about| about.len() == 0) {
+        return Ok(None);
+    }
+    match open(file, names) {
+        Err(DataError::Empty { .. }) => Ok(None),
+        opened => opened.map(|part| Some(part).filter(|part| !part.names().is_empty())),
     }
 }
 

@@ -108,7 +108,7 @@ pub fn is_json(path: &Path) -> bool {
 
 /// See [`TableFile::load`].
 pub(crate) fn read(path: &Path, options: &ReadOptions) -> Result<RawTable, DataError> {
-    let mut found = match is_json(path) {
+    let mut found = match is_json(path) && !path.is_dir() && !format::reads_paths(path, options) {
         true => of_json(path, options)?,
         false => of_table(path, options)?,
     };

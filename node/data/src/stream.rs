@@ -11,6 +11,7 @@ use crate::date;
 use crate::error::{DataError, Location, shortened};
 use crate::folder::Folder;
 use crate::format::{self, Purpose};
+use crate::path_table::{BatchRow, Skipped};
 use crate::roles::required;
 use crate::table::{Cell, Table};
 use crate::table_file::TableFile;
@@ -24,6 +25,17 @@ pub struct TableStream {
     path: PathBuf,
     parts: Vec<PathBuf>,
     table: Box<dyn Table>,
+}
+
+/// How the path of a column ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PathEnd<'a> {
+    /// With a key that names the value, such as `p_fraud`.
+    Name(&'a str),
+    /// With a position, such as `[1]`.
+    Index,
+    /// With a key such as `data`, which says nothing about the value.
+    Container,
 }
 
 impl TableFile<'_> {
@@ -41,7 +53,8 @@ impl TableFile<'_> {
         if parts.as_ref().is_some_and(Vec::is_empty) {
             return Err(DataError::options(
                 path,
-                "the directory has no Parquet or CSV files".to_owned(),
+                "the directory has no Parquet, CSV or JSON parts, or has other files among them; remove those, or pass a \
+                 subdirectory".to_owned(),
             ));
         }
         Ok(TableStream {
@@ -88,7 +101,40 @@ impl TableStream {
 
     /// Goes to the next row; `None` at the end. More rows follow an error that [`DataError::is_of_row`].
     pub fn advance(&mut self) -> Option<Result<Location, DataError>> {
-        self.table.advance()
+        let mut next = self.table.advance()?;
+        if let Err(DataError::Annotation { path, location, .. }) = &mut next {
+            let (part, own) = location.split();
+            if let Some(file) = self.parts.get(part.saturating_sub(1)) {
+                path.clone_from(file);
+                *location = own;
+            }
+        }
+        Some(next)
+    }
+
+    /// How the path of a column ends; `None` for a column of the file.
+    #[must_use]
+    pub fn path_end(&self, column: usize) -> Option<PathEnd<'_>> {
+        let path = self.table.json_path(column)?;
+        // A column that was renamed has the name that the user gave it.
+        let is_renamed = self.names().get(column) != Some(&path.text);
+        (!is_renamed).then(|| match path.key() {
+            Some(key) => PathEnd::Name(key),
+            None if path.is_indexed() => PathEnd::Index,
+            None => PathEnd::Container,
+        })
+    }
+
+    /// The place of the current row in its request.
+    #[must_use]
+    pub fn batch_row(&self) -> BatchRow {
+        self.table.batch_row()
+    }
+
+    /// The rows without a prediction that have been skipped so far.
+    #[must_use]
+    pub fn skipped(&self) -> Skipped {
+        self.table.skipped_requests()
     }
 
     /// The file and the line or row of a location.

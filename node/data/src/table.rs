@@ -4,6 +4,8 @@ use serde_json::Value;
 
 use crate::date::Moment;
 use crate::error::{DataError, Location};
+use crate::json_path::JsonPath;
+use crate::path_table::{BatchRow, Skipped};
 use crate::value::{Decimal, is_gap, short, trimmed};
 
 /// One value of a table.
@@ -102,6 +104,18 @@ pub(crate) trait Table: Cells {
     /// An error of the current row, with the file that the row is in.
     fn blamed(&self, error: DataError) -> DataError {
         error
+    }
+    /// The path that selects a column's values, unless the file has that column.
+    fn json_path(&self, _column: usize) -> Option<&JsonPath> {
+        None
+    }
+    /// The place of the current row in its request.
+    fn batch_row(&self) -> BatchRow {
+        BatchRow::SINGLE
+    }
+    /// The rows of a prediction log that have been skipped so far.
+    fn skipped_requests(&self) -> Skipped {
+        Skipped::default()
     }
     /// Whether each row has a picture.
     fn has_pictures(&self) -> bool {

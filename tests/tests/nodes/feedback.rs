@@ -24,12 +24,14 @@ mod kills;
 mod kinds;
 mod local;
 mod log_command;
+mod log_systems;
 mod metrics;
 mod mistakes;
 mod persons;
 mod ratings;
 mod released;
 mod remembers;
+mod selected_labels;
 mod tickets;
 
 /// The longest wait for anything, on a machine that runs other tests as well.

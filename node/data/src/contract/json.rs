@@ -29,25 +29,29 @@ pub(crate) struct DeclaredJson {
 }
 
 impl DeclaredJson {
-    pub(crate) fn open(
-        path: &Path,
+    /// The columns of a table in these files, each with its keys.
+    pub(crate) fn columns(
+        files: &[PathBuf],
         options: &ReadOptions,
         schema: &ContractSchema,
-    ) -> Result<Self, DataError> {
+    ) -> Result<Vec<(String, Vec<String>)>, DataError> {
         let mut columns = columns(options, schema);
         // A column that no record has is reported as missing, instead of being read as empty.
         let mut absent = columns.clone();
         absent.retain(|(name, _)| !OPTIONAL.contains(&name.as_str()));
-        let mut objects = Objects::<Value>::open(path)?;
+        let mut objects = json_file::records(files, Objects::<Value>::read_object);
         while !absent.is_empty()
-            && let Some((_, object)) = objects.read_object()?
+            && let Some((_, (_, object))) = objects.next().transpose()?
         {
             let members = members(object.unwrap_or_default());
             absent.retain(|(_, keys)| !keys.iter().any(|key| members.contains_key(key)));
         }
-        drop(objects);
         columns.retain(|column| !absent.contains(column));
-        let (names, keys) = columns.into_iter().unzip();
+        Ok(columns)
+    }
+
+    pub(crate) fn open(path: &Path, columns: &[(String, Vec<String>)]) -> Result<Self, DataError> {
+        let (names, keys) = columns.iter().cloned().unzip();
         Ok(Self {
             path: path.to_owned(),
             objects: Objects::open(path)?,

@@ -186,10 +186,11 @@ impl Second {
         // The dataset's reader merges the columns of such a label.
         let is_merged = options.label.as_ref().is_some_and(|label| label.contains(','));
         let is_plain = rows.table().and_then(Table::written).is_some() || extension(path) == "npz";
-        if options.target.kind().is_some() || is_plain && !is_merged {
+        let has_paths = options.target.kind().is_none() && format::reads_paths(path, options);
+        if options.target.kind().is_some() || is_plain && !is_merged && !has_paths {
             return Ok(None);
         }
-        if raw::is_json(path) && !path.is_dir() {
+        if raw::is_json(path) && !path.is_dir() && !has_paths {
             let values = JsonValues {
                 objects: Objects::open(path)?,
                 mapping: options.mapping.clone(),

@@ -630,6 +630,21 @@ fn nested_columns_are_registered_with_free_text_labels() {
 }
 
 #[test]
+fn a_path_selects_the_label_in_a_nested_column() {
+    let columns = "required int64 id; repeated binary votes (UTF8); required int64 x;";
+    let votes = leveled(&["a", "b", "c", "d"], &[1, 1, 1, 1], &[0, 1, 0, 1]);
+    let (_dir, path) = noted(columns, [ids().1, votes, ids().1], &[]);
+    let options = ReadOptions {
+        label: Some("votes[1]".into()),
+        ..ReadOptions::default()
+    };
+    let records = crate::open_with(&path, &options).unwrap().records().unwrap();
+    let labels = Vec::from_iter(records.map(|record| record.unwrap().target.to_string()));
+    assert_eq!(labels, ["b", "d"]);
+    crate::snapshot::tests::check_copy(&path, &options);
+}
+
+#[test]
 fn a_snapshot_keeps_the_types_of_cells() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("data.parquet");

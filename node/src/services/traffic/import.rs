@@ -7,7 +7,9 @@ use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::series::feedback;
 use fieldmark_node_core::served::labels::{self, Preview};
 use fieldmark_node_core::served::{self, report::is_named};
-use fieldmark_node_data::{RawTable, ReadOptions, TableFile, alike, cell_time_ms, is_gap, whole_number};
+use fieldmark_node_data::{
+    PathOptions, RawTable, ReadOptions, RowKind, TableFile, alike, cell_time_ms, is_gap, whole_number,
+};
 use fieldmark_protocol::ServedId;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_results::traffic::{Feedback, FeedbackOutcome, satisfaction};
@@ -96,7 +98,8 @@ fn id(value: &Value) -> Result<String, String> {
             "the id {value} has lost digits as a floating-point number; write ids as strings"
         ));
     }
-    Ok(text(value).into_owned())
+    let id = Some(text(value)).filter(|id| !fieldmark_node_data::is_sql_null(id));
+    Ok(id.unwrap_or_default().into_owned())
 }
 
 /// Reads the id `4711.0` as `4711`: pandas writes integers so if a value is missing. Other rows have no say in this.
@@ -127,6 +130,25 @@ fn row_number(text: &str) -> Result<u16, String> {
     })
 }
 
+/// The last key of a path, whose name says what a flag means: `is_legit` for `review.is_legit[*]`.
+fn last_key(name: &str) -> &str {
+    let key = name.trim_end_matches("[*]").rsplit('.').next();
+    key.filter(|key| key.starts_with(char::is_alphabetic))
+        .unwrap_or(name)
+}
+
+/// The position of each row in its batch: the rows that come from one line of the file, and have the same id.
+fn batch_rows(table: &RawTable, at_id: usize) -> impl Iterator<Item = Option<u16>> {
+    let key = move |at: usize| Some((table.locations.get(at)?, table.rows.get(at)?.get(at_id)));
+    (0..table.rows.len()).scan(None::<u16>, move |row, at| {
+        *row = match *row {
+            Some(previous) if key(at - 1) == key(at) => Some(previous.saturating_add(1)),
+            _ => (key(at) == key(at + 1)).then_some(0),
+        };
+        Some(*row)
+    })
+}
+
 /// Reads a table. A word for a missing value, such as `NA`, is a label only if `is_class` says so.
 ///
 /// # Errors
@@ -137,7 +159,9 @@ pub fn read(
     reading: ReadOptions,
     mut is_class: impl FnMut(&str) -> bool,
 ) -> anyhow::Result<Imported> {
+    let others = [&columns.rating, &columns.comment, &columns.time, &columns.row];
     let options = ReadOptions {
+        paths: PathOptions::new(RowKind::Labels, others.into_iter().flatten().cloned().collect()),
         id: Some(columns.id.clone()),
         label: columns.label.clone().or_else(|| columns.rating.clone()),
         // With all three stated, no other column has to be readable.
@@ -152,7 +176,9 @@ pub fn read(
     let classes = at_label.and_then(|at| table.classes.get(table.names.get(at)?));
     let (mut imported, at_ms, file) = (Imported::default(), now_ms(), path.display());
     imported.notes.clone_from(&table.notes);
-    for (row, location) in table.rows.iter().zip(table.locations.iter().copied()) {
+    let label_column = (columns.label.as_ref()).map(|name| last_key(options.mapping.original(name)));
+    let rows = table.rows.iter().zip(table.locations.iter().copied());
+    for ((row, location), batch_row) in rows.zip(batch_rows(&table, at_id)) {
         let cell = |at: Option<usize>| at.and_then(|at| row.get(at)).unwrap_or(&Value::Null);
         let number = |at: Option<usize>| Some(text(cell(at))).filter(|text| !is_gap(text));
         let refused = |why: String| invalid(format!("{file}, {location}: {why}; nothing was imported"));
@@ -173,12 +199,10 @@ pub fn read(
             row: number(at_row)
                 .map(|row| row_number(&row))
                 .transpose()
-                .map_err(refused)?,
+                .map_err(refused)?
+                .or(batch_row),
             model: columns.model.clone(),
-            column: columns
-                .label
-                .as_ref()
-                .map(|name| options.mapping.original(name).to_owned()),
+            column: label_column.map(str::to_owned),
             by_name: !options.mapping.labels.is_empty(),
             label,
             is_nested: cell(at_label).is_array() || cell(at_label).is_object(),
@@ -409,6 +433,22 @@ mod tests {
             resolve_ids(&node.home, &node.store, &mut items, has_series).unwrap();
             assert_eq!(items[0].id, expected);
         }
+    }
+
+    #[test]
+    fn the_lines_of_a_payload_label_the_rows_of_their_request() {
+        let columns = Columns {
+            id: "meta.id".into(),
+            label: Some("truth.data".into()),
+            ..Columns::default()
+        };
+        let content = r#"{"meta": {"id": "a"}, "truth": {"data": "1\n\n0", "encoding": "CSV"}}
+            {"meta": {"id": "a"}, "truth": {"data": "1", "encoding": "CSV"}}"#;
+        let items = imported("a.jsonl", content, &columns).unwrap().items;
+        assert_eq!(
+            Vec::from_iter(items.iter().map(|item| (item.row, item.label.as_deref()))),
+            [(Some(0), Some("1")), (Some(2), Some("0")), (None, Some("1"))]
+        );
     }
 
     #[test]

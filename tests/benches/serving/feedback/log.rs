@@ -1,4 +1,5 @@
-//! `feedback log` on a tenth of `--requests` and on all of them, `feedback show` over those, and `fieldmark.predict` with ids.
+//! `feedback log` on a tenth of `--requests` and on all of them, `feedback show` over those, the same payments as SageMaker
+//! captures them, and `fieldmark.predict` with ids.
 
 use std::fs::{self, File, Metadata};
 use std::io::{BufWriter, Write as _};
@@ -9,7 +10,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context as _, Result, ensure};
 use fieldmark_tests::{Node, NodeOptions, Participant, Programs, python3, user_cache};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::limits::{peak_memory, send};
 use super::{CATCH_UP_MAX, Company, MODEL, WRITTEN_WITHIN, median, size};
@@ -23,6 +24,38 @@ const WHEEL: &str = "../../shared/released/b2defcdf/fieldmark-0.2.0-py3-none-man
 const SPAN_MS: u128 = 20 * 86_400_000;
 const MEASURE_EVERY: Duration = Duration::from_millis(20);
 const MIB: f64 = 1_048_576.0;
+
+/// The records of one file of a data capture.
+const PART_ROWS: usize = 1_000;
+
+/// How a log is written.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Format {
+    Csv,
+    SageMaker,
+}
+
+impl Format {
+    fn file(self) -> &'static str {
+        match self {
+            Self::Csv => "log.csv",
+            Self::SageMaker => "capture",
+        }
+    }
+
+    fn columns(self) -> &'static str {
+        match self {
+            Self::Csv => {
+                "--id payment --time scored_at --prediction p_fraud --person customer --label outcome"
+            }
+            Self::SageMaker => {
+                "--id eventMetadata.inferenceId --time eventMetadata.inferenceTime --positive fraud \
+                 --probabilities captureData.endpointOutput.data --person captureData.endpointInput.data[0] \
+                 --label eventMetadata.customAttributes[0]"
+            }
+        }
+    }
+}
 
 /// What one log costs a new node.
 struct Cost {
@@ -42,7 +75,9 @@ pub(crate) fn rows(options: &Options) -> Result<Vec<Row>> {
         ),
         false => (6_700.0, "release 0.2.0 on another machine; its wheel is missing"),
     };
-    let (small, large, fewer) = (cost(tenth)?, cost(options.requests)?, "a tenth of the rows");
+    let small = cost(tenth, Format::Csv)?;
+    let large = cost(options.requests, Format::Csv)?;
+    let fewer = "a tenth of the rows";
     Ok(vec![
         Row::new(
             "feedback/log-rate",
@@ -80,6 +115,31 @@ pub(crate) fn rows(options: &Options) -> Result<Vec<Row>> {
             "bytes/row",
             120.0,
             "goal",
+        ),
+    ])
+}
+
+/// A tenth of `--requests` as a SageMaker data capture, beside the same rows in a CSV file.
+pub(crate) fn sagemaker(options: &Options) -> Result<Vec<Row>> {
+    let rows = options.requests / 10;
+    let flat = cost(rows, Format::Csv)?;
+    let small = cost(rows / 10, Format::SageMaker)?;
+    let large = cost(rows, Format::SageMaker)?;
+    Ok(vec![
+        Row::new(
+            "feedback/log-sagemaker-rate",
+            large.rows_per_second,
+            "rows/s",
+            flat.rows_per_second,
+            "the same rows in a flat CSV file",
+        )
+        .with_goal(0.2),
+        Row::new(
+            "feedback/log-sagemaker-memory",
+            large.command_mib,
+            "MiB",
+            small.command_mib,
+            "a tenth of the records",
         ),
     ])
 }
@@ -152,23 +212,21 @@ fn released_rate(wheel: &Path, rows: usize) -> Result<f64> {
     company.stop().map(|()| rate)
 }
 
-fn cost(rows: usize) -> Result<Cost> {
+fn cost(rows: usize, format: Format) -> Result<Cost> {
     let (programs, scratch) = (Programs::beside_this_test()?, tempfile::tempdir()?);
     let user = Participant::init(&programs, scratch.path(), "data", &["contributor"])?;
     // Eviction would understate the bytes of a row.
     let config = user.data.join("config.toml");
     fs::write(&config, with_room(&fs::read_to_string(&config)?))?;
     let (file, printed) = (
-        scratch.path().join("log.csv"),
+        scratch.path().join(format.file()),
         scratch.path().join("outcome.json"),
     );
-    write_log(&file, rows)?;
+    write_log(&file, rows, format)?;
     let start = || Node::started(&user, scratch.path(), &NodeOptions::default());
     let (node, _) = start()?;
     let mut command = user.command(&["feedback", "log", "fraud-model"]);
-    command.arg(file).args(
-        "--id payment --time scored_at --prediction p_fraud --person customer --label outcome".split(' '),
-    );
+    command.arg(file).args(format.columns().split(' '));
     let (started, mut command_bytes) = (Instant::now(), 0);
     let mut logging = command
         .stdin(Stdio::null())
@@ -213,13 +271,35 @@ fn with_room(config: &str) -> String {
     format!("{before}\n[serving]\nbytes_max = {}\n{after}", 64_u64 << 30)
 }
 
+/// The time that many milliseconds into a month.
+fn iso_time(ms: u128) -> String {
+    let seconds = ms / 1_000;
+    format!(
+        "2025-03-{:02}T{:02}:{:02}:{:02}Z",
+        seconds / 86_400 + 1,
+        seconds / 3_600 % 24,
+        seconds / 60 % 60,
+        seconds % 60
+    )
+}
+
 /// Payments of five for each customer on average, with 3% fraud. Every fiftieth has its label.
-fn write_log(path: &Path, rows: usize) -> Result<()> {
-    let (mut file, first_ms) = (
-        BufWriter::new(File::create(path)?),
-        SystemTime::UNIX_EPOCH.elapsed()?.as_millis() - SPAN_MS,
-    );
-    writeln!(file, "payment,scored_at,p_fraud,customer,outcome")?;
+fn write_log(path: &Path, rows: usize, format: Format) -> Result<()> {
+    let first_ms = SystemTime::UNIX_EPOCH.elapsed()?.as_millis() - SPAN_MS;
+    let part = |number: usize| -> Result<BufWriter<File>> {
+        let directory = path.join(format!("AllTraffic/{:04}", number / 10));
+        fs::create_dir_all(&directory)?;
+        Ok(BufWriter::new(File::create(
+            directory.join(format!("{number:06}.jsonl")),
+        )?))
+    };
+    let mut file = match format {
+        Format::Csv => BufWriter::new(File::create(path)?),
+        Format::SageMaker => part(0)?,
+    };
+    if format == Format::Csv {
+        writeln!(file, "payment,scored_at,p_fraud,customer,outcome")?;
+    }
     let mut random = blake3::Hasher::new().finalize_xof();
     for row in 0..rows {
         let mut bytes = [[0; 4]; 3];
@@ -232,10 +312,32 @@ fn write_log(path: &Path, rows: usize) -> Result<()> {
             _ => "",
         };
         let at_ms = first_ms + SPAN_MS * row as u128 / rows as u128;
-        writeln!(
-            file,
-            "pay-{row:08},{at_ms},{probability:.9},c{customer:.0},{label}"
-        )?;
+        if format == Format::Csv {
+            writeln!(
+                file,
+                "pay-{row:08},{at_ms},{probability:.9},c{customer:.0},{label}"
+            )?;
+            continue;
+        }
+        if row > 0 && row % PART_ROWS == 0 {
+            file.flush()?;
+            file = part(row / PART_ROWS)?;
+        }
+        let payload = |mode: &str, data: String| json!({"observedContentType": "text/csv", "mode": mode, "data": data, "encoding": "CSV"});
+        let record = json!({
+            "captureData": {
+                "endpointInput": payload("INPUT", format!("c{customer:.0},{risk:.4},{luck:.4},12,0,1,249.99,3")),
+                "endpointOutput": payload("OUTPUT", format!("{probability:.9}")),
+            },
+            "eventMetadata": {
+                "eventId": format!("00000000-0000-4000-8000-{row:012}"),
+                "inferenceId": format!("pay-{row:08}"),
+                "inferenceTime": iso_time(at_ms - first_ms),
+                "customAttributes": [label],
+            },
+            "eventVersion": "0",
+        });
+        writeln!(file, "{record}")?;
     }
     Ok(file.flush()?)
 }
