@@ -9,6 +9,7 @@ use fieldmark_fl::corrupt::Corruption;
 use fieldmark_fl::registry::Kind;
 use serde_json::Value;
 
+use crate::audio::Segment;
 use crate::decoder::{Decoder, ImageLimits};
 use crate::error::DataError;
 use crate::images::Decoding;
@@ -131,6 +132,8 @@ struct Item {
     view: View,
     /// Its path in [`Header::media`].
     file: Option<(String, Decode)>,
+    /// The part of that file, if it is a recording.
+    segment: Option<Segment>,
     /// `None` leaves the record out, and needs a `remark`.
     target: Option<String>,
     types: Vec<String>,
@@ -146,6 +149,7 @@ impl Item {
             cells,
             view,
             file: None,
+            segment: None,
             target,
             types: Vec::new(),
             remark: None,

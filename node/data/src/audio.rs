@@ -14,6 +14,9 @@ use symphonia::default::formats::{FlacReader, MpaReader, WavReader};
 use crate::annotations::Audio;
 
 pub(crate) mod isolated;
+mod segment;
+
+pub(crate) use segment::Segment;
 
 /// Most samples of a recording: 4.6 hours at 16 kHz, or 93 minutes at 48 kHz.
 pub const AUDIO_SAMPLES_MAX: usize = 1 << 28;
@@ -229,26 +232,45 @@ fn plain_wav(chunks: &[u8]) -> Result<Vec<u8>, AudioError> {
     let (format, data) = chunk(chunks, *b"fmt ")
         .zip(chunk(chunks, *b"data"))
         .ok_or(AudioError::Truncated)?;
-    let word = |at: usize| {
-        format
-            .get(at..)
-            .and_then(<[u8]>::first_chunk)
-            .map_or(0, |bytes| u16::from_le_bytes(*bytes))
-    };
-    // The extensible format has the actual tag further on.
-    let tag = if word(0) == 0xfffe { word(24) } else { word(0) };
-    let (channels, rate, width) = (
-        word(2),
-        u32::from(word(4)) | u32::from(word(6)) << 16,
-        word(14).div_ceil(8),
-    );
-    let is_known = matches!(
-        (tag, width, channels),
-        (1, 1..=4, 1..=26) | (3, 4 | 8, 1..=26) | (6 | 7, 1, 1..=26)
-    );
-    (is_known && RATES.contains(&rate))
-        .then(|| wav(tag, channels, rate, width, data))
-        .ok_or(AudioError::Format)
+    Ok(WavFormat::parse(format).ok_or(AudioError::Format)?.file(data))
+}
+
+/// How a WAV file stores its samples.
+#[derive(Debug, Clone, Copy)]
+struct WavFormat {
+    tag: u16,
+    channels: u16,
+    rate: u32,
+    /// Bytes of a sample.
+    width: u16,
+}
+
+impl WavFormat {
+    /// From the `fmt ` chunk; `None` unless it is supported.
+    fn parse(chunk: &[u8]) -> Option<Self> {
+        let word = |at: usize| {
+            chunk
+                .get(at..)
+                .and_then(<[u8]>::first_chunk)
+                .map_or(0, |bytes| u16::from_le_bytes(*bytes))
+        };
+        let format = Self {
+            // The extensible format has the actual tag further on.
+            tag: if word(0) == 0xfffe { word(24) } else { word(0) },
+            channels: word(2),
+            rate: u32::from(word(4)) | u32::from(word(6)) << 16,
+            width: word(14).div_ceil(8),
+        };
+        let is_known = matches!(
+            (format.tag, format.width, format.channels),
+            (1, 1..=4, 1..=26) | (3, 4 | 8, 1..=26) | (6 | 7, 1, 1..=26)
+        );
+        (is_known && RATES.contains(&format.rate)).then_some(format)
+    }
+
+    fn file(self, samples: &[u8]) -> Vec<u8> {
+        wav(self.tag, self.channels, self.rate, self.width, samples)
+    }
 }
 
 fn chunk(mut chunks: &[u8], id: [u8; 4]) -> Option<&[u8]> {

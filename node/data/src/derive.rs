@@ -112,7 +112,8 @@ impl Rules {
             name => {
                 let at = self.attributes.iter().position(|a| a == plain(name))?;
                 let word = row.attributes.get(at)?.as_deref()?;
-                (!(self.spells_gaps && is_gap(word)) || predicate.says(word)).then_some(word)
+                (!(self.spells_gaps && is_gap(word) || crate::is_sql_null(word)) || predicate.says(word))
+                    .then_some(word)
             }
         };
         let holds = |(at, (_, predicate)): (usize, &(String, Predicate))| {

@@ -123,6 +123,25 @@ fn table(folder: &Path, options: &ReadOptions) -> Result<Option<(PathBuf, CsvTab
     Ok(Some((path, table)))
 }
 
+/// Notes on the tables beside the images that are not the source of the labels.
+fn unread_tables(folder: &Path) -> impl Iterator<Item = String> {
+    let source = METADATA.into_iter().find(|name| folder.join(name).is_file());
+    let others = [
+        "metadata.csv",
+        "metadata.jsonl",
+        "labels.json",
+        "labels.jsonl",
+        "labels.txt",
+        "labels.xlsx",
+    ]
+    .into_iter();
+    let unread = others.filter(move |name| Some(*name) != source && folder.join(name).is_file());
+    unread.map(move |name| {
+        let source = source.unwrap_or("the names of the directories; to use a table, save it as labels.csv");
+        format!("{name} is not read: the labels come from {source}")
+    })
+}
+
 impl ImageRows {
     /// The options with all that is found out about the folder's table.
     pub(crate) fn completed(folder: &Path, options: &ReadOptions) -> Result<ReadOptions, DataError> {
@@ -143,7 +162,8 @@ impl ImageRows {
     }
 
     pub(crate) fn open(folder: Folder, options: &ReadOptions) -> Result<Self, DataError> {
-        let (found, folder) = (folder.notes, folder.path.as_path());
+        let (mut found, folder) = (folder.notes, folder.path.as_path());
+        found.extend(unread_tables(folder));
         let list = if let Some((path, table)) = table(folder, options)? {
             let table = options.mapping.table(&path, Box::new(table))?;
             let names = table.names().to_vec();

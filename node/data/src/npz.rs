@@ -25,6 +25,7 @@ const BUFFER_BYTES: usize = 64 * 1024;
 
 /// The arrays that a dataset needs.
 const NEEDED: [&str; 3] = ["record_id", "label", "features"];
+const OPTIONAL: [&str; 2] = ["slice", "group"];
 /// How they are saved.
 const SAVED: &str = "save the file with numpy.savez(FILE, record_id=numpy.arange(len(y)), label=y, features=X), or with your own ids";
 
@@ -40,6 +41,8 @@ pub(crate) struct NpzTable {
     rows: u64,
     at: u64,
     ended: bool,
+    /// The other arrays of the file.
+    unread: Vec<String>,
 }
 
 impl NpzTable {
@@ -49,7 +52,7 @@ impl NpzTable {
         if let Some(name) = NEEDED.into_iter().find(|name| !archive.has(name)) {
             return Err(archive.missing(name));
         }
-        let optional = ["slice", "group"].into_iter().filter(|name| archive.has(name));
+        let optional = OPTIONAL.into_iter().filter(|name| archive.has(name));
         let wanted: Vec<&'static str> = ["record_id", "label"].into_iter().chain(optional).collect();
         let (mut named, mut faults) = (Vec::new(), Vec::new());
         for name in wanted {
@@ -91,6 +94,7 @@ impl NpzTable {
             rows,
             at: 0,
             ended: false,
+            unread: archive.others(),
         })
     }
 
@@ -166,6 +170,16 @@ impl Table for NpzTable {
     fn version(&mut self) -> Result<String, DataError> {
         hash(&self.path)
     }
+
+    fn skipped(&self) -> Vec<String> {
+        let note = || {
+            format!(
+                "arrays that are not read, so they select or weight no row: {}",
+                self.unread.join(", ")
+            )
+        };
+        Vec::from_iter((!self.unread.is_empty()).then(note))
+    }
 }
 
 /// An archive whose members are being looked for.
@@ -191,6 +205,14 @@ impl Archive {
 
     fn has(&self, name: &str) -> bool {
         self.members.index_for_name(&format!("{name}.npy")).is_some()
+    }
+
+    /// The first arrays that are not part of a dataset.
+    fn others(&self) -> Vec<String> {
+        let members = self.members.file_names().filter_map(Result::ok);
+        let names = members.map(|member| shortened(member.trim_end_matches(".npy")));
+        let is_read = |name: &str| NEEDED.contains(&name) || OPTIONAL.contains(&name);
+        names.filter(|name| !is_read(name)).take(LISTED_MAX).collect()
     }
 
     /// An array with one value for each row.

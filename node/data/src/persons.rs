@@ -15,7 +15,7 @@ use crate::rows::Rows;
 use crate::sort::{Sorted, Sorter};
 use crate::source::Target;
 use crate::spool;
-use crate::value::{is_no_number, whole_number};
+use crate::value::{is_missing_id, is_no_number, whole_number};
 
 /// Most records of one person that a task uses, unless it has a [`Quota`].
 pub const PERSON_RECORDS_MAX: usize = 8;
@@ -69,15 +69,17 @@ impl PersonKey {
         Self(bytes)
     }
 
-    /// The person with this identifier; `None` for an empty one, and for a word such as `NA`, `null`, `unknown` or `-`.
+    /// The person with this identifier; `None` for an empty one, and for a word such as `NA`, `\N`, `unknown` or `-`.
     ///
     /// Spellings that tools change are ignored, because one person under two hashes would get two budgets: case, surrounding
     /// spaces, Unicode composition, and the leading zeros and trailing `.0` of a whole number.
     #[must_use]
     pub fn person(&self, identifier: &str) -> Option<PersonId> {
         let text = identifier.trim();
-        if is_no_number(text) || text.eq_ignore_ascii_case("unknown") || !text.contains(char::is_alphanumeric)
-        {
+        let is_nobody = ["unknown", "anonymous"]
+            .iter()
+            .any(|word| word.eq_ignore_ascii_case(text));
+        if is_nobody || is_missing_id(text) || is_no_number(text) || !text.contains(char::is_alphanumeric) {
             return None;
         }
         let text = whole_number(text).unwrap_or(text);

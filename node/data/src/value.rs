@@ -63,8 +63,21 @@ pub fn is_gap(text: &str) -> bool {
     match text.as_bytes() {
         [] => true,
         [b'0'..=b'9', ..] => false,
-        bytes => bytes.len() <= 4 && GAPS.contains(&text),
+        bytes => bytes.len() <= 4 && GAPS.contains(&text) || is_sql_null(text),
     }
+}
+
+/// Whether a text is how a database exports NULL. Unlike `NA`, it is not a name either, in any column or format.
+#[must_use]
+pub fn is_sql_null(text: &str) -> bool {
+    matches!(text, r"\N" | r"\\N" | "__HIVE_DEFAULT_PARTITION__")
+}
+
+/// Whether a text without spaces around it stands where a program had no identifier.
+#[must_use]
+pub fn is_missing_id(text: &str) -> bool {
+    let words = ["null", "(null)", "<null>", "none", "undefined"];
+    is_gap(text) || words.iter().any(|word| word.eq_ignore_ascii_case(text))
 }
 
 /// Whether a text stands for no number: a gap, or a word that only numbers lack.

@@ -1,7 +1,7 @@
 //! One sheet of a workbook (`.xlsx`, `.xlsm`, `.xls`, `.ods`) as a table.
 //!
 //! The sheet is held in memory. Its header is found as in a CSV file, and its rows are numbered as in the spreadsheet. Hidden
-//! rows and columns are read like any others. Formulas are never evaluated: the value that was saved with them is used.
+//! rows and columns are read like any others, and a note lists such rows. Formulas are never evaluated: the value that was saved with them is used.
 
 use std::collections::btree_map;
 use std::path::Path;
@@ -16,6 +16,7 @@ use sheet::{CELLS_MAX, Row, Sheet, letters};
 use values::Stored;
 
 mod file;
+mod hidden;
 mod ods;
 mod sheet;
 mod values;
@@ -73,6 +74,7 @@ impl WorkbookTable {
         names.resize(width, String::new());
         check_calculated(path, &sheet, &names)?;
         notes.extend(describe_errors(&sheet));
+        notes.extend(describe_hidden(&sheet));
         Ok(Self {
             sheet: sheet.name,
             version,
@@ -160,6 +162,15 @@ fn describe_errors(sheet: &Sheet) -> Option<String> {
         })
     });
     listed(errors).map(|cells| format!("cells read as missing values: {cells}"))
+}
+
+fn describe_hidden(sheet: &Sheet) -> Option<String> {
+    let rows = sheet
+        .hidden
+        .iter()
+        .flat_map(|hidden| sheet.rows.range(hidden.clone()));
+    listed(rows.map(|(row, _)| format!("row {}", u64::from(*row) + 1)))
+        .map(|rows| format!("hidden or filtered rows are read too; delete them to leave them out: {rows}"))
 }
 
 /// The first few items and the number of the others; `None` if there are none.

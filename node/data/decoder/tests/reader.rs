@@ -266,6 +266,23 @@ fn a_bad_or_long_or_slow_recording_costs_only_its_own_record() {
 }
 
 #[test]
+fn a_segment_of_a_long_wav_file_is_decoded_within_the_limits() {
+    use fieldmark_node_data::{View, decode_audio, sample_wav};
+
+    let _alone = alone();
+    let folder = tempfile::tempdir().unwrap();
+    let table = "file_name,offset,duration,text\na.wav,0,1,a\na.wav,10,3,b\na.wav,50,2,c\n";
+    fs::write(folder.path().join("metadata.csv"), table).unwrap();
+    fs::write(folder.path().join("a.wav"), sample_wav(60)).unwrap();
+    let file = fieldmark_node_data::open(folder.path()).unwrap();
+    let found = sources(file.with_image_limits(limits(0))).unwrap();
+    let views = found.iter().map(|source| source.views.get("clean").unwrap());
+    // The recording repeats every second, and the limit is 2 s.
+    let audio = |seconds| View::Audio(decode_audio(&sample_wav(seconds)).unwrap_or_default());
+    assert!(views.eq(&[1, 0, 2].map(audio)));
+}
+
+#[test]
 fn a_huge_recording_keeps_the_version_without_being_read_to_its_end() {
     use std::os::unix::fs::FileExt as _;
 

@@ -65,6 +65,22 @@ struct Annotation {
     bbox: Bbox,
     #[serde(default)]
     iscrowd: Value,
+    /// A region that counts neither way, as a crowd does. MMDetection applies it, whereas pycocotools overwrites it.
+    #[serde(default)]
+    ignore: Value,
+    #[serde(default)]
+    difficult: Value,
+    score: Option<IgnoredAny>,
+    /// CVAT's.
+    #[serde(default, rename = "attributes", deserialize_with = "has_rotation")]
+    is_rotated: bool,
+}
+
+fn has_rotation<'de, D: serde::Deserializer<'de>>(attributes: D) -> Result<bool, D::Error> {
+    let rotation = Value::deserialize(attributes)?
+        .get("rotation")
+        .and_then(Value::as_f64);
+    Ok(rotation.is_some_and(|degrees| degrees.abs() > 0.0))
 }
 
 #[derive(Deserialize)]
@@ -198,6 +214,9 @@ fn open(path: &Path, options: &ReadOptions) -> Result<Annotations, DataError> {
     images::check_shape(path, options.image)?;
     let mut notes = Vec::new();
     let [file] = <[PathBuf; 1]>::try_from(files(path, &mut notes)).map_err(|found| {
+        if let (true, Err(refusal)) = (found.is_empty(), crate::foreign::refuse(path)) {
+            return refusal;
+        }
         DataError::options(
             path,
             format!(
@@ -218,17 +237,7 @@ fn open(path: &Path, options: &ReadOptions) -> Result<Annotations, DataError> {
     let names = distinct(keys.chain(["id", "file_name", "width", "height"].map(str::to_owned)));
     let (media, shaping) = (image_directory(&file), images::shaping(options.image));
     let prefix = format!("{}/", media.file_name().unwrap_or_default().display());
-    notes.extend(
-        shaping
-            .size
-            .map(|_| "boxes are resized with their images".to_owned()),
-    );
-    notes.extend(
-        options
-            .label
-            .as_ref()
-            .map(|_| "--label is ignored: the labels are the categories".to_owned()),
-    );
+    notes.extend(coco.notes(options));
     let header = Header {
         names: options.mapping.header(&file, &names)?,
         declared_types: distinct(types.into_values().flatten()),
@@ -262,6 +271,49 @@ fn open(path: &Path, options: &ReadOptions) -> Result<Annotations, DataError> {
 type Types = BTreeMap<String, Option<String>>;
 
 impl Coco {
+    /// What the options and the optional keys of annotations do.
+    fn notes(&self, options: &ReadOptions) -> Vec<String> {
+        let counted = |what: &str, has: fn(&Annotation) -> bool| {
+            let count = self
+                .annotations
+                .iter()
+                .filter(|annotation| has(annotation))
+                .count();
+            (count > 0).then(|| format!("{what}: {count} of {}", self.annotations.len()))
+        };
+        let is_federated = self
+            .images
+            .iter()
+            .any(|image| image.others.contains_key("neg_category_ids"));
+        let notes = [
+            images::shaping(options.image)
+                .size
+                .map(|_| "boxes are resized with their images".to_owned()),
+            options
+                .label
+                .as_ref()
+                .map(|_| "--label is ignored: the labels are the categories".to_owned()),
+            counted(
+                "boxes marked 'ignore', which count neither way, like crowds",
+                |one| flag(&one.ignore) == Some(true),
+            ),
+            counted("boxes marked 'difficult', which count like any others", |one| {
+                flag(&one.difficult) == Some(true)
+            }),
+            counted(
+                "boxes with a 'score', as predictions have, which count as ground truth",
+                |one| one.score.is_some(),
+            ),
+            counted("boxes with a 'rotation', which is not applied", |one| {
+                one.is_rotated
+            }),
+            is_federated.then(|| {
+                "neg_category_ids is not applied: every image counts as annotated for all types".to_owned()
+            }),
+        ];
+        notes.into_iter().flatten().collect()
+    }
+
     fn types(&self, mapping: &Mapping) -> Result<Types, String> {
         let mut types = Types::new();
         for (at, Category { id, name }) in self.categories.iter().enumerate() {
@@ -306,7 +358,7 @@ impl Coco {
             list.extend(label.clone().map(|label| Object {
                 label,
                 bbox: annotation.bbox.0,
-                crowd,
+                crowd: crowd || flag(&annotation.ignore) == Some(true),
             }));
         }
         Ok(objects)
@@ -442,6 +494,17 @@ mod tests {
             sources(crate::open(dataset("a.json", "images/a.bmp", text).path()).unwrap()).remove(0)
         });
         assert_eq!((plain.target, plain.views), (saved.target, saved.views));
+    }
+
+    #[test]
+    fn an_ignored_box_counts_like_a_crowd() {
+        let ignored = COCO.replace("\"iscrowd\": 1", "\"iscrowd\": 0, \"ignore\": 1");
+        let [crowd, ignored] = [COCO, &ignored].map(|text| {
+            sources(crate::open(dataset("a.json", "a.bmp", text).path()).unwrap())
+                .remove(0)
+                .target
+        });
+        assert_eq!(crowd, ignored);
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Texts with entities: tokens with tags, or character spans. Each record is parsed by itself, whatever scheme the others use.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use fieldmark_fl::registry::Kind;
@@ -15,11 +16,18 @@ use crate::table::Cell;
 use crate::{DataKind, Entities, Entity, Mapping, ReadOptions, View, is_json};
 
 mod conll;
+mod exports;
+mod spans;
+
+use spans::spans;
 
 pub(super) static READER: Reader = Reader {
     kind: Kind::Entities,
     data: DataKind::Texts,
-    is_certain: |path, options| conll::is_certain(path) || has_only_tags(path, options) == Some(true),
+    is_certain: |path, options| {
+        conll::is_certain(path)
+            || is_open(options) && (exports::has_entities(path) || has_only_tags(path, options) == Some(true))
+    },
     is_possible: |path, options| {
         open(path, options).is_ok_and(|found| found.items.take(20).any(|item| item.is_ok()))
             || Input::open(path, options, TAGS)
@@ -38,22 +46,27 @@ const ANNOTATIONS: &[&str] = &[
 ];
 const TAGS: &[&str] = ANNOTATIONS.split_at(2).0;
 
+/// Whether the options leave open what the labels are.
+fn is_open(options: &ReadOptions) -> bool {
+    options.label.is_none() && options.classes.is_empty() && !options.may_lack_label
+}
+
 /// Whether a table has lists of tokens and tags, and nothing else that could be its label.
 fn has_only_tags(path: &Path, options: &ReadOptions) -> Option<bool> {
-    let is_open = options.label.is_none() && options.classes.is_empty() && !options.may_lack_label;
     let has_lists = || {
         path.is_dir() || extension(path) == "parquet" || is_json(path) && start(path).contains("\"tokens\"")
     };
-    let mut input = (is_open && has_lists())
-        .then(|| Input::open(path, options, TOKENS))?
-        .ok()?;
+    let mut input = has_lists().then(|| Input::open(path, options, TOKENS))?.ok()?;
     let columns = [input.find(TOKENS)?, input.find(ANNOTATIONS)?];
     let first = input.next()?.ok()?;
     Some(input.find(&LABEL).is_none() && columns.iter().all(|at| first.list(*at).is_ok()))
 }
 
 fn open(path: &Path, options: &ReadOptions) -> Result<Annotations, DataError> {
-    let input = Input::open(path, options, ANNOTATIONS);
+    let input = match exports::is_export(path) {
+        true => exports::open(path).and_then(|rows| Input::listed(path, rows, options)),
+        false => Input::open(path, options, ANNOTATIONS),
+    };
     let is_table = input.as_ref().is_ok_and(|input| {
         input.require(options.label.as_deref(), ANNOTATIONS).is_ok()
             && input
@@ -72,12 +85,22 @@ fn open(path: &Path, options: &ReadOptions) -> Result<Annotations, DataError> {
         ANNOTATIONS.split_at(TAGS.len()).1
     };
     let annotations = input.require(options.label.as_deref(), usual)?;
-    let columns = Columns {
+    let mut columns = Columns {
         tokens,
         text: input.require(stated, TEXT).ok(),
         annotations,
         has_tags: input.find(TAGS) == Some(annotations),
         answer: input.find(&["answer"]),
+        annotator: input.find(&["annotation_id", "annotator"]),
+        // Rows with different record ids never affect each other.
+        task: (input.find(&["id"])).filter(|_| {
+            let is_record_id = options
+                .id
+                .as_deref()
+                .is_none_or(|id| id.eq_ignore_ascii_case("id"));
+            is_record_id && input.find(&["slice", "record_id"]).is_none()
+        }),
+        last: None,
         is_unambiguous: options.label.is_some()
             || usual.iter().filter_map(|name| input.find(&[name])).count() == 1,
         classes: input.table.classes(annotations).to_vec(),
@@ -106,6 +129,11 @@ struct Columns {
     has_tags: bool,
     /// Prodigy's verdict on a record.
     answer: Option<usize>,
+    /// Label Studio's JSON-MIN and CSV have a row for each annotation, with its annotator and the id of its task.
+    annotator: Option<usize>,
+    task: Option<usize>,
+    /// The task of the last such row, and its spans.
+    last: Option<(String, BTreeSet<String>)>,
     /// Whether no other column could hold the annotations. Otherwise one record's key could empty the lists of all others.
     is_unambiguous: bool,
     /// The names of integer tags.
@@ -113,29 +141,55 @@ struct Columns {
     mapping: Mapping,
 }
 
+/// The tags or spans of a record, or the remark with which it is left out.
+enum Annotated {
+    List(Vec<Value>),
+    LeftOut(&'static str),
+}
+
 impl Columns {
-    fn item(&self, record: Record) -> Result<Item, DataError> {
-        let left_out = |record: Record, remark| Item {
-            remark: Some(remark),
-            ..Item::new(record.origin, record.cells, View::Text(String::new()), None)
-        };
+    fn annotated(&mut self, record: &Record) -> Result<Annotated, DataError> {
         let is_omitted = self.is_unambiguous && record.is_blank(self.annotations);
-        let list = match self.answer.map(|at| record.word(at)).as_deref() {
+        let has_annotator = self.annotator.is_some_and(|at| !record.is_blank(at));
+        let answer = self.answer.map(|at| record.word(at));
+        let list = match answer.as_deref() {
             Some("reject" | "ignore") => {
-                return Ok(left_out(
-                    record,
+                return Ok(Annotated::LeftOut(
                     "texts whose answer is 'reject' or 'ignore', which are left out",
                 ));
             }
-            // Prodigy omits an empty list.
-            Some("accept") if is_omitted => Vec::new(),
+            // Prodigy and Label Studio omit an empty list.
+            answer if is_omitted && (has_annotator || answer == Some("accept")) => Vec::new(),
             _ if is_omitted => {
-                return Ok(left_out(
-                    record,
+                return Ok(Annotated::LeftOut(
                     "texts without a list of annotations, which are left out",
                 ));
             }
             _ => record.list(self.annotations)?,
+        };
+        let is_of_label_studio = has_annotator && list.iter().all(|span| span.get("labels").is_some());
+        let task = self.task.filter(|at| is_of_label_studio && !record.is_blank(*at));
+        let current = task.map(|at| (record.word(at), exports::outline(&list)));
+        match (std::mem::replace(&mut self.last, current), &self.last) {
+            (Some(last), Some(current)) if last == *current => Ok(Annotated::LeftOut(
+                "further annotations of a task that agree with its first, which are left out",
+            )),
+            (Some(last), Some(current)) if last.0 == current.0 => {
+                Err(record.origin.error(exports::DISAGREEMENT))
+            }
+            _ => Ok(Annotated::List(list)),
+        }
+    }
+
+    fn item(&mut self, record: Record) -> Result<Item, DataError> {
+        let list = match self.annotated(&record)? {
+            Annotated::List(list) => list,
+            Annotated::LeftOut(remark) => {
+                return Ok(Item {
+                    remark: Some(remark),
+                    ..Item::new(record.origin, record.cells, View::Text(String::new()), None)
+                });
+            }
         };
         let wrong = |detail: String| record.error(self.annotations, detail);
         let has_spans = list
@@ -267,59 +321,6 @@ impl Sentence {
         }
         self.is_open = "BI".contains(prefix);
     }
-}
-
-/// An object, or the list `[start, end, label]`.
-#[derive(Deserialize)]
-struct Span {
-    #[serde(alias = "start_offset", alias = "start_char")]
-    start: usize,
-    #[serde(alias = "end_offset", alias = "end_char")]
-    end: usize,
-    #[serde(alias = "entity_group", alias = "type")]
-    label: String,
-    #[serde(default)]
-    text: Option<String>,
-}
-
-/// Sorted entities, which are checked against their text if it is known.
-fn spans(list: &[Value], text: Option<&str>) -> Result<Vec<Entity>, String> {
-    let characters = text.map(|text| Vec::from_iter(text.chars()));
-    let entity = |value: &Value| {
-        let Span {
-            start,
-            end,
-            label,
-            text,
-        } = Span::deserialize(value).map_err(
-            |_| "expected spans such as {\"start\": 0, \"end\": 5, \"label\": \"PER\"} or [0, 5, \"PER\"]",
-        )?;
-        let problem = match (characters.as_ref().map(|all| all.get(start..end)), text) {
-            _ if start >= end => "is empty",
-            (Some(None), _) => "ends after the text",
-            (Some(Some(found)), Some(stated)) if !stated.chars().eq(found.iter().copied()) => {
-                "differs from its own 'text'"
-            }
-            (found, _) => {
-                // A selection with the mouse often includes a space.
-                let (found, is_visible) =
-                    (found.flatten().unwrap_or_default(), |c: &char| !c.is_whitespace());
-                return Ok(Entity {
-                    start: start + found.iter().position(is_visible).unwrap_or(0),
-                    end: end - found.iter().rev().position(is_visible).unwrap_or(0),
-                    label: type_name(&label)?,
-                });
-            }
-        };
-        Err(format!(
-            "the span {start}..{end} {problem}; count Unicode code points from 0, with an exclusive end"
-        ))
-    };
-    Ok(Vec::from_iter(
-        list.iter()
-            .map(entity)
-            .collect::<Result<std::collections::BTreeSet<_>, String>>()?,
-    ))
 }
 
 fn annotation(label: &Value) -> Result<String, String> {

@@ -17,6 +17,10 @@ use crate::options::ReadOptions;
 use crate::roles::position;
 use crate::table::{Cell, Table};
 
+mod listed;
+
+pub(super) use listed::Listed;
+
 /// Where a record is.
 #[derive(Debug, Clone)]
 pub(super) struct Origin {
@@ -66,6 +70,15 @@ impl Input {
                 .mapping
                 .table(path, format::file(path, options, Purpose::Raw, is_header)?)?,
         };
+        Self::new(path, table)
+    }
+
+    /// Reads rows that were prepared for it, with the columns that `--column` renames.
+    pub(super) fn listed(path: &Path, rows: Listed, options: &ReadOptions) -> Result<Self, DataError> {
+        Self::new(path, options.mapping.table(path, Box::new(rows))?)
+    }
+
+    fn new(path: &Path, table: Box<dyn Table>) -> Result<Self, DataError> {
         let mut seen = std::collections::BTreeSet::new();
         if let Some(twice) = table
             .names()
@@ -133,6 +146,7 @@ impl Input {
     fn value(&self, column: usize) -> Value {
         match self.table.cell(column) {
             Cell::Missing => self.table.json(column).unwrap_or_default(),
+            Cell::Text(text) if crate::is_sql_null(text) => Value::Null,
             Cell::Text(text) => text.into(),
             Cell::Number(number) => number.into(),
             other => other.text().into(),

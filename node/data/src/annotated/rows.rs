@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, Read as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 
@@ -25,7 +25,9 @@ use crate::rows::Rows;
 use crate::source::{Target, TargetKind};
 use crate::summary::DataKind;
 use crate::table::{Cell, Cells, Declared, Table};
-use crate::{audio, json_file, survey};
+use crate::{Audio, audio, json_file, survey};
+
+mod segments;
 
 /// The size of the largest image, and how much of a recording is hashed in isolated mode. The hash of the rest comes from the layout,
 /// so that hours of audio delay a private task no more than an image can.
@@ -46,6 +48,8 @@ pub(crate) struct AnnotatedRows {
     /// The hash of what they have beyond [`HEAD_BYTES`].
     pub(super) tails: String,
     types: BTreeSet<String>,
+    /// The name of the last recording that was read whole for a segment, and its samples if they are kept.
+    recording: Option<(String, Audio)>,
 }
 
 impl AnnotatedRows {
@@ -83,6 +87,7 @@ impl AnnotatedRows {
             tails: known.map(|layout| layout.tails.clone()).unwrap_or_default(),
             hasher: blake3::Hasher::new(),
             types: BTreeSet::new(),
+            recording: None,
         })
     }
 
@@ -120,14 +125,19 @@ impl AnnotatedRows {
         if self.types.len() < TYPES_MAX {
             self.types.extend(item.types);
         }
-        if let Some((name, decode)) = item.file {
-            self.load(&item.origin, &name, decode, &mut row)?;
+        match (item.file, item.segment) {
+            (Some(file), Some(segment)) => self.load_segment(&item.origin, file, segment, &mut row)?,
+            (Some(file), None) => {
+                let bytes = self.read(&file.0);
+                self.decode(&item.origin, file, bytes, &mut row)?;
+            }
+            (None, _) => {}
         }
         Ok(row)
     }
 
-    /// Hashes a regular file that is inside the directory, also after links are resolved. Returns it if it was read to its end.
-    fn read(&mut self, name: &str) -> io::Result<Option<Vec<u8>>> {
+    /// The path of a regular file that is inside the directory, also after links are resolved.
+    fn locate(&self, name: &str) -> io::Result<PathBuf> {
         let directory = Path::new(".")
             .join(self.table.header.media.as_deref().unwrap_or(Path::new("")))
             .canonicalize()?;
@@ -137,6 +147,12 @@ impl AnnotatedRows {
                 "it is not a file inside the dataset's directory",
             ));
         }
+        Ok(path)
+    }
+
+    /// Hashes a file, and returns it if it was read to its end.
+    fn read(&mut self, name: &str) -> io::Result<Option<Vec<u8>>> {
+        let path = self.locate(name)?;
         let length = usize::try_from(path.metadata()?.len()).unwrap_or(usize::MAX);
         let limit = if self.data() == DataKind::Audio {
             audio::FILE_BYTES_MAX
@@ -171,9 +187,14 @@ impl AnnotatedRows {
         Ok((wanted == length).then_some(bytes))
     }
 
-    /// Hashes and decodes the file of a row. Within a private task's limits, a file that cannot be read leaves the view empty.
-    fn load(&mut self, origin: &Origin, name: &str, decode: Decode, row: &mut Row) -> Result<(), DataError> {
-        let bytes = self.read(name);
+    /// Decodes the file of a row. Within a private task's limits, a file that cannot be read leaves the view empty.
+    fn decode(
+        &mut self,
+        origin: &Origin,
+        (name, decode): (String, Decode),
+        bytes: io::Result<Option<Vec<u8>>>,
+        row: &mut Row,
+    ) -> Result<(), DataError> {
         match (&mut self.decoding, bytes) {
             _ if self
                 .only
@@ -184,7 +205,7 @@ impl AnnotatedRows {
             }
             (Decoding::InProcess, Err(error)) => Err(origin.error(format!(
                 "cannot read '{}': {error}; correct or remove the record",
-                shortened(name)
+                shortened(&name)
             ))),
             (Decoding::InProcess, Ok(Some(bytes))) => decode(&bytes, None, row),
             (Decoding::Limited(decoder), Ok(Some(bytes))) => decode(&bytes, Some(decoder), row),
@@ -324,7 +345,7 @@ impl Metadata {
             self.count += 1;
             let mut item = item?;
             if let Some(remark) = item.remark {
-                self.remarks.entry(remark).or_insert((0, item.origin.location)).0 += 1;
+                self.count_remark(remark, item.origin.location);
             }
             if item.target.is_none() {
                 self.left_out += 1;
@@ -371,6 +392,10 @@ impl Metadata {
                 .and_modify(|copies| *copies += 1)
                 .or_insert(1)
         ))
+    }
+
+    fn count_remark(&mut self, remark: &'static str, location: Location) {
+        self.remarks.entry(remark).or_insert((0, location)).0 += 1;
     }
 
     fn remarks(&self) -> Vec<String> {

@@ -8,6 +8,7 @@ use crate::{
     CorruptionRule, DatasetFile, Entities, Relevance, SliceRule, Source, open, open_with, sample_wav,
 };
 
+mod exports;
 mod queries;
 
 pub(super) fn written(files: &[(&str, &str)]) -> TempDir {

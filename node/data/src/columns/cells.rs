@@ -58,6 +58,13 @@ impl Columns {
                 .roles
                 .slice
                 .map(|at| self.word(cells.cell(at)))
+                .map(|slice| {
+                    if crate::is_sql_null(&slice) {
+                        String::new()
+                    } else {
+                        slice
+                    }
+                })
                 .filter(|slice| !slice.is_empty() || !self.is_free_form())
                 .map_or(Cow::Borrowed(CLEAN), Cow::Owned),
             target: self.target(location, cells.cell(self.roles.label), buffers.label)?,
@@ -259,7 +266,7 @@ impl Columns {
         }
         let column = self.roles.text.and_then(|at| self.names.get(at));
         let column = column.map_or("text", String::as_str);
-        if text.trim().is_empty() {
+        if text.trim().is_empty() || crate::is_sql_null(&text) {
             return Err(self.value(
                 location,
                 column,

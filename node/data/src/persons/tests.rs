@@ -52,10 +52,21 @@ fn spellings_of_one_identifier_are_one_person() {
     }
     assert_ne!(key.person("17"), key.person("170"));
     assert_ne!(key.person("17"), PersonKey::new(&[4; 32]).person("17"));
-    assert_eq!(
-        ["", " ", "NA", "null", "None"].map(|text| key.person(text)),
-        [None; 5]
-    );
+    for nobody in [
+        "",
+        " ",
+        "NA",
+        "null",
+        "NONE",
+        r"\N",
+        "<NA>",
+        "undefined",
+        "Anonymous",
+        "__HIVE_DEFAULT_PARTITION__",
+    ] {
+        assert_eq!(key.person(nobody), None, "{nobody}");
+    }
+    assert!(key.person("N").is_some());
 }
 
 #[test]

@@ -12,7 +12,7 @@ use zip::ZipArchive;
 
 use super::sheet::{CELLS_MAX, Sheet};
 use super::values::Stored;
-use super::{ods, xlsx};
+use super::{hidden, ods, xlsx};
 use crate::error::{DataError, io_error, shortened};
 
 /// Most bytes of a workbook, uncompressed.
@@ -84,7 +84,8 @@ pub(super) fn read(path: &Path, wanted: Option<&str>) -> Result<(Sheet, String),
     // Damaged bytes can trip the library's assertions.
     let sheet = std::panic::catch_unwind(|| Workbook::open(&bytes)?.read(wanted));
     let sheet = sheet.unwrap_or_else(|_| Err(Problem::invalid("the file is corrupt")));
-    let sheet = sheet.map_err(|problem| problem.at(path))?;
+    let mut sheet = sheet.map_err(|problem| problem.at(path))?;
+    sheet.hidden = hidden::rows(&bytes, &sheet.name);
     Ok((sheet, blake3::hash(&bytes).to_hex().to_string()))
 }
 

@@ -27,6 +27,8 @@ pub(super) struct Sheet {
     pub(super) merged: Vec<Dimensions>,
     /// Rows with a formula that aggregates the cells above it.
     pub(super) totals: Vec<u32>,
+    /// Rows that are hidden or filtered out.
+    pub(super) hidden: Vec<std::ops::Range<u32>>,
     cells: usize,
     text_bytes: u64,
 }

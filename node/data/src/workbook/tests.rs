@@ -267,6 +267,24 @@ fn errors_and_uncalculated_formulas_are_never_values() {
 }
 
 #[test]
+fn hidden_rows_are_read_and_listed() {
+    let filtered = sheet(TICKETS, &[]).replace(r#"<row r="3""#, r#"<row r="3" hidden="1""#);
+    let book = xlsx(&[("All", sheet(TICKETS, &[])), ("Q&amp;A", filtered)]);
+    let (rows, notes) = raw(&book, Some("Q&A")).unwrap();
+    assert!(
+        rows == TICKETS && notes.ends_with("leave them out: row 3"),
+        "{notes}"
+    );
+    assert_eq!(raw(&book, Some("All")).unwrap().1, "");
+    let rows =
+        r#"<table:table-row table:number-rows-repeated="2"/><table:table-row table:visibility="filter"/>"#;
+    assert_eq!(
+        Vec::from_iter(super::hidden::rows(&ods(rows), "Data").into_iter().flatten()),
+        [2]
+    );
+}
+
+#[test]
 fn a_sheet_is_selected_only_where_there_is_no_choice() {
     let mut sheets = vec![
         ("Empty", sheet(" ", &[])),

@@ -11,7 +11,7 @@ use super::{Sentence, item, tag};
 use crate::annotated::input::{Origin, fields, lines, start};
 use crate::annotated::{Annotations, Header, Item, TEXT_BYTES_MAX};
 use crate::content::extension;
-use crate::{DataError, Mapping, ReadOptions};
+use crate::{DataError, Mapping, ReadOptions, is_json, workbook};
 
 const DOCUMENT_START: &str = "-DOCSTART-";
 /// The phrase types of CoNLL-2003, whose column looks like one of entities.
@@ -27,11 +27,19 @@ pub(super) fn is_certain(path: &Path) -> bool {
 }
 
 pub(super) fn is_possible(path: &Path) -> bool {
-    [
-        "", "txt", "tsv", "conllu", "train", "dev", "test", "testa", "testb",
-    ]
-    .contains(&extension(path).as_str())
-        && path.is_file()
+    let extension = extension(path);
+    let is_table = is_json(path)
+        || ["csv", "parquet", "pq", "npz"].contains(&extension.as_str())
+        || workbook::EXTENSIONS.contains(&extension.as_str());
+    // Under the extension of a table, an error about the table is more useful unless the first token has a tag.
+    let starts_with_token = || {
+        let start = start(path);
+        let first = start
+            .lines()
+            .find(|line| !line.trim().is_empty() && !line.starts_with('#'));
+        matches!(fields(first.unwrap_or_default()).as_slice(), [_, .., last] if *last == "O" || super::prefixed(last).is_some())
+    };
+    path.is_file() && (!is_table || starts_with_token())
 }
 
 pub(super) fn open(path: &Path, options: &ReadOptions) -> Result<Annotations, DataError> {

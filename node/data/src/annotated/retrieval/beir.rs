@@ -1,14 +1,15 @@
-//! The directories of BEIR and MTEB: `corpus`, `queries`, and the judgements in `qrels`.
+//! The directories of BEIR, MTEB and MS MARCO: `corpus` or `collection`, `queries`, and the judgements in `qrels`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use super::{Corpus, GRADE, Grades, PASSAGE_ID, QUERY, QUERY_ID, grade, item};
-use crate::annotated::input::{Input, Origin, Record, entries, fields, lines, split, start};
+use crate::annotated::input::{Input, Listed, Origin, Record, entries, fields, lines, split, start};
 use crate::annotated::{Annotations, Findings, Item, check_count};
 use crate::content::extension;
 use crate::error::{DataError, shortened};
+use crate::folder::{SETS, set_of};
 use crate::{Mapping, ReadOptions, is_json};
 
 /// The grades of each query.
@@ -22,32 +23,52 @@ pub(super) struct Files {
 }
 
 impl Files {
-    /// The path is the directory, or one file in its `qrels`.
+    /// The path is the directory, or one file of judgements.
     pub(super) fn find(path: &Path) -> Option<Self> {
-        let parent = path
-            .parent()
-            .filter(|parent| parent.ends_with("qrels") && path.is_file());
-        let root = parent.map_or(Some(path), Path::parent)?;
-        let names = entries(&Path::new(".").join(root));
-        let member = |stem: &str| {
-            let is_it = |name: &&String| name.split('.').next() == Some(stem);
-            let mut found = names.iter().filter(is_it).map(|name| root.join(name));
-            found.clone().find(|file| is_json(file)).or_else(|| found.next())
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let root = match path.parent().filter(|_| path.is_file()) {
+            Some(parent) if parent.ends_with("qrels") => parent.parent()?,
+            Some(parent) if name.starts_with("qrels.") => parent,
+            _ => path,
         };
-        let qrels = parent
-            .map(|_| path.to_owned())
-            .or_else(|| member("qrels"))
-            .or_else(|| member("data"))?;
+        let names = entries(&Path::new(".").join(root));
+        // MS MARCO has its splits in the names: `qrels.dev.small.tsv` belongs to `queries.dev.small.tsv`.
+        let member = |stem: &str, preferred: &str| {
+            let is_it = |name: &&String| name.split('.').next() == Some(stem) && !name.contains(".tar");
+            let rank = |name: &&String| {
+                let (own, set) = (suffix(name), set_of(suffix(name)));
+                let order = set.and_then(|set| SETS.iter().position(|known| *known == set));
+                (
+                    own != preferred,
+                    set != set_of(preferred),
+                    order,
+                    !is_json(name.as_ref()),
+                )
+            };
+            names
+                .iter()
+                .filter(is_it)
+                .min_by_key(rank)
+                .map(|name| root.join(name))
+        };
+        let qrels = (root != path)
+            .then(|| path.to_owned())
+            .or_else(|| member("qrels", ""))
+            .or_else(|| member("data", ""))?;
+        let split = qrels
+            .file_name()?
+            .to_str()
+            .filter(|name| name.starts_with("qrels."));
         Some(Self {
-            corpus: member("corpus")?,
-            queries: member("queries")?,
+            corpus: member("corpus", "").or_else(|| member("collection", ""))?,
+            queries: member("queries", split.map_or("", suffix))?,
             qrels,
         })
     }
 
     pub(super) fn open(self, options: &ReadOptions) -> Result<(Annotations, Option<Corpus>), DataError> {
         let usual = [&["text"], QUERY].concat();
-        let mut input = Input::open(&self.queries, options, &usual)?;
+        let mut input = texts(&self.queries, options, &usual)?;
         let (ids, text) = (
             input.require(options.id.as_deref(), &[&["_id"], QUERY_ID].concat())?,
             input.require(options.text.as_deref(), &usual)?,
@@ -66,11 +87,16 @@ impl Files {
                 .push(format!("relevance judgements: {}", file.display()));
             header.others.push(file);
         }
-        if self.queries.with_file_name("top_ranked").exists() {
-            header
-                .notes
-                .push("top_ranked is not read: queries search the whole corpus".to_owned());
-        }
+        let candidates = ["top_ranked", "top1000.dev", "top1000.dev.tsv"].into_iter();
+        let candidates = candidates.filter(|name| self.queries.with_file_name(name).exists());
+        header
+            .notes
+            .extend(candidates.map(|name| format!("{name} is not read: queries search the whole corpus")));
+        header.notes.extend(
+            input
+                .find(&["excluded_ids"])
+                .map(|_| "excluded_ids is not applied: queries search the whole corpus".to_owned()),
+        );
         let (judgements, corpus) = (
             Rc::new(qrels.judgements),
             Corpus::new(&self.corpus, &plain, false),
@@ -78,7 +104,7 @@ impl Files {
         header.others.push(self.corpus);
         let (judged, searched, options) = (Rc::clone(&judgements), corpus.clone(), options.clone());
         header.inspect = Some(Box::new(move |findings| {
-            let queries = Input::open(&self.queries, &options, &usual)?
+            let queries = texts(&self.queries, &options, &usual)?
                 .map_while(Result::ok)
                 .map(|record| record.word(ids));
             inspect(&judged, queries, searched, findings)
@@ -119,6 +145,33 @@ impl Files {
             ));
         }
         Ok(files)
+    }
+}
+
+/// What stands between the first and the last dot of a name, without `.gz`: the `dev.small` of `qrels.dev.small.tsv`.
+fn suffix(name: &str) -> &str {
+    let rest = name
+        .trim_end_matches(".gz")
+        .split_once('.')
+        .map_or("", |(_, rest)| rest);
+    rest.rsplit_once('.').map_or("", |(suffix, _)| suffix)
+}
+
+/// Opens queries or passages: a table, or MS MARCO's lines of an id and a text, without a header or quoting.
+pub(super) fn texts(path: &Path, options: &ReadOptions, usual: &[&str]) -> Result<Input, DataError> {
+    let start = if extension(path) == "tsv" {
+        start(path)
+    } else {
+        String::new()
+    };
+    match Vec::from_iter(start.lines().next().unwrap_or_default().split('\t')).as_slice() {
+        [id, text]
+            if id.contains(|c: char| c.is_ascii_digit())
+                || text.contains(' ') && !id.to_lowercase().ends_with("id") =>
+        {
+            Input::listed(path, Listed::unquoted(path, Some(&["_id", "text"]))?, options)
+        }
+        _ => Input::open(path, options, usual),
     }
 }
 

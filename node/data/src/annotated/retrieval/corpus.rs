@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use super::{PASSAGE, PASSAGE_ID, beir, table};
-use crate::annotated::input::{Input, Record};
+use crate::annotated::input::Record;
 use crate::annotated::{bounded, check_count, digest};
 use crate::error::{DataError, shortened};
 use crate::options::ReadOptions;
@@ -122,7 +122,7 @@ impl Iterator for Passages {
 }
 
 fn documents(path: &Path, options: &ReadOptions) -> Result<Stream, DataError> {
-    let input = Input::open(path, options, PASSAGE)?;
+    let input = beir::texts(path, options, PASSAGE)?;
     let (ids, title) = (
         input.require(None, &[&["_id"], PASSAGE_ID].concat())?,
         input.find(&["title"]),

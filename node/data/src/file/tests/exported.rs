@@ -79,12 +79,25 @@ fn partition_values_are_columns_and_part_of_the_version() {
         std::fs::write(folder.join("part-0.csv"), format!("id,z,a\n{row}\n")).unwrap();
         std::fs::write(folder.join("_SUCCESS"), "").unwrap();
     }
+    std::fs::write(dir.path().join("_SUCCESS"), "").unwrap();
     let open = || crate::open(dir.path()).unwrap();
     let (version, mut found) = (open().summary().version.clone(), sources(open()));
     found.sort_by_key(|source| source.record_id.clone());
     assert_eq!(found, read(TABLE.as_bytes(), &ReadOptions::default()).unwrap());
     std::fs::rename(dir.path().join("label=y"), dir.path().join("label=z")).unwrap();
     assert_ne!(open().summary().version, version);
+}
+
+#[test]
+fn sql_null_is_an_empty_cell() {
+    let table = "id,a,group,site,label\n1,1,f,Kiel,x\n2,@,@,Kiel,y\n3,3,m,Ems,@\n";
+    let options = ReadOptions {
+        fill: Some(7.0),
+        ..ReadOptions::default()
+    };
+    let [empty, null] = ["", r"\N"].map(|cell| read(table.replace('@', cell).as_bytes(), &options).unwrap());
+    assert_eq!((null.len(), &null), (2, &empty));
+    assert!(read(b"id,a,label\n\\N,1,x\n2,2,y\n", &options).is_err());
 }
 
 #[test]
@@ -96,6 +109,17 @@ fn unlabelled_rows_are_left_out_and_counted() {
     assert!(
         note.contains("2 of 4 rows") && note.contains("if 'NA' is a class"),
         "{note}"
+    );
+    // Row 3 lacks its feature.
+    let unlabelled = file
+        .again()
+        .unwrap()
+        .unlabelled_records(&[0; 32])
+        .unwrap()
+        .unwrap();
+    assert_eq!(
+        Vec::from_iter(unlabelled.map(|source| source.unwrap().record_id)),
+        ["1"]
     );
     assert_eq!(sources(file).len(), 2);
 }

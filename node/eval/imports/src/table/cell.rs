@@ -62,8 +62,8 @@ const WRONG: [&str; 21] = [
     "falso",
     "error",
 ];
-const EMPTY: [&str; 13] = [
-    "", "na", "n/a", "#n/a", "#nv", "<na>", "—", "nan", "null", "none", "-", "–", "?",
+const EMPTY: [&str; 14] = [
+    "", "\\n", "na", "n/a", "#n/a", "#nv", "<na>", "—", "nan", "null", "none", "-", "–", "?",
 ];
 
 impl Cell {

@@ -1,0 +1,251 @@
+//! The JSON of Label Studio and spaCy that is not a table: each record becomes rows with a text and spans, or tokens and tags.
+//! Records are converted by themselves, and one of no known shape stays as it is. The file is held in memory.
+
+use std::collections::BTreeSet;
+use std::io::Read as _;
+use std::path::Path;
+
+use serde_json::{Map, Value, json};
+
+use super::{ANNOTATIONS, TEXT, TOKENS};
+use crate::annotated::distinct;
+use crate::annotated::input::{Listed, start};
+use crate::content::{BOM, Content};
+use crate::error::{DataError, Location, io_error};
+use crate::{is_json, json_file};
+
+/// Most bytes of a file, and most distinct keys of its records.
+const BYTES_MAX: u64 = 1 << 30;
+const KEYS_MAX: usize = 1024;
+
+type Row = Map<String, Value>;
+
+/// Whether a file starts like an export that needs conversion.
+pub(super) fn is_export(path: &Path) -> bool {
+    let start = compact_start(path);
+    let has = |text: &str| start.contains(text);
+    start.starts_with(r#"[[""#)
+        || has_pairs(&start)
+        || has_sentences(&start)
+        || has(r#""data":{"#) && (has(r#""annotations":["#) || has(r#""completions":["#))
+        || has(r#""spans":{"#)
+        || has(r#""text":"#) && json_file::is_document(path)
+}
+
+/// Whether it starts like an export, converted or not, that has entities.
+pub(super) fn has_entities(path: &Path) -> bool {
+    let start = compact_start(path);
+    let has = |text: &str| start.contains(text);
+    has_pairs(&start)
+        || has_sentences(&start) && has(r#""ner":""#)
+        || has(r#""type":"labels""#) && has(r#""from_name":"#) && has(r#""data":{"#)
+        || has(r#""annotator":"#) && has(r#""labels":["#) && has(r#""start":"#)
+        || has(r#""ents":["#) && has(r#""tokens":[{"#)
+}
+
+fn has_pairs(start: &str) -> bool {
+    start.contains(r#"",{"entities":["#)
+}
+
+fn has_sentences(start: &str) -> bool {
+    start.contains(r#""paragraphs":[{"#) && start.contains(r#""sentences":["#)
+}
+
+/// The start of a JSON file without white space. Quotes within strings are escaped, so text does not look like a key.
+fn compact_start(path: &Path) -> String {
+    match is_json(path) {
+        true => start(path).split_ascii_whitespace().collect(),
+        false => String::new(),
+    }
+}
+
+pub(super) fn open(path: &Path) -> Result<Listed, DataError> {
+    let mut rows = Vec::new();
+    for (record, at) in records(path)?.into_iter().zip(0..) {
+        match converted(record) {
+            Ok(converted) => rows.extend(converted.into_iter().map(|row| (at, Ok(row)))),
+            Err(detail) => rows.push((at, Err(detail))),
+        }
+    }
+    let keys = rows.iter().flat_map(|(_, row)| row.iter().flat_map(Row::keys));
+    let names = distinct(keys.cloned());
+    if names.len() > KEYS_MAX {
+        let (path, what, limit) = (path.to_owned(), "distinct keys", KEYS_MAX as u64);
+        return Err(DataError::TooMany { path, what, limit });
+    }
+    if let Some((at, Err(detail))) = rows.first().filter(|_| names.is_empty()) {
+        return Err(DataError::options(
+            path,
+            format!("{}: {detail}", Location::Index(*at)),
+        ));
+    }
+    let (keys, file, mut count) = (names.clone(), path.to_owned(), 0);
+    let rows = rows.into_iter().map(move |(at, row)| {
+        let mut row = row.map_err(|detail| DataError::Annotation {
+            path: file.clone(),
+            location: Location::Index(at),
+            detail: detail.into(),
+        })?;
+        // A location may serve as an id, so the sentences of one document each need their own.
+        count += 1;
+        let values = keys.iter().map(|key| row.remove(key).unwrap_or_default());
+        Ok((Location::Index(count - 1), values.collect()))
+    });
+    Ok(Listed::new(path, names, Box::new(rows)))
+}
+
+/// The records of a file, whether they are its lines, an array, or the `annotations` of one object.
+fn records(path: &Path) -> Result<Vec<Value>, DataError> {
+    let mut bytes = Vec::new();
+    let read = Content::open(path).and_then(|content| content.take(BYTES_MAX + 1).read_to_end(&mut bytes));
+    if read.map_err(|error| io_error(path, "read", error))? as u64 > BYTES_MAX {
+        return Err(DataError::options(
+            path,
+            "the file exceeds the limit of 1 GiB; split it".to_owned(),
+        ));
+    }
+    let is_pair = |value: &Value| value.get(0).is_some_and(Value::is_string);
+    let mut records = Vec::new();
+    for value in serde_json::Deserializer::from_slice(bytes.strip_prefix(BOM).unwrap_or(&bytes)).into_iter() {
+        let mut value: Value = value
+            .map_err(|error| DataError::options(path, format!("invalid JSON ({error}); export it again")))?;
+        if let Some(pairs) = value
+            .get_mut("annotations")
+            .filter(|list| list.get(0).is_some_and(is_pair))
+        {
+            value = pairs.take();
+        }
+        match value {
+            pair if is_pair(&pair) => records.push(pair),
+            Value::Array(list) => records.extend(list),
+            record => records.push(record),
+        }
+    }
+    Ok(records)
+}
+
+fn converted(record: Value) -> Result<Vec<Row>, &'static str> {
+    let mut row = match record {
+        Value::Object(row) => row,
+        pair => match <(String, Row) as serde::Deserialize>::deserialize(pair) {
+            Ok((text, mut row)) => {
+                let entities = row.remove("entities").unwrap_or_default();
+                return Ok(vec![row_of([("text", text.into()), ("entities", entities)])]);
+            }
+            Err(_) => {
+                return Err(
+                    "expected an object, or a pair such as [\"text\", {\"entities\": []}]; correct or remove it",
+                );
+            }
+        },
+    };
+    if row.contains_key("paragraphs") {
+        return Ok(sentences(&Value::Object(row)));
+    }
+    if let Some(annotations) = row.get("annotations").or(row.get("completions"))
+        && let Some(Value::Object(data)) = row.get("data")
+    {
+        return Ok(vec![task(row.get("id"), data, verdict(annotations)?)]);
+    }
+    // The span groups of a spaCy document are not its entities.
+    row.retain(|key, value| key != "spans" || !value.is_object());
+    Ok(vec![row])
+}
+
+fn row_of<const N: usize>(members: [(&str, Value); N]) -> Row {
+    members
+        .into_iter()
+        .map(|(key, value)| (key.to_owned(), value))
+        .collect()
+}
+
+fn list<'v>(value: &'v Value, key: &str) -> &'v [Value] {
+    value
+        .get(key)
+        .and_then(Value::as_array)
+        .map_or(&[], Vec::as_slice)
+}
+
+/// The sentences of a document in spaCy 2's training format. The tag `-` means that a token was not annotated.
+fn sentences(document: &Value) -> Vec<Row> {
+    let row = |sentence: &Value| {
+        let tokens = list(sentence, "tokens");
+        let words = tokens
+            .iter()
+            .map(|token| token.get("orth").cloned().unwrap_or_default());
+        let tags = tokens
+            .iter()
+            .map(|token| token.get("ner")?.as_str().filter(|tag| !["", "-"].contains(tag)));
+        row_of([
+            ("document", document.get("id").cloned().unwrap_or_default()),
+            ("tokens", words.collect()),
+            ("ner_tags", json!(tags.collect::<Option<Vec<&str>>>())),
+        ])
+    };
+    let paragraphs = list(document, "paragraphs").iter();
+    paragraphs
+        .flat_map(|paragraph| list(paragraph, "sentences"))
+        .map(row)
+        .collect()
+}
+
+/// A task of Label Studio. The keys of its `data` are columns, of which a single string is the text whatever its name.
+fn task(id: Option<&Value>, data: &Row, entities: Value) -> Row {
+    let has_one_string = data.values().filter(|value| value.is_string()).count() == 1;
+    let column = |(key, value): (&String, &Value)| {
+        let is_taken = [ANNOTATIONS, TOKENS, &["id", "answer", "annotator"]]
+            .concat()
+            .contains(&key.as_str());
+        let name = match key {
+            _ if has_one_string && value.is_string() && !TEXT.contains(&key.as_str()) => "text".to_owned(),
+            _ if is_taken => format!("attr.{key}"),
+            _ => key.clone(),
+        };
+        (name, value.clone())
+    };
+    let mut row = Row::from_iter(data.iter().map(column));
+    row.extend(id.map(|id| ("id".to_owned(), id.clone())));
+    row.insert("entities".to_owned(), entities);
+    row
+}
+
+/// The spans on which a task's annotations agree; null if it has none. Cancelled annotations never count, and others do not
+/// where one is marked as the ground truth.
+fn verdict(annotations: &Value) -> Result<Value, &'static str> {
+    let is = |annotation: &Value, key: &str| annotation.get(key) == Some(&Value::Bool(true));
+    let all = annotations.as_array().into_iter().flatten();
+    let mut counted = Vec::from_iter(all.filter(|one| !is(one, "was_cancelled") && !is(one, "skipped")));
+    if counted.iter().any(|one| is(one, "ground_truth")) {
+        counted.retain(|one| is(one, "ground_truth"));
+    }
+    let lists = counted.into_iter().map(regions).collect::<Result<Vec<_>, _>>()?;
+    if BTreeSet::from_iter(lists.iter().map(|spans| outline(spans))).len() > 1 {
+        return Err(DISAGREEMENT);
+    }
+    Ok(json!(lists.first()))
+}
+
+/// The spans of one annotation. Relations and choices are not entities.
+fn regions(annotation: &Value) -> Result<Vec<Value>, &'static str> {
+    let mut spans = Vec::new();
+    for result in list(annotation, "result") {
+        match result.get("type").and_then(Value::as_str).unwrap_or_default() {
+            "labels" => spans.extend(result.get("value").cloned()),
+            other if other.ends_with("labels") => {
+                return Err("its regions are in HTML, paragraphs or images; only Labels on a Text are read");
+            }
+            _ => {}
+        }
+    }
+    Ok(spans)
+}
+
+/// The error for a text with several annotations that differ.
+pub(super) const DISAGREEMENT: &str = "the annotators of this task disagree; in Label Studio, mark one annotation as the ground \
+                                       truth and export the full JSON, or delete the others";
+
+/// What two annotators must agree on.
+pub(super) fn outline(spans: &[Value]) -> BTreeSet<String> {
+    let outline = |span: &Value| json!(["start", "end", "labels"].map(|key| span.get(key))).to_string();
+    spans.iter().map(outline).collect()
+}

@@ -1,0 +1,155 @@
+//! Directories as table formats and Spark jobs leave them. Parts are CSV files here, which only their reader notices.
+
+use serde_json::{Value, json};
+
+use super::*;
+use crate::{ReadOptions, TableFile};
+
+const ROW: &str = "id,label\n1,x\n";
+
+fn directory(files: &[(&str, &str)]) -> tempfile::TempDir {
+    let directory = tempfile::tempdir().unwrap();
+    for (name, text) in files {
+        let path = directory.path().join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
+    }
+    directory
+}
+
+fn commit(root: &Path, version: u64, actions: &[Value]) {
+    let log = root.join(delta::LOG);
+    let lines = Vec::from_iter(actions.iter().map(Value::to_string));
+    fs::create_dir_all(&log).unwrap();
+    fs::write(log.join(format!("{version:020}.json")), lines.join("\n")).unwrap();
+}
+
+fn created(root: &Path) {
+    let protocol = json!({"protocol": {"minReaderVersion": 3, "readerFeatures": ["deletionVectors"]}});
+    let metadata = json!({"metaData": {"configuration": {}}});
+    commit(root, 0, &[json!({"commitInfo": {}}), protocol, metadata]);
+}
+
+fn rows(path: &Path) -> Result<Value, String> {
+    let table = TableFile::new(path, &ReadOptions::default()).load();
+    table
+        .map(|table| json!(table.rows))
+        .map_err(|error| error.to_string())
+}
+
+#[test]
+fn a_delta_table_has_the_rows_of_its_latest_version() {
+    let table = directory(&[
+        ("site=Bad%20Ems/old.csv", "id,label\n1,wrong\n"),
+        ("site=Bad%20Ems/new.csv", ROW),
+        ("site=Bad%20Ems/uncommitted.csv", "id,label\n3,x\n"),
+        ("site=__HIVE_DEFAULT_PARTITION__/a.csv", "id,label\n2,y\n"),
+    ]);
+    let root = table.path();
+    let add = |path: &str, site: Value| json!({"add": {"path": path, "partitionValues": {"site": site}, "deletionVector": null}});
+    let (old, new) = ("site=Bad%2520Ems/old.csv", "site=Bad%2520Ems/new.csv");
+    created(root);
+    commit(
+        root,
+        1,
+        &[
+            add(old, json!("Bad Ems")),
+            add("site=__HIVE_DEFAULT_PARTITION__/a.csv", Value::Null),
+        ],
+    );
+    commit(
+        root,
+        2,
+        &[add(new, json!("Bad Ems")), json!({"remove": {"path": old}})],
+    );
+    assert_eq!(rows(root), Ok(json!([["1", "x", "Bad Ems"], ["2", "y", null]])));
+    assert_eq!(rows(&root.join("site=Bad%20Ems")), Ok(json!([["1", "x"]])));
+    let removed = root.join(format!("site=Bad%20Ems/part-{:036}.parquet", 0));
+    assert!(
+        check_file(&removed)
+            .unwrap_err()
+            .to_string()
+            .contains("does not include")
+    );
+}
+
+#[test]
+fn what_a_delta_log_says_and_is_not_applied_is_refused() {
+    let (add, remove) = (
+        json!({"add": {"path": "a.csv"}}),
+        json!({"remove": {"path": "a.csv"}}),
+    );
+    for (version, actions, expected) in [
+        (3, vec![add.clone()], "lacks the commit of version 2"),
+        (
+            2,
+            vec![
+                json!({"add": {"path": "a.csv", "deletionVector": {}}}),
+                remove.clone(),
+            ],
+            "deletion vectors",
+        ),
+        (
+            2,
+            vec![json!({"metaData": {"configuration": {"delta.columnMapping.mode": "name"}}})],
+            "column mapping",
+        ),
+        (
+            2,
+            vec![json!({"protocol": {"minReaderVersion": 3, "readerFeatures": ["new"]}})],
+            "'new'",
+        ),
+        (
+            2,
+            vec![json!({"protocol": {"minReaderVersion": 4}})],
+            "reader version 4",
+        ),
+        (2, vec![json!({"add": {"path": "s3://bucket/a.csv"}})], "outside"),
+        (2, vec![json!({"add": {"path": "%2E%2E/a.csv"}})], "outside"),
+        (
+            2,
+            vec![json!({"add": {"path": "a.csv", "partitionValues": {"k": "v"}}})],
+            "partition values",
+        ),
+        (2, vec![json!({"add": 7})], "invalid commit"),
+        (2, vec![remove], "no rows"),
+    ] {
+        let table = directory(&[("a.csv", ROW)]);
+        created(table.path());
+        commit(table.path(), 1, std::slice::from_ref(&add));
+        commit(table.path(), version, &actions);
+        let error = rows(table.path()).unwrap_err();
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn other_formats_and_unfinished_output_are_refused_by_name() {
+    for (part, marker, passed, expected) in [
+        ("data/k=1/a.csv", "metadata/00001-a.metadata.json", "", "Iceberg"),
+        (
+            "data/k=1/a.csv",
+            "metadata/v1.metadata.json",
+            "data/k=1",
+            "Iceberg",
+        ),
+        ("2026/01/a.csv", ".hoodie/hoodie.properties", "2026/01", "Hudi"),
+        ("a.csv", "_spark_metadata/0", "", "Spark stream"),
+        (
+            "base_0000001/a.csv",
+            "delete_delta_0000002_0000002_0000/a.csv",
+            "",
+            "Hive ACID",
+        ),
+        ("k=1/a.csv", "_temporary/0/a.csv", "", "has not finished"),
+        ("k=1/a.csv", "k=1/_started_7", "", "has not finished"),
+        ("k=1/a.csv", "k=1/_delta_log/0", "", "Delta Lake"),
+        ("a.csv", "_committed_7", "", "has replaced"),
+    ] {
+        let table = directory(&[(part, ROW), (marker, r#"{"added": [], "removed": ["a.csv"]}"#)]);
+        let error = rows(&table.path().join(passed)).unwrap_err();
+        assert!(error.contains(expected), "{marker}: {error}");
+    }
+    let finished = directory(&[("a.csv", ROW), ("_SUCCESS", ""), ("_temporary/0/a.csv", ROW)]);
+    assert_eq!(rows(finished.path()), Ok(json!([["1", "x"]])));
+}
