@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 use crate::datasets::timing;
 use crate::home::now_ms;
 use crate::services::failure::Failure;
-use crate::services::handle::NodeHandle;
+use crate::services::handle::{NodeHandle, USER};
 
 /// How often waiting work looks whether the report has left, or was dropped.
 const REPORT_POLL: Duration = Duration::from_millis(200);
@@ -71,7 +71,13 @@ impl Work {
         T: Send + 'static,
         F: Future<Output = Result<T, Failure>> + Send + 'static,
     {
-        let ended = tokio::spawn(Box::pin(work(self))).await;
+        let work = Box::pin(work(self));
+        // A new task does not inherit the user whom the audit log names.
+        let task = match USER.try_with(String::clone) {
+            Ok(user) => tokio::spawn(USER.scope(user, work)),
+            Err(_) => tokio::spawn(work),
+        };
+        let ended = task.await;
         ended.map_err(|error| Failure::internal(error.to_string()))?
     }
 
