@@ -38,6 +38,7 @@ pub mod regression;
 pub mod rehearsal;
 pub mod schema;
 pub mod seal;
+pub mod selection;
 pub mod sites;
 pub mod softmax;
 pub mod synthetic;

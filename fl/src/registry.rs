@@ -202,6 +202,11 @@ impl Definition {
         matches!(self.formula, Formula::Means([_], _)) && self.better == Better::Lower
     }
 
+    /// Whether it is a function of means over all records, in which no class has a denominator of its own.
+    pub fn is_mean(&self) -> bool {
+        matches!(self.formula, Formula::Means(..) | Formula::Calibration)
+    }
+
     /// Whether it describes the positive class, if there is one.
     pub fn uses_positive(&self) -> bool {
         matches!(self.formula, Formula::OneClass(_) | Formula::Curve(_))

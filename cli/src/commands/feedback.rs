@@ -4,6 +4,7 @@
 mod check;
 mod import;
 pub(super) mod intake;
+mod labelling;
 mod log;
 pub(super) mod series;
 mod show;

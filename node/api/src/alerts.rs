@@ -96,6 +96,12 @@ pub struct CheckTraffic {
     pub last_seconds: Option<u64>,
     /// The data is stale if the latest prediction is older than this many seconds. Default: 7 days.
     pub max_age_seconds: Option<u64>,
+    /// The class of a request that has no label after `label_wait_seconds`, which it requires.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub default_label: Option<String>,
+    /// Younger requests are not scored. It replaces the model's saved setting for this check.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub label_wait_seconds: Option<u64>,
 }
 
 /// The verdict of a check.
@@ -106,7 +112,7 @@ pub enum CheckOutcome {
     Ok,
     /// An alert is active, or the metric is significantly outside its limits.
     Alert,
-    /// There is too little data for a verdict.
+    /// There is too little data for a verdict, or the labels are not a random sample.
     InsufficientData,
     /// The latest prediction is too old.
     StaleData,
@@ -140,6 +146,6 @@ pub struct CheckedMetric {
     pub since_ms: u64,
     /// Number of labelled requests in the period; for satisfaction, of rated ones.
     pub records: u64,
-    /// Its value with the 95% confidence interval; absent if it is undefined.
+    /// Its value with the 95% confidence interval; absent if it is undefined, or if the labels do not identify it.
     pub estimate: Option<MetricValue>,
 }

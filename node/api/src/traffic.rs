@@ -28,6 +28,38 @@ pub struct AskTraffic {
     pub normaliser: Option<String>,
     /// Whether to include curves.
     pub curves: Option<bool>,
+    /// The class of a request that has no label after `label_wait_seconds`, which it requires.
+    pub default_label: Option<String>,
+    /// Younger requests are not scored. It replaces the model's saved setting.
+    pub label_wait_seconds: Option<u64>,
+}
+
+/// How long a model's labels take, and what it means that one is absent. This format is stored in data directories.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Labelling {
+    /// The class of a request that has no label after the wait.
+    pub default_label: Option<String>,
+    /// Younger requests are not scored, whether or not they have a label.
+    pub wait_seconds: u64,
+}
+
+/// The saved setting of all versions of a model, which reports, checks and alerts use.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SaveLabelling {
+    /// The model's name.
+    pub model: String,
+    /// The setting; absent to remove it.
+    pub labelling: Option<Labelling>,
+}
+
+/// The metrics that have no value, because the labels are not a random sample.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Unidentified {
+    /// Their names.
+    pub metrics: Vec<String>,
+    /// How the labelled requests differ from the others, and what to do.
+    pub reason: String,
 }
 
 /// Quality, coverage and drift of the served models.
@@ -58,6 +90,12 @@ pub struct ModelTraffic {
     /// The metrics of a classifier with labelled requests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scoring: Option<MetricSummary>,
+    /// The label wait and the default label that apply.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub labelling: Option<Labelling>,
+    /// Present if the labels do not identify some metrics.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unidentified: Option<Unidentified>,
     /// Curves for the positive class, if they were requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub curves: Option<Curves>,
@@ -125,7 +163,7 @@ pub struct TrafficScores {
     pub rated: u64,
     /// The fraction of requests that are labelled.
     pub coverage: f64,
-    /// Accuracy on the labelled requests.
+    /// Accuracy on the labelled requests, if they identify it.
     pub accuracy: Option<TrafficEstimate>,
     /// Metrics by name: all for a model, the requested one for a period or slice.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

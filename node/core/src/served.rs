@@ -15,16 +15,19 @@ pub mod draw;
 mod early;
 pub mod entry;
 pub mod keep;
+pub mod labelling;
 pub mod labels;
 pub mod migration;
 mod packed;
 pub mod prediction;
 pub mod report;
+pub mod selection;
 pub mod text;
 pub mod totals;
 pub mod traffic;
 pub mod view;
 
+use fieldmark_api::traffic::Labelling;
 use fieldmark_ledger::catalogue;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_protocol::{RecordId, ServedId};
@@ -206,6 +209,8 @@ pub enum ServedCommand {
     /// Store the label that a person gives for a prediction, and whether it was given in least-confident-first order.
     /// Replies with the [`Prediction`].
     Label(ServedId, labels::Matched, bool),
+    /// Save or remove what the owner states about the labels of the models with this name.
+    SaveLabelling(String, Option<Labelling>),
     /// Delete everything that is stored of these requests.
     Erase(Vec<(labels::Prefix, String)>),
     /// Forget what was served before this time.
@@ -227,6 +232,7 @@ impl ServedCommand {
             Self::Migrate => migration::step(ctx, &windows),
             Self::Feedback(given) => labels::give(ctx, given, &windows),
             Self::Label(served, label, local) => labels::label(ctx, served, label, local),
+            Self::SaveLabelling(name, stated) => labelling::save(ctx, &name, stated.as_ref()),
             Self::Erase(requests) => labels::erase(ctx, requests),
             Self::Forget { before_ms } => forget(ctx, before_ms),
         }

@@ -80,6 +80,8 @@ impl Company {
                 hours: Vec::new(),
                 labels: Vec::new(),
                 ratings: Vec::new(),
+                labelled_until_ms: u64::MAX,
+                unidentified: None,
             },
         }
     }

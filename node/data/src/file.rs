@@ -401,6 +401,18 @@ impl DatasetFile {
         self.start(Some(secret))
     }
 
+    /// The valid rows without a label, as records with meaningless targets; `None` unless it is a table that is read from its file.
+    ///
+    /// # Errors
+    /// As [`Self::records_with`].
+    pub fn unlabelled_records(mut self, secret: &[u8; 32]) -> Result<Option<Records>, DataError> {
+        let mut rows = self.rows(Decoding::InProcess)?;
+        // The copy and the order are those of the labelled rows.
+        self.scanned.copy = None;
+        let is_possible = self.scanned.order().is_none() && rows.select_unlabelled();
+        is_possible.then(|| self.start_on(rows, Some(secret))).transpose()
+    }
+
     fn reordered(
         &self,
         rows: &mut dyn Rows,
@@ -418,12 +430,16 @@ impl DatasetFile {
         order.and_then(|order| unordered.ordered(&order)).map_err(failed)
     }
 
-    fn start(mut self, secret: Option<&[u8; 32]>) -> Result<Records, DataError> {
+    fn start(self, secret: Option<&[u8; 32]>) -> Result<Records, DataError> {
         let decoding = self
             .image_limits
             .as_ref()
             .map_or(Decoding::InProcess, Decoding::Limited);
-        let mut rows = self.rows(decoding)?;
+        let rows = self.rows(decoding)?;
+        self.start_on(rows, secret)
+    }
+
+    fn start_on(mut self, mut rows: Box<dyn Rows>, secret: Option<&[u8; 32]>) -> Result<Records, DataError> {
         self.only.iter().for_each(|only| rows.restrict(only));
         if let Some(copy) = self.scanned.copy.take() {
             rows = Box::new(Replay::new(&self.path, rows, copy));

@@ -24,7 +24,7 @@ const FILE: [&str; 2] = ["file", "file_name"];
 /// The place of the id where no column names records.
 const BY_ROW: usize = usize::MAX;
 /// The place of the label where no column has the truth.
-const NO_LABEL: usize = usize::MAX - 1;
+pub(crate) const NO_LABEL: usize = usize::MAX - 1;
 /// Columns that an error lists.
 const LISTED_MAX: usize = 12;
 /// What stands for an id in a row that adds others up.
@@ -266,7 +266,7 @@ impl Roles {
 
     /// Whether a word stands for a missing value in this file.
     pub(crate) fn is_gap(&self, word: &str) -> bool {
-        self.spells_gaps && is_gap(word)
+        self.spells_gaps && is_gap(word) || crate::is_sql_null(word)
     }
 
     /// Whether a column has a part of its own.

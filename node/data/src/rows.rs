@@ -7,6 +7,7 @@ use crate::contract::Dropped;
 use crate::contract::notation::Notation;
 use crate::error::{DataError, Location, shortened};
 use crate::persons::RecordSet;
+use crate::roles::NO_LABEL;
 use crate::row::{Buffers, Row};
 use crate::source::Source;
 use crate::survey::Survey;
@@ -38,6 +39,10 @@ pub(crate) trait Rows {
     }
     /// The views of all other records need not be decoded.
     fn restrict(&mut self, _records: &RecordSet) {}
+    /// Makes it return the valid unlabelled rows instead, with meaningless targets. False if it cannot.
+    fn select_unlabelled(&mut self) -> bool {
+        false
+    }
     /// See [`Table::read_ahead`].
     fn read_ahead(&mut self) {}
     /// A note on the rows that were left out because they have no label, after the last row.
@@ -88,6 +93,8 @@ pub(crate) struct TableRows {
     /// Rows that are no records, by what they are: how many, and the first.
     aside: BTreeMap<&'static str, (u64, Location)>,
     unlabelled: Option<Unlabelled>,
+    /// See [`Rows::select_unlabelled`].
+    returns_unlabelled: bool,
     /// Rows returned so far.
     labelled: u64,
     dropped: Dropped,
@@ -115,6 +122,7 @@ impl TableRows {
             survey: None,
             aside: BTreeMap::new(),
             unlabelled: None,
+            returns_unlabelled: false,
             labelled: 0,
             dropped: Dropped::default(),
             buffers: Buffers::default(),
@@ -160,10 +168,39 @@ impl TableRows {
         }
         true
     }
+
+    fn next_unlabelled(&mut self) -> Option<Result<Row, DataError>> {
+        loop {
+            let location = match self.table.advance()? {
+                Ok(location) => location,
+                Err(error) if error.is_of_row() => continue,
+                Err(error) => return Some(Err(error)),
+            };
+            let (table, is_first) = (&*self.table, self.count == 0);
+            self.count += 1;
+            if self.columns.aside(table, is_first).is_none() && self.columns.is_unlabelled(table) {
+                let label = std::mem::replace(&mut self.columns.roles.label, NO_LABEL);
+                let row = (self.columns).row(location, table, &mut self.missing, Buffers::default());
+                self.columns.roles.label = label;
+                // Nothing has checked these rows, and they must not stop a run that does not score them.
+                if row.is_ok() {
+                    return Some(row);
+                }
+            }
+        }
+    }
 }
 
 impl Rows for TableRows {
+    fn select_unlabelled(&mut self) -> bool {
+        self.returns_unlabelled = true;
+        true
+    }
+
     fn next_row(&mut self) -> Option<Result<Row, DataError>> {
+        if self.returns_unlabelled {
+            return self.next_unlabelled();
+        }
         loop {
             let location = match self.table.advance() {
                 Some(Ok(location)) => location,

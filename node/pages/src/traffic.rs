@@ -83,7 +83,10 @@ pub fn traffic_metrics(model: &ModelTraffic) -> Vec<(&str, String)> {
         // As in scikit-learn, 0/0 is reported as 0. Its interval is nearly the whole range.
         let is_undefined =
             metric.name == "precision" && found.is_some_and(|found| found.value <= 0.0 && found.hi > 0.9999);
-        let shown = if is_undefined {
+        let is_hidden = (model.unidentified.iter()).any(|hidden| hidden.metrics.contains(&metric.name));
+        let shown = if is_hidden {
+            "not identified".to_owned()
+        } else if is_undefined {
             "undefined: too few positive predictions".to_owned()
         } else {
             metrics::estimate(metric, found)
@@ -203,12 +206,21 @@ pub fn traffic_findings(model: &ModelTraffic) -> Vec<(&'static str, String)> {
     let findings = findings
         .into_iter()
         .filter_map(|(name, finding)| Some((name, finding?)));
-    person_findings(model)
-        .into_iter()
-        .chain(model.alerts.iter().map(|alert| ("alert", alert.message.clone())))
-        .chain(findings)
-        .chain(model.notes.iter().map(|note| ("note", note.clone())))
-        .collect()
+    let notes = model.notes.iter().map(|note| ("note", note.clone()));
+    let first = person_findings(model).into_iter().chain(warnings(model));
+    first.chain(findings).chain(notes).collect()
+}
+
+/// The metrics that the labels do not identify, and the active alerts.
+fn warnings(model: &ModelTraffic) -> impl Iterator<Item = (&'static str, String)> {
+    let hidden = model.unidentified.iter().map(|hidden| {
+        let metrics = hidden.metrics.join(", ");
+        (
+            "warning",
+            format!("{metrics} cannot be measured, because {}", hidden.reason),
+        )
+    });
+    hidden.chain(model.alerts.iter().map(|alert| ("alert", alert.message.clone())))
 }
 
 /// Why the predictions were not tested for drift.

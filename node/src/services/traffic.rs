@@ -8,6 +8,7 @@ pub mod classes;
 pub mod columns;
 pub mod dataset;
 pub mod import;
+pub(crate) mod labelling;
 pub mod log;
 pub(crate) mod metrics;
 pub(crate) mod structured;

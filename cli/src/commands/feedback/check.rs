@@ -21,8 +21,11 @@ pub(super) fn check(global: &Global, args: &Check, out: &Output) -> anyhow::Resu
         max: args.max,
         last_seconds: args.last,
         max_age_seconds: args.max_age,
+        default_label: args.labelling.default_label.clone(),
+        label_wait_seconds: args.labelling.label_wait,
     };
     let client = Client::connect(global)?;
+    super::labelling::save(&client, &args.model, &args.labelling, out)?;
     let check = out.during("checking the stored requests", || {
         client.post::<TrafficCheck>("served/check", &request)
     })?;

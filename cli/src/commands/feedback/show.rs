@@ -31,6 +31,11 @@ pub(super) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result
         ),
         ("types", (!args.types.is_empty()).then(|| args.types.join(","))),
         ("normaliser", args.normaliser.clone()),
+        ("default_label", args.labelling.default_label.clone()),
+        (
+            "label_wait_seconds",
+            args.labelling.label_wait.map(|wait| wait.to_string()),
+        ),
         ("curves", args.html.as_ref().map(|_| true.to_string())),
     ];
     let stated = parameters
@@ -38,6 +43,9 @@ pub(super) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result
         .filter_map(|(name, value)| Some(format!("{name}={}", encoded(&value?))));
     let query = Vec::from_iter(stated).join("&");
     let client = Client::connect(global)?;
+    if let Some(model) = &args.model {
+        super::labelling::save(&client, model, &args.labelling, out)?;
+    }
     let read = || client.get::<TrafficReport>(&format!("served/report?{query}"));
     let report = out.during("reading the stored requests", read);
     let is_unknown = |error: &anyhow::Error| classify(error).0 == Exit::NotFound;

@@ -41,6 +41,9 @@ pub struct Monitor {
     pub version: String,
     /// The signals that had enough history at the latest look.
     pub monitored: Vec<AlertSignal>,
+    /// Why performance was not among them, if the labels are not a random sample.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unidentified: Option<String>,
     /// Oldest first.
     pub episodes: Vec<Episode>,
 }
@@ -95,6 +98,7 @@ impl Monitor {
             name: model.name.clone(),
             version: model.version.clone(),
             monitored: Vec::new(),
+            unidentified: None,
             episodes: Vec::new(),
         }
     }
@@ -142,14 +146,17 @@ impl Monitor {
             episode.end = Some(End {
                 reason,
                 at_ms: now_ms,
-                traffic_until_ms: history.end_ms(),
+                traffic_until_ms: history.end_ms_of(episode.alert.signal),
             });
         }
         self.monitored.clear();
+        self.unidentified.clone_from(&history.unidentified);
         for signal in AlertSignal::ALL.into_iter().filter(|_| !is_idle) {
             if self.active().any(|alert| alert.signal == signal) {
                 self.monitored.push(signal);
-            } else if let Some((statistic, change)) = self.detect(&daily, signal) {
+            } else if (signal != AlertSignal::Performance || history.unidentified.is_none())
+                && let Some((statistic, change)) = self.detect(&daily, signal)
+            {
                 self.episodes
                     .push(Episode::new(history, signal, statistic, &change, now_ms));
             }
@@ -255,7 +262,7 @@ impl Episode {
             alert,
             end: None,
             dispersion: change.dispersion,
-            traffic_until_ms: history.end_ms(),
+            traffic_until_ms: history.end_ms_of(signal),
             statistic,
         }
     }

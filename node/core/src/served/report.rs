@@ -392,6 +392,8 @@ impl Report {
                 metric: None,
             }),
             scoring: None,
+            labelling: None,
+            unidentified: None,
             alerts: Vec::new(),
             curves: None,
             notes,

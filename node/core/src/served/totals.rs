@@ -5,6 +5,7 @@
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
 
+use fieldmark_fl::selection::{probability_bin, value_bin};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::{Column, Read, StoreError};
 use fieldmark_results::traffic::ServedOutput;
@@ -17,6 +18,8 @@ use crate::kernel::table::Table;
 pub const HOUR_MS: u64 = 3_600_000;
 /// The most slices that are counted separately.
 pub(super) const SLICES_MAX: usize = 1_024;
+/// The most distinct labels that are counted in an hour.
+const LABELS_MAX: usize = 1_024;
 /// Scores are counted in this many steps, which is exact for every scale of up to 11 points.
 pub(super) const STEPS: u16 = 2_520;
 pub(super) const TOTALS: Table<Totals> = Table::new(Column::Served, b"s");
@@ -40,6 +43,36 @@ pub(super) struct PastFeedback {
     pub(super) ratings: BTreeMap<u16, u64>,
 }
 
+/// The predictions and labels of labelled requests that are no longer stored, for [`super::selection`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct PastLabels {
+    count: u64,
+    pub(super) correct: u64,
+    pub(super) predicted: BTreeMap<String, u64>,
+    pub(super) scores: BTreeMap<i16, u64>,
+    pub(super) labels: BTreeMap<String, u64>,
+}
+
+impl PastLabels {
+    fn is_empty(&self) -> bool {
+        self.count == 0
+    }
+
+    fn add(&mut self, kept: &Prediction) {
+        let Some(label) = kept.label() else { return };
+        self.count += 1;
+        adjust(&mut self.scores, score_bin(kept).as_ref(), 1);
+        if let Some(class) = kept.class() {
+            self.correct += u64::from(class == label);
+            adjust(&mut self.predicted, Some(class), 1);
+            // Labels that are not classes can all differ.
+            let has_room = self.labels.len() < LABELS_MAX || self.labels.contains_key(label);
+            adjust(&mut self.labels, has_room.then_some(label), 1);
+        }
+    }
+}
+
 /// One hour of one model's traffic.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -56,6 +89,8 @@ pub struct Totals {
     /// The number of stored ones that count for the field score.
     pub counted: u64,
     pub(super) without_person: u64,
+    #[serde(skip_serializing_if = "PastLabels::is_empty")]
+    pub(super) past_labels: PastLabels,
     /// By name in lower case. The empty name stands for all other slices, and for none.
     pub(super) slices: BTreeMap<String, Counts>,
     /// What arrived, in bytes of predictions and of inputs.
@@ -77,29 +112,13 @@ pub fn of_model(store: &dyn Read, model: &RecordId) -> Result<Vec<(u64, Totals)>
         .collect()
 }
 
-/// The bin of a prediction's score, in the order of the scores. Bins are half a unit of log-odds wide for a probability (of the second
-/// of two classes, or else of the likeliest), and about 9% of the magnitude for a value, so that no scale has to be known.
+/// The bin of a prediction's probability or value, in the order of the scores.
 #[must_use]
-#[expect(clippy::cast_possible_truncation, reason = "clamped")]
 pub fn score_bin(kept: &Prediction) -> Option<i16> {
-    if kept.output == ServedOutput::Value {
-        let value: f64 = kept.answer.parse().ok()?;
-        return Some(
-            (8.0 * (value.abs().log2() + 30.0))
-                .clamp(0.0, 1_000.0)
-                .copysign(value) as i16,
-        );
+    match kept.output {
+        ServedOutput::Value => kept.answer.parse().ok().map(value_bin),
+        _ => probability_bin(&kept.probabilities),
     }
-    let probability = match kept.probabilities.as_slice() {
-        [] => return None,
-        [_, second] => *second,
-        _ => kept.certainty(),
-    };
-    Some(
-        (2.0 * (probability / (1.0 - probability)).ln())
-            .floor()
-            .clamp(-32.0, 32.0) as i16,
-    )
 }
 
 pub(super) fn hour_in(key: &[u8]) -> u64 {
@@ -158,6 +177,7 @@ impl Totals {
         if !kept.has_feedback() {
             return;
         }
+        self.past_labels.add(kept);
         let correct = kept
             .label()
             .and(kept.correct())
@@ -169,6 +189,23 @@ impl Totals {
             adjust(&mut past.correct, correct.as_ref(), 1);
             adjust(&mut past.ratings, rating.as_ref(), 1);
         }
+    }
+
+    /// Whether [`PastLabels`] has all evicted labels.
+    pub(super) fn knows_past_labels(&self) -> bool {
+        self.all.past.as_ref().map_or(0, |past| past.labelled) == self.past_labels.count
+    }
+
+    /// The same totals without the labels of requests that are no longer stored.
+    #[must_use]
+    pub fn without_past_labels(&self) -> Self {
+        let mut totals = self.clone();
+        let counts = totals.slices.values_mut().chain([&mut totals.all]);
+        for past in counts.filter_map(|counts| counts.past.as_mut()) {
+            past.labelled = 0;
+            past.correct.clear();
+        }
+        totals
     }
 
     /// Whether a prediction of this time may have been logged before an upload began, and evicted since.

@@ -1,14 +1,14 @@
 //! `feedback check`: a verdict on a model's traffic, from its alerts or from limits on one metric.
 
 use fieldmark_api::alerts::{AlertSignal, CheckOutcome, CheckTraffic, CheckedMetric, TrafficCheck};
-use fieldmark_api::traffic::TrafficEstimate;
+use fieldmark_api::traffic::{ModelTraffic, TrafficEstimate};
 use fieldmark_fl::drift::Calibration;
 use fieldmark_fl::normal::upper_quantile;
 use fieldmark_ledger::catalogue;
+use fieldmark_node_core::served;
 use fieldmark_node_core::served::alerts::{FALSE_ALARMS_PER_YEAR, History, IDLE_MS, Monitor};
 use fieldmark_node_core::served::report::{Report, is_named};
 use fieldmark_node_core::served::totals::HOUR_MS;
-use fieldmark_node_core::served::{self, view};
 use fieldmark_pages::metrics;
 use fieldmark_protocol::machine::Read;
 use fieldmark_results::traffic::ServedModel;
@@ -19,6 +19,7 @@ use crate::home::now_ms;
 use crate::inference::drift;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
+use crate::services::traffic::labelling::{self, Labels};
 use crate::services::traffic::metrics::LabelCounts;
 use crate::services::traffic::{self, alerts};
 
@@ -36,6 +37,7 @@ pub(crate) async fn check_traffic(
     Json(ask): Json<CheckTraffic>,
 ) -> JsonResult<TrafficCheck> {
     validate(&ask)?;
+    let stated = labelling::stated(ask.default_label.clone(), ask.label_wait_seconds)?;
     traffic::catch_up(&handle).await?;
     let (name, now) = (ask.model.clone(), now_ms());
     let (mut latest, others) = super::read(&handle, move |store| in_use(store, &name, now)).await?;
@@ -48,41 +50,55 @@ pub(crate) async fn check_traffic(
         let ms = |seconds: u64| seconds.saturating_mul(1_000);
         let (end_ms, age_ms) = (latest.end_ms(), now.saturating_sub(latest.end_ms()));
         let is_stale = age_ms > ask.max_age_seconds.map_or(IDLE_MS, ms);
-        if !is_stale && age_ms > IDLE_MS {
-            // The caller accepts a log that is too old to be monitored, so only the caller gets its alerts.
-            latest.read_feedback(store)?;
-            monitor = Monitor::new(&latest.model);
+        let labels = Labels::new(store, &latest.model, stated.as_ref(), now)?;
+        let is_saved = labels.labelling == Labels::saved(store, &latest.model, now)?.labelling;
+        if !is_stale && (age_ms > IDLE_MS || !is_saved) {
+            // The node does not monitor so old a log, or with these labels, so only the caller gets these alerts.
+            latest.read_feedback(store, &labels.scope)?;
+            (monitor.episodes).retain(|it| age_ms <= IDLE_MS && it.alert.signal != AlertSignal::Performance);
             monitor.look(&latest, end_ms);
         }
         active.extend(monitor.active().cloned());
-        let since_ms = end_ms.min(now).saturating_sub(ask.last_seconds.map_or(LAST_MS, ms));
-        let measured = ask.metric.as_ref().map(|_| measure(node, store, &latest.model, &ask, since_ms)).transpose()?;
+        // Ratings do not wait.
+        let until_ms = if ask.metric.as_deref() == Some(SATISFACTION) { now } else { labels.scope.span_ms().end.min(now) };
+        let since_ms = end_ms.min(until_ms).saturating_sub(ask.last_seconds.map_or(LAST_MS, ms));
+        let measured = ask.metric.as_ref().map(|_| measure(node, store, (&latest.model, &labels), &ask, since_ms)).transpose()?;
         let (outcome, message) = match (&measured, active.first()) {
             _ if is_stale => {
                 let (days, hours) = (age_ms / DAY_MS, age_ms % DAY_MS / HOUR_MS);
                 (CheckOutcome::StaleData, format!("the latest prediction is over {days}d {hours}h old; log newer ones, or raise --max-age"))
             }
-            (Some((info, metric, unknown)), _) => {
-                qualify(judge(info, metric, ask.min, ask.max)?, &latest.model, *unknown, metric.records)
-            }
+            (Some(measured), _) => measured.verdict(&latest.model, &ask)?,
             (None, Some(alert)) => (CheckOutcome::Alert, alert.message.clone()),
-            _ if monitor.monitored.iter().all(|signal| *signal == AlertSignal::Failures) => (
-                CheckOutcome::InsufficientData,
-                "alerts need 8 days with predictions (for free text, with labels or ratings); log earlier ones, or use --metric".to_owned(),
-            ),
-            _ => (CheckOutcome::Ok, "no significant drop or drift".to_owned()),
+            _ => without_alerts(&monitor),
         };
         Ok(Json(TrafficCheck {
             model: latest.model.title(),
             outcome,
-            message,
+            message: [vec![message], labels.notes].concat().join("; "),
             latest_ms: end_ms.saturating_sub(HOUR_MS),
             alerts: active,
             monitored: monitor.monitored,
-            metric: measured.map(|(_, metric, _)| metric),
+            metric: measured.map(|measured| measured.metric),
         }))
     })
     .await
+}
+
+/// The verdict on a model that has no active alert.
+fn without_alerts(monitor: &Monitor) -> (CheckOutcome, String) {
+    let why = if let Some(reason) = &monitor.unidentified {
+        format!("performance is not monitored, because {reason}")
+    } else if monitor
+        .monitored
+        .iter()
+        .all(|signal| *signal == AlertSignal::Failures)
+    {
+        "alerts need 8 days with predictions (for free text, with labels or ratings); log earlier ones, or use --metric".to_owned()
+    } else {
+        return (CheckOutcome::Ok, "no significant drop or drift".to_owned());
+    };
+    (CheckOutcome::InsufficientData, why)
 }
 
 /// The name under which a model's traffic is stored. A release need not have any yet.
@@ -150,28 +166,43 @@ fn in_use(store: &dyn Read, name: &str, now: u64) -> Result<(History, Vec<Served
     ))
 }
 
-/// The requested metric as `feedback show` computes it, over the predictions since a time, and the number of unknown labels.
+/// The requested metric.
+struct Measured {
+    info: MetricInfo,
+    metric: CheckedMetric,
+    /// The number of labels that it leaves out.
+    unknown: u64,
+    /// Why the labels do not identify it.
+    unidentified: Option<String>,
+}
+
+impl Measured {
+    fn verdict(
+        &self,
+        model: &ServedModel,
+        ask: &CheckTraffic,
+    ) -> Result<(CheckOutcome, String), CommandError> {
+        let judged = judge(&self.info, &self.metric, ask.min, ask.max)?;
+        Ok(match &self.unidentified {
+            Some(reason) => (
+                CheckOutcome::InsufficientData,
+                format!("{} cannot be measured, because {reason}", self.metric.label),
+            ),
+            None => qualify(judged, model, self.unknown, self.metric.records),
+        })
+    }
+}
+
+/// Computes the requested metric as `feedback show` does, over the predictions since a time.
 fn measure(
     node: &NodeHandle,
     store: &dyn Read,
-    model: &ServedModel,
+    (model, labels): (&ServedModel, &Labels),
     ask: &CheckTraffic,
     since_ms: u64,
-) -> Result<(MetricInfo, CheckedMetric, u64), Failure> {
-    let (mut report, mut labels) = (Report::of(model), LabelCounts::new(model.clone()));
-    view::each_with_feedback(store, &model.id, |kept| {
-        // All labels choose the positive class, so that it does not change with the period.
-        labels.add(&kept);
-        if kept.at_ms >= since_ms {
-            report.add(&kept);
-        }
-        Ok(())
-    })?;
-    let mut report = report.finish(
-        model.id,
-        model.title(),
-        drift::calibration(&Calibration::default(), None),
-    );
+) -> Result<Measured, Failure> {
+    let (mut report, counts) = count(store, model, labels, since_ms)?;
+    let verdict = labels.verdict(store, model, since_ms)?;
     let options = MetricOptions {
         metric: ask.metric.clone(),
         positive: ask.positive.clone(),
@@ -189,8 +220,10 @@ fn measure(
         (info.percentage, records, estimate) =
             (true, report.overall.rated, report.overall.satisfaction.map(value));
     } else if info.label == "accuracy" && is_plain && model.output.is_text() {
+        labelling::restrict(&mut report, &verdict, &model.labels);
+        info.name.clone_from(&info.label);
         (info.percentage, estimate) = (true, report.overall.accuracy.map(value));
-    } else if let Some(mut metrics) = labels
+    } else if let Some(mut metrics) = counts
         .plan(
             node.runners.signature(model.id).ok().as_deref(),
             &report,
@@ -199,7 +232,7 @@ fn measure(
         )?
         .filter(|_| records > 0)
     {
-        view::each_with_feedback(store, &model.id, |kept| {
+        labels.scope.each(store, &model.id, |kept| {
             if kept.at_ms >= since_ms {
                 metrics.add(store, &kept, &report)?;
             }
@@ -207,6 +240,7 @@ fn measure(
         })?;
         let (marked, unscored) = metrics.left_out();
         metrics.finish(&mut report, false);
+        labelling::restrict(&mut report, &verdict, &model.labels);
         report.overall.labelled -= marked;
         info = report
             .scoring
@@ -217,18 +251,41 @@ fn measure(
             report.overall.metrics.remove(&info.name),
         );
     }
-    let (label, unknown) = (
-        info.label.clone(),
-        report.overall.labelled.saturating_sub(records),
-    );
-    let unknown = if label == SATISFACTION { 0 } else { unknown };
-    let metric = CheckedMetric {
-        label,
-        since_ms,
-        records,
-        estimate,
-    };
-    Ok((info, metric, unknown))
+    let unidentified = report
+        .unidentified
+        .filter(|found| found.metrics.contains(&info.name));
+    let unknown = report.overall.labelled.saturating_sub(records);
+    Ok(Measured {
+        metric: CheckedMetric {
+            label: info.label.clone(),
+            since_ms,
+            records,
+            estimate,
+        },
+        unknown: if info.label == SATISFACTION { 0 } else { unknown },
+        unidentified: unidentified.map(|found| found.reason),
+        info,
+    })
+}
+
+/// The report on the feedback since a time, and the counts of all labels.
+fn count(
+    store: &dyn Read,
+    model: &ServedModel,
+    labels: &Labels,
+    since_ms: u64,
+) -> Result<(ModelTraffic, LabelCounts), Failure> {
+    let (mut report, mut counts) = (Report::of(model), LabelCounts::new(model.clone()));
+    labels.scope.each(store, &model.id, |kept| {
+        // All labels choose the positive class, so that it does not change with the period.
+        counts.add(&kept);
+        if kept.at_ms >= since_ms {
+            report.add(&kept);
+        }
+        Ok(())
+    })?;
+    let calibration = drift::calibration(&Calibration::default(), None);
+    Ok((report.finish(model.id, model.title(), calibration), counts))
 }
 
 /// Names the labels that a metric leaves out. They may be the very errors, so with more than 1% a check does not pass.

@@ -1,11 +1,12 @@
 //! The local report on production traffic.
 
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 
 use fieldmark_api::feedback::{ReleaseTally, Served, Tally};
-use fieldmark_api::traffic::{AskTraffic, ModelTraffic, TrafficReport};
+use fieldmark_api::traffic::{AskTraffic, ModelTraffic, SaveLabelling, TrafficReport};
 use fieldmark_fl::drift::Calibration;
+use fieldmark_fl::selection::Verdict;
+use fieldmark_node_core::io::ServedCommand;
 use fieldmark_node_core::served::alerts::Monitor;
 use fieldmark_node_core::served::report::{self, Report};
 use fieldmark_node_core::served::totals::{self, Totals};
@@ -14,13 +15,16 @@ use fieldmark_node_core::served::{self, Prediction, view};
 use fieldmark_prediction::Settings;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_results::traffic::ServedModel;
 use fieldmark_results::{CommandError, MetricOptions};
 
 use super::extract::{Json, JsonResult, Query};
+use crate::home::now_ms;
 use crate::inference::drift;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 use crate::services::traffic;
+use crate::services::traffic::labelling::{self, Labels};
 use crate::services::traffic::metrics::{LabelCounts, TrafficMetrics};
 
 /// Up to this many requests, all are read, which gives periods of less than an hour and the number of all persons.
@@ -35,11 +39,26 @@ struct Counted {
     name: String,
     is_wanted: bool,
     has_totals: bool,
+    has_requests: bool,
     tally: Tally,
+    /// Whether the labels identify it.
+    has_calibration: bool,
     calibration: Calibration,
     report: Report,
     labels: Option<LabelCounts>,
+    /// The labels that count, and what they identify.
+    sample: Sample,
 }
+
+#[derive(Default)]
+struct Sample {
+    labels: Labels,
+    verdict: Verdict,
+    classes: Vec<String>,
+}
+
+/// Decides which labels of a model count.
+type LabelsOf<'a> = &'a dyn Fn(&ServedModel) -> Result<Labels, Failure>;
 
 /// Reports the accuracy, satisfaction, label coverage and drift of the served models, over time and by slice.
 #[utoipa::path(get, path = "/served/report", params(AskTraffic), responses((status = OK, body = TrafficReport), Failure))]
@@ -64,11 +83,13 @@ pub(crate) async fn traffic_report(
         ..Settings::default()
     };
     fieldmark_eval::ranking_metric(&options)?;
+    let stated = labelling::stated(ask.default_label, ask.label_wait_seconds)?;
     traffic::catch_up(&handle).await?;
     super::read_with(&handle, move |node, store| {
         let (runners, keeping) = (&node.runners, node.home.config.serving.keeping());
         let hours = hours(store)?;
-        let counted = count(store, ask.model.as_deref(), &hours)?;
+        let labels_of = |model: &ServedModel| Labels::new(store, model, stated.as_ref(), now_ms());
+        let counted = count(store, ask.model.as_deref(), &hours, &labels_of)?;
         let hours = Vec::from_iter(hours.values().flatten().map(|(_, hour)| hour));
         let mut plans = Vec::new();
         let (mut tallies, mut models) = (Vec::new(), Vec::new());
@@ -84,9 +105,10 @@ pub(crate) async fn traffic_report(
                     .cloned(),
             );
             let signature = runners.signature(release).ok();
-            plans.push(of_model.labels.map_or(Ok(None), |labels| {
+            let plan = of_model.labels.map_or(Ok(None), |labels| {
                 labels.plan(signature.as_deref(), &model, &options, settings.clone())
-            }));
+            });
+            plans.push((plan, of_model.sample));
             models.push(model);
             tallies.push(tally);
         }
@@ -104,9 +126,46 @@ pub(crate) async fn traffic_report(
     .await
 }
 
+/// Saves or removes the label wait and the default label of all versions of a model. Reports, checks and alerts then use them.
+#[utoipa::path(post, path = "/served/labelling", responses((status = OK, body = SaveLabelling), Failure))]
+pub(crate) async fn save_labelling(
+    handle: NodeHandle,
+    Json(ask): Json<SaveLabelling>,
+) -> JsonResult<SaveLabelling> {
+    traffic::catch_up(&handle).await?;
+    let saved = super::read(&handle, move |store| {
+        let known = view::models(store)?;
+        let named = Vec::from_iter(known.iter().filter(|model| report::is_named(model, &ask.model)));
+        let Some(first) = named.first() else {
+            let known = known.iter().map(|model| model.name.as_str());
+            return Err(Failure::not_found(traffic::dataset::no_traffic(
+                &ask.model, known,
+            )));
+        };
+        if let Some(stated) = &ask.labelling {
+            named
+                .iter()
+                .try_for_each(|model| labelling::default_class(model, stated).map(drop))?;
+        }
+        Ok(SaveLabelling {
+            model: first.name.clone(),
+            labelling: ask.labelling,
+        })
+    })
+    .await?;
+    handle
+        .command(ServedCommand::SaveLabelling(
+            saved.model.clone(),
+            saved.labelling.clone(),
+        ))
+        .await?;
+    Ok(Json(saved))
+}
+
 /// The label counts and the calibration of every model.
 pub(super) fn tallies(node: &NodeHandle, store: &dyn Read) -> Result<Vec<ReleaseTally>, Failure> {
-    let counted = count(store, None, &hours(store)?)?;
+    // The labelling page asks often, and a default label would make it read all traffic.
+    let counted = count(store, None, &hours(store)?, &|_| Ok(Labels::default()))?;
     Ok(counted
         .iter()
         .map(|(release, model)| model.tally(node, *release))
@@ -125,23 +184,28 @@ fn count(
     store: &dyn Read,
     wanted: Option<&str>,
     hours: &Hours,
+    labels_of: LabelsOf<'_>,
 ) -> Result<BTreeMap<RecordId, Counted>, Failure> {
     let (is_small, mut counted) = (Usage::read(store)?.count <= SCANNED_MAX, BTreeMap::new());
-    for (id, hours) in hours.iter().filter(|(_, hours)| !hours.is_empty()) {
-        let mut of_model = Counted::new(store, id, wanted)?;
-        if of_model.is_wanted && (!is_small || hours.iter().any(|(_, hour)| hour.evicted > 0)) {
-            of_model.add_totals(store, id, hours)?;
+    for model in view::models(store)? {
+        let hours = hours.get(&model.id).map_or(&[][..], Vec::as_slice);
+        let (id, is_wanted) = (model.id, wanted.is_none_or(|name| report::is_named(&model, name)));
+        let mut of_model = Counted::new(store, model, is_wanted.then_some(labels_of))?;
+        if is_wanted && !hours.is_empty() && (!is_small || hours.iter().any(|(_, hour)| hour.evicted > 0)) {
+            of_model.add_totals(store, &id, hours)?;
         }
-        counted.insert(*id, of_model);
+        counted.insert(id, of_model);
     }
     let add = |kept: Prediction| {
-        let of_model = match counted.entry(kept.release) {
-            Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(new) => new.insert(Counted::new(store, &kept.release, wanted)?),
-        };
+        let of_model = counted.entry(kept.release).or_insert_with(|| Counted {
+            name: kept.release.short(),
+            is_wanted: wanted.is_none(),
+            ..Counted::default()
+        });
+        of_model.has_requests = true;
         if of_model.is_wanted && !(of_model.has_totals && kept.origin.is_some()) {
+            let kept = of_model.add_label(kept);
             of_model.report.add(&kept);
-            of_model.add_label(&kept);
         }
         Ok(())
     };
@@ -149,6 +213,9 @@ fn count(
         true => view::each(store, add)?,
         false => view::each_outside_totals(store, add)?,
     }
+    // A model whose requests were all erased has no report.
+    let has_hours = |id: &RecordId| hours.get(id).is_some_and(|hours| !hours.is_empty());
+    counted.retain(|id, model| has_hours(id) || model.has_requests);
     if let Some(wanted) = wanted.filter(|_| !counted.values().any(|model| model.is_wanted)) {
         let known = counted.values().map(|model| model.name.as_str());
         return Err(Failure::not_found(traffic::dataset::no_traffic(wanted, known)));
@@ -157,14 +224,21 @@ fn count(
 }
 
 impl Counted {
-    fn new(store: &dyn Read, id: &RecordId, wanted: Option<&str>) -> Result<Self, StoreError> {
-        let model = served::model(store, id)?;
-        let is_named = |name: &str| model.as_ref().is_some_and(|model| report::is_named(model, name));
+    /// Without `labels_of`, the model is not wanted.
+    fn new(store: &dyn Read, model: ServedModel, labels_of: Option<LabelsOf<'_>>) -> Result<Self, Failure> {
+        let mut sample = Sample::default();
+        if let Some(labels_of) = labels_of {
+            sample.labels = labels_of(&model)?;
+            sample.verdict = sample.labels.verdict(store, &model, 0)?;
+            sample.classes.clone_from(&model.labels);
+        }
         Ok(Self {
-            is_wanted: wanted.is_none_or(is_named),
-            name: model.as_ref().map_or_else(|| id.short(), |model| model.title()),
-            report: model.as_ref().map(Report::of).unwrap_or_default(),
-            labels: model.map(LabelCounts::new),
+            is_wanted: labels_of.is_some(),
+            name: model.title(),
+            report: Report::of(&model),
+            labels: Some(LabelCounts::new(model)),
+            has_calibration: labelling::identifies_calibration(&sample.verdict),
+            sample,
             ..Self::default()
         })
     }
@@ -179,11 +253,15 @@ impl Counted {
         }
     }
 
-    fn add_label(&mut self, kept: &Prediction) {
-        view::count(&mut self.tally, kept);
-        let classes = self.labels.as_ref().map(|labels| labels.model.labels.as_slice());
-        drift::add_to_calibration(&mut self.calibration, kept, classes.unwrap_or_default());
-        self.labels.iter_mut().for_each(|labels| labels.add(kept));
+    /// Counts a stored prediction, and returns it with the label that counts.
+    fn add_label(&mut self, stored: Prediction) -> Prediction {
+        view::count(&mut self.tally, &stored);
+        let kept = self.sample.labels.scope.apply(stored);
+        if self.has_calibration {
+            drift::add_to_calibration(&mut self.calibration, &kept, &self.sample.classes);
+        }
+        self.labels.iter_mut().for_each(|labels| labels.add(&kept));
+        kept
     }
 
     fn add_totals(
@@ -193,15 +271,19 @@ impl Counted {
         hours: &[(u64, Totals)],
     ) -> Result<(), StoreError> {
         let (mut served, mut counted) = (0, 0);
+        let scope = self.sample.labels.scope.clone();
         for (from_ms, hour) in hours {
-            self.report.add_totals(*from_ms, hour);
+            match scope.span_ms().contains(from_ms) {
+                true => self.report.add_totals(*from_ms, hour),
+                false => self.report.add_totals(*from_ms, &hour.without_past_labels()),
+            }
             served += hour.all.requests.saturating_sub(hour.evicted);
             counted += hour.counted;
         }
-        view::each_with_feedback(store, id, |kept| {
+        scope.each_stored(store, id, |kept| {
             if kept.origin.is_some() {
+                let kept = self.add_label(kept);
                 self.report.add_feedback(&kept);
-                self.add_label(&kept);
             }
             Ok(())
         })?;
@@ -223,20 +305,24 @@ impl Counted {
 fn add_metrics(
     store: &dyn Read,
     models: &mut [ModelTraffic],
-    plans: Vec<Result<Option<TrafficMetrics>, CommandError>>,
+    plans: Vec<(Result<Option<TrafficMetrics>, CommandError>, Sample)>,
     wants_curves: bool,
 ) -> Result<(), Failure> {
-    let applies = plans.iter().any(Result::is_ok);
-    for (model, plan) in models.iter_mut().zip(plans) {
+    let applies = plans.iter().any(|(plan, _)| plan.is_ok());
+    for (model, (plan, sample)) in models.iter_mut().zip(plans) {
         match plan {
             Ok(None) => {}
             Ok(Some(mut metrics)) => {
-                view::each_with_feedback(store, &model.release, |kept| metrics.add(store, &kept, model))?;
+                let release = model.release;
+                (sample.labels.scope).each(store, &release, |kept| metrics.add(store, &kept, model))?;
                 metrics.finish(model, wants_curves);
             }
             Err(error) if applies => model.notes.push(error.message),
             Err(error) => return Err(error.into()),
         }
+        labelling::restrict(model, &sample.verdict, &sample.classes);
+        model.notes.extend(sample.labels.notes);
+        model.labelling = sample.labels.labelling;
     }
     Ok(())
 }

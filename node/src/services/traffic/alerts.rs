@@ -11,6 +11,7 @@ use fieldmark_node_core::served::traffic::models;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_results::traffic::ServedModel;
 
+use super::labelling::Labels;
 use super::{blocking, catch_up};
 use crate::home::now_ms;
 use crate::services::handle::NodeHandle;
@@ -56,7 +57,8 @@ async fn update(node: NodeHandle, model: ServedModel) -> Result<Monitor, Command
         let before = Monitor::read(&store, &model.id)?.unwrap_or_else(|| Monitor::new(&model));
         let (mut history, mut after) = (History::read(&store, model, now)?, before.clone());
         if now.saturating_sub(history.end_ms()) <= IDLE_MS {
-            history.read_feedback(&store)?;
+            let labels = Labels::saved(&store, &history.model, now)?;
+            history.read_feedback(&store, &labels.scope)?;
         }
         after.look(&history, now);
         Ok::<_, StoreError>((before, after))
@@ -64,6 +66,13 @@ async fn update(node: NodeHandle, model: ServedModel) -> Result<Monitor, Command
     .await?;
     if after != before {
         node.command(NewsCommand::StoreAlerts(after.clone())).await?;
+    }
+    if let Some(reason) = after
+        .unidentified
+        .as_ref()
+        .filter(|_| before.unidentified.is_none())
+    {
+        tracing::warn!(model = after.name, reason, "performance is not monitored");
     }
     for episode in after
         .episodes

@@ -10,9 +10,11 @@ use std::fs::File;
 use std::path::Path;
 
 use anyhow::Context as _;
+use fieldmark_fl::registry::RECALL;
 use fieldmark_node_core::io::CommandError;
+use fieldmark_node_core::served::labelling::LabelScope;
 use fieldmark_node_core::served::report::{ROWS_MAX, is_named};
-use fieldmark_node_core::served::{self, Prediction, view};
+use fieldmark_node_core::served::{self, Prediction, selection, view};
 use fieldmark_node_data::{ReadOptions, SliceRule, TargetKind, alike, cell_number, is_gap, is_total};
 use fieldmark_prediction::Signature;
 use fieldmark_prompts::chat::{self, Chat};
@@ -27,7 +29,9 @@ use fieldmark_tensors::{Tensor, packed};
 use tempfile::NamedTempFile;
 
 use super::chat::{missing_context, strip};
+use super::labelling::Labels;
 use super::{classes, columns};
+use crate::home::now_ms;
 use cells::Cell;
 
 /// What the name of such a dataset starts with.
@@ -128,6 +132,10 @@ struct Selection {
     /// Oldest first.
     requests: Vec<(u64, ServedId, RecordId)>,
     models: BTreeMap<RecordId, ServedModel>,
+    /// The labels of each model that count.
+    scopes: BTreeMap<RecordId, LabelScope>,
+    /// What limits them.
+    notes: Vec<String>,
     /// The largest slices, in lower case.
     slices: Vec<String>,
     has_persons: bool,
@@ -192,6 +200,47 @@ impl Selection {
         Ok(())
     }
 
+    /// The labels of a model that count. It is an error if they are not a random sample, because they would favour some models.
+    fn check_labels(&mut self, store: &dyn Read, model: &ServedModel) -> anyhow::Result<LabelScope> {
+        let labels = Labels::saved(store, model, now_ms())?;
+        let verdict = labels.verdict(store, model, 0)?;
+        let Some(margin) = verdict.margin(&RECALL, None) else {
+            let message = format!(
+                "models cannot be evaluated on the requests to {}, because {}. Set these options with `fieldmark feedback show {} --save`",
+                model.title(),
+                selection::reason(&verdict, &model.labels).unwrap_or_default(),
+                model.name
+            );
+            return Err(CommandError::new("insufficient-data", message).into());
+        };
+        self.notes.extend(labels.notes);
+        self.notes.extend(margin.widens().then(|| {
+            format!("warning: some labels of {} are missing or late, so the confidence intervals may be too narrow", model.title())
+        }));
+        self.scopes.insert(model.id, labels.scope.clone());
+        Ok(labels.scope)
+    }
+
+    /// Eviction takes the inputs of unlabelled requests first, which under a default label are all of one class.
+    fn check_inputs(&self, name: &str, without_input: usize) -> anyhow::Result<()> {
+        let (has_default, all) = (
+            self.scopes.values().any(|scope| scope.default_class().is_some()),
+            self.requests.len(),
+        );
+        anyhow::ensure!(
+            !has_default || without_input * 100 <= all,
+            "{without_input} of the {all} requests to '{name}' have no stored input, and with a default label the rest would be \
+             biased; log their inputs, or raise serving.bytes_max"
+        );
+        Ok(())
+    }
+
+    /// A stored request with the label that counts.
+    fn request(&self, store: &dyn Read, id: &ServedId) -> Result<Option<Prediction>, StoreError> {
+        let kept = served::prediction(store, id)?;
+        Ok(kept.and_then(|kept| Some(self.scopes.get(&kept.release)?.apply(kept))))
+    }
+
     fn of(store: &dyn Read, name: &str, has_queued: bool) -> anyhow::Result<Self> {
         let (mut found, mut slices, known) = (
             Self::default(),
@@ -204,7 +253,7 @@ impl Selection {
             .partition(|model| model.kind.is_some());
         for model in plain {
             found.models.insert(model.id, model.clone());
-            view::each_with_feedback(store, &model.id, |kept| {
+            found.check_labels(store, model)?.each(store, &model.id, |kept| {
                 match kept.truth.as_ref().filter(|truth| !truth.local) {
                     Some(truth) if truth.is_mark || truth.label.trim().is_empty() => found.marks += 1,
                     Some(_) => {
@@ -272,7 +321,7 @@ impl Selection {
                 "warning: {contexts} chats had a system prompt, earlier turns or tools; a classifier or a --task gets only the last user message"
             )),
             purpose.has_queued.then(|| format!("warning: some traffic may be left out: {QUEUED}")),
-        ].into_iter().flatten()
+        ].into_iter().flatten().chain(self.notes.clone())
     }
 
     /// The cells of logged inputs as they were written, which the reader of tables interprets.
@@ -555,7 +604,7 @@ impl Labelled {
         let (mut rows, mut skipped) = (None::<Rows>, BTreeMap::<&str, usize>::new());
         let (mut has_gaps, mut failed) = (false, 0);
         for (_, id, _) in selection.requests.iter().rev() {
-            let Some(kept) = served::prediction(store, id)? else {
+            let Some(kept) = selection.request(store, id)? else {
                 continue;
             };
             let row = converter.row(&kept)?;
@@ -574,6 +623,7 @@ impl Labelled {
                 (row, _) => *skipped.entry(row.err().unwrap_or(OTHER_INPUTS)).or_default() += 1,
             }
         }
+        selection.check_inputs(name, skipped.get(NO_INPUT).copied().unwrap_or(0))?;
         let note =
             |(why, count): (&str, usize)| format!("{count} of {all} labelled requests were skipped: {why}");
         let mut notes: Vec<String> = skipped.into_iter().map(note).collect();

@@ -53,7 +53,7 @@ impl Company {
         ))
     }
 
-    /// Logs the days that lie this far back, with 3% fraud and labels for those and 5% of the rest. The model's feature can be stuck at 0.
+    /// Logs the days that lie this far back, with 3% fraud and labels for all. The model's feature can be stuck at 0.
     fn log_payments(&self, model: &str, days_ago: Range<u64>, is_broken: bool) -> Result<Value> {
         let mut table = "id,at,p_fraud,outcome\n".to_owned();
         for row in days_ago.start * PER_DAY..days_ago.end * PER_DAY {
@@ -63,13 +63,7 @@ impl Company {
             } else {
                 (row % 101) as f64 / 50.0 + 3.0 * f64::from(is_fraud)
             };
-            let label = if row % 20 > 0 && !is_fraud {
-                ""
-            } else if is_fraud {
-                "fraud"
-            } else {
-                "legit"
-            };
+            let label = if is_fraud { "fraud" } else { "legit" };
             let (at, probability) = (
                 self.now - 1 - row * 86_400 / PER_DAY,
                 0.1 / (1.0 + (2.5 - amount).exp()),

@@ -2,13 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use fieldmark_api::alerts::AlertSignal;
+use fieldmark_fl::registry::RECALL;
 use fieldmark_protocol::PersonId;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_results::traffic::{ServedModel, ServedOutput};
 
 use super::change::DAY_MS;
+use crate::served::labelling::LabelScope;
 use crate::served::totals::HOUR_MS;
-use crate::served::{Prediction, totals, view};
+use crate::served::{Prediction, selection, totals};
 
 /// How far a history reaches back from its latest prediction. Monthly batches need most of a year.
 pub(super) const SPAN_DAYS: u64 = 366;
@@ -53,6 +56,10 @@ pub struct History {
     pub hours: Vec<Hour>,
     pub labels: Vec<Outcome>,
     pub ratings: Vec<Outcome>,
+    /// Later requests are still waiting for their labels.
+    pub labelled_until_ms: u64,
+    /// Why the labels cannot raise an alert, if they are not a random sample.
+    pub unidentified: Option<String>,
 }
 
 impl History {
@@ -86,17 +93,19 @@ impl History {
             hours,
             labels: Vec::new(),
             ratings: Vec::new(),
+            labelled_until_ms: u64::MAX,
+            unidentified: None,
         })
     }
 
-    /// Adds the labels and ratings, without reading any prediction that has neither.
+    /// Adds the labels of a scope, and the ratings.
     ///
     /// # Errors
     /// [`StoreError`] when the store fails or is damaged.
-    pub fn read_feedback(&mut self, store: &dyn Read) -> Result<(), StoreError> {
+    pub fn read_feedback(&mut self, store: &dyn Read, scope: &LabelScope) -> Result<(), StoreError> {
         let span = self.end_ms().saturating_sub(SPAN_DAYS * DAY_MS)..self.end_ms();
         let (mut labels, mut ratings) = (Sample::new(OUTCOMES_MAX), Sample::new(OUTCOMES_MAX));
-        view::each_with_feedback(store, &self.model.id, |kept| {
+        scope.each(store, &self.model.id, |kept| {
             if span.contains(&kept.at_ms) {
                 // The ids of a batch differ in their last bytes only, which the multiplication spreads.
                 let draw = u128::from_be_bytes(*kept.request_id.as_bytes())
@@ -111,7 +120,23 @@ impl History {
             Ok(())
         })?;
         (self.labels, self.ratings) = (labels.finish(), ratings.finish());
+        self.labelled_until_ms = scope.span_ms().end;
+        let first_ms = self.labels.iter().map(|label| label.at_ms).min();
+        if let Some(first_ms) = first_ms.filter(|_| scope.default_class().is_none()) {
+            let verdict = selection::assess(store, &self.model, first_ms..self.labelled_until_ms)?;
+            // Recall has the smallest denominator of the monitored statistics.
+            self.unidentified = selection::reason(&verdict, &self.model.labels)
+                .filter(|_| !verdict.identifies(&RECALL, None));
+        }
         Ok(())
+    }
+
+    /// The end of the requests that a signal can be measured on.
+    pub(super) fn end_ms_of(&self, signal: AlertSignal) -> u64 {
+        match signal {
+            AlertSignal::Performance => self.end_ms().min(self.labelled_until_ms),
+            _ => self.end_ms(),
+        }
     }
 
     /// The end of the latest hour with requests; 0 without any.

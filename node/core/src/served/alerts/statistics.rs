@@ -139,7 +139,7 @@ impl<'a> Daily<'a> {
                 .into_iter()
                 .for_each(|(_, count)| *count += 1.0);
         }
-        // Labels may exist for positives only, so the predictions say which class is rare.
+        // Late labels can have another mix of classes, so the predictions say which class is rare.
         let rare = usize::from(most_frequent(self.classes.shares()).next() == Some(0));
         let positives = labels.iter().filter(|label| label.class == Some(rare));
         let mut probabilities = Vec::from_iter(positives.filter_map(|label| label.probability));
@@ -199,7 +199,11 @@ impl<'a> Daily<'a> {
         let Some(labelled_until_ms) = outcomes.iter().map(|outcome| outcome.given_at_ms).max() else {
             return true;
         };
-        let length_ms = self.history.end_ms().saturating_sub(change.since_ms) as f64;
+        let signal = match statistic {
+            Statistic::Satisfaction => AlertSignal::Satisfaction,
+            _ => AlertSignal::Performance,
+        };
+        let length_ms = self.history.end_ms_of(signal).saturating_sub(change.since_ms) as f64;
         // The fraction of the window that is old enough to have a label with this delay.
         let maturity = |outcome: &Outcome| {
             let delay_ms = outcome.given_at_ms.saturating_sub(outcome.at_ms);

@@ -6,6 +6,9 @@ use crate::error::list;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TableProblem {
+    /// Only some rows have a label, and they differ from the others.
+    #[error("{0}")]
+    SelectedLabels(String),
     /// Columns hold the same kind of values as the ground truth.
     #[error(
         "{} could hold answers (predictions) or scores. Use `--label {}` to compare predictions with the ground \

@@ -1,0 +1,93 @@
+//! Labels that are still arriving: recent predictions have fewer of them, or have labels of other classes.
+
+use libm::sqrt;
+
+use super::contrast::{Contrast, Largest, tested_classes};
+use super::{Count, Period};
+
+/// From this many standard deviations, recent predictions count as less often labelled.
+const LAG_Z: f64 = 2.3;
+/// The level at which their labels count as having other classes, if they are also fewer.
+const MIX_LEVEL: f64 = 0.005;
+/// The level at which that alone widens intervals.
+const SUSPECT_LEVEL: f64 = 0.02;
+/// The standard deviations that are added to an observed difference to bound the true one.
+const BOUND_Z: f64 = 2.5;
+
+/// What the ages of the labels show.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Delay {
+    pub(super) depends_on_class: bool,
+    /// The most bias that an undetected dependence can cause, in standard errors of a metric.
+    pub(super) bias: f64,
+}
+
+/// The latest periods compared with the earlier ones.
+struct Split {
+    /// The number of latest periods.
+    recent: usize,
+    /// By how many standard deviations they have fewer labels.
+    lag: f64,
+    /// The difference in the classes of the labels.
+    mix: Largest,
+    /// The difference in the predicted classes of all requests, which would explain that.
+    drift: Largest,
+    /// Their labels for each earlier label.
+    odds: f64,
+}
+
+/// Compares the latest 1, 2, 4, … periods with the earlier ones. `bias_max` is the bound that holds without the ages.
+pub(super) fn assess(periods: &[Period], design_effect: f64, bias_max: f64) -> Delay {
+    let lengths = std::iter::successors(Some(1), |recent| Some(2 * recent));
+    let lengths = lengths.take_while(|recent| 3 * recent <= 2 * periods.len());
+    let splits = Vec::from_iter(lengths.map(|recent| Split::new(periods, recent, design_effect)));
+    let is_late = splits.iter().any(|split| split.lag > LAG_Z);
+    let depends_on_class = is_late
+        && (splits.iter()).any(|split| {
+            split.lag > LAG_Z && split.mix.is_significant(MIX_LEVEL) && !split.drift.is_significant(MIX_LEVEL)
+        });
+    let evidence = |split: &Split| split.lag.max(split.mix.z);
+    let strongest = (splits.iter())
+        .filter(|split| split.lag > LAG_Z || split.mix.is_significant(SUSPECT_LEVEL))
+        .max_by(|one, other| evidence(one).total_cmp(&evidence(other)));
+    // Delays have a long tail, so only labels of twice the age count as complete. By the Cauchy–Schwarz inequality, a change in the
+    // mix of classes moves no metric by more standard errors than it moves that mix.
+    let bias = strongest.map_or(0.0, |strongest| {
+        let complete = splits.iter().find(|split| split.recent == 2 * strongest.recent);
+        complete.map_or(bias_max, |split| {
+            ((split.mix.z + BOUND_Z) * sqrt(split.odds)).min(bias_max)
+        })
+    });
+    Delay {
+        depends_on_class,
+        bias,
+    }
+}
+
+impl Split {
+    fn new(periods: &[Period], recent: usize, design_effect: f64) -> Self {
+        let (earlier, latest) = periods.split_at(periods.len() - recent);
+        let (earlier, latest) = (Period::sum(earlier), Period::sum(latest));
+        let (old, new) = (earlier.all(), latest.all());
+        let predicted = |period: &Period| Vec::from_iter(period.classes.iter().map(|count| count.total()));
+        Self {
+            recent,
+            lag: -Contrast::of_part(new, old.plus(&new)).z(design_effect),
+            mix: difference(&latest.labels, &earlier.labels, design_effect),
+            drift: difference(&predicted(&latest), &predicted(&earlier), design_effect),
+            odds: new.labelled.max(0.0) / old.labelled.max(1.0),
+        }
+    }
+}
+
+/// Compares two counts by class. The test is that of labelled against unlabelled ones.
+fn difference(one: &[f64], other: &[f64], design_effect: f64) -> Largest {
+    let cells = Vec::from_iter(one.iter().zip(other).map(|(one, other)| Count {
+        labelled: *one,
+        unlabelled: *other,
+        noise_variance: 0.0,
+    }));
+    let all = cells.iter().fold(Count::default(), Count::plus);
+    let tested = tested_classes(cells.len()).filter_map(|class| cells.get(class));
+    Largest::of(tested.map(|cell| Contrast::of_part(*cell, all).z(design_effect)))
+}

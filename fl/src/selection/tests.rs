@@ -1,0 +1,163 @@
+//! Labelling policies whose consequences are known without statistics.
+
+mod simulation;
+
+use super::*;
+use crate::registry::{ACCURACY, AUROC, F1, MAE, RECALL};
+
+/// A binary prediction: its time, the probability of class 1, and its label.
+type Row = (u64, f32, Option<usize>);
+
+fn census(rows: impl IntoIterator<Item = Row>) -> Census {
+    let mut census = Census::new(2);
+    for (time, probability, label) in rows {
+        let predicted = usize::from(probability > 0.5);
+        let keys = [
+            Key::Predicted(predicted),
+            Key::Score(probability_bin(&[0.0, probability]).unwrap()),
+        ];
+        keys.into_iter()
+            .for_each(|key| census.add_predictions(time, key, 1));
+        if let Some(label) = label {
+            let own = [Key::Label(label)]
+                .into_iter()
+                .chain((label == predicted).then_some(Key::Correct));
+            keys.into_iter()
+                .chain(own)
+                .for_each(|key| census.add_labelled(time, key, 1));
+        }
+    }
+    census
+}
+
+/// Of 2,100 payments, 30% are flagged and 10% are fraud, all of them flagged.
+fn payments(is_labelled: impl Fn(u64) -> bool) -> Verdict {
+    let row = |at: u64| {
+        let probability = match at % 10 {
+            0 => 0.99,
+            1 | 2 => 0.7,
+            _ => 0.1,
+        };
+        (
+            at,
+            probability,
+            is_labelled(at).then_some(usize::from(at.is_multiple_of(10))),
+        )
+    };
+    assess(&census((0..2_100).map(row)).counts())
+}
+
+fn identified(verdict: &Verdict) -> Vec<&'static str> {
+    let metrics = [&ACCURACY, &PRECISION, &RECALL, &F1, &AUROC].into_iter();
+    metrics
+        .filter(|metric| verdict.identifies(metric, Some(1)))
+        .map(|metric| metric.name)
+        .collect()
+}
+
+#[test]
+fn a_systematic_sample_identifies_everything_with_unchanged_intervals() {
+    let verdict = payments(|at| at.is_multiple_of(7));
+    assert_eq!((verdict.cause, identified(&verdict).len()), (None, 5));
+    assert!(!verdict.margin(&RECALL, Some(1)).unwrap().widens());
+}
+
+#[test]
+fn positives_alone_identify_nothing() {
+    let verdict = payments(|at| at.is_multiple_of(10));
+    assert_eq!(
+        (verdict.cause, identified(&verdict)),
+        (Some(Cause::MissingClass(0)), vec![])
+    );
+}
+
+#[test]
+fn flagged_requests_identify_precision_unless_they_are_selected_by_score() {
+    assert_eq!(identified(&payments(|at| at % 10 < 3)), ["precision"]);
+    assert_eq!(
+        identified(&payments(|at| at % 10 < 3 && at % 7 < 2)),
+        ["precision"]
+    );
+    assert!(
+        identified(&payments(
+            |at| at.is_multiple_of(10) || at % 10 < 3 && at.is_multiple_of(7)
+        ))
+        .is_empty()
+    );
+    // All fraud and a sample of the rest.
+    assert!(identified(&payments(|at| at.is_multiple_of(10) || at.is_multiple_of(7))).is_empty());
+}
+
+#[test]
+fn a_few_unlabelled_requests_widen_an_interval_by_their_worst_case() {
+    let verdict = payments(|at| !at.is_multiple_of(10) || !(1_000..1_050).contains(&at));
+    assert_eq!(identified(&verdict).len(), 5);
+    // Ten of 210 positives can move recall too far, but not precision.
+    let verdict = payments(|at| at % 210 != 100);
+    assert_eq!(identified(&verdict), ["accuracy", "precision"]);
+    let margin = verdict.margin(&PRECISION, Some(1)).unwrap();
+    let (low, high) = margin.apply(&PRECISION, 0.33, (0.3, 0.36));
+    assert!((0.3 - low - 10.0 / 620.0).abs() < 1e-12 && (high - 0.36 - 10.0 / 620.0).abs() < 1e-12);
+}
+
+#[test]
+fn labels_that_lag_behind_drift_still_count() {
+    let row = |at: u64| {
+        let is_flagged = at % 10 < if at < 1_500 { 1 } else { 8 };
+        (
+            at,
+            if is_flagged { 0.9 } else { 0.1 },
+            (at < 1_500).then_some(usize::from(at % 20 < 3)),
+        )
+    };
+    let verdict = assess(&census((0..2_000).map(row)).counts());
+    assert!(verdict.cause.is_none() && verdict.outside_differs);
+    assert!(!verdict.margin(&ACCURACY, None).unwrap().widens());
+}
+
+#[test]
+fn a_model_that_flags_far_too_much_does_not_make_a_rare_class_missing() {
+    let row = |at: u64| {
+        (
+            at,
+            if at.is_multiple_of(5) { 0.9 } else { 0.1 },
+            at.is_multiple_of(21).then_some(0),
+        )
+    };
+    assert_eq!(assess(&census((0..2_100).map(row)).counts()).cause, None);
+}
+
+#[test]
+fn a_regressor_with_labels_for_large_predictions_only_has_no_error() {
+    let verdict = |is_labelled: fn(u32) -> bool| {
+        let mut census = Census::new(0);
+        for at in 0..1_400 {
+            let key = Key::Score(value_bin(f64::from(1 + at % 100)));
+            census.add_predictions(0, key, 1);
+            census.add_labelled(0, key, is_labelled(at).into());
+        }
+        assess(&census.counts())
+    };
+    assert!(!verdict(|at| at % 100 > 60).identifies(&MAE, None));
+    assert!(verdict(|at| at.is_multiple_of(7)).identifies(&MAE, None));
+}
+
+#[test]
+fn noise_explains_a_difference_that_exact_counts_do_not() {
+    let verdict = |noise_variance: f64| {
+        let count = |labelled, unlabelled| Count {
+            labelled,
+            unlabelled,
+            noise_variance,
+        };
+        let period = Period {
+            classes: vec![count(400.0, 600.0), count(600.0, 400.0)],
+            ..Period::default()
+        };
+        assess(&Counts {
+            periods: vec![period],
+            ..Counts::default()
+        })
+    };
+    assert!(verdict(0.0).cause.is_some() && verdict(40_000.0).cause.is_none());
+}

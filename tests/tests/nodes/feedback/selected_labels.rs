@@ -1,0 +1,96 @@
+//! Labels that are not a random sample: what `feedback show` and `check` refuse, and what a default label restores.
+
+use std::fs;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use anyhow::{Result, ensure};
+use fieldmark_tests::{Node, NodeOptions, Participant, Programs};
+use serde_json::Value;
+
+use super::{number, text};
+
+#[test]
+fn chargebacks_alone_give_no_precision_until_a_default_label_is_stated() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let user = Participant::init(
+        &Programs::beside_this_test()?,
+        folder.path(),
+        "bank",
+        &["contributor"],
+    )?;
+    let (node, _) = Node::started(&user, folder.path(), &NodeOptions::default())?;
+    let ask = |line: &str| user.ask(&Vec::from_iter(line.split_whitespace()));
+    let check = |options: &str, code: i32| -> Result<Value> {
+        let line = format!("feedback check screen --positive fraud {options}");
+        let output = user.run(&Vec::from_iter(line.split_whitespace()))?;
+        ensure!(output.code == Some(code), "expected {code}: {output:?}");
+        Ok(output.json().unwrap_or_default())
+    };
+    let file = |name: &str, text: String| -> Result<String> {
+        fs::write(folder.path().join(name), text)?;
+        Ok(folder.path().join(name).display().to_string())
+    };
+    let import = |label: fn(u64) -> Option<&'static str>| {
+        let rows = String::from_iter((0..2_000_u64).filter_map(|at| Some(format!("p{at},{}\n", label(at)?))));
+        ask(&format!(
+            "feedback import {} --id id --label outcome",
+            file("labels.csv", format!("id,outcome\n{rows}"))?
+        ))
+    };
+    // One payment an hour. Three in ten are flagged, and one of those is fraud.
+    let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs();
+    let row = |at: u64| {
+        format!(
+            "p{at},{},{}\n",
+            now - 1_800 - 3_600 * at,
+            if at % 10 < 3 { 0.9 } else { 0.1 }
+        )
+    };
+    let log = file(
+        "log.csv",
+        format!("id,at,p_fraud\n{}", String::from_iter((0..2_000).map(row))),
+    )?;
+    ask(&format!(
+        "feedback log screen {log} --id id --time at --prediction p_fraud"
+    ))?;
+    import(|at| at.is_multiple_of(10).then_some("fraud"))?;
+
+    let refused = check("--metric precision --min 0.9", 9)?;
+    ensure!(
+        text(&refused, "/message")?.contains("no label is 'not fraud'"),
+        "{refused}"
+    );
+    ensure!(refused["metric"]["estimate"].is_null(), "{refused}");
+    let shown = ask("feedback show screen")?;
+    let model = &shown["models"][0];
+    ensure!(
+        model["accuracy"].is_null() && model["metrics"].is_null() && model["calibration"]["records"] == 0,
+        "{model}"
+    );
+
+    let is_third = |value: f64| (value - 1.0 / 3.0).abs() < 1e-6;
+    let stated = "--default-label legit --label-wait 100h";
+    let missed = check(&format!("--metric precision --min 0.9 --last 99d {stated}"), 8)?;
+    ensure!(
+        is_third(number(&missed, "/metric/estimate/value")?) && missed["metric"]["records"] == 1_900,
+        "{missed}"
+    );
+    check(
+        "--metric precision --min 0.9 --default-label refund --label-wait 1d",
+        2,
+    )?;
+    ask(&format!("feedback show screen {stated} --save"))?;
+    ensure!(is_third(number(
+        &ask("feedback show screen")?,
+        "/models/0/metrics/precision/value"
+    )?));
+    ensure!(ask("feedback check screen")?["monitored"][0] == "performance");
+
+    // With every flagged payment reviewed, precision is known, and recall still is not.
+    ask("feedback show screen --save")?;
+    import(|at| matches!(at % 10, 1 | 2).then_some("legit"))?;
+    let passed = check("--metric precision --min 0.3 --last 99d", 0)?;
+    ensure!(is_third(number(&passed, "/metric/estimate/value")?), "{passed}");
+    check("--metric recall --min 0.3", 9)?;
+    node.stop()
+}
