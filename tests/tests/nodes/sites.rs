@@ -107,24 +107,7 @@ fn the_model_that_recognises_the_hospital_wins_only_when_sites_are_pooled() -> R
         "{pooled}"
     );
     assert!(number(&pooled, "/influence")? > 0.1);
-    let expected = [
-        "records of different companies",
-        "the data contract expects 5% to 15%",
-        "only if every company was honest",
-    ];
-    network
-        .run(OPERATOR, "leaderboard pooled --html pooled.html")?
-        .success()?;
-    let page = fs::read_to_string(network.path("pooled.html"))?;
-    assert!(expected.iter().all(|phrase| page.contains(phrase)), "{page}");
-    network
-        .run(OPERATOR, "leaderboard pooled --format csv --out pooled.csv")?
-        .success()?;
-    let table = fs::read_to_string(network.path("pooled.csv"))?;
-    assert!(
-        expected[1..].iter().all(|phrase| table.contains(phrase)),
-        "{table}"
-    );
+    check_reservations(&network)?;
 
     let within = hold(&network, "within", "per_site = true")?;
     assert_eq!(
@@ -159,6 +142,29 @@ fn the_model_that_recognises_the_hospital_wins_only_when_sites_are_pooled() -> R
         .success()?;
     let verified = network.ask(OPERATOR, "verify within.proof")?;
     assert_eq!(verified.pointer("/board/sites"), within.get("sites"));
+    Ok(())
+}
+
+/// The page and the export of the pooled leaderboard carry its reservations.
+fn check_reservations(network: &Consortium) -> Result<()> {
+    let expected = [
+        "records of different companies",
+        "the data contract expects 5% to 15%",
+        "only if every company was honest",
+    ];
+    network
+        .run(OPERATOR, "leaderboard pooled --html pooled.html")?
+        .success()?;
+    let page = fs::read_to_string(network.path("pooled.html"))?;
+    assert!(expected.iter().all(|phrase| page.contains(phrase)), "{page}");
+    network
+        .run(OPERATOR, "leaderboard pooled --format csv --out pooled.csv")?
+        .success()?;
+    let table = fs::read_to_string(network.path("pooled.csv"))?;
+    assert!(
+        expected[1..].iter().all(|phrase| table.contains(phrase)),
+        "{table}"
+    );
     Ok(())
 }
 

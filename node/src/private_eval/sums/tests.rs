@@ -98,3 +98,23 @@ fn the_negative_rows_of_a_person_beyond_the_limit_still_count() {
     let expected = [7, 3, 7, 3].map(|rows| rows * step).to_vec();
     assert_eq!(report(7), (7, expected, Some(4)));
 }
+
+#[test]
+fn a_label_check_stays_valid_when_a_member_was_erased() {
+    let mut statistics = Task::example().statistics;
+    statistics.releases.truncate(1);
+    statistics.slices.truncate(1);
+    statistics.extra.missing_views = true;
+    statistics.extra.checks_labels = true;
+    let mut sums = Sums::new(&statistics, &[]).unwrap();
+    sums.fill_with_unlabelled(2);
+    // Three members were chosen, of which two are left.
+    sums.fill_with_unlabelled(3);
+    for _ in 0..3 {
+        sums.add_prediction(LabelTable::Unlabelled, &ViewOutcome::default(), Some(0));
+    }
+    let block = sums.schema.block(Family::Labelling).unwrap();
+    let table = block.start..block.start + block.entries();
+    let (values, _) = sums.finish().unwrap();
+    assert_eq!((values[0], values[table].iter().sum::<u64>()), (3, 3));
+}

@@ -77,6 +77,9 @@ pub(super) struct Probe {
     /// The column number and hash of each value.
     pub(super) rows: Vec<Vec<(usize, u64)>>,
     values: usize,
+    /// Whether it has every row of a file, rather than a sample.
+    #[serde(default)]
+    pub(super) is_complete: bool,
 }
 
 impl Probe {
@@ -91,6 +94,7 @@ impl Probe {
         let names = Names::of(&file)?;
         let records = usize::try_from(file.summary().records).unwrap_or(usize::MAX);
         let step = records.saturating_mul(names.all().count().max(1)) / VALUES_MAX + 1;
+        probe.is_complete = step == 1;
         for source in file.records_with(secret)?.step_by(step) {
             probe.push(&names.row(&source?), secret);
         }
