@@ -32,8 +32,6 @@ const MISSING_MAJORITY_LEVEL: f64 = 0.02;
 const CURVE_LABELS_MIN: f64 = 50.0;
 /// A significant difference of fewer standard deviations than this only widens the intervals.
 const EFFECT_MIN: f64 = 0.01;
-/// Above this labelled fraction, no difference is too small to matter.
-const NEARLY_LABELLED: f64 = 0.99;
 /// Unlabelled predictions up to this fraction of a metric's denominator only widen its interval.
 const UNLABELLED_FRACTION_MAX: f64 = 0.02;
 /// So do this many, up to a quarter of the labels.
@@ -137,8 +135,7 @@ pub fn assess(counts: &Counts) -> Verdict {
         .confined_class()
         .filter(|_| pooled.is_significant(CLASS_LEVEL));
     let spread = sqrt(design_effect * unlabelled_fraction(&counts.periods));
-    // Where nearly all predictions are labelled, the rest can be a whole rare class, and `Verdict::margin` weighs their number.
-    let is_large = |z: f64| all.rate() > NEARLY_LABELLED || z * spread >= EFFECT_MIN * sqrt(all.labelled);
+    let is_large = |z: f64| z * spread >= EFFECT_MIN * sqrt(all.labelled);
     let (class_differs, score_differs) = (
         by_class.is_significant(CLASS_LEVEL),
         by_score.is_significant(SCORE_LEVEL),
