@@ -38,6 +38,8 @@ const UNLABELLED_FRACTION_MAX: f64 = 0.02;
 const UNLABELLED_FEW: f64 = 5.0;
 /// Labels are confined to a predicted class if at most this fraction of them is on other predictions.
 const STRAY_FRACTION_MAX: f64 = 0.01;
+/// A group has hardly any labels at this fraction of another's rate.
+const UNLABELLED_RATE_RATIO: f64 = 0.001;
 /// The most predictions that count as one, so that a shared account does not switch the tests off.
 const DESIGN_EFFECT_MAX: f64 = 16.0;
 /// The one-sided 95% point of the normal distribution.
@@ -106,6 +108,8 @@ pub struct Verdict {
     /// How many standard errors of bias the counts suggest, but cannot confirm.
     bias: f64,
     total: Period,
+    /// By predicted class, the labels that have yet to arrive and may be of any class.
+    pending: Vec<f64>,
     /// The predicted class that has all labels, if they look like a random sample of its predictions.
     sampled_class: Option<usize>,
 }
@@ -165,6 +169,7 @@ pub fn assess(counts: &Counts) -> Verdict {
             _ => 0.0,
         },
         sampled_class: confined.filter(is_sampled),
+        pending: delay.pending,
         total,
     }
 }
@@ -203,14 +208,25 @@ impl Verdict {
         let is_random = self.cause.is_none() || predicted.is_some() && predicted == self.sampled_class;
         // A few labels of a rare class tend to miss its lowest scores, and DeLong's variance with them.
         let is_sparse = metric.is_binned() && (1.0..CURVE_LABELS_MIN).contains(&self.total.rarest_label());
+        let of_sparse = if is_sparse {
+            0.5 / self.total.rarest_label()
+        } else {
+            0.0
+        };
+        let pending = match predicted {
+            Some(class) => self.pending.get(class).copied().unwrap_or(0.0),
+            None => self.pending.iter().sum(),
+        };
         is_random.then(|| Margin {
             factor: ((self.bias + Z90) / Z95).max(1.0),
-            slack: if is_sparse {
-                0.5 / self.total.rarest_label()
-            } else {
-                0.0
-            },
+            slack: of_sparse + pending / (denominator + pending).max(1.0),
         })
+    }
+
+    /// Whether a class, or the requests predicted as one, have no labels. No weights make up for that.
+    pub fn lacks_a_group(&self) -> bool {
+        self.cause
+            .is_some_and(|cause| matches!(cause, Cause::MissingClass(_)) || cause.is_confined())
     }
 }
 
@@ -240,6 +256,12 @@ impl Margin {
 }
 
 impl Cause {
+    /// Whether the predictions of a class, or all others, have hardly any labels.
+    pub fn is_confined(&self) -> bool {
+        matches!(*self, Self::PredictedClass { rate, other_rate, .. }
+            if rate.min(other_rate) <= UNLABELLED_RATE_RATIO * rate.max(other_rate))
+    }
+
     /// The finding as a clause, with the names of the classes.
     pub fn describe(&self, classes: &[String]) -> String {
         let name = |class: &usize| classes.get(*class).map_or("", String::as_str);

@@ -7,6 +7,8 @@ use super::{Count, Period};
 
 /// From this many standard deviations, recent predictions count as less often labelled.
 const LAG_Z: f64 = 2.3;
+/// From this many, the lag is certain.
+const CERTAIN_LAG_Z: f64 = 3.5;
 /// The level at which their labels count as having other classes, if they are also fewer.
 const MIX_LEVEL: f64 = 0.005;
 /// The level at which that alone widens intervals.
@@ -15,11 +17,13 @@ const SUSPECT_LEVEL: f64 = 0.02;
 const BOUND_Z: f64 = 2.5;
 
 /// What the ages of the labels show.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Delay {
     pub(super) depends_on_class: bool,
     /// The most bias that an undetected dependence can cause, in standard errors of a metric.
     pub(super) bias: f64,
+    /// By predicted class, the labels that have yet to arrive. Empty unless drift hides which classes they have.
+    pub(super) pending: Vec<f64>,
 }
 
 /// The latest periods compared with the earlier ones.
@@ -30,6 +34,8 @@ struct Split {
     lag: f64,
     /// The difference in the classes of the labels.
     mix: Largest,
+    /// Whether they have less of the rarer side of that difference. A late frequent class would show as a lag.
+    lacks_rare_class: bool,
     /// The difference in the predicted classes of all requests, which would explain that.
     drift: Largest,
     /// Their labels for each earlier label.
@@ -48,7 +54,9 @@ pub(super) fn assess(periods: &[Period], design_effect: f64, bias_max: f64) -> D
         });
     let evidence = |split: &Split| split.lag.max(split.mix.z);
     let strongest = (splits.iter())
-        .filter(|split| split.lag > LAG_Z || split.mix.is_significant(SUSPECT_LEVEL))
+        .filter(|split| {
+            split.lag > LAG_Z || split.lacks_rare_class && split.mix.is_significant(SUSPECT_LEVEL)
+        })
         .max_by(|one, other| evidence(one).total_cmp(&evidence(other)));
     // Delays have a long tail, so only labels of twice the age count as complete. By the Cauchy–Schwarz inequality, a change in the
     // mix of classes moves no metric by more standard errors than it moves that mix.
@@ -58,10 +66,21 @@ pub(super) fn assess(periods: &[Period], design_effect: f64, bias_max: f64) -> D
             ((split.mix.z + BOUND_Z) * sqrt(split.odds)).min(bias_max)
         })
     });
+    let is_blind = splits.iter().any(|split| split.lag > CERTAIN_LAG_Z)
+        && splits.iter().any(|split| split.drift.is_significant(MIX_LEVEL));
     Delay {
         depends_on_class,
         bias,
+        pending: if is_blind { pending(periods) } else { Vec::new() },
     }
+}
+
+/// By predicted class, how many more labels the later periods would have at the rate of the first third.
+fn pending(periods: &[Period]) -> Vec<f64> {
+    let (first, later) = periods.split_at(periods.len() / 3);
+    let rate = Period::sum(first).all().rate();
+    let missing = |count: &Count| (rate * count.total() - count.labelled).max(0.0);
+    Vec::from_iter(Period::sum(later).classes.iter().map(missing))
 }
 
 impl Split {
@@ -70,10 +89,16 @@ impl Split {
         let (earlier, latest) = (Period::sum(earlier), Period::sum(latest));
         let (old, new) = (earlier.all(), latest.all());
         let predicted = |period: &Period| Vec::from_iter(period.classes.iter().map(|count| count.total()));
+        let mix = difference(&latest.labels, &earlier.labels, design_effect);
+        let class = tested_classes(latest.labels.len()).start + mix.index;
+        let share = |period: &Period| {
+            period.labels.get(class).copied().unwrap_or(0.0) / period.labels.iter().sum::<f64>().max(1.0)
+        };
         Self {
             recent,
+            mix,
+            lacks_rare_class: (share(&latest) < share(&earlier)) == (share(&earlier) < 0.5),
             lag: -Contrast::of_part(new, old.plus(&new)).z(design_effect),
-            mix: difference(&latest.labels, &earlier.labels, design_effect),
             drift: difference(&predicted(&latest), &predicted(&earlier), design_effect),
             odds: new.labelled.max(0.0) / old.labelled.max(1.0),
         }

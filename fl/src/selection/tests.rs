@@ -92,12 +92,12 @@ fn flagged_requests_identify_precision_unless_they_are_selected_by_score() {
 fn a_few_unlabelled_requests_widen_an_interval_by_their_worst_case() {
     let verdict = payments(|at| !at.is_multiple_of(10) || !(1_000..1_050).contains(&at));
     assert_eq!(identified(&verdict).len(), 5);
-    // Ten of 210 positives can move recall too far, but not precision.
-    let verdict = payments(|at| at % 210 != 100);
+    // Twelve of 210 positives can move recall too far, but not precision.
+    let verdict = payments(|at| at % 180 != 100);
     assert_eq!(identified(&verdict), ["accuracy", "precision"]);
     let margin = verdict.margin(&PRECISION, Some(1)).unwrap();
     let (low, high) = margin.apply(&PRECISION, 0.33, (0.3, 0.36));
-    assert!((0.3 - low - 10.0 / 620.0).abs() < 1e-12 && (high - 0.36 - 10.0 / 620.0).abs() < 1e-12);
+    assert!((0.3 - low - 12.0 / 618.0).abs() < 1e-12 && (high - 0.36 - 12.0 / 618.0).abs() < 1e-12);
 }
 
 #[test]
@@ -113,6 +113,42 @@ fn labels_that_lag_behind_drift_still_count() {
     let verdict = assess(&census((0..2_000).map(row)).counts());
     assert!(verdict.cause.is_none() && verdict.outside_differs);
     assert!(!verdict.margin(&ACCURACY, None).unwrap().widens());
+}
+
+/// The last quarter of 6,000 requests has far more alarms and positives.
+fn drifting(is_labelled: impl Fn(u64, bool) -> bool) -> Verdict {
+    let row = |at: u64| {
+        let (is_flagged, is_positive) = match at < 4_500 {
+            true => (at.is_multiple_of(20), at % 100 < 2),
+            false => (at % 10 < 3, at % 7 < 3),
+        };
+        let label = is_labelled(at, is_positive).then_some(usize::from(is_positive));
+        (at, if is_flagged { 0.9 } else { 0.1 }, label)
+    };
+    assess(&census((0..6_000).map(row)).counts())
+}
+
+#[test]
+fn drift_alone_does_not_widen_the_intervals_of_a_random_sample() {
+    let verdict = drifting(|at, _| at.is_multiple_of(3));
+    assert!(!verdict.margin(&RECALL, Some(1)).unwrap().widens());
+}
+
+#[test]
+fn late_labels_that_drift_hides_widen_an_interval_by_their_worst_case() {
+    let verdict = drifting(|at, is_positive| !is_positive || at < 5_000);
+    // The labelled alarms have a precision of 110 in 547, and all alarms one of 238 in 675.
+    let margin = verdict.margin(&PRECISION, Some(1)).unwrap();
+    let shown = 110.0 / 547.0;
+    assert!(margin.apply(&PRECISION, shown, (shown, shown)).1 > 238.0 / 675.0);
+}
+
+#[test]
+fn weights_can_correct_unequal_rates_but_not_a_group_without_labels() {
+    assert!(payments(|at| at.is_multiple_of(10)).lacks_a_group());
+    assert!(payments(|at| at % 10 < 3).lacks_a_group());
+    let verdict = payments(|at| at % 10 < 3 || at.is_multiple_of(7));
+    assert!(verdict.cause.is_some() && !verdict.lacks_a_group());
 }
 
 #[test]

@@ -107,6 +107,12 @@ impl Inside {
         let has_json = !json.is_empty();
         if !has_other_data && has_json {
             tables = json;
+        } else if let Some(part) = json.iter().filter(|name| is_part_of(name, &tables)).min() {
+            let detail = format!(
+                "{} is named like the other parts of this table, but is JSON; convert all parts to one format, or move it away",
+                shortened(part)
+            );
+            return Err(DataError::options(folder, detail));
         }
         tables.retain(|name| !partitions::is_archive(&folder.join(name)));
         folders.sort_unstable();
@@ -297,6 +303,17 @@ fn form(name: &str) -> (&str, &str) {
     )
 }
 
+/// Whether a file continues the numbering of some tables. One with a table's own name describes it.
+fn is_part_of(name: &str, tables: &[String]) -> bool {
+    let is_numbered = |name: &str| name.contains(|c: char| c.is_ascii_digit());
+    let is_alike = |table: &String| is_numbered(table) && form(table).0 == form(name).0;
+    is_numbered(name)
+        && tables.first().is_some_and(is_alike)
+        && tables
+            .iter()
+            .all(|table| name.split('.').next() != table.split('.').next())
+}
+
 pub(crate) fn listed(names: &[String]) -> String {
     let more = if names.len() > NAMED_MAX { ", …" } else { "" };
     let names: Vec<String> = names.iter().take(NAMED_MAX).map(|name| shortened(name)).collect();
@@ -346,6 +363,8 @@ mod tests {
             "{several}"
         );
         assert!(found(&["loans.csv", "loans (1).csv"]).is_err());
+        assert!(found(&["part-0.csv", "part-1.json"]).is_err());
+        assert!(found(&["part-0.csv", "part-0.json", "stats.json"]).is_ok());
         assert_eq!(
             found(&["year=2025/part-0.parquet", "year=2026/part-0.parquet"])
                 .unwrap()

@@ -58,7 +58,7 @@ fn box_format(root: &Path) -> Option<(&'static str, &'static str)> {
 }
 
 fn may_hold_boxes(name: &str) -> bool {
-    let starts = ["label", "annotation", "voc", "obj_", "xml"];
+    let starts = ["label", "annotation", "voc", "obj", "xml"];
     set_of(name).is_some() || starts.iter().any(|start| name.starts_with(start))
 }
 

@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 
 use crate::error::{DataError, Location, shortened};
 use crate::mapping::boolean;
-use crate::raw::is_json;
 use crate::table::{Cell, Table};
 
 /// What a column's value says if it marks its row.
@@ -37,9 +36,7 @@ impl Markers {
             }
             "_ab_cdc_deleted_at" | "_sdc_deleted_at" => Some(Marker::DeletedAt),
             "_change_type" => Some(Marker::Change),
-            "answer" if has_classes && (has("_task_hash") || is_json(path) && has("text")) => {
-                Some(Marker::Answer)
-            }
+            "answer" if has_classes && has("_task_hash") => Some(Marker::Answer),
             _ => None,
         };
         let columns = Vec::from_iter(
@@ -111,12 +108,23 @@ mod tests {
         ] {
             let directory = tempfile::tempdir().unwrap();
             let path = directory.path().join("t.jsonl");
-            let row = |id: u8, value| json!({"id": id, "text": "a", "label": "x", column: value}).to_string();
+            let row = |id: u8, value| {
+                json!({"id": id, "text": "a", "label": "x", "_task_hash": id, column: value}).to_string()
+            };
             std::fs::write(&path, row(1, &current)).unwrap();
             assert_eq!(crate::open(&path).unwrap().summary().records, 1);
             std::fs::write(&path, [row(1, &current), row(2, &marked)].join("\n")).unwrap();
             let error = crate::open(&path).unwrap_err().to_string();
             assert!(error.contains(&format!("line 2, column '{column}'")), "{error}");
         }
+    }
+
+    #[test]
+    fn an_answer_is_a_verdict_only_in_an_export_of_prodigy() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("t.jsonl");
+        let row = json!({"id": 1, "text": "a", "label": "x", "answer": "reject"});
+        std::fs::write(&path, row.to_string()).unwrap();
+        assert_eq!(crate::open(&path).unwrap().summary().records, 1);
     }
 }

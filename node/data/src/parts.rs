@@ -143,8 +143,8 @@ fn places(file: &Path, names: &[String], found: &[String], first: &Path) -> Resu
         let other = found.iter().find(|name| !known.contains(name));
         let other = other.or_else(|| names.iter().find(|name| !positions.contains_key(name)));
         let detail = format!(
-            "its columns differ from those of {}: only one of them has the column '{}'; pass a single file, or give all files \
-             the same header",
+            "its columns differ from those of {}: only one of them has the column '{}'; give all files \
+             the same header, or export the table as one file",
             first.display(),
             shortened(other.map_or("", String::as_str))
         );

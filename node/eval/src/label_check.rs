@@ -61,18 +61,25 @@ impl LabelCheck {
     }
 
     /// Why the labelled rows cannot stand for the file, with the fix. `rows_per_person` is their mean number for each person.
+    /// Unequal weights are taken to correct unequal label rates, but cannot stand for a group without labels.
     #[must_use]
-    pub fn refusal(&self, rows_per_person: f64) -> Option<String> {
+    pub fn refusal(&self, rows_per_person: f64, has_unequal_weights: bool) -> Option<String> {
         let verdict = assess(&Counts {
             design_effect: rows_per_person,
             ..self.census.counts()
         });
         // No metric has a smaller denominator than recall.
         let cause = verdict.cause.filter(|_| !verdict.identifies(&RECALL, None))?;
+        let weights = match (verdict.lacks_a_group(), has_unequal_weights) {
+            (true, _) => "",
+            (false, true) => return None,
+            (false, false) => {
+                " If the rows were sampled at known rates, pass the inverse rates with --weight."
+            }
+        };
         Some(format!(
             "the labelled rows are not a random sample, so their metrics would be biased: {}. If an empty label means a class, \
-             fill it in. If the rows were sampled at known rates, pass the inverse rates with --weight. To score only the \
-             labelled rows, remove the others",
+             fill it in.{weights} To score only the labelled rows, remove the others",
             cause.describe(&self.classes)
         ))
     }

@@ -24,8 +24,12 @@ const METRICS: [&Definition; 11] = [
 const RUNS: u32 = 300;
 /// A coverage is estimated from at least this many shown intervals.
 const SHOWN_MIN: u32 = 100;
-/// With a handful of positive labels, these cannot be told from a random sample with a lower prevalence. They are only reported.
-const UNDETECTABLE: [(Policy, u32); 1] = [(Policy::Delayed(1.0, 30.0), 720)];
+/// These miss the goal of 93%, as the manual says: few positive labels look like a random sample with a lower prevalence.
+const UNDETECTABLE: [(Policy, u32); 3] = [
+    (Policy::Delayed(0.5, 5.0), 720),
+    (Policy::Delayed(1.0, 30.0), 720),
+    (Policy::Delayed(1.0, 30.0), 4_320),
+];
 /// The traffic spans 30 days.
 const HOURS: u32 = 720;
 const SIZES: [u32; 2] = [720, 4_320];

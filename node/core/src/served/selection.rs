@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use fieldmark_fl::selection::{self, Cause, Census, Key, Verdict};
+use fieldmark_fl::selection::{self, Census, Key, Verdict};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_results::traffic::{ServedModel, ServedOutput};
 
@@ -72,21 +72,11 @@ pub fn assess(store: &dyn Read, model: &ServedModel, span_ms: Range<u64>) -> Res
     }))
 }
 
-/// Why a verdict does not identify some metrics, and what to do about it.
+/// Why a verdict does not identify some metrics.
 #[must_use]
-pub fn reason(verdict: &Verdict, classes: &[String]) -> Option<String> {
-    let cause = verdict.cause?;
-    let default = match classes.is_empty() || cause == Cause::Delay {
-        true => "",
-        false => {
-            "If every request without a label has the same class, state it with --default-label CLASS --label-wait DURATION. "
-        }
-    };
-    Some(format!(
-        "the labels are not a random sample: {}. {default}If labels are still arriving, leave out recent requests with \
-         --label-wait DURATION. Otherwise, label requests at random",
-        cause.describe(classes)
-    ))
+pub fn finding(verdict: &Verdict, classes: &[String]) -> Option<String> {
+    let cause = verdict.cause?.describe(classes);
+    Some(format!("the labels are not a random sample: {cause}"))
 }
 
 struct Counter<'a> {

@@ -184,7 +184,23 @@ fn unapplied(table: &Path, input: &Input) -> Vec<String> {
         .map(|_| "the column of channels is not applied: all channels of a recording are averaged");
     let segments = (table.with_file_name("segments").is_file())
         .then_some("the file 'segments' is not read: to cut recordings, add the columns start and end");
-    channel.into_iter().chain(segments).map(str::to_owned).collect()
+    let places = [
+        "segment",
+        "segments",
+        "start_sample",
+        "end_sample",
+        "start_frame",
+        "end_frame",
+        "timestamps",
+    ];
+    let place = input.find(&places).map(|_| {
+        "the columns of segments, samples or frames are not applied: to cut recordings, add the columns start and end in seconds"
+    });
+    [channel, segments, place]
+        .into_iter()
+        .flatten()
+        .map(str::to_owned)
+        .collect()
 }
 
 struct Columns {

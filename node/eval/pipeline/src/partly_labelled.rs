@@ -33,9 +33,9 @@ pub(crate) struct PartlyLabelled {
 }
 
 impl PartlyLabelled {
-    /// `None` if every row has a label, or if weights account for the selection.
+    /// `None` if every row has a label.
     pub(crate) fn new(file: &DatasetFile, candidates: &[Candidate], run: &Run) -> Option<Self> {
-        file.unlabelled().filter(|_| run.weight.is_none())?;
+        file.unlabelled()?;
         let check =
             |candidate: &Candidate| match (candidate.fit.decoder.kind()?, candidate.fit.decoder.classes()) {
                 (Kind::Class, classes @ [_, ..]) => Some(LabelCheck::new(classes.to_vec())),
@@ -79,9 +79,14 @@ impl PartlyLabelled {
         let rows_per_person = found
             .persons
             .map_or(1.0, |persons| found.records as f64 / persons.max(1) as f64);
+        // The effective sample size is the number of records only if their weights are equal.
+        let has_unequal_weights = found.weighting.as_ref().is_some_and(|weighting| {
+            let counted = found.records.saturating_sub(weighting.zero_weight_records);
+            weighting.effective_records < counted as f64 - 1e-3
+        });
         match self.completed(candidates, run).await {
             Ok(Some(check)) => {
-                if let Some(reason) = check.refusal(rows_per_person) {
+                if let Some(reason) = check.refusal(rows_per_person, has_unequal_weights) {
                     return Err(CommandError::new(
                         "insufficient-data",
                         format!("{}: {reason}", found.dataset),

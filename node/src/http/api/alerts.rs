@@ -88,7 +88,7 @@ pub(crate) async fn check_traffic(
 /// The verdict on a model that has no active alert.
 fn without_alerts(monitor: &Monitor) -> (CheckOutcome, String) {
     let why = if let Some(reason) = &monitor.unidentified {
-        format!("performance is not monitored, because {reason}")
+        format!("performance is not monitored, because {reason}; `fieldmark feedback show` says what to do")
     } else if monitor
         .monitored
         .iter()

@@ -14,7 +14,7 @@ use fieldmark_fl::registry::RECALL;
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::served::labelling::LabelScope;
 use fieldmark_node_core::served::report::{ROWS_MAX, is_named};
-use fieldmark_node_core::served::{self, Prediction, selection, view};
+use fieldmark_node_core::served::{self, Prediction, view};
 use fieldmark_node_data::{ReadOptions, SliceRule, TargetKind, alike, cell_number, is_gap, is_total};
 use fieldmark_prediction::Signature;
 use fieldmark_prompts::chat::{self, Chat};
@@ -208,7 +208,7 @@ impl Selection {
             let message = format!(
                 "models cannot be evaluated on the requests to {}, because {}. Set these options with `fieldmark feedback show {} --save`",
                 model.title(),
-                selection::reason(&verdict, &model.labels).unwrap_or_default(),
+                super::labelling::reason(&verdict, &model.labels).unwrap_or_default(),
                 model.name
             );
             return Err(CommandError::new("insufficient-data", message).into());

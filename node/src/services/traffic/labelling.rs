@@ -2,9 +2,9 @@
 
 use fieldmark_api::traffic::{Labelling, ModelTraffic, TrafficEstimate, TrafficScores, Unidentified};
 use fieldmark_fl::registry::{ACCURACY, Definition, ECE};
-use fieldmark_fl::selection::{Margin, Verdict};
+use fieldmark_fl::selection::{Cause, Margin, Verdict};
 use fieldmark_node_core::served::labelling::{self, LabelScope};
-use fieldmark_node_core::served::selection;
+use fieldmark_node_core::served::{selection, view};
 use fieldmark_pages::period_start;
 use fieldmark_prediction::LabelRules;
 use fieldmark_protocol::machine::{Read, StoreError};
@@ -15,6 +15,8 @@ use crate::services::failure::Failure;
 
 /// The most classes that an error lists.
 const LISTED_MAX: usize = 10;
+/// With fewer labels, all may be on flagged requests by chance.
+const UNREVIEWED_LABELS_MIN: usize = 20;
 
 /// The statement of a request's two options.
 pub(crate) fn stated(
@@ -134,6 +136,9 @@ impl Labels {
                 time(from_ms)
             )
         }));
+        if let Some(class) = &default_label {
+            notes.extend(unreviewed(store, model, class)?);
+        }
         let labelling = Some(Labelling {
             default_label,
             wait_seconds,
@@ -157,6 +162,38 @@ impl Labels {
             None => selection::assess(store, model, since_ms..self.scope.span_ms().end),
         }
     }
+}
+
+/// Why a verdict does not identify some metrics, and what to do about it.
+pub(crate) fn reason(verdict: &Verdict, classes: &[String]) -> Option<String> {
+    let (finding, cause) = selection::finding(verdict, classes).zip(verdict.cause)?;
+    // Requests that nobody has reviewed have no known class.
+    let default = match classes.is_empty() || cause == Cause::Delay || cause.is_confined() {
+        true => "",
+        false => {
+            "If every request without a label has the same class, state it with --default-label CLASS --label-wait DURATION. "
+        }
+    };
+    Some(format!(
+        "{finding}. {default}If labels are still arriving, leave out recent requests with --label-wait DURATION. Otherwise, label \
+         requests at random"
+    ))
+}
+
+/// Warns if only the requests that were predicted otherwise have labels. The default label then makes the rest correct.
+fn unreviewed(store: &dyn Read, model: &ServedModel, class: &str) -> Result<Option<String>, StoreError> {
+    let (mut labelled, mut has_own) = (0_usize, false);
+    view::each_with_feedback(store, &model.id, |kept| {
+        labelled += usize::from(kept.label().is_some());
+        has_own |= kept.label().is_some() && kept.answer == class;
+        Ok(())
+    })?;
+    Ok((labelled >= UNREVIEWED_LABELS_MIN && !has_own).then(|| {
+        format!(
+            "no prediction of '{class}' has a label of its own, so all count as correct; if only flagged requests are reviewed, \
+             every metric but precision is too good"
+        )
+    }))
 }
 
 /// Whether the labels identify the calibration of a model.
@@ -225,7 +262,7 @@ pub(crate) fn restrict(report: &mut ModelTraffic, verdict: &Verdict, classes: &[
     // A metric can be undefined for the very reason that it is not identified.
     let planned = report.scoring.iter().flat_map(|scoring| &scoring.metrics);
     planned.for_each(|metric| _ = limits.margin(&metric.name));
-    if let Some(reason) = selection::reason(verdict, classes).filter(|_| !limits.hidden.is_empty()) {
+    if let Some(reason) = reason(verdict, classes).filter(|_| !limits.hidden.is_empty()) {
         report.curves = None;
         report
             .scoring

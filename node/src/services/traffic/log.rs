@@ -15,7 +15,9 @@ use std::borrow::Cow;
 
 use fieldmark_fl::registry::{Kind, STRUCTURED};
 use fieldmark_node_core::io::CommandError;
-use fieldmark_node_data::{BatchRow, Mapping, PersonKey, cell_time_ms, is_missing_id, is_sql_null, whole_number};
+use fieldmark_node_data::{
+    BatchRow, Mapping, PersonKey, cell_time_ms, is_missing_id, is_sql_null, whole_number,
+};
 use fieldmark_protocol::release::Threshold;
 use fieldmark_results::traffic::{
     Feedback, FeedbackOutcome, ID_BYTES_MAX, INPUT_BYTES_MAX, RecordOutcome, Recorded, Response, Sample,

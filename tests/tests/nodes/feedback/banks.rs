@@ -148,7 +148,7 @@ fn chargebacks_alone_give_no_precision_and_with_a_default_label_the_true_one() -
     let board = network.board("plain")?;
     assert_eq!(at(&board, "/models/0/hidden")?, "labels are not a random sample");
     let page = printed(network.people.named("acme")?, "leaderboard plain")?;
-    mentions(&page, &["not a random sample", "--default-label"])?;
+    mentions(&page, &["not a random sample", "a default label"])?;
     // About 900 flagged payments give a standard error of 0.016.
     let board = network.board("waits")?;
     ensure!(

@@ -9,6 +9,19 @@ use serde_json::Value;
 
 use super::{number, text};
 
+/// One payment an hour. Three in ten are flagged, and one of those is fraud.
+fn payments() -> Result<String> {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs();
+    let row = |at: u64| {
+        let probability = if at % 10 < 3 { 0.9 } else { 0.1 };
+        format!("p{at},{},{probability}\n", now - 1_800 - 3_600 * at)
+    };
+    Ok(format!(
+        "id,at,p_fraud\n{}",
+        String::from_iter((0..2_000).map(row))
+    ))
+}
+
 #[test]
 fn chargebacks_alone_give_no_precision_until_a_default_label_is_stated() -> Result<()> {
     let folder = tempfile::tempdir()?;
@@ -37,19 +50,7 @@ fn chargebacks_alone_give_no_precision_until_a_default_label_is_stated() -> Resu
             file("labels.csv", format!("id,outcome\n{rows}"))?
         ))
     };
-    // One payment an hour. Three in ten are flagged, and one of those is fraud.
-    let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs();
-    let row = |at: u64| {
-        format!(
-            "p{at},{},{}\n",
-            now - 1_800 - 3_600 * at,
-            if at % 10 < 3 { 0.9 } else { 0.1 }
-        )
-    };
-    let log = file(
-        "log.csv",
-        format!("id,at,p_fraud\n{}", String::from_iter((0..2_000).map(row))),
-    )?;
+    let log = file("log.csv", payments()?)?;
     ask(&format!(
         "feedback log screen {log} --id id --time at --prediction p_fraud"
     ))?;
@@ -75,6 +76,7 @@ fn chargebacks_alone_give_no_precision_until_a_default_label_is_stated() -> Resu
         is_third(number(&missed, "/metric/estimate/value")?) && missed["metric"]["records"] == 1_900,
         "{missed}"
     );
+    ensure!(text(&missed, "/message")?.contains("all count as correct"));
     check(
         "--metric precision --min 0.9 --default-label refund --label-wait 1d",
         2,

@@ -125,7 +125,7 @@ impl History {
         if let Some(first_ms) = first_ms.filter(|_| scope.default_class().is_none()) {
             let verdict = selection::assess(store, &self.model, first_ms..self.labelled_until_ms)?;
             // Recall has the smallest denominator of the monitored statistics.
-            self.unidentified = selection::reason(&verdict, &self.model.labels)
+            self.unidentified = selection::finding(&verdict, &self.model.labels)
                 .filter(|_| !verdict.identifies(&RECALL, None));
         }
         Ok(())

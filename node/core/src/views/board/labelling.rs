@@ -17,7 +17,7 @@ pub(super) fn describe(task: &Task, bias: &LabelBias) -> String {
     };
     let remedy = match extra.target_range {
         Some(_) => "",
-        None => ", or create a series with --default-label if a missing label means a known class",
+        None => ", or create a series with a default label if a missing label means a known class",
     };
     let finding = bias.describe(&group_names(extra));
     format!("The labels are not a random sample: {finding}. {consequence} Label requests at random{remedy}.")

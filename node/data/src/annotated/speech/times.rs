@@ -10,6 +10,8 @@ const OFFSET: &[&str] = &["offset"];
 const START: &[&str] = &["start", "start_time", "begin", "begin_time", "segment_start"];
 const END: &[&str] = &["end", "end_time", "stop", "segment_end"];
 const DURATION: &[&str] = &["duration"];
+/// No recording is this many seconds long.
+const UNIX_TIME_MIN: f64 = 1e8;
 /// What may follow a name, and how many of that unit are a second.
 const UNITS: [(&str, f64); 6] = [
     ("", 1.0),
@@ -81,8 +83,9 @@ fn seconds(record: &Record, columns: &Columns) -> Result<Option<f64>, DataError>
     for (column, unit) in columns {
         let text = record.word(*column);
         match cell_number(&text) {
-            Some(number) => return Ok(Some(number / unit)),
-            // A date says when the recording was made.
+            Some(number) if number / unit < UNIX_TIME_MIN => return Ok(Some(number / unit)),
+            // A date or a Unix time says when the recording was made.
+            Some(_) => {}
             None if is_gap(&text) || cell_time_ms(&text).is_ok() => {}
             None => {
                 let detail = format!(

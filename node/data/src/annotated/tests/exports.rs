@@ -176,6 +176,7 @@ fn a_segment_has_exactly_its_samples() {
         (json!({"start_ms": 2000, "end_ms": -1}), 32_000..48_000),
         (json!({"duration": 1.5}), 0..24_000),
         (json!({"duration": 2.96}), 0..48_000),
+        (json!({"start_time": 1_700_000_000}), 0..48_000),
         (json!({"begin_time": 600, "end_time": 603}), 0..48_000),
         (
             json!({"start_time": "2026-12-20T08:30:00Z", "duration": 3000}),

@@ -13,10 +13,10 @@ use super::{Table, TableProblem};
 /// With more distinct predictions, they are free text, and are not compared.
 const CLASSES_MAX: usize = 256;
 
-/// Refuses labels that are not a random sample of the rows. Weights are taken to correct that.
+/// Refuses labels that are not a random sample of the rows.
 pub(super) fn check(table: &Table, predicted: &Predicted<'_>, keys: &Keys) -> Result<(), TableProblem> {
     let is_labelled = |row: &&Vec<String>| !predicted.target.column.cell(row).is_empty();
-    if !table.weights.is_empty() || table.rows.iter().all(|row| is_labelled(&row)) {
+    if table.rows.iter().all(|row| is_labelled(&row)) {
         return Ok(());
     }
     let mut checks = Vec::new();
@@ -32,8 +32,14 @@ pub(super) fn check(table: &Table, predicted: &Predicted<'_>, keys: &Keys) -> Re
             let persons = BTreeSet::from_iter(labelled().map(|row| person.cell(row)));
             labelled().count() as f64 / persons.len().max(1) as f64
         });
+    let weights = table
+        .rows
+        .iter()
+        .zip(&table.weights)
+        .filter(|(row, _)| is_labelled(row));
+    let has_unequal_weights = BTreeSet::from_iter(weights.map(|(_, weight)| weight.to_bits())).len() > 1;
     let best = LabelCheck::best(&checks).and_then(|best| checks.get(best));
-    match best.and_then(|check| check.refusal(rows_per_person)) {
+    match best.and_then(|check| check.refusal(rows_per_person, has_unequal_weights)) {
         Some(reason) => Err(TableProblem::SelectedLabels(reason)),
         None => Ok(()),
     }

@@ -57,6 +57,10 @@ fn labels_on_only_the_flagged_rows_are_refused_and_random_ones_are_scored() {
     };
     let parts = ["not a random sample", "100.0% of the predictions of 'fraud'"];
     assert_refused(&rows(|at| at % 10 < 3), "--label label", &parts);
+    let weighted = rows(|at| at % 10 < 3)
+        .replace(" r", " 1,r")
+        .replacen(" 1,r", " 9,r", 1);
+    assert_refused(&format!("w,{weighted}"), "--label label --weight w", &parts);
     assert_read(
         &rows(|at| at.is_multiple_of(7)),
         "--label label",

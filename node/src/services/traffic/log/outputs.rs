@@ -245,7 +245,11 @@ impl Outputs {
     }
 
     fn prediction(&self, column: &str, cell: &str, mapping: &Mapping) -> Result<String, String> {
-        let cell = if fieldmark_node_data::is_sql_null(cell) { "" } else { cell };
+        let cell = if fieldmark_node_data::is_sql_null(cell) {
+            ""
+        } else {
+            cell
+        };
         let labels = &self.model.labels;
         if let Some(model) = self.scorer.as_ref().and_then(Decoder::structured) {
             return annotated::prediction(model, cell);
