@@ -225,8 +225,9 @@ impl Verdict {
 
     /// Whether a class, or the requests predicted as one, have no labels. No weights make up for that.
     pub fn lacks_a_group(&self) -> bool {
-        self.cause
-            .is_some_and(|cause| matches!(cause, Cause::MissingClass(_)) || cause.is_confined())
+        let rate = self.total.all().rate();
+        let is_left_out = |own: &Count| own.labelled <= 0.0 && rate * own.unlabelled > UNLABELLED_FEW;
+        matches!(self.cause, Some(Cause::MissingClass(_))) || self.total.classes.iter().any(is_left_out)
     }
 }
 

@@ -70,6 +70,8 @@ struct Inside {
     other: Option<String>,
     /// Whether JSON files are among those. Beside other data they are not parts of a table, but describe it.
     has_json: bool,
+    /// One of them that is named like a part of the tables.
+    json_part: Option<String>,
 }
 
 impl Inside {
@@ -105,14 +107,13 @@ impl Inside {
             tables.retain(|name| is_plain(name) || plain.as_deref().map(form) == Some(form(name)));
         }
         let has_json = !json.is_empty();
+        let json_part = json
+            .iter()
+            .filter(|name| is_part_of(name, &tables))
+            .min()
+            .cloned();
         if !has_other_data && has_json {
             tables = json;
-        } else if let Some(part) = json.iter().filter(|name| is_part_of(name, &tables)).min() {
-            let detail = format!(
-                "{} is named like the other parts of this table, but is JSON; convert all parts to one format, or move it away",
-                shortened(part)
-            );
-            return Err(DataError::options(folder, detail));
         }
         tables.retain(|name| !partitions::is_archive(&folder.join(name)));
         folders.sort_unstable();
@@ -122,6 +123,7 @@ impl Inside {
             tables,
             other,
             has_json,
+            json_part,
         })
     }
 }
@@ -157,6 +159,13 @@ impl Folder {
             return Ok(pictures(notes));
         }
         let inside = Inside::read(folder)?;
+        if let Some(part) = &inside.json_part {
+            let detail = format!(
+                "{} is named like the other parts of this table, but is JSON; convert all parts to one format, or move it away",
+                shortened(part)
+            );
+            return Err(DataError::options(folder, detail));
+        }
         if inside.tables.iter().all(|name| is_json(name.as_ref())) {
             foreign::refuse(folder)?;
         }
@@ -307,11 +316,11 @@ fn form(name: &str) -> (&str, &str) {
 fn is_part_of(name: &str, tables: &[String]) -> bool {
     let is_numbered = |name: &str| name.contains(|c: char| c.is_ascii_digit());
     let is_alike = |table: &String| is_numbered(table) && form(table).0 == form(name).0;
-    is_numbered(name)
-        && tables.first().is_some_and(is_alike)
-        && tables
-            .iter()
-            .all(|table| name.split('.').next() != table.split('.').next())
+    let is_described = |table: &String| {
+        let rest = table.split('.').next().and_then(|stem| name.strip_prefix(stem));
+        rest.is_some_and(|rest| !rest.starts_with(|c: char| c.is_ascii_digit()))
+    };
+    is_numbered(name) && tables.iter().any(is_alike) && !tables.iter().any(is_described)
 }
 
 pub(crate) fn listed(names: &[String]) -> String {
@@ -364,7 +373,7 @@ mod tests {
         );
         assert!(found(&["loans.csv", "loans (1).csv"]).is_err());
         assert!(found(&["part-0.csv", "part-1.json"]).is_err());
-        assert!(found(&["part-0.csv", "part-0.json", "stats.json"]).is_ok());
+        assert!(found(&["part-0.csv", "part-0_metadata.json", "stats.json"]).is_ok());
         assert_eq!(
             found(&["year=2025/part-0.parquet", "year=2026/part-0.parquet"])
                 .unwrap()

@@ -41,6 +41,7 @@ pub fn badge(board: &Board, model: Option<&ModelRow>) -> String {
         (.., false) => Some("untrusted committee"),
         _ if board.class_shares.iter().any(|share| share.outside) => Some("unexpected labels"),
         _ if board.sites.iter().any(|sites| sites.contradiction().is_some()) => Some("sites disagree"),
+        _ if board.label_bias().is_some() => Some("labels not random"),
         _ if board.is_misleading() => Some("imbalanced classes"),
         _ if board.reservations().is_empty() => None,
         _ if board.per_site => Some("rests on few sites"),
