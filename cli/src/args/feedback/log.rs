@@ -11,7 +11,7 @@ use fieldmark_protocol::release::Threshold;
 pub(crate) struct Log {
     /// Name of the model, optionally with @VERSION; it need not be a release
     pub(crate) model: String,
-    /// Table of predictions, or a directory of its parts; any COLUMN may be a path such as response.score
+    /// Table of predictions, or a directory of its parts; a COLUMN may be a path such as a.b
     pub(crate) file: PathBuf,
     /// Column with the request ids
     #[arg(long, value_name = "COLUMN")]
@@ -25,7 +25,7 @@ pub(crate) struct Log {
     /// One column per class, one with a list, or one for the positive class
     #[arg(long, alias = "probability", value_name = "A,B", value_delimiter = ',')]
     pub(crate) probabilities: Vec<String>,
-    /// Column with the probability of the predicted class, as PyCaret and Hugging Face pipelines log it
+    /// Column with the probability of the predicted class, as in PyCaret
     #[arg(long, value_name = "COLUMN", requires = "prediction", conflicts_with_all = ["probabilities", "threshold"])]
     pub(crate) confidence: Option<String>,
     /// Classes of a new model [default: from the names of the probability columns]

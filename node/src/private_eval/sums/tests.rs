@@ -32,6 +32,7 @@ fn limited(person_rows: Option<PersonRows>) -> Sums {
     statistics.extra.ranking = Some(auroc(person_rows));
     statistics.extra.positives_max = 3;
     statistics.extra.per_person = person_rows.is_some();
+    statistics.extra.missing_views = true;
     Sums::new(&statistics, &[]).unwrap()
 }
 
