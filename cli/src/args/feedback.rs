@@ -244,10 +244,10 @@ pub(crate) struct RequestSeries {
     /// Time between windows
     #[arg(long, value_name = "DURATION", default_value = "7d", value_parser = seconds)]
     pub(crate) every: u64,
-    /// How long a window waits for labels, such as 3d
+    /// How long a window waits for labels
     #[arg(long, visible_alias = "label-wait", value_name = "DURATION", value_parser = seconds)]
     pub(crate) label_delay: Option<u64>,
-    /// Class of a request that has no label after --label-delay, such as legit if only chargebacks are labelled
+    /// Class of a request that has no label after --label-delay
     #[arg(long, value_name = "CLASS", requires = "label_delay")]
     #[arg(conflicts_with_all = ["ratings", "target_range", "label_rate", "no_label_check"])]
     pub(crate) default_label: Option<String>,
@@ -319,7 +319,7 @@ pub(crate) struct RequestSeries {
     #[arg(long, conflicts_with = "ratings", hide_short_help = true)]
     pub(crate) no_logs: bool,
     /// For the forecast: fraction of requests that get a label or rating in time [default: 1]
-    #[arg(long, value_name = "FRACTION", value_parser = text::finite)]
+    #[arg(long, value_name = "FRACTION", value_parser = text::finite, hide_short_help = true)]
     pub(crate) label_rate: Option<f64>,
     /// For the forecast: a company's requests per window [default: as many as a window holds]
     #[arg(long, value_name = "N", hide_short_help = true)]
