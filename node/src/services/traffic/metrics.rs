@@ -93,8 +93,8 @@ impl LabelCounts {
             classes: classes.clone(),
             positive: signature
                 .and_then(|signature| signature.rules.decision.positive.clone())
-                .or_else(|| super::classes::positive(&classes).cloned())
-                .or(self.model.positive),
+                .or(self.model.positive)
+                .or_else(|| super::classes::positive(&classes).cloned()),
         };
         let counts = classes
             .iter()

@@ -74,6 +74,7 @@ impl Outputs {
             .positive
             .as_ref()
             .or(decision.positive.as_ref())
+            .or(model.positive.as_ref())
             .or(classes::positive(labels));
         let positive = positive
             .map(index)

@@ -277,3 +277,15 @@ fn the_positive_class_of_a_log_with_predicted_classes_is_kept() {
     let unstated = logged(json!({ "classes": ["stays", "leaves"] }), None);
     assert_eq!((unstated.id, unstated.positive), (first.id, None));
 }
+
+#[test]
+fn a_later_log_reads_its_probability_as_that_of_the_kept_positive_class() {
+    let row = json!({ "probability": 0.75 });
+    let first = body(json!({ "classes": ["0", "1"], "positive": "0" }), row.clone());
+    let model = parse(&first, Known::default()).unwrap().recorded.models.pop();
+    let known = Known {
+        model,
+        ..Known::default()
+    };
+    assert_eq!(outcome(&body(json!({}), row), known), "0/1 → 0 [0.75, 0.25]");
+}
