@@ -97,6 +97,10 @@ impl LabelMargins {
         for (metric, own) in &mut model.metrics {
             (own.lo, own.hi) = self.bounds(metric, own.value, (own.lo, own.hi));
         }
+        model.findings.retain_mut(|own| {
+            (own.lo, own.hi) = self.bounds(&own.metric, own.value, (own.lo, own.hi));
+            !(own.lo..=own.hi).contains(&own.overall)
+        });
         let Some(overall) = &mut model.overall else { return };
         (overall.lo, overall.hi) = self.bounds(&overall.metric, overall.value, (overall.lo, overall.hi));
         if let Some(own) = &mut model.per_person {

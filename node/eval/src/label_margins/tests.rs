@@ -1,6 +1,7 @@
 //! Two models on 200 labelled rows of a file whose 5 other rows are all predicted as the rarer class.
 
 use fieldmark_fl::selection::Cause;
+use fieldmark_results::Finding;
 
 use super::*;
 use crate::{Answer, Samples, Scored, compared};
@@ -68,4 +69,25 @@ fn a_source_widens_in_proportion_to_its_records() {
     let found = widened(vec![(selective(), 40), (Verdict::default(), 160)]);
     assert!((lower_bound(&evaluated()) - lower_bound(&found) - 0.2 * 5.0 / 200.0).abs() < 1e-9);
     assert_eq!(widened(vec![(Verdict::default(), 200)]), evaluated());
+}
+
+#[test]
+fn findings_are_widened_and_must_stay_below_the_overall_score() {
+    let finding = |hi| Finding {
+        family: "length".into(),
+        condition: "long texts".into(),
+        share: 0.2,
+        is_share_minimum: false,
+        metric: "accuracy".into(),
+        value: 0.7,
+        lo: 0.6,
+        hi,
+        overall: 0.9,
+    };
+    let mut found = evaluated();
+    found.models[0].findings = vec![finding(0.8), finding(0.89)];
+    LabelMargins::of(selective()).apply(&mut found);
+    let findings = &found.models[0].findings;
+    assert_eq!(findings.len(), 1);
+    assert!((findings[0].lo - 0.575).abs() < 1e-9 && (findings[0].hi - 0.825).abs() < 1e-9);
 }
