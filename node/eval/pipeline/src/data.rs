@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use fieldmark_node_data::{
-    DataError, DatasetFile, LabelGroup, ReadOptions, TargetKind, alike, column_names, columns_of_labels,
-    open_with,
+    DataError, DatasetFile, LabelGroup, Layout, ReadOptions, TargetKind, alike, column_names,
+    columns_of_labels, open_with,
 };
 use fieldmark_prediction::{
     Classifier, Independent, LabelRules, Regressor, Signature, class_of_column, meant,
@@ -154,10 +154,7 @@ fn read_together(file: &DatasetFile, models: &[&Signature]) -> Option<String> {
 /// Names the models that get only one text of a pair, and those that may be rerankers but are scored as regressors.
 fn pair_warnings(file: &DatasetFile, models: &[&Signature]) -> Vec<String> {
     let (reading, target) = (file.reading(), file.summary().target);
-    let has_pair = reading
-        .layout
-        .as_ref()
-        .is_some_and(|layout| layout.pair().is_some());
+    let has_pair = reading.layout.as_ref().is_some_and(Layout::has_evident_pair);
     let warning = |model: &&Signature| {
         let name = &model.title;
         if model.inputs.iter().any(|input| input.name == TEXT_PAIR) {
@@ -183,8 +180,9 @@ fn file(
     models: &[&Signature],
 ) -> anyhow::Result<(DatasetFile, Vec<String>)> {
     let taken: Vec<String> = models.iter().flat_map(|model| model.columns()).collect();
-    // One column alone may be the one with texts.
-    let mut features = if taken.len() > 1 {
+    // One column alone may be the one with texts, unless it has categories.
+    let mut inputs = models.iter().flat_map(|model| &model.inputs);
+    let mut features = if taken.len() > 1 || inputs.any(|input| !input.categories.is_empty()) {
         taken.clone()
     } else {
         Vec::new()
