@@ -47,7 +47,7 @@ impl Spec {
         };
         let mut text = format!(
             "name = {name:?}\n\
-             scenario = \"Handwritten digits read in the field: five companies, five conditions.\"\n\
+             scenario = \"Handwritten digits read in the field: five companies, five slices.\"\n\
              clean_slice = \"clean\"\n\
              models = [\n{models}]\n\
              # The leader first. One honest aggregator keeps the reports private.\n\

@@ -223,21 +223,21 @@ pub fn of_release(release: &Release, model: u16) -> Option<ConditionScores> {
         })
     };
     let tables: Vec<Table> = shape.families().map(table).collect::<Option<_>>()?;
-    let half_sum: f64 = (0..params.slices)
-        .map(|slice| release.cell(model, slice).value)
-        .sum();
+    let overall = if params.statistics.extra.is_structured() {
+        // Such a task gives its mean score no weight. Every record with inputs has a level in the first family.
+        let all = tables.first()?.total;
+        showable(&all.count()).then(|| all.mean().value)?
+    } else {
+        let cells = (0..params.slices).map(|slice| release.cell(model, slice).value);
+        0.5 + cells.sum::<f64>() / views.value
+    };
     // A record has a view in one slice of a series, and can have one in every slice of a challenge.
     let records = if params.slices == 1 {
         views.value
     } else {
         views.value.min(release.records().value)
     };
-    Some(analyse(
-        &tables,
-        records,
-        0.5 + half_sum / views.value,
-        Some(release),
-    ))
+    Some(analyse(&tables, records, overall, Some(release)))
 }
 
 /// `release` widens the intervals by its label check.

@@ -36,8 +36,19 @@ struct Row {
     field: Score,
     slices: BTreeMap<String, Score>,
     worst_slice: Option<String>,
-    /// Its interval allows for the slice being chosen as the worst.
-    worst_score: Option<Estimate>,
+    #[serde(default)]
+    findings: Vec<Finding>,
+}
+
+/// A condition under which a model scores significantly worse, in fractions.
+#[derive(Debug, Deserialize)]
+struct Finding {
+    condition: String,
+    share: f64,
+    value: f64,
+    lo: f64,
+    hi: f64,
+    overall: f64,
 }
 
 /// A score and its interval, in fractions.
@@ -144,18 +155,19 @@ impl Scoreboard {
         Ok(())
     }
 
-    /// The largest drop of a model on its worst slice, among those whose interval lies below that of the field score.
+    /// The finding that costs any model the most accuracy.
     pub(super) fn finding(&self) -> Option<String> {
-        let drops = self.models.iter().filter_map(|row| {
-            let (worst, overall) = (row.worst_score?, row.field.score?);
-            (worst.hi < row.field.lo?).then_some((overall - worst.value, row, worst, overall))
-        });
-        let (_, row, worst, overall) = drops.max_by(|one, other| one.0.total_cmp(&other.0))?;
-        let [value, lo, hi, overall] = [worst.value, worst.lo, worst.hi, overall].map(|score| 100.0 * score);
+        let loss = |found: &Finding| found.share * (found.overall - found.value);
+        let firsts = self
+            .models
+            .iter()
+            .filter_map(|row| Some((&row.name, row.findings.first()?)));
+        let (model, found) = firsts.max_by(|one, other| loss(one.1).total_cmp(&loss(other.1)))?;
+        let [share, value, lo, hi, overall] =
+            [found.share, found.value, found.lo, found.hi, found.overall].map(|fraction| 100.0 * fraction);
         Some(format!(
-            "{} fails on the slice {}: accuracy {value:.0}% [{lo:.0}, {hi:.0}], against {overall:.0}% overall",
-            row.name,
-            row.worst_slice.as_ref()?
+            "{model} fails on {} ({share:.0}% of the records): accuracy {value:.0}% [{lo:.0}, {hi:.0}], against {overall:.0}% overall",
+            found.condition
         ))
     }
 

@@ -27,11 +27,10 @@ const DATASET: &str = "digits";
 /// How long models and people may take until the operator's node knows them.
 const PLAN_MAX: Duration = Duration::from_secs(60);
 /// ε of each company's filter: what its data may ever cost.
-const BUDGET: &str = "4";
-/// The same where a campaign follows.
-const TRAINING_BUDGET: &str = "8";
-/// ε of the challenge.
-const EPSILON: f64 = 2.0;
+const BUDGET: &str = "8";
+/// ε of the challenge. Two models lose 25 to 30 points on the 112 eights, and each sum by class has noise of 6.6 records, so more
+/// than 99.9% of runs have a finding. At ε = 2, only 79% would.
+const EPSILON: f64 = 4.0;
 
 /// Everyone with their nodes, once the board is there.
 #[derive(Debug)]
@@ -66,8 +65,8 @@ pub(super) fn run(run: &mut Run<'_>, seed: u64, training: bool) -> Result<Networ
     )?;
     run.phase(
         "datasets",
-        "every image under five conditions, kept private (fieldmark data views, add)",
-        |run| add_datasets(run, &people, if training { TRAINING_BUDGET } else { BUDGET }),
+        "five views of every image, kept private (fieldmark data views, add)",
+        |run| add_datasets(run, &people),
     )?;
     let expected = run.phase(
         "plan",
@@ -139,12 +138,12 @@ fn publish(run: &Run<'_>, people: &People) -> Result<()> {
     .map(|_| ())
 }
 
-fn add_datasets(run: &Run<'_>, people: &People, budget: &str) -> Result<()> {
+fn add_datasets(run: &Run<'_>, people: &People) -> Result<()> {
     together(&COMPANIES, |company| {
         let one = people.named(company.name)?;
         let views = run.views(one, "field", company.severities)?;
         let add = ["dataset", "add", &views, "--name", DATASET];
-        one.ask(&[&add[..], &["--epsilon", budget, "--delta", "1e-6"]].concat())
+        one.ask(&[&add[..], &["--epsilon", BUDGET, "--delta", "1e-6"]].concat())
     })
     .map(|_| ())
 }
@@ -153,7 +152,7 @@ fn add_datasets(run: &Run<'_>, people: &People, budget: &str) -> Result<()> {
 fn plan(run: &Run<'_>, people: &People) -> Result<Widths> {
     let path = run.folder.challenge();
     let spec = spec(people)?;
-    Folder::write(&path, &spec.to_toml())?;
+    Folder::write(&path, &format!("conditions = true\n{}", spec.to_toml()))?;
     // Whom it names may be on their way here.
     let (operator, path) = (people.named(OPERATOR)?, path.to_string_lossy());
     let plan = until(

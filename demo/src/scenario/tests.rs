@@ -18,7 +18,7 @@ fn board(field_half: f64) -> Scoreboard {
         format!(
             r#"{{"release": "00", "name": "{name}", "rank": {rank}, "score": {field}, "lo": {}, "hi": {},
             "slices": {{"clean": {}, "blur": {}}}, "worst_slice": "blur",
-            "worst_score": {{"value": {worst}, "lo": {}, "hi": {}}}}}"#,
+            "findings": [{{"condition": "true class '8'", "share": 0.1, "value": {worst}, "lo": {}, "hi": {}, "overall": {field}}}]}}"#,
             field - field_half,
             field + field_half,
             cell(clean, 0.03),
@@ -47,9 +47,8 @@ fn a_change_between_clean_and_field_is_told() {
 fn the_demo_ends_with_the_largest_significant_drop() {
     assert_eq!(
         board(0.03).finding().unwrap(),
-        "fragile@1.0.0 fails on the slice blur: accuracy 45% [39, 51], against 70% overall"
+        "fragile@1.0.0 fails on true class '8' (10% of the records): accuracy 45% [39, 51], against 70% overall"
     );
-    assert_eq!(board(0.2).finding(), None);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The kinds whose targets have structure, and their metrics. They are here because readers of a leaderboard need them without any
 //! model; everything else about a kind is in `fieldmark_prediction::kinds`.
 
-use fieldmark_protocol::task::Extra;
+use fieldmark_protocol::task::{ConditionInputs, Extra};
 
 use super::definitions::{first, loss, quotient, rate};
 use super::{ALL, Definition, Formula, Kind, Observation, Term};
@@ -26,6 +26,10 @@ pub struct KindInfo {
     pub keys: &'static [&'static str],
     /// The request parameter that changes its predictions.
     pub parameter: &'static str,
+    /// What its conditions describe.
+    pub inputs: ConditionInputs,
+    /// The display name of the score of one record, which conditions measure.
+    pub record_score: &'static str,
 }
 
 /// Every structured kind.
@@ -37,6 +41,8 @@ pub static STRUCTURED: &[KindInfo] = &[
         needs: "an embedding model or a reranker, and queries with relevant passages",
         metric: &NDCG,
         parameter: "prompt_name",
+        inputs: ConditionInputs::Text,
+        record_score: "nDCG@10",
         bound: 1,
         keys: &["text_bytes_max", "passages_max", "public_corpus", "candidates"],
     },
@@ -47,6 +53,8 @@ pub static STRUCTURED: &[KindInfo] = &[
         needs: "a token classifier, and texts with annotated entities",
         metric: &ENTITY_F1,
         parameter: "aggregation_strategy",
+        inputs: ConditionInputs::Text,
+        record_score: "mean F1 per text",
         bound: 8,
         keys: &["types", "count_max", "text_bytes_max"],
     },
@@ -57,6 +65,8 @@ pub static STRUCTURED: &[KindInfo] = &[
         needs: "a speech recognition model, and audio with transcripts",
         metric: &WER,
         parameter: "language",
+        inputs: ConditionInputs::Audio,
+        record_score: "word accuracy",
         bound: 100,
         keys: &["normaliser", "language", "count_max", "seconds_max"],
     },
@@ -67,6 +77,8 @@ pub static STRUCTURED: &[KindInfo] = &[
         needs: "an object detector, and images with annotated boxes",
         metric: &BOX_F1,
         parameter: "threshold",
+        inputs: ConditionInputs::Image,
+        record_score: "mean F1 per image",
         bound: 32,
         keys: &["types", "threshold", "count_max", "pixels_max"],
     },

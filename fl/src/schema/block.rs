@@ -47,8 +47,10 @@ const LABELLING_BESIDE_CONDITIONS: u64 = 3;
 /// The squared sensitivity of each family of conditions, and the most of all together, in percent of that of the other blocks.
 /// The sampling error of one model's mean score is several times its noise, so its interval widens little.
 const CONDITIONS_SHARE_PERCENT: [u64; 2] = [100, 400];
-/// The same beside a ranking metric or paired differences. No noise then grows by more than a quarter.
+/// The same beside a ranking metric. No noise then grows by more than a quarter.
 const CONDITIONS_BESIDE_RANKING_PERCENT: [u64; 2] = [25, 50];
+/// The same beside the paired differences of a mean score, where a single family may take it all.
+const CONDITIONS_BESIDE_PAIRS_PERCENT: [u64; 2] = [50, 50];
 /// Weights are scaled up to a squared sensitivity of the counts near this, so that rounding
 /// weights to integers costs nothing; only where a task collects more than the plain statistics.
 const FINE_SENSITIVITY: u64 = 1 << 38;
@@ -475,8 +477,10 @@ fn has_fine_ranking(params: &SchemaParams) -> bool {
 fn conditions(params: &SchemaParams, others: &[Block]) -> Vec<Shape> {
     let (shape, models) = (params.statistics.extra.conditions, usize::from(params.models));
     let total = |of: fn(&Block) -> u64| others.iter().map(of).fold(0, u64::saturating_add);
-    let ([each, all], others) = if has_fine_ranking(params) {
+    let ([each, all], others) = if params.statistics.extra.ranked.is_some() {
         (CONDITIONS_BESIDE_RANKING_PERCENT, total(Block::l2_squared))
+    } else if has_fine_ranking(params) {
+        (CONDITIONS_BESIDE_PAIRS_PERCENT, total(Block::l2_squared))
     } else {
         // Each further model adds noise to the scores, but no sampling error.
         let [each, all] = CONDITIONS_SHARE_PERCENT;

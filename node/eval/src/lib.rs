@@ -6,6 +6,7 @@
 
 mod compared;
 mod errors;
+mod findings;
 mod label_check;
 mod label_margins;
 mod metrics;
@@ -17,6 +18,7 @@ mod verdict;
 mod weighted;
 
 pub use compared::compared;
+pub use findings::named_findings;
 pub use label_check::LabelCheck;
 pub use label_margins::LabelMargins;
 pub use metrics::{MetricResults, Metrics, ModelMetrics};

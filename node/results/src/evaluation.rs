@@ -198,6 +198,12 @@ pub struct LocalScores {
     /// The conditions under which the model scores significantly worse than overall, the most significant first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<Finding>,
+    /// Number of conditions that had enough records for a score; absent if there were none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub conditions_scored: Option<usize>,
+    /// The drop on a tenth of the records that is found with a chance of about 80%. Absent if there is no such drop.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub detectable_drop: Option<f64>,
     /// Response statistics, for a language model.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub answering: Option<Answering>,

@@ -28,6 +28,25 @@ pub struct Finding {
 }
 
 impl Finding {
+    /// What to report for a model without findings, such as `has no significant weakness under 12 conditions; …`. `detectable_drop`
+    /// is the drop on a tenth of the `whole` that is found with a chance of about 80%.
+    #[must_use]
+    pub fn describe_absence(conditions_scored: usize, detectable_drop: Option<f64>, whole: &str) -> String {
+        let scored = match conditions_scored {
+            0 => return "has no findings, because no condition has enough records for a score".to_owned(),
+            1 => "1 condition".to_owned(),
+            count => format!("{count} conditions"),
+        };
+        let power = match detectable_drop {
+            Some(drop) => format!(
+                "a drop of {:.0} points on a tenth of the {whole} would probably have been found",
+                100.0 * drop
+            ),
+            None => format!("there are too few records to find a drop on a tenth of the {whole}"),
+        };
+        format!("has no significant weakness under {scored}; {power}")
+    }
+
     /// Such as `fails on dark images (11% of the records): accuracy 61% [55, 67], against 88% overall`. `whole` names what the
     /// share is a fraction of: `records` or `traffic`.
     #[must_use]

@@ -22,6 +22,8 @@ mod micros {
     pub(super) const TEXT: u64 = 1_000;
     /// Counting characters or samples.
     pub(super) const COUNT: u64 = 100;
+    /// Reading samples from all over a recording, each of which may miss the cache.
+    pub(super) const LOUDNESS: u64 = 2_000;
     /// Finding and reading one column.
     pub(super) const COLUMN: u64 = 3;
     /// Comparing a label that is spelled differently with one class.
@@ -119,6 +121,10 @@ pub(super) fn planned_ms(
             measure: Measure::Column(_),
             ..
         } => micros::COLUMN,
+        ConditionFamily::Range {
+            measure: Measure::Loudness,
+            ..
+        } => micros::LOUDNESS,
         ConditionFamily::Range { .. } => micros::COUNT,
     };
     let has_images = reads_images(conditions);

@@ -9,7 +9,7 @@ use fieldmark_node_core::specs::challenges::{Draft, collect_failures};
 use fieldmark_node_core::{registry::blobs, series::contributor};
 use fieldmark_node_data::alike;
 use fieldmark_pipeline::SignedPrompt;
-use fieldmark_prediction::{Decoder, Settings, Signature, class_of};
+use fieldmark_prediction::{Decoder, Settings, Signature, class_of, conditions};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::task::{ScoreKind, Statistic, TASK_VERSION_MAX, Task};
 
@@ -91,7 +91,7 @@ fn completed(node: &NodeHandle, mut spec: ChallengeSpec) -> Result<ChallengeSpec
             .and_then(kind_of)
             .map(|info| info.metric.name.to_owned());
     }
-    if spec.inputs.is_none() && Draft(&spec).has_conditions() {
+    if Draft(&spec).lacks_inputs() {
         spec.inputs = first.as_deref().map(inputs_of);
     }
     let mut spec = Draft(&spec).completed(&node.store).map_err(storage)?;
@@ -111,22 +111,12 @@ fn completed(node: &NodeHandle, mut spec: ChallengeSpec) -> Result<ChallengeSpec
 }
 
 /// What a model takes, for the choice of conditions.
-fn inputs_of(signature: &Signature) -> InputsSpec {
+#[must_use]
+pub fn inputs_of(signature: &Signature) -> InputsSpec {
     let columns = ColumnSpec::of_inputs(&signature.inputs).into_iter();
-    let mut columns = Vec::from_iter(columns.map(|column| column.name));
-    let mut inputs = signature.inputs.iter();
-    let kind = if inputs
-        .clone()
-        .any(|input| input.picture.is_some() || input.shape.len() == 4)
-    {
-        columns.clear();
-        "image"
-    } else if !columns.is_empty() {
-        "table"
-    } else if inputs.any(|input| input.datatype == "BYTES") {
-        "text"
-    } else {
-        ""
+    let (kind, columns) = match conditions::inputs_of(signature) {
+        Some(inputs) => (inputs.name(), Vec::new()),
+        None => ("table", columns.map(|column| column.name).collect()),
     };
     let classes = match Decoder::of(signature) {
         Decoder::Labels(_) => Vec::new(),

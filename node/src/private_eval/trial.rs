@@ -199,6 +199,11 @@ pub(super) async fn prepare(
         Some(options) => Some(Images::timed(options, Some(task), room).await?),
         None => None,
     };
+    let first = fits
+        .first()
+        .and_then(|(_, fit)| Some(&fit.as_ref()?.inputs.preparation));
+    let conditions_ms =
+        conditions::planned_ms(statistics, given.map(|given| given.kind), images.as_ref(), first);
     if question.kind().is_some() {
         let trial = Trial {
             question,
@@ -208,13 +213,10 @@ pub(super) async fn prepare(
             views: u32::try_from(view_count(task)).unwrap_or(u32::MAX),
             room,
         };
-        return Box::pin(prepare_structured(node, (task, data), trial, images)).await;
+        let mut prepared = Box::pin(prepare_structured(node, (task, data), trial, images)).await?;
+        prepared.work_ms = prepared.work_ms.saturating_add(conditions_ms);
+        return Ok(prepared);
     }
-    let first = fits
-        .first()
-        .and_then(|(_, fit)| Some(&fit.as_ref()?.inputs.preparation));
-    let conditions_ms =
-        conditions::planned_ms(statistics, given.map(|given| given.kind), images.as_ref(), first);
     let mut models = Vec::new();
     for (id, fit) in fits {
         // Without its type erased, the future nests deeper than the compiler's recursion limit.

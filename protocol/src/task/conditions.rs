@@ -428,7 +428,7 @@ impl Extra {
     /// Whether each model has a score of its own on each record, which conditions need.
     #[must_use]
     pub fn has_record_scores(&self) -> bool {
-        !matches!(self.score, ScoreKind::WinRate | ScoreKind::Preference) && self.structure().is_none()
+        !matches!(self.score, ScoreKind::WinRate | ScoreKind::Preference)
     }
 
     pub(super) fn check_conditions(&self) -> Result<(), TaskError> {

@@ -112,7 +112,7 @@ fn errors_in_one_topic_are_found_only_with_its_examples() -> Result<()> {
         .as_array()
         .into_iter()
         .flatten()
-        .find(|finding| finding["condition"] == "topic delivery");
+        .find(|finding| finding["condition"] == "topic 'delivery'");
     assert_eq!(
         delivery.map(|finding| &finding["value"]),
         Some(&json!(0.7)),
@@ -136,5 +136,11 @@ fn errors_that_depend_on_no_condition_give_no_finding() -> Result<()> {
         ticket(&BILLING.repeat(1 + number % 3), number, number.is_multiple_of(7))
     })?;
     assert_eq!(findings(home.path(), "")?, Value::Null);
+    let printed = String::from_utf8(evaluate(home.path(), "")?.stdout)?;
+    assert!(
+        printed.contains("has no significant weakness under")
+            && printed.contains("points on a tenth of the records would probably have been found"),
+        "{printed}"
+    );
     Ok(())
 }

@@ -9,6 +9,7 @@ use serde_json::json;
 use crate::modes::relay::joined;
 use crate::modes::{mentions, refused};
 
+mod codes;
 mod restricted;
 mod shares;
 
@@ -37,6 +38,7 @@ fn create(network: &Consortium) -> Result<()> {
     let file = fs::read_to_string(network.path("fraud.toml"))?
         .replace("\neligible =", "\n# eligible =")
         .replace("\"number\"", "'number'\nunit = 'EUR'\nmin = 0");
+    assert!(file.contains("\nconditions = true"), "{file}");
     fs::write(
         network.path("fraud.toml"),
         format!("reports_expected = 2\n{file}"),

@@ -8,7 +8,8 @@ use fieldmark_api::challenges::ChallengeSpec;
 use fieldmark_api::contract::ColumnSpec;
 use fieldmark_fl::registry::{Definition, KindInfo};
 use fieldmark_node::home::Home;
-use fieldmark_node::private_eval::{draft_shares, kind_of};
+use fieldmark_node::private_eval::{draft_shares, inputs_of, kind_of};
+use fieldmark_node_core::specs::challenges::Draft;
 use fieldmark_node_core::specs::spec_file::{Spec as _, SpecFile};
 use fieldmark_node_data::boolean;
 use fieldmark_prediction::{Decoder, Signature, binary_names};
@@ -33,6 +34,7 @@ records_max = 5000               # most records in one report
 window_seconds = 604800          # one week
 min_batch = 2                    # fewest reports for a result
 ";
+const CONDITIONS: &str = "conditions = true                # also find where each model fails; nodes up to version 0.3.0 need false\n";
 const INVITED: &str = "eligible = [\"@invited\"]          # whom you invite with `fieldmark invite`, and any names; without this key: anyone\n";
 const CONTRACT: &str = "
 # The data contract. Describe the label, the classes and the columns, so that all companies mean the same by them.
@@ -82,8 +84,8 @@ pub(super) fn new(global: &Global, args: &New, out: &Output) -> anyhow::Result<(
     let classes = classes(args, &models, &mut notes)?;
     let shares = shares(global, args, &models, &classes, &mut notes)?;
     let defaults = TaskDefaults::resolve(global, &args.committee, args.open, out)?;
-    let text = settings(args, kind, &classes, &defaults)? + &sections(kind, &classes, &shares, &columns)?;
-    check(&text)?;
+    let sections = sections(kind, &classes, &shares, &columns)?;
+    let text = assemble(settings(args, kind, &classes, &defaults)?, &sections, &models)?;
     let path = args
         .out
         .clone()
@@ -297,8 +299,18 @@ fn class_sections(classes: &[String], shares: &[[f64; 2]]) -> String {
     text
 }
 
+/// The checked file. It asks for conditions if they suit the first model and cost the ranking little.
+fn assemble(mut settings: String, sections: &str, models: &[Signature]) -> Result<String, Failure> {
+    let mut spec = check(&format!("{settings}{sections}"))?;
+    spec.inputs = models.first().map(inputs_of);
+    if Draft(&spec).suits_conditions() {
+        settings += CONDITIONS;
+    }
+    Ok(settings + sections)
+}
+
 /// Refuses what `challenge create` would refuse, except for a committee that is left to fill in.
-fn check(text: &str) -> Result<(), Failure> {
+fn check(text: &str) -> Result<ChallengeSpec, Failure> {
     let refused = |mistakes: Vec<String>| {
         Failure::usage(format!("cannot draft the challenge: {}", mistakes.join("; ")))
     };
@@ -309,7 +321,7 @@ fn check(text: &str) -> Result<(), Failure> {
         spec.committee = ChallengeSpec::example().committee;
     }
     match spec.mistakes().as_slice() {
-        [] => Ok(()),
+        [] => Ok(spec),
         mistakes => Err(refused(mistakes.iter().map(ToString::to_string).collect())),
     }
 }

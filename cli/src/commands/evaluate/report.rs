@@ -3,7 +3,7 @@
 use fieldmark_node::services::traffic::dataset::PREFIX;
 use fieldmark_pages::metrics::{self, rounded};
 use fieldmark_pages::ranks;
-use fieldmark_results::{Compared, Evaluated, LocalScores, MetricInfo, MetricValue};
+use fieldmark_results::{Compared, Evaluated, Finding, LocalScores, MetricInfo, MetricValue};
 
 use crate::text;
 
@@ -93,7 +93,7 @@ fn about(found: &Evaluated) -> String {
     line
 }
 
-/// The first findings of each model, after an empty line.
+/// The first findings of each model, or what would have been found, after an empty line.
 fn findings(found: &Evaluated) -> Vec<String> {
     let mut lines = Vec::new();
     for model in metrics::ranked(found) {
@@ -101,6 +101,10 @@ fn findings(found: &Evaluated) -> Vec<String> {
         lines.extend(
             first.map(|finding| text::plain(&format!("{} {}", model.name, finding.describe("records")))),
         );
+        if let Some(scored) = model.conditions_scored.filter(|_| model.findings.is_empty()) {
+            let absence = Finding::describe_absence(scored, model.detectable_drop, "records");
+            lines.push(text::plain(&format!("{} {absence}", model.name)));
+        }
         if let more @ 1.. = model.findings.len().saturating_sub(FINDINGS_MAX) {
             lines.push(format!("and {more} more; --json lists all findings"));
         }

@@ -72,23 +72,11 @@ impl Weaknesses {
     }
 
     fn absence(&self, model: &str, whole: &str) -> String {
-        let scored = match self.conditions_scored {
-            0 => {
-                return format!(
-                    "{model} has no findings, because no condition has enough records for a score."
-                );
-            }
-            1 => "1 condition".to_owned(),
-            count => format!("{count} conditions"),
-        };
-        let power = match self.detectable_drop {
-            Some(drop) => format!(
-                "a drop of {:.0} points on a tenth of the {whole} would probably have been found",
-                100.0 * drop.to_f64()
-            ),
-            None => format!("there are too few records to find a drop on a tenth of the {whole}"),
-        };
-        format!("{model} has no significant weakness under {scored}; {power}.")
+        let drop = self.detectable_drop.map(Fixed::to_f64);
+        format!(
+            "{model} {}.",
+            Finding::describe_absence(self.conditions_scored, drop, whole)
+        )
     }
 }
 

@@ -192,8 +192,8 @@ section! {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub calibration: Option<bool>,
         /// Whether scores are also measured under conditions, such as dark images or long texts, to find where a model fails. It
-        /// needs task version 11, and adds noise. Default: true for a feedback series with a mean score and `score_logs` or a label
-        /// check, if `epsilon` × `records_max` is at least 1000.
+        /// needs task version 11, and adds noise. Default: true for a feedback series with `score_logs`, a label check or paired
+        /// sums, if `epsilon` × `records_max` is at least 1000.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub conditions: Option<bool>,
         /// Makes the challenge a series of feedback windows on production traffic.

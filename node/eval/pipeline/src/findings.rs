@@ -1,34 +1,52 @@
 //! Where each model fails on local data: the conditions and the test of a leaderboard, on exact counts.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use fieldmark_fl::findings::{ConditionScore, ExactTables};
-use fieldmark_node_data::{DataKind, DatasetFile, Source, TargetKind};
-use fieldmark_prediction::conditions::DatasetConditions;
+use fieldmark_eval::named_findings;
+use fieldmark_fl::interval::Micro;
+use fieldmark_node_data::{DataKind, DatasetFile, Source, TargetKind, View};
 use fieldmark_prediction::conditions::topics::{IMAGE_FEATURES, TEXT_FEATURES};
+use fieldmark_prediction::conditions::{DatasetConditions, inputs_of};
 use fieldmark_prediction::{DatasetSchema, Decoder, Record, Signature};
 use fieldmark_protocol::PersonId;
 use fieldmark_protocol::task::{
     ConditionFamily, ConditionInputs, Conditions, ContractColumn, Feature, LevelSet, Topics,
 };
-use fieldmark_results::{CommandError, Evaluated, Finding};
-use rustc_hash::FxHashSet;
+use fieldmark_results::{CommandError, Evaluated};
+use rustc_hash::FxHashMap;
 
+use self::ranges::Tables;
 use crate::packaged::{Entrant, Run};
 use crate::runner::Candidate;
 
+mod ranges;
+
 /// Adds up the scores of each model by condition. Its memory grows only with the number of persons.
 pub(crate) struct ByCondition {
-    conditions: Conditions,
-    /// `None` if the true class is the only family, as for most tables.
+    /// `None` if no family but the true class needs it, as for most tables.
     reader: Option<DatasetConditions>,
     /// By label, the levels of a record of which nothing else is known. Empty without a family of classes.
     classes: BTreeMap<String, Vec<LevelSet>>,
-    /// By model.
-    tables: Vec<ExactTables>,
+    tables: Tables,
     metric: String,
-    /// The test needs independent records, so only a person's first one counts.
-    persons: FxHashSet<PersonId>,
+    persons: Persons,
+}
+
+/// The test needs independent records, so one of each person counts. It is drawn at random, because first visits often differ.
+#[derive(Default)]
+struct Persons(FxHashMap<PersonId, (usize, u64)>);
+
+impl Persons {
+    /// Counts a record. Returns the person's number if it replaces their earlier ones, which the k-th does with probability 1/k.
+    fn draw(&mut self, person: PersonId) -> Option<usize> {
+        let next = self.0.len();
+        let (number, records) = self.0.entry(person).or_insert((next, 0));
+        *records += 1;
+        let hash = blake3::hash([*number as u64, *records].map(u64::to_le_bytes).as_flattened());
+        let draw = u64::from_le_bytes(*hash.as_bytes().first_chunk()?);
+        draw.is_multiple_of(*records).then_some(*number)
+    }
 }
 
 impl ByCondition {
@@ -62,6 +80,16 @@ impl ByCondition {
         run.topics
             .iter()
             .try_for_each(|topics| check_topics(topics, &inputs))?;
+        let ranged = match inputs {
+            ConditionInputs::Table(_) => ranges::columns(&file.summary().columns, &entrant.signature),
+            _ => Vec::new(),
+        };
+        let kind = first
+            .fit
+            .decoder
+            .structured()
+            .and_then(|model| model.kind().structured());
+        let metric = kind.map_or(first.fit.decoder.score_name(), |info| info.record_score);
         let mut conditions = Conditions::for_inputs(inputs, labels);
         conditions
             .families
@@ -82,22 +110,22 @@ impl ByCondition {
                 .filter(|_| conditions.families.iter().any(is_class))
                 .map(of_label)
                 .collect(),
-            tables: vec![ExactTables::new(&conditions); candidates.len()],
-            metric: first.fit.decoder.score_name().to_owned(),
-            persons: FxHashSet::default(),
-            conditions,
+            metric: metric.to_owned(),
+            persons: Persons::default(),
+            tables: Tables::new(conditions, ranged, candidates.len()),
         }))
     }
 
     /// Adds a record with each model's score on its view in `slice`.
     pub(crate) fn add(&mut self, source: &Source, slice: &str, scores: &[f64]) {
-        if source.person.is_some_and(|person| !self.persons.insert(person)) {
-            return;
-        }
+        let person = match source.person.map(|person| self.persons.draw(person)) {
+            Some(None) => return,
+            drawn => drawn.flatten(),
+        };
         let class = source.target.class().and_then(|label| self.classes.get(label));
         let class = class.map(Vec::as_slice).unwrap_or_default();
-        let all = self.reader.as_ref().and_then(|reader| {
-            let (view, words) = (source.views.get(slice)?, &source.attributes);
+        let (view, words) = (source.views.get(slice), &source.attributes);
+        let all = self.reader.as_ref().zip(view).map(|(reader, view)| {
             let mut levels = reader.levels(Record { view, words });
             for (level, own) in levels
                 .iter_mut()
@@ -106,68 +134,46 @@ impl ByCondition {
             {
                 *level = *own;
             }
-            Some(levels)
+            levels
         });
-        for (table, score) in self.tables.iter_mut().zip(scores) {
-            table.add(all.as_deref().unwrap_or(class), *score);
-        }
+        let numbers = view.and_then(View::numbers).unwrap_or_default();
+        self.tables
+            .add(person, all.as_deref().unwrap_or(class), numbers, scores);
     }
 
     /// Adds each model's findings to the result.
-    pub(crate) fn finish(&self, result: &mut Evaluated) {
-        for (model, table) in result.models.iter_mut().zip(&self.tables) {
+    pub(crate) fn finish(self, result: &mut Evaluated) {
+        let (conditions, tables) = self.tables.finish();
+        for (model, table) in result.models.iter_mut().zip(&tables) {
             let Some(scores) = table.scores() else { continue };
-            let finding = |score: &ConditionScore| {
-                Some(Finding {
-                    family: self.conditions.families.get(usize::from(score.family))?.name(),
-                    condition: self.conditions.level_name(score.family, score.level)?,
-                    share: score.share.to_f64(),
-                    is_share_minimum: score.is_share_minimum,
-                    metric: self.metric.clone(),
-                    value: score.value.to_f64(),
-                    lo: score.interval.low.to_f64(),
-                    hi: score.interval.high.to_f64(),
-                    overall: scores.overall.to_f64(),
-                })
-            };
-            model.findings = scores.findings.iter().filter_map(finding).collect();
+            model.findings = named_findings(&scores, &conditions, &self.metric);
+            model.conditions_scored = Some(scores.estimates.len()).filter(|count| *count > 0);
+            model.detectable_drop = scores.detectable_drop.map(Micro::to_f64);
         }
-        if !self.persons.is_empty() && result.models.iter().any(|model| !model.findings.is_empty()) {
+        if !self.persons.0.is_empty() && result.models.iter().any(|model| !model.findings.is_empty()) {
             result
                 .notes
-                .push("findings are computed from the first record of each person".to_owned());
+                .push("findings are computed from one random record of each person".to_owned());
         }
     }
 }
 
-/// What the model gets of the records. Of a table, only the columns with missing values need a level.
+/// What the model gets of the records. Of a table, only the columns with missing values need a level, the emptiest first.
 fn inputs(file: &DatasetFile, model: &Signature) -> ConditionInputs {
-    let takes_texts =
-        model.columns().len() <= 1 && model.inputs.iter().all(|input| input.datatype == "BYTES");
-    let is_text = takes_texts && (model.inputs.len() == 1 || DatasetSchema::of(file).pair.is_some());
     match file.summary().kind {
         DataKind::Pictures => ConditionInputs::Image,
         DataKind::Audio => ConditionInputs::Audio,
         DataKind::Texts | DataKind::Queries => ConditionInputs::Text,
-        DataKind::Table if is_text => ConditionInputs::Text,
-        DataKind::Table
-            if model
-                .inputs
-                .iter()
-                .any(|input| input.picture.is_some() || input.shape.len() == 4) =>
-        {
-            ConditionInputs::Image
-        }
-        DataKind::Table => {
+        DataKind::Table => inputs_of(model).unwrap_or_else(|| {
             let columns = file.profile().features.iter().chain(&file.profile().attributes);
-            let incomplete = columns
-                .filter(|column| column.missing > 0)
-                .map(|column| ContractColumn {
-                    name: column.name.clone(),
-                    ..ContractColumn::default()
-                });
+            let mut incomplete = Vec::from_iter(columns.filter(|column| column.missing > 0));
+            incomplete.sort_by_key(|column| Reverse(column.missing));
+            let incomplete = incomplete.into_iter().map(|column| ContractColumn {
+                name: column.name.clone(),
+                ..ContractColumn::default()
+            });
             ConditionInputs::Table(incomplete.collect())
-        }
+        }),
     }
 }
 
@@ -180,4 +186,25 @@ fn check_topics(topics: &Topics, inputs: &ConditionInputs) -> Result<(), Command
     Err(CommandError::usage(format!(
         "the examples of --topics are {examples}, but the model does not take {examples}; pass examples of its inputs"
     )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_record_of_a_person_is_equally_likely_to_count() {
+        let (mut persons, mut chosen) = (Persons::default(), [0; 5]);
+        for number in 0..5_000_u16 {
+            let mut id = [0; 16];
+            id[..2].copy_from_slice(&number.to_le_bytes());
+            let drawn = [(); 5].map(|()| persons.draw(PersonId::new(id)));
+            assert_eq!(drawn[0], Some(number.into()));
+            chosen[drawn.iter().rposition(Option::is_some).unwrap()] += 1;
+        }
+        assert!(
+            chosen.iter().all(|count| (850..1_150).contains(count)),
+            "{chosen:?}"
+        );
+    }
 }

@@ -448,9 +448,9 @@ impl<'s> Scoring<'s> {
         }
         found.view_correlation = view_correlation(&self.agreements)
             .filter(|_| is_complete && *target == TargetKind::Class && self.weight.is_none());
-        self.conditions
-            .iter()
-            .for_each(|conditions| conditions.finish(&mut found));
+        if let Some(conditions) = self.conditions {
+            conditions.finish(&mut found);
+        }
         // As on a leaderboard, every slice has the same weight.
         for model in &mut found.models {
             let sum: Option<f64> = model.slices.values().copied().sum();

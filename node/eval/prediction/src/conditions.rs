@@ -7,7 +7,8 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_node_data::{Audio, Picture, View, alike, cell_number, is_gap, plain_name};
-use fieldmark_protocol::task::{ConditionFamily, Conditions, Feature, LevelSet, Measure};
+use fieldmark_protocol::manifest::{Input, TEXT_PAIR};
+use fieldmark_protocol::task::{ConditionFamily, ConditionInputs, Conditions, Feature, LevelSet, Measure};
 use fieldmark_tensors::{Datatype, PARAMETERS, Tensor, numbers};
 
 use self::image::{ImageInput, Thumbnail};
@@ -73,15 +74,12 @@ impl DatasetConditions {
     /// The levels of a record in each family.
     #[must_use]
     pub fn levels(&self, record: Record<'_>) -> Vec<LevelSet> {
-        let mut content = Content::default();
+        let mut content = Content::of_view(record.view);
         match record.view {
-            View::Text(text) => content.text = Some(text.as_str().into()),
-            View::Query(query) => content.text = Some(query.text.as_str().into()),
-            View::Audio(audio) => content.audio = Some(audio),
             View::Picture(picture) if reads_images(&self.conditions) => {
                 content.image = self.thumbnail(picture)
             }
-            View::Picture(_) => {}
+            View::Picture(_) | View::Text(_) | View::Query(_) | View::Audio(_) => {}
             View::Numbers(values) => {
                 content.text = record
                     .words
@@ -159,6 +157,12 @@ impl RequestConditions {
         found
     }
 
+    /// The levels of a request that is a text, a query or a recording.
+    #[must_use]
+    pub fn levels_of_view(&self, view: &View) -> Vec<LevelSet> {
+        Content::of_view(view).levels(&self.conditions, |_| None)
+    }
+
     /// The levels of one request in each family, from the model's `inputs` and the names and cells of the `logged` columns. Either
     /// may be empty.
     #[must_use]
@@ -181,6 +185,18 @@ impl RequestConditions {
             })
         })
     }
+}
+
+/// Whether a model takes images or texts. `None` for other inputs, such as the rows of a table.
+#[must_use]
+pub fn inputs_of(model: &Signature) -> Option<ConditionInputs> {
+    let is_image = |input: &Input| input.picture.is_some() || input.shape.len() == 4;
+    if model.inputs.iter().any(is_image) {
+        return Some(ConditionInputs::Image);
+    }
+    let is_one_or_pair = model.inputs.len() == 1 || model.inputs.iter().any(|input| input.name == TEXT_PAIR);
+    let takes_strings = model.inputs.iter().all(|input| input.datatype == "BYTES");
+    (is_one_or_pair && takes_strings && model.columns().len() <= 1).then_some(ConditionInputs::Text)
 }
 
 /// Whether any family describes images.
@@ -206,7 +222,19 @@ struct Content<'a> {
     audio: Option<&'a Audio>,
 }
 
-impl Content<'_> {
+impl<'a> Content<'a> {
+    /// The text or the recording of a view. Images depend on the model, so they are left to the caller.
+    fn of_view(view: &'a View) -> Self {
+        let mut content = Self::default();
+        match view {
+            View::Text(text) => content.text = Some(text.as_str().into()),
+            View::Query(query) => content.text = Some(query.text.as_str().into()),
+            View::Audio(audio) => content.audio = Some(audio),
+            View::Picture(_) | View::Numbers(_) => {}
+        }
+        content
+    }
+
     /// `cell` returns `None` for a column that the data does not have.
     fn levels(&self, conditions: &Conditions, cell: impl Fn(&str) -> Option<Cell>) -> Vec<LevelSet> {
         conditions.levels(|family| match family {

@@ -184,7 +184,7 @@ pub(crate) fn weaknesses(windows_pooled: usize) -> Weaknesses {
     Weaknesses {
         findings: vec![
             finding("brightness", "dark images", 0.11, 0.61),
-            finding("true class", "true class 7", 0.09, 0.72),
+            finding("true class", "true class '7'", 0.09, 0.72),
         ],
         conditions_scored: 17,
         detectable_drop: None,
@@ -194,7 +194,7 @@ pub(crate) fn weaknesses(windows_pooled: usize) -> Weaknesses {
             name: "digits-augmented@1.0.0".to_owned(),
             same_records: true,
             fixed: vec!["blurry images".to_owned()],
-            new: vec!["true class 7".to_owned()],
+            new: vec!["true class '7'".to_owned()],
             remaining: vec!["dark images".to_owned()],
             undecided: Vec::new(),
         }),

@@ -218,7 +218,7 @@ fn a_models_page_leads_with_its_findings() {
     for words in [
         "fails on dark images (11% of the ",
         "accuracy 61% [55, 67], against 87% overall.",
-        "Fixed: blurry images. New: true class 7. Remaining: dark images.",
+        "Fixed: blurry images. New: true class '7'. Remaining: dark images.",
         "These figures pool 3 windows.",
     ] {
         assert!(before_card.contains(words), "{words} is not in {before_card}");

@@ -1,4 +1,5 @@
 //! The same property for tasks with conditions: a record's levels depend on that record alone, and are the same in both modes.
+//! [`super::kinds`] checks it for the structured kinds.
 
 use fieldmark_protocol::task::{ConditionFamily, ConditionInputs, Conditions};
 

@@ -1,12 +1,12 @@
 //! The property for every structured kind, from the files that people have. Unusual records are too large, exceed the bound, have
-//! a type of their own, or make the model fail.
+//! a type of their own, or make the model fail. Every task has the conditions of its kind.
 
 use std::fs;
 
 use fieldmark_fl::interval::Release;
 use fieldmark_fl::registry::STRUCTURED;
 use fieldmark_fl::registry::released::Reader;
-use fieldmark_fl::schema::{Measurement, Schema};
+use fieldmark_fl::schema::{Family, Measurement, STEPS, Schema};
 use fieldmark_node_core::aggregation::params::schema_params;
 use fieldmark_node_core::specs::challenges::{ChallengeSpec, Draft};
 use fieldmark_node_core::specs::spec_file::SpecFile;
@@ -180,7 +180,7 @@ fn coco(root: &Path, records: &[(&str, u32)]) -> &'static str {
 
 impl Case {
     fn extra(&self) -> Extra {
-        let head = "name = 'k'\nmodels = ['m']\ncommittee = ['a', 'b']\nepsilon = 1.0\ndelta = 1e-6\nrecords_max = 9\nwindow_seconds = 9\nmin_batch = 2";
+        let head = "name = 'k'\nmodels = ['m']\ncommittee = ['a', 'b']\nepsilon = 1.0\ndelta = 1e-6\nrecords_max = 9\nwindow_seconds = 9\nmin_batch = 2\nconditions = true";
         let file = SpecFile::<ChallengeSpec>::read(format!("{head}\n{}", self.keys).as_bytes());
         Draft(&file.unwrap().spec).extra().unwrap()
     }
@@ -253,6 +253,10 @@ async fn a_record_adds_only_its_own_term_for_every_structured_kind() {
         let (task, data) = (case.task(&lone).await, |records: &[_]| case.data(&lone, records));
         let schema = Schema::new(&schema_params(&task)).unwrap();
         let sums = Measurement::new(&schema, isolated(&lone, &task, &data(&USUAL)).await.0).unwrap();
+        // Both records have a level in the first family, so the property is not vacuous for the conditions.
+        let table = schema.block(Family::Conditions(0)).unwrap();
+        let steps: u64 = sums.values()[table.start..][..table.entries()].iter().sum();
+        assert_eq!(steps, 2 * u64::from(STEPS), "{}", case.keys);
         let release = Release::with_noise(&schema, &schema.release(&sums), 0).unwrap();
         let value = Reader::of(&release)
             .unwrap()

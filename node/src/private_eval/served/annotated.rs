@@ -53,10 +53,16 @@ impl Scorer<'_> {
         {
             return Ok(None);
         }
+        // The first release's inputs are prepared once, for the conditions and for the release.
+        let mut first = (self.challengers.first()).and_then(|first| inputs(first, &stored, view));
+        scored.levels = match view {
+            Some(view) => self.conditions.levels_of_view(view),
+            None => self.levels(&stored, first.as_deref()),
+        };
         let (replay, restarts) = (Replay::default(), if self.is_trusted { RESTARTS } else { 0 });
         for (at, column) in self.columns.iter().enumerate() {
             if let Some(challenger) = self.challengers.get(at)
-                && let Some(inputs) = inputs(challenger, &stored, view)
+                && let Some(inputs) = first.take().or_else(|| inputs(challenger, &stored, view))
             {
                 scored.views.push(
                     challenger

@@ -37,6 +37,20 @@ pub enum ConditionInputs {
     Other,
 }
 
+impl ConditionInputs {
+    /// Its name in a challenge file; empty for other inputs.
+    #[must_use]
+    pub const fn name(&self) -> &'static str {
+        match self {
+            Self::Text => "text",
+            Self::Image => "image",
+            Self::Audio => "audio",
+            Self::Table(_) => "table",
+            Self::Other => "",
+        }
+    }
+}
+
 impl Conditions {
     /// The default families, at most four, for models with these inputs and classes.
     #[must_use]
@@ -79,8 +93,10 @@ fn true_class(classes: &[String]) -> Option<ConditionFamily> {
 fn table(columns: &[ContractColumn]) -> Vec<ConditionFamily> {
     let names = columns
         .iter()
-        .take(LEVELS_MAX - 1)
-        .map(|column| column.name.clone());
+        .map(|column| column.name.clone())
+        // One name that a task cannot hold must not cost the other columns their levels.
+        .filter(|name| ConditionFamily::Missing(vec![name.clone()]).check().is_ok())
+        .take(LEVELS_MAX - 1);
     let (stated, bounded): (Vec<&ContractColumn>, Vec<&ContractColumn>) =
         columns.iter().partition(|column| !column.edges_micro.is_empty());
     let ranges = (stated.into_iter().chain(bounded))

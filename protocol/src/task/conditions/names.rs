@@ -49,12 +49,12 @@ impl ConditionFamily {
             Self::Language(codes) => with_last(codes, language, "texts in other languages"),
             Self::Missing(columns) => with_last(
                 columns,
-                |column| format!("rows without {column}"),
+                |column| format!("rows without '{column}'"),
                 "complete rows",
             ),
             Self::Topics(topics) => with_last(
                 &topics.names,
-                |name| format!("topic {name}"),
+                |name| format!("topic '{name}'"),
                 "none of these topics",
             ),
         }
@@ -70,7 +70,7 @@ impl Measure {
             (None, _) => format!("under {}{unit}", high.unwrap_or(f64::INFINITY)),
         };
         let (records, unit, [lowest, highest]) = match self {
-            Self::Column(name) => return format!("rows with {name} {}", bounds("")),
+            Self::Column(name) => return format!("rows with '{name}' {}", bounds("")),
             Self::TextLength => ("texts", " characters", ["short", "long"]),
             Self::Duration => ("recordings", " seconds", ["short", "long"]),
             Self::Brightness => ("images", "", ["dark", "bright"]),
@@ -90,11 +90,14 @@ impl Measure {
 
 fn classes(group: &[String]) -> String {
     match group {
-        [first, second] => format!("true class {first} or {second}"),
+        [first, second] => format!("true class '{first}' or '{second}'"),
         [first, between @ .., last] => {
-            format!("true class {first}, {last} or the {} between them", between.len())
+            format!(
+                "true class '{first}', '{last}' or the {} between them",
+                between.len()
+            )
         }
-        _ => format!("true class {}", group.concat()),
+        _ => format!("true class '{}'", group.concat()),
     }
 }
 

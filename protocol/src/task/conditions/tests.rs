@@ -63,7 +63,7 @@ fn a_feature_falls_into_the_level_that_names_it() {
     let text = Conditions::for_inputs(ConditionInputs::Text, &strings(&["refund", "other"])).families;
     assert_eq!(
         names(&text[0], &Feature::Class("refund".into())),
-        ["true class refund"]
+        ["true class 'refund'"]
     );
     assert!(names(&text[0], &Feature::Class("spam".into())).is_empty());
     assert_eq!(names(&text[1], &Feature::Number(800.0)), ["long texts"]);
@@ -82,7 +82,7 @@ fn a_feature_falls_into_the_level_that_names_it() {
     let missing = ConditionFamily::Missing(strings(&["age", "income"]));
     assert_eq!(
         names(&missing, &Feature::Missing(vec![true, true])),
-        ["rows without age", "rows without income"]
+        ["rows without 'age'", "rows without 'income'"]
     );
     assert_eq!(
         names(&missing, &Feature::Missing(vec![false, false])),
@@ -95,7 +95,7 @@ fn a_feature_falls_into_the_level_that_names_it() {
         )
     };
     // Cosines 0.6 and 0.64, although the first product is far larger.
-    assert_eq!(topic(&[3.0, 0.0, 4.0]), ["topic delivery"]);
+    assert_eq!(topic(&[3.0, 0.0, 4.0]), ["topic 'delivery'"]);
     assert_eq!(topic(&[1.0, 2.0, 0.0]), ["none of these topics"]);
     assert_eq!(topic(&[0.0; 3]), ["none of these topics"]);
     assert!(topic(&[1.0]).is_empty());
@@ -120,9 +120,22 @@ fn a_wide_table_with_many_classes_gets_four_families() {
     let levels = Vec::from_iter(conditions.families.iter().map(ConditionFamily::level_count));
     assert_eq!(levels, [16, 32, 5, 4]);
     let name = |family, level| conditions.level_name(family, level).unwrap();
-    assert_eq!(name(0, 0), "true class k0, k4 or the 3 between them");
-    assert_eq!(name(2, 4), "rows with c50 8 or more");
-    assert_eq!(name(3, 1), "rows with c1 3 to under 5");
+    assert_eq!(name(0, 0), "true class 'k0', 'k4' or the 3 between them");
+    assert_eq!(name(2, 4), "rows with 'c50' 8 or more");
+    assert_eq!(name(3, 1), "rows with 'c1' 3 to under 5");
+}
+
+#[test]
+fn a_column_whose_name_a_task_cannot_hold_is_left_out_alone() {
+    let column = |name: &str| ContractColumn {
+        name: name.to_owned(),
+        ..ContractColumn::default()
+    };
+    let inputs = ConditionInputs::Table(vec![column("net\nincome"), column("age")]);
+    assert_eq!(
+        Conditions::for_inputs(inputs, &[]).families,
+        [ConditionFamily::Missing(strings(&["age"]))]
+    );
 }
 
 #[test]

@@ -43,7 +43,7 @@ fn logs_with_rare_positives_and_few_late_labels_give_the_auroc_of_scikit_learn()
     create(
         &network,
         "fraud",
-        "external:fraud-model --metric auroc --positive fraud --records-max 2000 --every 80s --no-label-check",
+        "external:fraud-model --metric auroc --positive fraud --records-max 2000 --every 80s --no-label-check --no-conditions",
     )?;
     refused(
         &network,
@@ -131,7 +131,7 @@ fn chargebacks_alone_give_no_precision_and_with_a_default_label_the_true_one() -
             network.path(&format!("{name}.csv")),
             format!("id,at,p_fraud,outcome\n{rows}"),
         )?;
-        let terms = "--metric precision --positive fraud --records-max 1000 --every 40s";
+        let terms = "--metric precision --positive fraud --records-max 1000 --every 40s --no-conditions";
         create(&network, name, &format!("external:{name} {terms} {options}"))?;
         for bank in BANKS {
             joined = network.ask(bank, &join(name, "--trust-models"))?;
@@ -226,7 +226,7 @@ fn releases_are_replayed_on_logged_inputs_and_otherwise_read_from_the_log() -> R
     create(
         &network,
         "amounts",
-        "line --metric mae --target-range -16,16 --records-max 200 --every 25s",
+        "line --metric mae --target-range -16,16 --records-max 200 --every 25s --no-conditions",
     )?;
     for (bank, inputs) in BANKS.into_iter().zip(["--inputs x0,x1", "", ""]) {
         joined = network.ask(bank, &join("amounts", "--trust-models"))?;

@@ -184,7 +184,7 @@ impl Draft<'_> {
             .map(|id| catalogue::release(store, id))
             .transpose()?
             .flatten();
-        if spec.inputs.is_none() && Draft(&spec).has_conditions() {
+        if Draft(&spec).lacks_inputs() {
             let classes = first.as_ref().map_or(&[][..], |view| &view.release.labels);
             spec.inputs = Some(super::conditions::inputs_without_manifest(classes));
         }

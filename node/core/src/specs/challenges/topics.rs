@@ -26,7 +26,7 @@ pub(super) fn add(draft: Draft<'_>, extra: &mut Extra) -> Result<(), SpecError> 
             format!("unknown features '{}'; create the topics again", stated.features),
         );
     };
-    if draft.inputs.as_ref().is_some_and(|inputs| inputs.kind != *kind) {
+    if draft.input_kind().is_some_and(|own| own != *kind) {
         return invalid(
             "topics",
             format!("the topics are made of {kind}s, but the first model does not take {kind}s"),

@@ -3,8 +3,10 @@
 //! A leaderboard follows from its own window, so only news and a model's results pool windows.
 
 use fieldmark_api::boards::{WeaknessChanges, Weaknesses, score_label};
+use fieldmark_eval::named_findings;
 use fieldmark_fl::findings::{self, ConditionScore, ConditionScores};
 use fieldmark_fl::interval::{Micro, Release};
+use fieldmark_fl::registry::KindInfo;
 use fieldmark_fl::schema::Schema;
 use fieldmark_ledger::batch::{self, BatchView};
 use fieldmark_ledger::board::BoardInputs;
@@ -14,7 +16,6 @@ use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::{ConditionFamily, Conditions, Extra, Task};
 use fieldmark_protocol::trust::TrustPolicy;
-use fieldmark_results::Finding;
 
 use super::{Board, fixed, model_name, noisy_sum, ranks};
 use crate::aggregation::params::{noises, schema_params};
@@ -116,21 +117,8 @@ impl Pool {
     /// The findings of a release, compared with those of its parent. Nothing if its scores are hidden.
     pub(crate) fn weaknesses(&self, release: &RecordId, parent: Option<Parent<'_>>) -> Option<Weaknesses> {
         let scores = self.scores(release)?;
-        let finding = |score: &ConditionScore| {
-            Some(Finding {
-                family: self.family(score)?.name(),
-                condition: self.name(score)?,
-                share: score.share.to_f64(),
-                is_share_minimum: score.is_share_minimum,
-                metric: self.metric.clone(),
-                value: score.value.to_f64(),
-                lo: score.interval.low.to_f64(),
-                hi: score.interval.high.to_f64(),
-                overall: scores.overall.to_f64(),
-            })
-        };
         Some(Weaknesses {
-            findings: scores.findings.iter().filter_map(finding).collect(),
+            findings: named_findings(&scores, &self.conditions, &self.metric),
             conditions_scored: scores.estimates.len(),
             detectable_drop: scores.detectable_drop.map(fixed),
             windows_pooled: self.windows,
@@ -239,6 +227,9 @@ fn continues(newer: &TaskView, older: &TaskView) -> bool {
 
 /// The display name of the per-record score, which conditions measure even where another metric ranks.
 fn record_score(extra: &Extra) -> &str {
+    if let Some(info) = KindInfo::of(extra) {
+        return info.record_score;
+    }
     let scorer = extra.prompt.as_ref().map(|prompt| prompt.scorer.as_str());
     match scorer.unwrap_or(extra.score.name()) {
         "supplied" => "supplied score",

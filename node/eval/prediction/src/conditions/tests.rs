@@ -3,7 +3,6 @@
 use fieldmark_images::sample::photo;
 use fieldmark_images::{Filter, Resizing};
 use fieldmark_node_data::DataKind;
-use fieldmark_protocol::task::ConditionInputs;
 
 use super::*;
 use crate::tests::signature;
@@ -197,10 +196,10 @@ fn a_row_has_the_same_levels_as_numbers_as_tensors_and_as_logged_cells() {
     for (cells, expected) in [
         (
             ["NA", "0.7"],
-            &["rows without age", "rows with ratio 0.7 or more"][..],
+            &["rows without 'age'", "rows with 'ratio' 0.7 or more"][..],
         ),
-        (["40", "0.69"], &["complete rows", "rows with ratio under 0.7"]),
-        (["", ""], &["rows without age", "rows without ratio"]),
+        (["40", "0.69"], &["complete rows", "rows with 'ratio' under 0.7"]),
+        (["", ""], &["rows without 'age'", "rows without 'ratio'"]),
     ] {
         let view = &View::Numbers(cells.map(|cell| cell.parse().unwrap_or(f64::NAN)).into());
         let words = &BTreeMap::new();
@@ -228,8 +227,14 @@ fn a_logged_column_with_the_exact_name_is_preferred_to_the_first_similar_one() {
             &RequestConditions::new(&conditions, None).levels(&[], &logged),
         )
     };
-    assert_eq!(level([("AGE", "9"), ("age", "70")]), ["rows with age 50 or more"]);
-    assert_eq!(level([("AGE", "9"), ("a_ge", "70")]), ["rows with age under 50"]);
+    assert_eq!(
+        level([("AGE", "9"), ("age", "70")]),
+        ["rows with 'age' 50 or more"]
+    );
+    assert_eq!(
+        level([("AGE", "9"), ("a_ge", "70")]),
+        ["rows with 'age' under 50"]
+    );
 }
 
 #[test]
@@ -257,4 +262,39 @@ fn a_recording_has_its_duration_and_the_loudness_of_a_sine() {
             expected
         );
     }
+}
+
+#[test]
+fn a_model_takes_images_texts_or_something_else() {
+    for (input, expected) in [
+        (
+            "datatype = 'FP32'\nshape = [-1, 3, 8, 8]",
+            Some(ConditionInputs::Image),
+        ),
+        ("datatype = 'BYTES'\nshape = [-1]", Some(ConditionInputs::Text)),
+        ("datatype = 'BYTES'\nshape = [-1, 2]\ncolumns = ['a', 'b']", None),
+        ("datatype = 'FP32'\nshape = [-1, 64]", None),
+    ] {
+        assert_eq!(inputs_of(&model(input)), expected, "{input}");
+    }
+}
+
+#[test]
+fn a_recording_has_the_same_levels_in_a_dataset_and_as_a_request() {
+    let conditions = Conditions::for_inputs(ConditionInputs::Audio, &[]);
+    // Two seconds at −40 dBFS.
+    let view = View::Audio(Audio {
+        samples: vec![0.01; 32_000],
+        rate: 16_000,
+    });
+    let record = Record {
+        view: &view,
+        words: &BTreeMap::new(),
+    };
+    let levels = DatasetConditions::new(&conditions, &schema(DataKind::Audio, &[], &[]), None).levels(record);
+    assert_eq!(levels, [LevelSet::from_iter([0]); 2]);
+    assert_eq!(
+        RequestConditions::new(&conditions, None).levels_of_view(&view),
+        levels
+    );
 }

@@ -3,13 +3,12 @@
 use fieldmark_fl::findings::{ConditionScores, of_release};
 use fieldmark_fl::interval::{Release, field_score};
 use fieldmark_fl::rehearsal::Noise;
-use fieldmark_fl::schema::{Details, LabelTable, Measurement, RecordOutcome, ViewOutcome};
+use fieldmark_fl::schema::{Details, EntryKind, LabelTable, Measurement, RecordOutcome, ViewOutcome};
 use fieldmark_protocol::task::{LevelSet, Topics};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng as _, SeedableRng as _};
 
 use super::*;
-use crate::specs::challenges::ChallengeSpec;
 
 const SERIES: &str = "[feedback]\nperiod_seconds = 604800\nwindows = 52\nrate = 1.0\nfollow_releases = true\nscore_logs = true\n";
 const IMAGES: &str =
@@ -33,7 +32,7 @@ fn names(spec: &ChallengeSpec) -> Vec<String> {
 }
 
 #[test]
-fn a_series_gets_the_families_of_its_inputs_and_a_ranking_only_on_request() {
+fn a_series_gets_the_families_of_its_inputs_and_a_challenge_only_on_request() {
     assert_eq!(
         names(&spec("", &[SERIES, TEXTS])),
         ["true class", "length", "language"]
@@ -48,6 +47,14 @@ fn a_series_gets_the_families_of_its_inputs_and_a_ranking_only_on_request() {
         ["true class", "missing values", "column age"]
     );
     let auroc = "metric = 'auroc'\nclasses = ['no', 'yes']\npositive = 'yes'";
+    assert_eq!(
+        names(&spec(auroc, &[SERIES, TABLE])),
+        ["true class", "missing values"]
+    );
+    assert_eq!(
+        names(&spec("metric = 'wer'", &[SERIES])),
+        ["duration", "loudness"]
+    );
     let small = ChallengeSpec {
         records_max: 200,
         ..spec("", &[SERIES, TEXTS])
@@ -55,7 +62,7 @@ fn a_series_gets_the_families_of_its_inputs_and_a_ranking_only_on_request() {
     for without in [
         spec("conditions = false", &[SERIES, TEXTS]),
         spec("", &[]),
-        spec(auroc, &[SERIES, TABLE]),
+        spec(&format!("{auroc}\npaired = false"), &[SERIES, TABLE]),
         small,
     ] {
         assert!(names(&without).is_empty() && Draft(&without).describe_conditions().is_none());
@@ -78,6 +85,11 @@ fn conditions_that_cannot_be_measured_are_named() {
             TEXTS,
             "no score on a single record",
         ),
+        (
+            "conditions = true\nmetric = 'wer'",
+            TEXTS,
+            "inputs of speech are fixed",
+        ),
         ("", TEXTS, "add `conditions = true`"),
         ("", "[inputs]\nkind = 'video'\n", "unknown kind 'video'"),
         (
@@ -89,6 +101,59 @@ fn conditions_that_cannot_be_measured_are_named() {
         let error = Draft(&spec(keys, &[inputs])).extra().unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     }
+}
+
+#[test]
+fn a_new_challenge_asks_for_conditions_unless_they_cost_too_much() {
+    let suits = |epsilon, inputs: &str| {
+        let spec = ChallengeSpec {
+            epsilon,
+            ..spec("missing_views = true", &[inputs])
+        };
+        Draft(&spec).suits_conditions()
+    };
+    assert!(suits(8.0, TEXTS));
+    assert!(
+        !suits(0.25, TEXTS),
+        "the interval is mostly noise, which would double"
+    );
+    assert!(!suits(8.0, "[inputs]\n"), "there are no conditions");
+}
+
+#[test]
+fn a_finding_of_speech_is_compared_with_the_mean_of_all_recordings() {
+    let spec = spec("metric = 'wer'", &[SERIES]);
+    let schema = Draft(&spec).schema().unwrap();
+    let mut sums = vec![0; schema.len()];
+    for record in 0..1_000 {
+        let is_quiet = record < 200;
+        let details = Details {
+            views: vec![vec![Some(ViewOutcome::of_score(if is_quiet {
+                0.5
+            } else {
+                1.0
+            }))]],
+            conditions: [1, usize::from(!is_quiet)]
+                .map(|level| LevelSet::from_iter([level]))
+                .into(),
+            ..Details::default()
+        };
+        schema
+            .add_unranked(0, &RecordOutcome::detailed(details), &mut sums)
+            .unwrap();
+    }
+    let mut values = schema.release(&Measurement::new(&schema, sums).unwrap());
+    // The mean score of such a task has no weight, so noise erases it.
+    values[schema
+        .position(EntryKind::Correct { model: 0, slice: 0 })
+        .unwrap()] = 0;
+    let scores = of_release(&Release::with_noise(&schema, &values, 0).unwrap(), 0).unwrap();
+    let findings = scores
+        .findings
+        .iter()
+        .map(|found| (found.family, found.level, found.value.0));
+    assert_eq!(Vec::from_iter(findings), [(1, 0, 500_000)]);
+    assert_eq!(scores.overall.0, 900_000);
 }
 
 const RUNS: u32 = 300;
@@ -224,8 +289,8 @@ fn a_planted_drop_is_the_first_finding_and_chance_is_none() {
     for (inputs, planted) in [
         (IMAGES, "dark images"),
         (TEXTS, "long texts"),
-        (TEXTS, "topic 3"),
-        (TABLE, "rows without f"),
+        (TEXTS, "topic '3'"),
+        (TABLE, "rows without 'f'"),
     ] {
         let mut simulation = Simulation::new(&spec("", &[SERIES, inputs]), planted);
         let (dropped, plain) = (simulation.runs(DROP), simulation.runs(0.0));

@@ -50,7 +50,7 @@ fn clusters_of_texts_are_named_by_their_own_words() {
             &topics,
             text::vector(&format!("My {} has no {}!", words[0].to_uppercase(), words[3])),
         );
-        let mut own = name.strip_prefix("topic ").unwrap().split('/');
+        let mut own = name.strip_prefix("topic ").unwrap().trim_matches('\'').split('/');
         assert!(own.all(|word| words.contains(&word)), "{name}");
     }
     for other in ["Please help with the weather", ""] {
@@ -64,7 +64,7 @@ fn groups_of_examples_are_the_topics() {
     assert_eq!(topics.names, ["access", "delivery", "money"]);
     assert_eq!(
         topic(&topics, text::vector("a refund of my payment")),
-        "topic money"
+        "topic 'money'"
     );
 }
 
@@ -86,8 +86,8 @@ fn images_fall_into_the_topic_of_their_colours() {
     };
     let topics = of_images(&Vec::from_iter((0..10).map(example))).unwrap();
     for (colour, expected) in [
-        ([30, 150, 40], "topic forest"),
-        ([250; 3], "topic snow"),
+        ([30, 150, 40], "topic 'forest'"),
+        ([250; 3], "topic 'snow'"),
         ([200, 0, 0], "none of these topics"),
     ] {
         assert_eq!(
