@@ -13,7 +13,7 @@ use crate::payload::Body;
 
 mod resolve;
 
-pub use resolve::{bind_name, name_to_bind, resolve_challenge};
+pub use resolve::{bind_name, name_to_bind, resolve_challenge, unbound_namesakes};
 
 /// A task with who stands behind it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -136,7 +136,11 @@ pub fn challenges_of(store: &dyn Read, task: &RecordId) -> Result<Vec<ChallengeV
     Ok(found)
 }
 
-/// The challenges of the newest tasks that measure a release. Stops after the task with which there are `limit`.
+/// Most tasks that [`newest_challenges`] skips.
+const SKIPPED_MAX: usize = 4096;
+
+/// The challenges of the newest tasks that measure a release and whose ID `keep` accepts. Stops after the task with which there are
+/// `limit`.
 ///
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
@@ -144,15 +148,23 @@ pub fn newest_challenges(
     store: &dyn Read,
     release: &RecordId,
     limit: usize,
+    keep: impl Fn(&RecordId) -> Result<bool, StoreError>,
 ) -> Result<Vec<ChallengeView>, StoreError> {
+    let mut skipped = 0;
     let prefix = Index::UsesByTime.key(&[release.as_bytes()]);
     let mut from = prefix.clone();
     let mut found = Vec::new();
     while found.len() < limit
+        && skipped < SKIPPED_MAX
         && let Some(hit) = index::hits_from(store, &prefix, &from, 1)?.pop()
     {
         from = hit.after();
-        found.extend(challenges_of(store, &hit.id()?)?);
+        let id = hit.id()?;
+        if keep(&id)? {
+            found.extend(challenges_of(store, &id)?);
+        } else {
+            skipped += 1;
+        }
     }
     Ok(found)
 }

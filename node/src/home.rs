@@ -298,6 +298,9 @@ fn trust_text(trust: &TrustPolicy) -> String {
             list(&trust.endorsers)
         ));
     }
+    if trust.vetted_only {
+        text.push_str("# Leave out what unendorsed identities could have produced.\nvetted_only = true\n");
+    }
     text
 }
 

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::PublicKey;
 use crate::id::ContentHash;
 use crate::task::Task;
+use crate::{PublicKey, RecordId};
 
 /// Most identities a policy names.
 pub const TRUSTED_MAX: usize = 1024;
@@ -33,6 +33,13 @@ pub struct TrustPolicy {
     /// Identities whose endorsement of a company the reader accepts. It does not affect how leaderboards are computed.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub endorsers: BTreeSet<PublicKey>,
+    /// Whether lists, overviews and news leave out what unendorsed identities could have produced. Joining a public network with
+    /// endorsers sets it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub vetted_only: bool,
+    /// The tasks that the reader has joined, which `vetted_only` does not hide. It is private, and is not stored or hashed.
+    #[serde(skip)]
+    pub joined: BTreeSet<RecordId>,
     /// The reader's own identity, whose challenges have the committees that it chose. It is not stored or hashed.
     #[serde(skip)]
     pub reader: Option<PublicKey>,
@@ -73,6 +80,15 @@ impl TrustPolicy {
     pub fn for_reader(self, identity: PublicKey) -> Self {
         let reader = Some(identity);
         Self { reader, ..self }
+    }
+
+    /// This policy for a reader who asks to see unvetted results too.
+    #[must_use]
+    pub fn including_unvetted(self) -> Self {
+        Self {
+            vetted_only: false,
+            ..self
+        }
     }
 
     /// The aggregators of an operator's task that a reader with this policy does not accept.

@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Any, TypeAlias
 
 from fieldmark import exporting
-from fieldmark.connection import Connection, Data, Names, StrPath, option, options, warned
+from fieldmark.connection import Connection, Data, Names, StrPath, mappings, option, options, warned
 from fieldmark.series import series_table
 from fieldmark.table import Row, Table
 
@@ -68,9 +68,9 @@ class Challenges(Connection):
         with exporting.scratch() as folder:
             return warned(self._ask("challenge", "create", "--", exporting.specification(spec, folder)))
 
-    def list_challenges(self) -> Table:
+    def list_challenges(self, *, include_unvetted: bool = False) -> Table:
         """Returns the challenges that this node knows, each with the state of its latest window."""
-        return series_table(self._ask("challenge", "list")["series"])
+        return series_table(self._ask("challenge", "list", *options(include_unvetted=include_unvetted))["series"])
 
     def stop_challenge(self, challenge: str, reason: str) -> None:
         """Stops one of your challenges with a public reason, and aborts its unfinished windows."""
@@ -112,11 +112,22 @@ class Challenges(Connection):
             return warned(self._ask("campaign", "create", *words, "--", exporting.specification(spec, folder)))
 
     def join_campaign(
-        self, campaign: str, dataset: StrPath, *, epsilon: float, trust_models: bool = False, dry_run: bool = False
+        self,
+        campaign: str,
+        dataset: StrPath,
+        *,
+        epsilon: float,
+        trust_models: bool = False,
+        label_map: Mapping[Any, str] | None = None,
+        columns: Mapping[str, str] | None = None,
+        dry_run: bool = False,
     ) -> Row:
-        """Contributes a registered dataset or a file to every round, at a total of at most `epsilon` for each record."""
+        """Contributes a registered dataset or a file to every round, at a total of at most `epsilon` for each record.
+
+        `label_map` and `columns` map a file's labels and column names to the campaign's, as in `evaluate`.
+        """
         words = options(dataset=dataset, budget=epsilon, trust_models=trust_models, dry_run=dry_run)
-        return warned(self._ask("campaign", "join", *words, "--", campaign))
+        return warned(self._ask("campaign", "join", *words, *mappings(label_map, columns), "--", campaign))
 
     def show_campaign(self, campaign: str) -> Row:
         """Returns a campaign's rounds and their privacy cost, as the JSON of `fieldmark campaign show`."""

@@ -83,32 +83,34 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         """
         return str(self._ask("pull", *option("out", out), "--", model)["name"])
 
-    def show(self, model: str) -> Row:
+    def show(self, model: str, *, include_unvetted: bool = False) -> Row:
         """Returns a release's details: inputs, outputs, licence, files and model card, and also its `publisher`, field
         `results`, `versions`, `open_issues`, access `terms` and the commands that `fetch` it.
+
+        On a public network, results that anyone could have stuffed appear only with `include_unvetted`.
 
         >>> fieldmark.show("digits-mlp")["license"]
         'apache-2.0'
         """
-        return dict(self._ask("show", "--", model))
+        return dict(self._ask("show", *options(include_unvetted=include_unvetted), "--", model))
 
-    def publisher(self, publisher: str) -> Row:
+    def publisher(self, publisher: str, *, include_unvetted: bool = False) -> Row:
         """Returns a publisher, by name, fingerprint or identity, with its `models` and its `namesakes`.
 
         >>> len(fieldmark.publisher(fieldmark.show("digits-mlp")["author"])["publisher"]["fingerprint"])
         20
         """
-        return dict(self._ask("show", f"--publisher={publisher}"))
+        return dict(self._ask("show", *options(include_unvetted=include_unvetted), f"--publisher={publisher}"))
 
-    def tasks(self) -> Table:
+    def tasks(self, *, include_unvetted: bool = False) -> Table:
         """Returns the tasks that releases are published for, with their numbers of releases, leaderboards and open challenges.
 
         >>> "image-classification" in [row["task"] for row in fieldmark.tasks()]
         True
         """
-        return Table(self._ask("show", "--task")["tasks"])
+        return Table(self._ask("show", *options(include_unvetted=include_unvetted), "--task")["tasks"])
 
-    def task(self, task: str) -> Row:
+    def task(self, task: str, *, include_unvetted: bool = False) -> Row:
         """Returns a task's trusted `leaderboards` and `open_challenges`. Scores of different leaderboards are not comparable.
 
         >>> fieldmark.task("image-classification")["releases"] > 0
@@ -116,7 +118,7 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         """
         if not task:
             raise ValueError("the task is empty; tasks() lists the tasks")
-        return dict(self._ask("show", f"--task={task}"))
+        return dict(self._ask("show", *options(include_unvetted=include_unvetted), f"--task={task}"))
 
     def predict(
         self,
@@ -160,8 +162,8 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         data: Data,
         model: str | None = None,
         *,
-        id: str = "id",
-        time: str = "time",
+        id: str | None = "id",
+        time: str | None = "time",
         prediction: str | None = None,
         probabilities: str | Iterable[str] = (),
         confidence: str | None = None,
@@ -182,7 +184,7 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         `data` is a DataFrame, an Arrow table, a file or a directory. `model` is any name, by default the one in a DataFrame's
         column "model". The other arguments are the options of `fieldmark feedback log`; `inputs=True` is `--all-inputs`.
         Without `prediction` and `probabilities`, the column "prediction" is used. `confidence` is a column with the
-        probability of the predicted class.
+        probability of the predicted class. If `inputs` is a column with the paths of images, `id` and `time` may be None.
 
         Repeating a call changes nothing. Invalid rows raise an error that names the first. If the node is stopped,
         the rows are `queued` for it.
@@ -442,7 +444,8 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
 
         `card` is a one-sentence description, or a full model card with a YAML header.
 
-        A package directory already contains all of this, so pass only its path. A name such as "hf:OWNER/NAME" or
+        A package directory already contains all of this, so pass only its path. A model file or a downloaded model directory
+        without `name` is imported into `./NAME`, which a repeated call reuses. A name such as "hf:OWNER/NAME" or
         "ollama:NAME" is imported with its own card. If that model is gated, private or not openly licensed,
         `confirm_redistribution` must confirm that you may redistribute it. A model that was refitted on private records may
         reveal them, so it is rejected without `allow_private_data`. So is a package that holds records of a registered dataset,
@@ -461,6 +464,7 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         >>> fieldmark.publish(model, flowers.data, "Classifies iris species.", name="irises", license="mit")
         'irises@1.0.0'
         """
+        flags = ["--dry-run"] * dry_run + ["--confirm-redistribution"] * confirm_redistribution
         with sandboxed(isolation), exporting.scratch() as scratch:
             if isinstance(model, str | os.PathLike) and (Path(model) / "fieldmark.toml").exists():
                 if sample is not None or card or name:
@@ -470,16 +474,21 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
                 if sample is not None or card:
                     raise FieldmarkError(f"{model} has its own sample and card; omit them", "usage")
                 folder = packages.imported(str(model), name, scratch, version=version, license=license)
+            elif name is None and isinstance(model, str | os.PathLike) and sample is None and not card and version == "1.0.0":
+                folder = Path(model)
+                flags += [] if license == "unstated" else [f"--license={license}"]
             elif name is None:
                 raise FieldmarkError("a release requires a name: publish(model, sample, card, name=…)")
             else:
                 folder = packages.package(model, sample, name, scratch)
                 packages.describe(folder, card, version=version, license=license)
-            flags = ["--dry-run"] * dry_run + ["--confirm-redistribution"] * confirm_redistribution
             flags += ["--allow-private-data"] * allow_private_data
             flags += [] if access is None else [f"--access={access}"]
             flags += [] if mirrors is None else [f"--mirror={mirror}" for mirror in mirrors] or ["--no-mirrors"]
+            is_imported = not (folder / "fieldmark.toml").exists()
             published = self._ask("publish", *flags, "--", folder)
+        if is_imported:
+            print(f"The package is in {published['package']}.", file=sys.stderr)
         release = f"{published['name']}@{published['version']}"
         print(f"{release} passed all checks; nothing was signed." if dry_run else _spread(release, published), file=sys.stderr)
         return release
@@ -491,14 +500,14 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         """
         self._ask("withdraw", f"--reason={reason}", "--", model)
 
-    def subscribe(self, model: str, *, history: bool = False) -> Table:
+    def subscribe(self, model: str, *, history: bool = False, include_unvetted: bool = False) -> Table:
         """Subscribes to a model and returns the events since the last call: results, drift, issues and new releases.
 
         >>> for news in fieldmark.subscribe("digits-cnn", history=True)[:1]:
         ...     print(news["title"])
         digits-cnn@1.0.0 was published
         """
-        told = self._ask("subscribe", *options(history=history), "--", model)
+        told = self._ask("subscribe", *options(history=history, include_unvetted=include_unvetted), "--", model)
         return Table({name: news[name] for name in ("kind", "title", "detail", "at_ms")} for news in told["news"])
 
     def invite(self, challenge: str | None = None, *, name: str | None = None, role: str | None = None) -> str:

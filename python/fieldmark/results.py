@@ -13,14 +13,15 @@ _FINDING = ("model", "family", "condition", "share", "is_share_minimum", "metric
 class Results(Connection):
     """The methods of `Node` that read and export field results."""
 
-    def results(self, model: str, *, wait: float | None = None) -> Table:
+    def results(self, model: str, *, wait: float | None = None, include_unvetted: bool = False) -> Table:
         """Returns a release's result on each trusted leaderboard, waiting up to `wait` seconds for the first.
 
         `lo` and `hi` bound the 95% confidence interval of `score`. `findings` counts the rows of `findings(model)`, and
         `detectable_drop` is the drop on a tenth of the records that would be found about 80% of the time. Both are None if
-        a leaderboard measures no conditions. `warning` gives reasons to doubt the result.
+        a leaderboard measures no conditions. `warning` gives reasons to doubt the result. On a public network, results that
+        anyone could have stuffed appear only with `include_unvetted`.
         """
-        rows = map(_result, self._shown(model, wait)["results"])
+        rows = map(_result, self._shown(model, wait, include_unvetted)["results"])
         columns = (
             "leaderboard",
             "rank",
@@ -67,9 +68,9 @@ class Results(Connection):
         """Writes leaderboards and their proofs as a static website: those of `challenges`, or all that you operate."""
         self._ask("site", *options(challenge=challenges, base_url=base_url), "--", directory)
 
-    def _shown(self, model: str, wait: float | None) -> Row:
+    def _shown(self, model: str, wait: float | None, include_unvetted: bool = False) -> Row:
         def show() -> Row | None:
-            shown: Row = self._ask("show", "--", model)
+            shown: Row = self._ask("show", *options(include_unvetted=include_unvetted), "--", model)
             return shown if wait is None or shown["results"] else None
 
         return until(f"a result of {model}", wait or 0, show)

@@ -66,9 +66,9 @@ class Series(Connection):
                 words += [] if data is None else options(**{keyword: exporting.table(data, folder, keyword)})
             return warned(self._ask("feedback", "plan" if dry_run else "create", *words, "--", *several(models)))
 
-    def list_series(self) -> Table:
+    def list_series(self, *, include_unvetted: bool = False) -> Table:
         """Returns the feedback series that this node knows, each with the state of its latest window."""
-        return series_table(self._ask("feedback", "list")["series"])
+        return series_table(self._ask("feedback", "list", *options(include_unvetted=include_unvetted))["series"])
 
     def stop_series(self, series: str, reason: str) -> None:
         """Stops one of your series with a public reason, and aborts its unfinished windows."""

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{ArgGroup, Args, Subcommand};
 
 use super::models::RunnerArgs;
-use super::series::{Reference, Stop, Terms};
+use super::series::{List, Reference, Stop, Terms};
 
 #[derive(Debug, Args)]
 pub(crate) struct Challenge {
@@ -32,7 +32,7 @@ pub(crate) enum ChallengeAction {
     Plan(ChallengePlan),
     /// List challenges
     #[command(after_help = "Example:\n  fieldmark challenge list")]
-    List,
+    List(List),
     /// Show a challenge
     #[command(after_help = "Example:\n  fieldmark challenge show digits-in-the-field")]
     Show(Reference),

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use fieldmark_api::challenges::Span;
 
-use super::series::{Reference, Stop, Terms};
+use super::series::{List, Reference, Stop, Terms};
 use crate::text;
 pub(crate) use log::Log;
 
@@ -41,7 +41,8 @@ pub(crate) enum FeedbackAction {
     /// prediction. Invalid rows are skipped and make the command fail. If the node is not running, the rows are queued for it.
     #[command(
         after_help = "Examples:\n  fieldmark feedback log fraud-model scores/ --id payment --time scored_at --prediction p_fraud\n  \
-                            fieldmark feedback log eta trips.csv --id trip --time start --prediction eta --target value"
+                            fieldmark feedback log eta trips.csv --id trip --time start --prediction eta --target value\n  \
+                            fieldmark feedback log resnet-50 photos.csv --inputs file --prediction predicted --label label"
     )]
     Log(Box<Log>),
     /// Import labels or ratings from a table
@@ -90,7 +91,7 @@ pub(crate) enum FeedbackAction {
     Stop(Stop),
     /// List feedback series
     #[command(after_help = "Example:\n  fieldmark feedback list")]
-    List,
+    List(List),
     /// List the series this node reports to, and what became of each window
     #[command(after_help = "Example:\n  fieldmark feedback windows --json")]
     Windows,
@@ -278,9 +279,9 @@ pub(crate) struct RequestSeries {
     /// Most windows that one person may enter [default: 1]
     #[arg(long, value_name = "N", requires = "per_person", hide_short_help = true)]
     pub(crate) windows_per_person: Option<u32>,
-    /// Maximum number of requests in a company's report
-    #[arg(long, value_name = "N", default_value_t = 1000, value_parser = text::record_count)]
-    pub(crate) records_max: u32,
+    /// Maximum number of requests in a company's report [default: 1000, or 500 for slow models]
+    #[arg(long, value_name = "N", value_parser = text::record_count)]
+    pub(crate) records_max: Option<u32>,
     /// Who may contribute: names, @invited or @members [default: endorsed companies]
     ///
     /// The default is the companies that the network's endorsers have admitted. Without endorsers, anyone may contribute.

@@ -31,11 +31,13 @@ pub(crate) enum ModelAction {
         after_help = "Example:\n  fieldmark check models/digits-cnn"
     )]
     Check(Check),
-    /// Publish a model package as a release
+    /// Publish a model or a package as a release
+    ///
+    /// A model that is not a package is first imported into ./MODEL_NAME, also with --dry-run. For more import options, use `import`.
     ///
     /// A release can never be changed. Warnings are printed before it is signed, and a terminal waits 5 seconds for Ctrl-C.
     #[command(
-        after_help = "Examples:\n  fieldmark publish models/digits-cnn --dry-run\n  fieldmark publish models/digits-cnn"
+        after_help = "Examples:\n  fieldmark publish models/digits-cnn --dry-run\n  fieldmark publish models/digits-cnn\n  fieldmark publish model.joblib --license apache-2.0\n  fieldmark publish hf:sentence-transformers/all-MiniLM-L6-v2"
     )]
     Publish(Publish),
     /// Search releases and their model cards, with field results
@@ -119,8 +121,12 @@ pub(crate) enum ModelAction {
 
 #[derive(Debug, Args)]
 pub(crate) struct Publish {
-    /// Package directory with fieldmark.toml, README.md and the model files
+    /// Package directory, or a model to import: hf:OWNER/NAME, ollama:NAME, a model file or a model directory
+    #[arg(value_name = "MODEL")]
     pub(crate) dir: PathBuf,
+    /// Licence of a model to import, such as apache-2.0 [default: from the model file or card]
+    #[arg(long, value_name = "NAME", alias = "licence")]
+    pub(crate) license: Option<String>,
     /// Check and run the package and show what would be published, without signing anything
     #[arg(long)]
     pub(crate) dry_run: bool,
@@ -198,6 +204,9 @@ pub(crate) struct Show {
     /// Show a task's leaderboards and open challenges instead; without a value, list the tasks
     #[arg(long, value_name = "TASK", num_args = 0..=1, default_missing_value = "", conflicts_with = "reference")]
     pub(crate) task: Option<String>,
+    /// Include unvetted results and issues, which a node on a public network leaves out
+    #[arg(long)]
+    pub(crate) include_unvetted: bool,
 }
 
 #[derive(Debug, Args)]
@@ -332,7 +341,7 @@ impl RunnerArgs {
     }
 }
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct Import {
     /// hf:OWNER/NAME[@REVISION][:QUANT], ollama:NAME, a model file, or a model directory
     ///

@@ -10,6 +10,13 @@ pub(crate) struct Reference {
 }
 
 #[derive(Debug, Args)]
+pub(crate) struct List {
+    /// Include unvetted series, which a node on a public network leaves out
+    #[arg(long)]
+    pub(crate) include_unvetted: bool,
+}
+
+#[derive(Debug, Args)]
 pub(crate) struct Stop {
     #[command(flatten)]
     pub(crate) series: Reference,

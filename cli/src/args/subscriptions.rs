@@ -21,6 +21,9 @@ pub(crate) struct Subscribe {
     /// Include past events
     #[arg(long)]
     pub(crate) history: bool,
+    /// Include unvetted results and issues, which a node on a public network leaves out
+    #[arg(long, conflicts_with = "alerts")]
+    pub(crate) include_unvetted: bool,
     /// Print events as they happen, until Ctrl-C
     #[arg(long)]
     pub(crate) follow: bool,

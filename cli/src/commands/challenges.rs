@@ -34,7 +34,7 @@ pub(crate) fn challenge(global: &Global, args: &Challenge, out: &Output) -> anyh
         ChallengeAction::New(args) => new::new(global, args, out),
         ChallengeAction::Create(args) => create::create(global, &args.spec, out),
         ChallengeAction::Plan(args) => plan::plan(global, args, out),
-        ChallengeAction::List => series::list(global, SeriesKind::Challenge, out),
+        ChallengeAction::List(args) => series::list(global, SeriesKind::Challenge, args, out),
         ChallengeAction::Show(args) => show(global, SeriesKind::Challenge, &args.reference, out),
         ChallengeAction::Join(args) => {
             super::invite::received::when_ready(global, &args.challenge.reference, out, || {

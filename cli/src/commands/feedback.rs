@@ -2,6 +2,7 @@
 //! except what a series reports privately.
 
 mod check;
+mod first_window;
 mod import;
 pub(super) mod intake;
 mod labelling;
@@ -79,7 +80,7 @@ pub(crate) fn feedback(global: &Global, args: &Feedback, out: &Output) -> anyhow
         FeedbackAction::Leave(args) => leave(global, SeriesKind::Feedback, &args.reference, out),
         FeedbackAction::Stop(args) => stop(global, SeriesKind::Feedback, args, out),
         FeedbackAction::Token { replica } => intake::token(global, *replica, out),
-        FeedbackAction::List => list(global, SeriesKind::Feedback, out),
+        FeedbackAction::List(args) => list(global, SeriesKind::Feedback, args, out),
         FeedbackAction::Windows => series::windows(global, out),
         FeedbackAction::Plan(args) => series::create(global, args, true, out),
         FeedbackAction::Create(args) => series::create(global, args, args.dry_run, out),

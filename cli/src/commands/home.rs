@@ -215,6 +215,9 @@ fn list(policy: &TrustPolicy, out: &Output) -> anyhow::Result<()> {
             text.push_str("\n\nendorsers:\n");
             text.push_str(&lines(&policy.endorsers));
         }
+        if policy.vetted_only {
+            text.push_str("\n\nunvetted results are left out by default");
+        }
         text
     })
 }

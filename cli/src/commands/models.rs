@@ -22,12 +22,13 @@ const CARD_LINES_MAX: usize = 60;
 
 /// `show`
 pub(crate) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result<()> {
+    let query = format!("?include_unvetted={}", args.include_unvetted);
     let reference = match (&args.publisher, &args.task) {
-        (Some(publisher), _) => return super::publishers::show(global, publisher, out),
-        (_, Some(task)) => return overview::task(global, task, out),
+        (Some(publisher), _) => return super::publishers::show(global, publisher, &query, out),
+        (_, Some(task)) => return overview::task(global, task, &query, out),
         _ => args.reference.as_deref().unwrap_or_default(),
     };
-    let path = format!("releases/{}/overview", encoded(reference));
+    let path = format!("releases/{}/overview{query}", encoded(reference));
     let model = Client::connect(global)?.get::<ModelOverview>(&path)?;
     let fits = Fits::of(&Machine::here(), &model.release.row);
     // The release's fields are at the top level, where programs have always found them.

@@ -38,9 +38,11 @@ pub(super) fn resolve(global: &Global, text: &str, code: &str, out: &Output) -> 
     if found.publisher.name_is_shared {
         return Err(invalid(format!("similar names exist; use a fingerprint:\n  {matches}")).into());
     }
-    out.warning(&format!(
-        "anyone can choose a name, so confirm this fingerprint with its owner: {matches}"
-    ));
+    if !found.publisher.is_you {
+        out.warning(&format!(
+            "anyone can choose a name, so confirm this fingerprint with its owner: {matches}"
+        ));
+    }
     Ok(found.publisher.identity)
 }
 
@@ -61,8 +63,8 @@ pub(super) fn note_namesakes(client: &Client, identities: impl IntoIterator<Item
 }
 
 /// `show --vendor`
-pub(super) fn show(global: &Global, reference: &str, out: &Output) -> anyhow::Result<()> {
-    let path = format!("publishers/{}", encoded(reference));
+pub(super) fn show(global: &Global, reference: &str, query: &str, out: &Output) -> anyhow::Result<()> {
+    let path = format!("publishers/{}{query}", encoded(reference));
     let found = Client::connect(global)?.get::<PublisherOverview>(&path)?;
     out.result(&found, || overview_text(&found))
 }

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::args::Global;
-use crate::args::series::Stop;
+use crate::args::series::{List, Stop};
 use crate::client::{Client, encoded};
 use crate::output::Output;
 use crate::text;
@@ -97,10 +97,11 @@ pub(super) fn ended_trust(consent: &ConsentRow) -> Option<String> {
 }
 
 /// `challenge list`, which includes feedback series, and `feedback list`.
-pub(super) fn list(global: &Global, kind: SeriesKind, out: &Output) -> anyhow::Result<()> {
+pub(super) fn list(global: &Global, kind: SeriesKind, args: &List, out: &Output) -> anyhow::Result<()> {
     let is_listed = |series: &SeriesRow| series.is_feedback || kind != SeriesKind::Feedback;
     let client = Client::connect(global)?;
-    let found = client.get_patiently("challenges", |found: &Challenges| found.challenges.is_empty())?;
+    let path = format!("challenges?include_unvetted={}", args.include_unvetted);
+    let found = client.get_patiently(&path, |found: &Challenges| found.challenges.is_empty())?;
     let listed = Vec::from_iter(found.series.iter().filter(|series| is_listed(series)));
     let (value, plural) = match kind {
         SeriesKind::Feedback => (json!({ "series": listed }), "feedback series"),

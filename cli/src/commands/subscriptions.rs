@@ -37,6 +37,7 @@ pub(crate) fn subscribe(global: &Global, args: &Subscribe, out: &Output) -> anyh
         allow_private: args.allow_private,
         history: args.history,
         alerts: args.alerts,
+        include_unvetted: args.include_unvetted,
     };
     let made = client.post::<Subscribed>("subscriptions", &request)?;
     out.observe(&[(Fact::Registered, made.known)]);
@@ -57,7 +58,14 @@ pub(crate) fn subscribe(global: &Global, args: &Subscribe, out: &Output) -> anyh
         if lines.is_empty() {
             format!(
                 "{head}\nno updates; wait for updates with `fieldmark subscribe {} --follow`",
-                args.model.clone() + if args.alerts { " --alerts" } else { "" }
+                args.model.clone()
+                    + if args.alerts {
+                        " --alerts"
+                    } else if args.include_unvetted {
+                        " --include-unvetted"
+                    } else {
+                        ""
+                    }
             )
         } else {
             format!("{head}\n{}", lines.join("\n"))

@@ -87,6 +87,22 @@ pub fn name_to_bind(store: &dyn Read, text: &str) -> Result<Option<(String, Publ
     Ok(is_free.then_some((name, view.author)))
 }
 
+/// Each operator's newest challenge that is called `text`. Empty if the name is bound, or this node's owner uses it.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn unbound_namesakes(store: &dyn Read, text: &str) -> Result<Vec<ChallengeView>, StoreError> {
+    let name = text.trim();
+    if name.parse::<RecordId>().is_ok() || bound(store, name)?.is_some() {
+        return Ok(Vec::new());
+    }
+    let found = named(store, name)?;
+    if names::owner(store)?.is_some_and(|owner| found.contains_key(&owner)) {
+        return Ok(Vec::new());
+    }
+    Ok(found.into_values().collect())
+}
+
 /// The write that binds a name to an operator.
 #[must_use]
 pub fn bind_name(name: &str, operator: &PublicKey) -> Batch {

@@ -6,7 +6,7 @@ use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::release::Access;
 use fieldmark_protocol::{PublicKey, RecordId};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 use crate::boards::{Cell, ContributorChange, Direction, Estimate, Unvetted, Weaknesses};
 use crate::challenges::ChallengeRow;
@@ -18,6 +18,14 @@ mod site;
 
 pub use publisher::{Endorser, IdentityLookup, Publisher, PublisherStanding, Publishers, fingerprinted};
 pub use site::{SiteFile, SiteLayout, SiteSelection, SiteSource};
+
+/// What an overview or list includes.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize, IntoParams)]
+pub struct Listing {
+    /// Whether to include what unendorsed identities could have produced. A node leaves it out if its trust policy is `vetted_only`.
+    #[serde(default)]
+    pub include_unvetted: bool,
+}
 
 /// A released leaderboard whose committee the reader trusts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -40,6 +40,9 @@ pub struct Subscription {
     /// node's identity.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub alerts: bool,
+    /// Whether it also receives what a `vetted_only` trust policy leaves out.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub include_unvetted: bool,
 }
 
 /// The subscriptions of a node.
@@ -76,6 +79,9 @@ pub struct Subscribe {
     /// Whether to receive the alerts on this node's traffic of the model, instead of the model's news. They contain exact figures.
     #[serde(default)]
     pub alerts: bool,
+    /// Whether to receive unvetted results and strangers' issues too, on a node that leaves them out.
+    #[serde(default)]
+    pub include_unvetted: bool,
 }
 
 /// A new or existing subscription.

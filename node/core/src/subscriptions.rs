@@ -36,6 +36,7 @@ use crate::kernel::machine::Machine;
 use crate::kernel::output::{Computation, Event, Reply};
 use crate::kernel::table::Table;
 use crate::registry::access;
+use crate::series::contributor;
 use crate::served::alerts::{self, Monitor};
 use crate::views::news::{self, News};
 
@@ -104,7 +105,11 @@ fn events(
         return alerts::news(store, subscription, settled_only);
     }
     let model = subscription::model(subscription);
-    let mut items = news::news(store, &model, policy)?;
+    let policy = match subscription.include_unvetted {
+        true => policy.clone().including_unvetted(),
+        false => contributor::with_joined(store, policy.clone())?,
+    };
+    let mut items = news::news(store, &model, &policy)?;
     items.extend(access::view::news(store, &model, settled_only)?);
     Ok(items)
 }
@@ -402,6 +407,8 @@ pub enum NewsCommand {
         channel: Channel,
         /// Whether what happened before is news, too.
         history: bool,
+        /// Whether it also receives what a `vetted_only` policy leaves out.
+        include_unvetted: bool,
     },
     /// Subscribe to the alerts on this node's traffic of all versions of the model with this name.
     SubscribeToAlerts {
@@ -427,12 +434,15 @@ impl NewsCommand {
                 release,
                 channel,
                 history,
+                include_unvetted,
             } => match catalogue::release(&ctx.view, &release)? {
-                Some(view) => news.subscribe(
-                    ctx,
-                    subscription::subscription(&view.model(), channel, ctx.now),
-                    history,
-                ),
+                Some(view) => {
+                    let subscription = Subscription {
+                        include_unvetted,
+                        ..subscription::subscription(&view.model(), channel, ctx.now)
+                    };
+                    news.subscribe(ctx, subscription, history)
+                }
                 None => not_found("release", release.short()),
             },
             Self::SubscribeToAlerts {

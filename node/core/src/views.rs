@@ -2,6 +2,7 @@
 
 pub mod aggregators;
 pub mod board;
+pub mod listing;
 pub mod marketplace;
 pub mod news;
 pub mod search;

@@ -28,6 +28,7 @@ pub fn challenges(site: Site, page: &ChallengesPage) -> Markup {
             p.empty { "No challenges yet. Create one with " code { "fieldmark challenge create SPEC.toml" } "." }
         }
         ul.entries { @for challenge in &page.challenges { (entry(challenge, &page.identities)) } }
+        @if page.vetted_only && !site.is_static { (crate::evidence::include_unvetted("/challenges")) }
     };
     Document {
         title,

@@ -111,6 +111,16 @@ pub(crate) fn plot(rows: &[(Markup, Cell)]) -> Markup {
     }
 }
 
+/// The link to the unfiltered page at `path`. It does not reveal whether anything was left out, because strangers decide that.
+pub(crate) fn include_unvetted(path: &str) -> Markup {
+    html! {
+        p.note {
+            "This page leaves out what unendorsed identities could have produced. "
+            a href={ (path) "?include_unvetted=true" } { "Include unvetted results" } "."
+        }
+    }
+}
+
 /// Says how many leaderboards were left out, and whose aggregators the node does not trust.
 pub(crate) fn untrusted(untrusted: &UntrustedLeaderboards) -> Markup {
     let on_node =

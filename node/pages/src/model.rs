@@ -40,6 +40,7 @@ pub fn model(site: Site, page: &ModelPage) -> Markup {
         nav.sections aria-label="Sections" { @for (id, title) in SECTIONS { a href={ "#" (id) } { (title) } } }
         div.split { (card(overview)) (facts(overview)) }
         (results::section(overview))
+        @if page.vetted_only && !site.is_static { (evidence::include_unvetted(&format!("/models/{}", row.id))) }
         (crate::contract::inputs(&overview.release))
         (terms(overview))
         (download(overview))

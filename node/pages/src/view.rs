@@ -67,6 +67,8 @@ pub struct ModelPage {
     pub issues: IssueList,
     /// The authors of the issues.
     pub identities: Identities,
+    /// Whether unvetted results and strangers' issues are left out, if there are any.
+    pub vetted_only: bool,
 }
 
 /// A model's news as a feed.
@@ -104,6 +106,8 @@ pub struct ChallengesPage {
     pub challenges: Vec<ChallengeSummary>,
     /// Their operators.
     pub identities: Identities,
+    /// Whether unvetted challenges are left out, if there are any.
+    pub vetted_only: bool,
 }
 
 /// One challenge in the list.

@@ -45,6 +45,7 @@ impl AdoptedDefaults {
             &defaults.committee,
         );
         grant(&mut trust.endorsers, &mut granted.endorsers, &defaults.endorsers);
+        trust.vetted_only = !defaults.endorsers.is_empty();
         trust
     }
 
@@ -54,6 +55,7 @@ impl AdoptedDefaults {
         TrustPolicy {
             aggregators: &trust.aggregators - &self.granted.aggregators,
             endorsers: &trust.endorsers - &self.granted.endorsers,
+            vetted_only: false,
             ..trust.clone()
         }
     }
@@ -198,6 +200,7 @@ mod tests {
         home.keep_trusted(&aggregators(&[2])).unwrap();
         adopt(&mut home, &[4, 5], &[9]);
         let trust = home.trust_now().unwrap();
+        assert!(trust.vetted_only);
         assert_eq!(
             (trust.aggregators, trust.endorsers),
             (keys(&[1, 2, 4, 5]), keys(&[9]))

@@ -177,6 +177,8 @@ struct Inside {
     models_by: Vec<PublicKey>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     endorsers: Vec<PublicKey>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    vetted_only: bool,
     #[serde(default)]
     join: Vec<String>,
     #[serde(default)]
@@ -294,6 +296,7 @@ impl Backup {
             authors: self.trust.authors.iter().copied().collect(),
             models_by: self.trust.models_by.iter().copied().collect(),
             endorsers: self.trust.endorsers.iter().copied().collect(),
+            vetted_only: self.trust.vetted_only,
             join: self.join.clone(),
             records: self.records,
             state_key: self.state.as_ref().map(|key| hex::encode(*key.0)),
@@ -329,7 +332,8 @@ impl Backup {
                 authors: inside.authors.into_iter().collect(),
                 models_by: inside.models_by.into_iter().collect(),
                 endorsers: inside.endorsers.into_iter().collect(),
-                reader: None,
+                vetted_only: inside.vetted_only,
+                ..TrustPolicy::default()
             },
             join: inside.join,
             records: inside.records,

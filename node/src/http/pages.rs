@@ -8,12 +8,13 @@ use axum::http::header::{CONTENT_SECURITY_POLICY, REFERRER_POLICY, X_CONTENT_TYP
 use axum::http::{HeaderValue, StatusCode, Uri};
 use axum::response::{Html, IntoResponse, Response};
 use fieldmark_api::boards::Weighting;
-use fieldmark_api::marketplace::Publisher;
+use fieldmark_api::marketplace::{Listing, Publisher};
 use fieldmark_api::releases::Search;
 use fieldmark_ledger::catalogue;
 use fieldmark_node_core::series::campaigns;
 use fieldmark_node_core::specs::challenges::submissions;
 use fieldmark_node_core::views::board::{self, Board};
+use fieldmark_node_core::views::listing::is_author_listed;
 use fieldmark_node_core::views::marketplace::Directory;
 use fieldmark_pages as pages;
 use fieldmark_pages::{
@@ -148,21 +149,43 @@ pub(super) async fn catalogue(
 }
 
 /// `GET /models/{author}/{name}`
-pub(super) async fn model_of_author(node: NodeHandle, Path((author, name)): Path<(String, String)>) -> Page {
-    model(node, Path(format!("{author}/{name}"))).await
+pub(super) async fn model_of_author(
+    node: NodeHandle,
+    Path((author, name)): Path<(String, String)>,
+    listing: Query<Listing>,
+) -> Page {
+    model(node, Path(format!("{author}/{name}")), listing).await
 }
 
 /// `GET /models/{id}`
-pub(super) async fn model(handle: NodeHandle, Path(id): Path<String>) -> Page {
-    let page = model_page(&handle, id).await?;
+pub(super) async fn model(
+    handle: NodeHandle,
+    Path(id): Path<String>,
+    Query(listing): Query<Listing>,
+) -> Page {
+    let page = model_page(&handle, id, listing).await?;
     Ok(html(pages::model(site(&handle), &page)))
 }
 
-pub(super) async fn model_page(handle: &NodeHandle, id: String) -> Result<ModelPage, Failure> {
-    let overview = marketplace::model_overview(handle, id, Audience::Public).await?;
+pub(super) async fn model_page(
+    handle: &NodeHandle,
+    id: String,
+    listing: Listing,
+) -> Result<ModelPage, Failure> {
+    let overview = marketplace::model_overview(handle, id, Audience::Public, listing).await?;
     let page = super::read_with(handle, move |node, store| {
         let view = super::api::models::known(store, &overview.release.row.id)?;
         let mut issues = issue_views::section(store, &view)?;
+        let trust = node.reader_for(store, Audience::Public, listing)?.trust;
+        for issue in std::mem::take(&mut issues.issues) {
+            if is_author_listed(store, &trust, &view.author, &issue.author, issue.created_at_ms)? {
+                issues.issues.push(issue);
+            }
+        }
+        let is_shown = |author: &PublicKey| issues.issues.iter().any(|issue| issue.author == *author);
+        issues
+            .hidden
+            .retain(|hidden| !trust.vetted_only || is_shown(&hidden.author));
         issues.reference.clone_from(&overview.fetch.reference);
         let authors = issues.issues.iter().map(|issue| issue.author);
         let authors = authors.chain(issues.hidden.iter().map(|hidden| hidden.author));
@@ -171,26 +194,27 @@ pub(super) async fn model_page(handle: &NodeHandle, id: String) -> Result<ModelP
             overview,
             issues,
             identities,
+            vetted_only: trust.vetted_only,
         })
     });
     page.await
 }
 
 /// `GET /tasks`
-pub(super) async fn tasks(handle: NodeHandle) -> Page {
-    let Json(list) = marketplace::tasks(handle.clone()).await?;
+pub(super) async fn tasks(handle: NodeHandle, listing: Query<Listing>) -> Page {
+    let Json(list) = marketplace::tasks(handle.clone(), listing).await?;
     Ok(html(pages::tasks(site(&handle), &list)))
 }
 
 /// `GET /tasks/{task}`
-pub(super) async fn task(handle: NodeHandle, Path(task): Path<String>) -> Page {
-    let Json(overview) = marketplace::task(handle.clone(), Path(task)).await?;
+pub(super) async fn task(handle: NodeHandle, Path(task): Path<String>, listing: Query<Listing>) -> Page {
+    let Json(overview) = marketplace::task(handle.clone(), Path(task), listing).await?;
     Ok(html(pages::task(site(&handle), &overview)))
 }
 
 /// `GET /publishers/{id}`
-pub(super) async fn publisher(handle: NodeHandle, Path(id): Path<String>) -> Page {
-    let Json(overview) = marketplace::publisher(handle.clone(), Path(id)).await?;
+pub(super) async fn publisher(handle: NodeHandle, Path(id): Path<String>, listing: Query<Listing>) -> Page {
+    let Json(overview) = marketplace::publisher(handle.clone(), Path(id), listing).await?;
     Ok(html(pages::publisher(site(&handle), &overview)))
 }
 
@@ -211,10 +235,10 @@ pub(super) async fn issue(handle: NodeHandle, Path(id): Path<String>) -> Page {
 }
 
 /// `GET /challenges`
-pub(super) async fn challenges(handle: NodeHandle) -> Page {
-    let trust = handle.trust()?;
+pub(super) async fn challenges(handle: NodeHandle, Query(listing): Query<Listing>) -> Page {
     let page = super::read_with(&handle, move |node, store| {
-        challenges_page(node, store, &challenges::all(store)?, &trust)
+        let trust = node.reader_for(store, Audience::Public, listing)?.trust;
+        challenges_page(node, store, &challenges::all(store, &trust)?, &trust)
     });
     Ok(html(pages::challenges(site(&handle), &page.await?)))
 }
@@ -229,6 +253,7 @@ pub(super) fn challenges_page(
     Ok(ChallengesPage {
         challenges: all.iter().map(summary).collect::<Result<_, _>>()?,
         identities: identities(handle, store, all.iter().map(|found| found.challenge.author))?,
+        vetted_only: trust.vetted_only,
     })
 }
 

@@ -8,6 +8,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
+use fieldmark_api::marketplace::Listing;
 use fieldmark_api::releases::{ReleaseRow, Releases, ResultGroup, Search, Sort};
 use fieldmark_ledger::catalogue::ReleaseView;
 use fieldmark_node_core::io::Event;
@@ -20,6 +21,7 @@ use tokio::sync::Notify;
 use tokio::sync::broadcast::error::RecvError;
 
 use super::releases;
+use crate::services::cards::Audience;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 use crate::support::lock;
@@ -86,7 +88,9 @@ impl NodeHandle {
     pub fn search(&self, store: &dyn Read, search: &Search) -> Result<Releases, Failure> {
         let query = Query::new(search).map_err(|error| Failure::invalid(error.to_string()))?;
         let reader = self.reader()?;
-        let evidence = self.evidence(store, &reader)?;
+        let include_unvetted = search.include_unvetted;
+        let asking = self.reader_for(store, Audience::Public, Listing { include_unvetted })?;
+        let evidence = self.evidence(store, &asking)?;
         let installed = if search.fits {
             self.installed_runtimes()
         } else {

@@ -10,7 +10,7 @@ use fieldmark_tests::{Consortium, Node, NodeOptions, OPERATOR, Participant, Prog
 const LIMIT: Duration = Duration::from_secs(30);
 
 /// Status and body.
-fn get(address: &str, path: &str) -> Result<(u16, String)> {
+pub(crate) fn get(address: &str, path: &str) -> Result<(u16, String)> {
     let mut stream = TcpStream::connect(address)?;
     write!(
         stream,

@@ -7,9 +7,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use fieldmark_tests::{Participant, Programs, Running, two_class_package, until};
+use fieldmark_tests::{Participant, Programs, Running, answer, two_class_package, until};
 use serde_json::{Value, json};
 
+use crate::health::get;
 use crate::modes::at;
 
 const LIMIT: Duration = Duration::from_secs(240);
@@ -30,6 +31,14 @@ fn refused(one: &Participant, line: &str, reason: &str) -> Result<()> {
         "{output:?}"
     );
     Ok(())
+}
+
+/// The output and the notes of a command without `--json`.
+fn printed(one: &Participant, line: &str) -> Result<String> {
+    let mut command = one.programs().fieldmark();
+    command.args(words(line)).env("FIELDMARK_DATA", &one.data);
+    let output = answer(one.programs(), command, LIMIT)?.success()?;
+    Ok(output.stdout + &output.stderr)
 }
 
 fn party(lab: &Participant, name: &str) -> Participant {
@@ -132,7 +141,7 @@ fn defaults_need_consent_and_only_their_founder_moves_them_forwards() -> Result<
     trusted.sort();
     let trust = ask(&ada, "trust list")?;
     ensure!(
-        trust == json!({ "aggregators": trusted, "endorsers": [lab.identity] }),
+        trust == json!({ "aggregators": trusted, "endorsers": [lab.identity], "vetted_only": true }),
         "{trust}"
     );
     ask(&ada, "network forget")?;
@@ -141,7 +150,7 @@ fn defaults_need_consent_and_only_their_founder_moves_them_forwards() -> Result<
 }
 
 #[test]
-#[ignore = "slow: seven nodes"]
+#[ignore = "slow: eleven nodes"]
 fn a_researcher_gets_a_first_result_from_the_logs_of_three_strangers() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let (lab, url, mut nodes) = found(folder.path())?;
@@ -180,15 +189,21 @@ fn a_researcher_gets_a_first_result_from_the_logs_of_three_strangers() -> Result
         let company = join(name)?;
         ask(&company, "challenge show sides-in-use")?;
         let enrol = "feedback join sides-in-use --trust-models";
-        refused(&company, enrol, "endorse")?;
+        refused(&company, enrol, "fieldmark admission request DOMAIN")?;
         ask(&lab, &format!("endorse {}", identity(&company)?))?;
         until("the endorsement", LIMIT, || Ok(company.ask(&words(enrol)).ok()))?;
         let columns = "--id id --time time --prediction predicted --label label";
-        ask(
+        let logged = printed(
             &company,
             &format!("feedback log sides {} {columns}", log.display()),
         )?;
+        ensure!(
+            logged.contains("fieldmark feedback report sides-in-use"),
+            "{logged}"
+        );
         ask(&company, "feedback report sides-in-use")?;
+        let windows = printed(&company, "feedback windows")?;
+        ensure!(!windows.contains("waiting for the first window"), "{windows}");
     }
     let shown = until("the first result", LIMIT, || {
         let shown = ask(&ada, "challenge show sides-in-use")?;
@@ -205,6 +220,92 @@ fn a_researcher_gets_a_first_result_from_the_logs_of_three_strangers() -> Result
         ensure!(
             at(&known, &format!("/aggregators/{row}/completed"))? == completed,
             "{known}"
+        );
+    }
+    strangers_change_nothing(&lab, &url, &log)
+}
+
+/// The results that a company and the visitors of its pages get by default, and everything else that they see of the model.
+fn default_view(company: &Participant, pages: &str) -> Result<(Value, String)> {
+    let (found, shown) = (ask(company, "search sides")?, ask(company, "show sides")?);
+    let results = json!({
+        "search": at(&found, "/releases/0/evidence")?,
+        "left out": [at(&found, "/unvetted")?, at(&found, "/untrusted")?],
+        "show": at(&shown, "/results")?,
+        "issues": at(&shown, "/open_issues")?,
+        "news": get(pages, "/models/sides/feed.atom")?.1,
+    });
+    let (status, page) = get(pages, "/models/sides")?;
+    ensure!(status == 200 && page.contains("?include_unvetted=true"), "{page}");
+    let lists = [ask(company, "challenge list")?, ask(company, "show --task")?];
+    let (_, challenges) = get(pages, "/challenges")?;
+    Ok((
+        results,
+        format!("{found}{shown}{}{page}{challenges}", json!(lists)),
+    ))
+}
+
+/// Unendorsed identities open an issue and stuff an open series, which has the name of the researcher's.
+fn strangers_change_nothing(lab: &Participant, url: &str, log: &Path) -> Result<()> {
+    let mut nodes = Vec::new();
+    let mut join = |name: &str, options: &str| {
+        let one = party(lab, name);
+        ask(&one, &format!("join {url} --yes --name {name}"))?;
+        nodes.push(Running::start_with(
+            &one,
+            &words(&format!("{LOOPBACK} {options}")),
+        )?);
+        anyhow::Ok(one)
+    };
+    let count = |one: &Participant, line: &str, list: &str| {
+        let found = ask(one, line)?;
+        anyhow::Ok(at(&found, list)?.as_array().map_or(0, Vec::len))
+    };
+    let pages = TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string();
+    let fourth = join("umbrella", &format!("--pages {pages}"))?;
+    until("the genuine result", LIMIT, || {
+        Ok((count(&fourth, "show sides", "/results")? == 1).then_some(()))
+    })?;
+    ensure!(count(&fourth, "subscribe sides --history", "/news")? == 2);
+    let (before, _) = default_view(&fourth, &pages)?;
+
+    let operator = join("mallory", "")?;
+    ask(&operator, "issue open sides --title Useless")?;
+    until("the aggregators", LIMIT, || {
+        Ok(operator
+            .ask(&words("feedback create sides --open --reports-expected 2"))
+            .ok())
+    })?;
+    let series = format!("{}/sides-in-use", identity(&operator)?);
+    for name in ["fake-1", "fake-2"] {
+        let fake = join(name, "")?;
+        ask(&fake, &format!("challenge show {series}"))?;
+        ask(&fake, &format!("feedback join {series} --trust-models"))?;
+        let columns = "--id id --time time --prediction predicted --label label";
+        ask(&fake, &format!("feedback log sides {} {columns}", log.display()))?;
+        ask(&fake, &format!("feedback report {series}"))?;
+    }
+    for (one, line) in [
+        (&fourth, "show sides --include-unvetted"),
+        (&party(lab, "fake-1"), "show sides"),
+    ] {
+        until("the stuffed result", LIMIT, || {
+            Ok((count(one, line, "/results")? == 2).then_some(()))
+        })?;
+    }
+
+    let (after, everything) = default_view(&fourth, &pages)?;
+    ensure!(after == before, "{before}\n{after}");
+    ensure!(!everything.contains("mallory"), "{everything}");
+    ensure!(count(&fourth, "subscribe sides", "/news")? == 0);
+    let meant = ask(&fourth, "challenge show sides-in-use")?;
+    ensure!(at(&meant, "/eligibility")? == "endorsed-by", "{meant}");
+    let news = ask(&fourth, "subscribe sides --include-unvetted")?.to_string();
+    let (_, page) = get(&pages, "/models/sides?include_unvetted=true")?;
+    for shown in [news, page] {
+        ensure!(
+            shown.contains("one party") && shown.contains("Useless"),
+            "{shown}"
         );
     }
     Ok(())

@@ -209,10 +209,12 @@ pub(super) fn fetching(model: &ModelOverview) -> Vec<String> {
 }
 
 /// `show --task`, for all tasks if the name is empty.
-pub(super) fn task(global: &Global, name: &str, out: &Output) -> anyhow::Result<()> {
+pub(super) fn task(global: &Global, name: &str, query: &str, out: &Output) -> anyhow::Result<()> {
     let client = Client::connect(global)?;
     if name.is_empty() {
-        let found = client.get_patiently("tasks", |found: &TaskList| found.tasks.is_empty())?;
+        let found = client.get_patiently(&format!("tasks{query}"), |found: &TaskList| {
+            found.tasks.is_empty()
+        })?;
         let row = |task: &TaskSummary| {
             let counts =
                 [task.releases, task.leaderboards, task.open_challenges].map(|count| count.to_string());
@@ -224,7 +226,7 @@ pub(super) fn task(global: &Global, name: &str, out: &Output) -> anyhow::Result<
             false => text::table(&["task", "releases", "leaderboards", "open challenges"], &rows),
         });
     }
-    let found = client.get::<TaskOverview>(&format!("tasks/{}", encoded(name)))?;
+    let found = client.get::<TaskOverview>(&format!("tasks/{}{query}", encoded(name)))?;
     out.result(&found, || {
         let mut parts = vec![format!(
             "{}: {}",

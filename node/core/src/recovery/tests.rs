@@ -118,6 +118,7 @@ fn command(node: &Node, (text, more, n, number): (&str, &str, usize, f64)) -> Ve
                 allow_private: true,
             },
             history: true,
+            include_unvetted: false,
         }),
         Command::Served(ServedCommand::Serve {
             release: node.release,

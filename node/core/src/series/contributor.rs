@@ -31,6 +31,7 @@ use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_protocol::report::{Metadata, Report};
 use fieldmark_protocol::task::{SKEW_MS, Task};
+use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::wire::rpc_response;
 use fieldmark_protocol::{PublicKey, RecordId, ReportId, wire};
 use fieldmark_results::Remedy;
@@ -358,6 +359,17 @@ pub fn charge_id(batch: BatchId) -> [u8; 32] {
 /// [`StoreError`] when the store fails or is damaged.
 pub fn contributions(store: &dyn Read) -> Result<Vec<Contribution>, StoreError> {
     CONTRIBUTIONS.all(store)
+}
+
+/// A policy under which this node's owner also sees the windows that it joined. What is computed with it must stay private.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn with_joined(store: &dyn Read, mut policy: TrustPolicy) -> Result<TrustPolicy, StoreError> {
+    if policy.vetted_only {
+        policy.joined = contributions(store)?.iter().map(|own| own.task).collect();
+    }
+    Ok(policy)
 }
 
 /// This node's contribution to a batch.

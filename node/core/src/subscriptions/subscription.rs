@@ -23,6 +23,7 @@ pub fn subscription(model: &Model, channel: Channel, created_at_ms: u64) -> Subs
         created_at_ms,
         gone_at_ms: None,
         alerts: false,
+        include_unvetted: false,
     }
 }
 

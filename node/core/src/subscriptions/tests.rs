@@ -80,6 +80,7 @@ impl Desk {
             release,
             channel,
             history,
+            include_unvetted: false,
         });
         match self.command(subscribe) {
             Ok(Reply::Subscribed { subscription, .. }) => subscription,

@@ -10,7 +10,9 @@ use fieldmark_protocol::aggregation::AbortReason;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::trust::TrustPolicy;
 
-/// Every known aggregator: trusted ones first, then by completed windows. Reads each task once.
+use super::listing::is_listed;
+
+/// Every known aggregator: trusted ones first, then by completed windows. Reads each task once, and counts those that are listed.
 ///
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
@@ -35,6 +37,9 @@ pub fn aggregators(store: &dyn Read, trust: &TrustPolicy) -> Result<Vec<Aggregat
         }
     }
     for view in tasks::tasks(store)? {
+        if !is_listed(store, trust, &view)? {
+            continue;
+        }
         let batch = batch::batch(store, view.batch())?;
         for seat in &batch.seats {
             // Anyone can write a task that pairs an identity with a node of their own.

@@ -52,6 +52,7 @@ pub(crate) use sites::doubts;
 pub(crate) use trend::contributor_change;
 pub use trend::{TrendCache, trend};
 pub use verify::{Requirements, VerifyError, proof, verify};
+pub(crate) use vetting::is_vouched_for;
 pub use vetting::unvetted;
 pub use weights::{WeightsTextError, parse as parse_weights};
 

@@ -22,6 +22,7 @@ use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::trust::TrustPolicy;
 
+use super::listing::is_author_listed;
 pub use crate::registry::news::{News, NewsKind, news_id};
 pub use results::{CHALLENGES_READ_MAX, DRIFT_PSI};
 
@@ -39,7 +40,7 @@ pub fn news(store: &dyn Read, model: &Model, policy: &TrustPolicy) -> Result<Vec
         });
         found.extend(withdrawn(model, release));
     }
-    words(store, model, &mut found)?;
+    words(store, model, policy, &mut found)?;
     results::results(store, model, &releases, policy, &mut found)?;
     found.sort_by_key(|news| (news.at_ms, news.id));
     found.dedup_by_key(|news| news.id);
@@ -88,8 +89,17 @@ fn withdrawn(model: &Model, release: &ReleaseView) -> Option<News> {
 }
 
 /// Issues and comments that the model's page shows.
-fn words(store: &dyn Read, model: &Model, found: &mut Vec<News>) -> Result<(), StoreError> {
+fn words(
+    store: &dyn Read,
+    model: &Model,
+    policy: &TrustPolicy,
+    found: &mut Vec<News>,
+) -> Result<(), StoreError> {
+    let is_listed = |author: &PublicKey, at_ms| is_author_listed(store, policy, &model.owner, author, at_ms);
     for issue in issues::issues(store, model)?.issues {
+        if !is_listed(&issue.author, issue.created_at_ms)? {
+            continue;
+        }
         let Some(thread) = issues::thread(store, &issue.id)? else {
             continue;
         };
@@ -120,6 +130,9 @@ fn words(store: &dyn Read, model: &Model, found: &mut Vec<News>) -> Result<(), S
             &issue.body,
         ));
         for comment in &thread.comments {
+            if !is_listed(&comment.author, comment.created_at_ms)? {
+                continue;
+            }
             let (kind, did) = match comment.opens {
                 None => (NewsKind::Comment, "commented on"),
                 Some(false) => (NewsKind::IssueClosed, "closed"),

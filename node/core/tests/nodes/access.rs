@@ -105,6 +105,7 @@ impl Net {
                 release,
                 channel,
                 history,
+                include_unvetted: false,
             }),
         )
         .unwrap();

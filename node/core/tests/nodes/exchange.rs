@@ -498,6 +498,7 @@ fn a_new_address_costs_the_same_reads_whatever_is_subscribed_to() {
                 release,
                 channel: Channel::Reader,
                 history: true,
+                include_unvetted: false,
             });
             net.command(0, subscribe);
         }

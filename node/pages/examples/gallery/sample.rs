@@ -388,6 +388,7 @@ pub(crate) fn challenges() -> ChallengesPage {
         warnings: Vec::new(),
     };
     ChallengesPage {
+        vetted_only: false,
         challenges: vec![
             summary("digits-at-night", "open", None),
             summary("digits-in-the-field", "released", Some("digits-augmented@2.0.0")),

@@ -268,6 +268,7 @@ fn overview() -> ModelOverview {
 
 pub(crate) fn model() -> ModelPage {
     ModelPage {
+        vetted_only: false,
         overview: overview(),
         identities: identities(),
         issues: IssueList {

@@ -11,6 +11,7 @@ use fieldmark_ledger::{catalogue, series, tasks};
 use fieldmark_node_core::io::SeriesCommand;
 use fieldmark_node_core::registry::blobs::provenance::is_provider;
 use fieldmark_node_core::views::board::{self, Board};
+use fieldmark_node_core::views::listing;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::trust::TrustPolicy;
@@ -167,7 +168,9 @@ pub(crate) async fn bind_name(handle: NodeHandle, request: Request, next: Next) 
     if let Some(reference) = rest.and_then(|rest| rest.split('/').next()) {
         let reference = percent_decode_str(reference).decode_utf8_lossy().into_owned();
         let node = handle.clone();
-        let unbound = super::blocking(move || Ok(tasks::name_to_bind(&node.store, &reference)?)).await;
+        let unbound =
+            super::blocking(move || Ok(listing::name_to_bind(&node.store, &node.trust()?, &reference)?))
+                .await;
         // The handler reports whatever fails here.
         if let Ok(Some((name, operator))) = unbound {
             drop(handle.command(SeriesCommand::BindName { name, operator }).await);

@@ -5,6 +5,7 @@ use fieldmark_api::challenges::{
     ChallengeRow, ChallengeSeat, ChallengeSpec, Challenges, CreatedChallenge, Mode, ModelSpeed, ModelSpeeds,
     Plan, Recurring, ShowWindow, Similarity, SliceText,
 };
+use fieldmark_api::marketplace::{Listing, fingerprinted};
 use fieldmark_api::series::{SeriesRow, StoppedSeries};
 use fieldmark_ledger::batch::{self, BatchView};
 use fieldmark_ledger::series::{self, Series, SeriesKind};
@@ -17,6 +18,7 @@ use fieldmark_node_core::specs::challenges::{Draft, PlanOptions, to_join};
 use fieldmark_node_core::specs::challenges::{edges, ranking};
 use fieldmark_node_core::specs::spec_file::Refused;
 use fieldmark_node_core::views::board;
+use fieldmark_node_core::views::listing::{is_listed, strangers_challenge};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::task::{Eligibility, ExternalModel, Task};
@@ -26,12 +28,17 @@ use super::committee;
 use super::extract::{Json, JsonResult, Path, Query};
 pub(super) use crate::home::now_ms;
 use crate::private_eval;
+use crate::services::cards::Audience;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 
 const OPEN_EARLY_CLOSE: &str = "Anyone may contribute, so one party with made-up identities could fill `reports_expected` and close the \
     window to others. The leaderboard will carry this warning. To prevent it, set `eligible` or `endorsed_by`; to accept it, set \
     `allow_open_early_close = true`.";
+/// The same for a feedback series, which is usually created without a file.
+const OPEN_FIRST_WINDOW: &str = "Anyone may contribute, so one party with made-up identities could send the expected reports and close \
+    the first window to others. The leaderboard will carry this warning. To prevent it, create the series without --open or \
+    --reports-expected, or name its companies with --eligible (in a file: `eligible`).";
 
 /// Both records of a challenge and the state of its batch.
 pub(crate) struct Found {
@@ -41,21 +48,29 @@ pub(crate) struct Found {
 }
 
 /// Lists the challenges known to this node.
-#[utoipa::path(get, path = "/challenges", responses((status = OK, body = Challenges), Failure))]
-pub(crate) async fn list(handle: NodeHandle) -> JsonResult<Challenges> {
-    super::read(&handle, |store| {
-        let rows: Vec<ChallengeRow> = all(store)?.iter().map(row).collect();
+#[utoipa::path(get, path = "/challenges", params(Listing), responses((status = OK, body = Challenges), Failure))]
+pub(crate) async fn list(handle: NodeHandle, Query(listing): Query<Listing>) -> JsonResult<Challenges> {
+    super::read_with(&handle, move |node, store| {
+        let trust = node.reader_for(store, Audience::Owner, listing)?.trust;
+        let rows: Vec<ChallengeRow> = all(store, &trust)?.iter().map(row).collect();
         Ok(Json(Challenges {
             challenges: rows,
-            series: series_rows(store)?,
+            series: series_rows(store, &trust)?,
         }))
     })
     .await
 }
 
-fn series_rows(store: &dyn Read) -> Result<Vec<SeriesRow>, Failure> {
+fn series_rows(store: &dyn Read, trust: &TrustPolicy) -> Result<Vec<SeriesRow>, Failure> {
     let (mut rows, now_ms) = (Vec::new(), now_ms());
     for windows in series::all(store)? {
+        let mut has_listed_window = false;
+        for window in &windows {
+            has_listed_window = has_listed_window || is_listed(store, trust, &window.task)?;
+        }
+        if !has_listed_window {
+            continue;
+        }
         let opened = windows.iter().rfind(|one| one.task.task.opens_at_ms <= now_ms);
         if let Some(latest) = opened.or(windows.first())
             && let Some(series) = Series::of(store, &latest.challenge.id)?
@@ -94,6 +109,9 @@ pub(crate) async fn show(
         trust.models_by.clear();
     }
     let mut shown = super::read_with(&handle, move |node, store| {
+        if to_join {
+            check_operator(store, &node.trust()?, &reference)?;
+        }
         let find = if to_join { find_to_join } else { find };
         let found = find(store, &reference)?;
         Ok(ChallengeDetail {
@@ -163,6 +181,13 @@ pub(super) async fn unsigned_task(handle: &NodeHandle, spec: ChallengeSpec) -> R
 const DEFAULT_EDGES: &str = "warning: this window uses the default bin edges, so its binning error may be large. Later windows take \
     their edges from its result. To fit the edges of releases from the start, name a few hundred public rows with `public_rows` or --public-rows";
 
+fn open_early_close(task: &Task) -> &'static str {
+    match task.takes_history() {
+        true => OPEN_FIRST_WINDOW,
+        false => OPEN_EARLY_CLOSE,
+    }
+}
+
 /// Creates and signs a challenge.
 #[utoipa::path(post, path = "/challenges", responses((status = OK, body = CreatedChallenge), Failure))]
 pub(crate) async fn create(
@@ -215,7 +240,7 @@ pub(crate) async fn create(
     notes.extend(crate::home::Config::beyond_defaults(&task));
     notes.extend(edges::has_default(&task.statistics).then(|| DEFAULT_EDGES.to_owned()));
     if board::is_open_early_close(&task) && !is_risk_accepted {
-        notes.push(OPEN_EARLY_CLOSE.to_owned());
+        notes.push(open_early_close(&task).to_owned());
     }
     let forecast = traffic.forecast(&task, now_ms);
     notes.extend(
@@ -292,11 +317,30 @@ pub(crate) async fn speed(handle: NodeHandle, Path(reference): Path<String>) -> 
     }))
 }
 
-/// Every challenge in effect whose task is here, newest first.
-pub(crate) fn all(store: &dyn Read) -> Result<Vec<Found>, Failure> {
+/// Refuses a name that only a stranger's challenge has, because the user probably means one of the vendor's.
+fn check_operator(store: &dyn Read, trust: &TrustPolicy, reference: &str) -> Result<(), Failure> {
+    let Some(view) = strangers_challenge(store, trust, reference)? else {
+        return Ok(());
+    };
+    let (name, operator) = (
+        &view.challenge.name,
+        fingerprinted(view.author_name.as_deref(), &view.author),
+    );
+    Err(Failure::refused(format!(
+        "'{name}' measures another vendor's model, and no endorser that you trust has admitted its operator, {operator}; \
+         if you mean this one, call it {}/{name}",
+        view.author.fingerprint()
+    )))
+}
+
+/// Every listed challenge in effect whose task is here, newest first.
+pub(crate) fn all(store: &dyn Read, trust: &TrustPolicy) -> Result<Vec<Found>, Failure> {
     let mut found = Vec::new();
     for challenge in tasks::challenges(store)? {
-        if let Some(task) = tasks::task(store, &challenge.challenge.task)? {
+        if let Some(task) = tasks::task(store, &challenge.challenge.task)?
+            && (task.author == challenge.author || !trust.vetted_only)
+            && is_listed(store, trust, &task)?
+        {
             found.push(Found {
                 batch: batch::batch(store, task.batch())?,
                 challenge,

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use fieldmark_api::marketplace::{
-    IdentityLookup, LicenseText, ModelOverview, OpenChallenge, Publisher, PublisherOverview, Publishers,
-    TaskList, TaskOverview, TaskSummary,
+    IdentityLookup, LicenseText, Listing, ModelOverview, OpenChallenge, Publisher, PublisherOverview,
+    Publishers, TaskList, TaskOverview, TaskSummary,
 };
 use fieldmark_api::releases::WhichRelease;
 use fieldmark_ledger::{catalogue, identity};
@@ -39,10 +39,16 @@ const LICENSE_PATIENCE: Duration = Duration::from_secs(10);
 ///
 /// A card or licence text that is not on this node is fetched without the weights, for at most 3 seconds.
 #[utoipa::path(
-    get, path = "/releases/{reference}/overview", responses((status = OK, body = ModelOverview), Failure)
+    get, path = "/releases/{reference}/overview", params(Listing), responses((status = OK, body = ModelOverview), Failure)
 )]
-pub(crate) async fn overview(handle: NodeHandle, Path(reference): Path<String>) -> JsonResult<ModelOverview> {
-    Ok(Json(model_overview(&handle, reference, Audience::Owner).await?))
+pub(crate) async fn overview(
+    handle: NodeHandle,
+    Path(reference): Path<String>,
+    Query(listing): Query<Listing>,
+) -> JsonResult<ModelOverview> {
+    Ok(Json(
+        model_overview(&handle, reference, Audience::Owner, listing).await?,
+    ))
 }
 
 /// Returns the text of a release's licence file. It is fetched without the weights, for at most 10 seconds.
@@ -65,9 +71,9 @@ pub(crate) async fn license(
 }
 
 /// Lists the tasks that releases are published for, such as `text-classification`.
-#[utoipa::path(get, path = "/tasks", responses((status = OK, body = TaskList), Failure))]
-pub(crate) async fn tasks(handle: NodeHandle) -> JsonResult<TaskList> {
-    read(&handle, |node, store, reader| {
+#[utoipa::path(get, path = "/tasks", params(Listing), responses((status = OK, body = TaskList), Failure))]
+pub(crate) async fn tasks(handle: NodeHandle, Query(listing): Query<Listing>) -> JsonResult<TaskList> {
+    read(&handle, listing, |node, store, reader| {
         let by_task = node
             .evidence(store, reader)?
             .by_task(store, reader.now_ms, fold)?;
@@ -92,9 +98,13 @@ pub(crate) async fn tasks(handle: NodeHandle) -> JsonResult<TaskList> {
 }
 
 /// Returns a task's trusted leaderboards and open challenges.
-#[utoipa::path(get, path = "/tasks/{task}", responses((status = OK, body = TaskOverview), Failure))]
-pub(crate) async fn task(handle: NodeHandle, Path(task): Path<String>) -> JsonResult<TaskOverview> {
-    read(&handle, move |node, store, reader| {
+#[utoipa::path(get, path = "/tasks/{task}", params(Listing), responses((status = OK, body = TaskOverview), Failure))]
+pub(crate) async fn task(
+    handle: NodeHandle,
+    Path(task): Path<String>,
+    Query(listing): Query<Listing>,
+) -> JsonResult<TaskOverview> {
+    read(&handle, listing, move |node, store, reader| {
         let (task, evidence) = (fold(task.trim()), node.evidence(store, reader)?);
         let found = evidence.by_task(store, reader.now_ms, fold)?.remove(&task);
         let releases = node.task_counts(store)?.remove(&task);
@@ -121,12 +131,15 @@ pub(crate) async fn task(handle: NodeHandle, Path(task): Path<String>) -> JsonRe
 }
 
 /// Returns a publisher, by name, fingerprint or key, with its models and namesakes.
-#[utoipa::path(get, path = "/publishers/{reference}", responses((status = OK, body = PublisherOverview), Failure))]
+#[utoipa::path(
+    get, path = "/publishers/{reference}", params(Listing), responses((status = OK, body = PublisherOverview), Failure)
+)]
 pub(crate) async fn publisher(
     handle: NodeHandle,
     Path(reference): Path<String>,
+    Query(listing): Query<Listing>,
 ) -> JsonResult<PublisherOverview> {
-    read(&handle, move |node, store, reader| {
+    read(&handle, listing, move |node, store, reader| {
         let mut directory = Directory::new(store, reader);
         let publisher = directory.publisher(&identity::resolve(store, &reference)?)?;
         if publisher.first_seen_ms.is_none() && publisher.name.is_none() {
@@ -147,7 +160,7 @@ pub(crate) async fn publisher(
             untrusted,
             about: profile.map(|profile| profile.about).unwrap_or_default(),
             namesakes: directory.namesakes(&publisher)?,
-            models: models::rows(node, store, &releases)?,
+            models: models::rows(node, store, reader, &releases)?,
             model_count: names.len(),
             release_count,
             publisher,
@@ -172,16 +185,20 @@ pub(crate) async fn lookup(
     Ok(Json(Publishers { publishers }))
 }
 
-/// Reads from the store as this node's reader.
+/// Reads from the store as this node's reader, for a view that the public pages show too.
 async fn read<T: Send + 'static>(
     handle: &NodeHandle,
+    listing: Listing,
     view: impl FnOnce(&NodeHandle, &dyn Read, &Reader) -> Result<T, Failure> + Send + 'static,
 ) -> Result<T, Failure> {
-    super::read_with(handle, move |node, store| view(node, store, &node.reader()?)).await
+    super::read_with(handle, move |node, store| {
+        view(node, store, &node.reader_for(store, Audience::Public, listing)?)
+    })
+    .await
 }
 
 pub(crate) async fn publishers(handle: &NodeHandle, keys: Vec<PublicKey>) -> Result<Vec<Publisher>, Failure> {
-    read(handle, move |_, store, reader| {
+    read(handle, Listing::default(), move |_, store, reader| {
         Ok(Directory::new(store, reader).publishers(&keys)?)
     })
     .await

@@ -9,7 +9,7 @@ use fieldmark_ledger::names;
 use fieldmark_ledger::store::Overlay;
 use fieldmark_node_core::io::{Command, Reply};
 use fieldmark_node_core::series::campaigns;
-use fieldmark_node_core::views::marketplace::texts;
+use fieldmark_node_core::views::marketplace::{Directory, Reader, texts};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::card::{self, Card};
 use fieldmark_protocol::machine::{Batch, Read};
@@ -59,6 +59,34 @@ pub(crate) fn resolve_public(store: &dyn Read, reference: &str) -> Result<Record
     Ok(catalogue::resolve(&view, reference)?)
 }
 
+/// The release that a reference means to someone who only reads about it. Under a `vetted_only` policy, a name that several vendors use
+/// means the only model with a vetted result. Downloads never choose in this way.
+pub(crate) fn resolve_to_read(
+    handle: &NodeHandle,
+    store: &dyn Read,
+    reference: &str,
+    audience: Audience,
+) -> Result<RecordId, Failure> {
+    let resolve = |reference: &str| -> Result<RecordId, Failure> {
+        match audience {
+            Audience::Public => resolve_public(store, reference),
+            Audience::Owner => Ok(catalogue::resolve(store, reference)?),
+        }
+    };
+    let ambiguity = match resolve(reference) {
+        Err(failure) if !failure.identities.is_empty() => failure,
+        found => return found,
+    };
+    let (reader, reference) = (handle.reader()?, reference.trim());
+    if !reader.trust.vetted_only {
+        return Err(ambiguity);
+    }
+    let name = reference.split_once('@').map_or(reference, |(name, _)| name);
+    let vendor = handle.evidence(store, &reader)?.sole_vendor(store, name)?;
+    let found = vendor.and_then(|vendor| resolve(&format!("{vendor}/{reference}")).ok());
+    found.ok_or(ambiguity)
+}
+
 /// A release of the catalogue.
 pub(crate) fn known(store: &dyn Read, id: &RecordId) -> Result<ReleaseView, Failure> {
     let view = catalogue::release(store, id)?;
@@ -91,11 +119,11 @@ pub(crate) fn unexpected() -> Failure {
 pub(crate) fn rows(
     handle: &NodeHandle,
     store: &dyn Read,
+    reader: &Reader,
     views: &[ReleaseView],
 ) -> Result<Vec<ReleaseRow>, Failure> {
-    let reader = handle.reader()?;
-    let mut directory = fieldmark_node_core::views::marketplace::Directory::new(store, &reader);
-    handle.rows(store, views, &*handle.evidence(store, &reader)?, &mut directory)
+    let mut directory = Directory::new(store, reader);
+    handle.rows(store, views, &*handle.evidence(store, reader)?, &mut directory)
 }
 
 /// What the card says below its header, cut where it is too long.

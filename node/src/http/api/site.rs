@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use fieldmark_api::boards::Weighting;
-use fieldmark_api::marketplace::{SiteFile, SiteLayout, SiteSelection, SiteSource};
+use fieldmark_api::marketplace::{Listing, SiteFile, SiteLayout, SiteSelection, SiteSource};
 use fieldmark_ledger::series::{self, Window};
 use fieldmark_ledger::{catalogue, tasks};
 use fieldmark_node_core::views::board;
@@ -240,15 +240,23 @@ pub(crate) async fn file(
         ["", "challenges", id, name] => return board_file(&handle, id, name, None).await,
         ["", "challenges", id, release, name] => return board_file(&handle, id, name, Some(release)).await,
         ["", "models", id] => {
-            let page = Box::pin(pages::model_page(&handle, id.to_owned())).await?;
+            let page = Box::pin(pages::model_page(&handle, id.to_owned(), Listing::default())).await?;
             fieldmark_pages::model(Site::STATIC, &page).into_string()
         }
         ["", "models", id, "feed.atom"] => {
-            let (view, items) = subscriptions::of_model(&handle, id.to_owned()).await?;
+            let (view, items) = subscriptions::of_model(
+                &handle,
+                id.to_owned(),
+                marketplace::Audience::Public,
+                Listing::default(),
+            )
+            .await?;
             subscriptions::atom(view, &items, None)
         }
         ["", "publishers", id] => {
-            let Json(overview) = marketplace::publisher(handle.clone(), Path(id.to_owned())).await?;
+            let Json(overview) =
+                marketplace::publisher(handle.clone(), Path(id.to_owned()), Query(Listing::default()))
+                    .await?;
             fieldmark_pages::publisher(Site::STATIC, &overview).into_string()
         }
         _ => return Err(unknown(&source)),

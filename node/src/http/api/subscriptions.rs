@@ -5,6 +5,7 @@ use std::time::Duration;
 use axum::http::header::{CONTENT_TYPE, HOST};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
+use fieldmark_api::marketplace::Listing;
 use fieldmark_api::subscriptions::{
     ConfirmNews, ConfirmedNews, EndedSubscription, ModelNews, PendingNews, Subscribe, Subscribed,
     SubscriptionRow, Subscriptions, WaitForNews,
@@ -19,7 +20,8 @@ use fieldmark_protocol::machine::Read;
 use tokio::time::{Instant, timeout_at};
 
 use super::extract::{Json, JsonResult, Path, Query};
-use super::models::{resolve, unexpected};
+use super::models::{resolve_to_read, unexpected};
+use crate::services::cards::Audience;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 use crate::services::webhook;
@@ -71,11 +73,16 @@ pub(crate) async fn create(handle: NodeHandle, Json(wish): Json<Subscribe>) -> J
             history,
         }
     } else {
-        let release = resolve(&handle, wish.model).await?;
+        let model = wish.model;
+        let release = super::read_with(&handle, move |node, store| {
+            resolve_to_read(node, store, &model, Audience::Owner)
+        })
+        .await?;
         NewsCommand::Subscribe {
             release,
             channel,
             history,
+            include_unvetted: wish.include_unvetted,
         }
     };
     let Reply::Subscribed { subscription, known } = handle.command(subscribe).await? else {
@@ -166,16 +173,26 @@ pub(crate) async fn confirm(
 }
 
 /// Lists all news of a model, whether or not this node subscribes to it.
-#[utoipa::path(get, path = "/models/{reference}/news", responses((status = OK, body = ModelNews), Failure))]
-pub(crate) async fn all(handle: NodeHandle, Path(reference): Path<String>) -> JsonResult<ModelNews> {
-    let id = resolve(&handle, reference).await?;
-    let (_, items) = of_model(&handle, id.to_string()).await?;
+#[utoipa::path(
+    get, path = "/models/{reference}/news", params(Listing), responses((status = OK, body = ModelNews), Failure)
+)]
+pub(crate) async fn all(
+    handle: NodeHandle,
+    Path(reference): Path<String>,
+    Query(listing): Query<Listing>,
+) -> JsonResult<ModelNews> {
+    let (_, items) = of_model(&handle, reference, Audience::Owner, listing).await?;
     Ok(Json(ModelNews { news: items }))
 }
 
 /// `GET /models/{id}/feed.atom` of the public pages.
-pub(crate) async fn feed(handle: NodeHandle, Path(reference): Path<String>, headers: HeaderMap) -> Response {
-    let (view, mut items) = match of_model(&handle, reference).await {
+pub(crate) async fn feed(
+    handle: NodeHandle,
+    Path(reference): Path<String>,
+    Query(listing): Query<Listing>,
+    headers: HeaderMap,
+) -> Response {
+    let (view, mut items) = match of_model(&handle, reference, Audience::Public, listing).await {
         Ok(found) => found,
         Err(failure) if failure.status == StatusCode::NOT_FOUND => return failure.into_response(),
         Err(failure) => return failure.status.into_response(),
@@ -208,14 +225,16 @@ fn is_authority(host: &str) -> bool {
     !host.is_empty() && host.len() <= 255 && host.chars().all(fits)
 }
 
-/// The news of a model, with the reference resolved as for the public pages.
+/// The news of a model.
 pub(crate) async fn of_model(
     handle: &NodeHandle,
     reference: String,
+    audience: Audience,
+    listing: Listing,
 ) -> Result<(catalogue::ReleaseView, Vec<News>), Failure> {
-    let trust = handle.trust()?;
-    super::read(handle, move |store| {
-        let id = super::models::resolve_public(store, &reference)?;
+    super::read_with(handle, move |node, store| {
+        let trust = node.reader_for(store, audience, listing)?.trust;
+        let id = resolve_to_read(node, store, &reference, audience)?;
         let view = super::models::known(store, &id)?;
         let items = news::news(store, &view.model(), &trust)?;
         Ok((view, items))

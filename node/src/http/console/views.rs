@@ -3,6 +3,7 @@
 use fieldmark_api::access::{AccessFilter, AccessRole, AccessRow};
 use fieldmark_api::approvals::ApprovalState;
 use fieldmark_api::audit::AuditQuery;
+use fieldmark_api::marketplace::Listing;
 use fieldmark_api::traffic::AskTraffic;
 use fieldmark_node_core::kernel::audit::stored_head;
 use fieldmark_node_core::views::board;
@@ -133,8 +134,12 @@ pub(super) async fn access(visit: &Visit) -> Result<Page, Failure> {
 /// The latest release of each of this node's models, or the release that was asked for.
 pub(super) async fn results(visit: &Visit) -> Result<Page, Failure> {
     let (releases, count) = if visit.fields.model.is_empty() {
-        let Json(own) =
-            api::marketplace::publisher(visit.node(), Path(visit.frame.node.identity.to_string())).await?;
+        let Json(own) = api::marketplace::publisher(
+            visit.node(),
+            Path(visit.frame.node.identity.to_string()),
+            Query(Listing::default()),
+        )
+        .await?;
         (
             Vec::from_iter(own.models.iter().map(|row| row.id.to_string())),
             own.model_count,
@@ -149,6 +154,7 @@ pub(super) async fn results(visit: &Visit) -> Result<Page, Failure> {
                 &visit.handle,
                 release,
                 crate::services::cards::Audience::Public,
+                Listing::default(),
             )
             .await?,
         );
@@ -209,7 +215,10 @@ async fn customers(visit: &Visit) -> Result<Vec<AccessRow>, Failure> {
 /// The series that this node operates.
 async fn operated(visit: &Visit) -> Result<Vec<SeriesProgress>, Failure> {
     let own = visit.frame.node.identity;
-    let series = api::challenges::list(visit.node()).await?.0.series;
+    let series = api::challenges::list(visit.node(), Query(Listing::default()))
+        .await?
+        .0
+        .series;
     let campaigns = api::campaigns::list(visit.node()).await?.0.campaigns;
     let series = series
         .into_iter()

@@ -26,16 +26,11 @@ pub fn unvetted(
     policy: &TrustPolicy,
     view: &TaskView,
 ) -> Result<Option<Unvetted>, StoreError> {
-    let named = policy.aggregators.iter().chain(&policy.endorsers);
-    let trusted: BTreeSet<PublicKey> = named.chain(&policy.reader).copied().collect();
+    let trusted = trusted(policy);
     let is_trusted = |key: &PublicKey| -> Result<bool, StoreError> {
         Ok(trusted.contains(key) || roster::is_member(store, key)? == Some(true))
     };
-    let is_admitted = |key: &PublicKey| -> Result<bool, StoreError> {
-        let standing =
-            || endorsement::standing(store, &trusted, key, CONTRIBUTOR_ROLE, view.task.closes_at_ms);
-        Ok(is_trusted(key)? || standing()? == Standing::Endorsed)
-    };
+    let is_admitted = |key: &PublicKey| is_vouched_for(store, policy, key, view.task.closes_at_ms);
     Ok(match &view.task.eligibility {
         Eligibility::Members => None,
         // The reader chose the endorsers of its own tasks, as it chose their committees.
@@ -46,6 +41,24 @@ pub fn unvetted(
         Eligibility::Invited(_) => Some(Unvetted::Operator),
         _ => Some(Unvetted::Open),
     })
+}
+
+/// Whether the reader relies on an identity, or on someone who endorses it as a company until `until_ms`.
+pub(crate) fn is_vouched_for(
+    store: &dyn Read,
+    policy: &TrustPolicy,
+    key: &PublicKey,
+    until_ms: u64,
+) -> Result<bool, StoreError> {
+    let trusted = trusted(policy);
+    Ok(trusted.contains(key)
+        || roster::is_member(store, key)? == Some(true)
+        || endorsement::standing(store, &trusted, key, CONTRIBUTOR_ROLE, until_ms)? == Standing::Endorsed)
+}
+
+fn trusted(policy: &TrustPolicy) -> BTreeSet<PublicKey> {
+    let named = policy.aggregators.iter().chain(&policy.endorsers);
+    named.chain(&policy.reader).copied().collect()
 }
 
 fn all(

@@ -22,6 +22,7 @@ use fieldmark_protocol::{PublicKey, RecordId};
 use super::{Directory, Reader};
 use crate::views::board::findings::{Parent, Pool};
 use crate::views::board::{self, BoardError, TrendCache};
+use crate::views::listing::is_listed;
 use crate::views::news::results::before;
 use crate::views::verdict::worse_than_parent;
 
@@ -212,10 +213,15 @@ impl Evidence {
         let known = known.map(|board| (board.id, &board.scores)).collect();
         let (mut evidence, mut directory) = (Self::default(), Directory::new(store, reader));
         let mut counted = BTreeSet::new();
-        for mut windows in series::all(store)? {
-            // An operator can sign several challenges for one task.
-            windows.retain(|window| counted.insert(window.task.id));
-            evidence.add_series(&mut directory, &windows, &known)?;
+        for windows in series::all(store)? {
+            let mut listed = Vec::new();
+            for window in windows {
+                // An operator can sign several challenges for one task.
+                if counted.insert(window.task.id) && is_listed(store, &reader.trust, &window.task)? {
+                    listed.push(window);
+                }
+            }
+            evidence.add_series(&mut directory, &listed, &known)?;
         }
         // Where nobody vets the companies, one party can supply any number of contributors.
         evidence.leaderboards.sort_by_key(|board| {
@@ -348,6 +354,20 @@ impl Evidence {
             .filter(|board| board.standing.is_vouched_for())
             .map(|board| board.id)
             .collect()
+    }
+
+    /// The vendor of the model with this name that has a vetted result, unless the models of several vendors have one.
+    ///
+    /// # Errors
+    /// [`StoreError`] when the store fails or is damaged.
+    pub fn sole_vendor(&self, store: &dyn Read, name: &str) -> Result<Option<PublicKey>, StoreError> {
+        let mut vendors = BTreeSet::new();
+        let vetted = self.leaderboards.iter().filter(|board| board.unvetted.is_none());
+        for id in vetted.flat_map(|board| &board.current) {
+            let view = catalogue::release(store, id)?.filter(|view| view.release.name == name);
+            vendors.extend(view.map(|view| view.author));
+        }
+        Ok(vendors.first().copied().filter(|_| vendors.len() == 1))
     }
 
     fn leaderboards_of(&self, release: &RecordId) -> impl Iterator<Item = &Leaderboard> {

@@ -115,6 +115,7 @@ impl<'a> Directory<'a> {
             authors.extend(trust.models_by.iter().chain(&trust.endorsers).chain([me]));
         }
         authors.remove(subject);
+        authors.retain(|author| !trust.vetted_only || author == me || self.trusts(author));
         let mut authors = Vec::from_iter(authors);
         authors.sort_by_key(|author| (author != me, !self.trusts(author)));
         let mut endorsers = Vec::new();

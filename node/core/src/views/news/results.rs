@@ -17,6 +17,7 @@ use fieldmark_protocol::trust::TrustPolicy;
 use super::{News, NewsKind, comparisons, findings, news_id, published};
 use crate::specs::challenges::ranking;
 use crate::views::board::{context, contributor_change, doubts, estimate, noisy_sum};
+use crate::views::listing::is_listed;
 
 /// Challenges with a model's releases that are read, newest first by their operators' clocks. Each costs
 /// about a millisecond.
@@ -227,15 +228,21 @@ pub(crate) fn before<'r>(releases: &'r [ReleaseView], release: &ReleaseView) -> 
     earlier.find(|other| other.variant_of(releases).is_none())
 }
 
-/// Released challenges in which any of the releases stands, newest first.
+/// Released challenges in which any of the releases stands, newest first. Those that are not listed do not count towards the limit.
 fn measured(
     store: &dyn Read,
     releases: &[ReleaseView],
     policy: &TrustPolicy,
 ) -> Result<Vec<Measured>, StoreError> {
+    let keep = |task: &RecordId| -> Result<bool, StoreError> {
+        if !policy.vetted_only {
+            return Ok(true);
+        }
+        tasks::task(store, task)?.map_or(Ok(false), |view| is_listed(store, policy, &view))
+    };
     let mut challenges = BTreeMap::new();
     for release in releases {
-        for challenge in tasks::newest_challenges(store, &release.id, CHALLENGES_READ_MAX)? {
+        for challenge in tasks::newest_challenges(store, &release.id, CHALLENGES_READ_MAX, keep)? {
             challenges.insert((u64::MAX - challenge.created_at_ms, challenge.id), ());
         }
     }

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use fieldmark_api::access::Standing;
-use fieldmark_api::marketplace::{AccessTerms, CardStatus, ModelOverview, OpenIssueRow, VersionRow};
+use fieldmark_api::marketplace::{AccessTerms, CardStatus, Listing, ModelOverview, OpenIssueRow, VersionRow};
 use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_ledger::issues;
+use fieldmark_node_core::views::listing::is_author_listed;
 use fieldmark_node_core::views::marketplace::{Directory, Reader, texts};
 use fieldmark_node_core::{registry::access, series::campaigns};
 use fieldmark_package::inspect::gguf;
@@ -16,6 +17,7 @@ use fieldmark_protocol::release::Access;
 
 use super::fetching;
 use crate::http::api::{invites, models};
+use crate::http::read_with;
 use crate::services::cards::{self, Audience};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
@@ -32,12 +34,10 @@ pub(crate) async fn model_overview(
     handle: &NodeHandle,
     reference: String,
     audience: Audience,
+    listing: Listing,
 ) -> Result<ModelOverview, Failure> {
-    let view = super::read(handle, move |_, store, _| {
-        let id = match audience {
-            Audience::Public => models::resolve_public(store, &reference)?,
-            Audience::Owner => catalogue::resolve(store, &reference)?,
-        };
+    let view = read_with(handle, move |node, store| {
+        let id = models::resolve_to_read(node, store, &reference, audience)?;
         models::known(store, &id)
     });
     let view = view.await?;
@@ -53,8 +53,9 @@ pub(crate) async fn model_overview(
     let manifest = manifest.filter(|_| view.release.restriction.is_none());
     let manifest = async { cards::fetch(handle, &view, manifest?, audience, PATIENCE).await };
     let (_, license_text, _) = tokio::join!(Box::pin(card), Box::pin(license), Box::pin(manifest));
-    let mut overview = super::read(handle, move |node, store, reader| {
-        build(node, store, reader, &view, audience)
+    let mut overview = read_with(handle, move |node, store| {
+        let reader = node.reader_for(store, audience, listing)?;
+        build(node, store, &reader, &view, audience)
     })
     .await?;
     overview.terms.license_text = license_text;
@@ -90,7 +91,7 @@ fn build(
     let mut trends = lock(&node.trends);
     let results = evidence.results(&mut directory, &view.id, &mut trends)?;
     drop(trends);
-    let all = issues::issues(store, &view.model())?.issues;
+    let all = listed_issues(store, reader, view)?;
     let (open, closed): (Vec<_>, Vec<_>) = all.into_iter().partition(|issue| issue.state.open);
     let mut open_issues = Vec::new();
     for issue in open.into_iter().take(ISSUES_MAX) {
@@ -127,6 +128,26 @@ fn build(
         closed_issues: closed.len(),
         fetch,
     })
+}
+
+fn listed_issues(
+    store: &dyn Read,
+    reader: &Reader,
+    view: &ReleaseView,
+) -> Result<Vec<issues::IssueView>, Failure> {
+    let mut listed = Vec::new();
+    for issue in issues::issues(store, &view.model())?.issues {
+        if is_author_listed(
+            store,
+            &reader.trust,
+            &view.author,
+            &issue.author,
+            issue.created_at_ms,
+        )? {
+            listed.push(issue);
+        }
+    }
+    Ok(listed)
 }
 
 fn terms(directory: &mut Directory<'_>, view: &ReleaseView) -> Result<AccessTerms, Failure> {
