@@ -103,6 +103,9 @@ pub(crate) fn advised(message: &str, remedy: Option<&Remedy>) -> String {
         Remedy::RequestAccess { model } => {
             &format!("request access with `fieldmark access request {model} --accept-license`")
         }
+        Remedy::RequestAdmission => {
+            "on a public network, `fieldmark admission request DOMAIN` asks its endorser to admit you, or shows the status of your request"
+        }
         Remedy::RequestChallengeAccess { model, challenge } => &format!(
             "`fieldmark access license {model}` prints its licence. To accept it and get access until the window closes, join with \
              --accept-license, or run `fieldmark access request {model} \

@@ -36,7 +36,7 @@ pub fn run(version: &'static str) -> ExitCode {
         .and_then(|found| Ok((Cli::from_arg_matches(&found)?, Invocation::new(&command, &found))));
     let (cli, invocation) = match parsed {
         Ok(parsed) => parsed,
-        Err(error) => return misused(&error),
+        Err(error) => return misused(&without_environment(error)),
     };
     let out = Output::new(cli.global.json, cli.global.quiet)
         .with_progress(cli.global.progress)
@@ -79,6 +79,18 @@ fn reads_network(command: &Command) -> bool {
             | Command::Site(_)
             | Command::Subscribe(_)
     )
+}
+
+/// The usage in an error lists every option that has a value as if it were required, even one that the environment sets.
+fn without_environment(error: clap::Error) -> clap::Error {
+    if !error.use_stderr() {
+        return error;
+    }
+    let command = args::command().mut_arg("home", |home| home.env(None::<&'static str>));
+    let typed = command.try_get_matches_from(std::env::args_os()).err();
+    typed
+        .filter(|typed| typed.kind() == error.kind())
+        .unwrap_or(error)
 }
 
 /// Tells what is wrong with the words of the command line, or the help that they ask for.

@@ -18,6 +18,7 @@ import xgboost
 from people import people, pipeline
 from sklearn.compose import TransformedTargetRegressor
 from sklearn.ensemble import RandomForestClassifier, RandomForestRegressor
+from sklearn.feature_extraction.text import TfidfVectorizer
 from sklearn.impute import SimpleImputer
 from sklearn.linear_model import LogisticRegression, Ridge
 from sklearn.metrics import roc_auc_score
@@ -53,6 +54,12 @@ class SavedModels(unittest.TestCase):
         self.rows.assign(label=self.truth).to_csv("data.csv", index=False)
         [found] = fieldmark.evaluate("data.csv", f"./{file}", label="label", fill="nan", metric="auroc", positive="yes")
         self.assertAlmostEqual(found["auroc"], roc_auc_score(self.yes, scores), places=4)
+
+    def test_a_text_classifier_states_its_task(self) -> None:
+        model = make_pipeline(TfidfVectorizer(), LogisticRegression()).fit(["very good", "very bad"], ["yes", "no"])
+        joblib.dump(model, "tone.joblib")
+        ask(["import", "--from", "tone.joblib"])
+        self.assertIn("\npipeline_tag: text-classification\n", Path("tone/README.md").read_text())
 
     def test_a_pipeline_keeps_its_threshold_and_is_converted_once(self) -> None:
         model = FixedThresholdClassifier(pipeline(LogisticRegression()), threshold=0.9).fit(self.rows, self.truth)

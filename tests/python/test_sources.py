@@ -43,3 +43,13 @@ class Sources(unittest.TestCase):
             published = node.publish("hf:acme/digits", name="mine", version="2.0.0", confirm_redistribution=True)
         self.assertEqual(published, "mine@2.0.0")
         self.assertEqual(node.show("mine")["origin"]["source"], "hf:acme/digits")
+
+    def test_a_model_file_is_imported_and_published_without_a_name(self) -> None:
+        folder = Path(self.enterContext(TemporaryDirectory(ignore_cleanup_errors=True))).resolve()
+        self.enterContext(contextlib.chdir(folder))
+        shutil.copy(HERE / "../../demo/assets/mlp/model.onnx", "digits.onnx")
+        node = fieldmark.Node(data_folder(folder / "node"))
+        with contextlib.redirect_stderr(io.StringIO()) as printed:
+            self.assertEqual([node.publish("digits.onnx", license="mit") for _ in range(2)], ["digits@1.0.0"] * 2)
+        self.assertIn(f"The package is in {folder / 'digits'}.", printed.getvalue())
+        self.assertEqual([release["license"] for release in node.search()], ["mit"])

@@ -14,6 +14,7 @@ use fieldmark_api::node::Status;
 use fieldmark_libp2p::Scope;
 use fieldmark_node::home::{Home, HomeError, InitOptions, Role, now_ms};
 use fieldmark_node::http::api::invites;
+pub(super) use fieldmark_node::shell_quoted as quoted;
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::invite::{ChallengeInvite, Invite, InviteeRole, Named};
 use fieldmark_protocol::trust::TrustPolicy;
@@ -64,7 +65,7 @@ pub(crate) fn invite(global: &Global, args: &network::Invite, out: &Output) -> a
                     challenge: args.challenge.clone(),
                     expires_in_seconds: args.expires,
                     name: args.name.clone(),
-                    role: args.role.as_ref().map(|one| one.replace("researcher", "vendor")),
+                    role: args.role.clone(),
                 },
             )?
         } else {
@@ -109,7 +110,7 @@ pub(crate) fn join(global: &Global, args: &JoinNetwork, out: &Output) -> anyhow:
     if args.trust || received::confirms_trust(&invite, &home, out)? {
         trust(&mut home, &offered, out)?;
     }
-    let is_started = by_url::start(global, args, out)?.is_some();
+    let is_started = by_url::start(global, args, &invite.addresses, out)?.is_some();
     let client = running(global, &invite.addresses)?;
     if has_new_role && client.is_some() && !is_started {
         out.warning("added the role \"aggregator\" to config.toml; restart the node to apply it");
@@ -478,15 +479,6 @@ fn named(named: &Named) -> String {
         "" => named.identity.short(),
         name => name.to_owned(),
     }
-}
-
-/// A word as a shell takes it.
-pub(super) fn quoted(word: &str) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:@=+,".contains(c);
-    if !word.is_empty() && word.chars().all(plain) {
-        return word.to_owned();
-    }
-    format!("'{}'", word.replace('\'', "'\\''"))
 }
 
 #[cfg(test)]

@@ -1,8 +1,11 @@
 //! `import` and `check`: package folders, without a node.
 
+use std::path::Path;
+
 use fieldmark_node::home::{Home, HomeError};
-use fieldmark_package::starter::{self, Start};
+use fieldmark_package::starter::{self, Start, Started};
 use fieldmark_package::{self as package, Allowances, Packed, Progress, RunnerBuilder};
+use fieldmark_sources::Model;
 use fieldmark_supervisor::SupervisorConfig;
 use indicatif::ProgressBar;
 use serde_json::json;
@@ -54,17 +57,32 @@ pub(super) fn import_config(global: &Global, args: &RunnerArgs) -> anyhow::Resul
 
 /// `import`
 pub(crate) fn import(global: &Global, args: &Import, out: &Output) -> anyhow::Result<()> {
-    let source = args
-        .from
-        .to_str()
-        .filter(|name| fieldmark_sources::is_source(name));
-    let local = source.is_none().then_some(&args.from);
-    if let Some(name) = local.filter(|path| !path.exists()).and_then(|path| path.to_str())
-        && let Some(hint) = package::origin::hub_hint(name)
-    {
-        let message = format!("{name}: no such file or directory{hint}");
-        return Err(Failure::not_found(message).into());
+    let named = locate(&args.from, out)?;
+    print_started(&create(global, args, named.as_ref(), out)?, out)
+}
+
+/// The model that an `hf:` or `ollama:` name stands for; `None` for a path.
+pub(super) fn locate(from: &Path, out: &Output) -> anyhow::Result<Option<Model>> {
+    let Some(name) = from.to_str() else {
+        return Ok(None);
+    };
+    if fieldmark_sources::is_source(name) {
+        return super::sources::locate(name, out).map(Some);
     }
+    match package::origin::hub_hint(name).filter(|_| !from.exists()) {
+        Some(hint) => Err(Failure::not_found(format!("{name}: no such file or directory{hint}")).into()),
+        None => Ok(None),
+    }
+}
+
+/// Creates the package of a model: the one that [`locate`] found, or else the one at the path `args.from`.
+pub(super) fn create(
+    global: &Global,
+    args: &Import,
+    named: Option<&Model>,
+    out: &Output,
+) -> anyhow::Result<Started> {
+    let local = named.is_none().then_some(&args.from);
     // A link keeps its name: the cache of a hub calls files by their hashes.
     for path in local.into_iter().chain(&args.columns_of).chain(&args.lora) {
         super::absolute(path)?;
@@ -88,8 +106,8 @@ pub(crate) fn import(global: &Global, args: &Import, out: &Output) -> anyhow::Re
         document_prompt: args.document_prompt.clone(),
         converter: None,
     };
-    let started = if let Some(name) = source {
-        super::sources::import(name, &start, config.as_ref(), out)?
+    let started = if let Some(model) = named {
+        super::sources::import(model, &start, config.as_ref(), out)?
     } else {
         let spinner = out.spinner("inspecting the model");
         if !args.no_run {
@@ -107,10 +125,23 @@ pub(crate) fn import(global: &Global, args: &Import, out: &Output) -> anyhow::Re
             package.manifest().model.runtime != fieldmark_protocol::Runtime::Transformers,
         )]);
     }
-    print_started(&started, out)
+    Ok(started)
 }
 
-fn print_started(started: &starter::Started, out: &Output) -> anyhow::Result<()> {
+/// What an import wrote and found, and what is left to review.
+pub(super) fn describe(started: &Started) -> String {
+    let (folder, written) = (started.folder.display(), started.written.join(", "));
+    let indented = |line: &String| format!("  {}", text::plain(line));
+    let mut lines = vec![format!("created {folder}: {written}")];
+    lines.extend(started.facts.iter().chain(&started.notes).map(indented));
+    if !started.open.is_empty() {
+        lines.push("Fill in or review:".to_owned());
+        lines.extend(started.open.iter().map(indented));
+    }
+    lines.join("\n")
+}
+
+fn print_started(started: &Started, out: &Output) -> anyhow::Result<()> {
     let folder = started.folder.display().to_string();
     let value = json!({
         "folder": folder,
@@ -120,18 +151,8 @@ fn print_started(started: &starter::Started, out: &Output) -> anyhow::Result<()>
         "notes": started.notes,
     });
     out.result(&value, || {
-        let mut lines = vec![format!("created {folder}: {}", started.written.join(", "))];
-        let told = started.facts.iter().chain(&started.notes);
-        lines.extend(told.map(|fact| format!("  {}", text::plain(fact))));
-        if !started.open.is_empty() {
-            lines.push("Fill in or review:".to_owned());
-            lines.extend(started.open.iter().map(|open| format!("  {}", text::plain(open))));
-        }
-        lines.push(format!(
-            "Next: fieldmark check {}",
-            super::invite::quoted(&folder)
-        ));
-        lines.join("\n")
+        let next = format!("fieldmark check {}", super::invite::quoted(&folder));
+        format!("{}\nNext: {next}", describe(started))
     })
 }
 

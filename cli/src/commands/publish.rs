@@ -1,5 +1,8 @@
 //! `publish`, and its dry run.
 
+mod importing;
+
+use std::path::PathBuf;
 use std::time::Duration;
 
 use fieldmark_api::releases::{Holder, Holders, Publish, Published, ReleasePreview};
@@ -14,7 +17,7 @@ use crate::args::scopes::Fact;
 use crate::args::{self, Global};
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::output::Output;
+use crate::output::{Output, add_field};
 use crate::text;
 
 /// How long a user at a terminal has to cancel after a warning.
@@ -26,6 +29,8 @@ struct Spread {
     #[serde(flatten)]
     published: Published,
     holders: Vec<Holder>,
+    /// The package directory.
+    package: PathBuf,
 }
 
 /// `publish`
@@ -62,7 +67,7 @@ fn mirror(global: &Global, text: &str, out: &Output) -> anyhow::Result<PublicKey
     .into())
 }
 
-/// Checks the package and prints its warnings. Returns them with the request for the node.
+/// Finds or imports the package, checks it and prints its warnings. Returns them with the request for the node.
 fn prepare(
     global: &Global,
     args: &args::Publish,
@@ -70,18 +75,9 @@ fn prepare(
 ) -> anyhow::Result<(Client, Publish, Vec<String>)> {
     let resolve = |mirror: &String| self::mirror(global, mirror, out);
     let mirrors: Vec<PublicKey> = args.mirrors.iter().map(resolve).collect::<Result<_, _>>()?;
-    let source = args
-        .dir
-        .to_str()
-        .filter(|name| fieldmark_sources::is_source(name));
-    if let Some(name) = source.filter(|_| !args.dir.exists()) {
-        let message = format!(
-            "{name} is not a package directory; import it first with `fieldmark import --from {name} DIR`, then publish DIR"
-        );
-        return Err(Failure::not_found(message).into());
-    }
     let client = Client::connect(global)?;
-    let folder = super::absolute(&args.dir)?;
+    let located = importing::package(global, args, out)?;
+    let folder = super::absolute(&located.folder)?;
     super::compress::parent::fill_in(global, &folder, args.dry_run, out)?;
     // The node reports why a directory is not a valid package.
     let package = Package::read(&folder).ok();
@@ -89,7 +85,7 @@ fn prepare(
         return Err(Failure::new("refused", message).into());
     }
     let warnings = package.map(|package| [package.advice(), package.placeholders()].concat());
-    let warnings = warnings.unwrap_or_default();
+    let warnings = [located.warnings, warnings.unwrap_or_default()].concat();
     warnings.iter().for_each(|line| out.warning(line));
     let request = Publish {
         package: folder,
@@ -121,6 +117,7 @@ fn sign(client: &Client, request: &Publish, warnings: &[String], out: &Output) -
     Ok(Spread {
         published,
         holders: holders.map(|found| found.into_read().holders).unwrap_or_default(),
+        package: request.package.clone(),
     })
 }
 
@@ -173,7 +170,9 @@ fn dry_run(client: &Client, request: &Publish, warnings: &[String], out: &Output
     spinner.finish_and_clear();
     out.observe(&[(Fact::Restricted, preview.access != Access::Public)]);
     preview.warnings = merged(warnings, &preview.warnings, out);
-    out.result(&preview, || {
+    let mut value = json!(preview);
+    add_field(&mut value, "package", &request.package);
+    out.result(&value, || {
         let title = format!("{}@{}", preview.name, preview.version);
         let outcome = match preview.release {
             Some(id) => format!("{title} is already published as release {id}"),

@@ -227,6 +227,15 @@ pub(super) fn widest(addresses: &[String]) -> Scope {
     scopes.unwrap_or(Scope::Machine)
 }
 
+/// Whether there are addresses, and all are on loopback.
+pub(super) fn are_loopback(addresses: &[String]) -> bool {
+    let is_loopback = |text: &String| {
+        text.parse::<Multiaddr>()
+            .is_ok_and(|addr| scope_of(&addr) == Some(Scope::Machine))
+    };
+    !addresses.is_empty() && addresses.iter().all(is_loopback)
+}
+
 /// An address without the name of its node.
 pub(super) fn short(address: &str) -> String {
     url_or_address(match address.rsplit_once("/p2p/") {
@@ -251,6 +260,15 @@ pub(super) fn parsed(addresses: &[String]) -> Vec<Multiaddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn one_other_address_makes_a_network_more_than_loopback() {
+        let local = "/ip4/127.0.0.1/udp/4001/quic-v1".to_owned();
+        assert!(are_loopback(std::slice::from_ref(&local)));
+        for other in ["/ip4/192.168.1.7/udp/4001/quic-v1", "https://models.example.org"] {
+            assert!(!are_loopback(&[local.clone(), other.to_owned()]), "{other}");
+        }
+    }
 
     const PUBLIC: &str = "/ip4/198.51.100.7/udp/4600/quic-v1";
     const PRIVATE: &str = "/ip4/192.168.1.7/udp/4600/quic-v1";

@@ -87,17 +87,20 @@ fn failure(error: &Error) -> Failure {
     Failure::new(error.code(), error.to_string())
 }
 
+/// Looks up the current version of a named model.
+pub(super) fn locate(name: &str, out: &Output) -> anyhow::Result<Model> {
+    Ok(Bars::new(out).locate(name).map_err(|error| failure(&error))?)
+}
+
 /// Creates a package from a named model.
 pub(super) fn import(
-    name: &str,
+    model: &Model,
     start: &Start,
     config: Option<&SupervisorConfig>,
     out: &Output,
 ) -> anyhow::Result<Started> {
     let bars = Bars::new(out);
-    let started = bars
-        .locate(name)
-        .and_then(|model| model.import(start, &|start| bars.inspect(start, config), &bars));
+    let started = model.import(start, &|start| bars.inspect(start, config), &bars);
     Ok(started.map_err(|error| failure(&error))?)
 }
 

@@ -21,7 +21,7 @@ pub struct NewInvite {
     pub expires_in_seconds: Option<u64>,
     /// Whom it is for, which is also the suggested name of their node. Required on a public network.
     pub name: Option<String>,
-    /// `company` (the default), `vendor` or `aggregator`. It needs `name`.
+    /// `company` (the default), `vendor` (or `researcher`) or `aggregator`. It needs `name`.
     pub role: Option<String>,
 }
 

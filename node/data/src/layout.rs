@@ -126,6 +126,12 @@ impl Layout {
         self.pair.as_ref()
     }
 
+    /// Whether the data has text pairs even for a model that does not ask for them.
+    #[must_use]
+    pub fn has_evident_pair(&self) -> bool {
+        self.pair.as_ref().is_some_and(crate::texts::is_evident)
+    }
+
     /// The class names that the file declares, in the order of their indices.
     #[must_use]
     pub fn classes(&self) -> &[String] {

@@ -139,6 +139,16 @@ pub fn standing_out<'c>(lengths: &[(&'c str, usize)]) -> Option<&'c str> {
     lengths.iter().all(is_clear).then_some(*name)
 }
 
+/// Whether a detected pair is more than the column of texts and some other strings, such as timestamps or class names.
+pub(crate) fn is_evident(pair: &[String; 2]) -> bool {
+    let is_text_name = |name: &String| {
+        NAMES
+            .iter()
+            .any(|(first, second)| alike(name, first) || alike(name, second))
+    };
+    pair.iter().all(is_text_name) || pair.iter().all(|name| name != "text")
+}
+
 /// Two columns whose names say that they are read together.
 fn named<'c>(columns: &[(&'c str, usize)]) -> Option<[&'c str; 2]> {
     let column = |wanted: &str| {
@@ -174,6 +184,18 @@ pub fn pair<'c>(columns: &[(&'c str, usize)]) -> Option<[&'c str; 2]> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_other_columns_of_a_prediction_log_are_no_evident_second_text() {
+        for (names, expected) in [
+            (["created", "text"], false),
+            (["text", "predicted"], false),
+            (["question", "text"], true),
+            (["claim", "evidence"], true),
+        ] {
+            assert_eq!(is_evident(&names.map(str::to_owned)), expected, "{names:?}");
+        }
+    }
 
     #[test]
     fn two_texts_are_told_by_their_names_or_by_standing_out() {

@@ -135,6 +135,8 @@ pub enum Remedy {
     RequestAccess {
         model: String,
     },
+    /// Ask an endorser to admit this identity.
+    RequestAdmission,
     RequestChallengeAccess {
         model: String,
         challenge: String,

@@ -207,6 +207,12 @@ const fn default_records() -> u32 {
 }
 
 impl Config {
+    /// Whether the owner has left `listen` as it was created.
+    #[must_use]
+    pub fn has_default_listen(&self) -> bool {
+        self.listen == default_listen()
+    }
+
     /// A warning for each term of a task that a node with the default settings refuses.
     pub(crate) fn beyond_defaults(task: &Task) -> impl Iterator<Item = String> + use<> {
         let limits = [

@@ -28,12 +28,13 @@ impl InviteeRole {
         }
     }
 
-    /// The role with this name.
+    /// The role with this name. A researcher is a vendor.
     #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
         [Self::Company, Self::Vendor, Self::Aggregator]
             .into_iter()
             .find(|role| role.name() == name)
+            .or((name == "researcher").then_some(Self::Vendor))
     }
 }
 

@@ -8,6 +8,12 @@ use super::*;
 /// The peer id of libp2p has this form.
 const PEER: &str = "/p2p/12D3KooWD3eckifWpRn9wQpMG9R9hX3sD158z7EqHWmweQAJU5SA";
 
+#[test]
+fn a_researcher_is_invited_as_a_vendor() {
+    assert_eq!(InviteeRole::parse("researcher"), Some(InviteeRole::Vendor));
+    assert_eq!(InviteeRole::parse("operator"), None);
+}
+
 fn key(seed: u8) -> SecretKey {
     SecretKey::from_seed(&[seed; 32])
 }

@@ -117,6 +117,13 @@ fn tables_are_converted_as_printed() -> Result<()> {
 }
 
 #[test]
+fn a_usage_error_does_not_ask_for_the_data_directory_of_the_environment() -> Result<()> {
+    let usage = Terminal::new(PathBuf::new())?.advice("fieldmark challenge stop", "Usage:")?;
+    ensure!(usage.contains("--reason") && !usage.contains("--home"), "{usage}");
+    Ok(())
+}
+
+#[test]
 fn the_next_step_after_import_succeeds() -> Result<()> {
     let terminal = Terminal::new(PathBuf::new())?;
     terminal

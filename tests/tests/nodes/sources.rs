@@ -169,6 +169,64 @@ fn a_restricted_model_is_signed_only_after_warnings_and_confirmation() -> Result
 
 #[test]
 #[ignore = "slow: starts many processes"]
+fn publish_imports_a_model_once_and_never_signs_a_stale_package() -> Result<()> {
+    let fixture = Fixture::with_digits("cc-by-nc-4.0")?;
+    let (node, _) = Node::started(&fixture.ada, fixture.dir.path(), &NodeOptions::default())?;
+    let publish = |line: &str| {
+        let mut command = fixture.ada.programs().fieldmark();
+        command.args(["--json", "publish"]).args(line.split(' '));
+        command
+            .current_dir(fixture.dir.path())
+            .env("FIELDMARK_DATA", &fixture.ada.data);
+        answer(fixture.ada.programs(), command, COMMAND_MAX)
+    };
+    let refused = |line: &str, reason: &str| {
+        let output = publish(line)?;
+        ensure!(
+            output.code != Some(0) && output.stderr.contains(reason),
+            "{output:?}"
+        );
+        Ok(())
+    };
+    // Neither --license nor a package from an earlier run avoids the confirmation.
+    refused("hf:acme/digits --license mit", "cc-by-nc-4.0")?;
+    refused("hf:acme/digits", "--confirm-redistribution")?;
+    let file = fixture.path("mine.onnx");
+    fs::copy(format!("{ASSETS}/mlp/model.onnx"), &file)?;
+    let preview = publish("mine.onnx --license mit --dry-run")?.success()?.json()?;
+    ensure!(
+        at(&preview, "/license")? == "mit" && fixture.releases()? == 0,
+        "{preview}"
+    );
+    ensure!(!preview.to_string().contains("imported-from"), "{preview}");
+
+    for (line, name) in [
+        ("mine.onnx --license mit", "mine"),
+        ("hf:acme/digits --confirm-redistribution", "digits"),
+    ] {
+        let first = publish(line)?.success()?.json()?;
+        let second = publish(line)?.success()?.json()?;
+        ensure!(
+            at(&first, "/release")? == at(&second, "/release")?,
+            "{first} {second}"
+        );
+        let package = fs::canonicalize(fixture.path(name))?;
+        ensure!(*at(&first, "/package")? == json!(package), "{first}");
+    }
+    refused("mine.onnx --license apache-2.0", "declares the licence 'mit'")?;
+    fs::write(fixture.path("notes.txt"), "not a model")?;
+    refused("notes.txt", "fieldmark import --from notes.txt")?;
+    fs::copy(
+        format!("{ASSETS}/../../tests/fixtures/exports/flowers/model.onnx"),
+        &file,
+    )?;
+    refused("mine.onnx", "fieldmark publish ./mine")?;
+    ensure!(fixture.releases()? == 2);
+    node.stop()
+}
+
+#[test]
+#[ignore = "slow: starts many processes"]
 fn commands_that_take_a_package_take_a_name() -> Result<()> {
     let fixture = Fixture::with_digits("mit")?;
     let (data, pixels) = (fixture.path("digits.csv"), vec!["0"; 64].join(","));

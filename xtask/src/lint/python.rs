@@ -1,4 +1,4 @@
-//! Python: ruff reads all of it, mypy the module, what builds its wheel, and two examples. `pyproject.toml` has
+//! Python: ruff reads all of it, mypy the module, what builds its wheel, and the examples. `pyproject.toml` has
 //! their settings.
 
 use std::process::Command;
@@ -10,12 +10,13 @@ use crate::setup::packages::{MODULE, VERIFIER};
 use crate::workspace::Workspace;
 
 /// What mypy checks; tests have no types.
-const TYPED: [&str; 5] = [
+const TYPED: [&str; 6] = [
     "python/fieldmark",
     "python/backend.py",
     "docs/examples/verify.py",
     "docs/examples/pilot.py",
     "docs/examples/reviews.py",
+    "docs/examples/network.py",
 ];
 
 /// Checks all Python files.

@@ -34,6 +34,7 @@ pub(super) fn create(global: &Global, args: &Create, out: &Output) -> anyhow::Re
     if let Some(directory) = checked_base(global, args, &mut file, scratch.path(), out)? {
         let request = args::Publish {
             dir: directory,
+            license: None,
             dry_run: false,
             confirm_redistribution: args.confirm_redistribution,
             allow_private_data: args.allow_private_data,

@@ -87,10 +87,24 @@ pub(super) fn log(global: &Global, args: &Log, out: &Output) -> anyhow::Result<(
         out.note("Dry run: nothing was stored.");
     }
     out.result(&summary, || summary.text())?;
-    summary.check(args, out)
+    summary.check(args, out)?;
+    if summary.delivered.outcome.predictions.in_windows > 0
+        && !out.is_json()
+        && let Ok(client) = Client::connect(global)
+    {
+        super::first_window::advise_report(&client, &reader.model().name, out);
+    }
+    Ok(())
 }
 
 fn open(home: &Home, args: &Log) -> anyhow::Result<LogReader> {
+    if args.prediction.is_none() && args.probabilities.is_empty() {
+        let message = "name the model's predictions with --prediction or --probabilities. To measure a model on labelled data without \
+                       predictions, use `fieldmark evaluate`, or `fieldmark challenge join` for a private report";
+        return Err(Failure::usage(message).into());
+    }
+    // An image file has its own id and time.
+    let or_images = |column: Option<&String>| column.or(args.inputs.first()).cloned().unwrap_or_default();
     let source = Source {
         path: &args.file,
         reading: ReadOptions {
@@ -99,8 +113,8 @@ fn open(home: &Home, args: &Log) -> anyhow::Result<LogReader> {
             ..ReadOptions::default()
         },
         columns: Fields {
-            id: args.id.clone(),
-            time: args.time.clone(),
+            id: or_images(args.id.as_ref()),
+            time: or_images(args.time.as_ref()),
             prediction: args.prediction.clone(),
             probabilities: args.probabilities.clone(),
             confidence: args.confidence.clone(),
@@ -124,12 +138,17 @@ fn open(home: &Home, args: &Log) -> anyhow::Result<LogReader> {
         .read_dir()
         .is_ok_and(|mut files| files.next().is_some());
     let store = has_store.then(|| home.read_ledger()).transpose()?;
-    LogReader::open(
+    let reader = LogReader::open(
         home,
         store.as_ref().map(|store| store as &dyn Read),
         source,
         options,
-    )
+    )?;
+    if !reader.has_images() && (args.id.is_none() || args.time.is_none()) {
+        let message = "--id and --time are required, unless --inputs is one column with the paths of images for a downloaded release";
+        return Err(Failure::usage(message).into());
+    }
+    Ok(reader)
 }
 
 /// Passes batches to the node. Once it has stopped, they are queued.

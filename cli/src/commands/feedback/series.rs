@@ -267,14 +267,15 @@ const NEEDS_HISTORY: &str = "--reports-expected applies to a first window that o
 
 /// `feedback windows`
 pub(super) fn windows(global: &Global, out: &Output) -> anyhow::Result<()> {
-    let answer = Client::connect(global)?.get::<Windows>("windows")?;
-    out.result(&answer, || windows_text(&answer))
+    let client = Client::connect(global)?;
+    let answer = client.get::<Windows>("windows")?;
+    out.result(&answer, || windows_text(&client, &answer))
 }
 
 const LABELLED_FIRST: &str = "Without a default label, reports take the labelled or rated requests first, and scores hold for those. \
      `fieldmark feedback show` prints their share of your traffic.";
 
-fn windows_text(answer: &Windows) -> String {
+fn windows_text(client: &Client, answer: &Windows) -> String {
     if answer.series.is_empty() && answer.windows.is_empty() {
         return "this node reports to no series; join one with `fieldmark feedback join`".to_owned();
     }
@@ -303,13 +304,7 @@ fn windows_text(answer: &Windows) -> String {
     if answer.windows.iter().any(|window| window.records > 0) {
         parts.push(LABELLED_FIRST.to_owned());
     }
-    let names = answer.series.iter().map(|series| series.name.clone());
-    let waiting: Vec<String> = names
-        .filter(|name| answer.windows.iter().all(|window| window.series != *name))
-        .collect();
-    parts.extend(
-        (!waiting.is_empty()).then(|| format!("waiting for the first window of {}", text::joined(&waiting))),
-    );
+    parts.extend(super::first_window::pending(client, answer));
     parts.join("\n\n")
 }
 
@@ -343,38 +338,85 @@ pub(super) fn create(
         ..args.clone()
     };
     let topics = args.topics.as_deref().map(|path| super::spec::topics(path, out));
-    let file = super::spec::file(args, rows.as_deref()) + &topics.transpose()?.unwrap_or_default();
-    let read = SpecFile::<ChallengeSpec>::read(file.as_bytes());
-    let spec = read
-        .map_err(|mistakes| Failure::usage(format!("cannot create the series: {}", mistakes.join("; "))))?
-        .spec;
-    refuse(&Draft(&spec).mistakes())?;
+    let topics = topics.transpose()?.unwrap_or_default();
+    let draft = |args: &RequestSeries| Series::read(super::spec::file(args, rows.as_deref()) + &topics);
+    let series = draft(args)?;
     if is_plan {
-        let forecast = offers::planned(&spec)?;
-        let run_time = Client::connect(global)
-            .ok()
-            .and_then(|client| run_time::of_series(&client, &spec, out));
+        return match Client::connect(global) {
+            Ok(client) => series.timed(&client, args, draft, out).print_plan(out),
+            Err(_) => series.print_plan(out),
+        };
+    }
+    let client = Client::connect(global)?;
+    create::fetch_ranked(global, &series.spec, out);
+    refuse(&create::refusals(&client, &series.spec)?)?;
+    create::tell_withdrawn(global, &series.spec, out);
+    let series = series.timed(&client, args, draft, out);
+    let created = client.post::<CreatedChallenge>("challenges", &series.spec)?;
+    create::announce(&series.spec, &created, series.run_time.as_ref(), out)
+}
+
+/// A series that is not signed yet.
+struct Series {
+    file: String,
+    spec: ChallengeSpec,
+    run_time: Option<RunTime>,
+}
+
+impl Series {
+    fn read(file: String) -> Result<Self, Failure> {
+        let spec = SpecFile::<ChallengeSpec>::read(file.as_bytes())
+            .map_err(|mistakes| Failure::usage(format!("cannot create the series: {}", mistakes.join("; "))))?
+            .spec;
+        refuse(&Draft(&spec).mistakes())?;
+        Ok(Self {
+            file,
+            spec,
+            run_time: None,
+        })
+    }
+
+    /// Adds the run time. Slow models get a series with fewer records, if that still has scores and the same conditions.
+    fn timed(
+        mut self,
+        client: &Client,
+        args: &RequestSeries,
+        draft: impl Fn(&RequestSeries) -> Result<Self, Failure>,
+        out: &Output,
+    ) -> Self {
+        self.run_time = run_time::of_series(client, &self.spec, out);
+        let is_as_useful = |smaller: &Self| {
+            let forecast = offers::planned(&smaller.spec).ok().flatten();
+            forecast.is_some_and(|forecast| forecast.half_width.is_some())
+                && Draft(&smaller.spec).has_conditions() == Draft(&self.spec).has_conditions()
+        };
+        if let Some(time) = &self.run_time
+            && let Some((fewer, note)) = super::spec::for_slow_models(args, time.seconds)
+            && let Some(mut smaller) = draft(&fewer).ok().filter(is_as_useful)
+        {
+            out.note(&note);
+            smaller.run_time = run_time::of_series(client, &smaller.spec, out);
+            return smaller;
+        }
+        self
+    }
+
+    fn print_plan(&self, out: &Output) -> anyhow::Result<()> {
+        let forecast = offers::planned(&self.spec)?;
         out.result(
-            &json!({ "file": file, "forecast": forecast, "run_time": run_time }),
-            || file.clone(),
+            &json!({ "file": self.file, "forecast": forecast, "run_time": self.run_time }),
+            || self.file.clone(),
         )?;
-        forecast
-            .iter()
-            .for_each(|forecast| out.note(&format!("\n{}", outlook(forecast, run_time.as_ref()))));
-        if let Some(conditions) = Draft(&spec).describe_conditions() {
+        if let Some(forecast) = &forecast {
+            out.note(&format!("\n{}", outlook(forecast, self.run_time.as_ref())));
+        }
+        if let Some(conditions) = Draft(&self.spec).describe_conditions() {
             out.note(&format!(
                 "{conditions} Use --no-conditions to measure the overall scores only."
             ));
         }
-        return Ok(());
+        Ok(())
     }
-    let client = Client::connect(global)?;
-    create::fetch_ranked(global, &spec, out);
-    refuse(&create::refusals(&client, &spec)?)?;
-    create::tell_withdrawn(global, &spec, out);
-    let run_time = run_time::of_series(&client, &spec, out);
-    let created = client.post::<CreatedChallenge>("challenges", &spec)?;
-    create::announce(&spec, &created, run_time.as_ref(), out)
 }
 
 /// The positive class that the first release declares, for a metric that cannot do without one.

@@ -29,6 +29,8 @@ use crate::text;
 
 /// The log of a node that `--start` started, in its data directory.
 const LOG: &str = "node.log";
+/// Where that node listens in a network on one machine. Such a node uses neither mDNS nor UPnP.
+const LOOPBACK: &str = "/ip4/127.0.0.1/udp/0/quic-v1";
 /// Longest wait for that node to start.
 const START_MAX: Duration = Duration::from_secs(60);
 /// Time between two checks of it.
@@ -127,8 +129,12 @@ fn finish(global: &Global, args: &JoinNetwork, joined: &Joined, out: &Output) ->
         .as_deref()
         .map(|name| appoint(home, name, out))
         .transpose()?;
-    let needs_admission = admission.is_none() && !adopted.defaults.endorsers.is_empty();
-    let next = next(global, node, needs_admission);
+    let next = next(
+        global,
+        node,
+        admission.is_some(),
+        !adopted.defaults.endorsers.is_empty(),
+    );
 
     let mut value = to_json(adopted);
     add_field(&mut value, "data", std::path::absolute(home.path())?);
@@ -256,7 +262,7 @@ struct Node {
 }
 
 fn connect(global: &Global, args: &JoinNetwork, addresses: &[String], out: &Output) -> anyhow::Result<Node> {
-    let pid = start(global, args, out)?;
+    let pid = start(global, args, addresses, out)?;
     let client = running(global, addresses)?;
     let status = client
         .as_ref()
@@ -277,9 +283,12 @@ fn connect(global: &Global, args: &JoinNetwork, addresses: &[String], out: &Outp
 }
 
 /// With `--start`, starts a node that outlives this command, unless one runs. Returns its process id once its API listens.
+///
+/// If the network's `addresses` are all on loopback, so is the node, unless its configuration states where it listens.
 pub(in crate::commands) fn start(
     global: &Global,
     args: &JoinNetwork,
+    addresses: &[String],
     out: &Output,
 ) -> anyhow::Result<Option<u32>> {
     let dir = std::path::absolute(data_dir(global)?)?;
@@ -291,6 +300,10 @@ pub(in crate::commands) fn start(
     let log = log.with_context(|| format!("cannot open {}", path.display()))?;
     let mut command = Command::new(std::env::current_exe()?);
     command.args(["node", "run", "--home"]).arg(&dir).process_group(0);
+    if reach::are_loopback(addresses) && Home::config_of(&dir)?.has_default_listen() {
+        command.args(["--listen", LOOPBACK]);
+        out.note("The network is on this machine, so the node listens only on loopback.");
+    }
     command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
     let mut node = command.spawn().context("cannot start the node")?;
     let (pid, began) = (node.id(), Instant::now());
@@ -311,13 +324,14 @@ pub(in crate::commands) fn start(
 }
 
 /// Commands that come next.
-fn next(global: &Global, node: &Node, needs_admission: bool) -> Vec<String> {
+fn next(global: &Global, node: &Node, is_company: bool, has_endorsers: bool) -> Vec<String> {
     let data = needed_data_option(global);
     let commands = [
         (!node.is_running).then(|| format!("fieldmark node run{data}")),
         Some(format!("fieldmark search{data}")),
-        Some(format!("fieldmark publish PACKAGE{data}")),
-        needs_admission.then(|| format!("fieldmark admission request DOMAIN{data}")),
+        is_company.then(|| format!("fieldmark feedback join SERIES{data}")),
+        (!is_company).then(|| format!("fieldmark publish MODEL{data}")),
+        (!is_company && has_endorsers).then(|| format!("fieldmark admission request DOMAIN{data}")),
     ];
     commands.into_iter().flatten().collect()
 }

@@ -377,6 +377,7 @@ fn described(mut draft: Draft, start: &Start, mut beside: Beside) -> Result<Draf
         detail,
     })?;
     draft.name_classes(&start.labels).map_err(refused)?;
+    draft.task = draft.task.or(draft.converted_task());
     Ok(draft)
 }
 

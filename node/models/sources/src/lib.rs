@@ -89,6 +89,12 @@ impl Model {
         &self.name
     }
 
+    /// Its Git commit, or the digest of its Ollama manifest.
+    #[must_use]
+    pub fn commit(&self) -> &str {
+        &self.commit
+    }
+
     fn fetch(&self, progress: &dyn Progress) -> Result<Files, Error> {
         let files = match &self.location {
             Location::Hub(snapshot) => snapshot.fetch(progress),

@@ -90,6 +90,11 @@ impl Domain {
         psl::suffix(self.host.as_bytes()).is_some_and(|suffix| suffix.typ() == Some(psl::Type::Private))
     }
 
+    /// Whether a user who types this means `other`. The port may be left out.
+    pub(super) fn names(&self, other: &Self) -> bool {
+        self.host == other.host && (self.port.is_none() || self.port == other.port)
+    }
+
     pub(super) fn is_loopback(&self) -> bool {
         self.host.ends_with(LOCALHOST)
     }

@@ -274,7 +274,7 @@ pub(super) fn decide(ctx: &mut Context<'_>, decision: &DecideAdmission) -> Check
 fn find(verified: &[Filed], text: &str) -> Checked<Filed> {
     let (domain, key) = (Domain::parse(text).ok(), text.parse::<PublicKey>().ok());
     let is_meant = |filed: &&Filed| {
-        domain.as_ref() == Some(&filed.domain)
+        domain.as_ref().is_some_and(|domain| domain.names(&filed.domain))
             || key == Some(filed.identity)
             || identity::matches(text, &filed.identity, None)
     };

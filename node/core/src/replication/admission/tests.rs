@@ -179,6 +179,19 @@ fn the_rule_admits_one_company_for_each_registrable_domain_also_after_a_restart(
 }
 
 #[test]
+fn a_domain_without_its_port_names_the_request() {
+    let domain = |text: &str| Domain::parse(text).unwrap();
+    let typed = [
+        "acme.localhost",
+        "acme.localhost:8001",
+        "acme.localhost:8002",
+        "globex.localhost",
+    ];
+    let is_meant = typed.map(|text| domain(text).names(&domain("acme.localhost:8001")));
+    assert_eq!(is_meant, [true, true, false, false]);
+}
+
+#[test]
 fn of_two_identities_in_one_file_only_one_is_admitted() {
     let mut lab = Lab::new(Some(Approval::Domain), 2);
     lab.ask(0, "acme.com");

@@ -438,9 +438,10 @@ fn eligible(ctx: &Context<'_>, TaskView { id, task, .. }: &TaskView) -> Checked<
             } else {
                 "this identity's endorsement has expired, expires before the window closes, or was revoked"
             };
-            no(format!(
+            let message = format!(
                 "the task only accepts reports from identities that its endorsers have endorsed; {why}"
-            ))
+            );
+            no_with(message, Remedy::RequestAdmission)
         }
         (Eligibility::Invited(_), None) => no(
             "only invited companies may report, and this identity has not redeemed an invite to this series; \

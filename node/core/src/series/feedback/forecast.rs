@@ -76,7 +76,11 @@ pub fn forecast(task: &Task, records: u32, now_ms: u64) -> Option<Forecast> {
     let most = Some(task.reports_expected)
         .filter(|expected| *expected > 0 && !task.takes_history())
         .or(listed);
-    let reports = most.or_else(|| u32::try_from(task.reports_needed()).ok())?;
+    // A first window waits for the expected reports, although later windows take any number.
+    let fewest = u32::try_from(task.reports_needed())
+        .ok()?
+        .max(task.reports_expected);
+    let reports = most.unwrap_or(fewest);
     let rehearsed = ranking::one_record(task)?;
     let named = task
         .statistics
@@ -91,9 +95,11 @@ pub fn forecast(task: &Task, records: u32, now_ms: u64) -> Option<Forecast> {
     let Ok(needed) = least::<Infallible>(REQUESTS_MAX, |requests| Ok(half_width(requests).is_some()));
     let sensitivity = rehearsed.schema.l2_exchange_squared();
     let delta = Delta::new(task.privacy.delta()).ok()?;
+    let is_still_open = task.takes_history() && now_ms < super::covers_until_ms(task);
     let passed = now_ms
         .saturating_add(recurrence.label_delay_ms)
-        .checked_sub(task.opens_at_ms);
+        .checked_sub(task.opens_at_ms)
+        .filter(|_| !is_still_open);
     let passed = task
         .window
         .saturating_add(passed.map_or(0, |ms| ms / recurrence.period_ms.max(1) + 1));

@@ -94,6 +94,15 @@ impl Draft {
         self.inputs.iter().any(|input| !input.columns.is_empty())
     }
 
+    /// The Hugging Face task of a converted classifier whose only input is a text.
+    pub(super) fn converted_task(&self) -> Option<&'static str> {
+        let takes_text = matches!(
+            self.inputs.as_slice(),
+            [input] if input.datatype == "BYTES" && input.columns.is_empty() && matches!(input.shape.as_slice(), [_] | [_, 1])
+        );
+        (self.conversion.is_some() && takes_text && !self.labels.is_empty()).then_some("text-classification")
+    }
+
     /// Gives names to the classes 0, 1, …
     pub(super) fn name_classes(&mut self, names: &[String]) -> Result<(), String> {
         if names.is_empty() || names == self.labels {

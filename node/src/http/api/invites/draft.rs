@@ -31,8 +31,9 @@ impl Draft {
             Some(role) => InviteeRole::parse(role).filter(|_| wanted.name.is_some()),
             None => Some(InviteeRole::Company),
         };
-        let role = role
-            .ok_or_else(|| Failure::invalid("`role` needs `name`, and is company, vendor or aggregator"))?;
+        let role = role.ok_or_else(|| {
+            Failure::invalid("`role` needs `name`, and is company, vendor, researcher or aggregator")
+        })?;
         let mut draft = Self {
             offer: wanted.name.clone().map(|name| Offer {
                 name,

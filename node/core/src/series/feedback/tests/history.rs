@@ -41,6 +41,18 @@ fn serve(node: &mut Node, request: &str) {
 }
 
 #[test]
+fn the_forecast_counts_the_first_window_and_the_reports_that_it_waits_for() {
+    let node = operating(with_history);
+    let task = tasks::tasks(node.store()).unwrap().remove(0).task;
+    let at = |now| forecast(&task, 100, now).unwrap();
+    assert_eq!(
+        [0, 10_000, 109_999, 110_000].map(|now| at(now).windows),
+        [2, 2, 2, 1]
+    );
+    assert_eq!((at(10_000).reports, at(10_000).may_have_more), (5, true));
+}
+
+#[test]
 fn a_report_on_request_takes_the_requests_before_it_and_leaves_the_others_to_the_next_window() {
     let mut node = joined_at(20_000);
     serve(&mut node, "before");

@@ -1,0 +1,189 @@
+//! `publish MODEL` for a model that is not a package yet: imports it as `import` does, or finds the package of an earlier run.
+//!
+//! A hidden file, which is not published, records what the package was imported from. So a repeated command keeps the user's edits,
+//! and never publishes the package of another model, or of an earlier state of this one.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use anyhow::Context as _;
+use fieldmark_package::starter::Started;
+use fieldmark_package::{Package, PackageError};
+use fieldmark_protocol::card::Card;
+use fieldmark_protocol::manifest::{CARD_FILE, MANIFEST_FILE};
+
+use crate::args::models::Import;
+use crate::args::{self, Global};
+use crate::commands::invite::quoted;
+use crate::commands::packages;
+use crate::failure::{Exit, Failure, classify};
+use crate::output::{Output, causes};
+
+const SOURCE_FILE: &str = ".fieldmark-imported-from";
+
+/// The package directory to publish.
+pub(super) struct Located {
+    pub(super) folder: PathBuf,
+    /// What an import that has just run asks the author to review.
+    pub(super) warnings: Vec<String>,
+}
+
+/// The package that the argument of `publish` names, which is imported if necessary.
+pub(super) fn package(global: &Global, args: &args::Publish, out: &Output) -> anyhow::Result<Located> {
+    if is_package(&args.dir) {
+        return existing(args.dir.clone(), args);
+    }
+    let import = Import {
+        from: args.dir.clone(),
+        license: args.license.clone(),
+        ..Import::default()
+    };
+    let named = packages::locate(&args.dir, out)?;
+    let source = match &named {
+        Some(model) => format!("{} at {}\n", args.dir.display(), model.commit()),
+        None => describe_local(&crate::commands::absolute(&args.dir)?)
+            .with_context(|| format!("cannot read {}", args.dir.display()))?,
+    };
+    let known = named.as_ref().map(|model| PathBuf::from(model.name()));
+    if let Some(folder) = known.filter(|folder| is_package(folder)) {
+        return reuse(folder, &source, args, out);
+    }
+    match packages::create(global, &import, named.as_ref(), out) {
+        Ok(started) => imported(started, &source, out),
+        // Only the import knows the directory of a local model, whose name may be stored inside it.
+        Err(error) => match error.downcast_ref::<PackageError>() {
+            Some(PackageError::Exists { path }) if path.ends_with(MANIFEST_FILE) => {
+                reuse(path.parent().unwrap_or(path).to_owned(), &source, args, out)
+            }
+            _ => Err(import_failure(error, &args.dir)),
+        },
+    }
+}
+
+fn is_package(folder: &Path) -> bool {
+    folder.join(MANIFEST_FILE).symlink_metadata().is_ok()
+}
+
+fn imported(mut started: Started, source: &str, out: &Output) -> anyhow::Result<Located> {
+    let path = started.folder.join(SOURCE_FILE);
+    fs::write(&path, source).with_context(|| format!("cannot write {}", path.display()))?;
+    let package = Package::read(&started.folder).ok();
+    let restriction = package.and_then(|package| package.origin()?.restriction());
+    let mut warnings = std::mem::take(&mut started.open);
+    // `publish` has its own checks of the card and of redistribution.
+    warnings.retain(|line| {
+        !line.starts_with(CARD_FILE)
+            && restriction
+                .as_ref()
+                .is_none_or(|why| !line.starts_with(why.as_str()))
+    });
+    out.note(&packages::describe(&started));
+    Ok(Located {
+        folder: started.folder,
+        warnings,
+    })
+}
+
+/// The package that is in the import's place, if it is of the same source.
+fn reuse(folder: PathBuf, source: &str, args: &args::Publish, out: &Output) -> anyhow::Result<Located> {
+    let (model, package) = (shell_word(&args.dir), shell_word(&Path::new(".").join(&folder)));
+    if fs::read_to_string(folder.join(SOURCE_FILE)).ok().as_deref() != Some(source) {
+        let message = format!(
+            "{package} is already a package, which this command did not import from the current version of {model}. To publish that \
+             package, run `fieldmark publish {package}`. Otherwise move it away, and repeat the command; a new version of a published \
+             model also needs a new `version` in {MANIFEST_FILE}"
+        );
+        return Err(Failure::new("conflict", message).into());
+    }
+    out.note(&format!("using {package}, which was imported from {model}"));
+    existing(folder, args)
+}
+
+/// A package that exists keeps its card, so `--license` has to agree with that.
+fn existing(folder: PathBuf, args: &args::Publish) -> anyhow::Result<Located> {
+    let path = folder.join(CARD_FILE);
+    let card = fs::read_to_string(&path)
+        .ok()
+        .and_then(|text| Card::parse(&text).ok());
+    if let Some((asked, card)) = args.license.as_ref().zip(card)
+        && card.license != *asked
+    {
+        let message = format!(
+            "{}: the card declares the licence '{}' and will not be overwritten; edit the card, or omit --license",
+            path.display(),
+            card.license
+        );
+        return Err(Failure::usage(message).into());
+    }
+    Ok(Located {
+        folder,
+        warnings: Vec::new(),
+    })
+}
+
+/// The errors of an import may name options that only `import` has.
+fn import_failure(error: anyhow::Error, from: &Path) -> anyhow::Error {
+    if classify(&error).0 == Exit::NotFound {
+        return error;
+    }
+    let model = shell_word(from);
+    let message = format!(
+        "{model} is not a package, and importing it failed: {}\nTo pass import options other than --license, run \
+         `fieldmark import --from {model}` with them, and publish the directory that it creates.",
+        causes(&error)
+    );
+    Failure::new(classify(&error).1, message).into()
+}
+
+fn shell_word(path: &Path) -> String {
+    quoted(&path.to_string_lossy())
+}
+
+/// The path, size and modification time of a model's file, or of each file in its directory.
+fn describe_local(path: &Path) -> io::Result<String> {
+    let (mut lines, mut pending) = (Vec::new(), vec![path.to_owned()]);
+    while let Some(path) = pending.pop() {
+        let metadata = path.metadata()?;
+        if !metadata.is_dir() {
+            let modified = metadata.modified()?.duration_since(SystemTime::UNIX_EPOCH);
+            let nanoseconds = modified.unwrap_or_default().as_nanos();
+            lines.push(format!("{} {} {nanoseconds}\n", path.display(), metadata.len()));
+            continue;
+        }
+        for entry in fs::read_dir(&path)? {
+            let entry = entry?;
+            let (inner, is_hidden) = (
+                entry.path(),
+                entry.file_name().as_encoded_bytes().starts_with(b"."),
+            );
+            // The package may be created inside the model's directory. Links to directories could form a cycle.
+            if !is_hidden && (inner.is_file() || entry.file_type()?.is_dir() && !is_package(&inner)) {
+                pending.push(inner);
+            }
+        }
+    }
+    lines.sort();
+    Ok(lines.concat())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_directory_changes_with_its_weights_but_not_with_its_package() {
+        let model = tempfile::tempdir().unwrap();
+        let write = |name: &str, text: &str| {
+            let path = model.path().join(name);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, text).unwrap();
+            describe_local(model.path()).unwrap()
+        };
+        let first = write("onnx/model.onnx", "weights");
+        assert_eq!(write(".cache/lock", ""), first);
+        assert_eq!(write("package/fieldmark.toml", ""), first);
+        assert_ne!(write("onnx/model.onnx", "other weights"), first);
+    }
+}

@@ -1,0 +1,186 @@
+"""Runs a public network on loopback for the README's first example: two aggregators, and three companies with reviews.
+
+The user plays the researcher. docs/tutorials/researcher.md explains the commands of the other parties.
+
+Usage: python3 network.py start DIRECTORY [--port PORT]   starts the nodes, and admits the companies
+       DIRECTORY/report                                   has the companies report, and waits for the result
+       DIRECTORY/stop                                     stops all nodes, including the researcher's
+"""
+
+import argparse
+import json
+import os
+import shlex
+import signal
+import socket
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
+from typing import Any
+
+COMPANIES = ["acme", "globex", "initech"]
+SERIES = "polarity-in-use"
+LOOPBACK = "/ip4/127.0.0.1/udp/0/quic-v1"
+LOG_COLUMNS = "--id id --time created --prediction predicted --label label --inputs text"
+
+
+class CommandError(Exception):
+    """A `fieldmark` command failed."""
+
+
+def fieldmark(party: Path, command: str) -> Any:
+    """Runs a command in a party's directory, and returns its JSON output."""
+    words = ["fieldmark", "--json", "--home", str(party / "node"), *command.split()]
+    done = subprocess.run(words, cwd=party, stdin=subprocess.DEVNULL, capture_output=True, text=True)
+    if done.returncode != 0:
+        raise CommandError(f"{party.name}: fieldmark {command}: {done.stderr.strip()}")
+    return json.loads(done.stdout)
+
+
+def wait_for(what: str, condition: Callable[[], object], seconds: float = 120) -> None:
+    """Polls a condition. Its commands may fail meanwhile, because records take a moment to reach every node."""
+    deadline, reason = time.monotonic() + seconds, ""
+    while time.monotonic() < deadline:
+        try:
+            if condition():
+                return
+        except CommandError as error:
+            reason = f": {error}"
+        time.sleep(1)
+    raise CommandError(f"timed out waiting for {what}{reason}")
+
+
+def run_node(party: Path, *options: str) -> None:
+    """Starts a party's node in the background."""
+    with (party / "node/node.log").open("w") as log:
+        words = ["fieldmark", "node", "run", "--home", str(party / "node"), "--listen", LOOPBACK, *options]
+        subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+    wait_for(f"the node that logs to {log.name}", lambda: fieldmark(party, "status"))
+
+
+def admit(company: Path) -> None:
+    """Requests admission, and serves the proof of the company's domain until the lab has approved it."""
+    proof = b""
+
+    class Website(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            self.send_response(200)
+            self.end_headers()
+            self.wfile.write(proof)
+
+        def log_message(self, format: str, *args: Any) -> None:
+            pass
+
+    with HTTPServer(("127.0.0.1", 0), Website) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        request = f"admission request {company.name}.localhost:{server.server_port}"
+        proof = fieldmark(company, request)["file"].encode()
+        wait_for(f"the admission of {company.name}", lambda: fieldmark(company, request)["state"] == "approved")
+        server.shutdown()
+
+
+def start(root: Path, port: int) -> None:
+    """Starts the network, with the lab's pages at `port`."""
+    lab, north, url = root / "lab", root / "north", f"http://127.0.0.1:{port}"
+    fieldmark(lab, "init --name lab --network open-models --role aggregator --role provider")
+    with (lab / "node/config.toml").open("a") as config:
+        config.write('\n[admission]\nallow_private = true\napprove = "domain"\n')
+    run_node(lab, "--pages", f"127.0.0.1:{port}")
+    fieldmark(north, "join " + fieldmark(lab, "invite --for north --role aggregator")["invite"])
+    run_node(north)
+    wait_for("the second aggregator", lambda: fieldmark(lab, "network sign --committee lab,north"))
+    print("The aggregators lab and north are running.", flush=True)
+    for name in COMPANIES:
+        fieldmark(root / name, f"join {url} --name {name} --yes")
+        run_node(root / name)
+        admit(root / name)
+        print(f"The company {name} is admitted.", flush=True)
+    print(f"The network's URL is {url}. Stop it with {root / 'stop'}")
+
+
+def report(root: Path) -> None:
+    """Has each company report its reviews to the researcher's series, and waits for the result."""
+
+    def send(company: Path) -> None:
+        wait_for("the researcher's series", lambda: fieldmark(company, f"challenge show {SERIES}"), seconds=30)
+        fieldmark(company, f"feedback join {SERIES}")
+        fieldmark(company, f"feedback log polarity reviews.csv {LOG_COLUMNS}")
+        print(f"{company.name} has joined {SERIES}, and logged its reviews.", flush=True)
+
+    def is_released() -> bool:
+        return bool(fieldmark(root / "researcher", f"challenge show {SERIES}")["phase"] == "released")
+
+    for name in COMPANIES:
+        send(root / name)
+    for name in COMPANIES:
+        fieldmark(root / name, f"feedback report {SERIES}")
+    print("The companies run the model on their reviews, which takes a few minutes.", flush=True)
+    wait_for("the result", is_released, seconds=1800)
+    print("The result is released.")
+
+
+def stop(root: Path) -> None:
+    """Stops the nodes whose data directories are under `root`."""
+    homes = {home.resolve() for home in root.glob("*/node")}
+
+    def nodes() -> list[int]:
+        found = []
+        for process in Path("/proc").glob("[0-9]*"):
+            with suppress(OSError):
+                words = os.fsdecode((process / "cmdline").read_bytes()).split("\0")
+                if words[1:4] == ["node", "run", "--home"] and (process / "cwd" / words[4]).resolve() in homes:
+                    found.append(int(process.name))
+        return found
+
+    for pid in nodes():
+        with suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGTERM)
+    wait_for("the nodes to stop", lambda: not nodes())
+
+
+def prepare(root: Path, port: int) -> None:
+    """Writes the model, the reviews, and the scripts `report` and `stop`."""
+    if root.exists():
+        sys.exit(f"error: {root} already exists; stop its network and delete it, or name another directory")
+    try:
+        socket.create_server(("127.0.0.1", port)).close()
+    except OSError as error:
+        sys.exit(f"error: cannot listen on port {port}: {error}; choose another with --port")
+    script = Path(__file__).resolve()
+    subprocess.run([sys.executable, script.with_name("reviews.py"), root], check=True)
+    for action in ["report", "stop"]:
+        (root / action).write_text(f"#!/bin/sh\nexec {shlex.join([sys.executable, str(script), action, str(root)])}\n")
+        (root / action).chmod(0o755)
+
+
+def main() -> None:
+    """Runs the action of the command line."""
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("action", choices=["start", "report", "stop"])
+    parser.add_argument("directory", type=Path)
+    parser.add_argument("--port", type=int, default=8080, help="port of the network's URL (default: 8080)")
+    args = parser.parse_args()
+    root = args.directory.resolve()
+    if args.action == "report":
+        report(root)
+    elif args.action == "stop":
+        stop(root)
+    else:
+        prepare(root, args.port)
+        try:
+            start(root, args.port)
+        except BaseException:
+            stop(root)
+            raise
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except CommandError as error:
+        sys.exit(f"error: {error}")
