@@ -349,6 +349,18 @@ pub fn picture_file(path: &Path) -> Result<Decoded, DataError> {
     decoded(path, &read(path)?)
 }
 
+/// As [`picture_file`], scaled down to at most `pixels_max` pixels with the same aspect ratio.
+///
+/// # Errors
+/// [`DataError`] naming the file and what is wrong with it.
+pub fn picture_within(path: &Path, pixels_max: Option<usize>) -> Result<Picture, DataError> {
+    let shaping = Shaping {
+        pixels_max,
+        ..Shaping::default()
+    };
+    Ok(shaping.apply(picture_file(path)?.picture))
+}
+
 /// The folders of labels, or the images of one label, sorted.
 fn entries(folder: &Path, folders: bool) -> Result<Vec<String>, DataError> {
     let failed = |e| io_error(folder, "list", e);

@@ -11,7 +11,7 @@
 //! (`survey.rs`) and given back with [`DatasetFile::reading`], so that later versions are read in the same way. Under a data contract,
 //! nothing is found from rows (`contract.rs`). [`DatasetFile::write_snapshot`] copies the typed rows, so that the file is no longer needed.
 //!
-//! What columns mean is in `columns.rs`, the formats and their limits in `docs/guides/datasets.md`.
+//! What columns mean is in `columns.rs`, the formats and their limits in `docs/reference/limits.md`.
 //!
 //! Memory is bounded whatever the number of rows: what has to be compared over the whole file is sorted in
 //! unlinked temporary files. A workbook's sheet is held in memory, up to a fixed number of cells, and so are [`Fields`] and
@@ -111,7 +111,7 @@ pub use file::{DatasetFile, Records};
 pub use form::Form;
 pub use format::has_encoded_images;
 pub use image_times::{ImageTimes, image_times, thread_time};
-pub use images::{Planes, picture, picture_file};
+pub use images::{Planes, picture, picture_file, picture_within};
 pub use json_file::Members;
 pub use label_names::{LabelGroup, is_likely_weights, label_names, looks_like_weights};
 pub use layout::Layout;

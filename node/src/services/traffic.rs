@@ -153,8 +153,11 @@ pub(crate) fn matching_class(label: &str, classes: &[String], rules: LabelRules<
     if let Some(class) = classes::one_vs_rest(label, rules.column[0], classes) {
         return Some(class.as_str().into());
     }
+    let Some(class) = rules.class(label, classes) else {
+        return fieldmark_prediction::class_of_synonym(label, classes).map(|class| class.as_str().into());
+    };
     Some(Matched {
-        class: rules.class(label, classes)?.clone(),
+        class: class.clone(),
         by_position: rules.is_by_position(label, classes),
         is_mark: false,
     })

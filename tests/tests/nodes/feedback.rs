@@ -25,6 +25,7 @@ mod kills;
 mod kinds;
 mod local;
 mod log_command;
+mod log_images;
 mod log_systems;
 mod metrics;
 mod mistakes;

@@ -13,14 +13,14 @@ pub(crate) struct Log {
     pub(crate) model: String,
     /// Table of predictions, or a directory of its parts; a COLUMN may be a path such as a.b
     pub(crate) file: PathBuf,
-    /// Column with the request ids
-    #[arg(long, value_name = "COLUMN")]
-    pub(crate) id: String,
-    /// Column with the times: timestamps, ISO 8601 (UTC without a zone) or Unix time
-    #[arg(long, value_name = "COLUMN")]
-    pub(crate) time: String,
+    /// Column with the request ids [default for images: their paths]
+    #[arg(long, value_name = "COLUMN", required_unless_present = "inputs")]
+    pub(crate) id: Option<String>,
+    /// Column with the times: timestamps, ISO 8601 (UTC without a zone) or Unix time [default for images: modification times]
+    #[arg(long, value_name = "COLUMN", required_unless_present = "inputs")]
+    pub(crate) time: Option<String>,
     /// Column with the predictions; a name such as p_fraud or score means a probability
-    #[arg(long, value_name = "COLUMN", required_unless_present = "probabilities")]
+    #[arg(long, value_name = "COLUMN", required_unless_present_any = ["probabilities", "inputs"])]
     pub(crate) prediction: Option<String>,
     /// One column per class, one with a list, or one for the positive class
     #[arg(long, alias = "probability", value_name = "A,B", value_delimiter = ',')]
@@ -49,7 +49,7 @@ pub(crate) struct Log {
     /// Column that identifies persons; only a keyed hash is stored
     #[arg(long, value_name = "COLUMN")]
     pub(crate) person: Option<String>,
-    /// Columns with the model's inputs, so that other models can be run on them
+    /// Columns with the model's inputs, or one with paths of images, so that models can be run on them
     #[arg(long, value_name = "A,B", value_delimiter = ',')]
     pub(crate) inputs: Vec<String>,
     /// Store the columns that the release takes as inputs, or else all other columns

@@ -57,13 +57,19 @@ impl<'a> LabelRules<'a> {
             .is_some_and(|class| self.named_class(label, classes) != Some(class))
     }
 
-    /// As [`meant`], for results that stay with the owner of the data.
+    /// As [`meant`] and [`class_of_synonym`], for results that stay with the owner of the data.
     #[must_use]
     pub fn spellings(&self, labels: &[String], classes: &[String]) -> BTreeMap<String, String> {
-        match self.allows_position(classes) {
+        let mut found = match self.allows_position(classes) {
             true => meant(labels, classes, self.order),
             false => self.classes(labels, classes),
+        };
+        for label in labels {
+            if let Some(class) = class_of_synonym(label, classes) {
+                found.entry(label.clone()).or_insert_with(|| class.clone());
+            }
         }
+        found
     }
 
     /// The [`Self::class`] of each label that is spelled differently from it.
@@ -133,6 +139,19 @@ impl<'a> LabelRules<'a> {
         };
         only(&|class| class == label).or_else(by_value).or_else(by_column)
     }
+}
+
+/// The only class that lists a label among its names, as ImageNet's `tabby, tabby cat` does.
+#[must_use]
+pub fn class_of_synonym<'c>(label: &str, classes: &'c [String]) -> Option<&'c String> {
+    // A number is a position, or a bound in a class such as `1, 2`.
+    if !label.starts_with(char::is_alphabetic) {
+        return None;
+    }
+    let mut found = (classes.iter()).filter(|class| class.split(", ").any(|name| alike(name, label)));
+    found
+        .next()
+        .filter(|class| class.contains(", ") && found.next().is_none())
 }
 
 /// The class that a column is named after: `is_fraud`, `has_fraud` or `fraud_flag`, and with two classes also `fraud`.
@@ -246,6 +265,19 @@ mod tests {
             .iter()
             .map(|(a, b)| ((*a).to_owned(), (*b).to_owned()))
             .collect()
+    }
+
+    #[test]
+    fn a_label_may_be_one_of_the_names_of_exactly_one_class() {
+        let classes = ["tabby, tabby cat", "maillot", "maillot, tank suit", "1, 2"].map(str::to_owned);
+        let labels = ["Tabby_cat", "cat", "maillot", "tank suit", "2"].map(str::to_owned);
+        assert_eq!(
+            Vec::from_iter(LabelRules::default().spellings(&labels, &classes)),
+            pairs(&[
+                ("Tabby_cat", "tabby, tabby cat"),
+                ("tank suit", "maillot, tank suit")
+            ])
+        );
     }
 
     fn class_in(column: &str, by_name: bool, label: &str, classes: &[&str]) -> String {

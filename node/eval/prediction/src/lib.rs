@@ -38,7 +38,7 @@ pub use kinds::{
     Accumulator, Embedder, Embedding, Independent, Index, Measured, ModelKind, RecordLimits, Regressor,
     Settings, Side, Structured, TrialRecord, Word,
 };
-pub use labels::{LabelRules, binary_names, class_of, class_of_column, meant};
+pub use labels::{LabelRules, binary_names, class_of, class_of_column, class_of_synonym, meant};
 pub use prediction::{output_tensors, predictions, written};
 pub use preparation::{Preparation, Request};
 pub use recorded::Recorded;

@@ -249,6 +249,10 @@ fn needs_probabilities(extra: &Extra) -> bool {
 
 /// Which of the `wanted` classes each of a log's `own` is: by name, or of two classes, by which is positive. Never by position.
 pub(super) fn names(extra: &Extra, own: &[String], wanted: &[String]) -> Option<Vec<String>> {
+    // Names may repeat, as `crane` does in ImageNet.
+    if own == wanted {
+        return Some(own.to_vec());
+    }
     let rules = LabelRules {
         by_name: true,
         ..LabelRules::default()

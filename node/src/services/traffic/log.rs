@@ -4,6 +4,7 @@
 
 mod annotated;
 mod consistency;
+mod images;
 pub mod json;
 mod known;
 mod outputs;
@@ -12,6 +13,7 @@ pub mod table;
 mod tests;
 
 use std::borrow::Cow;
+use std::path::Path;
 
 use fieldmark_fl::registry::{Kind, STRUCTURED};
 use fieldmark_node_core::io::CommandError;
@@ -30,6 +32,7 @@ use utoipa::ToSchema;
 use super::columns::{self, Feed};
 use crate::home::{Home, now_ms};
 use crate::services::handle::NodeHandle;
+use images::ImageFiles;
 use known::Known;
 use outputs::Outputs;
 
@@ -150,6 +153,18 @@ struct Layout {
     outputs: Outputs,
     /// Present if inputs are stored as a release takes them.
     feed: Option<Feed>,
+    /// Present instead if the only input is the path of an image.
+    images: Option<ImageFiles>,
+}
+
+impl Layout {
+    /// A row's time. If the column of the times is that of the images, it is when the file was last modified.
+    fn time_ms(&self, cell: &str) -> Result<u64, String> {
+        match &self.images {
+            Some(images) if self.names.inputs.contains(&self.names.time) => images.modified_ms(cell),
+            _ => cell_time_ms(cell),
+        }
+    }
 }
 
 impl Upload {
@@ -163,13 +178,18 @@ impl Upload {
         }
     }
 
-    fn layout(&self, names: Fields<String>) -> Result<Layout, String> {
+    /// `table` is the path of a log that the command line reads. Only such a log may name image files.
+    fn layout(&self, names: Fields<String>, table: Option<&Path>) -> Result<Layout, String> {
         let signature = self.known.signature.as_ref().filter(|_| !names.inputs.is_empty());
+        let images = (signature.zip(table).filter(|_| names.inputs.len() == 1))
+            .and_then(|(signature, table)| ImageFiles::new(signature, table));
         Ok(Layout {
             outputs: Outputs::new(&self.options, &self.known, &names)?,
             feed: signature
+                .filter(|_| images.is_none())
                 .map(|signature| Feed::new(&names.inputs, signature))
                 .transpose()?,
+            images,
             names,
         })
     }
@@ -197,7 +217,7 @@ impl Upload {
         let request = name("id", &row.id)?
             .filter(|id| !is_missing_id(id))
             .ok_or("the id is missing")?;
-        let at_ms = cell_time_ms(&row.time)?;
+        let at_ms = layout.time_ms(&row.time)?;
         if at_ms > self.at_ms + AHEAD_MS_MAX {
             return Err(format!("the time '{:.40}' is in the future", row.time));
         }
@@ -248,10 +268,11 @@ impl Upload {
 
     /// A row's packed inputs, and their bin in the model's drift reference.
     fn input(&self, layout: &Layout, cells: &[Cow<'_, str>]) -> Result<(Vec<u8>, Option<u16>), String> {
-        let tensors = match &layout.feed {
-            _ if cells.is_empty() => return Ok((Vec::new(), None)),
-            Some(feed) => feed.tensors(cells)?,
-            None => vec![columns::tensor(&layout.names.inputs, cells)],
+        let tensors = match (cells, &layout.images, &layout.feed) {
+            ([], ..) => return Ok((Vec::new(), None)),
+            ([path], Some(images), _) => images.tensors(path)?,
+            (.., Some(feed)) => feed.tensors(cells)?,
+            (.., None) => vec![columns::tensor(&layout.names.inputs, cells)],
         };
         let input = packed::encode(&tensors).filter(|input| input.len() <= INPUT_BYTES_MAX);
         let input = input.ok_or_else(|| format!("the inputs exceed {} MiB", INPUT_BYTES_MAX >> 20))?;

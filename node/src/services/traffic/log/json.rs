@@ -133,7 +133,7 @@ pub(super) fn content(upload: &Upload, rows: &[&RawValue]) -> Result<Content, St
     let mut add = |row: &RawValue| {
         let (names, cells) = fields(row, is_structured)?;
         if layouts.len() < LAYOUTS_MAX && layouts.iter().all(|layout| layout.names != names) {
-            layouts.push(upload.layout(names.clone())?);
+            layouts.push(upload.layout(names.clone(), None)?);
         }
         let layout = layouts.iter().find(|layout| layout.names == names);
         let layout = layout.ok_or_else(|| {

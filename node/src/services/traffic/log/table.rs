@@ -93,7 +93,7 @@ impl LogReader {
         check_unnamed(&table, &columns, &options, &known).map_err(invalid)?;
         let upload = Upload::new(home, options, known);
         Ok(Self {
-            layout: upload.layout(names).map_err(invalid)?,
+            layout: upload.layout(names, Some(source.path)).map_err(invalid)?,
             table,
             columns,
             upload,
@@ -113,6 +113,12 @@ impl LogReader {
     #[must_use]
     pub fn describe(&self) -> String {
         self.layout.outputs.describe()
+    }
+
+    /// Whether the inputs are paths of image files.
+    #[must_use]
+    pub const fn has_images(&self) -> bool {
+        self.layout.images.is_some()
     }
 
     /// The columns that are stored as inputs.
