@@ -15,3 +15,4 @@ pub mod training;
 
 pub use daemon::run::{NodeError, RunOptions, offline, run};
 pub use services::handle::{NodeHandle, Ready, Status};
+pub use support::shell_quoted;

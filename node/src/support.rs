@@ -1,4 +1,4 @@
-//! Locking, blocking work and the common errors of all layers.
+//! Locking, blocking work, shell quoting and the common errors of all layers.
 
 use std::fmt::Display;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -20,6 +20,16 @@ pub(crate) async fn blocking<T: Send + 'static>(
 
 pub(crate) fn invalid(error: impl Display) -> CommandError {
     CommandError::new("invalid", error.to_string())
+}
+
+/// A word as a shell needs it, for commands that messages advise.
+#[must_use]
+pub fn shell_quoted(word: &str) -> String {
+    let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:@=+,".contains(c);
+    if !word.is_empty() && word.chars().all(plain) {
+        return word.to_owned();
+    }
+    format!("'{}'", word.replace('\'', "'\\''"))
 }
 
 pub(crate) fn storage(error: impl Display) -> CommandError {

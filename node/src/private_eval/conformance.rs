@@ -39,6 +39,9 @@ pub struct Findings {
     /// Whether no record has a usable label. That fails `data check`, but never a join, because it depends on the values.
     #[serde(skip)]
     pub lacks_labels: bool,
+    /// Why a registered dataset cannot join without a label map; see [`super::coded_labels`].
+    #[serde(skip)]
+    pub coded_labels: Option<String>,
     /// The dataset that was compared, for further checks.
     #[serde(skip)]
     pub data: Option<Box<Dataset>>,
@@ -110,7 +113,10 @@ impl Findings {
     ) -> Result<(), CommandError> {
         let open = || open(home, data);
         if let Some(contract) = DataContract::of(task) {
-            self.check_contract(task, &contract.columns, open()?)
+            let file = open()?;
+            let refusal = super::coded_labels::check(task, data, &file).err();
+            self.coded_labels = refusal.map(|refusal| refusal.message);
+            self.check_contract(task, &contract.columns, file)
                 .map_err(invalid)?;
         }
         if let Some(bounds) = Bounds::of_inputs(&task.statistics.extra).filter(|_| self.errors.is_empty()) {
@@ -214,6 +220,11 @@ impl Findings {
                 .filter_map(|check| check.warning(records, self.hides_values)),
         );
         Ok(())
+    }
+
+    /// Makes coded labels an error, for a new join that reads the labels of a registered dataset.
+    pub fn refuse_coded_labels(&mut self) {
+        self.errors.extend(self.coded_labels.take());
     }
 
     /// All findings, one per line, with their severity.

@@ -18,7 +18,7 @@ fn text<'v>(value: &'v Value, pointer: &str) -> Result<&'v str> {
     at(value, pointer)?.as_str().context("not a string")
 }
 
-fn post(node: &Participant, token: &str, path: &str, body: &Value) -> Result<(u16, Value)> {
+pub(crate) fn post(node: &Participant, token: &str, path: &str, body: &Value) -> Result<(u16, Value)> {
     let address = fs::read_to_string(node.data.join("api-address"))?;
     let config = ureq::Agent::config_builder()
         .proxy(None)

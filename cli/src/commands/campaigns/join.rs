@@ -20,6 +20,7 @@ use crate::args::campaigns::Join;
 use crate::client::{Client, data_dir};
 use crate::commands::contract::{self, Check};
 use crate::commands::datasets::joining::{self as dataset, DataChoice, Named};
+use crate::commands::invite::quoted;
 use crate::commands::sample::{self, Draw};
 use crate::commands::{approvers, chance, host, preview};
 use crate::failure::Failure;
@@ -77,6 +78,10 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
     let Some(joined) = approvers::joined::<CampaignDetail>(global, &joining.post(mode, false)?, out)? else {
         return Ok(());
     };
+    if let Some(advice) = joining.label_advice(&warnings) {
+        out.warning(&advice);
+        warnings.push(advice);
+    }
     let mut value = serde_json::to_value(&joined)?;
     add_field(&mut value, "mode", mode);
     add_field(&mut value, "warnings", warnings);
@@ -269,6 +274,9 @@ impl<'a> Joining<'a> {
         let mut found = Findings::default();
         if self.campaign.summary.contract.is_some() {
             found = Check::new(&task, mode).dataset(self.client.home(), &dataset);
+            if self.campaign.own.is_none() {
+                found.refuse_coded_labels();
+            }
         } else {
             self.note_labels(&dataset);
         }
@@ -285,6 +293,15 @@ impl<'a> Joining<'a> {
         contract::warn_of_own_totals(&task, &mut found);
         contract::confirm(&found, self.args.yes, self.out)?;
         Ok(found.warnings)
+    }
+
+    /// How to undo the join, if its warnings count labels outside the contract.
+    fn label_advice(&self, warnings: &[String]) -> Option<String> {
+        let leave = format!(
+            "fieldmark campaign leave {}",
+            quoted(&self.args.campaign.reference)
+        );
+        dataset::label_advice(&registered(&self.client, &self.dataset).ok()?, &leave, warnings)
     }
 
     /// Whether the base model can be compared with chance: a campaign on tables runs no model.

@@ -25,6 +25,7 @@ use crate::client::{Client, encoded};
 use crate::commands::audit::events;
 use crate::commands::contract::{self, Check};
 use crate::commands::datasets::joining::{self as dataset, DataChoice, Named};
+use crate::commands::invite::quoted;
 use crate::commands::sample::{self, Draw};
 use crate::commands::{access, approvers, chance, host, isolation, policy, releases, series};
 use crate::failure::Failure;
@@ -77,9 +78,10 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
         }
         Named::Unknown => None,
     };
+    let leave = format!("fieldmark challenge leave {}", quoted(&args.challenge.reference));
     let advice = dataset
         .as_ref()
-        .and_then(|dataset| dataset::label_advice(dataset, &args.challenge.reference, &shown));
+        .and_then(|dataset| dataset::label_advice(dataset, &leave, &shown));
     submit(&joining, dataset.as_ref(), shown)?;
     if let Some(advice) = advice {
         out.warning(&advice);
@@ -278,7 +280,13 @@ impl<'a> Joining<'a> {
     /// Compares the data with the task. A file is not registered for that.
     pub(super) fn findings(&self, check: &Check<'_>, named: &Named) -> Findings {
         match named {
-            Named::Registered(dataset) => check.dataset(self.client.home(), dataset),
+            Named::Registered(dataset) => {
+                let mut found = check.dataset(self.client.home(), dataset);
+                if self.is_new() && self.args.scores.is_empty() {
+                    found.refuse_coded_labels();
+                }
+                found
+            }
             Named::Remapped(known, options) => dataset::remapped_findings(check, known, options),
             Named::Unknown => Findings::default(),
             Named::File(path, _) => dataset::findings(check, path, (&self.task, &self.data())),

@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use fieldmark_api::budgets::Budgets;
 use fieldmark_api::datasets::{AddDataset, AddedDataset, Dataset, Datasets};
 use fieldmark_node::datasets::fingerprint;
+use fieldmark_node::private_eval::coded_labels;
 use fieldmark_node::private_eval::conformance::{Findings, UNLABELLED};
 use fieldmark_node_core::privacy::budgets::EPSILON_DEFAULT;
-use fieldmark_node_data::{DataKind, ReadOptions, Report, TargetKind, boolean, cell_number};
-use fieldmark_prediction::LabelRules;
+use fieldmark_node_data::{DataKind, ReadOptions, Report, TargetKind};
 use fieldmark_protocol::task::Task;
 use serde_json::Value;
 
@@ -213,7 +213,10 @@ pub(in crate::commands) fn findings(
     let report = read_for(path, (task, args), |options| {
         Ok(fieldmark_node_data::check(path, options)?)
     });
-    let mismatch = report.as_ref().ok().and_then(|report| coded_labels(task, report));
+    let mismatch = report
+        .as_ref()
+        .ok()
+        .and_then(|report| coded_labels::of_file(task, report));
     let mut found = compare(check, path, report);
     found.errors.extend(mismatch.filter(|_| !args.has_scores));
     found
@@ -228,45 +231,6 @@ pub(in crate::commands) fn remapped_findings(
     let path = Path::new(&dataset.path);
     let report = fieldmark_node_data::check(path, options).map_err(anyhow::Error::from);
     compare(check, path, report)
-}
-
-/// An error if most labels are numbers or booleans, and no such value can mean a class of the contract. As for invalid rows, the
-/// majority decides: if all labels had to be codes, the refusal would reveal that no record has another.
-fn coded_labels(task: &Task, report: &Report) -> Option<String> {
-    let (extra, labels) = (&task.statistics.extra, &report.summary.labels);
-    let (classes, rules) = (
-        extra.contract.as_ref()?.class_names(),
-        LabelRules::of(&report.reading),
-    );
-    let is_code = |label: &String| boolean(label).is_some() || cell_number(label).is_some();
-    let codes = report.profile.labels.iter().filter(|(label, _)| is_code(label));
-    let coded: u64 = codes.map(|(_, records)| *records).sum();
-    let is_coded = report.summary.target == TargetKind::Class && coded > report.summary.records / 2;
-    let has_meaning = rules.by_name
-        || !rules.order.is_empty()
-        || classes.iter().any(is_code)
-        || ["0", "1"]
-            .iter()
-            .any(|code| rules.under(extra).class(code, &classes).is_some());
-    if !is_coded || has_meaning {
-        return None;
-    }
-    let option = match classes.as_slice() {
-        [] => return None,
-        [one, other] if labels.iter().all(|label| boolean(label).is_some()) => {
-            let [one, other] = [one, other].map(|class| class.replace(',', "\\,").replace('=', "\\="));
-            format!(
-                "`--label-map {}` or `--label-map {}`",
-                quoted(&format!("1={other},0={one}")),
-                quoted(&format!("1={one},0={other}"))
-            )
-        }
-        _ => "--label-map VALUE=CLASS,...".to_owned(),
-    };
-    Some(format!(
-        "most labels are numbers or booleans, but the classes are {}, so no record would count with such a label; state their meaning with {option}",
-        text::joined(&classes)
-    ))
 }
 
 fn compare(check: &Check<'_>, path: &Path, report: anyhow::Result<Report>) -> Findings {
@@ -365,12 +329,8 @@ fn add_command(dataset: &Dataset) -> String {
 }
 
 /// The last warning of a join whose findings, `lines`, count labels outside the contract. Labels may not decide whether a report
-/// is sent, so the join has gone ahead.
-pub(in crate::commands) fn label_advice(
-    dataset: &Dataset,
-    challenge: &str,
-    lines: &[String],
-) -> Option<String> {
+/// is sent, so the join has gone ahead. `leave` is the command that undoes it.
+pub(in crate::commands) fn label_advice(dataset: &Dataset, leave: &str, lines: &[String]) -> Option<String> {
     let line = lines.iter().find(|line| line.ends_with(UNLABELLED))?;
     let repair = match lines.iter().any(|line| line.contains("--label-map")) {
         true => format!(
@@ -383,10 +343,8 @@ pub(in crate::commands) fn label_advice(
         ),
     };
     Some(format!(
-        "{}, but the report costs the full ε. Until it is sent, you can withdraw with `fieldmark challenge leave {}`; then \
-         {repair}",
-        line.trim_start_matches("warning: "),
-        quoted(challenge)
+        "{}, but the report costs the full ε. Until it is sent, you can withdraw with `{leave}`; then {repair}",
+        line.trim_start_matches("warning: ")
     ))
 }
 

@@ -23,7 +23,7 @@ use fieldmark_protocol::release::Release;
 use super::approvals::filing::{self, Outcome};
 use super::challenges::now_ms;
 use super::extract::{Json, JsonResult, Path, Query};
-use crate::private_eval::tables;
+use crate::private_eval::{coded_labels, tables};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 use crate::training::improve;
@@ -245,6 +245,7 @@ pub(crate) async fn join(
     handle
         .command(Command::Campaign(Request::Check(wish.clone())))
         .await?;
+    Box::pin(check_labels(&handle, &view, &wish.dataset)).await?;
     if view.campaign.kind().is_table() {
         tables::prune(&handle);
         Box::pin(tables::prepare(&handle, &view, &wish.dataset, join.dry_run)).await?;
@@ -257,6 +258,19 @@ pub(crate) async fn join(
         handle.command(Command::Campaign(Request::Join(wish))).await?;
     }
     Ok(Outcome::Done(show(handle, Path(campaign.to_string())).await?.0))
+}
+
+/// Refuses labels that need a label map, unless this node has joined already.
+async fn check_labels(handle: &NodeHandle, view: &CampaignView, dataset: &str) -> Result<(), Failure> {
+    let task = &view.campaign.round;
+    if task.statistics.extra.contract.is_none() || campaigns::enrolment(&handle.store, &view.id)?.is_some() {
+        return Ok(());
+    }
+    if let Some(data) = super::joining::file_of(handle, task, dataset)? {
+        let file = crate::private_eval::file(handle, &data).await?;
+        coded_labels::check(task, &data, &file)?;
+    }
+    Ok(())
 }
 
 /// Leaves a campaign. The node contributes to no further steps.

@@ -55,7 +55,8 @@ pub(crate) async fn join(
     let is_new = own(&handle, &found.task)?.is_none_or(|own| own.state == "failed");
     if let (Some(data), None, true) = (file_of(&handle, &found.task.task, &dataset)?, &scored, is_new) {
         // Checking the file takes a time that depends on its records, so it is done before anything is scheduled.
-        private_eval::file(&handle, &data).await?;
+        let file = private_eval::file(&handle, &data).await?;
+        private_eval::coded_labels::check(&found.task.task, &data, &file)?;
     }
     // The owner may have changed whom it trusts since the node started.
     handle.refresh_trust().await?;
