@@ -61,6 +61,8 @@ struct Divided {
     features: Vec<(usize, String)>,
     /// Attributes by what they hold, left to be told.
     words: Vec<String>,
+    /// Those of `words` that are not in the data contract, and may hold numbers.
+    undeclared: Vec<String>,
     open_dates: Vec<String>,
     row_numbers: Vec<String>,
     empty: Vec<String>,
@@ -126,6 +128,7 @@ impl Divided {
                         divided.open_dates.push(shortened(name));
                     } else if roles.file.is_none() {
                         divided.words.push(shortened(name));
+                        divided.undeclared.extend(is_undeclared.then(|| shortened(name)));
                     }
                     divided.attributes.push((at, name.clone(), kind));
                 }
@@ -218,10 +221,18 @@ impl Divided {
                 }
         };
         let (mut notes, mut warnings) = (Vec::new(), Vec::new());
-        if !self.words.is_empty() {
+        let strings = self.words.iter().filter(|name| !self.undeclared.contains(name));
+        let strings = Vec::from_iter(strings.cloned());
+        if !strings.is_empty() {
             notes.push(format!(
                 "columns that are not numeric features, kept as attributes for slices and for models that read text: {}",
-                few(&self.words)
+                few(&strings)
+            ));
+        }
+        if !self.undeclared.is_empty() {
+            notes.push(format!(
+                "columns that are not in the data contract, kept as attributes for slices: {}",
+                few(&self.undeclared)
             ));
         }
         if !self.row_numbers.is_empty() {

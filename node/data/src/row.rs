@@ -2,7 +2,7 @@
 //! which rows are compared.
 
 use std::borrow::Cow;
-use std::hash::{DefaultHasher, Hasher as _};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::Path;
 
 use fieldmark_protocol::text;
@@ -143,10 +143,13 @@ impl Row {
         hasher.finish().to_be_bytes()
     }
 
-    /// A hash of what a model sees and of the truth.
+    /// A hash of the label and of everything that a model may read. In a table, that includes the attributes.
     pub(crate) fn content_hash(&self) -> [u8; 16] {
         wide(|hasher| {
             self.hash_target(hasher);
+            if matches!(self.view, View::Numbers(_) | View::Text(_)) {
+                self.attributes.hash(hasher);
+            }
             match &self.view {
                 View::Text(text) => hasher.write(text.as_bytes()),
                 View::Query(query) => hasher.write(query.text.as_bytes()),

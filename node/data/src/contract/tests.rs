@@ -229,3 +229,24 @@ fn thousands_are_read_if_all_other_numbers_confirm_them() {
         read("a.csv", "id;amount;zip;label\na;1.250;1;x\n", &next).unwrap_err();
     }
 }
+
+#[test]
+fn a_numeric_column_outside_the_contract_is_not_called_non_numeric() {
+    let file = read("a.csv", "id,amount,zip,fee,label\na,1,k,2.5,x\n", &payments()).unwrap();
+    let notes = &file.profile().notes;
+    for (start, end) in [
+        ("columns that are not numeric features", ": 'zip'"),
+        ("columns that are not in the data contract", ": 'fee'"),
+    ] {
+        let is_meant = |note: &String| note.starts_with(start) && note.ends_with(end);
+        assert!(notes.iter().any(is_meant), "{notes:?}");
+    }
+}
+
+#[test]
+fn rows_that_differ_in_any_column_but_the_id_are_not_duplicates() {
+    let table = "id,amount,zip,fee,label\na,1,k,2.5,x\nb,1,m,2.5,x\nc,1,k,3.5,x\nd,1,k,2.5,x\n";
+    for options in [payments(), ReadOptions::default()] {
+        assert_eq!(read("a.csv", table, &options).unwrap().profile().identical, 1);
+    }
+}
