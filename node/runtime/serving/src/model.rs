@@ -30,13 +30,22 @@ impl Model {
     /// # Errors
     /// [`Failure`] if a runner does not start, or fails on the warm-up.
     pub async fn load(servable: Servable) -> Result<Self, Failure> {
-        let (servable, statistics) = (Arc::new(servable), Arc::new(Statistics::new()));
+        Self::load_with(servable, Arc::new(Statistics::new())).await
+    }
+
+    /// As [`Self::load`], but adds its requests to these statistics.
+    pub(crate) async fn load_with(servable: Servable, statistics: Arc<Statistics>) -> Result<Self, Failure> {
+        let servable = Arc::new(servable);
         let pool = Box::pin(Pool::start(&servable, &statistics)).await?;
         Ok(Self {
             servable,
             pool: Arc::new(pool),
             statistics,
         })
+    }
+
+    pub(crate) fn statistics(&self) -> Arc<Statistics> {
+        Arc::clone(&self.statistics)
     }
 
     /// What was loaded.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use fieldmark_supervisor::RunnerStatus;
 use fieldmark_tensors::{Arena, Tensor, TensorSpec};
 
-use crate::{Backend, Doing, Failure, Instance, Model, PoolOptions, Refusal, Remedy, Servable};
+use crate::{Backend, Doing, Failure, Instance, Model, PoolOptions, Refusal, Remedy, Repository, Servable};
 
 /// Returns what it gets, except for the first instance where that is busy.
 #[derive(Debug, Default)]
@@ -56,12 +56,16 @@ impl Instance for Voice {
 }
 
 async fn load(echo: Echo, options: PoolOptions) -> Model {
+    Model::load(servable(echo, options)).await.unwrap()
+}
+
+fn servable(echo: Echo, options: PoolOptions) -> Servable {
     let spec = |name: &str| TensorSpec {
         name: name.into(),
         datatype: "FP32".into(),
         shape: vec![-1, 1],
     };
-    let servable = Servable {
+    Servable {
         name: "echo".into(),
         version: "1".into(),
         platform: "transformers".into(),
@@ -73,8 +77,7 @@ async fn load(echo: Echo, options: PoolOptions) -> Model {
         observer: None,
         pipeline: None,
         recorder: None,
-    };
-    Model::load(servable).await.unwrap()
+    }
 }
 
 async fn echoed(model: &Model, number: f32) {
@@ -139,4 +142,23 @@ async fn what_a_busy_instance_refuses_another_one_answers() {
         echoed(&model, number).await;
     }
     assert_eq!(model.counts().success.count, 4);
+}
+
+#[tokio::test]
+async fn a_reloaded_version_keeps_its_counters_and_another_starts_at_zero() {
+    let repository = Repository::new(None);
+    for (version, expected) in [("1", 1), ("1", 2), ("2", 1)] {
+        let servable = Servable {
+            version: version.into(),
+            ..servable(Echo::default(), PoolOptions::default())
+        };
+        repository.load(servable).await.unwrap();
+        let lease = repository.lease("echo", Some(version)).unwrap();
+        echoed(lease.model(), 1.0).await;
+        let metrics = crate::metrics::text(&repository.snapshot(), None);
+        let line =
+            format!("nv_inference_request_success{{model=\"echo\",version=\"{version}\"}} {expected}\n");
+        assert!(metrics.contains(&line), "{metrics}");
+    }
+    repository.stop().await;
 }

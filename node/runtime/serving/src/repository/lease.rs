@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
+use crate::statistics::Statistics;
 use crate::{Failure, Model, Servable};
 
 /// A version whose runners run, and how many requests may still ask it.
@@ -18,9 +19,9 @@ pub(super) struct Loaded {
 
 impl Loaded {
     /// Starts the runners of a version.
-    pub(super) async fn start(servable: Servable) -> Result<Arc<Self>, Failure> {
+    pub(super) async fn start(servable: Servable, statistics: Arc<Statistics>) -> Result<Arc<Self>, Failure> {
         Ok(Arc::new(Self {
-            model: Model::load(servable).await?,
+            model: Model::load_with(servable, statistics).await?,
             leases: AtomicUsize::new(0),
             returned: Notify::new(),
         }))

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::{Entry, Loaded, PoisonError, Repository, State};
 use tokio::task::JoinHandle;
 
+use crate::statistics::Statistics;
 use crate::{Failure, Servable};
 
 /// Beyond the longest request, how long a version may take to drain: its last request's body may take a minute to
@@ -140,7 +141,8 @@ impl Repository {
     /// Starts a version and puts it in its place.
     async fn put(&self, servable: Servable) -> Result<(), Failure> {
         let (name, version) = (servable.name.clone(), servable.version.clone());
-        {
+        // As in Triton, a version that is loaded again keeps its counters, which also count the requests that are still draining.
+        let statistics = {
             let mut models = self.write();
             let entry = models.entry(name.clone()).or_default().entry(version.clone());
             let entry = entry.or_insert_with(|| Entry {
@@ -151,9 +153,11 @@ impl Repository {
             if entry.loaded.is_none() {
                 entry.state = State::Loading;
             }
-        }
+            let loaded = entry.loaded.as_ref();
+            loaded.map_or_else(|| Arc::new(Statistics::new()), |old| old.model.statistics())
+        };
         tracing::info!(model = name, version, "loading");
-        let started = Box::pin(Loaded::start(servable)).await;
+        let started = Box::pin(Loaded::start(servable, statistics)).await;
         match self.install(&name, &version, started)? {
             Installed::Alone => {}
             Installed::Instead(old) => {
