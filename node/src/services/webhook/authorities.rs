@@ -117,7 +117,7 @@ fn certificate_refused(reason: &CertificateError) -> String {
              --webhook-ca FILE` or `webhook_ca` in config.toml"
         }
         CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
-            "it does not match the webhook's host name"
+            "it does not match the host name in the URL"
         }
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => "it has expired",
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {

@@ -5,12 +5,13 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
+use fieldmark_node_core::replication::admission::{FetchProof, PROOF_BYTES_MAX};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, date_time_ymd};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
-use super::super::post;
 use super::super::tests::message;
+use super::super::{domain_proof, post};
 use super::*;
 
 /// An authority of a company.
@@ -40,6 +41,18 @@ impl Authority {
     /// A receiver at 127.0.0.1 whose certificate is for `name` until `year`; answers one message with 204 and
     /// returns it, or nothing when the sender hangs up first.
     fn receiver(&self, name: &str, year: i32) -> (String, JoinHandle<Option<String>>) {
+        let response = "HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n";
+        self.server(name, year, "\"}", response.to_owned())
+    }
+
+    /// The same with any response, which it sends once it has read `end`.
+    fn server(
+        &self,
+        name: &str,
+        year: i32,
+        end: &'static str,
+        response: String,
+    ) -> (String, JoinHandle<Option<String>>) {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new(vec![name.to_owned()]).unwrap();
         params.not_after = date_time_ymd(year, 1, 1);
@@ -58,13 +71,11 @@ impl Authority {
             let connection = ServerConnection::new(Arc::new(config)).unwrap();
             let mut stream = StreamOwned::new(connection, stream);
             let (mut text, mut buffer) = (String::new(), [0; 4096]);
-            while !text.contains("\"}") {
+            while !text.contains(end) {
                 let read = stream.read(&mut buffer).ok().filter(|read| *read > 0)?;
                 text.push_str(&String::from_utf8_lossy(&buffer[..read]));
             }
-            stream
-                .write_all(b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n")
-                .unwrap();
+            stream.write_all(response.as_bytes()).unwrap();
             Some(text)
         });
         (url, served)
@@ -110,6 +121,60 @@ async fn certificates_that_are_not_right_end_the_connection_before_anything_is_s
             "{error:?}"
         );
         assert_eq!(served.join().unwrap(), None, "{name} {year}");
+    }
+}
+
+#[tokio::test]
+async fn a_domain_proof_over_https_needs_a_valid_certificate_no_redirect_and_a_small_file() {
+    let (company, other) = (Authority::new(), Authority::new());
+    let (trusted, oversized) = (company.trusted(), "x".repeat(PROOF_BYTES_MAX + 1));
+    let redirect = "302 Found\r\nLocation: /elsewhere";
+    for (issuer, name, head, body, refusal) in [
+        (&company, "127.0.0.1", "200 OK", "proof", None),
+        (
+            &company,
+            "elsewhere.example.org",
+            "200 OK",
+            "proof",
+            Some("host name"),
+        ),
+        (
+            &other,
+            "127.0.0.1",
+            "200 OK",
+            "proof",
+            Some("not signed by a trusted"),
+        ),
+        (
+            &company,
+            "127.0.0.1",
+            redirect,
+            "",
+            Some("redirects are not followed"),
+        ),
+        (
+            &company,
+            "127.0.0.1",
+            "200 OK",
+            oversized.as_str(),
+            Some("more than 8192 bytes"),
+        ),
+    ] {
+        let response = format!("HTTP/1.1 {head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+        let (url, served) = issuer.server(name, 4000, "\r\n\r\n", response);
+        let job = FetchProof {
+            url,
+            allow_private: true,
+        };
+        let fetched = domain_proof::fetch(job, Arc::clone(&trusted), Default::default()).await;
+        match refusal {
+            None => assert_eq!(fetched.unwrap(), b"proof"),
+            Some(words) => assert!(
+                fetched.as_ref().is_err_and(|error| error.contains(words)),
+                "{fetched:?}"
+            ),
+        }
+        served.join().unwrap();
     }
 }
 
