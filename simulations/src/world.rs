@@ -4,6 +4,8 @@
 //! machines ask for is done in `outputs`, what passes between hosts in `traffic`, what goes wrong in
 //! `faults`; `settle` knows the end.
 
+#[cfg(test)]
+mod admission;
 mod between;
 #[cfg(test)]
 mod damage;
@@ -22,6 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use fieldmark_node_core::NodeCore;
 use fieldmark_node_core::compute::Job;
 use fieldmark_node_core::io::{Input, JobId, PrivacyCommand, RegistryCommand, SeriesCommand};
+use fieldmark_node_core::kernel::admission_rules::AdmissionRules;
 use fieldmark_node_core::kernel::connections::Connections;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::trust::TrustPolicy;
@@ -148,6 +151,8 @@ pub(crate) struct World {
     seed: u64,
     scenario: Scenario,
     trust: TrustPolicy,
+    /// How every node handles requests for admission.
+    admission: AdmissionRules,
     hosts: Vec<Host>,
     by_node_key: BTreeMap<PublicKey, HostId>,
     network: Network,
@@ -198,6 +203,7 @@ impl World {
             now: 0,
             seed,
             trust: participants::trust(&participants),
+            admission: AdmissionRules::default(),
             hosts,
             by_node_key: participants
                 .iter()
@@ -357,12 +363,14 @@ impl World {
             ..Connections::default()
         };
         let guards = self.has_guards(at);
+        let admission = self.admission;
         let host = self.host_mut(at);
         if host.is_up() || host.gone {
             return;
         }
         let mut options = host.participant.options(seed, at, host.life + 1, &trust);
         options.policy.refunds_at_first_abort = at_first_abort;
+        options.policy.admission = admission;
         options.policy.guards = guards && host.participant.honest();
         host.start(NodeCore::new(options).with_connections(connections));
         host.consents.trusted = trust.aggregators;
