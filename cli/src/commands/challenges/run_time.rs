@@ -14,6 +14,8 @@ use crate::text;
 
 /// Most bytes of models that are downloaded only for an estimate.
 const DOWNLOAD_BYTES_MAX: u64 = 1 << 30;
+/// A run time from which trusted mode is mentioned, in seconds.
+const LONG_SECONDS: f64 = 1_200.0;
 
 /// Of a challenge that is not signed yet.
 pub(super) fn of_spec(client: &Client, spec: &ChallengeSpec, out: &Output) -> Option<RunTime> {
@@ -123,6 +125,10 @@ pub(in crate::commands) fn text(found: &RunTime) -> String {
         lines += &format!(
             "\n  images with more than {pixels} pixels are scaled down, and each is allowed the decoding time of that size (`pixels_max`)"
         );
+    }
+    if found.fits && found.seconds > LONG_SECONDS {
+        lines += "\n  Much of that is waiting, which hides how long the records took. A company that trusts the models can skip it by \
+                  joining with --trust-models.";
     }
     lines
 }
