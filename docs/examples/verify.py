@@ -4,8 +4,9 @@
     python verify.py board.proof
 
 It prints JSON, or exits with 1. It refuses a proof with a fork or with a record signed beyond a revocation, and computes no
-confidence intervals: `fieldmark verify` handles both. With results for each site, it prints each site's scores but not their
-random-effects mean, whose weights follow from those intervals. Compare the printed keys with those that you trust.
+confidence intervals, findings or label check, which can hide a score: `fieldmark verify` handles these. With results for each
+site, it prints each site's scores but not their random-effects mean, whose weights follow from those intervals. Compare the
+printed keys with those that you trust.
 """
 
 import json
@@ -346,6 +347,14 @@ class Ranking:
         return copysign(sqrt(abs(mean)), mean) if self.metric == "rmse" else mean
 
 
+def levels(family: Message) -> int:
+    """Returns the number of levels in a family of conditions."""
+    kind = family.data(1)
+    if kind == b"class":
+        return len(family.repeated(4))
+    return 1 + len(family.repeated(2) if kind in (b"language", b"missing", b"topic") else varints(family.data(3)))
+
+
 class Layout:
     """The length and weights of a task's vector."""
 
@@ -373,7 +382,8 @@ class Layout:
 
         w = 20 * s * s
         r = max(1, isqrt(isqrt(36 * m * s * isqrt(s * 10**6) * w**4 // 10**5)))
-        if kind or self.missing or by_slice or collected or classes or groups or bins or statistics.integer(33):
+        checks_labels, families = statistics.integer(35), statistics.repeated(37)
+        if any((kind, self.missing, by_slice, collected, classes, groups, bins, statistics.integer(33), checks_labels, families)):
             while 4 * (r * r + m * s * w * w) <= 2**38:
                 r, w = 2 * r, 2 * w
         self.records_weight, self.views_weight, self.amplitude = r, w, max(1, w // steps) * steps
@@ -399,8 +409,10 @@ class Layout:
                 self.length += s * strata * (2 * m + pairs + is_clipped)
 
         self.has_shares = any(Message(one).repeated(3) for one in Message(statistics.data(30)).repeated(4))
-        self.classes_start = self.length
-        self.length += classes * self.has_shares
+        self.class_counts = slice(self.length, self.length + classes * self.has_shares)
+        label_groups = 2 if statistics.data(9) or statistics.repeated(12) else min(classes or 4, 4)
+        self.length = self.class_counts.stop + checks_labels * 9 * label_groups
+        self.length += 2 * m * sum(levels(Message(family)) for family in families)
 
     def sums(self, shares: list[bytes], groups: int) -> list[list[int]]:
         """Adds the shares of all aggregators, and returns the vector of each replicate group or site."""
@@ -414,7 +426,7 @@ class Layout:
 
     def class_shares(self, total: list[int]) -> list[float | None]:
         """Returns each class's fraction of the labelled records, even where the leaderboard hides it as too noisy."""
-        counts = total[self.classes_start :]
+        counts = total[self.class_counts]
         labelled = sum(counts)
         return [floor(min(max(count / labelled, 0), 1) * 1e6 + 0.5) / 1e6 if labelled > 0 else None for count in counts]
 

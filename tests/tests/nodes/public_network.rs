@@ -213,6 +213,10 @@ fn a_researcher_gets_a_first_result_from_the_logs_of_three_strangers() -> Result
         at(&shown, "/reports")? == 3 && at(&shown, "/eligibility")? == "endorsed-by",
         "{shown}"
     );
+    // The default series has a label check and conditions, which lengthen its reports.
+    let proof = ada.data.with_file_name("sides.proof");
+    let board = ada.ask(&["leaderboard", "sides-in-use", "--proof", &proof.to_string_lossy()])?;
+    crate::proofs::both_accept(ada.programs(), &proof, &board)?;
     let windows = ask(&party(&lab, "acme"), "feedback windows")?;
     ensure!(at(&windows, "/windows/0/labelled")? == 1_000, "{windows}");
     let known = ask(&ada, "network aggregators")?;

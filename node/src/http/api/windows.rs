@@ -299,7 +299,7 @@ fn window(
         .labelled
         .and_then(|labelled| usize::try_from(labelled).ok());
     let (state, mut detail) = match (contribution, feedback::skipped(store, batch)?) {
-        (Some(contribution), _) => (contribution.name(), contribution.explained()),
+        (Some(contribution), _) => (contribution.name(), progress(&contribution, now_ms())),
         (None, Some(reason)) => ("skipped", reason),
         (None, None) if is_missed => (
             "skipped",
@@ -343,4 +343,13 @@ fn window(
         state: state.to_owned(),
         detail,
     }))
+}
+
+/// What has happened to a report, or else how long it still waits.
+fn progress(own: &contributor::Contribution, now_ms: u64) -> String {
+    let (explained, left_ms) = (own.explained(), own.schedule.leaves_at_ms.saturating_sub(now_ms));
+    match explained.is_empty() && own.waits() && left_ms > 0 {
+        true => format!("send time in {} min", left_ms.div_ceil(60_000)),
+        false => explained,
+    }
 }

@@ -15,8 +15,8 @@ use fieldmark_protocol::proof::{Entry, Proof};
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::submission::Rule;
 use fieldmark_protocol::task::{
-    ExternalModel, Extra, Pairing, PersonRows, PromptTask, Ranking, SCORER_VERSION, ScoreKind, Statistic,
-    Step, SuppliedScore, TargetRange, Task, Training,
+    ConditionInputs, Conditions, ExternalModel, Extra, Pairing, PersonRows, PromptTask, Ranking,
+    SCORER_VERSION, ScoreKind, Statistic, Step, SuppliedScore, TargetRange, Task, Training,
 };
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{Kind, Record, RecordId, SecretKey};
@@ -168,6 +168,10 @@ fn both_verifiers_compute_the_same_scores_for_every_layout() -> Result<()> {
         released(|task| task.statistics.extra.missing_views = true)?,
         released(collect_everything)?,
     ];
+    for inputs in [ConditionInputs::Text, ConditionInputs::Image] {
+        let conditions = Conditions::for_inputs(inputs, &["no".to_owned(), "yes".to_owned()]);
+        cases.push(released(|task| task.statistics.extra.conditions = conditions)?);
+    }
     for kind in ScoreKind::ALL {
         cases.push(released(|task| {
             (task.statistics.paired, task.statistics.calibration) = (true, true);
