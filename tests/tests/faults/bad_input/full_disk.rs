@@ -92,7 +92,15 @@ fn add_until_it_fails(solo: &Participant, folder: &Path) -> Result<Vec<String>> 
         let name = format!("d{number}");
         let path = folder.join(format!("{name}.csv"));
         fs::write(&path, wordy(number))?;
-        let answer = solo.run(&["dataset", "add", &path.to_string_lossy(), "--name", &name])?;
+        // A snapshot would be refused before the store is written.
+        let answer = solo.run(&[
+            "dataset",
+            "add",
+            &path.to_string_lossy(),
+            "--name",
+            &name,
+            "--in-place",
+        ])?;
         if answer.code != Some(0) {
             let said = format!("{}{}", answer.stdout, answer.stderr);
             ensure!(!said.contains("panicked"), "{said}");
