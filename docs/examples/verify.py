@@ -382,8 +382,8 @@ class Layout:
 
         w = 20 * s * s
         r = max(1, isqrt(isqrt(36 * m * s * isqrt(s * 10**6) * w**4 // 10**5)))
-        checks_labels, families = statistics.integer(35), statistics.repeated(37)
-        if any((kind, self.missing, by_slice, collected, classes, groups, bins, statistics.integer(33), checks_labels, families)):
+        per_site, checks_labels, families = statistics.integer(33), statistics.integer(35), statistics.repeated(37)
+        if any((kind, self.missing, by_slice, collected, classes, groups, bins, per_site, checks_labels, families)):
             while 4 * (r * r + m * s * w * w) <= 2**38:
                 r, w = 2 * r, 2 * w
         self.records_weight, self.views_weight, self.amplitude = r, w, max(1, w // steps) * steps

@@ -213,10 +213,7 @@ fn a_researcher_gets_a_first_result_from_the_logs_of_three_strangers() -> Result
         at(&shown, "/reports")? == 3 && at(&shown, "/eligibility")? == "endorsed-by",
         "{shown}"
     );
-    // The default series has a label check and conditions, which lengthen its reports.
-    let proof = ada.data.with_file_name("sides.proof");
-    let board = ada.ask(&["leaderboard", "sides-in-use", "--proof", &proof.to_string_lossy()])?;
-    crate::proofs::both_accept(ada.programs(), &proof, &board)?;
+    both_verifiers_agree(&ada)?;
     let windows = ask(&party(&lab, "acme"), "feedback windows")?;
     ensure!(at(&windows, "/windows/0/labelled")? == 1_000, "{windows}");
     let known = ask(&ada, "network aggregators")?;
@@ -227,6 +224,13 @@ fn a_researcher_gets_a_first_result_from_the_logs_of_three_strangers() -> Result
         );
     }
     strangers_change_nothing(&lab, &url, &log)
+}
+
+/// The default series has a label check and conditions, which lengthen its reports.
+fn both_verifiers_agree(reader: &Participant) -> Result<()> {
+    let proof = reader.data.with_file_name("sides.proof");
+    let board = reader.ask(&["leaderboard", "sides-in-use", "--proof", &proof.to_string_lossy()])?;
+    crate::proofs::both_accept(reader.programs(), &proof, &board).map(drop)
 }
 
 /// The results that a company and the visitors of its pages get by default, and everything else that they see of the model.
