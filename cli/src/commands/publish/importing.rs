@@ -134,7 +134,11 @@ fn import_failure(error: anyhow::Error, from: &Path) -> anyhow::Error {
          `fieldmark import --from {model}` with them, and publish the directory that it creates.",
         causes(&error)
     );
-    Failure::new(classify(&error).1, message).into()
+    // Scripts recognise a directory without a manifest by this exit code.
+    match from.is_dir() {
+        true => Failure::not_found(message).into(),
+        false => Failure::new(classify(&error).1, message).into(),
+    }
 }
 
 fn shell_word(path: &Path) -> String {
