@@ -50,6 +50,10 @@ impl Parts {
             let header = optional.is_empty().then_some(columns.names.as_slice());
             if let Some(part) = open_filled(&open, file, header)? {
                 columns.add(&*part, &optional, (file, first))?;
+                // With a schema, only later parts may have a column that cannot be read.
+                let mut own = part.skipped();
+                own.retain(|note| !optional.is_empty() && !notes.contains(note));
+                notes.extend(own);
             }
         }
         notes.extend(columns.sort_by_schema(&folder.schema));

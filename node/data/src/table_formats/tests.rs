@@ -77,7 +77,7 @@ fn a_delta_table_has_the_rows_of_its_latest_version() {
 fn a_column_that_was_added_to_a_delta_table_is_missing_in_older_files() {
     let table = directory(&[
         ("a.csv", ROW),
-        ("b.csv", "id,site,label\n2,Bern,y\n"),
+        ("b.csv", "Sites\nid,site,label\n2,Bern,y\n"),
         ("c.csv", "id,label\n3,z\n"),
     ]);
     let schema = |names: &[&str]| {
@@ -99,6 +99,11 @@ fn a_column_that_was_added_to_a_delta_table_is_missing_in_older_files() {
         rows(root),
         Ok(json!([["1", null, "x"], ["2", "Bern", "y"], ["3", null, "z"]]))
     );
+    let notes = TableFile::new(root, &ReadOptions::default())
+        .load()
+        .unwrap()
+        .notes;
+    assert!(notes.concat().contains("skipped the title"), "{notes:?}");
 }
 
 #[test]
