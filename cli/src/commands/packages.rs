@@ -58,7 +58,7 @@ pub(super) fn import_config(global: &Global, args: &RunnerArgs) -> anyhow::Resul
 /// `import`
 pub(crate) fn import(global: &Global, args: &Import, out: &Output) -> anyhow::Result<()> {
     let named = locate(&args.from, out)?;
-    print_started(&create(global, args, named.as_ref(), out)?, out)
+    print_started(&create(global, args, named.as_ref(), false, out)?, out)
 }
 
 /// The model that an `hf:` or `ollama:` name stands for; `None` for a path.
@@ -80,6 +80,7 @@ pub(super) fn create(
     global: &Global,
     args: &Import,
     named: Option<&Model>,
+    is_unreviewed: bool,
     out: &Output,
 ) -> anyhow::Result<Started> {
     let local = named.is_none().then_some(&args.from);
@@ -105,6 +106,7 @@ pub(super) fn create(
         query_prompt: args.query_prompt.clone(),
         document_prompt: args.document_prompt.clone(),
         converter: None,
+        is_unreviewed,
     };
     let started = if let Some(model) = named {
         super::sources::import(model, &start, config.as_ref(), out)?

@@ -50,7 +50,7 @@ pub(super) fn package(global: &Global, args: &args::Publish, out: &Output) -> an
     if let Some(folder) = known.filter(|folder| is_package(folder)) {
         return reuse(folder, &source, args, out);
     }
-    match packages::create(global, &import, named.as_ref(), out) {
+    match packages::create(global, &import, named.as_ref(), true, out) {
         Ok(started) => imported(started, &source, out),
         // Only the import knows the directory of a local model, whose name may be stored inside it.
         Err(error) => match error.downcast_ref::<PackageError>() {

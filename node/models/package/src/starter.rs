@@ -79,6 +79,8 @@ pub struct Start {
     pub python: Option<PathBuf>,
     /// Converts saved scikit-learn, XGBoost, LightGBM and `.pt2` models, which are refused without it.
     pub converter: Option<RunnerBuilder>,
+    /// Whether the package is published without a review, so that its directory may hold nothing but the model and its card.
+    pub is_unreviewed: bool,
 }
 
 /// A package folder that was started.
@@ -196,7 +198,7 @@ pub async fn start(start: &Start, config: Option<&SupervisorConfig>) -> Result<S
         .collect();
     draft
         .notes
-        .extend(destination::check(&start.from, &folder, &draft.runtime, &all)?);
+        .extend(destination::check(start, &folder, &draft.runtime, &all)?);
     if let Some(placed) = placed {
         draft.notes.extend(placed.keep()?);
     }

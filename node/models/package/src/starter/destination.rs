@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use fieldmark_protocol::Runtime;
 use fieldmark_protocol::manifest::CARD_FILE;
 
-use super::SAMPLE_FILE;
+use super::{SAMPLE_FILE, Start};
 use crate::files::{Links, content_hash, list};
 use crate::origin::{ORIGIN_FILE, is_weights};
 use crate::{PackageError, place};
@@ -16,13 +16,17 @@ use crate::{PackageError, place};
 /// Most files that a message lists.
 const LISTED_MAX: usize = 12;
 
-/// Checks that `folder` can take the `files` (source and name) of the model at `from`. Returns a note on the other files, which stay.
+/// Checks that `folder` can take the `files` (source and name) of the model. Returns a note on the other files, which stay.
 pub(super) fn check(
-    from: &Path,
+    start: &Start,
     folder: &Path,
     runtime: &Runtime,
     files: &[(PathBuf, String)],
 ) -> Result<Option<String>, PackageError> {
+    if start.is_unreviewed && folder.is_dir() {
+        refuse_unrelated(folder, files)?;
+    }
+    let from = &start.from;
     let (mut conflicts, mut kept) = (Vec::new(), Vec::new());
     for (source, name) in files {
         let target = folder.join(name);
@@ -72,6 +76,25 @@ pub(super) fn check(
             listed(&kept)
         )
     }))
+}
+
+/// Refuses a directory with other files than the model's, such as a project directory of the same name with training data.
+fn refuse_unrelated(folder: &Path, files: &[(PathBuf, String)]) -> Result<(), PackageError> {
+    let mut others = list(folder, Links::Followed)?;
+    others.retain(|other| {
+        ![CARD_FILE, ORIGIN_FILE].contains(&other.as_str()) && !files.iter().any(|(_, name)| name == other)
+    });
+    if others.is_empty() {
+        return Ok(());
+    }
+    Err(PackageError::File {
+        path: folder.to_owned(),
+        detail: format!(
+            "this directory would become the package, and its other files would be published with the model: {}; run the \
+             command in another directory",
+            listed(&others)
+        ),
+    })
 }
 
 /// Whether `folder` is the model's own directory, or the model was downloaded into a hidden directory inside it.

@@ -58,7 +58,7 @@ pub(super) fn start(start: &Start, path: &Path) -> Result<Started, PackageError>
     draft.take_text_options(start, &artifact)?;
     super::check_card(&folder, start.license.as_deref())?;
     draft.notes.extend(super::destination::check(
-        &start.from,
+        start,
         &folder,
         &draft.runtime,
         &weights,

@@ -126,9 +126,16 @@ pub(super) fn start(start: &Start, download: &Download) -> Result<Started, Packa
         .map_or_else(|| artifact.name(), name_of_folder);
     let names = download.files.iter().filter(|name| *name != CARD_FILE);
     let copies: Vec<_> = names.map(|name| (from.join(name), name.clone())).collect();
-    draft
-        .notes
-        .extend(super::destination::check(from, &folder, &draft.runtime, &copies)?);
+    let source = Start {
+        from: from.clone(),
+        ..start.clone()
+    };
+    draft.notes.extend(super::destination::check(
+        &source,
+        &folder,
+        &draft.runtime,
+        &copies,
+    )?);
     for (source, name) in &copies {
         super::files::copy(source, &folder.join(name))?;
     }

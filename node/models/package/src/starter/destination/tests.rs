@@ -103,3 +103,28 @@ async fn a_graph_that_is_rewritten_in_place_keeps_its_original() {
     assert!(fs::read(&path).unwrap() != original);
     assert!(fs::read(folder.path().join(".m.onnx.original")).unwrap() == original);
 }
+
+#[tokio::test]
+async fn a_package_that_nobody_reviews_takes_in_no_unrelated_file() {
+    let root = tempfile::tempdir().unwrap();
+    let beside = root.path().join("package-6/rent.onnx");
+    fs::create_dir_all(beside.parent().unwrap()).unwrap();
+    fs::copy(fixture("exports/rent.onnx"), &beside).unwrap();
+    let sources = models(root.path()).map(|(from, _)| from);
+    for (index, from) in sources.into_iter().chain([beside]).enumerate() {
+        let into = root.path().join(format!("package-{index}"));
+        fs::create_dir_all(&into).unwrap();
+        fs::write(into.join("customers.csv"), "name\n").unwrap();
+        let options = Start {
+            from,
+            into: Some(into.clone()),
+            is_unreviewed: true,
+            ..Start::default()
+        };
+        let error = Box::pin(start(&options, None)).await.unwrap_err().to_string();
+        assert!(error.contains("with the model: customers.csv;"), "{error}");
+        assert!(!into.join(MANIFEST_FILE).exists());
+        fs::remove_file(into.join("customers.csv")).unwrap();
+        Box::pin(start(&options, None)).await.unwrap();
+    }
+}

@@ -221,7 +221,11 @@ fn other_weights_of_the_same_name_are_not_taken_for_these() {
     let [source, _] = ["a", "b"].map(|name| desk.file(name, &Example::model("llama")));
     let check = |name: &str| {
         let files = [(source.clone(), name.to_owned())];
-        crate::starter::destination::check(&source, desk.0.path(), &Runtime::Gguf, &files)
+        let options = Start {
+            from: source.clone(),
+            ..Start::default()
+        };
+        crate::starter::destination::check(&options, desk.0.path(), &Runtime::Gguf, &files)
     };
     check("b").unwrap();
     desk.file("c", &Example::model("qwen3"));
