@@ -302,7 +302,7 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         language: str | None = None,
         site: str | None = None,
         weight: str | None = None,
-        topics: str | Path | None = None,
+        topics: "Data | None" = None,
         isolation: Isolation | None = None,
     ) -> Evaluation:
         """Evaluates models on private data, without spending privacy budget.
@@ -326,8 +326,8 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         `weight` is the column with sampling weights, like scikit-learn's `sample_weight`. All scores are then weighted, and the
         result's `weighting` has the effective sample size.
 
-        The result's `findings` lists the conditions under which a model fails, such as long texts. `topics` is a file or
-        directory of public examples, whose topics are tested too.
+        The result's `findings` lists the conditions under which a model fails, such as long texts. `topics` is a DataFrame,
+        file or directory of public examples, whose topics are tested too.
 
         In retrieval, `query_prompt` and `document_prompt` replace the prompts of embedding models, and a reranker gets
         `candidates` passages of a corpus. `types` selects the entities or objects that are scored; `normaliser` and `language`
@@ -402,7 +402,6 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
             *option("limit", limit),
             *option("site", site),
             *option("weight", weight),
-            *option("topics", topics),
             *option("metric", metric),
             *option("positive", positive),
             *option("threshold", threshold),
@@ -413,10 +412,12 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
             saved = [] if scores is None else exporting.tables(scores, folder, "scores")
             written = folder / "predictions.jsonl" if predictions is True else Path(predictions) if predictions else None
             files = [*option("dataset", dataset), *(f"--scores={file}" for file in saved), *option("predictions", written)]
+            files += [] if topics is None else option("topics", exporting.table(topics, folder, "topics"))
             result = self._ask_about(models, "evaluate", *files, *reading)
             rows = [_scores(model, result.get("scoring", {})) for model in result["models"]]
             evaluation = Evaluation(rows, written, result.get("sites"), result.get("site_metric"), result.get("weighting"))
             evaluation.findings = finding_table((model["name"], model) for model in result["models"])
+            evaluation.detectable_drops = {model["name"]: model.get("detectable_drop") for model in result["models"]}
             return evaluation
 
     def publish(

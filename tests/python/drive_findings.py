@@ -23,8 +23,9 @@ def check_finding(researcher, acme, findings, requests, root):
     assert researcher.results("loans")[0]["contributors"] == 3
     assert acme.list_reports()[0]["labelled"] == 1000
 
-    local = acme.evaluate(requests.drop(columns=["prediction", "time"]), "loans", label="outcome", fill="nan").findings
-    assert abs(local[0]["value"] - is_correct[is_missing].mean()) < 1e-4, local
+    local = acme.evaluate(requests.drop(columns=["prediction", "time"]), "loans", label="outcome", fill="nan")
+    assert abs(local.findings[0]["value"] - is_correct[is_missing].mean()) < 1e-4, local.findings
+    assert 0.05 < local.detectable_drops["loans@1.0.0"] < 0.3, local.detectable_drops
 
     researcher.proof("loans-in-use", root / "board.proof", latest=True)
     assert "https://example.org/board.proof" in researcher.model_index("loans-in-use", "https://example.org/board.proof")

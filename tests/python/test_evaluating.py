@@ -100,6 +100,7 @@ class Evaluating(unittest.TestCase):
             (lambda: fieldmark.evaluate(self.rows), "requires data and models"),
             (lambda: fieldmark.evaluate(self.rows, "./risk.onnx", scores="kept.csv"), "omit data and models"),
             (lambda: fieldmark.evaluate(scores=7), "scores must be a pandas"),
+            (lambda: fieldmark.evaluate(self.rows, "./risk.onnx", topics=["a text"]), "topics must be a pandas"),
         ]:
             with self.assertRaisesRegex(fieldmark.FieldmarkError, expected):
                 call()

@@ -41,6 +41,7 @@ pub fn comparison(found: &Evaluated, samples: &Samples) -> String {
                 p.note { "Everything below is pooled. " (metrics::POOLED_NOTE) }
             }
         } @else if !metrics::is_unranked(found) || found.scoring.is_none() { (leaderboard::ranked(&models, &metric)) }
+        (crate::findings::of_evaluation(&models))
         (persons(found, &models, &metric))
         @if let Some(scoring) = found.scoring.as_ref().filter(|scoring| !scoring.metrics.is_empty()) {
             section aria-labelledby="metrics" {

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Output;
+use std::process::{Command, Output};
 
 use anyhow::{Result, ensure};
 use fieldmark_tests::Programs;
@@ -39,13 +39,18 @@ fn write(home: &Path, ticket: impl Fn(usize) -> (String, bool)) -> Result<()> {
     )?)
 }
 
-fn evaluate(home: &Path, options: &str) -> Result<Output> {
-    Ok(Programs::beside_this_test()?
-        .fieldmark()
+fn fieldmark(home: &Path) -> Result<Command> {
+    let mut command = Programs::beside_this_test()?.fieldmark();
+    command
         .current_dir(home)
         .env("FIELDMARK_DATA", home.join("none"))
         .env("HOME", home)
-        .env("XDG_CACHE_HOME", home.join("cache"))
+        .env("XDG_CACHE_HOME", home.join("cache"));
+    Ok(command)
+}
+
+fn evaluate(home: &Path, options: &str) -> Result<Output> {
+    Ok(fieldmark(home)?
         .args(format!("evaluate ./triage --dataset tickets.csv {options}").split_whitespace())
         .output()?)
 }
@@ -90,11 +95,13 @@ fn a_model_that_truncates_its_input_fails_on_long_texts() -> Result<()> {
         [&first["share"], &first["value"], &first["overall"]],
         [&json!(0.1), &json!(0.4), &json!(0.94)]
     );
-    let printed = String::from_utf8(evaluate(home.path(), "")?.stdout)?;
-    assert!(
-        printed.contains("fails on long texts (10% of the records): accuracy 40% ["),
-        "{printed}"
-    );
+    let printed = String::from_utf8(evaluate(home.path(), "--html report.html")?.stdout)?;
+    for shown in [printed, fs::read_to_string(home.path().join("report.html"))?] {
+        assert!(
+            shown.contains("fails on long texts (10% of the records): accuracy 40% ["),
+            "{shown}"
+        );
+    }
     Ok(())
 }
 
@@ -142,5 +149,30 @@ fn errors_that_depend_on_no_condition_give_no_finding() -> Result<()> {
             && printed.contains("points on a tenth of the records would probably have been found"),
         "{printed}"
     );
+    Ok(())
+}
+
+#[test]
+fn filled_values_are_named_because_no_finding_can_name_them() -> Result<()> {
+    let home = tempfile::tempdir()?;
+    let model = format!("{}/fixtures/metrics/finder.onnx", env!("CARGO_MANIFEST_DIR"));
+    for (value, is_named) in [("", true), ("1", false)] {
+        let rows = format!("fraud,9,0\nlegit,-9,0\nlegit,-9,{value}\n").repeat(20);
+        fs::write(home.path().join("payments.csv"), format!("label,x0,x1\n{rows}"))?;
+        let done = fieldmark(home.path())?
+            .args([
+                "evaluate",
+                &model,
+                "--dataset",
+                "payments.csv",
+                "--fill",
+                "0",
+                "--json",
+            ])
+            .output()?;
+        ensure!(done.status.success(), "{done:?}");
+        let notes = serde_json::from_slice::<Value>(&done.stdout)?["notes"].to_string();
+        assert_eq!(notes.contains("findings cannot name them"), is_named, "{notes}");
+    }
     Ok(())
 }

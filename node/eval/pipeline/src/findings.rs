@@ -31,6 +31,8 @@ pub(crate) struct ByCondition {
     tables: Tables,
     metric: String,
     persons: Persons,
+    /// Whether a number replaced missing values, which then belong to no condition.
+    is_filled: bool,
 }
 
 /// The test needs independent records, so one of each person counts. It is drawn at random, because first visits often differ.
@@ -81,7 +83,10 @@ impl ByCondition {
             .iter()
             .try_for_each(|topics| check_topics(topics, &inputs))?;
         let ranged = match inputs {
-            ConditionInputs::Table(_) => ranges::columns(&file.summary().columns, &entrant.signature),
+            ConditionInputs::Table(_) => ranges::columns(
+                &file.summary().columns,
+                entrants.iter().map(|entrant| &*entrant.signature),
+            ),
             _ => Vec::new(),
         };
         let kind = first
@@ -112,6 +117,8 @@ impl ByCondition {
                 .collect(),
             metric: metric.to_owned(),
             persons: Persons::default(),
+            is_filled: file.reading().fill.is_some_and(f64::is_finite)
+                && file.profile().features.iter().any(|column| column.missing > 0),
             tables: Tables::new(conditions, ranged, candidates.len()),
         }))
     }
@@ -143,12 +150,22 @@ impl ByCondition {
 
     /// Adds each model's findings to the result.
     pub(crate) fn finish(self, result: &mut Evaluated) {
-        let (conditions, tables) = self.tables.finish();
+        let (conditions, tables, unsplit) = self.tables.finish();
         for (model, table) in result.models.iter_mut().zip(&tables) {
             let Some(scores) = table.scores() else { continue };
             model.findings = named_findings(&scores, &conditions, &self.metric);
             model.conditions_scored = Some(scores.estimates.len()).filter(|count| *count > 0);
             model.detectable_drop = scores.detectable_drop.map(Micro::to_f64);
+        }
+        if !unsplit.is_empty() {
+            result.notes.push(format!(
+                "findings do not cover columns whose values are too close together or too large; rescale them: {}",
+                unsplit.join(", ")
+            ));
+        }
+        if self.is_filled {
+            let note = "filled values do not count as missing, so findings cannot name them; use --fill nan if the model accepts it";
+            result.notes.push(note.to_owned());
         }
         if !self.persons.0.is_empty() && result.models.iter().any(|model| !model.findings.is_empty()) {
             result

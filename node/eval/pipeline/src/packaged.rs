@@ -450,6 +450,10 @@ impl<'s> Scoring<'s> {
             .filter(|_| is_complete && *target == TargetKind::Class && self.weight.is_none());
         if let Some(conditions) = self.conditions {
             conditions.finish(&mut found);
+        } else if self.weight.is_some() {
+            found
+                .notes
+                .push("findings are not computed for weighted records".to_owned());
         }
         // As on a leaderboard, every slice has the same weight.
         for model in &mut found.models {

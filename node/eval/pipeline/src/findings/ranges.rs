@@ -37,6 +37,8 @@ pub(super) struct Tables {
     columns: Vec<Column>,
     /// For each of the last families, the position of its column in `columns`.
     ranged: Vec<usize>,
+    /// The columns whose values no edge can separate.
+    unsplit: Vec<String>,
     /// The records that wait for the edges; `None` once those are fixed.
     pending: Option<Vec<Pending>>,
     /// The record that stands for each person so far.
@@ -46,16 +48,20 @@ pub(super) struct Tables {
     levels: Vec<LevelSet>,
 }
 
-/// The first of a dataset's `numeric` columns that the model names, or of all if it names none.
-pub(super) fn columns(numeric: &[String], model: &Signature) -> Vec<Column> {
-    let mut names = model.columns();
-    names.extend(model.inputs.iter().map(|input| input.name.clone()));
-    let is_named = |name: &String| names.iter().any(|own| alike(own, name));
-    let takes_all = numeric.len() < VECTOR_COLUMNS_MIN && !numeric.iter().any(is_named);
-    let taken = numeric
-        .iter()
-        .enumerate()
-        .filter(|(_, name)| takes_all || is_named(name));
+/// The first of a dataset's `numeric` columns that any of the models takes. One that names none takes all.
+pub(super) fn columns<'m>(numeric: &[String], models: impl Iterator<Item = &'m Signature>) -> Vec<Column> {
+    let mut is_taken = vec![false; numeric.len()];
+    for model in models {
+        let mut names = model.columns();
+        names.extend(model.inputs.iter().map(|input| input.name.clone()));
+        let is_named = |name: &String| names.iter().any(|own| alike(own, name));
+        let takes_all = numeric.len() < VECTOR_COLUMNS_MIN && !numeric.iter().any(is_named);
+        for (is_taken, name) in is_taken.iter_mut().zip(numeric) {
+            *is_taken = *is_taken || takes_all || is_named(name);
+        }
+    }
+    let taken = numeric.iter().enumerate().zip(is_taken);
+    let taken = taken.filter_map(|(column, is_taken)| is_taken.then_some(column));
     let column = |(index, name): (usize, &String)| Column {
         name: name.clone(),
         index,
@@ -67,6 +73,7 @@ impl Tables {
     pub(super) fn new(conditions: Conditions, columns: Vec<Column>, models: usize) -> Self {
         Self {
             ranged: Vec::new(),
+            unsplit: Vec::new(),
             by_person: Vec::new(),
             pending: (!columns.is_empty()).then(Vec::new),
             by_model: vec![ExactTables::new(&conditions); models],
@@ -104,13 +111,13 @@ impl Tables {
         }
     }
 
-    /// All conditions, and the tables of each model.
-    pub(super) fn finish(mut self) -> (Conditions, Vec<ExactTables>) {
+    /// All conditions, the tables of each model, and the columns that could not be split.
+    pub(super) fn finish(mut self) -> (Conditions, Vec<ExactTables>, Vec<String>) {
         for record in std::mem::take(&mut self.by_person) {
             self.push(record);
         }
         self.fix_edges();
-        (self.conditions, self.by_model)
+        (self.conditions, self.by_model, self.unsplit)
     }
 
     fn push(&mut self, record: Pending) {
@@ -129,6 +136,10 @@ impl Tables {
         };
         for (at, column) in self.columns.iter().enumerate() {
             let edges = terciles(pending.iter().filter_map(|record| record.values.get(at).copied()));
+            let Some(edges) = edges else {
+                self.unsplit.push(column.name.clone());
+                continue;
+            };
             if !edges.is_empty() {
                 self.conditions
                     .families
@@ -161,34 +172,76 @@ impl Tables {
     }
 }
 
-/// Up to two edges in millionths, with four significant digits. Each is above the minimum, so a column of 0 and 1 gets the edge 1.
-fn terciles(values: impl Iterator<Item = f64>) -> Vec<i64> {
+/// Up to two edges in millionths. Each lies above the values of the range before it, so a column of 0 and 1 gets the edge 1, and a
+/// value that most records have gets its own range. `None` if the values differ, but no edge can separate them.
+fn terciles(values: impl Iterator<Item = f64>) -> Option<Vec<i64>> {
     let mut values = Vec::from_iter(values.filter(|value| value.is_finite()));
     values.sort_by(f64::total_cmp);
-    let edge = |third: usize| {
-        let minimum = values.first()?;
-        let above = values.partition_point(|value| value <= minimum);
-        let value = values.get(above.max(third * values.len() / 3))?;
-        let edge = Micro::from_f64(format!("{value:.3e}").parse().ok()?);
-        (edge.to_f64() > *minimum).then_some(edge.0)
-    };
-    let mut edges = Vec::from_iter([1, 2].into_iter().filter_map(edge));
+    let (mut edges, mut start) = (Vec::new(), 0);
+    for third in [1, 2] {
+        let above = values.partition_point(|value| Some(value) <= values.get(start));
+        start = above.max(third * values.len() / 3);
+        edges.extend(values.get(start).and_then(|value| rounded(&values, *value)));
+    }
     edges.dedup();
-    edges
+    (!edges.is_empty() || values.first() == values.last()).then_some(edges)
+}
+
+/// An edge near `value` with as few digits as move at most 1% of the `sorted` values into another range.
+fn rounded(sorted: &[f64], value: f64) -> Option<i64> {
+    let below = |edge: f64| sorted.partition_point(|value| *value < edge);
+    let fits = |edge: &Micro| {
+        let count = below(edge.to_f64());
+        (1..sorted.len()).contains(&count) && count.abs_diff(below(value)) <= sorted.len() / 100
+    };
+    let shortened = (3..15).filter_map(|decimals| format!("{value:.decimals$e}").parse().ok());
+    // In single precision, 0.7 is slightly less than the edge 0.7.
+    let mut candidates = shortened.chain([value - 1e-6]).map(Micro::from_f64);
+    candidates.find(fits).map(|edge| edge.0)
 }
 
 #[cfg(test)]
 mod tests {
     use fieldmark_eval::named_findings;
+    use fieldmark_protocol::manifest::Manifest;
 
     use super::*;
 
     #[test]
     fn edges_are_rounded_terciles_above_the_minimum() {
-        let edges = |values: &[f64]| terciles(values.iter().copied());
-        assert_eq!(edges(&[9.0, f64::NAN, 1.234_56, -1.0]), [1_235_000, 9_000_000]);
+        let edges = |values: &[f64]| terciles(values.iter().copied()).unwrap();
+        let evenly = |from: f64, step: f64| Vec::from_iter((0..900).map(|at| from + step * f64::from(at)));
+        assert_eq!(edges(&[9.0, f64::NAN, 1.234_56, -1.0]), [1_234_560, 9_000_000]);
+        assert_eq!(edges(&evenly(0.000_01, 0.1)), [30_000_000, 60_000_000]);
         assert_eq!(edges(&[0.0, 0.0, 0.0, 0.0, 0.0, 1.0]), [1_000_000]);
+        assert_eq!(edges(&[-1.0, 0.0, 0.0, 0.0, 0.0, 0.0, 1.0]), [0, 1_000_000]);
+        assert_eq!(
+            edges(&[10_001.0, 10_002.0, 10_003.0]),
+            [10_002_000_000, 10_003_000_000]
+        );
+        assert_eq!(edges(&[0.0, f64::from(0.7_f32)]), [699_999]);
+        assert_eq!(
+            edges(&evenly(1.7e9, 100.0)),
+            [1_700_030_000_000_000, 1_700_060_000_000_000]
+        );
         assert!(edges(&[7.0; 5]).is_empty() && edges(&[]).is_empty());
+        assert_eq!(terciles(evenly(1e-10, 1e-10).into_iter()), None);
+    }
+
+    #[test]
+    fn the_columns_of_every_model_get_ranges() {
+        let model = |column: &str| {
+            let manifest = format!(
+                "[model]\nname = 'm'\nversion = '1.0.0'\nruntime = 'python'\nartifact = 'predict.py'\n[[input]]\nname = '{column}'\n\
+                 datatype = 'FP32'\nshape = [-1, 1]\n[[output]]\nname = 'logits'\ndatatype = 'FP32'\nshape = [-1, 2]\n"
+            );
+            Signature::of(&Manifest::parse(&manifest).unwrap())
+        };
+        let found = columns(
+            &["x", "y", "z"].map(String::from),
+            [model("z"), model("x")].iter(),
+        );
+        assert_eq!(Vec::from_iter(found.iter().map(|column| column.index)), [0, 2]);
     }
 
     #[test]
@@ -204,7 +257,7 @@ mod tests {
                 let age = [20.0, 40.0, 40.0, 60.0, 60.0][record % 5];
                 tables.add(None, &[], &[1.0, 0.0, age], &[if age < 60.0 { 1.0 } else { 0.5 }]);
             }
-            let (conditions, tables) = tables.finish();
+            let (conditions, tables, _) = tables.finish();
             let scores = tables[0].scores().unwrap();
             let findings = named_findings(&scores, &conditions, "accuracy");
             let findings = findings
