@@ -71,7 +71,10 @@ class Results(Connection):
     def _shown(self, model: str, wait: float | None, include_unvetted: bool = False) -> Row:
         def show() -> Row | None:
             shown: Row = self._ask("show", *options(include_unvetted=include_unvetted), "--", model)
-            return shown if wait is None or shown["results"] else None
+            if "unscored" in shown:
+                note = f"note: {shown['unscored']['name']} has too few records or biased labels for a score of {model}"
+                print(note, file=sys.stderr, flush=True)
+            return shown if wait is None or shown["results"] or "unscored" in shown else None
 
         return until(f"a result of {model}", wait or 0, show)
 

@@ -38,6 +38,10 @@ impl fmt::Display for Candidate {
 
 /// What to do about words that mean nothing. No release has a name with a colon, and language models behind servers do.
 fn advice(text: &str, nearest: &[String], withdrawn: Option<&str>) -> String {
+    if text.starts_with("external:") {
+        return "an external model has no release; its results are on the leaderboard of its series, which `fieldmark feedback list` names"
+            .to_owned();
+    }
     if text.contains(':') {
         return "this looks like a language model on a server, which only `fieldmark evaluate` can query: leaderboards include only \
                 models that Fieldmark runs itself"

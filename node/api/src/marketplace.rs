@@ -220,6 +220,9 @@ pub struct ModelOverview {
     pub terms: AccessTerms,
     /// Results on trusted leaderboards, the most important first: those of known operators, then by contributors.
     pub results: Vec<FieldResult>,
+    /// If there are no `results`: the latest trusted leaderboard that hides this release's score.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unscored: Option<LeaderboardSummary>,
     /// Leaderboards with this release that were left out.
     pub untrusted: UntrustedLeaderboards,
     /// Challenges with this release that accept reports now or will later.

@@ -217,6 +217,12 @@ pub struct RecordOutcome {
     /// Number left out because they name a person, and their series is not in the node's population.
     #[serde(default)]
     pub outside_population: u64,
+    /// Number left out because their id was offered to a window before, for this model or another.
+    #[serde(default)]
+    pub recurring: u64,
+    /// Number that name a person, and entered a series that protects single requests although the owner did not choose that.
+    #[serde(default)]
+    pub unprotected_persons: u64,
 }
 
 impl RecordOutcome {
@@ -229,6 +235,8 @@ impl RecordOutcome {
         self.in_windows += other.in_windows;
         self.without_person += other.without_person;
         self.outside_population += other.outside_population;
+        self.recurring += other.recurring;
+        self.unprotected_persons += other.unprotected_persons;
     }
 }
 

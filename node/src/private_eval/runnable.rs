@@ -43,6 +43,10 @@ pub(crate) fn runnable(
             // Released nodes would take its classes from their data.
             Ok(Some(Decoder::Labels(_))) if spec.feedback.is_none() => collect_failures(&mut spec),
             Ok(_) => {}
+            Err(error) if error.message.contains(Decoder::REGRESSOR_HINT) => mistakes.push(Mistake::new(
+                "target_range",
+                format!("'{name}' has no classes; if it predicts a number, state the range of its target"),
+            )),
             Err(error) => mistakes.push(Mistake {
                 at: Some(at),
                 ..Mistake::new(

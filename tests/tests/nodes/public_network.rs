@@ -177,13 +177,10 @@ fn a_researcher_gets_a_first_result_from_the_logs_of_three_strangers() -> Result
     };
     let prediction = |row: usize| if row % 10 < 5 { "left" } else { "right" };
     let row = |row| format!("r{row},2024-05-01T12:00:00Z,{},{}\n", prediction(row), label(row));
-    let log = folder.path().join("log.csv");
+    let (log, rows) = (folder.path().join("log.csv"), (0..1_000).map(row));
     fs::write(
         &log,
-        format!(
-            "id,time,predicted,label\n{}",
-            String::from_iter((0..1_000).map(row))
-        ),
+        format!("id,time,predicted,label\n{}", String::from_iter(rows)),
     )?;
     for name in ["acme", "globex", "initech"] {
         let company = join(name)?;
@@ -192,6 +189,7 @@ fn a_researcher_gets_a_first_result_from_the_logs_of_three_strangers() -> Result
         refused(&company, enrol, "fieldmark admission request DOMAIN")?;
         ask(&lab, &format!("endorse {}", identity(&company)?))?;
         until("the endorsement", LIMIT, || Ok(company.ask(&words(enrol)).ok()))?;
+        refused(&company, "feedback report sides-in-use", "no request has entered")?;
         let columns = "--id id --time time --prediction predicted --label label";
         let logged = printed(
             &company,

@@ -252,6 +252,14 @@ impl Summary<'_> {
                 "were skipped, because predictions from their time have been evicted and they could be counted twice",
             ),
             (
+                predictions.unprotected_persons,
+                "name a person, but their series protects single requests, so a person with several loses more privacy. Before the report, repeat `fieldmark feedback join` with --population NAME, which leaves these rows out and protects the persons of later ones, or accept this with --no-population",
+            ),
+            (
+                predictions.recurring,
+                "enter no feedback series, because their ids were used before, for this model or another; if they are other requests, log them with unique ids",
+            ),
+            (
                 predictions.without_person,
                 "name no person, so their series leaves them out; log them with --person, or repeat `fieldmark feedback join` with --no-population and log them again",
             ),

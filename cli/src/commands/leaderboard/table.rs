@@ -279,7 +279,7 @@ fn facts_text(board: &Board, disclosures: &Disclosures) -> String {
         ),
         (
             "any significant difference",
-            text::yes(board.separable).to_owned(),
+            text::optional((board.models.len() > 1).then(|| text::yes(board.separable))),
         ),
         (shift, number(board.influence)),
         ("checkpoint (records and policy)", board.checkpoint.to_string()),

@@ -69,6 +69,14 @@ pub(super) fn sections(model: &ModelOverview) -> Vec<String> {
     let described = |one: &FieldResult| result(one, leading != Some(one.evidence.leaderboard.id));
     let mut parts: Vec<String> = model.results.iter().map(described).collect();
     parts.extend(model.untrusted.note().as_deref().map(text::plain));
+    parts.extend(model.unscored.iter().map(|board| {
+        format!(
+            "'{}' has a result without a score for this release, because it has too few records or biased labels. See \
+             `fieldmark leaderboard {}`.",
+            text::plain(&board.name),
+            board.id.short()
+        )
+    }));
     if parts.is_empty() {
         parts.push("No field results yet.".to_owned());
     }

@@ -46,7 +46,7 @@ mod series;
 
 pub(crate) use following::{agreed, with_new_releases};
 pub use forecast::{Traffic, forecast};
-pub use history::{SETTLE_MS, due_at_ms};
+pub use history::{SETTLE_MS, due_at_ms, has_nothing_to_report};
 pub use population::{excludes_persons, lacks_persons};
 pub use series::{SERIES_BYTES_MAX, covers_until_ms, is_in, left_out, reports_at_ms};
 pub(crate) use series::{Series, person_window, person_windows};

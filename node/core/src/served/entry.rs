@@ -29,7 +29,7 @@ mod pool;
 mod series;
 
 pub use members::{Members, input, member};
-pub(crate) use members::{drop_closed, finalise};
+pub(crate) use members::{drop_closed, finalise, is_empty};
 pub(super) use members::{erase, forget, migrate};
 pub(crate) use persons::PersonWindows;
 pub use pool::places;
@@ -137,7 +137,7 @@ impl<'a> Windows<'a> {
         (draw, input): (u64, &[u8]),
         classes: &mut Classes,
     ) -> Result<bool, StoreError> {
-        let chosen = self.choose(kept, model, draw);
+        let chosen = self.choose(&ctx.view, kept, model, draw)?;
         self.note_other_model(ctx, kept, model)?;
         if !kept.counted || !self.series.iter().any(|series| series.takes(model)) {
             return Ok(false);
@@ -281,12 +281,29 @@ impl<'a> Windows<'a> {
     }
 
     /// Chooses the series and window of a request, and samples it at their rate.
-    fn choose(&self, kept: &mut Prediction, model: &ServedModel, draw: u64) -> Option<(&'a Series, Entry)> {
+    fn choose(
+        &mut self,
+        store: &dyn Read,
+        kept: &mut Prediction,
+        model: &ServedModel,
+        draw: u64,
+    ) -> Result<Option<(&'a Series, Entry)>, StoreError> {
         let next = |series: &'a Series| Some((series, series.window_of(model, kept)?));
         let mut candidates: Vec<(&Series, Entry)> = self.series.iter().filter_map(next).collect();
+        // A window that has ended takes no share from those that are open.
+        for at in (0..candidates.len()).rev() {
+            if let Some((series, entry)) = candidates.get(at).filter(|_| candidates.len() > 1)
+                && self.open(store, series, entry.closes_at_ms)?.is_none()
+            {
+                candidates.remove(at);
+            }
+        }
         kept.counted = is_sampled(draw, kept.rate.ppm());
         // Each series has its own budget, so a request enters only one. The lowest bits of its draw choose.
-        let chosen = usize::try_from(draw.checked_rem(candidates.len() as u64)?).ok()?;
+        let chosen = draw.checked_rem(candidates.len() as u64);
+        let Some(chosen) = chosen.and_then(|chosen| usize::try_from(chosen).ok()) else {
+            return Ok(None);
+        };
         let (series, entry) = candidates.swap_remove(chosen);
         let rate = Rate::from_ppm(series.rate_ppm).unwrap_or(kept.rate);
         // A server has already dropped what is beyond its own rate.
@@ -302,7 +319,7 @@ impl<'a> Windows<'a> {
             Some(draw) => is_sampled(draw, series.rate_ppm),
             None => is_sampled(draw, kept.rate.ppm()),
         };
-        Some((series, entry))
+        Ok(Some((series, entry)))
     }
 
     fn open(

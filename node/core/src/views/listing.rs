@@ -84,8 +84,19 @@ pub fn strangers_challenge(
     Ok(namesakes.pop().filter(|_| is_strangers))
 }
 
+/// One of several challenges with the same name.
+struct Candidate {
+    view: TaskView,
+    vendors: Vec<PublicKey>,
+    /// Whether its operator is.
+    is_vouched_for: bool,
+    /// Whether any of its windows has a vetted result.
+    has_result: bool,
+}
+
 /// Chooses among operators that use one name, by criteria with which unendorsed identities cannot displace anyone: the vendor whose
-/// models all the others measure, or else the only operator with a vetted result.
+/// models all the others measure, or else the only operator with a vetted result. Anyone can enter a model in another operator's
+/// challenge, so a vendor displaces only strangers without a vetted result, and only with a vetted task.
 fn preferred_operator(
     store: &dyn Read,
     policy: &TrustPolicy,
@@ -97,24 +108,31 @@ fn preferred_operator(
             continue;
         };
         if view.author == challenge.author {
-            candidates.push((challenge.id, vendors(store, &view)?, view));
+            let mut has_result = false;
+            for window in series::windows(store, &challenge.id)? {
+                has_result = has_result || has_vetted_result(store, policy, &window.task)?;
+            }
+            candidates.push(Candidate {
+                is_vouched_for: is_vouched_for(store, policy, &view.author, view.task.closes_at_ms)?,
+                vendors: vendors(store, &view)?,
+                has_result,
+                view,
+            });
         }
     }
-    for (id, _, view) in &candidates {
-        let mut rivals = candidates.iter().filter(|(other, ..)| other != id);
-        if rivals.all(|(_, vendors, _)| vendors.contains(&view.author)) && is_by_vendor(store, view)? {
+    let is_alone = candidates.len() == 1;
+    for Candidate { view, .. } in &candidates {
+        let mut rivals = candidates.iter().filter(|other| other.view.id != view.id);
+        if rivals
+            .all(|rival| rival.vendors.contains(&view.author) && !rival.is_vouched_for && !rival.has_result)
+            && is_by_vendor(store, view)?
+            && (is_alone || board::unvetted(store, policy, view)?.is_none())
+        {
             return Ok(Some(view.author));
         }
     }
-    let mut proven = Vec::new();
-    for (id, _, view) in &candidates {
-        let mut is_proven =
-            candidates.len() == 1 && is_vouched_for(store, policy, &view.author, view.task.closes_at_ms)?;
-        for window in series::windows(store, id)? {
-            is_proven = is_proven || has_vetted_result(store, policy, &window.task)?;
-        }
-        proven.extend(is_proven.then_some(view.author));
-    }
+    let is_proven = |one: &&Candidate| one.has_result || is_alone && one.is_vouched_for;
+    let proven = Vec::from_iter(candidates.iter().filter(is_proven).map(|one| one.view.author));
     Ok(proven.first().copied().filter(|_| proven.len() == 1))
 }
 

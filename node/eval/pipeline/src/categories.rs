@@ -127,14 +127,15 @@ pub fn input_warnings(fits: &[Fit], file: DatasetFile, secret: &[u8; 32]) -> Vec
 
 /// The categories in the data that a model does not know.
 #[derive(Debug, Default)]
-pub(crate) struct Unknown {
+pub struct Unknown {
     records: usize,
     /// By column: in how many records, and how often each value occurs.
     columns: BTreeMap<String, (usize, BTreeMap<String, usize>)>,
 }
 
 impl Unknown {
-    pub(crate) fn count(&mut self, preparation: &Preparation, records: &[Record<'_>]) {
+    /// Counts the categories of some records.
+    pub fn count(&mut self, preparation: &Preparation, records: &[Record<'_>]) {
         if !preparation.may_mismatch() {
             return;
         }
@@ -156,7 +157,8 @@ impl Unknown {
     }
 
     /// A message for each column, after whether the model knows none of its values.
-    pub(crate) fn describe(&self, model: &str) -> Vec<(bool, String)> {
+    #[must_use]
+    pub fn describe(&self, model: &str) -> Vec<(bool, String)> {
         let mut messages = Vec::new();
         for (column, (count, values)) in &self.columns {
             let mut values: Vec<(&String, &usize)> = values.iter().collect();

@@ -47,7 +47,7 @@ mod topics;
 pub mod unlabelled;
 mod weights;
 
-pub use categories::{inferred_roles, input_warnings, signature, string_inputs, unknown_categories};
+pub use categories::{Unknown, inferred_roles, input_warnings, signature, string_inputs, unknown_categories};
 pub use corpus::Indexed;
 pub use evaluate::{Outcome, Prompting, Request, clear_caches, evaluate, is_packaged};
 pub use facts::Fact;

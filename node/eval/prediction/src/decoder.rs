@@ -32,6 +32,9 @@ pub enum Decoder {
 }
 
 impl Decoder {
+    /// Ends the error for a model without classes that could be a regressor.
+    pub const REGRESSOR_HINT: &str = "if the model predicts a number, add the data with `--target value`";
+
     /// The decoder that follows from the model alone.
     #[must_use]
     pub fn of(signature: &Signature) -> Self {
@@ -69,9 +72,7 @@ impl Decoder {
             .map(Self::Class)
             .map_err(
                 |error| match signature.labels.is_empty() && Regressor::new(signature).is_ok() {
-                    true => Unfit::Answer(format!(
-                        "{error}; if the model predicts a number, add the data with `--target value`"
-                    )),
+                    true => Unfit::Answer(format!("{error}; {}", Self::REGRESSOR_HINT)),
                     false => error,
                 },
             )

@@ -236,6 +236,7 @@ fn overview() -> ModelOverview {
         release: release(),
         publisher: north(true),
         card_status: CardStatus::Present,
+        unscored: None,
         terms: AccessTerms {
             access: Access::Request,
             description: "The publisher decides who may download the weights.".into(),

@@ -76,7 +76,7 @@ pub fn results(releases: &[ModelOverview], model_count: usize) -> Page {
             @let row = &overview.release.row;
             section.panel {
                 header { h2 { (row.name) span.version { "@" (row.version) } } span.meta { "Published " (text::day(row.published_at_ms)) } }
-                @if overview.results.is_empty() { p.note { "No committee that this node trusts has released a result for this version." } }
+                @if overview.results.is_empty() { p.note { "No committee that this node trusts has released a score for this version." } }
                 @for result in &overview.results { (model::results::leaderboard(result, true)) }
                 (evidence::untrusted(&overview.untrusted))
                 @if !overview.open_challenges.is_empty() { h3.step { "Being measured" } (evidence::open_challenges(&overview.open_challenges)) }

@@ -23,7 +23,11 @@ pub(super) fn section(overview: &ModelOverview) -> Markup {
         .map(|(result, _)| result.evidence.leaderboard.id);
     Region::new("field", "Field results").around(html! {
         p.note {
-            @if overview.results.is_empty() {
+            @if let Some(board) = &overview.unscored {
+                a href={ "/challenges/" (board.id) } { bdi { (board.name) } }
+                " has a result without a score for this release, because it has too few records or biased labels."
+            }
+            @else if overview.results.is_empty() {
                 "No " (by_host("committee that this node trusts", "trusted committee")) " has released a result for this release."
             }
             @else {

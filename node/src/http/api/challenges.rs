@@ -318,7 +318,7 @@ pub(crate) async fn speed(handle: NodeHandle, Path(reference): Path<String>) -> 
 }
 
 /// Refuses a name that only a stranger's challenge has, because the user probably means one of the vendor's.
-fn check_operator(store: &dyn Read, trust: &TrustPolicy, reference: &str) -> Result<(), Failure> {
+pub(super) fn check_operator(store: &dyn Read, trust: &TrustPolicy, reference: &str) -> Result<(), Failure> {
     let Some(view) = strangers_challenge(store, trust, reference)? else {
         return Ok(());
     };

@@ -14,7 +14,7 @@ use fieldmark_protocol::machine::StoreError;
 use fieldmark_protocol::task::Task;
 
 use super::approvals::filing::{self, Outcome};
-use super::challenges::{find_to_join, now_ms};
+use super::challenges::{check_operator, find_to_join, now_ms};
 use super::committee;
 use super::extract::{Json, JsonResult, Path, Query};
 use crate::private_eval;
@@ -32,7 +32,8 @@ pub(crate) async fn join(
     Path(reference): Path<String>,
     Json(asked): Json<JoinChallenge>,
 ) -> Result<Outcome<JoinedChallenge>, Failure> {
-    let (found, named) = super::read(&handle, move |store| {
+    let (found, named) = super::read_with(&handle, move |node, store| {
+        check_operator(store, &node.trust()?, &reference)?;
         let found = find_to_join(store, &reference)?;
         let is_exact = tasks::resolve_challenge(store, &reference)? == found.challenge.id;
         let named = if is_exact {

@@ -149,7 +149,8 @@ async fn lacks_persons(handle: &NodeHandle, task: &Task, traffic: Vec<String>) -
 /// The task whose terms a join accepts, and the mode that the trust policy implies.
 async fn last_window(handle: &NodeHandle, reference: String) -> Result<(TaskView, Mode), Failure> {
     let trust = handle.home.trust_now()?;
-    super::read(handle, move |store| {
+    super::read_with(handle, move |node, store| {
+        challenges::check_operator(store, &node.trust()?, &reference)?;
         let mut found = challenges::find_to_join(store, &reference)?;
         // The last window has the terms of all that follow.
         if let Some(last) = fieldmark_ledger::series::latest(store, &found.challenge.id)? {
@@ -214,6 +215,18 @@ pub(crate) async fn report_history(
 ) -> JsonResult<ScheduledReport> {
     handle.refresh_trust().await?;
     let (view, _) = last_window(&handle, reference).await?;
+    let window = view.clone();
+    if super::read(&handle, move |store| {
+        Ok(feedback::has_nothing_to_report(store, &window, now_ms())?)
+    })
+    .await?
+    {
+        return Err(Failure::refused(format!(
+            "no request has entered the first window of '{}', so the report would spend its budget on nothing; log labelled \
+             requests with `fieldmark feedback log` first, and repeat any log from before you joined",
+            view.task.name
+        )));
+    }
     let reply = handle
         .command(SeriesCommand::ReportHistory { task: view.id })
         .await?;

@@ -3,8 +3,10 @@
 //! Cells are stored as written. Whether one is a number follows from the model that reads it, never from other rows.
 
 use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
 
 use fieldmark_node_data::{DataKind, View, alike, cell_number, is_gap, shortest_form};
+use fieldmark_pipeline::Unknown;
 use fieldmark_prediction::{DatasetSchema, Preparation, Record, Signature};
 use fieldmark_protocol::manifest::Input;
 use fieldmark_tensors::Tensor;
@@ -62,6 +64,7 @@ enum Role {
 pub(super) struct Feed {
     columns: Vec<(String, Role)>,
     preparation: Preparation,
+    unknown: Mutex<Unknown>,
 }
 
 impl Feed {
@@ -94,7 +97,11 @@ impl Feed {
         };
         let preparation =
             Preparation::new(signature, &schema).map_err(|error| format!("{}: {error}", signature.title))?;
-        Ok(Self { columns, preparation })
+        Ok(Self {
+            columns,
+            preparation,
+            unknown: Mutex::default(),
+        })
     }
 
     pub(super) fn tensors(&self, cells: &[impl AsRef<str>]) -> Result<Vec<Tensor>, String> {
@@ -119,8 +126,45 @@ impl Feed {
             view: &View::Numbers(numbers),
             words: &words,
         };
+        let records = [record];
+        (self.unknown.lock().unwrap_or_else(PoisonError::into_inner)).count(&self.preparation, &records);
         self.preparation
-            .tensors(&[record])
+            .tensors(&records)
             .map_err(|error| error.to_string())
+    }
+
+    /// A message for each column in which the rows so far had categories that the model does not know.
+    pub(super) fn unknown_categories(&self, model: &str) -> Vec<String> {
+        let found = self
+            .unknown
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .describe(model);
+        Vec::from_iter(found.into_iter().map(|(_, message)| message))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fieldmark_protocol::manifest::Manifest;
+
+    use super::*;
+
+    #[test]
+    fn categories_that_the_model_does_not_know_are_named() {
+        let manifest = "[model]\nname = 'm'\nversion = '1.0.0'\nruntime = 'python'\nartifact = 'predict.py'\n[[input]]\nname = 'x'\n\
+            datatype = 'BYTES'\nshape = [-1, 1]\ncolumns = ['sex']\n[[output]]\nname = 'logits'\ndatatype = 'FP32'\nshape = [-1, 2]\n";
+        let mut signature = Signature::of(&Manifest::parse(manifest).unwrap());
+        signature.strings.as_written = true;
+        signature.strings.encoded = [(("x".to_owned(), 0), ["Male".to_owned()].into())].into();
+        let feed = Feed::new(&["sex".to_owned()], &signature).unwrap();
+        feed.tensors(&["Male"]).unwrap();
+        assert!(feed.unknown_categories("m").is_empty());
+        feed.tensors(&["male"]).unwrap();
+        let found = feed.unknown_categories("m").concat();
+        assert!(
+            found.contains("column 'sex' for 1 of 2 records: 'male' (1)"),
+            "{found}"
+        );
     }
 }

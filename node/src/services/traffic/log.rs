@@ -165,6 +165,15 @@ impl Layout {
             _ => cell_time_ms(cell),
         }
     }
+
+    fn id<'c>(&self, cell: &'c str) -> Cow<'c, str> {
+        match &self.images {
+            Some(images) if self.names.inputs.contains(&self.names.id) => {
+                images.id(cell).map_or(cell.into(), Cow::Owned)
+            }
+            _ => cell.into(),
+        }
+    }
 }
 
 impl Upload {
@@ -214,7 +223,8 @@ impl Upload {
         content: &mut Content,
     ) -> Result<usize, String> {
         let (model, mapping) = (&layout.outputs.model, &self.options.mapping);
-        let request = name("id", &row.id)?
+        let written = layout.id(&row.id);
+        let request = name("id", &written)?
             .filter(|id| !is_missing_id(id))
             .ok_or("the id is missing")?;
         let at_ms = layout.time_ms(&row.time)?;

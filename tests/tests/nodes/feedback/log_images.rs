@@ -48,6 +48,12 @@ fn logged_image_files_are_stored_as_the_inputs_of_the_release() -> Result<()> {
         "{evaluated}"
     );
 
+    // Other spellings of a path name the same request.
+    let absolute = format!("{}/c.png", photos.canonicalize()?.display());
+    let rows = rows
+        .replace("a.png", "./a.png")
+        .replace("b.png", "photos/b.png")
+        .replace("c.png", &absolute);
     fs::write(photos.join("log.csv"), format!("{rows}e.png,day,day\n"))?;
     let again = run(log)?.json()?;
     assert_eq!((count(&again, "/stored")?, count(&again, "/repeated")?), (0, 4));

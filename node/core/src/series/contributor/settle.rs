@@ -58,12 +58,11 @@ impl Contributor {
                 "the batch was released with this report".to_owned(),
             ),
             (Found::Open, _) => return Ok(true),
-            (Found::Denied, State::Uploaded { received_at_ms }) => (
+            (Found::Denied, State::Uploaded { .. }) => (
                 State::Failed,
-                format!(
-                    "the leader signed a receipt for this report at {received_at_ms} and left it out of the \
-                     batch; the receipt proves it"
-                ),
+                "the leader signed a receipt for this report and left it out of the batch. It does so if this node's endorsement \
+                 was revoked meanwhile; otherwise the receipt proves its fault"
+                    .to_owned(),
             ),
             (Found::Denied, State::Refused) => (
                 State::Failed,

@@ -10,8 +10,9 @@ use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::Task;
 
-use super::{Enrolment, covers_until_ms, members, reports_at_ms};
+use super::{Enrolment, covers_until_ms, enrolment, members, person_window, reports_at_ms};
 use crate::kernel::context::Context;
+use crate::served::entry::{self, PersonWindows};
 
 /// Time between the owner's command and the report, in which spooled requests from before the command are stored.
 pub const SETTLE_MS: u64 = 30_000;
@@ -23,6 +24,28 @@ pub fn due_at_ms(task: &Task, enrolment: &Enrolment) -> Option<u64> {
         Some(until_ms) => (until_ms > enrolment.since_ms).then(|| until_ms.saturating_add(SETTLE_MS)),
         None => (covers_until_ms(task) > enrolment.since_ms).then(|| reports_at_ms(task)),
     }
+}
+
+/// Whether the owner could ask for a report to the first window of a series, but no request has entered it. It may stop the owner's
+/// command, and never a scheduled report.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn has_nothing_to_report(store: &dyn Read, view: &TaskView, now_ms: u64) -> Result<bool, StoreError> {
+    let first = Series::of(store, &view.id)?.map(|found| series::window(store, &found.id));
+    let Some(first) = first.transpose()?.flatten().map(|window| window.task) else {
+        return Ok(false);
+    };
+    let Some(own) = enrolment(store, &first)?.filter(|own| own.history_until_ms.is_none()) else {
+        return Ok(false);
+    };
+    let space = person_window(store, &first, &own.dataset)?;
+    let space = space.as_ref().map(PersonWindows::space);
+    Ok(first.task.takes_history()
+        && (first.task.opens_at_ms..first.task.closes_at_ms).contains(&now_ms)
+        && batch::batch(store, first.batch())?.phase == Phase::Open
+        && members(store, first.batch())?.is_none()
+        && entry::is_empty(store, space.as_deref().unwrap_or(&own.dataset), &first.task)?)
 }
 
 /// The time up to which a node's requests go to the first window of a series, given any of its tasks; 0 without history.

@@ -47,6 +47,7 @@ impl Series {
             has_default_label: task.statistics.extra.default_label.is_some(),
             persons,
             excludes_persons: false,
+            no_population: enrolment.no_population,
         })
     }
 

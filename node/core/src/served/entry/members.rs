@@ -17,6 +17,12 @@ use crate::served::{Prediction, keep, key, prediction, time_in, view, write};
 /// Places deleted in one step, so that no step takes long.
 const DROPPED_AT_ONCE: usize = 1_024;
 
+/// Whether no request has entered the pool of a window.
+pub(crate) fn is_empty(store: &dyn Read, space: &str, task: &Task) -> Result<bool, StoreError> {
+    let places = Window::new(space, task.closes_at_ms).key(PLACE, &[]);
+    Ok(store.scan(Column::Served, &places, &places, 1)?.is_empty())
+}
+
 /// A member of a window: its first prediction, which has the feedback, and those that other models logged for the same request. Empty if
 /// it was erased. Once the window has closed, it is what the traffic store still has.
 ///

@@ -111,6 +111,12 @@ impl Windows<'_> {
         model: &ServedModel,
         outcome: &mut RecordOutcome,
     ) {
+        if let Some(entry) = request.enters.as_ref().filter(|_| request.person.is_some()) {
+            let is_unprotected = |series: &Series| {
+                series.dataset == entry.dataset && series.persons.is_none() && !series.no_population
+            };
+            outcome.unprotected_persons += u64::from(self.series.iter().any(is_unprotected));
+        }
         let is_due = |series: &&Series| series.takes(model) && series.next(request.at_ms).is_some();
         let mut own = self.series.iter().filter(is_due).peekable();
         if own.peek().is_some() && !own.any(|series| series.takes_unit(request)) {

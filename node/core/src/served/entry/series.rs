@@ -40,6 +40,8 @@ pub(crate) struct Series {
     pub(crate) persons: Option<PersonWindows>,
     /// Whether it takes only requests without a person, because it is not in the node's population.
     pub(crate) excludes_persons: bool,
+    /// Whether the owner chose to protect single requests.
+    pub(crate) no_population: bool,
 }
 
 impl Series {

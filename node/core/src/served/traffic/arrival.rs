@@ -87,7 +87,7 @@ pub(crate) fn record(
             }
             traffic.usage.unmatched += classes.malformed;
             outcome.stored += 1;
-            traffic.usage.recurring += u64::from(is_recurring);
+            outcome.recurring += u64::from(is_recurring);
             traffic.insert(ctx, kept, input)?;
         }
     }
@@ -95,8 +95,7 @@ pub(crate) fn record(
         traffic.respond(ctx, last)?;
     }
     traffic.usage.dropped = traffic.usage.dropped.saturating_add(recorded.dropped);
-    traffic.usage.without_person += outcome.without_person;
-    traffic.usage.outside_population += outcome.outside_population;
+    traffic.count_left_out(&outcome);
     traffic.evict(ctx, most)?;
     Ok(Ok(Reply::of(outcome)))
 }
@@ -164,6 +163,12 @@ impl Finder {
 }
 
 impl Traffic {
+    const fn count_left_out(&mut self, outcome: &RecordOutcome) {
+        self.usage.recurring += outcome.recurring;
+        self.usage.without_person += outcome.without_person;
+        self.usage.outside_population += outcome.outside_population;
+    }
+
     /// Handles a prediction that is already stored. A log may add its input, and of a chat's tool loop the last call is replayed.
     fn repeat(
         &mut self,

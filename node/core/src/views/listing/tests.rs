@@ -241,3 +241,57 @@ fn a_name_never_passes_silently_to_a_stranger() {
     assert_eq!(network.operator_of(NAME), Some(vendor()));
     assert_eq!(vendor_of_name(&network), Some(vendor()));
 }
+
+#[test]
+fn a_vendor_cannot_take_the_name_of_a_challenge_that_it_has_entered() {
+    let (lab, name) = (Signer::identity(50).author, "reviews");
+    for (is_open, is_admitted, has_result, expected) in [
+        (false, false, false, Some(vendor())),
+        (true, false, false, None),
+        (false, true, false, None),
+        (false, false, true, Some(lab)),
+    ] {
+        let mut network = Network::new();
+        let ada = std::mem::replace(&mut network.field.operator, Signer::identity(50));
+        if is_admitted {
+            (network.endorser).say(&mut network.field.store, Kind::Endorsement, endorsement(lab));
+        }
+        match has_result {
+            true => network.released(name, 70),
+            false => network.field.open(name, None, &[network.release]),
+        };
+        network.field.operator = ada;
+        if is_open {
+            network.field.eligibility = Eligibility::Open;
+        }
+        network.field.open(name, None, &[network.release]);
+        assert_eq!(
+            network.operator_of(name),
+            expected,
+            "{is_open} {is_admitted} {has_result}"
+        );
+    }
+}
+
+#[test]
+fn a_result_without_a_score_is_named_until_one_has_a_score() {
+    let mut network = Network::new();
+    let unscored = |network: &Network| {
+        let (store, trust) = (&network.field.store, network.trust.clone());
+        let reader = Reader {
+            identity: trust.reader.unwrap(),
+            trust,
+            now_ms: 0,
+        };
+        let evidence = Evidence::new(store, &reader, None).unwrap();
+        let found = evidence.unscored(&mut Directory::new(store, &reader), &network.release);
+        found.unwrap().map(|board| board.name)
+    };
+    assert_eq!(unscored(&network), None);
+    let usual = std::mem::replace(&mut network.field.contributors, (3, 1));
+    network.released("tiny", 100);
+    assert_eq!(unscored(&network).as_deref(), Some("tiny"));
+    network.field.contributors = usual;
+    network.released(NAME, 84);
+    assert_eq!(unscored(&network), None);
+}

@@ -392,6 +392,24 @@ impl Evidence {
         Ok(results)
     }
 
+    /// The latest leaderboard that hides the score of a release without any result.
+    ///
+    /// # Errors
+    /// [`StoreError`] when the store fails or is damaged.
+    pub fn unscored(
+        &self,
+        directory: &mut Directory<'_>,
+        release: &RecordId,
+    ) -> Result<Option<LeaderboardSummary>, StoreError> {
+        let boards = self
+            .leaderboards
+            .iter()
+            .filter(|board| board.row(release).is_some());
+        let latest = boards.min_by_key(|board| (board.unvetted.is_some(), Reverse(board.released_at_ms)));
+        let hidden = latest.filter(|_| !self.by_release.contains_key(release));
+        hidden.map(|board| board.summary(directory)).transpose()
+    }
+
     /// A release's most important results, by condition and over time.
     ///
     /// # Errors

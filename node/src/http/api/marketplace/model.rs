@@ -117,6 +117,7 @@ fn build(
         publisher,
         terms,
         results,
+        unscored: evidence.unscored(&mut directory, &view.id)?,
         untrusted: evidence.untrusted(&mut directory, &[view.id])?,
         open_challenges: super::open_challenges(
             store,

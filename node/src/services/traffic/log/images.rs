@@ -77,6 +77,13 @@ impl ImageFiles {
             })
     }
 
+    /// One id for the usual spellings of a file's path: relative to the log's directory, if the file is in it.
+    pub(super) fn id(&self, cell: &str) -> Option<String> {
+        let path = std::path::absolute(self.find(cell).ok()?).ok()?;
+        let directory = std::path::absolute(Path::new(".").join(&self.directory)).ok()?;
+        Some(path.strip_prefix(directory).unwrap_or(&path).to_str()?.to_owned())
+    }
+
     /// A relative path starts at the log's directory, or else at the working directory.
     fn find(&self, cell: &str) -> Result<PathBuf, String> {
         let mut candidates = [self.directory.join(cell), PathBuf::from(cell)].into_iter();

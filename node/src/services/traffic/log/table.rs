@@ -157,7 +157,13 @@ impl LogReader {
             )
         });
         let contradiction = self.consistency.contradiction(outputs).map(|found| found.message);
-        weights.chain(unused).chain(contradiction).collect()
+        let feed = self.layout.feed.iter();
+        let unknown = feed.flat_map(|feed| feed.unknown_categories(&outputs.model.name));
+        weights
+            .chain(unused)
+            .chain(contradiction)
+            .chain(unknown)
+            .collect()
     }
 
     /// The next valid rows; `None` at the end.

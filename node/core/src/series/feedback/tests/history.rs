@@ -41,6 +41,18 @@ fn serve(node: &mut Node, request: &str) {
 }
 
 #[test]
+fn a_first_window_has_nothing_to_report_until_a_request_enters_it() {
+    let mut node = joined_at(20_000);
+    let is_empty = |node: &Node| {
+        let view = tasks::tasks(node.store()).unwrap().remove(0);
+        has_nothing_to_report(node.store(), &view, node.now).unwrap()
+    };
+    assert!(is_empty(&node));
+    serve(&mut node, "first");
+    assert!(!is_empty(&node));
+}
+
+#[test]
 fn the_forecast_counts_the_first_window_and_the_reports_that_it_waits_for() {
     let node = operating(with_history);
     let task = tasks::tasks(node.store()).unwrap().remove(0).task;

@@ -499,3 +499,48 @@ fn the_task_alone_decides_whether_a_series_pauses_when_its_trusted_mode_ends() {
         }
     }
 }
+
+#[test]
+fn a_log_counts_reused_ids_and_persons_that_the_series_does_not_protect() {
+    let mut node = with_room(5);
+    let named = Sample {
+        person: Some(PersonId::new([1; 16])),
+        ..row(&node, "named", 1, 0)
+    };
+    assert_eq!(log_rows(&mut node, vec![named]).unprotected_persons, 1);
+    let first = log(&mut node, 0..3, 1, 0);
+    assert_eq!(
+        (first.in_windows, first.recurring, first.unprotected_persons),
+        (3, 0, 0)
+    );
+    pass(&mut node, 141_000);
+    let again = log(&mut node, 0..4, 141_000, 0);
+    assert_eq!((again.in_windows, again.recurring), (1, 3));
+}
+
+#[test]
+fn a_window_that_has_ended_takes_no_requests_from_an_open_one() {
+    let mut node = operating(history::with_history);
+    let first = tasks::tasks(node.store()).unwrap().remove(0);
+    let (mut task, mut challenge) = (
+        first.task,
+        tasks::challenges(node.store()).unwrap().remove(0).challenge,
+    );
+    (task.name, challenge.name) = ("second".to_owned(), "second".to_owned());
+    node.command(Command::Series(SeriesCommand::CreateChallenge {
+        task,
+        challenge,
+    }))
+    .unwrap();
+    pass(&mut node, 20_000);
+    for view in tasks::tasks(node.store()).unwrap() {
+        let budget = SourceBudget {
+            epsilon: Some(8.0),
+            ..SourceBudget::default()
+        };
+        node.command(enrol(view.id, budget)).unwrap();
+    }
+    let due = history::report_now(&mut node).unwrap();
+    pass(&mut node, due + 1_000);
+    assert_eq!(log(&mut node, 0..20, 1, 0).in_windows, 20);
+}
