@@ -20,6 +20,8 @@ class Results(Connection):
         `detectable_drop` is the drop on a tenth of the records that would be found about 80% of the time. Both are None if
         a leaderboard measures no conditions. `warning` gives reasons to doubt the result. On a public network, results that
         anyone could have stuffed appear only with `include_unvetted`.
+
+        A result whose score is hidden ends the wait, with a note.
         """
         rows = map(_result, self._shown(model, wait, include_unvetted)["results"])
         columns = (

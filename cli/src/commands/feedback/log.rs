@@ -253,7 +253,7 @@ impl Summary<'_> {
             ),
             (
                 predictions.unprotected_persons,
-                "name a person, but their series protects single requests, so a person with several loses more privacy. Before the report, repeat `fieldmark feedback join` with --population NAME, which leaves these rows out and protects the persons of later ones, or accept this with --no-population",
+                "name a person, but their series protects single requests, so a person with several loses more privacy. Before the report, repeat `fieldmark feedback join` with --population NAME, which leaves these rows out permanently and protects the persons of later ones, or accept this with --no-population",
             ),
             (
                 predictions.recurring,

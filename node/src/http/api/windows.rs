@@ -37,7 +37,7 @@ pub(crate) async fn enrol(
     Json(asked): Json<EnrolRelease>,
 ) -> Result<Outcome<EnrolledRelease>, Failure> {
     handle.refresh_trust().await?;
-    let (view, standing) = last_window(&handle, reference).await?;
+    let (view, standing) = window_to_join(&handle, reference).await?;
     super::committee::await_certificates(&handle, &view.task).await?;
     let mut joining = Joining {
         budget: SourceBudget {
@@ -138,6 +138,16 @@ pub(crate) async fn draft(
     filing::draft_feedback(handle, (&view, &enrolment), (&shown, &warnings), cost).await
 }
 
+/// As [`last_window`], but a stranger's series needs its operator's name.
+async fn window_to_join(handle: &NodeHandle, reference: String) -> Result<(TaskView, Mode), Failure> {
+    let name = reference.clone();
+    super::read_with(handle, move |node, store| {
+        challenges::check_operator(store, &node.trust()?, &name)
+    })
+    .await?;
+    last_window(handle, reference).await
+}
+
 async fn lacks_persons(handle: &NodeHandle, task: &Task, traffic: Vec<String>) -> Result<bool, Failure> {
     let task = task.clone();
     super::read(handle, move |store| {
@@ -149,8 +159,7 @@ async fn lacks_persons(handle: &NodeHandle, task: &Task, traffic: Vec<String>) -
 /// The task whose terms a join accepts, and the mode that the trust policy implies.
 async fn last_window(handle: &NodeHandle, reference: String) -> Result<(TaskView, Mode), Failure> {
     let trust = handle.home.trust_now()?;
-    super::read_with(handle, move |node, store| {
-        challenges::check_operator(store, &node.trust()?, &reference)?;
+    super::read(handle, move |store| {
         let mut found = challenges::find_to_join(store, &reference)?;
         // The last window has the terms of all that follow.
         if let Some(last) = fieldmark_ledger::series::latest(store, &found.challenge.id)? {
@@ -223,7 +232,8 @@ pub(crate) async fn report_history(
     {
         return Err(Failure::refused(format!(
             "no request has entered the first window of '{}', so the report would spend its budget on nothing; log labelled \
-             requests with `fieldmark feedback log` first, and repeat any log from before you joined",
+             requests with `fieldmark feedback log` first. Logs from before you joined must be repeated, and an id that was offered \
+             to any window before does not count",
             view.task.name
         )));
     }

@@ -180,7 +180,10 @@ fn terciles(values: impl Iterator<Item = f64>) -> Option<Vec<i64>> {
     let (mut edges, mut start) = (Vec::new(), 0);
     for third in [1, 2] {
         let above = values.partition_point(|value| Some(value) <= values.get(start));
-        start = above.max(third * values.len() / 3);
+        let before = std::mem::replace(&mut start, above.max(third * values.len() / 3));
+        if third == 2 && start - before <= values.len() / 100 {
+            break;
+        }
         edges.extend(values.get(start).and_then(|value| rounded(&values, *value)));
     }
     edges.dedup();
@@ -223,6 +226,10 @@ mod tests {
         assert_eq!(
             edges(&evenly(1.7e9, 100.0)),
             [1_700_030_000_000_000, 1_700_060_000_000_000]
+        );
+        assert_eq!(
+            edges(&[vec![0.0; 8_100], evenly(1.0, 100.0)].concat()),
+            [1_000_000]
         );
         assert!(edges(&[7.0; 5]).is_empty() && edges(&[]).is_empty());
         assert_eq!(terciles(evenly(1e-10, 1e-10).into_iter()), None);
