@@ -177,15 +177,18 @@ impl Tables {
 fn terciles(values: impl Iterator<Item = f64>) -> Option<Vec<i64>> {
     let mut values = Vec::from_iter(values.filter(|value| value.is_finite()));
     values.sort_by(f64::total_cmp);
-    let (mut edges, mut start) = (Vec::new(), 0);
-    for third in [1, 2] {
-        let above = values.partition_point(|value| Some(value) <= values.get(start));
-        let before = std::mem::replace(&mut start, above.max(third * values.len() / 3));
-        if third == 2 && start - before <= values.len() / 100 {
-            break;
-        }
-        edges.extend(values.get(start).and_then(|value| rounded(&values, *value)));
-    }
+    let above = |at: usize| match values.get(at) {
+        Some(own) => values.partition_point(|value| value <= own),
+        None => at,
+    };
+    let first = above(0).max(values.len() / 3);
+    let second = above(first).max(2 * values.len() / 3);
+    let starts = [
+        Some(first),
+        (second > first + values.len() / 100).then_some(second),
+    ];
+    let edge = |start: Option<usize>| rounded(&values, *values.get(start?)?);
+    let mut edges = Vec::from_iter(starts.into_iter().filter_map(edge));
     edges.dedup();
     (!edges.is_empty() || values.first() == values.last()).then_some(edges)
 }
