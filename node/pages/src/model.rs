@@ -118,7 +118,8 @@ fn facts(overview: &ModelOverview) -> Markup {
             @for result in overview.results.iter().take(SUMMARIES_MAX) { (evidence::summary(&result.evidence, false)) }
             @if overview.results.is_empty() {
                 p.evidence.absent {
-                    @if overview.untrusted.count == 0 { "No field evidence" }
+                    @if overview.unscored.is_some() { a href="#field" { "Result without a score" } }
+                    @else if overview.untrusted.count == 0 { "No field evidence" }
                     @else { a href="#field" { "Results not shown: untrusted aggregators" } }
                 }
             }

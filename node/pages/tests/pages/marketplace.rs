@@ -206,6 +206,17 @@ fn a_models_page_starts_with_its_card_and_ends_with_its_hashes() {
 }
 
 #[test]
+fn a_hidden_score_is_not_called_a_lack_of_evidence() {
+    let mut model = sample::model();
+    let results = std::mem::take(&mut model.overview.results);
+    model.overview.unscored = Some(results[0].evidence.leaderboard.clone());
+    let page = text(&pages::model(SITE, &model).into_string());
+    assert_in_order(&page, &["has a result without a score"]);
+    assert_in_order(&page, &["Result without a score"]);
+    assert!(!page.contains("No field evidence"), "{page}");
+}
+
+#[test]
 fn pages_do_not_depend_on_what_the_node_holds() {
     let mut model = sample::model();
     let release = &mut model.overview.release;
