@@ -10,6 +10,7 @@ use anyhow::{Context as _, Result, ensure};
 use fieldmark_tests::{Participant, Programs, Running, answer, two_class_package, until};
 use serde_json::{Value, json};
 
+use crate::approval::post;
 use crate::health::get;
 use crate::modes::at;
 
@@ -314,5 +315,24 @@ fn strangers_change_nothing(lab: &Participant, url: &str, log: &Path) -> Result<
             "{shown}"
         );
     }
-    Ok(())
+    joining_a_strangers_series_needs_its_operator(&operator, &fourth)
+}
+
+/// The command and both HTTP routes refuse a name that only a stranger's series has.
+fn joining_a_strangers_series_needs_its_operator(
+    operator: &Participant,
+    company: &Participant,
+) -> Result<()> {
+    const REASON: &str = "measures another vendor's model";
+    ask(operator, "feedback create sides --open --name sides-weekly")?;
+    let series = format!("{}/sides-weekly", identity(operator)?);
+    ask(company, &format!("challenge show {series}"))?;
+    refused(company, "feedback join sides-weekly --trust-models", REASON)?;
+    let token = fs::read_to_string(company.data.join("api-token"))?;
+    for (route, body) in [("enrol", json!({})), ("join", json!({ "dataset": "own" }))] {
+        let path = format!("challenges/sides-weekly/{route}");
+        let (status, error) = post(company, &token, &path, &body)?;
+        ensure!(status == 422 && error.to_string().contains(REASON), "{error}");
+    }
+    ask(company, &format!("feedback join {series} --trust-models")).map(drop)
 }

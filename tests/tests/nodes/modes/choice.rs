@@ -56,6 +56,18 @@ fn what_cannot_fit_the_window_in_isolated_mode_is_refused_and_can_be_trusted() -
 
 #[test]
 #[ignore = "slow: waits for nodes"]
+fn a_challenge_for_a_regressor_asks_for_the_range_of_its_target() -> Result<()> {
+    let network = Consortium::start()?;
+    network.publish("line", &Path::new(FIXTURES).join("metrics/line.onnx"))?;
+    let keys = "models = ['line']\nrecords_max = 200\nwindow_seconds = 86400";
+    network.draft("amounts", keys)?;
+    let phrases = ["target_range", "'line' has no classes"];
+    refused(&network, OPERATOR, "challenge create amounts.toml", &phrases)?;
+    network.create("amounts", &format!("{keys}\ntarget_range = [-16.0, 16.0]"))
+}
+
+#[test]
+#[ignore = "slow: waits for nodes"]
 fn only_trust_in_an_authors_models_selects_trusted_mode() -> Result<()> {
     let network = with_classifier()?;
     // The report is planned for records_max records, so it still waits when the tickets are scored.
