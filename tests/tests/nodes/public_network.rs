@@ -325,8 +325,7 @@ fn joining_a_strangers_series_needs_its_operator(
 ) -> Result<()> {
     const REASON: &str = "measures another vendor's model";
     ask(operator, "feedback create sides --open --name sides-weekly")?;
-    let series = format!("{}/sides-weekly", identity(operator)?);
-    ask(company, &format!("challenge show {series}"))?;
+    ask(company, "challenge show sides-weekly")?;
     refused(company, "feedback join sides-weekly --trust-models", REASON)?;
     let token = fs::read_to_string(company.data.join("api-token"))?;
     for (route, body) in [("enrol", json!({})), ("join", json!({ "dataset": "own" }))] {
@@ -334,5 +333,6 @@ fn joining_a_strangers_series_needs_its_operator(
         let (status, error) = post(company, &token, &path, &body)?;
         ensure!(status == 422 && error.to_string().contains(REASON), "{error}");
     }
+    let series = format!("{}/sides-weekly", identity(operator)?);
     ask(company, &format!("feedback join {series} --trust-models")).map(drop)
 }
