@@ -9,7 +9,7 @@ use fieldmark_node_core::specs::challenges::{Draft, collect_failures};
 use fieldmark_node_core::{registry::blobs, series::contributor};
 use fieldmark_node_data::alike;
 use fieldmark_pipeline::SignedPrompt;
-use fieldmark_prediction::{Decoder, Settings, Signature, class_of, conditions};
+use fieldmark_prediction::{Decoder, Settings, Signature, Unfit, class_of, conditions};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::task::{ScoreKind, Statistic, TASK_VERSION_MAX, Task};
 
@@ -43,16 +43,13 @@ pub(crate) fn runnable(
             // Released nodes would take its classes from their data.
             Ok(Some(Decoder::Labels(_))) if spec.feedback.is_none() => collect_failures(&mut spec),
             Ok(_) => {}
-            Err(error) if error.message.contains(Decoder::REGRESSOR_HINT) => mistakes.push(Mistake::new(
+            Err(Unrunnable::Outputs(Unfit::PossibleRegressor(_))) => mistakes.push(Mistake::new(
                 "target_range",
                 format!("'{name}' has no classes; if it predicts a number, state the range of its target"),
             )),
             Err(error) => mistakes.push(Mistake {
                 at: Some(at),
-                ..Mistake::new(
-                    "models",
-                    format!("no company could run '{name}': {}", error.message),
-                )
+                ..Mistake::new("models", format!("no company could run '{name}': {error}"))
             }),
         }
     }
@@ -145,10 +142,19 @@ pub(crate) fn check_outputs(node: &NodeHandle, task: &Task) -> Result<(), Comman
     {
         if let Ok(signature) = node.runners.signature(*id) {
             decoder(node, *id, &question, None)
-                .map_err(|error| invalid(format!("{}: {}", signature.title, error.message)))?;
+                .map_err(|error| invalid(format!("{}: {error}", signature.title)))?;
         }
     }
     Ok(())
+}
+
+/// Why a release cannot be run in a task.
+#[derive(Debug, thiserror::Error)]
+enum Unrunnable {
+    #[error(transparent)]
+    Outputs(#[from] Unfit),
+    #[error(transparent)]
+    Release(#[from] CommandError),
 }
 
 /// How a release's outputs would be read; `None` for free text, and if that depends on a manifest that is not here.
@@ -157,7 +163,8 @@ fn decoder(
     id: RecordId,
     question: &Question<'_>,
     prompt: Option<&SignedPrompt>,
-) -> Result<Option<Decoder>, CommandError> {
+) -> Result<Option<Decoder>, Unrunnable> {
+    let refuse = |reason: &str| Err(Unrunnable::Release(invalid(reason)));
     let (release, signature) = (node.runners.release(id)?, node.runners.signature(id)?);
     contributor::counts(&release)?;
     // The release shows an output that marks a kind, so no file is needed.
@@ -165,20 +172,16 @@ fn decoder(
         .kind()
         .is_some_and(|info| info.output.is_some() || signature.writes())
     {
-        return question.decoder(&signature).map(Some).map_err(invalid);
+        return Ok(Some(question.decoder(&signature)?));
     }
     if signature.writes() {
         return Ok(None);
     }
     if prompt.is_some_and(|prompt| prompt.labels().is_empty()) {
-        return Err(invalid(
-            "it does not generate text, and the task has no labels to classify into",
-        ));
+        return refuse("it does not generate text, and the task has no labels to classify into");
     }
     if prompt.is_some_and(SignedPrompt::has_conversations) {
-        return Err(invalid(
-            "it does not generate text, so it cannot continue the task's conversations",
-        ));
+        return refuse("it does not generate text, so it cannot continue the task's conversations");
     }
     // What an output's scores are may follow only from the model's file.
     let extra = question.extra;
@@ -186,7 +189,7 @@ fn decoder(
     if needs_files && !blobs::is_complete(&node.store, &id).map_err(storage)? {
         return Ok(None);
     }
-    let decoder = question.decoder(&signature).map_err(invalid)?;
+    let decoder = question.decoder(&signature)?;
     let of_probabilities = [
         Statistic::ScoreHistogram,
         Statistic::CalibrationBins,
@@ -198,10 +201,10 @@ fn decoder(
         let mut declared = (*signature).clone();
         declared.rules.inferred.clear();
         if Decoder::of(&declared).has_probabilities() && !decoder.has_probabilities() {
-            return Err(invalid(format!(
+            return refuse(&format!(
                 "its scores are not probabilities, so '{}' would be wrong; remove that statistic, or import and publish the model again",
                 statistic.name()
-            )));
+            ));
         }
     }
     let stated = question
@@ -213,17 +216,17 @@ fn decoder(
     taken.retain(|column| !stated.is_empty() && !stated.iter().any(|own| alike(&own.name, &column.name)));
     if !taken.is_empty() {
         let names = super::declared::listed(taken.iter().map(|column| &column.name));
-        return Err(invalid(format!(
+        return refuse(&format!(
             "it reads {names}, which the data contract lacks; add a [[column]] for each"
-        )));
+        ));
     }
     let is_known = |label: &String| class_of(label, decoder.classes(), &[]).is_some();
     match (prompt.map(SignedPrompt::labels), &decoder) {
         (Some(labels), Decoder::Class(own)) if !own.assumed && !labels.iter().any(is_known) => {
-            Err(invalid(format!(
+            refuse(&format!(
                 "its classes {:?} include none of the task's labels {labels:?}",
                 own.classes
-            )))
+            ))
         }
         _ => Ok(Some(decoder)),
     }

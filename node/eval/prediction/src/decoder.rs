@@ -32,9 +32,6 @@ pub enum Decoder {
 }
 
 impl Decoder {
-    /// Ends the error for a model without classes that could be a regressor.
-    pub const REGRESSOR_HINT: &str = "if the model predicts a number, add the data with `--target value`";
-
     /// The decoder that follows from the model alone.
     #[must_use]
     pub fn of(signature: &Signature) -> Self {
@@ -66,13 +63,13 @@ impl Decoder {
     /// The decoder of a classifier that must know all these labels.
     ///
     /// # Errors
-    /// As [`Classifier::new`].
+    /// As [`Classifier::new`], or [`Unfit::PossibleRegressor`].
     pub fn classes_for(signature: &Signature, labels: &[String]) -> Result<Self, Unfit> {
         Classifier::new(signature, labels)
             .map(Self::Class)
             .map_err(
                 |error| match signature.labels.is_empty() && Regressor::new(signature).is_ok() {
-                    true => Unfit::Answer(format!("{error}; {}", Self::REGRESSOR_HINT)),
+                    true => Unfit::PossibleRegressor(Box::new(error)),
                     false => error,
                 },
             )

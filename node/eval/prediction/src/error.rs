@@ -58,6 +58,9 @@ pub enum Unfit {
     /// Outputs that say nothing about right or wrong.
     #[error("{0}")]
     Answer(String),
+    /// A model without classes that could be a regressor, and why it is not a classifier.
+    #[error("{0}; if the model predicts a number, add the data with `--target value`")]
+    PossibleRegressor(Box<Self>),
 }
 
 /// A record that cannot be given to a model.
