@@ -15,7 +15,7 @@ from fieldmark.connection import Data, StrPath, mappings, option, options
 from fieldmark.datasets import Datasets
 from fieldmark.evaluation import Evaluation
 from fieldmark.networks import Networks
-from fieldmark.program import FieldmarkError, Isolation, ask, sandboxed, several
+from fieldmark.program import FieldmarkError, Isolation, ask, report, sandboxed, several
 from fieldmark.results import Results, finding_table
 from fieldmark.series import Series
 from fieldmark.table import Row, Table
@@ -607,7 +607,8 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
     def leaderboard(self, challenge: str, *, wait: int | None = None, latest: bool = False) -> Table:
         """Returns a challenge's leaderboard with 95% confidence intervals, waiting up to `wait` seconds for the result.
 
-        A series' name means its first window. `latest` selects the last window that has a result.
+        A series' name means its first window. `latest` selects the last window that has a result. A leaderboard that anyone
+        could have stuffed prints a warning.
 
         >>> board = fieldmark.leaderboard("digits-in-the-field", wait=60).to_pandas()
         >>> drop = board["slice:clean"] - board["score"]
@@ -674,6 +675,9 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
 
 
 def _leaderboard(board: Row) -> Table:
+    if board["eligibility"] == "open" or board.get("publication", {}).get("unvetted"):
+        reason = "one party could have sent every report under made-up identities"
+        report("warning", f"nobody whom you trust has vetted the companies of {board['name']}: {reason}")
     return Table(
         {
             "ranks": model["rank"],

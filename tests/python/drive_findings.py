@@ -2,6 +2,8 @@
 
 import sys
 import tomllib
+from contextlib import redirect_stderr
+from io import StringIO
 from pathlib import Path
 from unittest import TestCase
 
@@ -9,6 +11,7 @@ import nbformat
 from nbclient import NotebookClient
 
 import fieldmark
+from fieldmark.node import _leaderboard
 
 refused = TestCase().assertRaisesRegex
 
@@ -31,6 +34,18 @@ def check_finding(researcher, acme, findings, requests, root):
     assert "https://example.org/board.proof" in researcher.model_index("loans-in-use", "https://example.org/board.proof")
     researcher.site(root / "site")
     assert (root / "site/index.html").exists()
+
+
+def check_warning(researcher, root):
+    board = researcher.verify(root / "board.proof")["board"]
+
+    def warns(**changes):
+        with redirect_stderr(StringIO()) as printed:
+            _leaderboard(board | changes)
+        return "made-up identities" in printed.getvalue()
+
+    assert not warns()
+    assert warns(eligibility="open") and warns(publication={"unvetted": "operator"})
 
 
 def check_challenge(operator, companies, applications, root):
@@ -68,9 +83,10 @@ def check_network(lab, researcher, acme, url, root):
 CHECKS = f"""
 import sys
 sys.path.append({str(Path(__file__).resolve().parent)!r})
-from drive_findings import check_challenge, check_finding, check_network
+from drive_findings import check_challenge, check_finding, check_network, check_warning
 
 check_finding(researcher, companies["acme"], findings, requests, root)
+check_warning(researcher, root)
 check_challenge(researcher, list(companies.values()), applications, root)
 check_network(lab, researcher, companies["acme"], url, root)
 """
