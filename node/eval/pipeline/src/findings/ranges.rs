@@ -183,12 +183,11 @@ fn terciles(values: impl Iterator<Item = f64>) -> Option<Vec<i64>> {
     };
     let first = above(0).max(values.len() / 3);
     let second = above(first).max(2 * values.len() / 3);
-    let starts = [
-        Some(first),
-        (second > first + values.len() / 100).then_some(second),
-    ];
-    let edge = |start: Option<usize>| rounded(&values, *values.get(start?)?);
-    let mut edges = Vec::from_iter(starts.into_iter().filter_map(edge));
+    let edge = |start: usize| rounded(&values, *values.get(start)?);
+    let mut edges = Vec::from_iter(edge(first));
+    if edges.is_empty() || second > first + values.len() / 100 {
+        edges.extend(edge(second));
+    }
     edges.dedup();
     (!edges.is_empty() || values.first() == values.last()).then_some(edges)
 }
@@ -232,6 +231,10 @@ mod tests {
         );
         assert_eq!(
             edges(&[vec![0.0; 8_100], evenly(1.0, 100.0)].concat()),
+            [1_000_000]
+        );
+        assert_eq!(
+            edges(&[vec![0.0; 8_100], vec![1e-10], evenly(1.0, 100.0)].concat()),
             [1_000_000]
         );
         assert!(edges(&[7.0; 5]).is_empty() && edges(&[]).is_empty());
