@@ -207,6 +207,7 @@ mod tests {
     use fieldmark_node_core::series::feedback::offers::planned;
     use fieldmark_node_core::specs::challenges::Draft;
     use fieldmark_node_core::specs::spec_file::SpecFile;
+    use fieldmark_protocol::task::ConditionFamily;
 
     use super::*;
 
@@ -316,6 +317,23 @@ mod tests {
         assert_eq!(records("m --label-delay 3d", 78.0), None);
         assert_eq!(spec("m").records_max, 1_000);
         assert!(Draft(&spec("m --records-max 500")).has_conditions());
+    }
+
+    #[test]
+    fn the_topics_of_examples_reach_the_task_unchanged() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("examples.csv");
+        let rows = "billing,The invoice was charged twice.\ndelivery,The courier lost my parcel.\n".repeat(5);
+        std::fs::write(&path, format!("topic,text\n{rows}")).unwrap();
+        let series = file(&args("m --topics examples.csv"), None);
+        let section = topics(&path, &Output::new(false, true)).unwrap();
+        let text = format!("{series}{section}\n[inputs]\nkind = 'text'\n");
+        let spec = SpecFile::<ChallengeSpec>::read(text.as_bytes()).unwrap().spec;
+
+        let (expected, _) = fieldmark_pipeline::read_topics(&path).unwrap();
+        assert_eq!(expected.names, ["billing", "delivery"]);
+        let families = Draft(&spec).extra().unwrap().conditions.families;
+        assert_eq!(families.last(), Some(&ConditionFamily::Topics(expected)));
     }
 
     #[test]

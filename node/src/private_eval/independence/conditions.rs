@@ -1,6 +1,7 @@
 //! The same property for tasks with conditions: a record's levels depend on that record alone, and are the same in both modes.
 //! [`super::kinds`] checks it for the structured kinds.
 
+use fieldmark_prediction::conditions::topics::{TextExample, of_texts};
 use fieldmark_protocol::task::{ConditionFamily, ConditionInputs, Conditions};
 
 use super::*;
@@ -75,6 +76,35 @@ async fn a_text_that_isolated_mode_truncates_keeps_its_length() {
     let usual = ["yes,north,Where is my parcel?", "no,south,Wo ist mein Paket?"];
     let neighbours = lone.neighbours(("text", TargetKind::Class), &usual, &[&long, "rare,east,€ € €"]);
     lone.check(&[model], &[extra], &neighbours, true).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_text_adds_only_its_own_term_to_the_topics() {
+    const BILLING: &str = "The invoice shows a payment that was charged twice.";
+    const DELIVERY: &str = "The courier left the parcel at another warehouse.";
+    let lone = Lone::start();
+    let model = constant(&lone, "[[input]]\nname = 'x'\ndatatype = 'BYTES'\nshape = [-1]").await;
+    let examples = [("billing", BILLING), ("delivery", DELIVERY)].repeat(5);
+    let examples = Vec::from_iter(examples.into_iter().map(|(group, text)| TextExample {
+        group: Some(group.to_owned()),
+        text: text.to_owned(),
+    }));
+    let mut conditions = Conditions::for_inputs(ConditionInputs::Other, &strings(["no", "yes"]));
+    let topics = ConditionFamily::Topics(of_texts(&examples).unwrap());
+    conditions.families.push(topics);
+    let mut extra = with(conditions);
+    extra.text_bytes_max = 100;
+    let [billing, delivery] = [BILLING, DELIVERY].map(|text| format!("yes,north,{text}"));
+    let both = format!("no,east,{BILLING} {DELIVERY} {DELIVERY}");
+    let neighbours = lone.neighbours(
+        ("text", TargetKind::Class),
+        &[billing.as_str(), delivery.as_str()],
+        &[both.as_str(), "yes,east,Sunny weather today", "rare,east,€ € €"],
+    );
+    lone.check(&[model], std::slice::from_ref(&extra), &neighbours, true)
+        .await;
+    let [one, other] = [billing, delivery].map(|row| lone.table("text", TargetKind::Class, &[row.as_str()]));
+    check_distinguished(&lone, model, &extra, [&one, &other]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
