@@ -101,7 +101,7 @@ fn results(found: &Releases, machine: &Machine) -> String {
                 let entries = rows.iter().filter_map(|row| Some((row, row.evidence.first()?)));
                 leaderboard(&entries.collect::<Vec<_>>(), machine)
             }
-            None => format!("No field evidence\n{}", releases(rows, machine)),
+            None => format!("No field score\n{}", releases(rows, machine)),
         });
     }
     sections.push(publishers(&found.releases));

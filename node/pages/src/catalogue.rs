@@ -73,7 +73,7 @@ fn groups(found: &Releases) -> Markup {
                 @if let Some(board) = first.map(|evidence| &evidence.leaderboard) {
                     h2 { "Leaderboard " a href={ "/challenges/" (board.id) } { (board.name) } }
                     (evidence::about(board))
-                } @else { h2 { "No field evidence" } }
+                } @else { h2 { "No field score" } }
                 ul.entries {
                     @for row in rows {
                         li.release {
@@ -97,7 +97,7 @@ pub(crate) fn entries(rows: &[ReleaseRow], shows_publisher: bool) -> Markup {
                         div { h2 { (title(row)) } (description(row, shows_publisher)) }
                         div {
                             @for result in row.evidence.iter().take(EVIDENCE_MAX) { (evidence::summary(result, false)) }
-                            @if row.evidence.is_empty() { p.evidence.absent { "No field evidence" } }
+                            @if row.evidence.is_empty() { p.evidence.absent { "No field score" } }
                             @if row.evidence.len() > EVIDENCE_MAX {
                                 p.meta { a href={ "/models/" (row.id) "#field" } { "All " (row.evidence.len()) " leaderboards" } }
                             }

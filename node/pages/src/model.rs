@@ -119,7 +119,7 @@ fn facts(overview: &ModelOverview) -> Markup {
             @if overview.results.is_empty() {
                 p.evidence.absent {
                     @if overview.unscored.is_some() { a href="#field" { "Result without a score" } }
-                    @else if overview.untrusted.count == 0 { "No field evidence" }
+                    @else if overview.untrusted.count == 0 { "No field score" }
                     @else { a href="#field" { "Results not shown: untrusted aggregators" } }
                 }
             }

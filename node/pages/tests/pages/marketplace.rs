@@ -101,7 +101,7 @@ fn results_show_field_evidence_and_are_grouped_by_leaderboard() {
         "Worst slice: blur 0.790 [0.770, 0.810]",
         "12 companies · 2026-03-04",
         "digits-linear",
-        "No field evidence",
+        "No field score",
     ];
     assert_in_order(&text(&catalogue(Search::default(), |_| {})), &evidence);
     let groups = [(Some(sample::id("challenge")), 2), (None, 1)];
@@ -114,7 +114,7 @@ fn results_show_field_evidence_and_are_grouped_by_leaderboard() {
         "Leaderboard digits-in-the-field",
         "Rank 1–2",
         "Rank 3–4",
-        "No field evidence",
+        "No field score",
         "digits-linear",
     ];
     assert_in_order(&text(&grouped), &order);
@@ -213,7 +213,7 @@ fn a_hidden_score_is_not_called_a_lack_of_evidence() {
     let page = text(&pages::model(SITE, &model).into_string());
     assert_in_order(&page, &["has a result without a score"]);
     assert_in_order(&page, &["Result without a score"]);
-    assert!(!page.contains("No field evidence"), "{page}");
+    assert!(!page.contains("No field score"), "{page}");
 }
 
 #[test]
