@@ -61,7 +61,8 @@ impl Series {
         }
     }
 
-    /// Whether the window with this closing time takes history, and can no longer get a report from this node. No request affects that.
+    /// Whether the window with this closing time takes history, and can no longer get a report from this node. No request affects that,
+    /// except that an early report is refused while the window is empty.
     pub(super) fn has_ended_early(&self, store: &dyn Read, closes_at_ms: u64) -> Result<bool, StoreError> {
         let is_first = closes_at_ms == self.first_opens_at_ms.saturating_add(self.length_ms);
         let Some(first) = self.history_batch.filter(|_| is_first) else {
