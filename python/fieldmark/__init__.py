@@ -82,7 +82,7 @@ __all__ = [
     "verify_audit",
     "withdraw",
 ]
-__version__ = "0.4.0"
+__version__ = "0.5.0"
 
 _here = Node()
 add_dataset = _here.add_dataset
