@@ -7,12 +7,12 @@ use fieldmark_protocol::{PublicKey, RecordId};
 use crate::effect::Effects;
 use crate::index::{self, Index};
 use crate::log;
-use crate::payload::Body;
+use crate::payload::{Body, Profile};
 
 mod lookup;
 
 pub(crate) use lookup::skeleton;
-pub use lookup::{matches, namesakes, resolve};
+pub use lookup::{look_alike, matches, namesakes, resolve};
 
 /// An identity as it presents itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,6 +24,8 @@ pub struct ProfileView {
     pub name: String,
     /// Free text.
     pub about: String,
+    /// The domain that it claims. Anyone can claim any, so check its proof.
+    pub domain: Option<String>,
     /// The author's clock.
     pub created_at_ms: u64,
 }
@@ -65,6 +67,7 @@ pub fn profile(store: &dyn Read, identity: &PublicKey) -> Result<Option<ProfileV
                 identity: *identity,
                 name,
                 about,
+                domain: Profile::domain(record.payload()),
                 created_at_ms,
             });
         }

@@ -80,12 +80,26 @@ impl Profile {
         })
     }
 
+    /// The domain that a payload claims. A malformed one is ignored, because earlier versions accept the profile without reading it.
+    #[must_use]
+    pub fn domain(payload: &[u8]) -> Option<String> {
+        let wire: wire::Profile = decode::bounded("a profile", payload, PAYLOAD_BYTES_MAX).ok()?;
+        Some(wire.domain).filter(|domain| fieldmark_protocol::defaults::is_claim(domain))
+    }
+
     /// The payload bytes.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
+        self.encode_with(None)
+    }
+
+    /// The payload bytes of a profile that may claim a domain.
+    #[must_use]
+    pub fn encode_with(&self, domain: Option<String>) -> Vec<u8> {
         wire::Profile {
             name: self.name.clone(),
             about: self.about.clone(),
+            domain: domain.unwrap_or_default(),
         }
         .encode_to_vec()
     }

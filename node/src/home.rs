@@ -171,7 +171,7 @@ impl Home {
             node_key: SecretKey::from_seed(&*key(NODE)?),
             hpke_seed: *key(HPKE)?,
             dataset_secret: *key(SECRET)?,
-            trust: read_trust(&dir.join(TRUST))?,
+            trust: defaults::trust_of(dir)?,
             config,
             network: Network::read(dir)?,
             path: dir.to_owned(),
@@ -216,12 +216,12 @@ impl Home {
         &self.token
     }
 
-    /// The trust policy as the file has it now; `trust` is what it was when the folder was loaded.
+    /// The trust policy as the files have it now; `trust` is what it was when the folder was loaded.
     ///
     /// # Errors
     /// [`HomeError::Damaged`] and [`HomeError::Io`].
     pub fn trust_now(&self) -> Result<TrustPolicy, HomeError> {
-        read_trust(&self.path.join(TRUST))
+        defaults::trust_of(&self.path)
     }
 
     /// Replaces the trust policy, in the file and here.
@@ -232,7 +232,7 @@ impl Home {
         let path = self.path.join(TRUST);
         check_trust(&trust, &path)?;
         files::replace(&path, trust_text(&trust).as_bytes())?;
-        self.trust = trust;
+        self.trust = self.trust_now()?;
         Ok(())
     }
 }

@@ -76,7 +76,7 @@ mod tests {
     fn an_unknown_field_is_taken_by_bounded_and_refused_by_canonical() {
         let mut bytes = Profile {
             name: "a".into(),
-            about: String::new(),
+            ..Profile::default()
         }
         .encode_to_vec();
         bytes.extend([0x78, 1]); // field 15, varint 1

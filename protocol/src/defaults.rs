@@ -7,15 +7,15 @@
 //! signature  64 bytes, by the founder's identity, over all before
 //! ```
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message as _;
 
-use crate::SecretKey;
 use crate::decode::{self, DecodeError};
 use crate::invite::{self, Named, Signpost};
 use crate::key::{BadSignature, Domain, SIGNATURE_BYTES};
 use crate::task::{COMMITTEE_MAX, COMMITTEE_MIN};
+use crate::{PublicKey, SecretKey};
 
 /// Where a web server offers the file.
 pub const PATH: &str = "/.well-known/fieldmark-network";
@@ -25,6 +25,8 @@ pub const BYTES_MAX: usize = 16 * 1024;
 pub const ADDRESSES_MAX: usize = 16;
 /// Most endorsers.
 pub const ENDORSERS_MAX: usize = 16;
+/// Most bytes of a claimed domain, with a port.
+const CLAIM_BYTES_MAX: usize = 259;
 const MAGIC: &[u8] = b"FMND";
 const VERSION: u8 = 1;
 
@@ -91,6 +93,8 @@ pub struct NetworkDefaults {
     pub committee: Vec<Named>,
     /// Who admits companies. Empty: tasks are open to anyone by default.
     pub endorsers: Vec<Named>,
+    /// The domains that aggregators claim. Whoever adopts the defaults fetches their proofs.
+    pub domains: BTreeMap<PublicKey, String>,
 }
 
 /// The signed message.
@@ -108,6 +112,9 @@ struct Message {
     committee: Vec<Signpost>,
     #[prost(message, repeated, tag = "6")]
     endorsers: Vec<Signpost>,
+    /// An aggregator's identity, with its domain as the name.
+    #[prost(message, repeated, tag = "7")]
+    domains: Vec<Signpost>,
 }
 
 impl NetworkDefaults {
@@ -149,6 +156,7 @@ impl NetworkDefaults {
                 .into_iter()
                 .map(named)
                 .collect::<Result<_, _>>()?,
+            domains: message.domains.into_iter().map(claim).collect::<Result<_, _>>()?,
         };
         let founder = defaults.founder.identity;
         founder.verify(Domain::Defaults, covered, signature)?;
@@ -159,6 +167,12 @@ impl NetworkDefaults {
     /// The message that is signed.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
+        let claim = |(identity, domain): (&PublicKey, &String)| {
+            Signpost::of(&Named {
+                identity: *identity,
+                name: domain.clone(),
+            })
+        };
         Message {
             network: self.network.clone(),
             founder: Some(Signpost::of(&self.founder)),
@@ -166,6 +180,7 @@ impl NetworkDefaults {
             addresses: self.addresses.clone(),
             committee: self.committee.iter().map(Signpost::of).collect(),
             endorsers: self.endorsers.iter().map(Signpost::of).collect(),
+            domains: self.domains.iter().map(claim).collect(),
         }
         .encode_to_vec()
     }
@@ -200,6 +215,14 @@ impl NetworkDefaults {
         if !self.addresses.iter().all(|text| invite::is_address(text)) {
             return Err(DefaultsError::Field("address"));
         }
+        let is_seated = |key: &PublicKey| self.committee.iter().any(|seat| seat.identity == *key);
+        if !self
+            .domains
+            .iter()
+            .all(|(key, domain)| is_seated(key) && is_claim(domain))
+        {
+            return Err(DefaultsError::Field("domain"));
+        }
         distinct("addresses", self.addresses.iter(), 1, ADDRESSES_MAX)?;
         let committee = self.committee.iter().map(|seat| seat.identity);
         distinct("aggregators", committee, COMMITTEE_MIN, COMMITTEE_MAX)?;
@@ -214,6 +237,18 @@ pub fn signed(message: &[u8], founder: &SecretKey) -> Vec<u8> {
     let mut file = [MAGIC, &[VERSION], message].concat();
     file.extend(founder.sign(Domain::Defaults, &file));
     file
+}
+
+/// Whether a claimed domain is safe to store and show. Whether it is a usable domain is decided when its proof is checked.
+#[must_use]
+pub fn is_claim(domain: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-.:".contains(&byte);
+    (1..=CLAIM_BYTES_MAX).contains(&domain.len()) && domain.bytes().all(is_allowed)
+}
+
+fn claim(signpost: Signpost) -> Result<(PublicKey, String), DefaultsError> {
+    let named = signpost.named().map_err(|_| DefaultsError::Field("identity"))?;
+    Ok((named.identity, named.name))
 }
 
 fn named(signpost: Signpost) -> Result<Named, DefaultsError> {
@@ -238,7 +273,6 @@ fn distinct<T: Ord>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::PublicKey;
 
     fn founder() -> SecretKey {
         SecretKey::from_seed(&[7; 32])
@@ -259,6 +293,7 @@ mod tests {
                 party(PublicKey::new([2; 32]), ""),
             ],
             endorsers: vec![party(PublicKey::new([3; 32]), "e")],
+            domains: BTreeMap::new(),
         }
     }
 
@@ -268,6 +303,19 @@ mod tests {
         let golden = hex::decode(include_str!("defaults/golden.txt").trim()).unwrap();
         assert_eq!(sample().sign(&founder()).unwrap(), golden);
         assert_eq!(NetworkDefaults::read(&golden).unwrap(), sample());
+    }
+
+    /// Released versions skip field 7, and verify the signature over the whole file.
+    #[test]
+    fn domains_only_append_a_field_to_the_released_message() {
+        let mut defaults = sample();
+        defaults.domains.insert(PublicKey::new([1; 32]), "a.org".into());
+        let field = [&[0x3a, 41, 0x0a, 32][..], &[1; 32], &[0x12, 5], b"a.org"].concat();
+        assert_eq!(defaults.encode(), [sample().encode(), field].concat());
+        assert_eq!(
+            NetworkDefaults::read(&defaults.sign(&founder()).unwrap()),
+            Ok(defaults)
+        );
     }
 
     #[test]
@@ -288,7 +336,9 @@ mod tests {
 
     #[test]
     fn a_signature_does_not_excuse_invalid_content() {
-        let changes: [fn(&mut NetworkDefaults); 6] = [
+        let changes: [fn(&mut NetworkDefaults); 8] = [
+            |defaults| defaults.domains = [(PublicKey::new([1; 32]), "a.org (verified)".into())].into(),
+            |defaults| defaults.domains = [(PublicKey::new([3; 32]), "e.org".into())].into(),
             |defaults| defaults.committee.truncate(1),
             |defaults| defaults.committee[1] = defaults.committee[0].clone(),
             |defaults| defaults.addresses.clear(),

@@ -1,9 +1,11 @@
-//! `admission`: a company proves a domain to an endorser, who approves or denies the request.
+//! `admission`: a company proves a domain to an endorser, who approves or denies the request. Operators and aggregators
+//! prove theirs to everyone.
 
 use std::time::{Duration, Instant};
 
 use fieldmark_api::admission::{
-    AdmissionRow, AdmissionState, AdmissionStatus, Admissions, DecideAdmission, RequestAdmission,
+    AdmissionRow, AdmissionState, AdmissionStatus, Admissions, DecideAdmission, PublishDomain,
+    PublishedDomain, RequestAdmission,
 };
 
 use crate::answer::Answer;
@@ -24,7 +26,10 @@ const POLL: Duration = Duration::from_millis(500);
 pub(crate) fn admission(global: &Global, args: &Admission, out: &Output) -> anyhow::Result<()> {
     let client = Client::connect(global)?;
     let (request, approve, reason) = match &args.action {
-        AdmissionAction::Request { domain, endorser } => {
+        AdmissionAction::Request {
+            domain, public: true, ..
+        } => return publish(&client, domain, out),
+        AdmissionAction::Request { domain, endorser, .. } => {
             let resolve = |text| super::publishers::resolve(global, text, "invalid", out);
             let request = RequestAdmission {
                 domain: domain.clone(),
@@ -51,6 +56,33 @@ pub(crate) fn admission(global: &Global, args: &Admission, out: &Output) -> anyh
     out.result(&row, || {
         let verb = if approve { "Approved" } else { "Denied" };
         text::plain(&format!("{verb} {} for {}.", row.company, row.domain))
+    })
+}
+
+/// `admission request --public`
+fn publish(client: &Client, domain: &str, out: &Output) -> anyhow::Result<()> {
+    let request = PublishDomain {
+        domain: domain.to_owned(),
+    };
+    let send = || client.post::<PublishedDomain>("published-domain", &request);
+    let published = out.during("Looking for the file", send)?;
+    out.result(&published, || {
+        let Some(proof) = &published.proof else {
+            return "Your profile names no domain.".to_owned();
+        };
+        let status = match proof.verified {
+            true => "Verified. Keep serving the file, because each node fetches it itself.".to_owned(),
+            false => format!(
+                "Unverified: {}.\nRepeat this command to check again.",
+                text::plain(&proof.detail)
+            ),
+        };
+        format!(
+            "Your profile names the domain {}. Serve this line at {}, without a redirect:\n\n{}\n{status}",
+            proof.domain,
+            published.url.as_deref().unwrap_or_default(),
+            published.file.as_deref().unwrap_or_default()
+        )
     })
 }
 

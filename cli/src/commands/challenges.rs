@@ -98,6 +98,12 @@ fn show_text(challenge: &ChallengeDetail, data: &str) -> String {
 
 /// How to trust those aggregators that are not trusted yet; `data` names the data folder.
 fn trusting(challenge: &ChallengeDetail, data: &str) -> String {
+    if let Some(gap) = &challenge.uncovered {
+        return format!(
+            "\n\nThis node will not contribute: {}. If you trust one of them, run:\n  fieldmark trust add IDENTITY{data}",
+            text::plain(gap)
+        );
+    }
     let strangers = challenge.committee.iter().filter(|seat| !seat.trusted);
     let strangers: Vec<String> = strangers.map(|seat| seat.identity.to_string()).collect();
     if strangers.is_empty() {

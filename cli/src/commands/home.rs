@@ -128,7 +128,7 @@ pub(crate) fn trust(global: &Global, args: &Trust, out: &Output) -> anyhow::Resu
     if matches!(args.action, TrustAction::Remove(_)) && !policy.aggregators.is_empty() {
         out.note("Still trusted:");
     }
-    list(&policy, out)
+    list(&home.trust, out)
 }
 
 /// Names the series whose trusted mode has ended, and those that keep it whoever is trusted.
@@ -178,7 +178,7 @@ fn after_removal(list: List) -> &'static str {
         }
         List::Aggregators => {
             "Search and model pages now leave out their committees' results, except for your own challenges. This node still \
-             reports to a committee that has another trusted aggregator; see `fieldmark consents`."
+             reports to a committee that has another aggregator that you added yourself, or a whole default committee; see `fieldmark consents`."
         }
     }
 }
@@ -203,6 +203,10 @@ fn list(policy: &TrustPolicy, out: &Output) -> anyhow::Result<()> {
         } else {
             lines(&policy.aggregators)
         };
+        if !policy.defaults.granted.is_empty() {
+            text.push_str("\n\nof these, trusted with your reports only in a committee that has all default aggregators:\n");
+            text.push_str(&lines(&policy.defaults.granted));
+        }
         if !policy.authors.is_empty() {
             text.push_str("\n\nauthors of Python models:\n");
             text.push_str(&lines(&policy.authors));

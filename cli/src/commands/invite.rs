@@ -4,6 +4,7 @@ mod input;
 pub(super) mod issued;
 pub(super) mod received;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -443,9 +444,16 @@ fn told(invite: &Invite, home: &Home, done: &Done) -> String {
     )
 }
 
+/// The members of a committee that this node would rely on to keep a report private.
+fn relied_on<'n>(committee: impl IntoIterator<Item = &'n Named>, home: &Home) -> BTreeSet<PublicKey> {
+    let identities = committee.into_iter().map(|seat| seat.identity);
+    home.trust.relied_on(&identities.collect())
+}
+
 fn committee_table(challenge: &ChallengeInvite, home: &Home) -> String {
+    let relied_on = relied_on(&challenge.aggregators, home);
     let row = |seat: &Named| {
-        let trusted = text::yes(home.trust.aggregators.contains(&seat.identity));
+        let trusted = text::yes(relied_on.contains(&seat.identity));
         vec![named(seat), seat.identity.fingerprint(), trusted.to_owned()]
     };
     let rows: Vec<Vec<String>> = challenge.aggregators.iter().map(row).collect();
@@ -454,9 +462,8 @@ fn committee_table(challenge: &ChallengeInvite, home: &Home) -> String {
 
 /// The aggregators, and how to trust them.
 fn committee(challenge: &ChallengeInvite, home: &Home, done: &Done) -> String {
-    let trusts = |seat: &Named| home.trust.aggregators.contains(&seat.identity);
     let table = committee_table(challenge, home);
-    if challenge.aggregators.iter().any(trusts) {
+    if !relied_on(&challenge.aggregators, home).is_empty() {
         return format!("\n\n{table}");
     }
     let identities = challenge.aggregators.iter().map(|seat| seat.identity.to_string());

@@ -2,26 +2,28 @@
 
 mod fetch;
 pub(super) mod join;
+mod overview;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context as _;
-use fieldmark_api::marketplace::PublisherOverview;
+use fieldmark_api::marketplace::{PublisherOverview, without_fingerprint};
 use fieldmark_api::network::{AggregatorRow, Aggregators, MadeInvite};
 use fieldmark_node::home::{AdoptedDefaults, Home, now_ms, parse_address};
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::defaults::{NetworkDefaults, PATH};
 use fieldmark_protocol::invite::Named;
 use fieldmark_protocol::trust::TrustPolicy;
-use serde_json::{Value, json};
+use serde_json::json;
 
+use self::overview::Overview;
 use super::audit::events::save_trust;
 use super::publishers::resolve;
 use crate::args::Global;
 use crate::args::network::{Network, NetworkAction, SignDefaults};
 use crate::client::{Client, data_dir};
 use crate::failure::Failure;
-use crate::output::{Output, add_field};
+use crate::output::Output;
 use crate::text;
 
 /// How to find a committee without defaults.
@@ -33,8 +35,9 @@ pub(crate) fn network(global: &Global, args: &Network, out: &Output) -> anyhow::
     match &args.action {
         NetworkAction::Sign(args) => sign(global, args, out),
         NetworkAction::Show => {
-            let adopted = required(&Home::open(&data_dir(global)?)?)?;
-            out.result(&to_json(&adopted), || describe(&adopted))
+            let home = Home::open(&data_dir(global)?)?;
+            let shown = Overview::fetch(&required(&home)?, Some(&home), out)?;
+            out.result(&shown.to_json(), || shown.describe())
         }
         NetworkAction::Forget => forget(global, out),
         NetworkAction::Aggregators => aggregators(global, out),
@@ -107,14 +110,18 @@ fn sign(global: &Global, args: &SignDefaults, out: &Output) -> anyhow::Result<()
         endorsers.push(founder.clone());
     }
     let previous = home.defaults()?.map_or(0, |old| old.defaults.sequence);
+    let addresses = addresses(&client, &args.address, out)?;
+    let seats = committee(global, &client, &args.committee, out)?;
+    let claim = |row: &AggregatorRow| Some((row.identity, row.claimed_domain.clone()?));
     let defaults = NetworkDefaults {
         network: home.config.network.clone(),
         founder,
         // The clock keeps the number increasing for a founder who has lost the previous file.
         sequence: (now_ms() / 1_000).max(previous.saturating_add(1)),
-        addresses: addresses(&client, &args.address, out)?,
-        committee: committee(global, &client, &args.committee, out)?,
+        addresses,
+        committee: seats.iter().map(party).collect(),
         endorsers,
+        domains: BTreeMap::from_iter(seats.iter().filter_map(claim)),
     };
     let file = (defaults.sign(&home.identity)).map_err(|error| Failure::usage(error.to_string()))?;
     let mut adopted = successor(&home, defaults, file, None)?;
@@ -122,7 +129,14 @@ fn sign(global: &Global, args: &SignDefaults, out: &Output) -> anyhow::Result<()
         std::fs::write(path, &adopted.file).with_context(|| format!("cannot write {}", path.display()))?;
     }
     adopt(&mut home, &mut adopted, out)?;
-    out.result(&to_json(&adopted), || describe(&adopted))?;
+    let shown = Overview::fetch(&adopted, Some(&home), out)?;
+    out.result(&shown.to_json(), || shown.describe())?;
+    if shown.has_doubts() {
+        out.note(
+            "Companies see this warning when they join. Each aggregator can prove a domain of its own with \
+             `fieldmark admission request DOMAIN --public`; then sign the defaults again.",
+        );
+    }
     out.note(&format!(
         "This node's pages (`fieldmark node run --pages 127.0.0.1:8080`) serve the defaults at {PATH}. To use another web server, \
          copy the file of --out to that path. Others join with `fieldmark join https://HOST`."
@@ -154,17 +168,17 @@ fn committee(
     client: &Client,
     stated: &[String],
     out: &Output,
-) -> anyhow::Result<Vec<Named>> {
+) -> anyhow::Result<Vec<AggregatorRow>> {
     let keys = stated
         .iter()
         .map(|reference| resolve(global, reference, "usage", out));
     let keys: Vec<PublicKey> = keys.collect::<Result<_, _>>()?;
     let seat = |known: &Aggregators, identity: &PublicKey| {
-        let row = known.aggregators.iter().find(|row| row.identity == *identity)?;
-        Some(Named {
-            identity: row.identity,
-            name: row.name.clone().unwrap_or_default(),
-        })
+        known
+            .aggregators
+            .iter()
+            .find(|row| row.identity == *identity)
+            .cloned()
     };
     let is_lacking = |known: &Aggregators| keys.iter().any(|key| seat(known, key).is_none());
     let known = client.get_patiently("aggregators", is_lacking)?.into_read();
@@ -176,6 +190,14 @@ fn committee(
         })
     });
     Ok(seats.collect::<Result<_, _>>()?)
+}
+
+fn party(row: &AggregatorRow) -> Named {
+    let name = row.name.as_deref().unwrap_or_default();
+    Named {
+        identity: row.identity,
+        name: without_fingerprint(name, &row.identity).to_owned(),
+    }
 }
 
 /// New defaults with the grants of those that they replace, if they may replace them.
@@ -193,12 +215,7 @@ fn successor(
         );
         return Err(Failure::new("refused", message).into());
     }
-    Ok(AdoptedDefaults {
-        defaults,
-        file,
-        url,
-        granted: old.map(|old| old.granted).unwrap_or_default(),
-    })
+    Ok(AdoptedDefaults::new(defaults, file, url, old))
 }
 
 /// Stores defaults and the trust that they give. Returns the identities that lost a role.
@@ -284,32 +301,6 @@ fn names(parties: &[Named]) -> String {
     Vec::from_iter(parties.iter().map(name)).join(", ")
 }
 
-fn describe(AdoptedDefaults { defaults, url, .. }: &AdoptedDefaults) -> String {
-    let fields = text::fields(&[
-        ("network", defaults.network.clone()),
-        ("from", text::optional(url.as_ref())),
-        ("sequence", defaults.sequence.to_string()),
-        ("addresses", defaults.addresses.join(" ")),
-    ]);
-    let roles = [
-        ("founder", std::slice::from_ref(&defaults.founder)),
-        ("aggregator", defaults.committee.as_slice()),
-        ("endorser", defaults.endorsers.as_slice()),
-    ];
-    let mut rows = Vec::new();
-    for (role, parties) in roles {
-        rows.extend(
-            parties
-                .iter()
-                .map(|party| vec![role.to_owned(), name(party), party.identity.fingerprint()]),
-        );
-    }
-    format!(
-        "{fields}\n\n{}",
-        text::table(&["ROLE", "NAME", "FINGERPRINT"], &rows)
-    )
-}
-
 /// A paragraph on withdrawn trust; empty if there is none.
 fn withdrawal(identities: &BTreeSet<PublicKey>) -> String {
     if identities.is_empty() {
@@ -317,22 +308,4 @@ fn withdrawal(identities: &BTreeSet<PublicKey>) -> String {
     }
     let fingerprints = Vec::from_iter(identities.iter().map(PublicKey::fingerprint)).join(", ");
     format!("\n\nTrust that only the previous defaults gave is withdrawn from: {fingerprints}.")
-}
-
-fn to_json(AdoptedDefaults { defaults, url, .. }: &AdoptedDefaults) -> Value {
-    let party = |one: &Named| json!({ "identity": one.identity, "name": one.name, "fingerprint": one.identity.fingerprint() });
-    let mut value = json!({
-        "network": defaults.network,
-        "url": url,
-        "sequence": defaults.sequence,
-        "addresses": defaults.addresses,
-        "founder": party(&defaults.founder),
-    });
-    for (field, parties) in [
-        ("committee", &defaults.committee),
-        ("endorsers", &defaults.endorsers),
-    ] {
-        add_field(&mut value, field, Vec::from_iter(parties.iter().map(party)));
-    }
-    value
 }

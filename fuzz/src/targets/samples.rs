@@ -162,6 +162,7 @@ pub(super) fn network_defaults() -> Vec<Vec<u8>> {
         addresses: vec!["/ip4/127.0.0.1/udp/4001/quic-v1".into()],
         committee: vec![named(7, "field-lab"), named(3, "north")],
         endorsers: vec![named(7, "field-lab")],
+        domains: [(key(3).public(), "north.example.org".to_owned())].into(),
     };
     vec![defaults.encode(), defaults.sign(&key(7)).unwrap_or_default()]
 }

@@ -48,6 +48,12 @@ pub(crate) fn skeleton(name: &str) -> String {
     letters.replace("rn", "m").replace("vv", "w")
 }
 
+/// Whether two names are the same, apart from case, punctuation and common look-alike characters.
+#[must_use]
+pub fn look_alike(one: &str, other: &str) -> bool {
+    skeleton(one) == skeleton(other)
+}
+
 /// The identities that have ever published this name or a similar-looking one, by key; at most `limit`.
 ///
 /// # Errors

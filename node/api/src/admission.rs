@@ -1,4 +1,5 @@
-//! Admission by domain: a company asks an endorser, and proves that it controls a domain.
+//! Admission by domain: a company asks an endorser, and proves that it controls a domain. Operators and aggregators prove
+//! theirs to everyone.
 
 use fieldmark_protocol::PublicKey;
 use serde::{Deserialize, Serialize};
@@ -96,4 +97,44 @@ pub struct DecideAdmission {
     /// The reason for a denial, which the company sees.
     #[serde(default)]
     pub reason: String,
+}
+
+/// Request to publish this identity's domain in its profile.
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PublishDomain {
+    /// A domain whose web server the identity's owner controls. An empty one withdraws the published domain.
+    pub domain: String,
+}
+
+/// This identity's published domain. All fields are null after a withdrawal.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PublishedDomain {
+    /// Where other nodes look for the file.
+    pub url: Option<String>,
+    /// The text of the file.
+    pub file: Option<String>,
+    /// What this node found there.
+    pub proof: Option<DomainProof>,
+}
+
+/// A domain that an identity claims, and the result of this node's own check.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DomainProof {
+    /// The claimed domain, in ASCII. It means nothing unless it is `verified`.
+    pub domain: String,
+    /// Whether the domain serves the line that names this identity and network.
+    pub verified: bool,
+    /// Why it is not verified; otherwise empty.
+    pub detail: String,
+}
+
+/// `lab.org (verified)`, or `no verified domain (claims lab.org)`.
+impl std::fmt::Display for DomainProof {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self.verified {
+            true => write!(f, "{} (verified)", self.domain),
+            false => write!(f, "no verified domain (claims {})", self.domain),
+        }
+    }
 }

@@ -190,6 +190,9 @@ pub struct ChallengeDetail {
     pub recurrence: Option<Recurring>,
     /// Whether this node's trust policy lets it contribute.
     pub protected: bool,
+    /// Why trust in the network's default committee does not cover this one, if that is why it is not `protected`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub uncovered: Option<String>,
     /// Abort records, if the challenge was ended early.
     pub aborts: Vec<ChallengeAbort>,
     /// Progress of the window; present only on its aggregators, until it ends.

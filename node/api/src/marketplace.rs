@@ -16,7 +16,10 @@ use crate::releases::{ReleaseDetail, ReleaseRow};
 mod publisher;
 mod site;
 
-pub use publisher::{Endorser, IdentityLookup, Publisher, PublisherStanding, Publishers, fingerprinted};
+pub use publisher::{
+    Endorser, IdentityLookup, Publisher, PublisherStanding, Publishers, fingerprinted, with_fingerprint,
+    without_fingerprint,
+};
 pub use site::{SiteFile, SiteLayout, SiteSelection, SiteSource};
 
 /// What an overview or list includes.

@@ -136,6 +136,9 @@ pub struct AggregatorRow {
     pub identity: PublicKey,
     /// Published name.
     pub name: Option<String>,
+    /// The domain that it has published. Its proof was not checked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub claimed_domain: Option<String>,
     /// Whether the reader trusts it as an aggregator.
     pub trusted: bool,
     /// Windows whose result was published.

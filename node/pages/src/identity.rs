@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use fieldmark_api::marketplace::{Endorser, Publisher, fingerprinted};
+use fieldmark_api::marketplace::{Endorser, Publisher, fingerprinted, without_fingerprint};
 use fieldmark_protocol::PublicKey;
 use maud::{Markup, html};
 
@@ -57,7 +57,7 @@ pub(crate) fn neutral_label(publisher: &Publisher) -> String {
 pub(crate) fn link(identity: &PublicKey, name: Option<&str>) -> Markup {
     html! {
         a.who href={ "/publishers/" (identity) } {
-            @if let Some(name) = name.filter(|name| !name.is_empty()) { bdi { (name) } " " }
+            @if let Some(name) = name.filter(|name| !name.is_empty()) { bdi { (without_fingerprint(name, identity)) } " " }
             code.key { (identity.fingerprint()) }
         }
     }

@@ -1,17 +1,24 @@
 //! `defaults.toml`: the network defaults that this node adopted, and the trust that only they gave.
+//!
+//! `trust.toml` lists every trusted aggregator, as released versions expect. This file says which of them count only together.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::path::Path;
 
+use fieldmark_libp2p::{Multiaddr, Scope, scope_of};
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::defaults::NetworkDefaults;
 use fieldmark_protocol::invite::Named;
-use fieldmark_protocol::trust::TrustPolicy;
+use fieldmark_protocol::trust::{DefaultTrust, TrustPolicy};
 use serde::{Deserialize, Serialize};
+use ureq::http::Uri;
 
-use super::{Home, HomeError, files};
+use super::{Home, HomeError, TRUST, files, read_trust, settings};
 
 pub(super) const DEFAULTS: &str = "defaults.toml";
+/// Most earlier default committees that are remembered.
+const EARLIER_MAX: usize = 16;
 
 /// A network's verified defaults, as a node keeps them.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,6 +30,8 @@ pub struct AdoptedDefaults {
     pub url: Option<String>,
     /// The aggregators and endorsers that are trusted only because defaults named them.
     pub granted: TrustPolicy,
+    /// The other default committees that this node has adopted, the latest first.
+    pub earlier: Vec<BTreeSet<PublicKey>>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -30,10 +39,51 @@ struct Stored {
     url: Option<String>,
     /// In hex.
     file: String,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    earlier: Vec<BTreeSet<PublicKey>>,
     granted: TrustPolicy,
 }
 
 impl AdoptedDefaults {
+    /// Defaults that are about to be adopted, with the grants and committees of those that they replace.
+    #[must_use]
+    pub fn new(
+        defaults: NetworkDefaults,
+        file: Vec<u8>,
+        url: Option<String>,
+        replaced: Option<Self>,
+    ) -> Self {
+        let mut earlier = replaced.as_ref().map(Self::committees).unwrap_or_default();
+        let current = members(&defaults);
+        earlier.retain(|committee| *committee != current);
+        earlier.truncate(EARLIER_MAX);
+        Self {
+            defaults,
+            file,
+            url,
+            granted: replaced.map(|old| old.granted).unwrap_or_default(),
+            earlier,
+        }
+    }
+
+    /// Whether the network is on this machine. Only the owner's input decides that: the URL, or the addresses that it signed itself.
+    #[must_use]
+    pub fn is_loopback(&self) -> bool {
+        let Some(url) = &self.url else {
+            let scope = |text: &String| text.parse::<Multiaddr>().ok().and_then(|addr| scope_of(&addr));
+            let mut scopes = self.defaults.addresses.iter().map(scope);
+            return scopes.all(|scope| scope == Some(Scope::Machine));
+        };
+        let uri = url.parse::<Uri>().unwrap_or_default();
+        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+        host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+    }
+
+    fn committees(&self) -> Vec<BTreeSet<PublicKey>> {
+        let earlier = self.earlier.iter().cloned();
+        std::iter::once(members(&self.defaults)).chain(earlier).collect()
+    }
+
     /// The trust policy after adoption. What only earlier defaults granted is withdrawn; what the owner chose stays. Afterwards
     /// `granted` covers both the old and the new grants, so that an interrupted adoption can be repeated.
     pub fn apply(&mut self, trust: &TrustPolicy) -> TrustPolicy {
@@ -85,6 +135,8 @@ impl Home {
     pub fn defaults_of(dir: &Path) -> Result<Option<AdoptedDefaults>, HomeError> {
         let path = dir.join(DEFAULTS);
         if !files::is_there(&path)? {
+            // Without the file, each default aggregator would count as the owner's own choice.
+            settings::check(dir, DEFAULTS)?;
             return Ok(None);
         }
         let damaged = |error: &dyn std::error::Error| HomeError::damaged(&path, error.to_string());
@@ -95,6 +147,7 @@ impl Home {
             file,
             url: stored.url,
             granted: stored.granted,
+            earlier: stored.earlier,
         }))
     }
 
@@ -107,6 +160,7 @@ impl Home {
         let stored = Stored {
             url: adopted.url.clone(),
             file: hex::encode(&adopted.file),
+            earlier: adopted.earlier.clone(),
             granted: adopted.granted.clone(),
         };
         let text = toml::to_string(&stored).map_err(|error| HomeError::damaged(&path, error.to_string()))?;
@@ -119,7 +173,8 @@ impl Home {
     /// [`HomeError::Io`].
     pub fn forget_defaults(&self) -> Result<(), HomeError> {
         let path = self.path().join(DEFAULTS);
-        std::fs::remove_file(&path).map_err(HomeError::io("remove", &path))
+        std::fs::remove_file(&path).map_err(HomeError::io("remove", &path))?;
+        settings::forget(self.path(), DEFAULTS)
     }
 
     /// Records that the owner chose these identities, so that later defaults do not withdraw them.
@@ -135,6 +190,33 @@ impl Home {
         granted.endorsers = &granted.endorsers - &chosen.endorsers;
         self.save_defaults(&adopted)
     }
+}
+
+/// The trust policy of a data directory: its file, and what the adopted defaults say about its aggregators.
+pub(super) fn trust_of(dir: &Path) -> Result<TrustPolicy, HomeError> {
+    // A command may change both files meanwhile. A grant is stored before its trust and removed after it, so one read has it.
+    let before = Home::defaults_of(dir)?;
+    let mut trust = read_trust(&dir.join(TRUST))?;
+    let after = Home::defaults_of(dir)?;
+    let granted = before
+        .iter()
+        .chain(&after)
+        .flat_map(|one| &one.granted.aggregators);
+    trust.defaults = DefaultTrust {
+        granted: granted
+            .filter(|key| trust.aggregators.contains(key))
+            .copied()
+            .collect(),
+        committees: after
+            .as_ref()
+            .map(AdoptedDefaults::committees)
+            .unwrap_or_default(),
+    };
+    Ok(trust)
+}
+
+fn members(defaults: &NetworkDefaults) -> BTreeSet<PublicKey> {
+    defaults.committee.iter().map(|seat| seat.identity).collect()
 }
 
 fn grant(trusted: &mut BTreeSet<PublicKey>, granted: &mut BTreeSet<PublicKey>, named: &[Named]) {
@@ -173,17 +255,10 @@ mod tests {
             addresses: vec!["/a".into()],
             committee: keys(committee).into_iter().map(unnamed).collect(),
             endorsers: keys(endorsers).into_iter().map(unnamed).collect(),
+            domains: std::collections::BTreeMap::new(),
         };
-        let mut adopted = AdoptedDefaults {
-            file: defaults.sign(&home.identity).unwrap(),
-            defaults,
-            url: None,
-            granted: home
-                .defaults()
-                .unwrap()
-                .map(|old| old.granted)
-                .unwrap_or_default(),
-        };
+        let file = defaults.sign(&home.identity).unwrap();
+        let mut adopted = AdoptedDefaults::new(defaults, file, None, home.defaults().unwrap());
         let trust = adopted.apply(&home.trust);
         home.save_trust(trust).unwrap();
         adopted.settle(&home.trust);
@@ -206,6 +281,68 @@ mod tests {
             (keys(&[1, 2, 4, 5]), keys(&[9]))
         );
         adopt(&mut home, &[6, 7], &[]);
-        assert_eq!(home.trust_now().unwrap(), aggregators(&[1, 2, 6, 7]));
+        assert_eq!(
+            home.trust_now().unwrap().without_defaults(),
+            aggregators(&[1, 2, 6, 7])
+        );
+    }
+
+    fn covers(dir: &Path, committee: &[u8]) -> bool {
+        !Home::open(dir)
+            .unwrap()
+            .trust
+            .relied_on(&keys(committee))
+            .is_empty()
+    }
+
+    #[test]
+    fn default_aggregators_count_only_together_unless_the_owner_chose_them() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut home = Home::create(dir.path(), InitOptions::default()).unwrap();
+        adopt(&mut home, &[1, 2], &[]);
+        // Version 0.4.0 wrote the same files.
+        assert!(
+            !files::read_text(&dir.path().join(DEFAULTS))
+                .unwrap()
+                .contains("earlier")
+        );
+        assert!(covers(dir.path(), &[1, 2, 9]) && !covers(dir.path(), &[2, 9]));
+        adopt(&mut home, &[1, 2, 3], &[]);
+        assert!(covers(dir.path(), &[1, 2]) && !covers(dir.path(), &[2, 3]));
+        adopt(&mut home, &[2, 3], &[]);
+        assert!(!covers(dir.path(), &[1, 2]) && covers(dir.path(), &[2, 3]));
+        home.keep_trusted(&aggregators(&[2])).unwrap();
+        assert!(covers(dir.path(), &[2, 9]) && !covers(dir.path(), &[3, 9]));
+    }
+
+    #[test]
+    fn a_lost_file_of_defaults_does_not_widen_trust() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut home = Home::create(dir.path(), InitOptions::default()).unwrap();
+        adopt(&mut home, &[1, 2], &[]);
+        home.copy_settings();
+        let (path, aside) = (dir.path().join(DEFAULTS), dir.path().join("aside"));
+        std::fs::rename(&path, &aside).unwrap();
+        assert!(home.trust_now().unwrap_err().to_string().contains("is missing"));
+        std::fs::rename(&aside, &path).unwrap();
+        home.forget_defaults().unwrap();
+        assert_eq!(home.defaults().unwrap(), None);
+    }
+
+    #[test]
+    fn a_strangers_addresses_do_not_make_a_network_local() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut home = Home::create(dir.path(), InitOptions::default()).unwrap();
+        adopt(&mut home, &[1, 2], &[]);
+        let mut adopted = home.defaults().unwrap().unwrap();
+        adopted.defaults.addresses = vec!["/ip4/127.0.0.1/udp/1/quic-v1".into()];
+        for (url, expected) in [
+            (None, true),
+            (Some("http://[::1]:8080/x"), true),
+            (Some("https://127.0.0.1.example.org/x"), false),
+        ] {
+            adopted.url = url.map(str::to_owned);
+            assert_eq!(adopted.is_loopback(), expected, "{url:?}");
+        }
     }
 }

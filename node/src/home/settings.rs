@@ -9,6 +9,7 @@ use std::path::Path;
 
 use fieldmark_node_core::kernel::company_policy::{CompanyPolicy, POLICY_FILE};
 
+use super::defaults::DEFAULTS;
 use super::network::SETTINGS as NETWORK;
 use super::{CONFIG, Config, FORMAT, Home, HomeError, Network, files};
 
@@ -26,7 +27,8 @@ impl Home {
 
     /// Copies the settings files that were edited and are valid. After a failure, the previous copy stays.
     pub(crate) fn copy_settings(&self) {
-        for name in PROTECTED {
+        // Commands rewrite the defaults, so only their absence is checked, when they are read.
+        for name in PROTECTED.into_iter().chain([DEFAULTS]) {
             if let Err(error) = copy(&self.path, name) {
                 tracing::debug!(%error, "cannot copy a settings file");
             }
@@ -86,6 +88,15 @@ pub(super) fn check(dir: &Path, name: &str) -> Result<(), HomeError> {
     Err(HomeError::Invalid { path, detail })
 }
 
+/// Removes the copy of a file that was deleted on purpose.
+pub(super) fn forget(dir: &Path, name: &str) -> Result<(), HomeError> {
+    let copy = dir.join(COPIES).join(name);
+    match fs::remove_file(&copy) {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(HomeError::io("remove", &copy)(error)),
+        _ => Ok(()),
+    }
+}
+
 /// Raises `format` in `config.toml`, so that released versions also refuse commands that do not open the store. A link or a
 /// read-only file is managed elsewhere, and stays as it is.
 pub(super) fn raise_format(dir: &Path) {
@@ -129,9 +140,10 @@ fn copy(dir: &Path, name: &str) -> Result<(), HomeError> {
     let is_valid = || match name {
         CONFIG => Config::parse(&path, &text).is_ok(),
         NETWORK => Network::read(dir).is_ok(),
+        DEFAULTS => Home::defaults_of(dir).is_ok(),
         _ => CompanyPolicy::parse(name, &text).rules().is_ok(),
     };
-    if text == before || is_truncated(&text, &before) || !is_valid() {
+    if text == before || name != DEFAULTS && is_truncated(&text, &before) || !is_valid() {
         return Ok(());
     }
     match fs::create_dir(&copies) {

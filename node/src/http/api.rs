@@ -89,6 +89,7 @@ pub(super) fn routes() -> OpenApiRouter<NodeHandle> {
         .routes(routes!(endorsements::list))
         .routes(routes!(admission::list, admission::request))
         .routes(routes!(admission::decide))
+        .routes(routes!(admission::publish))
         .routes(routes!(aggregators::list))
         .routes(routes!(invites::invite, invites::create))
         .routes(routes!(members::list, members::change))

@@ -203,6 +203,7 @@ pub struct NodeHandle {
     pub(crate) searcher: Arc<crate::services::search::Searcher>,
     pub(crate) evidence: Arc<crate::services::marketplace::EvidenceCache>,
     pub(crate) cards: Arc<crate::services::cards::Cards>,
+    pub(crate) proofs: Arc<crate::services::webhook::domain_proof::published::RecentProofs>,
     pub(crate) health: Arc<crate::services::health::Health>,
     /// Held by whoever reads the spool of servers.
     pub(crate) spooling: Arc<tokio::sync::Mutex<()>>,
@@ -240,6 +241,7 @@ impl NodeHandle {
             searcher: Arc::default(),
             evidence: Arc::default(),
             cards: Arc::default(),
+            proofs: Arc::default(),
             health: Arc::default(),
             spooling: Arc::default(),
             waiting: Arc::default(),

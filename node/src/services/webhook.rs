@@ -25,7 +25,7 @@ use ureq::unversioned::transport::NextTimeout;
 use ureq::{Agent, Error, Proxy, Timeout};
 
 mod authorities;
-pub(crate) mod domain_proof;
+pub mod domain_proof;
 
 pub use authorities::{Authorities, AuthoritiesError};
 

@@ -77,6 +77,7 @@ fn defaults() -> Result<Vec<u8>> {
         ],
         committee: vec![named(1, "lab"), named(2, "north")],
         endorsers: Vec::new(),
+        domains: std::collections::BTreeMap::new(),
     };
     Ok(defaults.sign(&key(1))?)
 }

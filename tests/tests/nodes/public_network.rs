@@ -14,6 +14,8 @@ use crate::approval::post;
 use crate::health::get;
 use crate::modes::at;
 
+mod trust;
+
 const LIMIT: Duration = Duration::from_secs(240);
 const LOOPBACK: &str = "--listen /ip4/127.0.0.1/udp/0/quic-v1 --blobs 127.0.0.1:0";
 

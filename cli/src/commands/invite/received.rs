@@ -70,9 +70,7 @@ pub(super) fn terms(invite: &Invite) -> Vec<(&'static str, String)> {
 
 /// Asks a company at a terminal whether it trusts the committee, if it trusts none of it yet.
 pub(super) fn confirms_trust(invite: &Invite, home: &Home, out: &Output) -> anyhow::Result<bool> {
-    let is_protected = offered(invite)
-        .iter()
-        .any(|seat| home.trust.aggregators.contains(&seat.identity));
+    let is_protected = !super::relied_on(offered(invite), home).is_empty();
     let is_asked = invite.offer.is_some() && role(invite) == InviteeRole::Company && !is_protected;
     let Some(series) = invite.challenge.as_ref().filter(|_| is_asked) else {
         return Ok(false);

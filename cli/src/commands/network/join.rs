@@ -13,10 +13,10 @@ use fieldmark_node::http::api::invites::is_dialable;
 use fieldmark_node_core::replication::admission::Domain;
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::defaults::NetworkDefaults;
-use fieldmark_protocol::trust::TrustPolicy;
 
 use super::fetch::Source;
-use super::{adopt, describe, missing, successor, to_json, withdrawal};
+use super::overview::Overview;
+use super::{adopt, missing, successor, withdrawal};
 use crate::args::Global;
 use crate::args::network::JoinNetwork;
 use crate::client::data_dir;
@@ -38,7 +38,9 @@ const POLL: Duration = Duration::from_millis(50);
 
 const MEANING: &str = "\
 Adopting these defaults trusts the aggregators and the endorsers:
-  - A report of yours stays private as long as one aggregator is honest. Nothing is reported until you join a series.
+  - The founder chose the aggregators. A verified domain shows who runs one, but one party can own several domains.
+  - A report of yours stays private as long as one aggregator is honest, because your node reports only to committees that
+    include all of them. Nothing is reported until you join a series.
   - Search counts the results of these aggregators, and any one of them could falsify a result.
   - The endorsers decide which companies count, and could admit fake ones.
 Anyone can choose a name, so compare the founder's fingerprint with one from another source.";
@@ -67,14 +69,10 @@ pub(in crate::commands) fn join(
     let existing = existing(&dir, &defaults, args)?;
     let mut adopted = match &existing {
         Some(home) => successor(home, defaults, file, Some(source.url))?,
-        None => AdoptedDefaults {
-            defaults,
-            file,
-            url: Some(source.url),
-            granted: TrustPolicy::default(),
-        },
+        None => AdoptedDefaults::new(defaults, file, Some(source.url), None),
     };
-    let was_shown = confirm(&adopted, existing.as_ref(), args, out)?;
+    let overview = Overview::fetch(&adopted, existing.as_ref(), out)?;
+    let was_shown = confirm(&adopted, &overview, existing.as_ref(), args, out)?;
     let is_new = existing.is_none();
     let options = InitOptions {
         name: args.name.clone(),
@@ -88,6 +86,7 @@ pub(in crate::commands) fn join(
         node: connect(global, args, &addresses, out)?,
         home,
         adopted,
+        overview,
         withdrawn,
         is_new,
         was_shown,
@@ -99,6 +98,7 @@ pub(in crate::commands) fn join(
 struct Joined {
     home: Home,
     adopted: AdoptedDefaults,
+    overview: Overview,
     withdrawn: BTreeSet<PublicKey>,
     node: Node,
     /// Whether the data directory was created.
@@ -136,7 +136,7 @@ fn finish(global: &Global, args: &JoinNetwork, joined: &Joined, out: &Output) ->
         !adopted.defaults.endorsers.is_empty(),
     );
 
-    let mut value = to_json(adopted);
+    let mut value = joined.overview.to_json();
     add_field(&mut value, "data", std::path::absolute(home.path())?);
     add_field(&mut value, "made", joined.is_new);
     add_field(&mut value, "admission", admission);
@@ -146,8 +146,9 @@ fn finish(global: &Global, args: &JoinNetwork, joined: &Joined, out: &Output) ->
     add_field(&mut value, "next", &next);
     add_field(&mut value, "approver", &approver);
     out.result(&value, || {
-        let shown =
-            text::optional((!joined.was_shown).then(|| format!("{}\n\n{MEANING}\n\n", describe(adopted))));
+        let shown = text::optional(
+            (!joined.was_shown).then(|| format!("{}\n\n{MEANING}\n\n", joined.overview.describe())),
+        );
         let created = if joined.is_new { " (created)" } else { "" };
         let fields = text::fields(&[
             ("data directory", format!("{}{created}", home.path().display())),
@@ -224,6 +225,7 @@ fn existing(dir: &Path, defaults: &NetworkDefaults, args: &JoinNetwork) -> anyho
 /// Asks before a first adoption, and before any change of the defaults or of trust. Returns whether the question showed the defaults.
 fn confirm(
     adopted: &AdoptedDefaults,
+    overview: &Overview,
     home: Option<&Home>,
     args: &JoinNetwork,
     out: &Output,
@@ -237,7 +239,7 @@ fn confirm(
     }
     let shown = format!(
         "{}{}\n\n{MEANING}",
-        describe(adopted),
+        overview.describe(),
         withdrawal(&missing(&before, &after))
     );
     match out.confirm(&format!("{shown}\n\nAdopt these defaults?"))? {

@@ -52,6 +52,9 @@ pub struct JoinPreview {
     pub leaves: ReportSize,
     /// The aggregators that would receive a share of the report.
     pub committee: Vec<PreviewedSeat>,
+    /// The domain that the operator has published, as this node checked it; absent if it has published none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operator_domain: Option<crate::admission::DomainProof>,
     /// Who may take part: `open` (anyone), `list`, `members`, `invited` or `endorsed-by`.
     #[serde(default)]
     pub eligibility: String,
@@ -178,7 +181,7 @@ pub struct PreviewedSeat {
     pub name: Option<String>,
     /// Whether this aggregator is the leader.
     pub leader: bool,
-    /// Whether this node's trust policy includes this aggregator.
+    /// Whether this node relies on this aggregator. A network's default aggregator counts only with the whole default committee.
     pub trusted: bool,
 }
 

@@ -75,9 +75,21 @@ impl PublisherStanding {
 #[must_use]
 pub fn fingerprinted(name: Option<&str>, identity: &PublicKey) -> String {
     match name.filter(|name| !name.is_empty()) {
-        Some(name) => format!("{} ({})", quoted(name), identity.fingerprint()),
+        Some(name) => with_fingerprint(&quoted(without_fingerprint(name, identity)), identity),
         None => identity.fingerprint(),
     }
+}
+
+/// A name that is followed by its identity's fingerprint, as `name` fields have it for a namesake of a trusted identity.
+#[must_use]
+pub fn with_fingerprint(name: &str, identity: &PublicKey) -> String {
+    format!("{name} ({})", identity.fingerprint())
+}
+
+/// Undoes [`with_fingerprint`], for places that show the fingerprint themselves.
+#[must_use]
+pub fn without_fingerprint<'n>(name: &'n str, identity: &PublicKey) -> &'n str {
+    name.strip_suffix(&with_fingerprint("", identity)).unwrap_or(name)
 }
 
 /// Whether a name cannot pass for a label, as `ada (3fa9c2e1b07be01d44a9, trusted by you)` would.

@@ -16,7 +16,6 @@ mod verifying;
 use std::collections::BTreeMap;
 
 use fieldmark_ledger::batch::{self as ledger_batch, Phase};
-use fieldmark_ledger::identity;
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Batch, StoreError};
@@ -252,8 +251,7 @@ impl Leader {
                     .entry(helper.node_key)
                     .or_insert(Some(ctx.now.saturating_add(WARN_AFTER_MS)));
                 if due.take_if(|at| *at <= ctx.now).is_some() {
-                    let name = identity::name(&ctx.view, &helper.identity)?
-                        .unwrap_or_else(|| helper.identity.fingerprint());
+                    let name = crate::kernel::names::label(&ctx.view, &helper.identity)?;
                     let detail = format!(
                         "cannot reach aggregator '{name}'; its windows, including '{}', wait until it returns or they time out",
                         led.task.name

@@ -16,7 +16,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_ledger::batch::{self as ledger_batch, Phase};
 use fieldmark_ledger::campaigns as ledger;
-use fieldmark_ledger::identity;
 use fieldmark_ledger::payload::Body;
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::aggregation::{BatchId, ShareBlob};
@@ -374,7 +373,7 @@ fn unavailable(store: &dyn Read, open: &[&Download]) -> Result<CommandError, Sto
     }
     let mut parts = Vec::new();
     for (signer, count) in counts {
-        let name = identity::name(store, &signer)?.unwrap_or_else(|| signer.short());
+        let name = crate::kernel::names::label(store, &signer)?;
         let plural = if count == 1 { "" } else { "s" };
         parts.push(format!("{count} share{plural} of aggregator '{name}'"));
     }

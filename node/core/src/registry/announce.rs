@@ -30,10 +30,12 @@ pub(crate) fn introduce(ctx: &mut Context<'_>, introduction: &Introduction) -> R
         return Ok(());
     }
     let identity = ctx.identity();
-    if identity::profile(&ctx.view, &identity)?.is_none_or(|p| p.name != introduction.name) {
+    let published = identity::profile(&ctx.view, &identity)?;
+    if published.as_ref().is_none_or(|p| p.name != introduction.name) {
         let profile = wire::Profile {
             name: introduction.name.clone(),
             about: String::new(),
+            domain: published.and_then(|p| p.domain).unwrap_or_default(),
         };
         say(ctx, Signer::Identity, Kind::Profile, profile.encode_to_vec())?;
     }

@@ -138,7 +138,7 @@ pub fn review(store: &dyn Read, me: &PublicKey, intent: &Intent, release: &Relea
             .first()
             .filter(|_| !owners.contains(me) && !intent.is_confirmed)
         {
-            let owner = identity::name(store, owner)?.unwrap_or_else(|| owner.short());
+            let owner = crate::kernel::names::label(store, owner)?;
             let message = format!("{path} belongs to a restricted release of {owner}");
             return refuse_with("refused", message, Remedy::ConfirmRedistribution);
         }

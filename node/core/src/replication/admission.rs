@@ -7,6 +7,7 @@
 //! | --- | --- |
 //! | `domain` | domains, their registrable part, and the file that proves one |
 //! | `endorser` | the state machine that receives requests and fetches their files |
+//! | `published` | the domains that operators and aggregators prove to everyone |
 //! | `requests` | the stored requests, and the decisions on them |
 
 use fieldmark_api::admission::{AdmissionState, DecideAdmission};
@@ -20,6 +21,7 @@ use crate::kernel::output::{CommandId, Reply};
 
 mod domain;
 mod endorser;
+pub mod published;
 mod requests;
 #[cfg(test)]
 mod tests;
@@ -48,6 +50,8 @@ pub enum Request {
     Ask { endorser: PublicKey, domain: Domain },
     /// Approve or deny a request. Replies with its `AdmissionRow`.
     Decide(DecideAdmission),
+    /// Publish a domain in this identity's profile, or withdraw it.
+    Publish(Option<Domain>),
 }
 
 /// The endorser's response, or why there is none. Another attempt may get one.
@@ -96,6 +100,7 @@ impl Request {
     pub(crate) fn run(self, ctx: &mut Context<'_>, id: CommandId) -> Result<(), StoreError> {
         let result = match self {
             Self::Decide(decision) => requests::decide(ctx, &decision)?.map(Reply::of),
+            Self::Publish(domain) => published::publish(ctx, domain)?,
             Self::Ask { endorser, .. } if endorser == ctx.identity() => {
                 Err(invalid("this identity is the endorser, and cannot admit itself"))
             }

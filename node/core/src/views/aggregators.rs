@@ -11,6 +11,7 @@ use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::trust::TrustPolicy;
 
 use super::listing::is_listed;
+use crate::kernel::names;
 
 /// Every known aggregator: trusted ones first, then by completed windows. Reads each task once, and counts those that are listed.
 ///
@@ -26,7 +27,8 @@ pub fn aggregators(store: &dyn Read, trust: &TrustPolicy) -> Result<Vec<Aggregat
         {
             let row = AggregatorRow {
                 identity: key,
-                name: identity::name(store, &key)?,
+                name: names::shown(store, trust, &key)?,
+                claimed_domain: identity::profile(store, &key)?.and_then(|profile| profile.domain),
                 trusted: trust.aggregators.contains(&key),
                 completed: 0,
                 too_few_reports: 0,

@@ -469,7 +469,7 @@ fn a_new_record_costs_the_same_reads_however_much_is_held() {
         let last = log::last(&store, &author.public()).unwrap();
         let profile = wire::Profile {
             name: "one".into(),
-            about: String::new(),
+            ..wire::Profile::default()
         };
         let payload = profile.encode_to_vec();
         let record = Record::sign(&author, author.public(), last, Kind::Profile, payload, net.now);

@@ -1,7 +1,8 @@
-//! Admission by domain: a company's request, and the endorser's list and decisions.
+//! Admission by domain: a company's request, the endorser's list and decisions, and publishing a domain.
 
 use fieldmark_api::admission::{
-    AdmissionRow, AdmissionStatus, Admissions, DecideAdmission, RequestAdmission,
+    AdmissionRow, AdmissionStatus, Admissions, DecideAdmission, PublishDomain, PublishedDomain,
+    RequestAdmission,
 };
 use fieldmark_api::boards::Party;
 use fieldmark_ledger::identity;
@@ -13,6 +14,7 @@ use super::extract::{Json, JsonResult};
 use crate::home::now_ms;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
+use crate::services::webhook::domain_proof::published;
 
 /// Asks an endorser to admit this identity, and returns the file that proves the domain, with the request's state.
 #[utoipa::path(post, path = "/admission-requests", responses((status = OK, body = AdmissionStatus), Failure))]
@@ -20,8 +22,7 @@ pub(crate) async fn request(
     handle: NodeHandle,
     Json(wanted): Json<RequestAdmission>,
 ) -> JsonResult<AdmissionStatus> {
-    let domain = Domain::parse(&wanted.domain)
-        .map_err(|error| Failure::invalid(format!("cannot use the domain '{}': {error}", wanted.domain)))?;
+    let domain = parse(&wanted.domain)?;
     let chosen = wanted.endorser;
     let endorser = super::read_with(&handle, move |node, store| {
         let identity = chosen.map_or_else(|| default_endorser(node), Ok)?;
@@ -48,6 +49,37 @@ pub(crate) async fn request(
         state,
         reason,
     }))
+}
+
+/// Publishes this identity's domain in its profile, and returns the file that proves it to every node.
+#[utoipa::path(post, path = "/published-domain", responses((status = OK, body = PublishedDomain), Failure))]
+pub(crate) async fn publish(
+    handle: NodeHandle,
+    Json(wanted): Json<PublishDomain>,
+) -> JsonResult<PublishedDomain> {
+    let domain = (!wanted.domain.is_empty())
+        .then(|| parse(&wanted.domain))
+        .transpose()?;
+    handle
+        .command(Command::Admission(Request::Publish(domain.clone())))
+        .await?;
+    let Some(domain) = domain else {
+        return Ok(Json(PublishedDomain::default()));
+    };
+    super::read_with(&handle, move |node, _| {
+        let line = admission::published::line(&node.home.config.network, &node.home.identity.public());
+        Ok(Json(PublishedDomain {
+            url: Some(domain.url()),
+            file: Some(line + "\n"),
+            proof: Some(published::own(node, &domain)),
+        }))
+    })
+    .await
+}
+
+fn parse(domain: &str) -> Result<Domain, Failure> {
+    Domain::parse(domain)
+        .map_err(|error| Failure::invalid(format!("cannot use the domain '{domain}': {error}")))
 }
 
 fn default_endorser(node: &NodeHandle) -> Result<PublicKey, Failure> {

@@ -8,11 +8,12 @@ use fieldmark_api::challenges::{
 use fieldmark_api::marketplace::{Listing, fingerprinted};
 use fieldmark_api::series::{SeriesRow, StoppedSeries};
 use fieldmark_ledger::batch::{self, BatchView};
+use fieldmark_ledger::catalogue;
 use fieldmark_ledger::series::{self, Series, SeriesKind};
 use fieldmark_ledger::tasks::{self, ChallengeView, TaskView};
-use fieldmark_ledger::{catalogue, identity};
 use fieldmark_node_core::aggregation::committee::key_error;
 use fieldmark_node_core::io::{SeriesCommand, phase_name};
+use fieldmark_node_core::kernel::{coverage, names};
 use fieldmark_node_core::registry::lifecycle;
 use fieldmark_node_core::specs::challenges::{Draft, PlanOptions, to_join};
 use fieldmark_node_core::specs::challenges::{edges, ranking};
@@ -442,14 +443,8 @@ fn slice(slice: &fieldmark_protocol::challenge::Slice) -> SliceText {
     }
 }
 
-pub(crate) fn detail(
-    store: &dyn Read,
-    found: &Found,
-    trust: &TrustPolicy,
-) -> Result<ChallengeDetail, Failure> {
+fn seats(store: &dyn Read, found: &Found, trust: &TrustPolicy) -> Result<Vec<ChallengeSeat>, Failure> {
     let task = &found.task.task;
-    let (entries, mode) = entries(store, &found.task, trust)?;
-    let extra = &task.statistics.extra;
     let mut committee = Vec::new();
     let board = board::board(store, &found.challenge.id, trust)?;
     let mut faults = board.committee.into_iter();
@@ -461,7 +456,7 @@ pub(crate) fn detail(
         }
         committee.push(ChallengeSeat {
             identity: seat.identity,
-            name: identity::name(store, &seat.identity)?,
+            name: names::shown(store, trust, &seat.identity)?,
             node_key: seat.node_key,
             trusted: trust.aggregators.contains(&seat.identity),
             transcript: state.is_some_and(|s| s.transcript.is_some()),
@@ -470,12 +465,26 @@ pub(crate) fn detail(
             faults,
         });
     }
+    Ok(committee)
+}
+
+pub(crate) fn detail(
+    store: &dyn Read,
+    found: &Found,
+    trust: &TrustPolicy,
+) -> Result<ChallengeDetail, Failure> {
+    let task = &found.task.task;
+    let (entries, mode) = entries(store, &found.task, trust)?;
+    let extra = &task.statistics.extra;
     Ok(ChallengeDetail {
-        row: row(found),
+        row: ChallengeRow {
+            operator_name: names::shown(store, trust, &found.challenge.author)?,
+            ..row(found)
+        },
         clean_slice: found.challenge.challenge.clean_slice.clone(),
         slice_texts: found.challenge.challenge.slices.iter().map(slice).collect(),
         entries,
-        committee,
+        committee: seats(store, found, trust)?,
         eligible: match &task.eligibility {
             Eligibility::List(list) | Eligibility::Invited(list) => Some(list.iter().copied().collect()),
             _ => None,
@@ -506,6 +515,7 @@ pub(crate) fn detail(
             follows_releases: recurrence.follows_releases,
         }),
         protected: trust.protects(task),
+        uncovered: coverage::gap(store, trust, task)?,
         aborts: aborts(&found.batch),
         stopped: Series::of(store, &found.challenge.id)?.and_then(|series| Some(series.stopped?.reason)),
         contribution: None,

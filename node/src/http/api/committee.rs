@@ -5,9 +5,10 @@
 
 use std::time::Duration;
 
-use fieldmark_ledger::{addresses, identity};
+use fieldmark_ledger::addresses;
 use fieldmark_libp2p::{Multiaddr, Scope, is_relayed, scope_of};
 use fieldmark_node_core::aggregation::committee::{CertifiedCommittee, KeyError};
+use fieldmark_node_core::kernel::{coverage, names};
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::{Aggregator, Task};
@@ -85,6 +86,17 @@ pub(crate) async fn await_certificates(
 
 /// What whoever poses a challenge should know of its committee.
 pub(crate) async fn for_operator(handle: &NodeHandle, task: &Task) -> Result<Vec<String>, Failure> {
+    let mut notes = reachability(handle, task).await?;
+    let (trust, task) = (handle.trust()?, task.clone());
+    let uncovered = super::read(handle, move |store| {
+        Ok(coverage::for_operator(store, &trust, &task)?)
+    })
+    .await?;
+    notes.extend(uncovered.map(|warning| format!("warning: {warning}")));
+    Ok(notes)
+}
+
+async fn reachability(handle: &NodeHandle, task: &Task) -> Result<Vec<String>, Failure> {
     if lock(&handle.counters.peers).is_empty() {
         let alone = "This node has no peers, so no other node can see the challenge yet. Run `fieldmark doctor` to find the \
             cause.";
@@ -155,9 +167,8 @@ async fn seats(handle: &NodeHandle, task: &Task) -> Result<Vec<Seat>, Failure> {
     let committee: Vec<_> = task.committee.iter().map(link).collect();
     super::read(handle, move |store| {
         let seats = committee.iter().map(|(aggregator, link)| {
-            let name = identity::name(store, &aggregator.identity)?;
             Ok::<_, StoreError>(Seat {
-                name: name.unwrap_or_else(|| aggregator.identity.short()),
+                name: names::label(store, &aggregator.identity)?,
                 told: told(store, &aggregator.node_key)?,
                 link: *link,
             })

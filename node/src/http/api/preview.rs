@@ -9,9 +9,10 @@ use fieldmark_api::failure::Refusal;
 use fieldmark_fl::privacy::{Delta, Relation, Rho, epsilon_of};
 use fieldmark_fl::registry::Ranked;
 use fieldmark_ledger::series::Series;
-use fieldmark_ledger::{catalogue, identity};
+use fieldmark_ledger::{catalogue, log};
 use fieldmark_node_core::aggregation::params;
 use fieldmark_node_core::io::{Command, CommandError, Dataset, SeriesCommand};
+use fieldmark_node_core::kernel::names;
 use fieldmark_node_core::privacy::exposure;
 use fieldmark_node_core::series::contributor::Preview;
 use fieldmark_node_core::series::{campaigns, contributor};
@@ -27,6 +28,7 @@ use super::extract::{Json, JsonResult, Path, Query};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 use crate::services::persons;
+use crate::services::webhook::domain_proof::published;
 
 const FETCHED: &str = "Nodes that supply the models see that you fetched them.";
 const HISTORY: &str = "The first window of this series also takes requests from before you joined, of any age, if you log them while it is open.";
@@ -222,12 +224,14 @@ pub(crate) fn terms(
     mode: Mode,
 ) -> Result<JoinPreview, Failure> {
     let store: &dyn Read = &node.store;
+    let trust = node.home.trust_now()?;
+    let operator = log::record(store, &id)?.map(|record| record.header().author);
     let mut eligible = Vec::new();
     if let Eligibility::List(keys) | Eligibility::EndorsedBy(keys) | Eligibility::Invited(keys) =
         &task.eligibility
     {
         for &identity in keys {
-            let name = identity::name(store, &identity)?;
+            let name = names::shown(store, &trust, &identity)?;
             eligible.push(Participant { identity, name });
         }
     }
@@ -261,7 +265,8 @@ pub(crate) fn terms(
         registration: Vec::new(),
         refused: None,
         leaves: leaves(task)?,
-        committee: committee(store, task, &node.home.trust_now()?)?,
+        committee: committee(store, task, &trust)?,
+        operator_domain: operator.map_or(Ok(None), |key| published::of(node, &key))?,
         eligibility: task.eligibility.name().to_owned(),
         eligible,
         min_batch: task.min_batch,
@@ -365,12 +370,13 @@ fn words(name: &str) -> &'static str {
 
 fn committee(store: &dyn Read, task: &Task, trust: &TrustPolicy) -> Result<Vec<PreviewedSeat>, Failure> {
     let leader = task.leader().map(|leader| leader.identity);
+    let relied_on = trust.trusted(task);
     let seat = |identity: PublicKey| -> Result<PreviewedSeat, Failure> {
         Ok(PreviewedSeat {
             identity,
-            name: identity::name(store, &identity)?,
+            name: names::shown(store, trust, &identity)?,
             leader: leader == Some(identity),
-            trusted: trust.aggregators.contains(&identity),
+            trusted: relied_on.contains(&&identity),
         })
     };
     task.committee

@@ -62,8 +62,10 @@ pub(super) async fn request(visit: &Visit) -> Result<Page, Failure> {
     // Trust is not part of the terms, and a join goes by the current policy.
     if matches!(request.state, ApprovalState::Waiting | ApprovalState::Failed) {
         let trust = visit.handle.home.trust_now()?;
-        for seat in &mut request.form.preview.committee {
-            seat.trusted = trust.aggregators.contains(&seat.identity);
+        let committee = &mut request.form.preview.committee;
+        let relied_on = trust.relied_on(&committee.iter().map(|seat| seat.identity).collect());
+        for seat in committee {
+            seat.trusted = relied_on.contains(&seat.identity);
         }
     }
     Ok(pages::request(&request, &visit.frame))

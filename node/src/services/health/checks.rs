@@ -7,8 +7,9 @@ use fieldmark_api::approvals::ApprovalState;
 use fieldmark_api::budgets::BudgetView;
 use fieldmark_api::health::HealthProblem;
 use fieldmark_ledger::series::Series;
-use fieldmark_ledger::{identity, tasks};
+use fieldmark_ledger::tasks;
 use fieldmark_node_core::aggregation::committee::{self, KeyError};
+use fieldmark_node_core::kernel::names;
 use fieldmark_node_core::kernel::own_log;
 use fieldmark_node_core::privacy::{populations, spending};
 use fieldmark_node_core::series::consent::{self, ConsentHealth};
@@ -253,8 +254,7 @@ impl<'a> Findings<'a> {
                     self.problems.push(problem);
                 }
             } else if is_needed && seat.node_key != self.node_key {
-                let name =
-                    identity::name(self.store, &seat.identity)?.unwrap_or_else(|| seat.identity.short());
+                let name = names::label(self.store, &seat.identity)?;
                 self.needed
                     .insert(seat.node_key, format!("aggregator '{name}' of '{series}'"));
             }

@@ -9,6 +9,8 @@ use ureq::http::StatusCode;
 
 use super::{AddressError, Authorities, Route, authorities, guarded_agent};
 
+pub mod published;
+
 /// The file, or the reason why it cannot be fetched, which is for the node's owner only. The core limits concurrent fetches.
 pub(crate) async fn fetch(
     job: FetchProof,

@@ -95,7 +95,9 @@ impl Domain {
         self.host == other.host && (self.port.is_none() || self.port == other.port)
     }
 
-    pub(super) fn is_loopback(&self) -> bool {
+    /// Whether it is a name under `.localhost`.
+    #[must_use]
+    pub fn is_loopback(&self) -> bool {
         self.host.ends_with(LOCALHOST)
     }
 

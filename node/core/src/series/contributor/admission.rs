@@ -49,6 +49,9 @@ pub(in crate::series) fn may_report(
 ) -> Checked<CertifiedCommittee> {
     let (store, task) = (&ctx.view, &view.task);
     or_refuse!(consent.objection(store, view)?.map_or(Ok(()), no));
+    if let Some(gap) = crate::kernel::coverage::gap(store, &ctx.shared.policy.trust, task)? {
+        return refuse_with("refused", gap, Remedy::TrustAggregator);
+    }
     or_refuse!(takes_unlabelled(task).and_then(|()| allowed(ctx, task)));
     if mode == Mode::Trusted {
         or_refuse!(consent.check_basis(ctx, view)?);

@@ -3,7 +3,8 @@
 //! A report stays private while one aggregator that this node trusts is honest, and an honest one that aborted
 //! never publishes its share. So a charge returns once every one of them has aborted: one that lies could abort
 //! towards this node alone, and reveal the sum with the others. Where one stays silent, the owner can state that
-//! one of those that did abort is honest, and has the charge back.
+//! one of those that did abort is honest, and has the charge back. A network's default aggregators count only in a
+//! committee that has all of them, because any one of them may be the only honest one.
 //!
 //! If all of them publish after all, the charge was spent: it is charged again, whatever remains of the budget.
 //! Every record about a refunded batch is looked at for that, however late it comes.
@@ -45,15 +46,15 @@ impl Guardian {
 
 /// The guardians of a contribution, by seat.
 pub(super) fn guardians(ctx: &Context<'_>, contribution: &Contribution) -> Result<Vec<Guardian>, StoreError> {
-    let trusted_now = &ctx.shared.policy.trust.aggregators;
+    let trust = &ctx.shared.policy.trust;
+    let endings = ledger_batch::endings(&ctx.view, contribution.batch())?;
+    let guarantors = trust.guarantors(&endings.iter().map(|(seat, _)| seat.identity).collect());
     let mut guardians = Vec::new();
-    for (seat, (aggregator, ending)) in ledger_batch::endings(&ctx.view, contribution.batch())?
-        .into_iter()
-        .enumerate()
-    {
+    for (seat, (aggregator, ending)) in endings.into_iter().enumerate() {
         let identity = aggregator.identity;
-        let trusted = trusted_now.contains(&identity);
-        if trusted || contribution.trusted.contains(&identity) {
+        let is_guarantor = guarantors.contains(&identity);
+        let trusted = is_guarantor && trust.aggregators.contains(&identity);
+        if is_guarantor || contribution.trusted.contains(&identity) {
             guardians.push(Guardian {
                 seat,
                 identity,

@@ -1,7 +1,6 @@
 //! A report on its way to the leader: sent again until it is answered, and what the answer means.
 
 use fieldmark_api::consents::StoppedReport;
-use fieldmark_ledger::identity;
 use fieldmark_ledger::series::Series;
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::aggregation::BatchId;
@@ -239,7 +238,7 @@ fn shown(detail: &str) -> String {
 /// That the leader of a task is not reached, with its name.
 fn unreachable(store: &dyn Read, task: &Task) -> Result<String, StoreError> {
     let name = match task.leader() {
-        Some(leader) => identity::name(store, &leader.identity)?.unwrap_or_else(|| leader.identity.short()),
+        Some(leader) => crate::kernel::names::label(store, &leader.identity)?,
         None => String::new(),
     };
     Ok(format!("the leader '{name}' could not be reached"))

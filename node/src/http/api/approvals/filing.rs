@@ -7,9 +7,9 @@ use fieldmark_api::budgets::Price;
 use fieldmark_api::challenges::{JoinChallenge, JoinPreview, Mode, PreviewWith, ScoredSums};
 use fieldmark_api::contract::DataContract;
 use fieldmark_ledger::campaigns::CampaignView;
-use fieldmark_ledger::identity;
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_node_core::io::{Dataset, SeriesCommand};
+use fieldmark_node_core::kernel::names;
 use fieldmark_node_core::privacy::exposure;
 use fieldmark_node_core::series::approval::Application;
 use fieldmark_node_core::series::campaigns::Enrolment;
@@ -257,6 +257,7 @@ pub(crate) async fn form(
     (operator, scenario, scope): (PublicKey, String, String),
 ) -> Result<ConsentForm, Failure> {
     let home = handle.home.path().to_owned();
+    let trust = handle.trust()?;
     crate::http::read(handle, move |store| {
         let (is_checked, mut found) = (!data.path.is_empty(), Findings::default());
         if is_checked {
@@ -274,7 +275,7 @@ pub(crate) async fn form(
         Ok(ConsentForm {
             preview,
             operator,
-            operator_name: identity::name(store, &operator)?,
+            operator_name: names::shown(store, &trust, &operator)?,
             scenario,
             scope,
             person_column: ReadOptions::of_note(&data.reading).unwrap_or_default().person,

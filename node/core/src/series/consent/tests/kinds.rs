@@ -37,17 +37,20 @@ enum Change {
     Leave,
     Stop,
     RemoveTrust,
+    /// The trusted aggregator is one of two defaults, and the other is not in the committee.
+    SplitDefaults,
     RevokeKey,
     Policy(&'static str),
     SpendBudget,
 }
 
 /// Each change, with part of the reason that the owner is given.
-const CHANGES: [(Change, &str); 9] = [
+const CHANGES: [(Change, &str); 10] = [
     (Change::Nothing, ""),
     (Change::Leave, "has left"),
     (Change::Stop, "stopped by its operator"),
     (Change::RemoveTrust, "trust policy"),
+    (Change::SplitDefaults, "this committee lacks 63636363"),
     (Change::RevokeKey, "was revoked"),
     (Change::Policy("min_contributors = 99"), "min_contributors"),
     (Change::Policy("closed_eligibility = true"), "closed_eligibility"),
@@ -236,6 +239,14 @@ impl Company {
                 let reply = self.command(command.clone());
                 assert_eq!(self.command(command), reply);
                 reply
+            }
+            Change::SplitDefaults => {
+                let trust = &mut policy.trust;
+                trust.aggregators.insert(PublicKey::new([0x63; 32]));
+                trust.defaults.granted = trust.aggregators.clone();
+                trust.defaults.committees = vec![trust.aggregators.clone()];
+                let command = Command::Trust(trust.clone());
+                self.command(command)
             }
             Change::RevokeKey => {
                 let revocation = NodeRevocation {

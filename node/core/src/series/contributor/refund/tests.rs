@@ -12,7 +12,7 @@ use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Column, Store, Topic};
 use fieldmark_protocol::report::{Metadata, Report};
 use fieldmark_protocol::task::{Aggregator, Task};
-use fieldmark_protocol::trust::TrustPolicy;
+use fieldmark_protocol::trust::{DefaultTrust, TrustPolicy};
 use fieldmark_protocol::{Kind, Record, ReportId, SecretKey, wire};
 use prost::Message;
 
@@ -158,6 +158,17 @@ impl Field {
         };
         let command = Box::new(Command::Trust(self.options.policy.trust.clone()));
         self.step(Input::Command { id: 1, command });
+    }
+
+    /// The trusted aggregators turn out to come from a default committee, which may have further members.
+    fn owe_trust_to_defaults(&mut self, others: &[PublicKey]) {
+        let trust = &mut self.options.policy.trust;
+        trust.aggregators.extend(others);
+        trust.defaults = DefaultTrust {
+            granted: trust.aggregators.clone(),
+            committees: vec![trust.aggregators.clone()],
+        };
+        self.restart();
     }
 
     /// Asks for the charge; what the node answers when it does not give it.
@@ -436,5 +447,36 @@ fn what_the_leader_refused_is_remembered_while_the_charge_waits() {
         assert_eq!(before(&detail), reason);
         assert!(detail.contains(&format!("not yet by {silent}")), "{detail}");
         assert_eq!(detail.matches(SINCE).count(), 1, "{detail}");
+    }
+}
+
+/// Version 0.4.0 sent such reports.
+#[test]
+fn a_default_aggregator_without_the_others_cannot_return_a_charge() {
+    let mut field = Field::new(&[0]);
+    field.owe_trust_to_defaults(&[PublicKey::new([77; 32])]);
+    (0..3).for_each(|seat| field.abort(seat));
+    assert_eq!(field.charge(), Reserved);
+    assert!(field.refund(true).is_err());
+}
+
+#[test]
+fn a_charge_returns_once_the_whole_default_committee_has_aborted_even_after_an_update() {
+    for is_replaced in [false, true] {
+        let mut field = Field::new(&[0, 1]);
+        field.owe_trust_to_defaults(&[]);
+        if is_replaced {
+            field
+                .options
+                .policy
+                .trust
+                .aggregators
+                .remove(&field.identities[1].author);
+            field.restart();
+        }
+        field.abort(0);
+        assert_eq!(field.charge(), Reserved);
+        field.abort(1);
+        assert_eq!(field.charge(), Refunded);
     }
 }
