@@ -15,7 +15,7 @@ use fieldmark_node_core::series::restore;
 use fieldmark_tests::{Node, NodeOptions, Participant, Programs, python3, until};
 use serde_json::Value;
 
-use crate::hosts::released::{FIFTH, shared, unpacked, wheel};
+use crate::hosts::released::{FIFTH, SIXTH, shared, unpacked, wheel};
 use crate::proofs;
 
 /// What a version left in an archive of its name.
@@ -35,7 +35,7 @@ struct Release {
     proof: Option<&'static str>,
 }
 
-const RELEASES: [Release; 5] = [
+const RELEASES: [Release; 6] = [
     Release {
         name: "bbcf12a",
         folders: ["released", "", ""],
@@ -123,6 +123,31 @@ const RELEASES: [Release; 5] = [
             ("trust list", "trust"),
         ],
         proof: Some("lab/public/fraud-2027/board.proof"),
+    },
+    Release {
+        name: "765e1638",
+        folders: ["765e1638", "", "node"],
+        company: "acme",
+        table: (
+            "acme/payments.csv --person customer_id --target class",
+            r#""known_source":true"#,
+        ),
+        common: &[],
+        // `model.json` is left out, because it has an invite with the node's addresses.
+        asked: &[
+            ("audit --verify", "audit"),
+            ("leaderboard fraud", "board"),
+            ("leaderboard fraud-sites", "board-sites"),
+            ("leaderboard polarity-in-use", "board-feedback"),
+            ("budget", "budget"),
+            ("consents", "consents"),
+            ("dataset list", "datasets"),
+            ("feedback show", "feedback"),
+            ("feedback windows", "windows"),
+            ("list", "held"),
+            ("trust list", "trust"),
+        ],
+        proof: Some("researcher/public/fraud/board.proof"),
     },
 ];
 
@@ -358,18 +383,25 @@ fn everything_that_released_versions_left_opens() -> Result<()> {
 #[test]
 #[ignore = "slow: released versions"]
 fn a_released_backup_is_restored_with_its_identity_and_spending() -> Result<()> {
-    let Some(archive) = shared("932cbb1d.tar.gz") else {
+    let persons = serde_json::json!({"epsilon": 8.0, "limit": 8.0, "source": "persons"});
+    let served = serde_json::json!({"epsilon": 2.460_236_312_729_739_5, "limit": 4.0, "source": "served.polarity-in-use"});
+    is_restored(FIFTH, "only for this tutorial", std::slice::from_ref(&persons))?;
+    is_restored(SIXTH, "only for this test", &[persons, served])
+}
+
+/// Restores the backup of the company `acme` in a release's archive, which has `spent` this much.
+fn is_restored(release: &str, passphrase: &str, spent: &[Value]) -> Result<()> {
+    let Some(archive) = shared(&format!("{release}.tar.gz")) else {
         return Ok(());
     };
     let folder = tempfile::tempdir()?;
     unpack(&archive, folder.path())?;
-    let acme = folder.path().join("932cbb1d/acme");
-    let programs = Programs::beside_this_test()?.with_env("FIELDMARK_PASSPHRASE", "only for this tutorial");
+    let acme = folder.path().join(release).join("acme");
+    let programs = Programs::beside_this_test()?.with_env("FIELDMARK_PASSPHRASE", passphrase);
     let someone = Participant::init(&programs, folder.path(), "someone", &["contributor"])?;
     let restored = someone.with_data(&folder.path().join("restored"));
     let output = restored.ask(&["restore", &acme.join("acme.backup").to_string_lossy()])?;
-    let spent = serde_json::json!({"spent": [{"epsilon": 8.0, "limit": 8.0, "source": "persons"}]});
-    still_told(&spent, &output, "restore")?;
+    still_told(&serde_json::json!({ "spent": spent }), &output, "restore")?;
     let key = |home: &Path| fs::read(home.join("identity.key"));
     ensure!(
         key(&restored.data)? == key(&acme.join("node"))?,

@@ -1,4 +1,4 @@
-//! Predictions and series of release 0.2.0 carry on. Runs where its wheel lies beside the project (`../shared/released`).
+//! Predictions and series of released versions carry on. Runs where their wheels lie beside the project (`../shared/released`).
 
 use std::fs;
 use std::path::Path;
@@ -12,7 +12,7 @@ use super::{
     EPSILON, LIMIT, Series, ensure_before, ensure_contains, list, sleep_until, text, wait_until_counted,
 };
 use crate::hosts::model;
-use crate::hosts::released::{FIFTH, FOURTH, THIRD, unpacked, wheel};
+use crate::hosts::released::{FIFTH, FOURTH, SIXTH, THIRD, unpacked, wheel};
 use crate::modes::at;
 
 /// Predictions of each company, of which one in eight is incorrect.
@@ -224,4 +224,16 @@ fn the_fifth_release_reports_to_a_new_operators_series() -> Result<()> {
 #[ignore = "slow: released versions"]
 fn a_new_node_reports_to_a_series_of_the_fifth_release() -> Result<()> {
     report_together(FIFTH, Operator::Released, &DELAYED)
+}
+
+#[test]
+#[ignore = "slow: released versions"]
+fn the_sixth_release_reports_to_a_new_operators_series() -> Result<()> {
+    report_together(SIXTH, Operator::New, &DELAYED)
+}
+
+#[test]
+#[ignore = "slow: released versions"]
+fn a_new_node_reports_to_a_series_of_the_sixth_release() -> Result<()> {
+    report_together(SIXTH, Operator::Released, &DELAYED)
 }

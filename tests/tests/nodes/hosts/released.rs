@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use fieldmark_tests::{
-    Host, Hosts, Participant, Programs, Running, TINY, gguf, or_skip, tiny_models, until, user_cache,
+    Host, Hosts, Participant, Programs, Running, or_skip, tiny_models, until, user_cache,
     with_transformers,
 };
 use serde_json::Value;
@@ -18,14 +18,14 @@ use super::challenge::{challenge, dataset, released};
 use super::{FOUND_MAX, invite, newcomer, publish, pull_and_ask};
 
 const RELEASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../shared/released");
-/// The last release without language models.
-const SECOND: &str = "844cc1d";
-/// The last release without tasks of version 6.
+/// The oldest release whose wheel is kept, and the last without tasks of version 6.
 pub(crate) const THIRD: &str = "1143b00";
 /// The last release whose contributors do not check a committee's keys.
 pub(crate) const FOURTH: &str = "b2defcdf";
 /// Version 0.3.0, the first whose wheel includes ONNX Runtime.
 pub(crate) const FIFTH: &str = "932cbb1d";
+/// Version 0.4.0.
+pub(crate) const SIXTH: &str = "765e1638";
 /// Publishing loads the model, on a machine that runs other tests as well.
 const PUBLISH_MAX: Duration = Duration::from_secs(600);
 
@@ -102,7 +102,7 @@ fn finished_together(release: &str, leader_is_new: bool) -> Result<()> {
     let (globex, _globex_node) = newcomer(d, "globex", &["contributor"], &line)?;
     publish(a, &lab, "sides")?;
     pull_and_ask(c, &acme, "sides")?;
-    if release == THIRD {
+    if release == THIRD && leader_is_new {
         refuses_version_6((a, &lab), &two, [(c, &acme), (d, &globex)])?;
     }
     released((a, &lab), &two, [(c, &acme), (d, &globex)])
@@ -151,20 +151,14 @@ fn refuses_version_6(
 
 #[test]
 #[ignore = "slow: released versions"]
-fn the_third_release_finishes_an_ordinary_challenge_and_refuses_version_6() -> Result<()> {
+fn a_new_node_leads_a_challenge_with_released_ones_which_refuse_version_6() -> Result<()> {
     finished_together(THIRD, true)
 }
 
 #[test]
 #[ignore = "slow: released versions"]
-fn a_new_node_leads_a_challenge_with_released_ones() -> Result<()> {
-    finished_together(SECOND, true)
-}
-
-#[test]
-#[ignore = "slow: released versions"]
 fn a_released_node_leads_a_challenge_with_new_ones() -> Result<()> {
-    finished_together(SECOND, false)
+    finished_together(THIRD, false)
 }
 
 #[test]
@@ -191,6 +185,18 @@ fn the_fifth_release_leads_a_challenge_with_new_nodes() -> Result<()> {
     finished_together(FIFTH, false)
 }
 
+#[test]
+#[ignore = "slow: released versions"]
+fn a_new_node_leads_a_challenge_with_the_sixth_release() -> Result<()> {
+    finished_together(SIXTH, true)
+}
+
+#[test]
+#[ignore = "slow: released versions"]
+fn the_sixth_release_leads_a_challenge_with_new_nodes() -> Result<()> {
+    finished_together(SIXTH, false)
+}
+
 /// The names that `search` lists.
 fn listed(one: &Participant) -> Result<Vec<String>> {
     let found = one.ask(&["search"])?;
@@ -205,23 +211,17 @@ fn listed(one: &Participant) -> Result<Vec<String>> {
 
 #[test]
 #[ignore = "slow: released versions"]
-fn a_released_node_passes_a_language_model_on_without_showing_it() -> Result<()> {
-    gguf(TINY).map_or(Ok(()), |weights| passed_on(SECOND, &weights, "gguf"))
-}
-
-#[test]
-#[ignore = "slow: released versions"]
 fn the_third_release_passes_a_transformers_model_on_without_showing_it() -> Result<()> {
     let Some(programs) = with_transformers(&Programs::beside_this_test()?) else {
         return Ok(());
     };
     let hub = tempfile::tempdir()?;
     tiny_models(&programs, hub.path(), &["text"])?;
-    passed_on(THIRD, &hub.path().join("text"), "transformers")
+    passed_on(THIRD, &hub.path().join("text"))
 }
 
-/// A node of this release forwards the record of a model whose runtime it does not know, and still fetches and serves others.
-fn passed_on(release: &str, weights: &Path, runtime: &str) -> Result<()> {
+/// A node of this release forwards the record of a Transformers model, which it cannot run, and still fetches and serves others.
+fn passed_on(release: &str, weights: &Path) -> Result<()> {
     let Some(wheel) = wheel(release)? else {
         return Ok(());
     };
@@ -231,8 +231,7 @@ fn passed_on(release: &str, weights: &Path, runtime: &str) -> Result<()> {
     let folder = tempfile::tempdir().context("cannot make a folder")?;
     hosts.install(1, &unpacked(&wheel, folder.path())?)?;
     let [a, b, c] = hosts.first()?;
-    let with_packages = (runtime == "transformers").then(|| with_transformers(a.programs()));
-    let programs = with_packages.flatten().unwrap_or_else(|| a.programs().clone());
+    let programs = with_transformers(a.programs()).unwrap_or_else(|| a.programs().clone());
     let ada = Participant::init(&programs, a.folder(), "ada", &["provider"])?;
     let ada_node = Running::start(&ada)?;
     let (old, old_node) = newcomer(b, "old", &["provider"], &invite(&ada, &[])?)?;
@@ -261,7 +260,7 @@ fn passed_on(release: &str, weights: &Path, runtime: &str) -> Result<()> {
     }
     let (acme, _acme_node) = newcomer(c, "acme", &["contributor"], &invite(&old, &[])?)?;
     let shown = acme.ask_until_found(&["show", id], FOUND_MAX, || Ok(()))?;
-    ensure!(shown.get("runtime") == Some(&runtime.into()), "{shown}");
+    ensure!(shown.get("runtime") == Some(&"transformers".into()), "{shown}");
     until("both releases", FOUND_MAX, || {
         Ok((listed(&acme)?.len() == 2).then_some(()))
     })?;
