@@ -28,6 +28,7 @@ use vector::Vector;
 
 mod circuit;
 mod error;
+mod possible;
 mod range;
 mod shard;
 mod share;
@@ -37,6 +38,7 @@ mod tests;
 mod vector;
 
 pub use error::VdafError;
+pub use possible::Impossible;
 pub use share::{AggregateShare, OutputShare};
 
 /// Fewest aggregators: with one there is no secret sharing.

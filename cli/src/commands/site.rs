@@ -136,6 +136,9 @@ fn report(args: &Site, layout: &SiteLayout, (changes, exposure): Update, out: &O
 
 /// `leaderboard --format markdown`, `badge`, `every-eval-ever` and `model-index`
 pub(crate) fn export(client: &Client, board: &Board, args: &Leaderboard, out: &Output) -> anyhow::Result<()> {
+    if let Some(refusal) = &board.refusal {
+        return Err(Failure::not_found(format!("the challenge has no result to export. {refusal}")).into());
+    }
     if board.phase != "released" {
         let message = format!(
             "the challenge has no result to export, its phase is '{}'; wait for one with --wait, or use --latest",

@@ -16,6 +16,9 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::text;
 
+/// What a reader may conclude from a valid proof.
+const MEANING: &str = "This shows who signed the shares and that the scores follow from them, and no more.";
+
 /// `verify`
 pub(crate) fn verify(args: &Verify, out: &Output) -> anyhow::Result<()> {
     let (path, mut bytes) = (args.proof.display(), Vec::new());
@@ -64,11 +67,12 @@ fn verification_text(found: &Verification) -> String {
         list("Proved:", &found.proved),
         list("Not proved:", &found.not_proved),
     ]);
-    parts.extend(
-        found
-            .verified
-            .then(|| format!("Verified: all {} signatures are valid.", found.signatures)),
-    );
+    parts.extend(found.verified.then(|| {
+        format!(
+            "Verified: all {} signatures are valid. {MEANING}",
+            found.signatures
+        )
+    }));
     parts.join("\n\n")
 }
 

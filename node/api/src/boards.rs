@@ -34,6 +34,9 @@ pub use trend::{Change, ContributorChange, Direction, ModelTrend, Point, Trend, 
 pub use unvetted::Unvetted;
 pub use verification::Verification;
 
+/// The phase of a released batch whose sums no valid reports could give, so that it has no result.
+pub const REFUSED: &str = "refused";
+
 /// Query options for a leaderboard.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 pub struct Weighting {
@@ -93,10 +96,13 @@ pub struct Board {
     pub contract: Option<Box<crate::contract::DataContract>>,
     /// ID of the Task record that defines the measurement.
     pub task: RecordId,
-    /// Phase of the batch: `open`, `released`, `aborted`, …
+    /// Phase of the batch: `open`, `released`, `aborted`, … It is `refused` if no valid reports could give the released sums.
     pub phase: String,
     /// Reason for the abort, if the challenge was aborted.
     pub abort: Option<String>,
+    /// Why the result is refused, if it is, in sentences.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refusal: Option<String>,
     /// BLAKE3 hash of the input record IDs and the trust policy.
     pub checkpoint: ContentHash,
     /// ε of this window, per `unit`. For a company that reports a sample of its data, see `epsilon_sampled` in the disclosures.

@@ -392,9 +392,23 @@ pub struct CampaignStep {
     /// Aggregators whose share was not delivered before the step was due.
     #[serde(default)]
     pub withheld: Vec<Participant>,
+    /// Why its sum is refused, in sentences. Its phase is then `refused`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refusal: Option<String>,
 }
 
 impl CampaignStep {
+    /// Its refusal with its title, if it is refused.
+    #[must_use]
+    pub fn warning(&self) -> Option<String> {
+        let repeated = if self.repeated { " It was repeated." } else { "" };
+        let refusal = self.refusal.as_ref()?;
+        Some(format!(
+            "There is no result of {}. {refusal}{repeated}",
+            self.title()
+        ))
+    }
+
     /// `round 3` or `the comparison`.
     #[must_use]
     pub fn title(&self) -> String {

@@ -61,6 +61,9 @@ pub struct LeaderboardSummary {
     /// contradicts the others. Show them with every score.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub doubts: Vec<String>,
+    /// Why its result is refused, if it is, in sentences. It then has no scores.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refusal: Option<String>,
     /// When the committee released the result, by its clocks, in Unix milliseconds.
     pub released_at_ms: u64,
     /// Position among the released and trusted windows of its series, starting at 1.

@@ -34,6 +34,8 @@ pub(crate) struct Field {
     opens_at_ms: u64,
     /// Accepted reports of the next challenge, and all their records.
     pub(crate) contributors: (u64, usize),
+    /// The factor by which a false share multiplies the next challenge's sum, or that of its first site.
+    pub(crate) inflation: i128,
     /// Who may report to the next challenge. Default: whomever the first aggregator endorses.
     pub(crate) eligibility: Eligibility,
 }
@@ -50,6 +52,7 @@ impl Field {
             previous: None,
             opens_at_ms: 0,
             contributors: (5, 2_000),
+            inflation: 1,
             eligibility: Eligibility::EndorsedBy([Signer::identity(3).author].into()),
         }
     }
@@ -102,7 +105,10 @@ impl Field {
             };
             schema.release(&schema.measure(&Vec::from_iter((0..1_000).map(outcome))).unwrap())
         };
-        let vectors = Vec::from_iter(percent.iter().flat_map(site));
+        let mut vectors = Vec::from_iter(percent.iter().flat_map(site));
+        vectors[..schema.len()]
+            .iter_mut()
+            .for_each(|value| *value *= self.inflation);
         let (challenge, id) = self.sign_challenge(name, &task);
         let reports = task.reports_expected.into();
         publish(&mut self.store, &mut self.nodes, (id, &task), reports, &vectors);
@@ -302,7 +308,8 @@ impl Field {
 
     fn conclude(&mut self, task: &Task, id: RecordId, outcomes: &[RecordOutcome]) {
         let schema = Schema::new(&schema_params(task)).unwrap();
-        let vector = schema.release(&schema.measure(outcomes).unwrap());
+        let mut vector = schema.release(&schema.measure(outcomes).unwrap());
+        vector.iter_mut().for_each(|value| *value *= self.inflation);
         publish(
             &mut self.store,
             &mut self.nodes,

@@ -277,6 +277,7 @@ fn rounds(campaign: &CampaignSummary, identities: &Identities) -> Markup {
             (drawing(&released, most.max(1e-9)))
         }
         @for step in campaign.steps.iter().filter(|step| !step.withheld.is_empty()) { (withheld(step, identities)) }
+        @for warning in campaign.steps.iter().filter_map(CampaignStep::warning) { p.banner.bad { (warning) } }
         @if campaign.head || campaign.is_statistics() { (table(campaign)) } @else if !campaign.steps.is_empty() {
             details {
                 summary { "All " (campaign.steps.len()) " steps" }

@@ -38,7 +38,7 @@ pub fn challenges(site: Site, page: &ChallengesPage) -> Markup {
         body,
     }
     .render_described(
-        "Models compared on the private data of many companies, with results that anyone can verify.",
+        "Models compared on the private data of many companies, with scores that anyone can recompute from signed shares.",
     )
 }
 

@@ -219,7 +219,8 @@ fn entered(board: &Board, setting: &Setting<'_>) -> Markup {
 /// Reasons to doubt the whole result, for places that show it without its page.
 #[must_use]
 pub fn doubts(board: &Board) -> Vec<String> {
-    [doubts_above_headline(board), board.doubts()].concat()
+    let refusal = Vec::from_iter(board.refusal.clone());
+    [refusal, doubts_above_headline(board), board.doubts()].concat()
 }
 
 /// Those that the headline does not state itself.

@@ -626,3 +626,14 @@ fn a_model_without_probabilities_has_no_calibration_gap() {
     let page = shown(&board);
     assert!(!page.contains("Calibration gap") && !page.contains("no probabilities"));
 }
+
+#[test]
+fn a_refused_result_shows_its_cause_and_offers_no_proof() {
+    let page = shown(&Board {
+        refusal: Some("The result is refused: too many records.".to_owned()),
+        ..sample::in_phase("refused")
+    });
+    assert!(
+        page.contains("The result is refused: too many records.") && !page.contains("Download the proof")
+    );
+}

@@ -102,7 +102,7 @@ fn a_malformed_verifier_share_ends_the_batch_and_a_wrong_one_costs_its_report() 
 }
 
 #[test]
-fn a_false_aggregate_share_is_not_seen_and_one_that_was_not_promised_never_counts() {
+fn a_slightly_false_aggregate_share_is_not_seen_and_one_that_was_not_promised_never_counts() {
     assert_eq!(ends(Deed::FalseAggregateShare, "list"), ["released"].into());
     assert_eq!(ends(Deed::OpensOtherwise, "list"), ["revealing"].into());
 }

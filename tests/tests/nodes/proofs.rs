@@ -81,6 +81,8 @@ pub(crate) fn both_accept(programs: &Programs, proof: &Path, expected: &Value) -
         .as_ref()
         .map(json_of)
         .transpose()?;
+    // The example accepts the proof of results for each site, but does not compute their mean.
+    let example = example.filter(|example| example.get("not_recomputed").is_none());
     let wanted = scores(expected)?;
     ensure!(wanted.values().any(Option::is_some), "no score in {expected}");
     for found in [Some(board), example.as_ref()].into_iter().flatten() {

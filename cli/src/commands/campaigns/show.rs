@@ -239,6 +239,8 @@ fn show_text(found: &CampaignDetail, is_verbose: bool) -> String {
     }
     parts.extend(found.progress.as_ref().map(progress_text));
     parts.extend(campaign.steps.iter().filter_map(withheld));
+    let refusals = campaign.steps.iter().filter_map(CampaignStep::warning);
+    parts.extend(refusals.map(|warning| format!("Warning: {}", text::plain(&warning))));
     parts.join("\n\n")
 }
 

@@ -70,9 +70,15 @@ pub(super) fn sections(model: &ModelOverview) -> Vec<String> {
     let mut parts: Vec<String> = model.results.iter().map(described).collect();
     parts.extend(model.untrusted.note().as_deref().map(text::plain));
     parts.extend(model.unscored.iter().map(|board| {
+        let cause = board.refusal.as_ref().map_or_else(
+            || {
+                "a result without a score for this release, because it has too few records or biased labels."
+                    .to_owned()
+            },
+            |refusal| format!("no score for this release. {}", text::plain(refusal)),
+        );
         format!(
-            "'{}' has a result without a score for this release, because it has too few records or biased labels. See \
-             `fieldmark leaderboard {}`.",
+            "'{}' has {cause} See `fieldmark leaderboard {}`.",
             text::plain(&board.name),
             board.id.short()
         )

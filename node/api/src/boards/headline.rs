@@ -140,7 +140,7 @@ impl Board {
     #[must_use]
     pub fn headline(&self) -> Option<String> {
         let Some(first) = self.first() else {
-            return self.label_bias().map(str::to_owned);
+            return self.refusal.as_deref().or(self.label_bias()).map(str::to_owned);
         };
         let score = first.field.estimate()?;
         let within = if self.per_site { " within sites" } else { "" };

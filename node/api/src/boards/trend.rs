@@ -31,7 +31,7 @@ pub struct Trend {
 }
 
 impl Trend {
-    /// A sentence for each run of windows that anyone could have stuffed.
+    /// A sentence for each run of windows that anyone could have stuffed, and for each refused result.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         let warning = |run: &[TrendWindow]| {
@@ -43,7 +43,17 @@ impl Trend {
             Some(format!("{windows}: {}", first.unvetted?.warning()))
         };
         let runs = self.windows.chunk_by(|one, next| one.unvetted == next.unvetted);
-        runs.filter_map(warning).collect()
+        let refused = self
+            .windows
+            .iter()
+            .filter(|window| window.phase == super::REFUSED);
+        let refused = refused.map(|window| {
+            format!(
+                "{}: The result is refused and left out, because no valid reports could give its sums.",
+                window.name
+            )
+        });
+        runs.filter_map(warning).chain(refused).collect()
     }
 
     /// The pooled differences of the model that is ahead of the most others, with the names of both models.
@@ -83,7 +93,7 @@ pub struct TrendWindow {
     pub opens_at_ms: u64,
     /// Closing time of the window, in Unix milliseconds.
     pub closes_at_ms: u64,
-    /// Phase of the aggregation batch.
+    /// Phase of the aggregation batch, or `refused`, as on its leaderboard.
     pub phase: String,
     /// Whether the reader's trust policy accepts the window's committee.
     pub trusted: bool,

@@ -32,7 +32,7 @@ pub struct Released {
     /// Reports in it.
     pub contributors: u64,
     /// The sum of their reports with the committee's noise, in steps of the grid. `None` while the blob of a share is not here,
-    /// and always in the result of [`progress`].
+    /// if the sum is refused, and always in the result of [`progress`].
     pub values: Option<Vec<i128>>,
 }
 
@@ -130,6 +130,23 @@ fn released(
 
 fn sum(store: &dyn Read, round: &TaskView) -> Result<Option<Vec<i128>>, StoreError> {
     reveal::round_sum(store, &round.task, &ledger_batch::batch(store, round.batch())?)
+}
+
+/// Why the first of these rounds whose sum is refused has no result, with its number from 1.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn first_refusal(
+    store: &dyn Read,
+    rounds: &[Released],
+) -> Result<Option<(usize, reveal::Refusal)>, StoreError> {
+    for (number, round) in (1..).zip(rounds) {
+        let batch = ledger_batch::batch(store, round.task.batch())?;
+        if let Some(refusal) = reveal::step_refusal(store, &round.task.task, &batch)? {
+            return Ok(Some((number, refusal)));
+        }
+    }
+    Ok(None)
 }
 
 /// The sums of `count` rounds that end with `last`, oldest first; `None` while one is missing, or if `last` is another round.
@@ -301,7 +318,8 @@ pub struct Course {
     pub result: Option<RecordId>,
 }
 
-/// Whether a step was released, as far as the ledger shows. A round whose shares do not fit together was not.
+/// Whether a step was released, as far as the ledger shows. A round whose shares do not fit together, or are inline and
+/// refused, was not.
 pub(crate) fn is_over(step: &TaskView, batch: &BatchView) -> bool {
     batch.phase == Phase::Released && (step.task.round().is_none() || reveal::is_summable(&step.task, batch))
 }

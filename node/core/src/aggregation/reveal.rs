@@ -37,7 +37,9 @@ use crate::{aggregation::params, aggregation::shares};
 
 mod sums;
 
-pub use sums::{group_sums, is_summable, round_sum, sum, total};
+pub use sums::{
+    Refusal, group_sums, is_summable, refusal, result_phase, round_sum, step_refusal, sum, total,
+};
 
 /// Most output shares added up at a time.
 pub const ADD_MAX: usize = 256;
@@ -432,7 +434,7 @@ fn aggregate(ctx: &mut Context<'_>, task: &Task, view: &BatchView) -> Result<(),
     if task.seat(&ctx.node_key()) != Some(0) || !view.aggregates.is_empty() || view.is_displaced() {
         return Ok(());
     }
-    let (Some(sums), Some(shares)) = (group_sums(task, view), view.shares()) else {
+    let (Some(sums), Some(shares)) = (sums::unchecked(task, view), view.shares()) else {
         return Ok(());
     };
     let aggregate = Aggregate {

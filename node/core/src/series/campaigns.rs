@@ -25,8 +25,8 @@ pub(super) mod tests;
 
 pub(crate) use crate::aggregation::course::awaits_outcome;
 pub use crate::aggregation::course::{
-    Course, Finished, Lesson, Released, Stage, course, finished, is_step, is_table, lesson, outcome,
-    progress, under_way,
+    Course, Finished, Lesson, Released, Stage, course, finished, first_refusal, is_step, is_table, lesson,
+    outcome, progress, under_way,
 };
 pub use crate::views::verdict::{verdict, worse_than_parent};
 pub use compose::{ComposeError, HeadWishes, Wishes, compose, grid, norm_max};

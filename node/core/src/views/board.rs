@@ -15,7 +15,6 @@ use fieldmark_protocol::{PublicKey, RecordId};
 
 use crate::aggregation::params::{noises, noises_of, schema_params};
 use crate::aggregation::reveal;
-use crate::registry::lifecycle::phase_name;
 use crate::specs::challenges::{per_person, ranking};
 
 mod calibration;
@@ -192,11 +191,9 @@ pub fn weighted(
     let strengths = sum.as_ref().and_then(strengths::of_models);
 
     let metrics = sum.as_ref().map(|sum| metrics::of_models(&inputs, sum));
-    let scored = sums
-        .filter(|_| inputs.batch.phase == Phase::Released)
-        .map(|sums| scored(&inputs, &schema, sums, &weights))
-        .transpose()?;
-    let (table, without) = scored.unzip();
+    let sums = sums.filter(|_| inputs.batch.phase == Phase::Released);
+    let scored = sums.map(|sums| scored(&inputs, &schema, sums, &weights));
+    let (table, without) = scored.transpose()?.unzip();
     let records = table.as_ref().map(|table| table.records);
     let challenge = &inputs.challenge.challenge;
     let mut board = Board {
@@ -205,8 +202,9 @@ pub fn weighted(
         scenario: challenge.scenario.clone(),
         contract: fieldmark_api::contract::DataContract::of(task),
         task: inputs.task.id,
-        phase: phase_name(&inputs.batch.phase).to_owned(),
+        phase: reveal::result_phase(task, &inputs.batch).to_owned(),
         abort: abort_reason(&inputs.batch),
+        refusal: reveal::refusal(task, &inputs.batch).map(|refusal| refusal.to_string()),
         checkpoint: ledger_board::checkpoint(&inputs, policy),
         epsilon: task.privacy.epsilon(),
         delta: task.privacy.delta(),
@@ -270,7 +268,7 @@ fn complete(
     labelling::complete(board, &release);
 }
 
-/// The sum of a released batch with its noise; `None` before the release, or if it does not fit the task.
+/// The sum of a released batch with its noise; `None` before the release, or if it does not fit the task or is refused.
 pub(crate) fn noisy_sum(task: &Task, batch: &BatchView) -> Option<interval::Release> {
     let sums = reveal::group_sums(task, batch).filter(|_| batch.phase == Phase::Released)?;
     release(task, &Schema::new(&schema_params(task)).ok()?, &sums).ok()

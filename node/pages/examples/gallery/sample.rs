@@ -194,6 +194,7 @@ pub(crate) fn board() -> Board {
     Board {
         contract: None,
         prompt: None,
+        refusal: None,
         challenge: id("challenge"),
         name: "digits-in-the-field".into(),
         scenario:

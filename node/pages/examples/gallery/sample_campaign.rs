@@ -34,6 +34,7 @@ fn step(number: u32) -> CampaignStep {
         kind: StepKind::Gradients,
         repeated: false,
         withheld: Vec::new(),
+        refusal: None,
     }
 }
 

@@ -61,6 +61,7 @@ fn estimate(score: f64) -> Estimate {
 fn evidence(rank: u16, score: f64) -> FieldEvidence {
     FieldEvidence {
         leaderboard: LeaderboardSummary {
+            refusal: None,
             id: id("challenge"),
             name: "digits-in-the-field".into(),
             operator: north(true),

@@ -127,6 +127,7 @@ fn verify(board: &Board, disclosures: &Disclosures, setting: &Setting<'_>) -> Ma
         dd {
             code.typed { "fieldmark verify board.proof" @if disclosures.latest.is_some() { " --window " (board.name) } }
         }
+        dd { "A proof shows who signed the shares, and that the scores follow from them. It does not show that they are true." }
         @if confirmations > 0 { dd { "Cosignatures from outside the committee: " (confirmations) } }
     }
 }

@@ -57,7 +57,7 @@ pub(super) fn section(board: &Board, trend: &Trend, setting: &Setting<'_>) -> Ma
             @if let Some(metric) = &trend.ranking { " The score is " (metric.label) "." }
         }
         // The top of the page has the warning of this window.
-        @if trend.windows.iter().any(|window| window.unvetted != board.publication.unvetted) {
+        @if trend.windows.iter().any(|window| window.unvetted != board.publication.unvetted || window.phase == "refused") {
             @for warning in trend.warnings() { p.banner.warn { span aria-hidden="true" { "⚠ " } (warning) } }
         }
         @if trend.windows.iter().any(|window| window.label_bias.is_some()) {

@@ -25,7 +25,8 @@ pub(super) fn section(overview: &ModelOverview) -> Markup {
         p.note {
             @if let Some(board) = &overview.unscored {
                 a href={ "/challenges/" (board.id) } { bdi { (board.name) } }
-                " has a result without a score for this release, because it has too few records or biased labels."
+                @if let Some(refusal) = &board.refusal { " has no score for this release. " (refusal) }
+                @else { " has a result without a score for this release, because it has too few records or biased labels." }
             }
             @else if overview.results.is_empty() {
                 "No " (by_host("committee that this node trusts", "trusted committee")) " has released a result for this release."

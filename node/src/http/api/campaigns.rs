@@ -340,6 +340,11 @@ pub(crate) async fn verify(
     let (of, policy) = (view.clone(), handle.home.policy_gate());
     let (finished, base, release) = super::read(&handle, move |store| {
         let missing = || Failure::not_found("a record of the campaign has not reached this node yet");
+        if let Some((round, refusal)) = campaigns::first_refusal(store, &course.released)? {
+            return Err(Failure::refused(format!(
+                "the campaign's model builds on round {round}. {refusal}"
+            )));
+        }
         let finished = campaigns::finished(store, &of, last)?.ok_or_else(missing)?;
         let base = catalogue::release(store, &finished.lesson.base)?.ok_or_else(missing)?;
         policy.check(&base)?;

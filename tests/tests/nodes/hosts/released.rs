@@ -9,8 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use fieldmark_tests::{
-    Host, Hosts, Participant, Programs, Running, or_skip, tiny_models, until, user_cache,
-    with_transformers,
+    Host, Hosts, Participant, Programs, Running, or_skip, tiny_models, until, user_cache, with_transformers,
 };
 use serde_json::Value;
 

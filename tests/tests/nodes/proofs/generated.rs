@@ -36,13 +36,15 @@ const LEADER: u8 = 3;
 /// slice has too few to be shown.
 fn sums(task: &Task) -> Result<Vec<i128>> {
     let schema = Schema::new(&schema_params(task))?;
+    // The cells of a ranking metric must fit the record count, or readers refuse them.
+    let records = RECORDS * task.statistics.extra.ranking.as_ref().map_or(1, |_| 4);
     let views = |slice: u16| match slice {
-        _ if !schema.has_missing_views() => RECORDS,
+        _ if !schema.has_missing_views() => records,
         2 if task.statistics.extra.ranking.is_none() => 10,
         _ => 300,
     };
     let sum = |entry: &fieldmark_fl::schema::Entry| match entry.kind {
-        EntryKind::Records => RECORDS * i128::from(entry.weight),
+        EntryKind::Records => records * i128::from(entry.weight),
         EntryKind::Views { slice } => views(slice) * i128::from(entry.weight),
         EntryKind::Correct { model, slice } => {
             let tenths = 8 - i128::from(model) - 2 * i128::from(slice);

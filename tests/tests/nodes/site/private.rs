@@ -72,7 +72,7 @@ fn ledger() -> Result<MemoryStore> {
         );
         if entered == cnn {
             let sums = vec![500; Schema::new(&schema_params(&task))?.entries().len()];
-            publish(&mut store, &mut committee, (id, &task), 2, &sums);
+            publish(&mut store, &mut committee, (id, &task), 5, &sums);
         }
     }
     Ok(store)

@@ -98,6 +98,7 @@ pub(crate) fn next_step(ctx: &mut Context<'_>, id: &RecordId) -> Result<Step, St
     let batch = ledger_batch::batch(&ctx.view, last.batch())?;
     let is_over = course::is_over(last, &batch);
     if is_over && last.task.has_share_blobs() && reveal::round_sum(&ctx.view, &last.task, &batch)?.is_none() {
+        // A refused sum has no blob to wait for, so its round is repeated.
         // A blob that arrives, or is found withheld once the round is due, is a reason to look again.
         if shares::is_awaited(&ctx.view, last)? {
             return Ok(Step::Wait(u64::MAX));

@@ -1,5 +1,6 @@
 //! A campaign as programs and pages show it.
 
+use fieldmark_api::boards::REFUSED;
 pub use fieldmark_api::campaigns::{CampaignStep, CampaignSummary, NamedRelease, Origin, Participant};
 use fieldmark_api::campaigns::{ScheduledRound, StepKind};
 use fieldmark_ledger::batch as ledger_batch;
@@ -15,7 +16,7 @@ use fieldmark_protocol::{PublicKey, RecordId};
 
 use super::cost::{self, Cost};
 use crate::aggregation::course::{self, Course};
-use crate::aggregation::shares;
+use crate::aggregation::{reveal, shares};
 use crate::registry::lifecycle::phase_name;
 use crate::views::verdict::{campaign_of, named, of_campaign};
 
@@ -193,17 +194,25 @@ fn steps(store: &dyn Read, campaign: &Campaign, course: &Course) -> Result<Vec<C
         let batch = ledger_batch::batch(store, step.batch())?;
         let released = course.released.iter().find(|round| round.task.id == step.id);
         let values = released.and_then(|round| round.values.as_deref());
+        let refusal = match values {
+            Some(_) => None,
+            None => reveal::step_refusal(store, &step.task, &batch)?,
+        };
         let mut later = course.steps.iter().skip(at + 1);
         Ok(CampaignStep {
             task: step.id,
             round: number(step).map(|number| number.saturating_add(1)),
-            phase: phase_name(&batch.phase).to_owned(),
+            phase: refusal
+                .as_ref()
+                .map_or(phase_name(&batch.phase), |_| REFUSED)
+                .to_owned(),
             contributors: batch.transcript().map_or(0, |transcript| transcript.count),
             length: values.map(|values| mean(campaign, norm(values))),
             noise: released.map(|_| noise(campaign, step.task.privacy.sigma_squared)),
             kind: kind(campaign, number(step)),
             repeated: later.any(|other| number(other) == number(step)),
             withheld: participants(store, shares::withheld(store, step)?)?,
+            refusal: refusal.map(|refusal| refusal.to_string()),
         })
     };
     course.steps.iter().enumerate().map(row).collect()

@@ -13,6 +13,7 @@ use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{PublicKey, RecordId};
 
 use super::{BoardError, abort_reason};
+use crate::aggregation::reveal;
 use crate::registry::lifecycle::phase_name;
 use crate::views::verdict::worse_than_parent;
 
@@ -49,7 +50,8 @@ pub fn disclosures(
 /// [`BoardError`] if the store fails.
 pub fn latest(store: &dyn Read, challenge: &RecordId) -> Result<RecordId, BoardError> {
     for window in series::windows(store, challenge)?.iter().rev() {
-        if batch::batch(store, window.task.batch())?.phase == Phase::Released {
+        let batch = batch::batch(store, window.task.batch())?;
+        if batch.phase == Phase::Released && reveal::refusal(&window.task.task, &batch).is_none() {
             return Ok(window.challenge.id);
         }
     }
@@ -82,7 +84,7 @@ pub(super) fn with_log(
         others.push(OtherChallenge {
             challenge: challenge.id,
             name: challenge.challenge.name.clone(),
-            phase: phase_name(&batch.phase).to_owned(),
+            phase: reveal::result_phase(&task.task, &batch).to_owned(),
             abort: abort_reason(&batch).filter(|_| batch.phase == Phase::Aborted),
             opens_at_ms: task.task.opens_at_ms,
             in_series: series.contains(&challenge.id),

@@ -12,6 +12,7 @@ use fieldmark_protocol::trust::TrustPolicy;
 
 use super::{BoardError, CellOf, EntryOf, MetricCell, Noise, Provenance, model_name};
 use crate::aggregation::params::{self, schema_params};
+use crate::aggregation::reveal;
 
 /// The formulas by name; v is a released entry divided by twice its amplitude (by its weight for the
 /// count), so that Σ(x − ½) over records results.
@@ -79,7 +80,7 @@ pub fn provenance(
     };
     let metrics = super::noisy_sum(task, &inputs.batch).map(|sum| super::metrics::of_models(&inputs, &sum));
     let (mut groups, mut cells) = (Vec::new(), Vec::new());
-    if inputs.batch.phase == Phase::Released {
+    if inputs.batch.phase == Phase::Released && reveal::refusal(task, &inputs.batch).is_none() {
         groups = groups_of(&inputs, schema.len());
         cells = maker.cells(&metrics.unwrap_or_default());
     }

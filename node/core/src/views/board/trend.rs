@@ -208,12 +208,16 @@ pub fn trend(
 
 fn shown(window: &Window, batch: &BatchView, scores: Option<&WindowScores>, trusted: bool) -> TrendWindow {
     let task = &window.task.task;
+    let phase = match scores {
+        Some(_) => phase_name(&batch.phase),
+        None => reveal::result_phase(task, batch),
+    };
     TrendWindow {
         challenge: window.challenge.id,
         name: window.challenge.challenge.name.clone(),
         opens_at_ms: task.opens_at_ms,
         closes_at_ms: task.closes_at_ms,
-        phase: phase_name(&batch.phase).to_owned(),
+        phase: phase.to_owned(),
         trusted,
         unvetted: None,
         contributors: batch.transcript().map_or(0, |t| t.count),

@@ -190,7 +190,9 @@ fn aggregators(board: &Board, only_strangers: bool) -> String {
 
 fn unmet(board: &Board, disclosures: &Disclosures, witnesses: usize, required: &Requirements) -> Vec<String> {
     let mut unmet = Vec::new();
-    if board.phase != "released" {
+    if let Some(refusal) = &board.refusal {
+        unmet.push(refusal.clone());
+    } else if board.phase != "released" {
         unmet.push(format!(
             "the proof has no result: the challenge's phase is '{}'",
             board.phase
@@ -235,12 +237,14 @@ fn proved(board: &Board, witnesses: &[Party], operator_records: usize) -> Vec<St
     let mut proved = vec![format!(
         "The operator {operator} signed the challenge: its models, committee and privacy parameters."
     )];
-    if board.records.is_some() {
+    if board.records.is_some() || board.refusal.is_some() {
         proved.push(format!(
             "The aggregators {} each signed the same {} reports, a commitment, and a share that opens it.",
             aggregators(board, false),
             board.contributors
         ));
+    }
+    if board.records.is_some() {
         proved.push("The scores and confidence intervals follow from the sum of those shares.".to_owned());
     }
     if operator_records > 0 {
@@ -259,8 +263,9 @@ fn proved(board: &Board, witnesses: &[Party], operator_records: usize) -> Vec<St
 
 fn not_proved(required: &Requirements) -> Vec<String> {
     let mut limits = vec![
-        "That the companies' labels were true, or that they ran the models as stated.",
-        "That the aggregators were honest: any one of them can change a score without being detected.",
+        "That the scores are correct. Any one aggregator can change a score or the record count without being detected, within what \
+         valid reports could give.",
+        "That the reports came from real companies, that their labels were true, or that they ran the models as stated.",
         "That nothing else was signed: later challenges, revocations, cosignatures, or other shares by an aggregator.",
     ];
     if required.trust.is_empty() {
@@ -311,6 +316,71 @@ mod tests {
         )
         .unwrap();
         assert_eq!(later.board, board(store, &second, &policy).unwrap());
+    }
+
+    #[test]
+    fn a_share_that_turns_3000_records_into_a_million_is_refused_by_every_reader() {
+        let mut field = Field::new();
+        let a = field.ada.release(&mut field.store, "1.0.0");
+        field.contributors = (3, 3_000);
+        let first = field.challenge("w0", &[a], &["clean"], &[&[90]]);
+        let second = field.next("w1", first, &[a], &["clean"], &[&[90]]);
+        field.inflation = 334;
+        let false_one = field.next("w2", second, &[a], &["clean"], &[&[50]]);
+        let (store, policy) = (&field.store, field.policy());
+
+        let shown = board(store, &false_one, &policy).unwrap();
+        assert_eq!(
+            (shown.phase.as_str(), shown.records, shown.first()),
+            ("refused", None, None)
+        );
+        let cause = shown.headline().unwrap();
+        assert!(
+            cause.contains("about 1002000 records, but its reports can hold only 0 to 30000"),
+            "{cause}"
+        );
+
+        let found = verify(
+            &proof(store, &false_one, &policy).unwrap(),
+            &Requirements::default(),
+        )
+        .unwrap();
+        assert_eq!(
+            (found.verified, &found.unmet, &found.board),
+            (false, &vec![cause], &shown)
+        );
+        assert!(!found.proved.concat().contains("scores"), "{:?}", found.proved);
+
+        let series = found.trend.unwrap();
+        let pooled = series.models[0].pooled.as_ref().unwrap().score.unwrap();
+        assert_eq!(
+            (series.models[0].points.len(), pooled.to_string().as_str()),
+            (2, "0.900")
+        );
+        assert!(series.warnings().concat().contains("w2: The result is refused"));
+        assert_eq!(super::super::latest(store, &first).unwrap(), second);
+        let honest = verify(&proof(store, &second, &policy).unwrap(), &Requirements::default()).unwrap();
+        assert!(
+            honest.verified && honest.disclosures.latest.is_none(),
+            "{:?}",
+            honest.unmet
+        );
+    }
+
+    #[test]
+    fn one_site_cannot_use_the_room_of_the_others() {
+        let mut field = Field::new();
+        let a = field.ada.release(&mut field.store, "1.0.0");
+        field.inflation = 11;
+        let id = field.per_site("sites", &[a], &[&[90], &[80], &[70]]);
+        let refusal = board(&field.store, &id, &field.policy())
+            .unwrap()
+            .refusal
+            .unwrap();
+        assert!(
+            refusal.contains("in group 1, the sum counts about 11000 records"),
+            "{refusal}"
+        );
     }
 
     #[test]

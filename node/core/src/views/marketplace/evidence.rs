@@ -39,6 +39,7 @@ struct Scores {
     per_site: bool,
     has_label_bias: bool,
     doubts: Vec<String>,
+    refusal: Option<String>,
     /// Best first.
     rows: Vec<ModelRow>,
     /// The sorted records from which they follow.
@@ -119,6 +120,7 @@ impl Scores {
             per_site: board.per_site,
             has_label_bias: board.label_bias().is_some(),
             doubts: board.reservations(),
+            refusal: board.refusal,
             metric: board.metric,
             contributors: board.contributors,
             in_production: board.in_use.is_some(),
@@ -179,6 +181,7 @@ impl Leaderboard {
             in_production: self.scores.in_production,
             per_site: self.scores.per_site,
             doubts: warning.into_iter().chain(self.scores.doubts.clone()).collect(),
+            refusal: self.scores.refusal.clone(),
             released_at_ms: self.released_at_ms,
             window: self.window.0,
             windows: self.window.1,

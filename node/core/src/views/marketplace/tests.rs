@@ -260,3 +260,18 @@ fn identities_of_an_older_data_directory_precede_all_newcomers() {
     assert!(old.standing() < new.standing());
     assert_eq!(old.notes(|at| at.to_string()), ["first seen 700, or earlier"]);
 }
+
+#[test]
+fn a_refused_result_ranks_nothing_and_is_named_on_the_model() {
+    let mut field = Field::new();
+    let [a] = releases(&mut field);
+    field.inflation = 500;
+    let id = field.challenge("inflated", &[a], &SLICES, &[&[99, 97]]);
+    let reader = reader(field.policy());
+    let evidence = Evidence::new(&field.store, &reader, None).unwrap();
+    assert_eq!(evidence.rankings(true).count(), 0);
+    let mut directory = Directory::new(&field.store, &reader);
+    let unscored = evidence.unscored(&mut directory, &a).unwrap().unwrap();
+    assert_eq!(unscored.id, id);
+    assert!(unscored.refusal.unwrap().contains("about 1000000 records"));
+}

@@ -165,3 +165,24 @@ fn an_author_builds_on_a_round_only_with_its_sum_and_repeats_it_if_a_blob_is_wit
     assert_eq!(rounds_after(&mut node, repeated, &blob), [0, 0]);
     assert!(chain(&progress(node.store(), &view).unwrap()).is_empty());
 }
+
+#[test]
+fn a_false_share_in_a_blob_gives_no_weights_and_is_named() {
+    let mut node = Node::keeping(0, 1_000_000);
+    let campaign = head_campaign(&mut node, 1);
+    let (store, committee) = (&mut node.store().clone(), &mut aggregators());
+    let mut author = Signer::identity(77);
+    let id = author.say(store, Kind::Campaign, campaign.encode());
+    let view = ledger::campaign(&*store, &id).unwrap().unwrap();
+    let position = TaskPosition {
+        campaign: id,
+        ..TaskPosition::default()
+    };
+    let round = author.say(store, Kind::Task, campaign.task(&position).encode());
+    let blob = release(store, committee, round, 1 << 40);
+    store.commit(&blob).unwrap();
+    assert_eq!(finished(&*store, &view, round).unwrap(), None);
+    let trust = fieldmark_protocol::trust::TrustPolicy::default();
+    let shown = summary(&*store, &view, &trust).unwrap();
+    assert!(shown.steps[0].warning().unwrap().contains("the norm of the sum"));
+}
