@@ -12,6 +12,7 @@ pub mod meaning;
 pub mod params;
 pub mod relation;
 pub mod search;
+pub mod thinning;
 pub mod zcdp;
 
 pub use params::{Delta, EPSILON_MAX, Epsilon};

@@ -242,10 +242,10 @@ pub(crate) struct Registration {
     /// Accept new identifiers as new persons, although their spelling or rows resemble known ones
     #[arg(long, hide_short_help = true)]
     pub(crate) distinct_persons: bool,
-    /// Public upper bound on the persons, which decides whether a task samples them [default: their number]
+    /// Public upper bound on the persons, which decides whether a task samples them, and lets a campaign thin them [default: their number]
     #[arg(long, value_name = "N", hide_short_help = true)]
     pub(crate) persons_max: Option<u64>,
-    /// Public upper bound on the rows, from which send times are planned [default: their number, rounded up coarsely]
+    /// Public upper bound on the rows, from which send times are planned; without --person, it also acts as --persons-max does [default: their number, rounded up coarsely]
     #[arg(long, value_name = "N", hide_short_help = true)]
     pub(crate) rows_max: Option<u64>,
     /// Keep no snapshot in the data directory; tasks then read the file, and skip it once it has changed. Later versions keep this, until --in-place=false

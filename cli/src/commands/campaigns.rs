@@ -2,6 +2,7 @@
 
 mod create;
 mod join;
+mod oversize;
 mod plan;
 mod refit;
 mod show;

@@ -155,7 +155,8 @@ pub fn epsilon_of_real(rho: f64, delta: Delta) -> f64 {
     grid_minimum(&coarse, FINE, bound).1.max(0.0)
 }
 
-/// The bound at α = 1 + e^u, with a margin for the rounding of its terms.
+/// The bound at α = 1 + e^u, with a margin for the rounding of its terms. What rounding leaves of it covers the overflows of
+/// [`super::thinning`], so it must not shrink.
 fn conversion_bound(rho: f64, ln_delta: f64, u: f64) -> f64 {
     let excess = exp(u);
     let order = 1.0 + excess;

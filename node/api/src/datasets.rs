@@ -71,6 +71,10 @@ pub struct Dataset {
     /// Its persons, if its source is a population.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub persons: Option<DatasetPersons>,
+    /// The bound that its owner stated on its persons or, without persons, on its rows. A campaign thins it by this bound. Absent if
+    /// none was stated, or if registered by an older version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stated_max: Option<u64>,
     /// Whether the owner keeps it out of the node's populations, although it may name their persons.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub no_population: bool,
@@ -115,7 +119,14 @@ impl Dataset {
     /// Whether a task with this `records_max` takes a sample of its persons or records. That follows from its declared size.
     #[must_use]
     pub fn exceeds(&self, records_max: u32) -> bool {
-        self.persons.map_or(self.records, |persons| persons.persons_max) > u64::from(records_max)
+        self.declared_units() > u64::from(records_max)
+    }
+
+    /// The declared upper bound on its persons or records. Unless one is stated, it is their number.
+    #[must_use]
+    pub fn declared_units(&self) -> u64 {
+        let records = self.stated_max.unwrap_or(self.records);
+        self.persons.map_or(records, |persons| persons.persons_max)
     }
 
     /// The declared upper bound on its rows. Unless one is stated, the rows are rounded up coarsely, so that few datasets are
@@ -129,7 +140,8 @@ impl Dataset {
         };
         let mut steps = std::iter::successors(Some(least), |rows| rows.checked_mul(4));
         let rounded = || steps.find(|rows| *rows >= self.rows).unwrap_or(u64::MAX);
-        self.persons.map_or_else(rounded, |persons| persons.rows_max)
+        let declared = self.persons.map(|persons| persons.rows_max).or(self.stated_max);
+        declared.unwrap_or_else(rounded)
     }
 }
 
@@ -165,7 +177,7 @@ pub struct AddDataset {
     /// Declared upper bound on its persons. Default: their number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub persons_max: Option<u64>,
-    /// Declared upper bound on its rows. Default: their number, rounded up coarsely.
+    /// Declared upper bound on its rows, and without persons on its records. Default: their number, rounded up coarsely.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rows_max: Option<u64>,
     /// Read a table or texts from `path` every time, instead of keeping a snapshot in the data directory. Default: as its last

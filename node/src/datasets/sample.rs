@@ -1,4 +1,5 @@
-//! Which records of a dataset a report reads, if not all: those of the admitted persons with the smallest draws.
+//! Which records of a dataset a report reads, if not all: those of the admitted persons with the smallest draws. A campaign that thins
+//! the dataset takes only draws below its threshold.
 
 use std::collections::BinaryHeap;
 
@@ -24,6 +25,8 @@ pub fn is_needed(data: &Dataset, records_max: u32) -> bool {
 #[derive(Debug)]
 pub struct Drawing {
     sample: Sample,
+    /// See [`Sample::threshold`].
+    threshold: Option<u64>,
     /// Who may be in it, in a population.
     gate: Option<Gate>,
     /// Whether those count who would be admitted, and not only those who are.
@@ -47,6 +50,7 @@ impl Drawing {
         });
         Ok(Self {
             sample,
+            threshold: sample.threshold(data),
             gate: gate.transpose()?,
             is_preview: false,
         })
@@ -68,6 +72,7 @@ impl Drawing {
         });
         Ok(Self {
             sample,
+            threshold: sample.threshold(data),
             gate: gate.transpose()?,
             is_preview: true,
         })
@@ -102,6 +107,8 @@ impl Drawing {
                 counts.found += 1;
                 counts.left_out += u64::from(!is_member);
                 let claim = is_member.then(|| (self.sample.draw(&person.id), person));
+                let claim =
+                    claim.filter(|(draw, _)| self.threshold.is_none_or(|threshold| *draw < threshold));
                 if drawn.len() < self.sample.size as usize {
                     drawn.extend(claim);
                 } else if let Some((claim, mut largest)) = claim.zip(drawn.peek_mut())
@@ -190,4 +197,57 @@ pub(crate) fn in_chunks(
     });
     visited.map_err(|Stopped(error)| error)?;
     take(chunk)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use fieldmark_ledger::store::MemoryStore;
+    use fieldmark_node_data::{ReadOptions, open_with};
+
+    use super::*;
+
+    /// Which of the records `r0`, `r1`, … a campaign for 400 records takes.
+    fn drawn(records: u64, stated_max: Option<u64>) -> BTreeSet<u64> {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("table.csv");
+        let rows = Vec::from_iter((0..records).map(|at| format!("r{at},{at}.5,c{}\n", at % 2)));
+        std::fs::write(&path, format!("id,x,label\n{}", rows.concat())).unwrap();
+        let roster = open_with(&path, &ReadOptions::default())
+            .unwrap()
+            .roster(&[7; 32])
+            .unwrap();
+        let data = Dataset {
+            records,
+            stated_max,
+            ..Dataset::default()
+        };
+        let (store, sample) = (
+            MemoryStore::new(),
+            Sample::of_campaign(RecordId::new([1; 32]), 400),
+        );
+        let drawing = Drawing::new(&store, &data, sample, None).unwrap();
+        let (drawn, _) = drawing.draw(&store, &roster, 1).unwrap();
+        (0..records)
+            .filter(|at| drawn.contains(&format!("r{at}")))
+            .collect()
+    }
+
+    #[test]
+    fn added_records_displace_nobody_from_a_thinned_campaign() {
+        let all = drawn(500, Some(500));
+        // The rate is 0.466, and the standard deviation 11 records.
+        assert!((180..290).contains(&all.len()), "{}", all.len());
+        for records in [50, 399, 400, 401, 499] {
+            assert_eq!(
+                drawn(records, Some(500)),
+                all.range(..records).copied().collect(),
+                "{records}"
+            );
+        }
+        let sampled = drawn(500, None);
+        assert_eq!(sampled.len(), 400);
+        assert!(!drawn(401, None).is_subset(&sampled));
+    }
 }

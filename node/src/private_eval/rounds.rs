@@ -152,7 +152,7 @@ pub(super) async fn prepare(
     let data = joined(node, dataset)?;
     let kept = kept(node, &data, statistics, lesson).await?;
     let (scope, size) = (lesson.campaign, statistics.records_max);
-    let admission = sample::held(&node.store, &data, Sample { scope, size })?;
+    let admission = sample::held(&node.store, &data, Sample::of_campaign(scope, size))?;
     let is_read = kept
         .exercises
         .lock()
@@ -287,8 +287,8 @@ async fn kept(
     statistics: &Statistics,
     lesson: &Lesson,
 ) -> Result<Arc<Kept>, CommandError> {
-    // The same file has other labels once it is added with another mapping.
-    let version = format!("{} {}", data.version, data.reading);
+    // The same file has other labels once it is added with another mapping, and other drawn records with another bound.
+    let version = format!("{} {} {:?}", data.version, data.reading, data.stated_max);
     if let Some(kept) = node.state::<Learners>().get(&lesson.campaign, &version) {
         return Ok(kept);
     }

@@ -97,13 +97,7 @@ pub(crate) async fn prepare(
     if is_dry_run || data.persons.is_some() {
         return Ok(());
     }
-    let (node, sample) = (
-        node.clone(),
-        Sample {
-            scope: view.id,
-            size: setup.records_max,
-        },
-    );
+    let (node, sample) = (node.clone(), Sample::of_campaign(view.id, setup.records_max));
     let (stamp, mut file) = (Stamp::new(&data, None), file(&node, &data).await?);
     blocking(move || {
         let secret = &node.home.dataset_secret;
@@ -229,10 +223,7 @@ impl Step {
             node,
             self.batch,
             &self.data,
-            Sample {
-                scope: self.campaign,
-                size: self.setup.records_max,
-            },
+            Sample::of_campaign(self.campaign, self.setup.records_max),
         )
     }
 

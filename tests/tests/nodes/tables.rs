@@ -226,3 +226,59 @@ fn refitted_and_averaged(network: &Consortium) -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+#[ignore = "slow: waits for windows"]
+fn a_dataset_above_the_limit_is_thinned_at_the_printed_budget_once_it_has_a_bound() -> Result<()> {
+    let network = Consortium::start()?;
+    add_data(&network)?;
+    let ((committee, eligible), file) = (network.identities()?, network.path("campaign.toml"));
+    let terms = format!(
+        "committee = {committee:?}\neligible = {eligible:?}\nepsilon = 4.0\ndelta = 1e-6\ncompanies = 2\nrecords = 2900"
+    );
+    fs::write(
+        &file,
+        format!("name = 'census'\nkind = 'statistics'\n{terms}\n{CONTRACT}"),
+    )?;
+    let found = |who: &str, words: &[&str]| {
+        network
+            .people
+            .named(who)?
+            .ask_until_found(words, LIMIT, || Ok(()))
+    };
+    found(OPERATOR, &["campaign", "create", &file.to_string_lossy()])?;
+    let join = "campaign join census --dataset own --budget 4";
+    for (company, flag) in [(PLAIN, "--rows-max"), (CODED, "--persons-max")] {
+        found(company, &["campaign", "show", "census"])?;
+        let dry_run = network.ask(company, &format!("{join} --dry-run"))?;
+        let warnings = at(&dry_run, "/mismatches/warnings")?.to_string();
+        ensure!(
+            !at(&dry_run, "/refused")?.is_null() && warnings.contains(flag),
+            "{dry_run}"
+        );
+        refused(&network, company, join, &["epsilon"])?;
+        refused(&network, company, &format!("{join} {flag} 2999"), &["more than"])?;
+        let joined = network.ask(company, &format!("{join} {flag} 3100"))?;
+        ensure!(
+            at(&joined, "/warnings")?.to_string().contains("84.6%"),
+            "{joined}"
+        );
+    }
+    let wait = ["campaign", "show", "census", "--wait"];
+    let shown = network
+        .people
+        .named(PLAIN)?
+        .run_within(&wait, LIMIT)?
+        .success()?
+        .json()?;
+    // 84.6% of 6,000, with a standard deviation of about 30.
+    ensure!(
+        (number(&shown, "/table/records")? - 5_075.0).abs() < 250.0,
+        "{shown}"
+    );
+    for company in COMPANIES {
+        let budget = network.ask(company, "budget")?;
+        ensure!(number(&budget, "/budgets/0/epsilon_composed")? <= 4.0, "{budget}");
+    }
+    Ok(())
+}

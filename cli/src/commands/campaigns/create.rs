@@ -15,7 +15,7 @@ use fieldmark_protocol::campaign::CampaignKind;
 use fieldmark_protocol::manifest::{HEAD_FILE, MANIFEST_FILE};
 use fieldmark_protocol::task::Extra;
 
-use super::{futile_comparison, show, size};
+use super::{futile_comparison, oversize, show, size};
 use crate::args::campaigns::Create;
 use crate::args::{self, Global};
 use crate::client::Client;
@@ -76,6 +76,9 @@ pub(super) fn create(global: &Global, args: &Create, out: &Output) -> anyhow::Re
         by_name.map_or_else(|_| created.summary.id.short(), |_| spec.name.clone()),
         (created.summary.epsilon_total * 10.0).ceil() / 10.0
     ));
+    oversize::caveat(&created)
+        .iter()
+        .for_each(|caveat| out.note(caveat));
     Ok(())
 }
 

@@ -13,7 +13,7 @@ use fieldmark_prediction::LabelRules;
 use fieldmark_protocol::campaign::CampaignKind;
 use serde_json::{Value, json};
 
-use super::{find, futile_comparison, invalid, listed, registered, signed};
+use super::{find, futile_comparison, invalid, listed, oversize, registered, signed};
 use crate::answer::Answer;
 use crate::args::Global;
 use crate::args::campaigns::Join;
@@ -66,7 +66,7 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
         return joining.dry_run(mode);
     }
     let mut warnings = joining.check_data(mode)?;
-    joining.confirm_sample(mode)?;
+    warnings.extend(joining.confirm_sample(mode)?);
     let features = (mode == Mode::Trusted).then(|| joining.features()).transpose()?;
     let mut more = match &features {
         Some(features) => self::warnings(features),
@@ -173,6 +173,9 @@ impl<'a> Joining<'a> {
             has_scores: false,
             may_remap: !args.dry_run && self.campaign.own.is_none(),
         };
+        if data.may_remap {
+            dataset::state_bounds(&self.client, &data, self.out)?;
+        }
         let (path, name) = match dataset::find(&self.client, &data, self.out)? {
             Named::Registered(dataset) => return Ok(dataset.name),
             Named::Remapped(known, options) => {
@@ -240,6 +243,10 @@ impl<'a> Joining<'a> {
             Err(_) if refused.is_some() => None,
             terms => Some(terms?),
         };
+        let oversize = terms
+            .as_ref()
+            .and_then(|terms| oversize::warning(&self.campaign, &dataset, terms));
+        found.warnings.extend(oversize);
         let value = json!({ "mode": mode, "refused": refused, "mismatches": found, "preview": terms });
         self.out.result(&value, || {
             let comparison = if self.kind == CampaignKind::Statistics {
@@ -319,11 +326,22 @@ impl<'a> Joining<'a> {
         }
     }
 
-    /// Says who is in the reports and what that costs. Joining reports a dataset or a campaign that cannot be used.
-    fn confirm_sample(&self, mode: Mode) -> anyhow::Result<()> {
+    /// Says who is in the reports and what that costs, and returns the warning about an oversized dataset. Joining reports a dataset
+    /// or a campaign that cannot be used.
+    fn confirm_sample(&self, mode: Mode) -> anyhow::Result<Option<String>> {
         let path = format!("campaigns/{}", self.campaign.summary.id);
         let found = preview::fetch(&self.client, &path, &self.dataset, mode);
-        found.map_or(Ok(()), |found| sample::confirm(&found, self.args.yes, self.out))
+        let (Ok(found), Ok(dataset)) = (found, registered(&self.client, &self.dataset)) else {
+            return Ok(None);
+        };
+        let warning = oversize::warning(&self.campaign, &dataset, &found);
+        warning.iter().for_each(|warning| self.out.warning(warning));
+        if found.sampled {
+            // Nobody is asked to accept a cost that the node would refuse.
+            self.post(mode, true)?;
+        }
+        sample::confirm(&found, self.args.yes, self.out)?;
+        Ok(warning)
     }
 
     /// Computes and caches the features, once the node has confirmed that it would join.

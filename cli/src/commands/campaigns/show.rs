@@ -192,8 +192,11 @@ fn next_command(found: &CampaignDetail) -> Option<String> {
         ),
         ("finished", _) => format!("Recompute the result with `fieldmark campaign verify {name}`."),
         ("gathering", None) => format!(
-            "Join with `fieldmark campaign join {name} --dataset NAME --budget {:.2}`.",
-            ceiling(campaign.epsilon_total)
+            "Join with `fieldmark campaign join {name} --dataset NAME --budget {:.2}`.{}",
+            ceiling(campaign.epsilon_total),
+            super::oversize::caveat(found)
+                .map(|caveat| format!(" {caveat}"))
+                .unwrap_or_default()
         ),
         _ => format!("Follow its progress with `fieldmark campaign show {name} --wait`."),
     })

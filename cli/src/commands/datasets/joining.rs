@@ -181,19 +181,7 @@ pub(in crate::commands) fn remap(
     (dataset, options): (&Dataset, &ReadOptions),
     out: &Output,
 ) -> anyhow::Result<Dataset> {
-    let body = AddDataset {
-        path: PathBuf::from(&dataset.path),
-        name: dataset.name.clone(),
-        reading: fields(options)?,
-        ..AddDataset::default()
-    };
-    let added = out
-        .during(&format!("reading {}", dataset.path), || {
-            waiting::explained(client.home(), out, || {
-                client.post::<AddedDataset>("datasets", &body)
-            })
-        })?
-        .into_read();
+    let added = add_again(client, &same_file(dataset, options)?, out)?;
     out.note(&format!(
         "replaced the label map of dataset '{}'; its budget and spending are unchanged",
         dataset.name
@@ -202,6 +190,63 @@ pub(in crate::commands) fn remap(
         out.warning(warning);
     }
     Ok(added.dataset)
+}
+
+/// Gives a registered dataset the bounds of `--rows-max` and `--persons-max`, unless it is in use or its file has changed. [`find`]
+/// then reports that they differ.
+pub(in crate::commands) fn state_bounds(
+    client: &Client,
+    args: &DataChoice<'_>,
+    out: &Output,
+) -> anyhow::Result<()> {
+    let (rows_max, persons_max) = (args.registration.rows_max, args.registration.persons_max);
+    if rows_max.or(persons_max).is_none() {
+        return Ok(());
+    }
+    let Datasets { datasets, in_use, .. } = client.get::<Datasets>("datasets")?.into_read();
+    let path = Path::new(args.dataset).canonicalize().ok();
+    let by_name = datasets.iter().find(|dataset| dataset.name == args.dataset);
+    let mut by_path = datasets
+        .iter()
+        .filter(|dataset| path.as_deref() == Some(dataset.path.as_ref()));
+    let Some(dataset) = by_name.or_else(|| by_path.next().filter(|_| by_path.next().is_none())) else {
+        return Ok(());
+    };
+    let bound = dataset.persons.map_or(rows_max, |_| persons_max);
+    let is_idle = in_use.is_some_and(|names| !names.contains(&dataset.name));
+    if bound.is_none() || bound == dataset.stated_max || !is_idle || fingerprint::warning(dataset).is_some() {
+        return Ok(());
+    }
+    let body = AddDataset {
+        rows_max,
+        persons_max,
+        ..same_file(dataset, &ReadOptions::of_note(&dataset.reading)?)?
+    };
+    add_again(client, &body, out)?;
+    out.note(&format!(
+        "dataset '{}' now has this bound in all tasks; its budget and spending are unchanged",
+        dataset.name
+    ));
+    Ok(())
+}
+
+/// The request that registers a dataset's file again under its name.
+fn same_file(dataset: &Dataset, options: &ReadOptions) -> anyhow::Result<AddDataset> {
+    Ok(AddDataset {
+        path: PathBuf::from(&dataset.path),
+        name: dataset.name.clone(),
+        reading: fields(options)?,
+        ..AddDataset::default()
+    })
+}
+
+fn add_again(client: &Client, body: &AddDataset, out: &Output) -> anyhow::Result<AddedDataset> {
+    let added = out.during(&format!("reading {}", body.path.display()), || {
+        waiting::explained(client.home(), out, || {
+            client.post::<AddedDataset>("datasets", body)
+        })
+    })?;
+    Ok(added.into_read())
 }
 
 /// Compares a file with the task, without registering it.

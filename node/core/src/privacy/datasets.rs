@@ -59,7 +59,9 @@ impl Pinned {
 
 /// A hash of everything about a dataset that decides which of its records a campaign holds out.
 pub(crate) fn split_key(data: &Dataset) -> ContentHash {
-    ContentHash::of(format!("{} {} {}", data.name, data.version, data.reading).as_bytes())
+    // Another bound keeps other rows, among which equal ones can change sides.
+    let bound = data.stated_max.map(|most| format!(" {most}")).unwrap_or_default();
+    ContentHash::of(format!("{} {} {}{bound}", data.name, data.version, data.reading).as_bytes())
 }
 
 const DATASETS: Table<Dataset> = Table::new(Column::Datasets, b"");

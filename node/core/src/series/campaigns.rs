@@ -31,7 +31,7 @@ pub use crate::aggregation::course::{
 pub use crate::views::verdict::{verdict, worse_than_parent};
 pub use compose::{ComposeError, HeadWishes, Wishes, compose, grid, norm_max};
 pub(super) use cost::is_parallel;
-pub use cost::{Cost, epsilon, held_out_needed};
+pub use cost::{Cost, epsilon, held_out_needed, is_sampled};
 pub use draft::{Trained, draft, preview};
 pub use enrolment::{Charged, Enrolment, charges, enrolment, spent};
 pub(super) use enrolment::{announce, consent_to, is_over, reserve, unable};

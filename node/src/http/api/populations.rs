@@ -24,7 +24,7 @@ use crate::services::turns::Work;
 /// Most ids of a dataset that are looked up among the served requests.
 const SERVED_CHECKED_MAX: u64 = 20_000;
 
-/// Gives a dataset with a `roster` its population and its declared size.
+/// Gives a dataset its declared size and, with a `roster`, its population.
 pub(super) fn declare(
     node: &NodeHandle,
     add: &AddDataset,
@@ -32,18 +32,7 @@ pub(super) fn declare(
     roster: Option<&Roster>,
 ) -> Result<(), Failure> {
     let Some(roster) = roster else {
-        let before = datasets::dataset(&node.store, &add.name)?;
-        dataset.no_population = add.no_population || before.is_some_and(|before| before.no_population);
-        return match add.population.is_some()
-            || add.period.is_some()
-            || add.distinct_persons
-            || add.persons_max.or(add.rows_max).is_some()
-        {
-            true => Err(Failure::invalid(
-                "a population, a period, --distinct-persons and a declared size need a person column; name it with --person",
-            )),
-            false => Ok(()),
-        };
+        return declare_records(node, add, dataset);
     };
     if add.source.is_some() || add.no_population {
         return Err(Failure::invalid(
@@ -85,7 +74,29 @@ pub(super) fn declare(
         ));
     }
     dataset.persons = Some(declared);
+    dataset.stated_max = stated_persons_max;
     Ok(())
+}
+
+/// The same for a dataset without persons, whose rows bound its records.
+fn declare_records(node: &NodeHandle, add: &AddDataset, dataset: &mut Dataset) -> Result<(), Failure> {
+    if add.population.is_some() || add.period.is_some() || add.distinct_persons || add.persons_max.is_some() {
+        return Err(Failure::invalid(
+            "a population, a period, --distinct-persons and --persons-max need a person column; name it with --person",
+        ));
+    }
+    let before = datasets::dataset(&node.store, &add.name)?.unwrap_or_default();
+    dataset.no_population = add.no_population || before.no_population;
+    dataset.stated_max = add
+        .rows_max
+        .or(before.stated_max.filter(|_| before.persons.is_none()));
+    match dataset.stated_max {
+        Some(most) if dataset.rows > most => Err(Failure::invalid(format!(
+            "the dataset has {} rows, more than --rows-max {most}",
+            dataset.rows
+        ))),
+        _ => Ok(()),
+    }
 }
 
 /// Counts the persons of a dataset, and those whom its population knows.

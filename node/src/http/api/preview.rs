@@ -128,7 +128,10 @@ pub(crate) async fn campaign(
         if campaign.kind().is_table() {
             for_tables(&mut preview, round, campaign.base().is_some());
         }
-        data.iter().for_each(|data| draw(node, &mut preview, round, data));
+        if let Some(data) = &data {
+            draw(node, &mut preview, round, data);
+            preview.sampled = campaigns::is_sampled(campaign, data);
+        }
         if let Some(price) = &preview.costs {
             exposure::add_spending(store, &mut preview.reveals, price, 1)?;
         }

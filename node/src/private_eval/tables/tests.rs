@@ -107,10 +107,7 @@ impl TableCampaign {
 
     fn parts(&self, rows: &[String]) -> Parts {
         let (file, store) = (self.file(rows), &self.lone.node.store);
-        let sample = Sample {
-            scope: CAMPAIGN,
-            size: self.setup.records_max,
-        };
+        let sample = Sample::of_campaign(CAMPAIGN, self.setup.records_max);
         let drawing = Drawing::new(store, &testing::note(&file), sample, None).unwrap();
         let (drawn, _) = drawing
             .draw(store, &file.roster(&SECRET).unwrap(), PERSON_RECORDS_MAX)

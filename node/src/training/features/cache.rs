@@ -286,7 +286,14 @@ impl Cache {
 /// What the names of a dataset's caches start with. It covers the read options, which decide labels and slices.
 fn prefix(dataset: &Dataset) -> String {
     let identity = json!([dataset.source, dataset.version, dataset.reading]);
-    blake3::hash(identity.to_string().as_bytes()).to_hex().to_string()
+    // The bound decides which records a campaign draws, and what they cost.
+    let bound = dataset
+        .stated_max
+        .map(|most| most.to_string())
+        .unwrap_or_default();
+    blake3::hash(format!("{identity}{bound}").as_bytes())
+        .to_hex()
+        .to_string()
 }
 
 /// Removes the caches of all other datasets, and of those without a snapshot whose file was deleted.

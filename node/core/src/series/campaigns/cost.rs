@@ -12,6 +12,7 @@ use fieldmark_protocol::campaign::{Campaign, Loss, TaskPosition};
 use fieldmark_protocol::task::{HEAD_VERSION, Task};
 
 use crate::aggregation::params::{self, ParamsError};
+use crate::series::contributor::Sample;
 use crate::specs::challenges::ranking;
 
 /// What taking part costs one record, if no step is repeated.
@@ -84,7 +85,7 @@ impl Cost {
     pub fn for_dataset(campaign: &Campaign, data: &Dataset, mode: Mode) -> Result<Self, ParamsError> {
         Ok(Self {
             is_parallel: is_parallel(campaign, data, mode),
-            ..Self::for_contributor(campaign, data.exceeds(campaign.round.statistics.records_max))?
+            ..Self::for_contributor(campaign, is_sampled(campaign, data))?
         })
     }
 
@@ -99,6 +100,13 @@ impl Cost {
     }
 }
 
+/// Whether a campaign takes a sample of a dataset in which one record can displace another. A thinned dataset is not sampled.
+#[must_use]
+pub fn is_sampled(campaign: &Campaign, data: &Dataset) -> bool {
+    // The scope decides only who is drawn.
+    Sample::of_campaign(RecordId::new([0; 32]), campaign.round.statistics.records_max).displaces(data)
+}
+
 /// Whether no record of a dataset can influence both a round and the comparison.
 pub(in crate::series) fn is_parallel(campaign: &Campaign, data: &Dataset, mode: Mode) -> bool {
     let statistics = &campaign.round.statistics;
@@ -108,7 +116,7 @@ pub(in crate::series) fn is_parallel(campaign: &Campaign, data: &Dataset, mode: 
         && mode == Mode::Isolated
         && statistics.extra.pixels_max == 0;
     // A TorchScript campaign decodes its records anew in every step. In a sample, a record can displace one of the other side.
-    campaign.head.is_some() && !data.exceeds(statistics.records_max) && !is_rescaled
+    campaign.head.is_some() && !is_sampled(campaign, data) && !is_rescaled
 }
 
 /// The comparison with a placeholder for the result, if the campaign has one.

@@ -22,7 +22,7 @@ use crate::kernel::context::{Checked, CommandResult, Context, not_found, or_refu
 use crate::kernel::output::{CommandError, Event, Reply};
 use crate::kernel::own_log;
 use crate::privacy::budgets;
-use crate::privacy::datasets::Dataset;
+use crate::privacy::datasets::{self, Dataset};
 use crate::series::consent::{CONSENTS, Choice, Consent, Scope};
 use crate::series::contributor::{Contribution, Schedule, State, charge_id, contributions, suited};
 
@@ -151,8 +151,7 @@ pub(super) fn join(ctx: &mut Context<'_>, wish: &Enrolment, is_dry_run: bool) ->
     let (consent, first) = consent_to(&ctx.view, &view, wish)?;
     let mut consent = consent.previewed(is_dry_run);
     consent.choice.basis = TrustBasis::of(mode, wish.vendor_trust);
-    let data = or_refuse!(suited(ctx, &consent, &first)?);
-    or_refuse!(payable(ctx, &view, wish, &data)?);
+    or_refuse!(joinable(ctx, &view, wish, (&consent, &first))?);
     if let Some(error) = own_log::silence(ctx)? {
         return Ok(Err(error));
     }
@@ -234,12 +233,36 @@ pub(crate) fn is_over(store: &dyn Read, step: &Task) -> Result<bool, StoreError>
     Ok(view.stopped.is_some() || course::final_step(store, &view, &ledger::steps(store, &view)?)?.is_some())
 }
 
+/// Whether the dataset suits the first step, and the whole campaign can be paid.
+fn joinable(
+    ctx: &Context<'_>,
+    view: &CampaignView,
+    wish: &Enrolment,
+    (consent, first): (&Consent, &TaskView),
+) -> Checked<()> {
+    let refusal = match suited(ctx, consent, first)? {
+        Ok(data) => return payable(ctx, view, wish, &data),
+        Err(refusal) => refusal,
+    };
+    // In a sample, the first round alone can exceed the limit. A limit that covers only that would be refused again.
+    let data = datasets::dataset(&ctx.view, &wish.dataset)?;
+    if let Some(data) = data.filter(|data| refusal.code == "budget" && cost::is_sampled(&view.campaign, data))
+        && let Err(mut whole) = payable(ctx, view, wish, &data)?
+    {
+        whole.code = refusal.code;
+        return Ok(Err(whole));
+    }
+    Ok(Err(refusal))
+}
+
 /// Whether the owner's limit and the source's budget are enough for the whole campaign.
 fn payable(ctx: &Context<'_>, view: &CampaignView, wish: &Enrolment, data: &Dataset) -> Checked<()> {
-    let is_sampled = data.exceeds(view.campaign.round.statistics.records_max);
+    let is_sampled = cost::is_sampled(&view.campaign, data);
     let (mut cost, source) = (or_refuse!(terms(&ctx.view, view, is_sampled)?), &data.source);
     cost.is_parallel = cost::is_parallel(&view.campaign, data, wish.mode);
     let needed = cost::epsilon(&view.campaign, cost.total());
+    let relation = params::relation(&view.campaign.round);
+    let charged = budgets::charged(&ctx.view, source, *view.id.as_bytes(), relation, cost.total())?;
     if needed > wish.epsilon_max {
         let message = format!(
             "{} epsilon {:.2} per {}{}, but your limit is {}",
@@ -263,11 +286,13 @@ fn payable(ctx: &Context<'_>, view: &CampaignView, wish: &Enrolment, data: &Data
             },
             wish.epsilon_max
         );
+        if is_sampled && charged.is_err() {
+            let message = format!("{message}, and the privacy budget cannot pay that either");
+            return refuse_with("refused", message, Remedy::SeeBudgets);
+        }
         let epsilon = Some(format!("{:.1}", (needed * 10.0).ceil() / 10.0));
         return refuse_with("refused", message, Remedy::RaiseBudget { epsilon });
     }
-    let relation = params::relation(&view.campaign.round);
-    let charged = budgets::charged(&ctx.view, source, *view.id.as_bytes(), relation, cost.total())?;
     Ok(charged.map(|_| ()))
 }
 

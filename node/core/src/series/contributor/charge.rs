@@ -36,7 +36,7 @@ impl Payer {
         data: &Dataset,
         mode: Mode,
     ) -> Result<Self, StoreError> {
-        let is_sampled = data.exceeds(Sample::of(store, view.id, &view.task)?.size);
+        let is_sampled = Sample::of(store, view.id, &view.task)?.displaces(data);
         Ok(Self {
             dataset: data.name.clone(),
             source: data.source.clone(),

@@ -6,6 +6,8 @@
 
 use fieldmark_api::challenges::Mode;
 use fieldmark_fl::budget::Filter;
+use fieldmark_fl::cast::to_u64;
+use fieldmark_fl::privacy::thinning;
 use fieldmark_ledger::campaigns as ledger;
 use fieldmark_ledger::series::Series;
 use fieldmark_ledger::tasks::{self, TaskView};
@@ -28,16 +30,29 @@ use crate::series::{feedback, restore};
 /// How long a campaign's cost is held for a join that is still computing its features.
 const JOINING_MS: u64 = 7 * 24 * 3_600_000;
 
-/// Which persons or records a task takes if there are too many: those with the smallest draws.
+/// Which persons or records a task takes if there are too many: those with the smallest draws, or in a thinned campaign those below a
+/// fixed draw.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Sample {
     /// The Task record or, so that all steps have the same sample, the Campaign record.
     pub scope: RecordId,
-    /// How many are taken.
+    /// How many are taken at most.
     pub size: u32,
+    /// Whether it is a campaign's, which thins a dataset with a stated bound.
+    pub is_campaign: bool,
 }
 
 impl Sample {
+    /// The sample of the campaign in the record `scope`, whose `records_max` is `size`.
+    #[must_use]
+    pub const fn of_campaign(scope: RecordId, size: u32) -> Self {
+        Self {
+            scope,
+            size,
+            is_campaign: true,
+        }
+    }
+
     /// The sample of the task in the record `id`, which may be a Campaign record.
     ///
     /// # Errors
@@ -54,7 +69,22 @@ impl Sample {
         Ok(Self {
             scope,
             size: task.statistics.records_max,
+            is_campaign: task.training.is_some(),
         })
+    }
+
+    /// If the dataset is thinned, the draw below which a person or record is kept. It follows from the owner's stated bound, and never
+    /// from a count.
+    #[must_use]
+    pub fn threshold(&self, data: &Dataset) -> Option<u64> {
+        let rate = thinning::rate(self.size, data.stated_max.filter(|_| self.is_campaign)?)?;
+        Some(to_u64(rate * u64::MAX as f64))
+    }
+
+    /// Whether one person or record of the dataset can displace another, which costs more.
+    #[must_use]
+    pub fn displaces(&self, data: &Dataset) -> bool {
+        data.exceeds(self.size) && self.threshold(data).is_none()
     }
 
     /// A person's draw. Nobody else can predict it, because a person is a keyed hash.
@@ -70,7 +100,7 @@ impl Sample {
     /// The key of its admission with this version of a dataset.
     #[must_use]
     pub fn key(&self, data: &Dataset) -> ContentHash {
-        let size = data.exceeds(self.size);
+        let size = self.displaces(data);
         ContentHash::of(
             format!(
                 "{} {} {} {size} {}",
@@ -97,10 +127,7 @@ pub fn terms(
     let (sample, series, hold, until_ms) = match (&campaign, &view) {
         (Some(campaign), step) => {
             let sample = Sample::of(store, campaign.id, &campaign.campaign.round)?;
-            let (series, is_sampled) = (
-                ContentHash::new(*campaign.id.as_bytes()),
-                data.exceeds(sample.size),
-            );
+            let (series, is_sampled) = (ContentHash::new(*campaign.id.as_bytes()), sample.displaces(data));
             let whole = or_refuse!(Cost::for_contributor(&campaign.campaign, is_sampled).map_err(invalid));
             let own = or_refuse!(step.as_ref().map(|step| cost(step, is_sampled)).transpose());
             let rest = whole.total().saturating_sub(population.charged(&series));
@@ -116,7 +143,7 @@ pub fn terms(
         (None, Some(view)) => {
             let sample = Sample::of(store, id, &view.task)?;
             let series = Series::of(store, &id)?.map_or(id, |series| series.id);
-            let hold = or_refuse!(cost(view, data.exceeds(sample.size)));
+            let hold = or_refuse!(cost(view, sample.displaces(data)));
             (
                 sample,
                 ContentHash::new(*series.as_bytes()),

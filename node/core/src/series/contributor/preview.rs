@@ -54,8 +54,8 @@ pub(crate) fn preview(ctx: &Context<'_>, task: RecordId, dataset: &str, mode: Mo
     let Some(view) = tasks::task(&ctx.view, &task)? else {
         return not_found("task", task.short());
     };
-    let size = super::Sample::of(&ctx.view, view.id, &view.task)?.size;
-    let is_sampled = datasets::dataset(&ctx.view, dataset)?.is_some_and(|data| data.exceeds(size));
+    let sample = super::Sample::of(&ctx.view, view.id, &view.task)?;
+    let is_sampled = datasets::dataset(&ctx.view, dataset)?.is_some_and(|data| sample.displaces(&data));
     let (price, organisation) = match super::cost(&view, is_sampled) {
         Ok(rho) => prices(&ctx.view, (view.id, &view.task), dataset, rho)?.unzip(),
         Err(_) => (None, None),

@@ -8,6 +8,7 @@ use fieldmark_protocol::machine::{Batch, Store as _};
 use super::super::chain::{aggregators, release};
 use super::*;
 use crate::privacy::{budgets, datasets};
+use crate::series::campaigns::is_sampled;
 use crate::series::{consent, restore};
 
 /// A company that has sent its report to the only round of a campaign, which is released.
@@ -177,6 +178,41 @@ fn a_campaign_costs_the_larger_of_its_rounds_and_its_comparison() {
             let charge = filter.charge(&contributor::charge_id(round)).unwrap();
             assert_eq!(charge.state, ChargeState::Committed);
         }
+    }
+}
+
+#[test]
+fn a_stated_bound_avoids_the_cost_of_sampling() {
+    for is_per_person in [false, true] {
+        let mut company = Company::new(|campaign| {
+            let mut wishes = head_wishes(campaign.base().unwrap(), 1);
+            wishes.statistics.records_max = 5_000;
+            *campaign = compose(wishes).unwrap();
+        });
+        let stated = Cost::of(&company.campaign).unwrap();
+        let limit = epsilon(&company.campaign, stated.total());
+        let mut data = register(&mut company.node, |data| data.records = 5_003);
+        let refusal = company.join(Mode::Isolated, limit).unwrap_err();
+        assert!(refusal.message.contains("exceeds records_max"), "{refusal:?}");
+        assert!(is_sampled(&company.campaign, &data));
+
+        data = register(&mut company.node, |data| {
+            data.stated_max = Some(6_000);
+            if is_per_person {
+                with_persons(data);
+                data.persons.as_mut().unwrap().persons_max = 6_000;
+            }
+        });
+        assert_eq!(
+            Cost::for_dataset(&company.campaign, &data, Mode::Isolated).unwrap(),
+            stated
+        );
+        company.join(Mode::Isolated, limit).unwrap();
+        company.report(0);
+        let filter = budgets::filter(company.node.store(), &data.source)
+            .unwrap()
+            .unwrap();
+        assert_eq!(filter.spent(), stated.rounds[0]);
     }
 }
 
