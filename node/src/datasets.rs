@@ -3,6 +3,7 @@
 pub(crate) mod checked;
 pub mod fingerprint;
 pub mod identifiers;
+pub mod model_inputs;
 pub mod sample;
 pub(crate) mod sketch;
 pub(crate) mod snapshots;

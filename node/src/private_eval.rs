@@ -26,6 +26,7 @@ use crate::services::handle::NodeHandle;
 use crate::support::{blocking, invalid, storage};
 
 mod answers;
+mod as_requests;
 #[cfg(test)]
 mod audit;
 pub(crate) mod availability;
@@ -35,12 +36,15 @@ pub mod coded_labels;
 mod comparison;
 mod conditions;
 pub mod conformance;
+mod contained;
 mod declared;
 mod edges;
 mod heads;
 #[cfg(test)]
 mod independence;
 mod judge;
+#[cfg(test)]
+mod neighbours;
 mod pace;
 mod private;
 mod rounds;

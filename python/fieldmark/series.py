@@ -1,5 +1,6 @@
 """Feedback series: a researcher creates one, and companies report their labelled requests to it."""
 
+import os
 from collections.abc import Iterable
 
 from fieldmark import exporting
@@ -20,6 +21,8 @@ class Series(Connection):
         models: Names,
         *,
         name: str | None = None,
+        purpose: str | None = None,
+        contact: str | None = None,
         committee: Names = (),
         eligible: Names = (),
         open: bool = False,
@@ -41,6 +44,7 @@ class Series(Connection):
         classes: Iterable[object] = (),
         target_range: tuple[float, float] | None = None,
         public_rows: "Data | None" = None,
+        allow_private_data: bool = False,
         dry_run: bool = False,
     ) -> Row:
         """Creates a series that measures models on companies' traffic, and returns its `name` and its `forecast`.
@@ -48,12 +52,14 @@ class Series(Connection):
         The arguments are the options of `fieldmark feedback create`. On a public network, the committee is the network's, and
         only admitted companies may report, unless you pass `eligible` or `open`. `every` and `label_delay` are durations such
         as "7d". `conditions=False` measures only the overall scores. `topics` holds public examples: a directory, a file, or
-        a DataFrame with the column "text" and optionally "topic". The topics' names and centroids are published.
+        a DataFrame with the column "text" and optionally "topic". The topics' names and centroids are published, so
+        records of a registered dataset need `allow_private_data`. Companies read `purpose` and `contact` before they join.
 
         `dry_run` signs nothing, and returns the `forecast` and the text of the challenge `file`.
         """
         words = [
             *options(name=name, committee=committee, eligible=eligible, open=open, reports_expected=reports_expected),
+            *options(purpose=purpose, contact=contact, allow_private_data=allow_private_data),
             *options(epsilon=epsilon, records_max=records_max, per_person=per_person),
             *options(every=every, windows=windows, label_delay=label_delay, slices=slices, no_conditions=not conditions),
             *options(ratings=ratings, metric=metric, threshold=threshold, classes=classes),
@@ -78,6 +84,11 @@ class Series(Connection):
         self,
         series: str,
         *,
+        dataset: str | os.PathLike[str] | None = None,
+        label: str | None = None,
+        person: str | None = None,
+        new_records: bool = False,
+        source: str | None = None,
         epsilon: float | None = None,
         delta: float | None = None,
         population: str | None = None,
@@ -88,7 +99,12 @@ class Series(Connection):
         force: bool = False,
         isolation: Isolation | None = None,
     ) -> Row:
-        """Consents to report to a series' windows, from the requests that you `log` or `predict` from now on.
+        """Consents to report to a series: a labelled `dataset`, or else the requests that you `log` or `predict` from now on.
+
+        `dataset` is a file or a registered dataset, and `label` and `person` name its columns. It enters one result for each set
+        of releases; `new_records` states that it has other records than your earlier reports, and allows one more. The node must
+        run until the report is sent; `list_reports` shows its state. `source` names a data source that has the same records,
+        whose budget they then share.
 
         `epsilon` (default 4) and `delta` limit what all series together may cost one request. `trust_models` is required for
         ratings and for logs without inputs; privacy then assumes that the model scores each record from that record alone.
@@ -98,6 +114,7 @@ class Series(Connection):
         requires approval, the result has the `approval_url` instead. `isolation` is as in `evaluate`.
         """
         words = options(budget=epsilon, delta=delta, population=population, no_population=no_population)
+        words += options(dataset=dataset, label=label, person=person, new_records=new_records, source=source)
         words += options(trust_models=trust_models, model=model, dry_run=dry_run, force=force)
         with sandboxed(isolation):
             return warned(self._ask("feedback", "join", *words, "--", series))

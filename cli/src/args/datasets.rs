@@ -228,7 +228,7 @@ pub(crate) struct DatasetAdd {
 /// How a file becomes a dataset, in `data add` and in the commands that join with a file.
 #[derive(Debug, Args)]
 pub(crate) struct Registration {
-    /// Data source whose privacy budget the dataset uses [default: the dataset name]
+    /// Data source whose privacy budget the data shares, because their records overlap [default: one of its own]
     #[arg(long)]
     pub(crate) source: Option<String>,
     /// δ (delta) of a new budget [default: 0.000001]

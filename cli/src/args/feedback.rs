@@ -74,12 +74,13 @@ pub(crate) enum FeedbackAction {
         after_help = "Examples:\n  fieldmark feedback check fraud-model\n  fieldmark feedback check fraud-model --metric recall --min 0.6 --last 14d"
     )]
     Check(Box<Check>),
-    /// Report a model's production results to a series, within a privacy budget
+    /// Report a model's results on your dataset or traffic to a series, within a privacy budget
     #[command(
-        after_help = "Examples:\n  fieldmark feedback join triage-in-use --dry-run\n  \
+        after_help = "Examples:\n  fieldmark feedback join triage-in-use --dataset tickets.csv\n  \
+                            fieldmark feedback join triage-in-use --dry-run\n  \
                             fieldmark feedback join triage-in-use --budget 8"
     )]
-    Join(JoinWindows),
+    Join(Box<JoinWindows>),
     /// Report the requests that you have logged or served since joining to a series' first window, now
     #[command(after_help = "Example:\n  fieldmark feedback report triage-in-use")]
     Report(Reference),
@@ -242,7 +243,13 @@ pub(crate) struct RequestSeries {
     /// Name of the series [default: MODEL-in-use]
     #[arg(long)]
     pub(crate) name: Option<String>,
-    /// Slices, as requests name them; `field` has every request [default: field]
+    /// Why you ask for reports; companies read it before they join
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) purpose: Option<String>,
+    /// How companies can reach you, such as an email address
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) contact: Option<String>,
+    /// Slices, as requests name them [default: field, which has all]
     #[arg(long, value_name = "A,B", value_delimiter = ',')]
     pub(crate) slices: Vec<String>,
     /// Time between windows
@@ -267,6 +274,9 @@ pub(crate) struct RequestSeries {
     /// or a column `topic` name the topics; otherwise the examples are clustered. The topics' names and centroids are published.
     #[arg(long, value_name = "PATH", conflicts_with_all = ["ratings", "no_conditions"], hide_short_help = true)]
     pub(crate) topics: Option<PathBuf>,
+    /// Sign --topics and --public-rows even if they come from records of a registered dataset
+    #[arg(long, hide_short_help = true)]
+    pub(crate) allow_private_data: bool,
     /// Number of windows
     #[arg(long, value_name = "N", default_value_t = 52)]
     pub(crate) windows: u32,
@@ -299,7 +309,7 @@ pub(crate) struct RequestSeries {
     /// Measure users' ratings instead of accuracy
     #[arg(long)]
     pub(crate) ratings: bool,
-    /// Metric that ranks, such as auroc, f1 or log-loss [default: accuracy]
+    /// Metric that ranks, such as auroc or log-loss [default: accuracy]
     #[arg(long, value_name = "NAME", conflicts_with = "ratings")]
     pub(crate) metric: Option<String>,
     /// Positive class
@@ -410,21 +420,34 @@ pub(crate) struct Give {
     pub(crate) model: Option<String>,
 }
 
+/// Traffic has no other command that chooses its source and population, so `-h` keeps these.
+fn in_join(argument: clap::Arg) -> clap::Arg {
+    match argument.get_id().as_str() {
+        "source" | "population" => argument,
+        _ => super::datasets::in_join(argument),
+    }
+}
+
 #[derive(Debug, Args)]
+#[command(mut_args(in_join))]
 pub(crate) struct JoinWindows {
-    #[command(flatten)]
-    _weights: super::datasets::NoWeights,
     /// Name of the series, or ID prefix of one of its windows
     #[arg(value_name = "SERIES")]
     pub(crate) reference: String,
-    /// Limit on the ε (epsilon) per request over all series on the model's traffic, or per person in a new population [default: 4]
+    /// Labelled file or registered dataset to report [default: the requests that you serve or log from now on]
+    ///
+    /// A file needs the models' inputs and a label, and is registered with the data options. It is reported to the open window, or
+    /// else the next, and again whenever the series measures a new release.
+    #[arg(long, value_name = "NAME|PATH", conflicts_with_all = ["trust_models", "model"])]
+    pub(crate) dataset: Option<String>,
+    /// State that no earlier report to the series had these records, and report them on the same releases
+    ///
+    /// A registered file that has changed is read again.
+    #[arg(long, requires = "dataset")]
+    pub(crate) new_records: bool,
+    /// Limit on the ε (epsilon) that the series may cost a record or request; also the budget of new data [default: 4]
     #[arg(long = "budget", alias = "epsilon", value_parser = text::finite)]
     pub(crate) epsilon: Option<f64>,
-    /// δ (delta) of that budget [default: 0.000001]
-    #[arg(long, value_parser = text::finite)]
-    pub(crate) delta: Option<f64>,
-    #[command(flatten)]
-    pub(crate) population: super::datasets::PopulationArgs,
     /// Use trusted mode: ordinary runners and a GPU; required for ratings and for logs without inputs
     ///
     /// The privacy guarantee then assumes that the model scores each record from that record alone, and does not signal through
@@ -434,12 +457,17 @@ pub(crate) struct JoinWindows {
     /// Served model whose traffic is reported; can be repeated [default: the series' models]
     #[arg(long, value_name = "NAME", num_args = 1..)]
     pub(crate) model: Vec<String>,
-    /// Show the cost and what to expect, without joining
+    /// Show all terms, the cost and what to expect, without joining
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Join even if no window is expected to show a score or to finish in time, or your logs cannot be scored
+    /// Join even if no window is expected to show a score or to finish in time
     #[arg(long)]
     pub(crate) force: bool,
+    /// Join without a question
+    #[arg(long)]
+    pub(crate) yes: bool,
+    #[command(flatten, next_help_heading = "Data options")]
+    pub(crate) registration: super::datasets::Registration,
 }
 
 #[derive(Debug, Args)]

@@ -34,6 +34,11 @@ pub(crate) fn backup(global: &Global, args: &BackupFile, out: &Output) -> anyhow
     let mut join = known.through;
     join.extend(home.config.bootstrap.iter().cloned());
     join.extend(home.joined()?);
+    // Restored without the defaults, each default aggregator would count as the owner's own choice.
+    let trust = home.trust.without_defaults();
+    let trust = home
+        .defaults()?
+        .map_or_else(|| trust.clone(), |adopted| adopted.withdraw(&trust));
     let state = StateKey::generate()?;
     let backup = Backup {
         identity: home.identity.clone(),
@@ -41,7 +46,7 @@ pub(crate) fn backup(global: &Global, args: &BackupFile, out: &Output) -> anyhow
         network: home.config.network.clone(),
         private: home.config.founder.zip(home.network_key()?),
         roles: home.config.roles.clone(),
-        trust: home.trust.clone(),
+        trust,
         join,
         records: known.records.max(known.awaited.unwrap_or(0)),
         spent: known.spent,
@@ -145,6 +150,12 @@ pub(crate) fn restore(global: &Global, args: &Restore, out: &Output) -> anyhow::
     })?;
     out.note(&after_restoring(&backup, has_budgets, &data_option(global)));
     report_settings(&home, has_settings, out);
+    if home.defaults()?.is_none() && !home.trust.aggregators.is_empty() {
+        out.note(
+            "Each aggregator in `fieldmark trust list` is now trusted by itself. A backup of version 0.4.0 or earlier also lists a \
+             public network's defaults there: remove those, and run `fieldmark join URL` again.",
+        );
+    }
     if home.approvers().is_ok_and(|names| !names.is_empty()) {
         out.note(
             "Approvers and approvals are those of the backup. Before you reconcile, check `fieldmark approver list` and \

@@ -11,7 +11,8 @@ pub(crate) mod sites;
 
 use fieldmark_api::challenges::{
     AbortChallenge, AbortedChallenge, ChallengeDetail, ChallengeSeat, LocalCounts, ModelFailures, NextWindow,
-    OwnContribution, OwnSite, Recurring, RegisteredWindow, ShownReceipt, SubmissionRow, WindowProgress,
+    OwnContribution, OwnSite, Recurring, RegisteredWindow, ShownReceipt, Stage, SubmissionRow,
+    WindowProgress,
 };
 use fieldmark_api::per_person;
 use fieldmark_node::home::now_ms;
@@ -175,6 +176,7 @@ fn summary(challenge: &ChallengeDetail) -> String {
         ("persons", persons.unwrap_or_default()),
         ("records", records(challenge)),
         ("reports", reports(challenge, &needed)),
+        ("waiting for", waiting_for(challenge).unwrap_or_default()),
         ("eligible", eligible(challenge)),
         ("your report", own),
     ])
@@ -207,6 +209,36 @@ fn reports(challenge: &ChallengeDetail, needed: &str) -> String {
         true => format!("{count}; each is published by itself, with noise and without its name (per_site)"),
         false => count,
     }
+}
+
+/// How many more companies an open feedback window needs for a result.
+pub(super) fn waiting_for(challenge: &ChallengeDetail) -> Option<String> {
+    let row = &challenge.row;
+    if challenge.recurrence.is_none() || row.stage != Stage::Open {
+        return None;
+    }
+    let least = u64::from(row.min_batch) * u64::from(row.replicate_groups.max(1));
+    let missing = |count: u64| {
+        let missing = count.saturating_sub(challenge.reports_received.unwrap_or(0));
+        match (challenge.reports_received, missing) {
+            (None, _) => format!("{missing} companies in all"),
+            (_, 1) => "1 more company".to_owned(),
+            _ => format!("{missing} more companies"),
+        }
+    };
+    let (expected, closes) = (u64::from(row.reports_expected), text::when(row.closes_at_ms));
+    let has_least = challenge.reports_received.is_some_and(|count| count >= least);
+    Some(match (expected > 0, has_least) {
+        (true, false) if expected > least => format!(
+            "{}; with {}, the result comes at the deadline, {closes}",
+            missing(expected),
+            least.saturating_sub(challenge.reports_received.unwrap_or(0))
+        ),
+        (true, false) => missing(least),
+        (true, true) => format!("{}, or the deadline, {closes}", missing(expected)),
+        (false, false) => format!("{}, and the deadline, {closes}", missing(least)),
+        (false, true) => format!("the deadline, {closes}; enough companies have reported"),
+    })
 }
 
 /// Who has reported to a window, and which of its aggregators are reachable.

@@ -12,7 +12,7 @@ use fieldmark_node_data::{ReadOptions, Report, TargetKind, alike, boolean, colum
 use fieldmark_pipeline::SignedPrompt;
 use fieldmark_pipeline::models::Models;
 use fieldmark_prediction::{Signature, class_of_column};
-use fieldmark_protocol::task::{ColumnKind, Task};
+use fieldmark_protocol::task::Task;
 use fieldmark_results::traffic::ServedModel;
 
 use super::challenges::run_time;
@@ -107,29 +107,6 @@ pub(super) fn signatures(global: &Global, names: &[String], out: &Output) -> any
     Ok(models?.signatures().into_iter().cloned().collect())
 }
 
-/// The columns that any of the models reads, with the categories that any of them knows.
-pub(super) fn columns_of(models: &[Signature]) -> Vec<ColumnSpec> {
-    let mut columns: Vec<ColumnSpec> = Vec::new();
-    for column in models
-        .iter()
-        .flat_map(|model| ColumnSpec::of_inputs(&model.inputs))
-    {
-        if !columns.iter().any(|known| alike(&known.name, &column.name)) {
-            columns.push(column);
-        }
-    }
-    for input in models.iter().flat_map(Signature::table_columns) {
-        let column = columns.iter_mut().find(|column| alike(&column.name, &input.name));
-        if let Some(column) = column.filter(|_| !input.categories.is_empty()) {
-            ColumnKind::Category.name().clone_into(&mut column.r#type);
-            column.categories.extend(input.categories);
-            column.categories.sort();
-            column.categories.dedup();
-        }
-    }
-    columns
-}
-
 /// A warning if a served model has the classes 0 and 1, but gets named labels. No positive class is known when labels are stored.
 pub(super) fn unnamed_classes<'l>(
     model: &ServedModel,
@@ -196,6 +173,11 @@ impl<'a> Check<'a> {
             }
         }
         self
+    }
+
+    /// What the task's models take and return, as far as they were found.
+    pub(super) fn models(&self) -> &[Signature] {
+        &self.models
     }
 
     /// Of a dataset that is registered in the data directory `home`.

@@ -21,6 +21,7 @@ use serde_json::json;
 
 use self::piped::Piped;
 use super::contract::{self, Check};
+use crate::answer::Answer;
 use crate::args::Global;
 use crate::args::datasets::{Dataset, DatasetAction, DatasetAdd, DatasetCheck, Views};
 use crate::args::models::RunnerArgs;
@@ -75,6 +76,7 @@ fn add(global: &Global, args: &DatasetAdd, out: &Output) -> anyhow::Result<()> {
         ));
     }
     remove_unused(&client, &kept, &copies, out)?;
+    super::feedback::warn_of_overlap(global, out);
     out.result(&added, || added_text(args, &added))
 }
 
@@ -87,6 +89,8 @@ fn check_for(task: &Task, path: &Path, args: &DatasetAdd, out: &Output) -> anyho
         cost: 0.0,
         has_scores: false,
         may_remap: false,
+        models: &[],
+        refreshes: false,
     };
     let found = joining::findings(&Check::new(task, mode_for(task)), path, (task, &choice));
     contract::confirm(&found, true, out)
@@ -100,8 +104,8 @@ fn mode_for(task: &Task) -> Mode {
     }
 }
 
-fn refresh(global: &Global, name: &str, out: &Output) -> anyhow::Result<()> {
-    let client = Client::connect(global)?;
+/// Reads a dataset's file again, and prints the warnings.
+pub(super) fn refreshed(client: &Client, name: &str, out: &Output) -> anyhow::Result<Answer<AddedDataset>> {
     let added = out.during(&format!("refreshing {name}"), || {
         let path = format!("datasets/{}/refresh", encoded(name));
         waiting::explained(client.home(), out, || {
@@ -114,6 +118,11 @@ fn refresh(global: &Global, name: &str, out: &Output) -> anyhow::Result<()> {
     for warning in added.warnings.iter().chain(&added.profile.warnings) {
         out.warning(warning);
     }
+    Ok(added)
+}
+
+fn refresh(global: &Global, name: &str, out: &Output) -> anyhow::Result<()> {
+    let added = refreshed(&Client::connect(global)?, name, out)?;
     let dataset = &added.dataset;
     out.result(&added, || {
         text::plain(&format!(

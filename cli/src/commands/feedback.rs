@@ -5,13 +5,16 @@ mod check;
 mod first_window;
 mod import;
 pub(super) mod intake;
+mod join;
 mod labelling;
 mod log;
 pub(super) mod series;
 mod show;
 mod spec;
+mod terms;
 
 use std::fmt::Write as _;
+use std::path::Path;
 
 use fieldmark_api::feedback::{
     CalibrationDrift, EraseRequests, ErasedRequests, FeedbackOutcome, ForgetServed, ForgottenServed,
@@ -22,7 +25,10 @@ use fieldmark_node::home::now_ms;
 use fieldmark_node::home::{Endpoint, Home};
 use fieldmark_node::http::api::scope::Scope;
 use fieldmark_node::services::traffic::dataset;
+use fieldmark_node::services::traffic::log::RequestIds;
+use fieldmark_node::training::fingerprint::overlap_warnings;
 use fieldmark_node_core::series::feedback::offers;
+use fieldmark_pipeline::is_image;
 use fieldmark_protocol::ServedId;
 use fieldmark_results::traffic::satisfaction;
 use serde_json::json;
@@ -74,7 +80,7 @@ pub(crate) fn feedback(global: &Global, args: &Feedback, out: &Output) -> anyhow
         FeedbackAction::Report(args) => series::report(global, &args.reference, out),
         FeedbackAction::Join(args) => {
             super::invite::received::when_ready(global, &args.reference, out, || {
-                series::join(global, args, out)
+                join::join(global, args, out)
             })
         }
         FeedbackAction::Leave(args) => leave(global, SeriesKind::Feedback, &args.reference, out),
@@ -122,6 +128,37 @@ pub(super) fn stored(global: &Global) -> anyhow::Result<(Home, RocksStore)> {
     Ok((home, store))
 }
 
+/// Warns of requests that a series reports and that are also rows of a dataset with another budget. The output is complete without it.
+pub(super) fn warn_of_overlap(global: &Global, out: &Output) {
+    let search = || {
+        stored(global)
+            .ok()
+            .and_then(|(home, store)| overlap_warnings(&store, &home).ok())
+    };
+    search()
+        .into_iter()
+        .flatten()
+        .for_each(|warning| out.warning(&text::plain(&warning)));
+}
+
+/// The ids of requests, some of which may be named by the path of their logged image, from `directory` or the working directory.
+fn resolve_images<'i>(global: &Global, directory: &Path, ids: impl IntoIterator<Item = &'i mut String>) {
+    let mut paths = ids
+        .into_iter()
+        .filter(|id| is_image(Path::new(id.as_str())))
+        .peekable();
+    let home = paths
+        .peek()
+        .and_then(|_| Home::open(&data_dir(global).ok()?).ok());
+    if let Some(known) = home.and_then(|home| RequestIds::open(&home)) {
+        for id in paths {
+            if let Some(own) = known.of_image(id, directory) {
+                *id = own;
+            }
+        }
+    }
+}
+
 /// Has the node store everything that servers have spooled, which it does before it takes any labels.
 pub(super) fn catch_up(client: &Client) -> anyhow::Result<()> {
     client
@@ -137,8 +174,10 @@ fn give(global: &Global, args: &Give, out: &Output) -> anyhow::Result<()> {
         .rating
         .as_ref()
         .map(|rating| satisfaction(rating, args.scale));
+    let mut id = args.request_id.clone();
+    resolve_images(global, Path::new(""), [&mut id]);
     let item = fieldmark_api::feedback::Feedback {
-        id: args.request_id.clone(),
+        id,
         row: args.row,
         model: args.model.clone(),
         label: args.truth.clone(),
@@ -204,8 +243,9 @@ fn only_prediction(global: &Global, item: &fieldmark_api::feedback::Feedback) ->
 
 /// `feedback forget --id`
 fn forget(global: &Global, ids: &[String], out: &Output) -> anyhow::Result<()> {
-    let erased = Client::connect(global)?
-        .post::<ErasedRequests>("served/erase", &EraseRequests { ids: ids.to_vec() })?;
+    let mut ids = ids.to_vec();
+    resolve_images(global, Path::new(""), &mut ids);
+    let erased = Client::connect(global)?.post::<ErasedRequests>("served/erase", &EraseRequests { ids })?;
     dataset::remove_stale(&data_dir(global)?);
     out.result(&erased, || {
         let count = usize::try_from(erased.forgotten).unwrap_or(usize::MAX);

@@ -29,7 +29,8 @@ pub(crate) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result
         _ => args.reference.as_deref().unwrap_or_default(),
     };
     let path = format!("releases/{}/overview{query}", encoded(reference));
-    let model = Client::connect(global)?.get::<ModelOverview>(&path)?;
+    let client = Client::connect(global)?;
+    let model = client.get::<ModelOverview>(&path)?;
     let fits = Fits::of(&Machine::here(), &model.release.row);
     // The release's fields are at the top level, where programs have always found them.
     let mut sent = json!(model);
@@ -39,7 +40,10 @@ pub(crate) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result
         }
         fields.insert("fits".to_owned(), json!(fits));
     }
-    out.result(&sent, || show_text(&model, fits.as_ref()))?;
+    out.result(&sent, || {
+        let waiting = overview::waiting(&client, &model).map(|lines| lines + "\n\n");
+        text::optional(waiting) + &show_text(&model, fits.as_ref())
+    })?;
     warn_if_worse(&model.release.row, out);
     Ok(())
 }

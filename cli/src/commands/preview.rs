@@ -104,12 +104,17 @@ pub(super) fn eligible(eligibility: &str, listed: &[Participant]) -> String {
     }
 }
 
-/// What the mode guarantees at the isolation level in force.
-fn mode(found: &JoinPreview) -> String {
+/// Whether the isolation level in force keeps all models from the owner's files.
+pub(super) fn are_confined(found: &JoinPreview) -> bool {
     let is_confined = |model: &PreviewedModel| {
         let access = FileAccess::of(&model.runtime.as_deref().unwrap_or_default().into());
         found.isolation.is_some_and(|level| level.confines(access))
     };
+    found.isolation == Some(IsolationLevel::Full) || found.models.iter().all(is_confined)
+}
+
+/// What the mode guarantees at the isolation level in force.
+fn mode(found: &JoinPreview) -> String {
     let level = format!("Isolation level: {}", isolation::describe(found.isolation));
     match found.mode {
         Mode::Trusted if found.isolation.is_none() => TRUSTED.to_owned(),
@@ -117,7 +122,7 @@ fn mode(found: &JoinPreview) -> String {
         Mode::Isolated if found.isolation == Some(IsolationLevel::Full) => {
             format!("{ISOLATED}\n  {level}\n  {CONFINED}")
         }
-        Mode::Isolated if found.models.iter().all(is_confined) => {
+        Mode::Isolated if are_confined(found) => {
             format!("{ISOLATED}\n  {level}\n  {CONFINED}\n  {OBSERVABLE}")
         }
         Mode::Isolated => format!("{ISOLATED}\n  {level}\n  {UNCONFINED}"),
@@ -254,7 +259,7 @@ pub(super) fn sample(found: &JoinPreview) -> Vec<String> {
 }
 
 /// What a charge takes of one budget, in parts of the whole: ε does not add up.
-fn price(price: &Price) -> String {
+pub(super) fn price(price: &Price) -> String {
     let part = |rho: f64| format!("{:.1}%", 100.0 * rho / price.rho_limit);
     if price.per_person {
         let enough = if price.rho_after.is_some() {

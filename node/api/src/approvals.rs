@@ -109,6 +109,9 @@ pub struct ApprovalTerms {
     /// Whether the company's own totals are published, without its name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub per_site: bool,
+    /// For a dataset in a feedback series: whether the owner states that no earlier report had its records.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub new_records: bool,
 }
 
 impl ApprovalTerms {

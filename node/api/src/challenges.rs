@@ -198,6 +198,10 @@ pub struct ChallengeDetail {
     /// Progress of the window; present only on its aggregators, until it ends.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub progress: Option<WindowProgress>,
+    /// Number of reports that the leader has received so far. In a feedback series, the operator and the companies that have reported
+    /// learn it too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reports_received: Option<u64>,
     /// The single-use invites to its series that this node created.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub invites: Vec<crate::invites::InviteRow>,

@@ -252,7 +252,7 @@ pub struct EnrolRelease {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
     /// The population whose persons are charged. Default: the one that the series was joined with before, or the node's only
-    /// one. Unless the series or the policy requires persons, requests count separately if the node has no population or the stored
+    /// one. Unless the series or the policy requires persons, requests count separately if the node has no population or most stored
     /// requests name no person. A series that has been charged that way moves only to a population that is named here.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub population: Option<String>,
@@ -262,6 +262,16 @@ pub struct EnrolRelease {
     /// The period of a new population's budget. Default: all time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub period: Option<crate::persons::Period>,
+    /// A registered dataset to report instead of served requests, in isolated mode. `epsilon` then limits what its reports to the
+    /// series cost together (default: 4), and the other fields about requests and budgets must be absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dataset: Option<String>,
+    /// States that no earlier report to the series had the records of `dataset`, so that it is reported on the same releases again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub new_records: bool,
+    /// A dataset or data source whose records overlap with the served requests, which then share its budget.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<String>,
 }
 
 /// What to expect of a series, from its public parameters.
@@ -351,13 +361,61 @@ pub struct EnrolledRelease {
     /// What the owner should know.
     #[serde(default)]
     pub warnings: Vec<String>,
+    /// Who asks for the reports, why, and until when; absent before version 0.5.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub request: Option<SeriesRequest>,
+    /// Which window the dataset enters, if the series is joined with one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dataset_plan: Option<DatasetPlan>,
+}
+
+/// Who asks for the reports of a series, why, and until when.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SeriesRequest {
+    /// The operator.
+    pub operator: crate::campaigns::Participant,
+    /// The purpose, in the operator's words.
+    pub purpose: Option<String>,
+    /// How to reach the operator, in the operator's words.
+    pub contact: Option<String>,
+    /// When the last window closes, in Unix milliseconds.
+    pub until_ms: u64,
+}
+
+/// Which window of a feedback series a dataset enters first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(tag = "kind", rename_all = "kebab-case")]
+pub enum DatasetPlan {
+    /// The one that is open.
+    OpenWindow,
+    /// The next one.
+    NextWindow {
+        /// When it opens, in Unix milliseconds.
+        opens_at_ms: u64,
+    },
+    /// The first with other releases, because this node has reported a dataset on the current ones.
+    Reported,
+}
+
+/// A feedback series that a node has joined with a dataset.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DatasetSeries {
+    /// Identity of the operator who opens the windows.
+    pub operator: PublicKey,
+    /// Name of the series.
+    pub name: String,
+    /// Name of the dataset.
+    pub dataset: String,
 }
 
 /// A node's feedback series and windows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Windows {
-    /// The series that the node reports to.
+    /// The series that the node reports served requests to.
     pub series: Vec<Enrolment>,
+    /// The series that the node reports a dataset to.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub datasets: Vec<DatasetSeries>,
     /// The predictions included in each window.
     pub windows: Vec<FilledWindow>,
     /// The reports that leaving stopped.
@@ -414,8 +472,11 @@ pub struct FilledWindow {
     pub task: RecordId,
     /// Window number.
     pub window: u64,
-    /// Number of predictions included.
+    /// Number of predictions included; of a dataset's records, once they are scored.
     pub records: usize,
+    /// The dataset that was reported instead of served requests.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dataset: Option<String>,
     /// Number of those that had a label or rating when the report was made; the rest are reported as unlabelled.
     pub labelled: usize,
     /// Number of the labelled ones that were scored from a prediction log.

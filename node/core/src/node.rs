@@ -505,8 +505,8 @@ impl Machines {
         let result = match command {
             Command::Registry(command) => return command.run(ctx, id, &mut self.blobs),
             // A new population changes which requests the feedback series take.
-            Command::Privacy(command @ io::PrivacyCommand::OpenPopulation { .. }) => command.run(ctx)?.inspect(|_| self.consents.changed()),
-            Command::Privacy(command) => command.run(ctx)?,
+            Command::Privacy(command @ io::PrivacyCommand::OpenPopulation { .. }) => command.run(ctx, consent::series_sources)?.inspect(|_| self.consents.changed()),
+            Command::Privacy(command) => command.run(ctx, consent::series_sources)?,
             Command::Served(command) => command.run(ctx, self.consents.windows(ctx.confirmed_now()))?,
             Command::News(command) => command.run(ctx, &mut self.subscriptions)?,
             Command::Series(command) => command.run(ctx, &mut self.consents, &mut self.contributor, &mut self.blobs)?,

@@ -9,9 +9,10 @@ pub mod persons;
 pub mod populations;
 pub mod spending;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_protocol::PersonId;
+use fieldmark_protocol::machine::{Read, StoreError};
 
 use crate::kernel::context::{CommandResult, Context};
 use crate::kernel::output::Reply;
@@ -75,7 +76,12 @@ pub enum PrivacyCommand {
 }
 
 impl PrivacyCommand {
-    pub(crate) fn run(self, ctx: &mut Context<'_>) -> CommandResult {
+    /// `in_series` reads the sources that pay for a feedback series.
+    pub(crate) fn run(
+        self,
+        ctx: &mut Context<'_>,
+        in_series: fn(&dyn Read) -> Result<BTreeSet<String>, StoreError>,
+    ) -> CommandResult {
         match self {
             Self::AddDataset {
                 dataset,
@@ -93,6 +99,7 @@ impl PrivacyCommand {
                     sketch: &sketch,
                     budget: &budget,
                     period,
+                    in_series: &in_series(&ctx.view)?,
                 };
                 Ok(entering.open(ctx)?.map(Reply::of))
             }

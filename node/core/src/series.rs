@@ -87,6 +87,12 @@ pub enum SeriesCommand {
         task: RecordId,
         joining: feedback::Joining,
     },
+    /// Report a registered dataset to a feedback series. Replies with a `DatasetPlan`.
+    EnrolDataset {
+        /// The Task record of the latest window of the series.
+        task: RecordId,
+        join: consent::DatasetJoin,
+    },
     /// Report to the first window of a series that starts with history, without waiting for its schedule. Replies with the time of the
     /// report.
     ReportHistory {
@@ -129,6 +135,12 @@ impl SeriesCommand {
                 Ok(consent::report_history(ctx, task)?.inspect(|_| consents.changed()))
             }
             Self::CaughtUp => Ok(Ok(consents.caught_up())),
+            Self::EnrolDataset { task, join } => {
+                Ok(
+                    consent::join_with_dataset(ctx, contributor, task, &join)?
+                        .inspect(|_| consents.changed()),
+                )
+            }
             Self::Enrol { task, joining } => {
                 Ok(feedback::enrol(ctx, task, joining)?.inspect(|_| consents.changed()))
             }

@@ -179,6 +179,8 @@ pub struct Roster {
     entries: Sorted<ENTRY>,
     /// The records of a [`Quota`].
     quota: Option<[usize; 2]>,
+    /// Whether rows have neither a person nor an id. Each is then a person of its own, which follows from its content.
+    is_anonymous: bool,
     /// Rows without a person, which are left out.
     pub rows_without_person: u64,
 }
@@ -196,13 +198,14 @@ impl Roster {
             blake3::derive_key("fieldmark person v1 record rank", secret),
         );
         let (column, roles) = (rows.columns().person, &rows.columns().roles);
-        let is_ranked_by_content =
-            column.is_some() && roles.file.is_none() && (roles.slice.is_none() || roles.are_by_row());
+        let is_anonymous = column.is_none() && roles.are_by_row();
+        let is_ranked_by_content = is_anonymous
+            || column.is_some() && roles.file.is_none() && (roles.slice.is_none() || roles.are_by_row());
         let failed = |error| io_error(path, "sort the persons of", error);
         let (mut entries, mut rows_without_person, mut content) = (Sorter::new(sort_bytes), 0, Vec::new());
         while let Some(mut row) = rows.next_row().transpose()? {
             let own = || Some(key.hash(row.record_id.as_bytes()));
-            let Some(person) = column.map_or_else(own, |at| key.of_row(&row, at)) else {
+            let Some(mut person) = column.map_or_else(own, |at| key.of_row(&row, at)) else {
                 rows_without_person += 1;
                 continue;
             };
@@ -219,6 +222,9 @@ impl Roster {
                 }
                 content.clear();
                 spool::encode(&row, &mut content);
+                if is_anonymous {
+                    person = key.hash(&content);
+                }
                 leading(&blake3::keyed_hash(&ranks, &content))
             } else {
                 leading(&blake3::keyed_hash(&ranks, &record.0))
@@ -237,6 +243,7 @@ impl Roster {
             path: path.to_owned(),
             entries: entries.finish().map_err(failed)?,
             quota: quota.map(|quota| quota.records),
+            is_anonymous,
             rows_without_person,
         })
     }
@@ -282,15 +289,19 @@ impl Roster {
                 ranked.insert(ranked.partition_point(|other| *other < record), record);
                 ranked.truncate(*most);
             }
+            let mut id: [u8; 16] = entry.first_chunk().copied().unwrap_or_default();
+            if self.is_anonymous && copies > 0 {
+                id = leading(&blake3::hash(&[id.as_slice(), &copies.to_be_bytes()].concat()));
+            }
             (count, copies) = (count + 1, if shares(24) { copies + 1 } else { 0 });
-            if !shares(16) {
+            if self.is_anonymous || !shares(16) {
                 let [mut ranked, positives, unlabelled] =
                     classes.each_mut().map(|(_, own)| std::mem::take(own));
                 ranked.extend(positives);
                 ranked.sort_unstable();
                 let ranked = if ranked.is_empty() { unlabelled } else { ranked };
                 visit(Person {
-                    id: PersonId::new(entry.first_chunk().copied().unwrap_or_default()),
+                    id: PersonId::new(id),
                     records: ranked.into_iter().map(|(_, record)| record).collect(),
                     count: std::mem::take(&mut count),
                 })?;

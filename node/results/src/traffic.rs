@@ -220,7 +220,13 @@ pub struct RecordOutcome {
     /// Number left out because their id was offered to a window before, for this model or another.
     #[serde(default)]
     pub recurring: u64,
-    /// Number that name a person, and entered a series that protects single requests although the owner did not choose that.
+    /// Number left out because another request of their person was offered to a series outside a population.
+    #[serde(default)]
+    pub same_person: u64,
+    /// Number left out because they are in no slice of their series.
+    #[serde(default)]
+    pub outside_slices: u64,
+    /// Always 0 from version 0.5.0 on, in which no person enters a series with several requests unless the owner chooses that.
     #[serde(default)]
     pub unprotected_persons: u64,
 }
@@ -236,6 +242,8 @@ impl RecordOutcome {
         self.without_person += other.without_person;
         self.outside_population += other.outside_population;
         self.recurring += other.recurring;
+        self.same_person += other.same_person;
+        self.outside_slices += other.outside_slices;
         self.unprotected_persons += other.unprotected_persons;
     }
 }

@@ -20,7 +20,8 @@ pub fn warning(data: &Dataset) -> Option<String> {
 }
 
 /// Whether a dataset's files are known to differ from those at its registration.
-pub(crate) fn has_changed(data: &Dataset) -> bool {
+#[must_use]
+pub fn has_changed(data: &Dataset) -> bool {
     !data.fingerprint.is_empty() && data.fingerprint != of(&data.path).to_string()
 }
 

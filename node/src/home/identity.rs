@@ -419,7 +419,10 @@ impl Home {
             super::membership::write_network_key(dir, key)?;
             config.founder = Some(*founder);
         }
-        files::replace(&dir.join(TRUST), trust_text(&backup.trust).as_bytes())?;
+        let trust = carried
+            .trust
+            .unwrap_or_else(|| trust_text(&backup.trust).into_bytes());
+        files::replace(&dir.join(TRUST), &trust)?;
         let has_settings = carried.config.is_some();
         let text = carried.config.unwrap_or_else(|| config.to_toml().into_bytes());
         files::replace(&dir.join(CONFIG), &text)?;

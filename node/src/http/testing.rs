@@ -5,16 +5,21 @@ use std::path::Path;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
+use fieldmark_api::challenges::ChallengeSpec;
+use fieldmark_api::datasets::AddDataset;
+use fieldmark_api::feedback::EnrolRelease;
 use fieldmark_api::releases::Publish;
 use fieldmark_node_core::io::{Dataset, Input, Output};
+use fieldmark_node_core::specs::spec_file::SpecFile;
 use fieldmark_node_data::DatasetFile;
 use fieldmark_protocol::RecordId;
 use tokio::sync::mpsc;
 
-use super::extract::Json;
+use super::extract::{Json, Path as Named};
 use crate::RunOptions;
 use crate::daemon::{core_thread, run};
 use crate::home::Home;
+use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 
 /// Joins a core thread when the test's thread ends, because RocksDB aborts if it is closed while the process exits.
@@ -70,4 +75,38 @@ pub(crate) async fn publish(node: &NodeHandle, package: &Path) -> RecordId {
 /// The note that `data add` keeps on a dataset.
 pub(crate) fn note(file: &DatasetFile) -> Dataset {
     super::api::datasets::note(file, "d".into(), "d".into()).unwrap()
+}
+
+/// Creates and signs the challenge or series of a file.
+pub(crate) async fn create(node: &NodeHandle, file: &str) {
+    let spec = SpecFile::<ChallengeSpec>::read(file.as_bytes()).unwrap().spec;
+    Box::pin(super::api::challenges::create(node.clone(), Json(spec)))
+        .await
+        .unwrap();
+}
+
+/// Registers a dataset.
+pub(crate) async fn add_dataset(node: &NodeHandle, request: AddDataset) -> Result<Dataset, Failure> {
+    Ok(Box::pin(super::api::datasets::add(node.clone(), Json(request)))
+        .await?
+        .0
+        .dataset)
+}
+
+/// Joins a feedback series.
+pub(crate) async fn enrol(node: &NodeHandle, series: &str, request: EnrolRelease) -> Result<(), Failure> {
+    let series = Named(series.to_owned());
+    Box::pin(super::api::windows::enrol(node.clone(), series, Json(request)))
+        .await
+        .map(drop)
+}
+
+/// Asks for the report to the first window of a series.
+pub(crate) async fn report_history(node: &NodeHandle, series: &str) -> Result<(), Failure> {
+    Box::pin(super::api::windows::report_history(
+        node.clone(),
+        Named(series.to_owned()),
+    ))
+    .await
+    .map(drop)
 }

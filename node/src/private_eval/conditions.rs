@@ -10,6 +10,7 @@ use fieldmark_prediction::conditions::{DatasetConditions, reads_images};
 use fieldmark_prediction::{DatasetSchema, IS_OPTIMISED, Preparation, Record, Signature};
 use fieldmark_protocol::task::{ConditionFamily, Feature, LevelSet, Measure, Statistics};
 
+use super::contained::contained;
 use super::judge::Question;
 use super::pace::{self, Images};
 use super::trial::preprocess;
@@ -60,7 +61,7 @@ impl SourceConditions {
         Self { reader, slices }
     }
 
-    /// Call it before the record's texts are truncated.
+    /// Call it before the record's texts are truncated. A record whose levels cannot be found has none.
     pub(super) fn levels(&self, source: &Source) -> Vec<LevelSet> {
         let levels = self.reader.as_ref().and_then(|reader| {
             let view = self
@@ -68,7 +69,7 @@ impl SourceConditions {
                 .iter()
                 .find_map(|slice| source.views.get(slice.as_str()))?;
             let words = &source.attributes;
-            Some(reader.levels(Record { view, words }))
+            contained(&source.target, || reader.levels(Record { view, words }))
         });
         levels.unwrap_or_default()
     }

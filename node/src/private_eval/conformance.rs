@@ -112,6 +112,10 @@ impl Findings {
         (home, data): (&Path, &Dataset),
     ) -> Result<(), CommandError> {
         let open = || open(home, data);
+        // The caller reports a file that cannot be read.
+        if let Some(Ok(file)) = task.recurrence.map(|_| open()) {
+            self.check_left_out(task, &file);
+        }
         if let Some(contract) = DataContract::of(task) {
             let file = open()?;
             let refusal = super::coded_labels::check(task, data, &file).err();
@@ -134,6 +138,24 @@ impl Findings {
                 .extend(fieldmark_pipeline::input_warnings(&fits, open()?, &[0; 32]));
         }
         Ok(())
+    }
+
+    /// Warns of the rows that a feedback series would not get. Its label check sees none of them, so it cannot notice a biased sample.
+    fn check_left_out(&mut self, task: &Task, file: &DatasetFile) {
+        let bias = "the result is biased unless the labelled rows are a random sample";
+        self.warnings
+            .extend(file.unlabelled().map(|note| format!("{note}; {bias}")));
+        if let [label] = file.summary().labels.as_slice() {
+            let label = if self.hides_values {
+                "the same".to_owned()
+            } else {
+                format!("'{label}'")
+            };
+            self.warnings.push(format!("every label is {label}; {bias}"));
+        }
+        if task.statistics.extra.contract.is_none() {
+            self.warnings.extend_from_slice(file.dropped());
+        }
     }
 
     /// Warns of the types that the data never has, and of the records that are too large.

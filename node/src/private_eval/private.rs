@@ -23,7 +23,9 @@ use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::task::{ExternalModel, Task};
 use fieldmark_serving::{Kind, Model};
 
+use super::as_requests::{Requests, scored_as};
 use super::conditions::SourceConditions;
+use super::contained::{contained, contained_async};
 use super::judge::Question;
 use super::structured::Limits;
 use super::sums::Sums;
@@ -107,7 +109,9 @@ impl Alone {
         source: &Arc<Source>,
         question: &Question<'_>,
     ) -> Result<Vec<Option<ViewOutcome>>, CommandError> {
-        let predictions = self.predict(source, question.slices).await?;
+        let predictions =
+            contained_async(&source.target, Box::pin(self.predict(source, question.slices))).await;
+        let predictions = predictions.unwrap_or_else(|| Ok(vec![(None, None); question.slices.len()]))?;
         let views = question.slices.iter().zip(predictions);
         Ok(views
             .map(|(slice, predicted)| {
@@ -134,9 +138,11 @@ fn outcome(
         bin,
         latency: None,
     });
+    let (source, _) = view;
+    let judged = contained(&source.target, || question.judged(decoder, view, output.as_ref()));
     Some(ViewOutcome {
         outlying: bin,
-        ..question.judged(decoder, view, output.as_ref())?
+        ..judged.unwrap_or_else(|| Some(question.unanswered(source)))?
     })
 }
 
@@ -191,6 +197,14 @@ pub(super) async fn measure(
 }
 
 impl Prepared {
+    /// How many records go to the models together.
+    fn records_at_once(&self) -> usize {
+        match self.models.iter().any(|timed| timed.fork_reason.is_none()) {
+            true => stateless::CHUNK as usize,
+            false => 1,
+        }
+    }
+
     /// Opens a dataset, whose images are decoded within the planned limits.
     pub(super) async fn open(&self, node: &NodeHandle, data: &Dataset) -> Result<DatasetFile, CommandError> {
         file_within(
@@ -225,8 +239,16 @@ pub(super) async fn add_dataset(
     sums.drawn = file.restriction().cloned();
     let given = super::without_sizes(DatasetSchema::of(&file), data);
     let (statistics, options) = (&task.statistics, file.reading().clone());
-    let question = Question::new(&statistics.slices, &statistics.extra, task.version).reading(&options);
+    let reported = Question::new(&statistics.slices, &statistics.extra, task.version).reading(&options);
+    let scored = scored_as(task, Some(data));
+    let question =
+        Question::new(&scored.statistics.slices, &statistics.extra, task.version).reading(&options);
     let models = fitted(node, (task, prepared), (&data.name, &given), &question)?;
+    let requests = task.recurrence.map(|_| Requests {
+        question: reported,
+        reading: &options,
+        classes: models.first().map_or(&[], |first| first.fit.decoder.classes()),
+    });
     let columns: Vec<String> = models
         .iter()
         .flat_map(|model| model.fit.inputs.preparation.columns())
@@ -238,50 +260,54 @@ pub(super) async fn add_dataset(
         first.map(|timed| &*timed.signature),
         first.map(|timed| timed.pixels_max),
     );
-    let has_stateless = prepared.models.iter().any(|timed| timed.fork_reason.is_none());
-    let together = if has_stateless {
-        stateless::CHUNK as usize
-    } else {
-        1
-    };
     let mut reading = Reading::in_turn(file, &node.home.dataset_secret);
     reading.keep_spellings(models.iter().map(|model| &model.fit));
     while let Some(chunk) = reading.next().await {
-        let (mut sources, mut levels) = (Vec::with_capacity(chunk.len()), VecDeque::new());
+        let (mut sources, mut described) = (Vec::with_capacity(chunk.len()), VecDeque::new());
         for mut source in chunk {
             if task.training.is_some() && !never_trains(&source) {
                 advance();
                 continue;
             }
+            let slice = requests
+                .as_ref()
+                .and_then(|requests| requests.keep_one_view(&mut source));
             let limits = first.and_then(|timed| timed.limits.as_ref());
             if limits.is_some_and(|limits| !limits.bounds.admits(&source)) {
-                sums.add_oversized(&question);
+                sums.add_oversized(&reported);
                 advance();
                 continue;
             }
-            levels.push_back(conditions.levels(&source));
+            described.push_back((conditions.levels(&source), slice));
             // An image takes milliseconds, and a chunk has thousands.
             tokio::task::coop::consume_budget().await;
             let is_cut = limits.is_none() && truncate(&mut source, &columns, statistics.extra.text_bytes_max);
             sums.counts.truncated += u64::from(is_cut);
             sources.push(Arc::new(source));
         }
-        for sources in sources.chunks(together) {
+        for sources in sources.chunks(prepared.records_at_once()) {
             let views = judge_all(&models, prepared, sources, &question).await?;
             for (source, views) in sources.iter().zip(views) {
-                sums.add_under(&levels.pop_front().unwrap_or_default(), &question, source, &views);
+                let (levels, slice) = described.pop_front().unwrap_or_default();
+                match &requests {
+                    Some(requests) => requests.add(sums, (source, slice.as_deref()), &views, &levels),
+                    None => sums.add_under(&levels, &question, source, &views),
+                }
                 advance();
             }
         }
     }
+    node.evaluations
+        .keep_warnings((task, data), input_warnings(&models));
+    reading.finish().await
+}
+
+/// What did not fit the models, once they have seen all records.
+fn input_warnings(models: &[Alone]) -> Vec<String> {
     let unknown = models
         .iter()
         .flat_map(|model| model.fit.finish().unwrap_or_else(|error| vec![error.message]));
-    node.evaluations.keep_warnings(
-        (task, data),
-        unknown.map(|text| format!("warning: {text}")).collect(),
-    );
-    reading.finish().await
+    unknown.map(|text| format!("warning: {text}")).collect()
 }
 
 /// The task's releases, checked against a dataset.

@@ -25,11 +25,12 @@ use self::inputs::{adapted, truncate};
 use self::logs::{Column, Models};
 use super::chat::{self, Replay};
 use super::conditions::with_levels;
+use super::contained::{contained, contained_async};
 use super::judge::Question;
 use super::private::{ask_within, empty_sums};
 use super::structured::{Bounds, Limits};
 use super::sums::Sums;
-use super::{invalid, storage};
+use super::{invalid, may_pass, storage};
 use crate::inference::drift::InputBins;
 use crate::services::handle::NodeHandle;
 use crate::services::traffic::columns;
@@ -41,6 +42,7 @@ mod logs;
 
 pub(crate) use inputs::replayable;
 pub(super) use inputs::{mismatch, replays_tensors};
+pub(super) use labelling::count_labelled;
 pub(crate) use logs::{LogSample, log_problems};
 
 /// How often trusted mode waits for a runner that is restarting.
@@ -220,7 +222,8 @@ pub(super) async fn window(
         if let Some((source, view)) = source.as_ref().zip(found.views.first())
             && sums.counts.records > before
         {
-            scorer.count_labelled(view, source, own, &mut sums);
+            let first = scorer.challengers.first().map(|first| first.decoder.classes());
+            count_labelled(&question, (view, source), first.unwrap_or(own), &mut sums);
         }
     }
     Box::pin(scorer.count_unlabelled(node, members, &mut sums)).await?;
@@ -286,8 +289,25 @@ impl<'a> Scorer<'a> {
         })
     }
 
-    /// `None` if some model can be neither replayed nor read from a log.
+    /// `None` if some model can be neither replayed nor read from a log, or if scoring this request fails.
+    ///
+    /// # Errors
+    /// What no request can cause: a runner or the store is not available. The whole window is then scored again.
     async fn score(
+        &self,
+        node: &NodeHandle,
+        id: &ServedId,
+        predictions: &[(&served::Prediction, Arc<ServedModel>)],
+        source: &Source,
+    ) -> Result<Option<Scored>, CommandError> {
+        let scoring = Box::pin(self.try_score(node, id, predictions, source));
+        match contained_async(&source.target, scoring).await {
+            Some(Err(error)) if may_pass(&error) => Err(error),
+            scored => Ok(scored.and_then(Result::ok).flatten()),
+        }
+    }
+
+    async fn try_score(
         &self,
         node: &NodeHandle,
         id: &ServedId,
@@ -314,7 +334,7 @@ impl<'a> Scorer<'a> {
             .map(|(first, (stored, _))| inputs_for(stored, &first.signature));
         if let Some((stored, _)) = &stored {
             let inputs = first.as_ref().map(|inputs| inputs.as_deref().unwrap_or_default());
-            scored.levels = self.levels(stored, inputs);
+            scored.levels = contained(&source.target, || self.levels(stored, inputs)).unwrap_or_default();
         }
         // Without classes in the task, each model has its own spelling of a log's labels.
         let spelled_for = |classes: &[String]| match source.target.class() {
@@ -389,7 +409,7 @@ fn inputs_for(stored: &[Tensor], signature: &Signature) -> Result<Vec<Tensor>, S
 }
 
 /// The outcome of each model in the slices that the request is in, by model and then by slice.
-fn views(
+pub(super) fn views(
     question: &Question<'_>,
     models: usize,
     outcomes: &[ViewOutcome],
@@ -417,7 +437,8 @@ fn outcome(
         let slices = question.slices.len().max(1);
         return RecordOutcome::detailed(Details::unlabelled(views.len() / slices, slices));
     }
-    let counted = labelled.and_then(|source| question.outcome(source, views, &[]));
+    let counted =
+        labelled.and_then(|source| contained(&source.target, || question.outcome(source, views, &[]))?);
     counted.unwrap_or_else(|| {
         RecordOutcome::detailed(Details {
             views: views

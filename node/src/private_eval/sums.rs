@@ -13,6 +13,7 @@ use fieldmark_protocol::PersonId;
 use fieldmark_protocol::task::{LevelSet, Statistics};
 
 use super::conditions::with_levels;
+use super::contained::contained;
 use super::invalid;
 use super::judge::Question;
 
@@ -79,7 +80,9 @@ impl Sums {
         source: &Source,
         views: &[Option<ViewOutcome>],
     ) {
-        let Some(outcome) = question.outcome(source, views, &self.titles) else {
+        let Some(outcome) =
+            contained(&source.target, || question.outcome(source, views, &self.titles)).flatten()
+        else {
             return;
         };
         let outcome = with_levels(outcome, levels);

@@ -19,6 +19,7 @@ use fieldmark_protocol::task::Task;
 use fieldmark_serving::Model;
 use fieldmark_tensors::Tensor;
 
+use super::as_requests::scored_as;
 use super::declared::Declared;
 use super::judge::Question;
 use super::pace::{self, CpuClock, Images};
@@ -95,10 +96,15 @@ pub(super) async fn trial(node: &NodeHandle, batch: BatchId, dataset: &Pinned) -
     let size = contributor::Sample::of(&node.store, batch.task, &task)
         .map_err(storage)?
         .size;
-    let drawing = pace::drawing(&data, size).saturating_add(pace::matching(&data, &task.statistics));
-    let work_ms = prepared.work_ms.saturating_add(drawing);
+    let work_ms = prepared.work_ms.saturating_add(drawing_ms(&task, &data, size));
     node.state::<Tried>().keep(batch, prepared);
     Ok(work_ms)
+}
+
+/// The time planned for drawing `size` records. A feedback series always plans it, so that no record count decides the send time.
+pub(super) fn drawing_ms(task: &Task, data: &Dataset, size: u32) -> u64 {
+    let size = task.recurrence.map_or(size, |_| 0);
+    pace::drawing(data, size).saturating_add(pace::matching(data, &task.statistics))
 }
 
 /// Prepares the models of a batch. A feedback window in trusted mode needs no padding, so it is scored here instead.
@@ -116,7 +122,7 @@ pub(super) async fn prepare_batch(
             scored: Some(Box::new(served::trusted(node, task, &members).await?)),
             work_ms: 0,
         }),
-        None => prepare(node, task, data.map(Declared::of).as_ref()).await,
+        None => prepare(node, &scored_as(task, data), data.map(Declared::of).as_ref()).await,
     }
 }
 
@@ -128,17 +134,15 @@ pub(crate) async fn run_time(
 ) -> Result<RunTime, CommandError> {
     let mut task = task.clone();
     if task.recurrence.is_some() {
-        // Every window leaves the same time, once its labels have had theirs.
-        let span_ms = task.closes_at_ms.saturating_sub(feedback::reports_at_ms(&task));
+        // Every window leaves the same time, once its labels have had theirs. Those of a dataset need none.
+        let starts_at_ms = data.map_or_else(|| feedback::reports_at_ms(&task), |_| task.opens_at_ms);
+        let span_ms = task.closes_at_ms.saturating_sub(starts_at_ms);
         task.opens_at_ms = now_ms() + TIMING_MS;
         task.closes_at_ms = task.opens_at_ms + span_ms;
     }
     let task = &task;
-    let mut prepared = prepare(node, task, data.map(Declared::of).as_ref()).await?;
-    let drawing = data.map_or(0, |data| {
-        pace::drawing(data, task.statistics.records_max)
-            .saturating_add(pace::matching(data, &task.statistics))
-    });
+    let mut prepared = prepare(node, &scored_as(task, data), data.map(Declared::of).as_ref()).await?;
+    let drawing = data.map_or(0, |data| drawing_ms(task, data, task.statistics.records_max));
     prepared.work_ms = prepared.work_ms.saturating_add(drawing);
     let available = available_ms(task, now_ms());
     let allowance = |(id, timed): (&RecordId, &Timed)| {

@@ -6,10 +6,12 @@
 //! That of the sample behind a data contract is stored in the data directory, under its campaign's name and under its columns,
 //! so that either may change.
 
+mod overlap;
 mod probe;
 mod search;
 #[cfg(test)]
 mod tests;
+mod topics;
 
 use std::fs;
 use std::io::{ErrorKind, Write as _};
@@ -30,7 +32,10 @@ use fieldmark_protocol::task::Task;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+pub use self::overlap::overlap_warnings;
 use self::probe::Probe;
+pub(crate) use self::topics::check_topics;
+pub use self::topics::record_topics;
 use crate::home::Home;
 use crate::services::failure::Failure;
 use crate::support::{invalid, storage};
@@ -103,17 +108,20 @@ fn record_as(rows: &DatasetFile, key: &[u8], home: Option<&Home>) -> anyhow::Res
     let portable = serde_json::to_vec(&fingerprint)?;
     if let Some(home) = home {
         fingerprint.probe = probe_file(rows, home)?;
-        let bytes = serde_json::to_vec(&fingerprint)?;
-        let directory = home.path().join(DIRECTORY);
-        let write = || {
-            fs::create_dir_all(&directory)?;
-            let mut file = tempfile::NamedTempFile::new_in(&directory)?;
-            file.write_all(&bytes)?;
-            file.persist(stored(home, key))?.sync_all()
-        };
-        write().with_context(|| format!("{}: cannot write to the directory", directory.display()))?;
+        keep(home, key, &serde_json::to_vec(&fingerprint)?)?;
     }
     Ok(portable)
+}
+
+fn keep(home: &Home, key: &[u8], bytes: &[u8]) -> anyhow::Result<()> {
+    let directory = home.path().join(DIRECTORY);
+    let write = || {
+        fs::create_dir_all(&directory)?;
+        let mut file = tempfile::NamedTempFile::new_in(&directory)?;
+        file.write_all(bytes)?;
+        file.persist(stored(home, key))?.sync_all()
+    };
+    write().with_context(|| format!("{}: cannot write to the directory", directory.display()))
 }
 
 /// Refuses a package that holds registered records, or whose head was fitted on private records without noise.
@@ -367,6 +375,12 @@ fn probe_file(file: &DatasetFile, home: &Home) -> Result<Probe, DataError> {
 
 /// The first registered source in which rows of `probe` are found.
 fn source_with(store: &dyn Read, home: &Home, probe: &Probe) -> Result<Option<String>, CommandError> {
+    let found = dataset_with(datasets::datasets(store).map_err(storage)?, home, probe)?;
+    Ok(found.map(|data| data.source))
+}
+
+/// The first of some datasets in which rows of `probe` are found.
+fn dataset_with(all: Vec<Dataset>, home: &Home, probe: &Probe) -> Result<Option<Dataset>, CommandError> {
     if probe.rows.is_empty() {
         return Ok(None);
     }
@@ -374,10 +388,12 @@ fn source_with(store: &dyn Read, home: &Home, probe: &Probe) -> Result<Option<St
         let file = crate::datasets::open(home.path(), data)?;
         search::finds(probe, file, &home.dataset_secret).map_err(invalid)
     };
-    let all = datasets::datasets(store).map_err(storage)?.into_iter();
-    for data in all.filter(|data| DataKind::named(&data.kind).is_some_and(has_cells)) {
+    for data in all
+        .into_iter()
+        .filter(|data| DataKind::named(&data.kind).is_some_and(has_cells))
+    {
         match finds(&data) {
-            Ok(true) => return Ok(Some(data.source)),
+            Ok(true) => return Ok(Some(data)),
             Ok(false) => {}
             Err(error) if data.snapshot.is_some() => return Err(error),
             // The file of an in-place dataset may be long gone, which must not block all publishing.

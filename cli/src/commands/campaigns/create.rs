@@ -53,8 +53,11 @@ pub(super) fn create(global: &Global, args: &Create, out: &Output) -> anyhow::Re
              it with `eligible` or `endorsed_by`, or confirm with `open = true`",
         );
     }
-    if let Some(warning) = futile_comparison(&created) {
-        out.warning(&warning);
+    for warning in futile_comparison(&created)
+        .into_iter()
+        .chain(uncovered(global, &created))
+    {
+        out.warning(&text::plain(&warning));
     }
     out.result(&created, || {
         let (expected, least) = (created.summary.participants_expected, created.summary.min_batch);
@@ -80,6 +83,13 @@ pub(super) fn create(global: &Global, args: &Create, out: &Output) -> anyhow::Re
         .iter()
         .for_each(|caveat| out.note(caveat));
     Ok(())
+}
+
+/// A warning if companies that rely on the network's defaults will refuse the committee.
+fn uncovered(global: &Global, created: &CampaignDetail) -> Option<String> {
+    let (home, store) = crate::commands::feedback::stored(global).ok()?;
+    let view = fieldmark_ledger::campaigns::campaign(&store, &created.summary.id).ok()??;
+    fieldmark_node_core::kernel::coverage::for_operator(&store, &home.trust, &view.campaign.round).ok()?
 }
 
 /// The package to publish as the base, if there is one. A release cannot be deleted, so everything is checked before that.

@@ -172,6 +172,8 @@ impl<'a> Joining<'a> {
             cost: (summary.epsilon_total * 100.0).floor() / 100.0,
             has_scores: false,
             may_remap: !args.dry_run && self.campaign.own.is_none(),
+            models: &[],
+            refreshes: false,
         };
         if data.may_remap {
             dataset::state_bounds(&self.client, &data, self.out)?;

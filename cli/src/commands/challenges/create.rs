@@ -129,8 +129,14 @@ pub(in crate::commands) fn announce(
     let mut outlook = String::new();
     if let Some(forecast) = &created.forecast {
         let join = series::join_command(&spec.name, forecast, !run_time::is_replayed(spec));
+        let command = match run_time::is_replayed(spec) {
+            true => format!(
+                "{join} --dataset FILE\nWithout --dataset, a company reports the requests that it serves or logs."
+            ),
+            false => join.clone(),
+        };
         outlook = format!(
-            "\n\n{}\n\nCompanies join with:\n  {join}",
+            "\n\n{}\n\nCompanies join with:\n  {command}",
             series::outlook(forecast, run_time)
         );
         add_field(&mut value, "name", &spec.name);

@@ -306,6 +306,8 @@ impl<'a> Joining<'a> {
             cost: self.task.privacy.epsilon(),
             has_scores: !self.args.scores.is_empty(),
             may_remap: self.is_new(),
+            models: &[],
+            refreshes: false,
         }
     }
 

@@ -64,7 +64,8 @@ pub(super) fn new(global: &Global, args: &New, out: &Output) -> anyhow::Result<(
     };
     // A structured kind fixes its inputs and targets, so its models add nothing to a contract.
     let models = if kind.is_some() { Vec::new() } else { models };
-    let (mut columns, mut notes) = (contract::columns_of(&models), Vec::new());
+    let mut columns = fieldmark_node::datasets::model_inputs::columns_of(&models);
+    let mut notes = Vec::new();
     for column in columns
         .iter_mut()
         .filter(|column| column.categories.len() > CATEGORIES_MAX)

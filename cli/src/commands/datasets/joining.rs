@@ -4,11 +4,12 @@ use std::path::{Path, PathBuf};
 
 use fieldmark_api::budgets::Budgets;
 use fieldmark_api::datasets::{AddDataset, AddedDataset, Dataset, Datasets};
-use fieldmark_node::datasets::fingerprint;
+use fieldmark_node::datasets::{fingerprint, model_inputs};
 use fieldmark_node::private_eval::coded_labels;
 use fieldmark_node::private_eval::conformance::{Findings, UNLABELLED};
 use fieldmark_node_core::privacy::budgets::EPSILON_DEFAULT;
 use fieldmark_node_data::{DataKind, ReadOptions, Report, TargetKind};
+use fieldmark_prediction::Signature;
 use fieldmark_protocol::task::Task;
 use serde_json::Value;
 
@@ -36,6 +37,10 @@ pub(in crate::commands) struct DataChoice<'a> {
     pub(in crate::commands) has_scores: bool,
     /// Whether `--label-map` may replace the map of a registered file that nothing is using.
     pub(in crate::commands) may_remap: bool,
+    /// For a feedback series: the models under whose inputs a file is read.
+    pub(in crate::commands) models: &'a [Signature],
+    /// Whether the join reads a registered file again if it has changed.
+    pub(in crate::commands) refreshes: bool,
 }
 
 impl DataChoice<'_> {
@@ -100,7 +105,7 @@ pub(in crate::commands) fn find(
     };
     if let Some(dataset) = registered {
         out.observe(&[(Fact::Registered, true)]);
-        if let Some(warning) = fingerprint::warning(dataset) {
+        if let Some(warning) = fingerprint::warning(dataset).filter(|_| !args.refreshes) {
             out.warning(&warning);
         }
         if args.budget.is_some()
@@ -413,6 +418,9 @@ fn read_for<T>(
     let mut stated = args.options()?;
     stated.by_row = stated.person.is_some() && stated.corruptions.is_empty();
     let options = contract::reading(task, path, stated.clone())?;
+    if task.recurrence.is_some() {
+        return read(&model_inputs::reading(args.models, path, options));
+    }
     let needs_labels = task.statistics.extra.contract.is_some() || !args.has_scores;
     // Scores need nothing but the ids. Labels are kept only if all rows have one, so that both readings have the same records.
     let is_labelled =

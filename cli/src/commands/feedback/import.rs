@@ -76,6 +76,8 @@ pub(super) fn import(global: &Global, args: &Import, out: &Output) -> anyhow::Re
         .iter()
         .for_each(|note| out.note(&text::plain(note)));
     let (mut outcome, empty) = (imported.outcome, imported.empty);
+    let ids = imported.items.iter_mut().map(|item| &mut item.id);
+    super::resolve_images(global, args.file.parent().unwrap_or(&args.file), ids);
     let preview = prepare(global, args, &mut imported.items, out)?;
     if args.dry_run {
         out.note("Dry run: nothing was stored.");

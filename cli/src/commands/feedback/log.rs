@@ -87,6 +87,9 @@ pub(super) fn log(global: &Global, args: &Log, out: &Output) -> anyhow::Result<(
         out.note("Dry run: nothing was stored.");
     }
     out.result(&summary, || summary.text())?;
+    if summary.delivered.outcome.predictions.in_windows > 0 {
+        super::warn_of_overlap(global, out);
+    }
     summary.check(args, out)?;
     if summary.delivered.outcome.predictions.in_windows > 0
         && !out.is_json()
@@ -100,7 +103,7 @@ pub(super) fn log(global: &Global, args: &Log, out: &Output) -> anyhow::Result<(
 fn open(home: &Home, args: &Log) -> anyhow::Result<LogReader> {
     if args.prediction.is_none() && args.probabilities.is_empty() {
         let message = "name the model's predictions with --prediction or --probabilities. To measure a model on labelled data without \
-                       predictions, use `fieldmark evaluate`, or `fieldmark challenge join` for a private report";
+                       predictions, use `fieldmark evaluate`, or `fieldmark feedback join` with --dataset for a private report";
         return Err(Failure::usage(message).into());
     }
     // An image file has its own id and time.
@@ -233,15 +236,13 @@ impl Summary<'_> {
 
     /// Warns of what was not stored, and fails if a row was invalid, so that a scheduler notices.
     fn check(&self, args: &Log, out: &Output) -> anyhow::Result<()> {
-        let (
-            LogOutcome { predictions, labels },
-            Progress {
-                rows,
-                rejected,
-                errors,
-                ..
-            },
-        ) = (&self.delivered.outcome, self.progress);
+        let LogOutcome { predictions, labels } = &self.delivered.outcome;
+        let Progress {
+            rows,
+            rejected,
+            errors,
+            ..
+        } = self.progress;
         let warnings = [
             (
                 predictions.conflicting,
@@ -252,8 +253,12 @@ impl Summary<'_> {
                 "were skipped, because predictions from their time have been evicted and they could be counted twice",
             ),
             (
-                predictions.unprotected_persons,
-                "name a person, but their series protects single requests, so a person with several loses more privacy. Before the report, repeat `fieldmark feedback join` with --population NAME, which leaves these rows out permanently and protects the persons of later ones, or accept this with --no-population",
+                predictions.same_person,
+                "enter no feedback series, because another request of their person has, and outside a population a person counts once. To choose among all requests of a person, or to count them in later series, join with --population NAME before you log; to protect single requests only, with --no-population",
+            ),
+            (
+                predictions.outside_slices,
+                "are in no slice of their series, which leaves them out; name each row's slice with --slice",
             ),
             (
                 predictions.recurring,

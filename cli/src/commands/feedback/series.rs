@@ -1,14 +1,11 @@
-//! `feedback join`, `feedback windows` and `feedback create`, and a series' forecast in words.
+//! `feedback report`, `feedback windows` and `feedback create`, and a series' forecast in words.
 
-use fieldmark_api::challenges::{
-    ChallengeSeat, ChallengeSpec, CreatedChallenge, Mistake, Mode, RunTime, Stage,
-};
-use fieldmark_api::feedback::{
-    EnrolRelease, EnrolledRelease, FilledWindow, Forecast, ScheduledReport, Windows,
-};
+use fieldmark_api::challenges::{ChallengeSpec, CreatedChallenge, Mistake, RunTime};
+use fieldmark_api::feedback::{FilledWindow, Forecast, ScheduledReport, Windows};
 use fieldmark_api::per_person;
 use fieldmark_api::releases::ReleaseDetail;
 use fieldmark_fl::registry::Definition;
+use fieldmark_node::home::Home;
 use fieldmark_node_core::privacy::budgets::{DELTA_DEFAULT, EPSILON_DEFAULT};
 use fieldmark_node_core::series::feedback::offers;
 use fieldmark_node_core::specs::challenges::Draft;
@@ -19,11 +16,11 @@ use fieldmark_protocol::task::ExternalModel;
 use serde_json::json;
 
 use crate::args::Global;
-use crate::args::feedback::{JoinWindows, RequestSeries};
-use crate::client::{Client, encoded};
+use crate::args::feedback::RequestSeries;
+use crate::client::{Client, data_dir, encoded};
 use crate::commands::challenges::{create, run_time};
 use crate::commands::network::{FIND_AGGREGATORS, TaskDefaults};
-use crate::commands::{contract, preview, pull, spec_files};
+use crate::commands::spec_files;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::text;
@@ -63,16 +60,16 @@ pub(in crate::commands) fn outlook(forecast: &Forecast, run_time: Option<&RunTim
     lines.join("\n")
 }
 
-const PERSON_SCOPE: &str = "each window that a person enters";
+pub(super) const PERSON_SCOPE: &str = "each window that a person enters";
 
-fn cost_scope(forecast: &Forecast) -> String {
+pub(super) fn cost_scope(forecast: &Forecast) -> String {
     if forecast.per_person.is_some() {
         return PERSON_SCOPE.to_owned();
     }
     text::plural(forecast.windows as usize, "window") + ", charged once, because a request enters only one"
 }
 
-fn precision(forecast: &Forecast) -> String {
+pub(super) fn precision(forecast: &Forecast) -> String {
     let assumed = format!(
         "with {} reports of {} {} each",
         forecast.reports,
@@ -124,128 +121,6 @@ fn labels_per_report(forecast: &Forecast) -> String {
     )
 }
 
-/// `feedback join`
-pub(super) fn join(global: &Global, args: &JoinWindows, out: &Output) -> anyhow::Result<()> {
-    let client = Client::connect(global)?;
-    crate::commands::budgets::warn_if_unreconciled(&client, out);
-    let path = format!("challenges/{}", encoded(&args.reference));
-    let (challenge, task) = crate::commands::series::to_join(&client, &args.reference)?;
-    if task.recurrence.is_some() && !challenge.protected {
-        return Err(Failure::new("refused", untrusted(&task.name, &challenge.committee)).into());
-    }
-    if !args.dry_run && task.recurrence.is_some() && !task.reports_ratings() {
-        for release in &task.statistics.releases {
-            pull::here(&client, &release.to_string(), out)?;
-        }
-    }
-    crate::commands::isolation::check_node(&client, None)?;
-    let body = EnrolRelease {
-        epsilon: args.epsilon,
-        delta: args.delta,
-        mode: args.trust_models.then_some(Mode::Trusted),
-        traffic: args.model.clone(),
-        dry_run: args.dry_run,
-        force: args.force,
-        population: args.population.population.clone(),
-        no_population: args.population.no_population,
-        period: args.population.period,
-    };
-    let enrol = || client.post_text(&format!("{path}/enrol"), &body);
-    let response = out.during("checking the series and timing its models", enrol)?;
-    let Some(enrolled) = crate::commands::approvers::joined::<EnrolledRelease>(global, &response, out)?
-    else {
-        return Ok(());
-    };
-    out.result(&enrolled, || {
-        let mut joined = joined_text(&task.name, args, &enrolled);
-        if task.takes_history() && challenge.row.stage == Stage::Open && !args.dry_run {
-            joined += &format!(
-                "\n\nThe first window is open, and also takes the labelled requests that you already have. Add them with \
-                 `fieldmark feedback log`, then run:\n  fieldmark feedback report {}",
-                task.name
-            );
-        }
-        if let Some(terms) = challenge.contract.as_deref() {
-            joined += &format!("\n\n{}\n\n{BY_NAME}", contract::describe(terms));
-        }
-        joined
-    })?;
-    for warning in &enrolled.warnings {
-        out.note(&format!("warning: {}", text::plain(warning)));
-    }
-    Ok(())
-}
-
-/// Names the aggregators of a series, in the command that trusts them.
-fn untrusted(series: &str, committee: &[ChallengeSeat]) -> String {
-    let word = |seat: &ChallengeSeat| {
-        let is_unique = committee.iter().filter(|other| other.name == seat.name).count() == 1;
-        let is_word = |name: &String| {
-            name.starts_with(|c: char| c.is_ascii_alphabetic())
-                && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
-        };
-        seat.name
-            .clone()
-            .filter(|name| is_unique && is_word(name))
-            .unwrap_or_else(|| seat.identity.to_string())
-    };
-    format!(
-        "your trust policy includes none of this series' aggregators, and a report is private only if one of them is honest. \
-         Add those that you trust (one is enough), then join again:\n  fieldmark trust add {} --challenge {series}",
-        Vec::from_iter(committee.iter().map(word)).join(" ")
-    )
-}
-
-/// What a data contract means for the labels of served requests.
-const BY_NAME: &str = "Other labels, and labels given as class indices, count as unlabelled. Map them with the --label-map option of \
-     `feedback import` or `serve --feedback`.";
-
-fn joined_text(name: &str, args: &JoinWindows, enrolled: &EnrolledRelease) -> String {
-    let heading = match args.dry_run {
-        true => preview::verdict(name, None),
-        false => format!(
-            "Joined '{name}': requests served or logged from now on are sampled for its windows. Track them with `fieldmark feedback windows`."
-        ),
-    };
-    let mode = match enrolled.mode {
-        Mode::Trusted if !args.trust_models => {
-            "trusted, because you trust the vendors of these models (see `fieldmark trust list`)"
-        }
-        mode => mode.name(),
-    };
-    let fields = text::fields(&[
-        ("mode", mode.to_owned()),
-        ("traffic", text::joined(&enrolled.traffic)),
-        (
-            "first window",
-            enrolled.first_window_at_ms.map(text::when).unwrap_or_default(),
-        ),
-    ]);
-    let forecast = enrolled.forecast.as_ref();
-    let scope = match enrolled.preview.as_ref().is_some_and(|terms| terms.per_person) {
-        true => PERSON_SCOPE.to_owned(),
-        false => forecast.map_or_else(|| "all windows".to_owned(), cost_scope),
-    };
-    let is_untimed = enrolled.mode == Mode::Isolated && enrolled.run_time.is_none() && args.dry_run;
-    let mut parts = vec![format!("{heading}\n{fields}")];
-    if let Some(terms) = &enrolled.preview {
-        parts.push(preview::describe(terms, &scope));
-    }
-    parts.extend(match &enrolled.own_forecast {
-        Some(own) => Some(format!(
-            "If every company has traffic like yours:\n{}",
-            precision(own)
-        )),
-        None => forecast.map(precision),
-    });
-    parts.extend(enrolled.run_time.as_ref().map(run_time::text));
-    if is_untimed {
-        let advice = "To estimate the run time too, download the series' models with `fieldmark pull`.";
-        parts.push(advice.to_owned());
-    }
-    parts.join("\n\n")
-}
-
 /// `feedback report`
 pub(super) fn report(global: &Global, reference: &str, out: &Output) -> anyhow::Result<()> {
     let client = Client::connect(global)?;
@@ -276,7 +151,7 @@ const LABELLED_FIRST: &str = "Without a default label, reports take the labelled
      `fieldmark feedback show` prints their share of your traffic.";
 
 fn windows_text(client: &Client, answer: &Windows) -> String {
-    if answer.series.is_empty() && answer.windows.is_empty() {
+    if answer.series.is_empty() && answer.datasets.is_empty() && answer.windows.is_empty() {
         return "this node reports to no series; join one with `fieldmark feedback join`".to_owned();
     }
     let row = |window: &FilledWindow| {
@@ -301,10 +176,20 @@ fn windows_text(client: &Client, answer: &Windows) -> String {
         "DETAIL",
     ];
     let mut parts = Vec::from_iter((!rows.is_empty()).then(|| text::table(&header, &rows)));
-    if answer.windows.iter().any(|window| window.records > 0) {
+    if answer
+        .windows
+        .iter()
+        .any(|window| window.records > 0 && window.dataset.is_none())
+    {
         parts.push(LABELLED_FIRST.to_owned());
     }
     parts.extend(super::first_window::pending(client, answer));
+    parts.extend(answer.datasets.iter().map(|series| {
+        text::plain(&format!(
+            "Dataset '{}' enters one result of '{}' for each set of releases.",
+            series.dataset, series.name
+        ))
+    }));
     parts.join("\n\n")
 }
 
@@ -337,7 +222,11 @@ pub(super) fn create(
             .or_else(|| declared_positive(global, args, out)),
         ..args.clone()
     };
-    let topics = args.topics.as_deref().map(|path| super::spec::topics(path, out));
+    let home = data_dir(global).ok().and_then(|path| Home::open(&path).ok());
+    let topics = args
+        .topics
+        .as_deref()
+        .map(|path| super::spec::topics(home.as_ref(), path, out));
     let topics = topics.transpose()?.unwrap_or_default();
     let draft = |args: &RequestSeries| Series::read(super::spec::file(args, rows.as_deref()) + &topics);
     let series = draft(args)?;
@@ -353,6 +242,18 @@ pub(super) fn create(
     create::tell_withdrawn(global, &series.spec, out);
     let series = series.timed(&client, args, draft, out);
     let created = client.post::<CreatedChallenge>("challenges", &series.spec)?;
+    let unstated = [(&args.purpose, "--purpose"), (&args.contact, "--contact")];
+    let unstated = Vec::from_iter(
+        unstated
+            .into_iter()
+            .filter_map(|(text, flag)| text.is_none().then_some(flag)),
+    );
+    if !unstated.is_empty() {
+        out.note(&format!(
+            "Companies read a series' purpose and contact before they join. This one has no {}.",
+            unstated.join(" and no ")
+        ));
+    }
     create::announce(&series.spec, &created, series.run_time.as_ref(), out)
 }
 
@@ -450,6 +351,7 @@ fn refuse(mistakes: &[Mistake]) -> Result<(), Failure> {
     }
     let line = |mistake: &Mistake| match mistake.key.as_str() {
         "slice" | "clean_slice" => format!("--slices: {}", mistake.message),
+        "scenario" => format!("--purpose and --contact: {}", mistake.message),
         "window_seconds" => format!("--every: {}", mistake.message),
         key @ ("name" | "committee" | "eligible" | "epsilon" | "records_max" | "reports_expected"
         | "metric" | "positive" | "classes" | "target_range" | "threshold" | "public_rows"
@@ -504,25 +406,5 @@ mod tests {
             );
             assert!(outlook(&forecast, None).contains("at least 72 rated requests"));
         }
-    }
-
-    #[test]
-    fn aggregators_are_named_where_a_shell_can_take_the_name() {
-        let seat = |name: &str| {
-            let key = fieldmark_protocol::PublicKey::new([1; 32]);
-            ChallengeSeat {
-                identity: key,
-                name: Some(name.to_owned()),
-                node_key: key,
-                trusted: false,
-                transcript: false,
-                committed: false,
-                share: false,
-                faults: Vec::new(),
-            }
-        };
-        let committee = [seat("lab"), seat("a; b")];
-        let command = format!("fieldmark trust add lab {} --challenge s", committee[1].identity);
-        assert!(untrusted("s", &committee).ends_with(&command));
     }
 }

@@ -2,7 +2,9 @@
 
 use std::path::Path;
 
-use fieldmark_fl::registry::Definition;
+use fieldmark_node::home::Home;
+use fieldmark_node::training::fingerprint::record_topics;
+use fieldmark_node_core::series::feedback::offers::Statement;
 use fieldmark_protocol::task::{ExternalModel, FIELD_SLICE};
 use serde_json::{Value, json};
 
@@ -66,16 +68,10 @@ pub(super) fn file(args: &RequestSeries, public_rows: Option<&str>) -> String {
     } else {
         &args.slices
     };
-    let ranking = args.metric.as_deref().and_then(Definition::named);
-    let (metric, measure) = match args.ratings {
-        true => (Some("rating"), "User ratings"),
-        false => (
-            args.metric.as_deref(),
-            ranking.map_or(
-                args.target_range.map_or("Performance", |_| "Closeness"),
-                |metric| metric.title,
-            ),
-        ),
+    let metric = args.ratings.then_some("rating").or(args.metric.as_deref());
+    let statement = Statement {
+        purpose: args.purpose.clone(),
+        contact: args.contact.clone(),
     };
     let opens_in = match has_history(args) {
         true => 0,
@@ -84,7 +80,7 @@ pub(super) fn file(args: &RequestSeries, public_rows: Option<&str>) -> String {
     let eligible = (!args.eligible.is_empty()).then_some(&args.eligible);
     let mut file = keys(&[
         ("name", json!(name)),
-        ("scenario", json!(format!("{measure} on production traffic."))),
+        ("scenario", json!(statement.scenario())),
         ("models", json!(args.models)),
         ("committee", json!(args.committee)),
         ("clean_slice", json!(slices.first())),
@@ -107,6 +103,10 @@ pub(super) fn file(args: &RequestSeries, public_rows: Option<&str>) -> String {
         ("classes", json!(classes(args))),
         ("target_range", json!(args.target_range)),
         ("public_rows", json!(public_rows)),
+        (
+            "allow_private_data",
+            json!(args.allow_private_data.then_some(true)),
+        ),
         ("types", json!((!args.types.is_empty()).then_some(&args.types))),
         ("normaliser", json!(args.normaliser)),
         ("language", json!(args.language)),
@@ -125,9 +125,12 @@ fn conditions(args: &RequestSeries) -> Option<bool> {
     (args.no_conditions || args.topics.is_some()).then_some(!args.no_conditions)
 }
 
-/// The section `[topics]` for the examples at `path`.
-pub(super) fn topics(path: &Path, out: &Output) -> anyhow::Result<String> {
+/// The section `[topics]` for the examples at `path`. The node of `home` will refuse to sign it if they are registered records.
+pub(super) fn topics(home: Option<&Home>, path: &Path, out: &Output) -> anyhow::Result<String> {
     let (topics, note) = fieldmark_pipeline::read_topics(path)?;
+    if let Some(home) = home {
+        record_topics(home, &topics, path, &fieldmark_pipeline::topic_texts(path)?)?;
+    }
     out.note(&format!(
         "{note}; their names and centroids are public in the series"
     ));
@@ -326,7 +329,7 @@ mod tests {
         let rows = "billing,The invoice was charged twice.\ndelivery,The courier lost my parcel.\n".repeat(5);
         std::fs::write(&path, format!("topic,text\n{rows}")).unwrap();
         let series = file(&args("m --topics examples.csv"), None);
-        let section = topics(&path, &Output::new(false, true)).unwrap();
+        let section = topics(None, &path, &Output::new(false, true)).unwrap();
         let text = format!("{series}{section}\n[inputs]\nkind = 'text'\n");
         let spec = SpecFile::<ChallengeSpec>::read(text.as_bytes()).unwrap().spec;
 

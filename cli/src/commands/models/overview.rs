@@ -3,6 +3,7 @@
 use fieldmark_api::access::Standing;
 use fieldmark_api::boards::{Direction, Estimate};
 use fieldmark_api::campaigns::WORSE_LABEL;
+use fieldmark_api::challenges::ChallengeDetail;
 use fieldmark_api::marketplace::{
     AccessTerms, ConditionScore, FetchStep, FieldResult, HistoryPoint, LeaderboardEntry, ModelOverview,
     OpenChallenge, OpenIssueRow, TaskLeaderboard, TaskList, TaskOverview, TaskSummary, VersionRow,
@@ -184,6 +185,24 @@ fn result(result: &FieldResult, with_findings: bool) -> String {
         point,
     ));
     parts.join("\n\n")
+}
+
+/// What the open feedback windows of a model without results are waiting for. Each takes a query to its leader.
+pub(super) fn waiting(client: &Client, model: &ModelOverview) -> Option<String> {
+    const QUERIES_MAX: usize = 3;
+    let line = |open: &OpenChallenge| {
+        let found = client
+            .get::<ChallengeDetail>(&format!("challenges/{}", open.challenge.id))
+            .ok()?;
+        let needs = crate::commands::challenges::waiting_for(&found)?;
+        Some(text::plain(&format!(
+            "'{}' is waiting for {needs}.",
+            found.row.name
+        )))
+    };
+    let open = model.open_challenges.iter().filter(|_| model.results.is_empty());
+    let lines = Vec::from_iter(open.take(QUERIES_MAX).filter_map(line));
+    (!lines.is_empty()).then(|| lines.join("\n"))
 }
 
 fn challenges(open: &[OpenChallenge]) -> Option<String> {

@@ -158,7 +158,7 @@ section! {
         /// the API, an absolute path. Default: fixed edges.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub public_rows: Option<String>,
-        /// Allows `public_rows` and few-shot examples that match registered records, although they are disclosed without noise.
+        /// Allows `public_rows`, topics and few-shot examples that match registered records, although they are disclosed without noise.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         pub allow_private_data: bool,
         /// Whether `classes` are the labels of multi-label models, for a ranking metric. Default: as the first model declares.

@@ -211,7 +211,8 @@ impl Leader {
         self.tick(ctx)
     }
 
-    /// Responds to a [progress query](super::progress), but only to a member of the committee.
+    /// Responds to a [progress query](super::progress). Only a member of the committee learns who has reported. The operator of a
+    /// feedback series, and the companies that have reported to the window, learn how many have.
     pub(crate) fn progress(
         &self,
         ctx: &mut Context<'_>,
@@ -220,14 +221,19 @@ impl Leader {
         query: &wire::InclusionQuery,
     ) {
         let batch = BatchId::from_wire(&query.task, query.window).ok();
-        let led = batch.and_then(|batch| self.batches.get(&batch));
-        let Some(led) = led.filter(|led| led.task.seat(&peer).is_some()) else {
+        let led = batch.and_then(|batch| self.batches.get(&batch).map(|led| (batch, led)));
+        let may_ask = |(batch, led): &(BatchId, &Led)| {
+            led.task.seat(&peer).is_some()
+                || super::progress::takes_part(&ctx.view, *batch, &led.listed, &peer).unwrap_or(false)
+        };
+        let Some((_, led)) = led.filter(may_ask) else {
             return ctx.refuse(inbound, RefusalCode::Rejected, "invalid task or report id");
         };
+        let listed = led.listed.iter().filter(|_| led.task.seat(&peer).is_some());
         let list = wire::Inclusion {
             index: 0,
             count: led.reports,
-            path: led.listed.iter().map(|key| key.to_vec()).collect(),
+            path: listed.map(|key| key.to_vec()).collect(),
         };
         ctx.respond(inbound, rpc_response::Body::Inclusion(list));
     }

@@ -4,8 +4,10 @@
 
 use std::collections::BTreeSet;
 
-use fieldmark_ledger::tasks::TaskView;
-use fieldmark_protocol::machine::StoreError;
+use fieldmark_ledger::identity;
+use fieldmark_ledger::tasks::{self, TaskView};
+use fieldmark_protocol::aggregation::BatchId;
+use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::wire::{rpc_request, rpc_response};
 use fieldmark_protocol::{PublicKey, wire};
 
@@ -24,6 +26,20 @@ pub struct Received {
     pub count: u64,
     /// Up to [`LISTED_MAX`] of their contributors.
     pub contributors: BTreeSet<PublicKey>,
+}
+
+/// Whether a node belongs to the operator of a feedback window, or to one of the companies that have `reported` to it.
+pub(super) fn takes_part(
+    store: &dyn Read,
+    batch: BatchId,
+    reported: &[PublicKey],
+    node: &PublicKey,
+) -> Result<bool, StoreError> {
+    let Some(view) = tasks::task(store, &batch.task)?.filter(|view| view.task.recurrence.is_some()) else {
+        return Ok(false);
+    };
+    let party = identity::certificate(store, node)?.map(|certified| certified.identity);
+    Ok(party.is_some_and(|party| party == view.author || reported.contains(&party)))
 }
 
 /// Queries the leader, which may be this node. The command's reply holds a [`Received`].

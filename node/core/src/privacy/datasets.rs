@@ -212,6 +212,11 @@ fn owner(
     Ok(Ok((owner, left)))
 }
 
+/// Stores a dataset with another source, to which the caller has copied its charges.
+pub(crate) fn set_source(ctx: &mut Context<'_>, dataset: &Dataset) {
+    ctx.write(|writes| DATASETS.put(writes, dataset.name.as_bytes(), dataset));
+}
+
 /// Removes a dataset's registration, and nothing of its source.
 pub(crate) fn remove(ctx: &mut Context<'_>, name: &str) -> CommandResult {
     let Some(removed) = dataset(&ctx.view, name)? else {

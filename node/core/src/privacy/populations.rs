@@ -230,6 +230,8 @@ pub(crate) struct Entering<'a> {
     pub(crate) sketch: &'a DatasetSketch,
     pub(crate) budget: &'a SourceBudget,
     pub(crate) period: Option<Period>,
+    /// The sources that pay for a feedback series. Matching rows do not close them, or one row could stop its reports.
+    pub(crate) in_series: &'a BTreeSet<String>,
 }
 
 impl Entering<'_> {
@@ -248,6 +250,11 @@ impl Entering<'_> {
             store,
             self.sketch
         ))?);
+        let mut kept = Vec::new();
+        for source in self.in_series {
+            kept.extend((!is_population(store, source)?).then_some(source));
+        }
+        sources.retain(|source| !kept.contains(&source));
         sources.extend(related.iter().map(|known| known.source.clone()));
         let mut open = BTreeSet::new();
         for source in sources {

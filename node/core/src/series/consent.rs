@@ -27,6 +27,7 @@ use crate::series::{campaigns, contributor, feedback};
 
 mod archive;
 mod basis;
+mod dataset;
 mod history;
 mod listing;
 mod machine;
@@ -34,6 +35,9 @@ mod migration;
 mod spending;
 mod terms;
 
+pub(super) use dataset::join_with_dataset;
+pub(crate) use dataset::series_sources;
+pub use dataset::{DatasetJoin, dataset_series};
 pub(super) use history::report_history;
 pub use listing::{ConsentHealth, health, list, skipped, standing};
 pub(crate) use machine::Consents;
@@ -67,6 +71,8 @@ pub(super) enum Scope {
     Challenge(RecordId),
     /// Every window that covers requests served since the enrolment.
     Feedback(Box<feedback::Enrolment>),
+    /// The windows of a feedback series, with a dataset: one for each set of releases. Reports before `first_window` had other records.
+    Dataset { first_window: u64 },
     /// Every step, with a dataset.
     Campaign,
 }
@@ -297,6 +303,7 @@ impl Consent {
     fn title(&self) -> String {
         match &self.choice.scope {
             Scope::Feedback(enrolment) => audit::series_consent(&enrolment.name),
+            Scope::Dataset { .. } => audit::series_consent(&self.name),
             Scope::Campaign => audit::campaign_consent(&self.series),
             _ => format!("challenge series '{}'", self.name),
         }
@@ -357,6 +364,12 @@ impl Consent {
         else {
             return Ok(false);
         };
+        if self.reports_dataset()
+            && !window.is_joined
+            && self.earlier(store, view)? == dataset::Earlier::Released
+        {
+            return Ok(false);
+        }
         let is_affordable = match self.choice.scope {
             // Steps that are charged in parallel cost at least half of their sum.
             Scope::Campaign => self.allows(Rho::from_units(
@@ -424,6 +437,7 @@ impl Consent {
                 (*id == self.terms || task.window > self.window).then_some(task.opens_at_ms)
             }
             Scope::Feedback(enrolment) => feedback::due_at_ms(task, enrolment),
+            Scope::Dataset { .. } => Some(task.opens_at_ms),
             Scope::Campaign => Some(task.opens_at_ms.saturating_sub(SKEW_MS)),
         };
         let is_numbered = task.name == self.name && task.window > 0;

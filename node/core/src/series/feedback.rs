@@ -4,7 +4,7 @@
 //! and, if the series follows releases, its releases. A company joins once. From then on its sampled requests are assigned to
 //! windows as they are stored ([`crate::served::entry`]). When the labels have had their time, a window's members become final in
 //! one durable write, before anything is measured. A window without requests is reported like any other, or a report would reveal
-//! that there were some.
+//! that there were some. A company that reports a dataset instead joins through [`crate::series::consent`].
 //!
 //! Layout in `Column::Served`: `b` ‖ batch → members; `b` ‖ batch ‖ `u` → the unlabelled requests of its label check;
 //! `u` ‖ batch → the terms of their admission, if they are persons.
@@ -43,6 +43,7 @@ mod history;
 pub mod offers;
 mod population;
 mod series;
+mod source;
 
 pub(crate) use following::{agreed, with_new_releases};
 pub use forecast::{Traffic, forecast};
@@ -53,6 +54,8 @@ pub(crate) use series::{Series, person_window, person_windows};
 
 const MEMBERS: u8 = b'b';
 const ADMITTED: u8 = b'u';
+/// The start of the name of the dataset that stands for the traffic of a series.
+const STAND_IN_PREFIX: &str = "served.";
 
 /// The enrolments of this node.
 ///
@@ -76,6 +79,22 @@ pub fn enrolment(store: &dyn Read, view: &TaskView) -> Result<Option<Enrolment>,
     Ok(consent::of_task(store, &view.id)?.and_then(|one| one.enrolment().cloned()))
 }
 
+/// Whether a report to a task with this dataset is one of served requests.
+#[must_use]
+pub fn is_served(task: &Task, dataset: &str) -> bool {
+    task.recurrence.is_some() && is_stand_in(dataset)
+}
+
+pub(super) fn is_stand_in(dataset: &str) -> bool {
+    dataset.starts_with(STAND_IN_PREFIX)
+}
+
+/// Whether this node has made its report for a window, of served requests or of a dataset.
+pub(super) fn has_reported(store: &dyn Read, batch: BatchId) -> Result<bool, StoreError> {
+    let own = contributor::kept(store, batch)?;
+    Ok(own.is_some_and(|own| own.state != contributor::State::Failed) || members(store, batch)?.is_some())
+}
+
 /// How a company joins a series.
 #[derive(Debug, Clone, Default)]
 pub struct Joining {
@@ -92,10 +111,12 @@ pub struct Joining {
     pub population: Option<String>,
     /// Count every request separately, even if it names a person.
     pub no_population: bool,
-    /// Whether requests are stored and none names a person, so that a population would leave them all out.
+    /// Whether the stored requests without a person outnumber the persons, so that a population would leave most of them out.
     pub lacks_persons: bool,
     /// The period of a new population's budget.
     pub period: Option<Period>,
+    /// The data source, or one of its datasets, whose records overlap with the requests. They then share its budget.
+    pub source: Option<String>,
 }
 
 /// The predictions that entered a window, in the order in which they were served; nothing for a batch that is no
@@ -148,12 +169,14 @@ pub(crate) fn enrol(ctx: &mut Context<'_>, task: RecordId, joining: Joining) -> 
         no_population: enrolment.no_population,
         ..stand_in(&view, &enrolment.dataset, population)
     };
+    let stand_in = or_refuse!(source::chosen(&ctx.view, stand_in, joining.source.as_deref())?);
     let sketch = DatasetSketch::default();
     let entering = Entering {
         dataset: &stand_in,
         sketch: &sketch,
         budget: &joining.budget,
         period: joining.period,
+        in_series: &std::collections::BTreeSet::new(),
     };
     let (filter, _) = match stand_in.persons {
         Some(_) => or_refuse!(entering.filter(&ctx.view)?),
@@ -165,6 +188,7 @@ pub(crate) fn enrol(ctx: &mut Context<'_>, task: RecordId, joining: Joining) -> 
     or_refuse!(joinable(ctx, &view, &consent, &filter)?);
     if !joining.is_dry_run {
         or_refuse!(population::assign(ctx, &entering)?);
+        or_refuse!(source::assign(ctx, &stand_in)?);
         or_refuse!(datasets::add(ctx, &stand_in, &sketch, &joining.budget)?);
         consent.give(ctx, &view.task);
     }
@@ -195,7 +219,7 @@ fn new_enrolment(ctx: &Context<'_>, view: &TaskView, joining: &Joining) -> Resul
         operator: view.author,
         name: view.task.name.clone(),
         release: (view.task.statistics.releases.first().copied()).unwrap_or(RecordId::new([0; 32])),
-        dataset: format!("served.{}", view.task.name),
+        dataset: format!("{STAND_IN_PREFIX}{}", view.task.name),
         since_ms: before.map_or(ctx.now, |before| before.since_ms),
         traffic: traffic(&ctx.view, &view.task, joining.traffic.clone())?,
         mode: joining.mode,

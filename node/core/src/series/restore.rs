@@ -69,21 +69,24 @@ impl Gap {
         }
     }
 
-    /// Whether a task took reports during the gap.
-    fn overlaps(&self, TaskView { task, .. }: &TaskView) -> bool {
-        let due_at_ms = task
-            .recurrence
-            .filter(|_| !task.takes_history())
-            .map_or(task.opens_at_ms, |_| feedback::reports_at_ms(task));
-        task.closes_at_ms.saturating_add(SKEW_MS) > self.from_ms
-            && due_at_ms.saturating_sub(SKEW_MS) <= self.until_ms
+    /// Whether a task took reports during the gap. Traffic is reported late in a window, and a dataset from its opening on.
+    fn overlaps(&self, store: &dyn Read, view: &TaskView) -> Result<bool, StoreError> {
+        let task = &view.task;
+        if task.closes_at_ms.saturating_add(SKEW_MS) <= self.from_ms {
+            return Ok(false);
+        }
+        let due_at_ms = match feedback::enrolment(store, view)? {
+            Some(_) if !task.takes_history() => feedback::reports_at_ms(task),
+            _ => task.opens_at_ms,
+        };
+        Ok(due_at_ms.saturating_sub(SKEW_MS) <= self.until_ms)
     }
 
     /// Whether the lost node may have sent a report to a task, for which this one holds no charge.
     fn hides(&self, store: &dyn Read, view: &TaskView) -> Result<bool, StoreError> {
         // The report of a receipt may have had other data than the attempt that this store knows.
         let is_received = self.received.contains(&view.id);
-        let is_within = is_received || self.overlaps(view);
+        let is_within = is_received || self.overlaps(store, view)?;
         let own = is_within
             .then(|| contributor::kept(store, view.batch()))
             .transpose()?;

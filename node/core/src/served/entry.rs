@@ -3,9 +3,10 @@
 //! Windows keep their own copies and never read the traffic store, so eviction changes no report. A request id is offered to one
 //! window, ever ([`series`]), where it competes for a [`place`] in the [`pool`]. The report takes the labelled ones ([`members`]).
 //!
-//! Layout in `Column::Served`: `v` ‖ request ‖ row → [`Mark`]; `x` ‖ id → input; `t` ‖ … → the entries of a [`Window`].
+//! Layout in `Column::Served`: `v` ‖ request ‖ row → [`Mark`]; `v` ‖ person → a key of the window to which their request was offered
+//! outside a population; `x` ‖ id → input; `t` ‖ … → the entries of a [`Window`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub use fieldmark_api::feedback::EntersWindow as Entry;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
@@ -29,7 +30,7 @@ mod pool;
 mod series;
 
 pub use members::{Members, input, member};
-pub(crate) use members::{drop_closed, finalise, is_empty};
+pub(crate) use members::{drop_closed, finalise, has_new_request};
 pub(super) use members::{erase, forget, migrate};
 pub(crate) use persons::PersonWindows;
 pub use pool::places;
@@ -41,6 +42,8 @@ const INPUT: u8 = b'x';
 /// The tag of the marks of requests.
 pub const MARK: u8 = b'v';
 const FINAL: u8 = b'n';
+/// The tag of a first window's entry which says that a new request has arrived, for it or not.
+const ARRIVED: u8 = b'a';
 /// The tag of a window's entries request → a model outside its series that received it.
 const SHARED: u8 = b'o';
 /// A place for a chat has room for this many times its first call, because later calls under the same id are longer.
@@ -103,6 +106,15 @@ fn is_final(store: &dyn Read, window: Window) -> Result<bool, StoreError> {
     Ok(read::<Final>(store, &window.key(FINAL, &[]))?.is_some_and(|state| state.is_final))
 }
 
+/// Why a request that a series takes is left out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum LeftOut {
+    /// Its id was offered before.
+    Recurring,
+    /// Another request of its person was offered outside a population.
+    SamePerson,
+}
+
 /// The windows that requests can enter now.
 #[derive(Debug)]
 pub(crate) struct Windows<'a> {
@@ -112,6 +124,8 @@ pub(crate) struct Windows<'a> {
     drop_at_ms: &'a mut u64,
     /// By series and closing time, what this command has read of them; `None` if they take no more requests.
     open: BTreeMap<(&'a str, u64), Option<Window>>,
+    /// The series for which this command has noted a new request.
+    arrived: BTreeSet<&'a str>,
     pools: Pools,
     gates: Gates,
 }
@@ -123,41 +137,51 @@ impl<'a> Windows<'a> {
             now,
             drop_at_ms,
             open: BTreeMap::new(),
+            arrived: BTreeSet::new(),
             pools: Pools::default(),
             gates: Gates::default(),
         }
     }
 
-    /// Decides whether a request counts, and offers it to its window. Offering it again changes nothing. Returns whether it is left
-    /// out because its id was offered before.
+    /// Decides whether a request counts, and offers it to its window. Offering it again changes nothing.
     pub(super) fn offer(
         &mut self,
         ctx: &mut Context<'_>,
         (kept, model): (&mut Prediction, &ServedModel),
         (draw, input): (u64, &[u8]),
         classes: &mut Classes,
-    ) -> Result<bool, StoreError> {
+    ) -> Result<Option<LeftOut>, StoreError> {
         let chosen = self.choose(&ctx.view, kept, model, draw)?;
         self.note_other_model(ctx, kept, model)?;
-        if !kept.counted || !self.series.iter().any(|series| series.takes(model)) {
-            return Ok(false);
+        if !self.series.iter().any(|series| series.takes(model)) {
+            return Ok(None);
+        }
+        let mark = Mark::read(&ctx.view, &request_row(&kept.request_id))?;
+        if matches!(mark, Mark::Unknown | Mark::Seen) {
+            self.note_arrival(ctx, model);
+        }
+        if !kept.counted {
+            return Ok(None);
         }
         let (id, mut new) = (kept.request_id, Candidate::of(kept, draw, input));
-        let mark = Mark::read(&ctx.view, &request_row(&id))?;
         new.first.enters = chosen.as_ref().map(|(_, entry)| entry.clone());
         if let Some(place) = mark.open_place(ctx)? {
             let is_taken;
             (is_taken, kept.enters) = repeat(ctx, place, (new, input), classes)?;
-            return Ok(!is_taken && chosen.is_some());
+            return Ok((!is_taken && chosen.is_some()).then_some(LeftOut::Recurring));
         } else if !matches!(mark, Mark::Unknown | Mark::Seen) {
-            return Ok(chosen.is_some());
+            return Ok(chosen.map(|_| LeftOut::Recurring));
         }
         let window =
             (chosen.as_ref()).map(|(series, entry)| self.open(&ctx.view, series, entry.closes_at_ms));
         let Some(((series, _), window)) = chosen.zip(window.transpose()?.flatten()) else {
             ctx.write(|writes| Mark::Seen.put(writes, &id));
-            return Ok(false);
+            return Ok(None);
         };
+        if !persons::claim_only_request(ctx, (series, window), kept)? {
+            ctx.write(|writes| Mark::Seen.put(writes, &id));
+            return Ok(Some(LeftOut::SamePerson));
+        }
         *self.drop_at_ms = window.closes_at_ms.min(*self.drop_at_ms);
         let place = if series.persons.is_some() {
             self.place_of_person(ctx, series, window, &new)?
@@ -174,7 +198,18 @@ impl<'a> Windows<'a> {
             }
             None => ctx.write(|writes| Mark::Used.put(writes, &id)),
         }
-        Ok(false)
+        Ok(None)
+    }
+
+    /// Notes a new request in the first windows of the series that take its model, whatever its slice, time, draw or person.
+    fn note_arrival(&mut self, ctx: &mut Context<'_>, model: &ServedModel) {
+        for series in self.series.iter().filter(|series| series.history_batch.is_some()) {
+            let closes_at_ms = series.first_opens_at_ms.saturating_add(series.length_ms);
+            if self.now < closes_at_ms && series.takes(model) && self.arrived.insert(&series.dataset) {
+                *self.drop_at_ms = closes_at_ms.min(*self.drop_at_ms);
+                ctx.put(Column::Served, series.window(closes_at_ms).key(ARRIVED, &[]), [1]);
+            }
+        }
     }
 
     /// Passes feedback to the window that holds its request, or keeps it for a request that may still come. Returns whether a window
@@ -246,11 +281,6 @@ impl<'a> Windows<'a> {
             ctx.write(|writes| Mark::Used.put(writes, &kept.request_id));
         }
         Ok(())
-    }
-
-    /// Whether a series charges persons.
-    pub(super) fn has_persons(&self) -> bool {
-        self.series.iter().any(|series| series.persons.is_some())
     }
 
     /// Notes a request in the windows of the series that do not take its model, whose feedback they must not mistake for their own.
@@ -332,8 +362,7 @@ impl<'a> Windows<'a> {
         if let Some(known) = self.open.get(&name) {
             return Ok(*known);
         }
-        let space = series.persons.as_ref().map(PersonWindows::space);
-        let window = Window::new(space.as_ref().unwrap_or(&series.dataset), closes_at_ms);
+        let window = series.window(closes_at_ms);
         let has_ended = self.now >= closes_at_ms || series.has_ended_early(store, closes_at_ms)?;
         let open = (!has_ended && !is_final(store, window)?).then_some(window);
         self.open.insert(name, open);
@@ -419,11 +448,18 @@ pub fn has_seen(store: &dyn Read, prefix: &[u8]) -> Result<bool, StoreError> {
     Ok(!store.scan(Column::Served, &marks, &marks, 1)?.is_empty())
 }
 
-/// Whether a stored mark is that of a request which has left its window, or found no place in it. Only these belong in a backup: the
-/// pools are lost with the machine, and their requests may be logged again.
-#[must_use]
-pub fn is_used(mark: &[u8]) -> bool {
-    mark.is_empty()
+/// What a backup holds of a stored mark; `None` if it leaves the mark out. The pool of a window that is not reported yet is lost with
+/// the machine, and its requests may be logged again.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn mark_for_backup(store: &dyn Read, mark: &[u8], now_ms: u64) -> Result<Option<Vec<u8>>, StoreError> {
+    let window = pool::window_of(mark);
+    let is_person = mark == window.key(FINAL, &[]);
+    let is_used = mark.is_empty()
+        || is_person && window.closes_at_ms <= now_ms
+        || (is_person || pool::is_place(mark)) && is_final(store, window)?;
+    Ok(is_used.then(Vec::new))
 }
 
 /// Whether a prediction's request is in the pool of a window.

@@ -62,5 +62,5 @@ pub use samples::SampleObserver;
 pub use served::ServedPipeline;
 pub use sites::SiteColumn;
 pub use structured::{KindOptions, refuse_structured};
-pub use topics::read_topics;
+pub use topics::{read_topics, topic_texts};
 pub use weights::WeightColumn;

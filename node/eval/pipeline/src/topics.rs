@@ -34,20 +34,37 @@ pub fn read_topics(path: &Path) -> anyhow::Result<(Topics, String)> {
     Ok((topics, note))
 }
 
-fn fit(path: &Path) -> anyhow::Result<(Topics, Selection)> {
+/// The texts from which [`read_topics`] makes its topics; none if the examples are images.
+///
+/// # Errors
+/// The examples cannot be read.
+pub fn topic_texts(path: &Path) -> anyhow::Result<Vec<String>> {
+    let examples = texts(path)?.into_iter().flat_map(|(examples, _)| examples);
+    Ok(examples.map(|example| example.text).collect())
+}
+
+/// `None` for a directory with other files than texts.
+fn texts(path: &Path) -> anyhow::Result<Option<(Vec<TextExample>, Selection)>> {
     if !path.is_dir() {
-        let (examples, selection) = if is_text(path) { lines(path)? } else { rows(path)? };
+        return Ok(Some(if is_text(path) { lines(path)? } else { rows(path)? }));
+    }
+    let (files, selection) = spaced(files(path)?);
+    if !files.iter().all(|(_, file)| is_text(file)) {
+        return Ok(None);
+    }
+    let example = |(group, file): (Option<String>, PathBuf)| {
+        let text = String::from_utf8_lossy(&beginning(&file, EXAMPLE_BYTES_MAX)?).into_owned();
+        Ok(TextExample { group, text })
+    };
+    let examples = files.into_iter().map(example).collect::<anyhow::Result<_>>()?;
+    Ok(Some((examples, selection)))
+}
+
+fn fit(path: &Path) -> anyhow::Result<(Topics, Selection)> {
+    if let Some((examples, selection)) = texts(path)? {
         return Ok((topics::of_texts(&examples)?, selection));
     }
     let (files, selection) = spaced(files(path)?);
-    if files.iter().all(|(_, file)| is_text(file)) {
-        let example = |(group, file): (Option<String>, PathBuf)| {
-            let text = String::from_utf8_lossy(&beginning(&file, EXAMPLE_BYTES_MAX)?).into_owned();
-            Ok(TextExample { group, text })
-        };
-        let examples: Vec<TextExample> = files.into_iter().map(example).collect::<anyhow::Result<_>>()?;
-        return Ok((topics::of_texts(&examples)?, selection));
-    }
     let mut examples = Vec::new();
     for (group, file) in files {
         if !is_image(&file) {

@@ -109,6 +109,7 @@ fn purpose(form: &ConsentForm) -> Markup {
     html! {
         p {
             "The operator is " (identity::link(&form.operator, form.operator_name.as_deref()))
+            @if let Some(domain) = &form.preview.operator_domain { ", " (domain.to_string()) }
             @if form.scenario.is_empty() { ", who states no purpose." } @else { ", who states this purpose:" }
         }
         @if !form.scenario.is_empty() { blockquote.about { (form.scenario) } }

@@ -48,6 +48,7 @@ const NETWORK: &[u8] = b"network.toml";
 const POLICY: &[u8] = b"policy.toml";
 const APPROVERS: &[u8] = b"approvers.toml";
 const DEFAULTS: &[u8] = b"defaults.toml";
+const TRUST: &[u8] = b"trust.toml";
 const API_PORT: &[u8] = b"api-port";
 const SECRET: &[u8] = b"secret.key";
 const MADE_AT: &[u8] = b"made-at";
@@ -67,6 +68,8 @@ pub(super) struct Files {
     pub(super) policy: Option<Vec<u8>>,
     pub(super) approvers: Option<Vec<u8>>,
     pub(super) defaults: Option<Vec<u8>>,
+    /// The trust policy with what the defaults granted. Backups up to version 0.4.0 have it beside the identity instead.
+    pub(super) trust: Option<Vec<u8>>,
     /// The port in the approvers' links.
     pub(super) api_port: Option<u16>,
     /// The key of persons and sketches, and a time before the store was read. Backups without budgets have neither.
@@ -117,6 +120,7 @@ impl StateKey {
             (CONFIG, home::CONFIG),
             (NETWORK, network::SETTINGS),
             (DEFAULTS, home::defaults::DEFAULTS),
+            (TRUST, home::TRUST),
         ] {
             let path = home.path().join(name);
             if path.try_exists()? {
@@ -140,7 +144,11 @@ impl StateKey {
             let mut from = Some(prefix.to_vec());
             while let Some(start) = from.take() {
                 for (key, value) in store.scan(column, prefix, &start, PAGE)? {
-                    if column != Column::Served || entry::is_used(&value) {
+                    let value = match column {
+                        Column::Served => entry::mark_for_backup(store, &value, made_at_ms)?,
+                        _ => Some(value),
+                    };
+                    if let Some(value) = value {
                         push(
                             &mut chunk,
                             [&[stream_prefix(column), key.clone()].concat(), &value],
@@ -176,6 +184,7 @@ impl StateKey {
                     POLICY => files.policy = Some(value.to_vec()),
                     APPROVERS => files.approvers = Some(value.to_vec()),
                     DEFAULTS => files.defaults = Some(value.to_vec()),
+                    TRUST => files.trust = Some(value.to_vec()),
                     API_PORT => files.api_port = value.try_into().ok().map(u16::from_be_bytes),
                     SECRET => files.secret = value.try_into().ok().map(Zeroizing::new),
                     MADE_AT => files.made_at_ms = value.try_into().ok().map(u64::from_be_bytes),

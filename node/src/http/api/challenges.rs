@@ -125,6 +125,10 @@ pub(crate) async fn show(
     .await?;
     if !to_join {
         shown.progress = Box::pin(super::progress::of(&handle, shown.row.task)).await?;
+        shown.reports_received = match &shown.progress {
+            Some(progress) => progress.received,
+            None => Box::pin(super::progress::reports_so_far(&handle, shown.row.task)).await?,
+        };
         let id = shown.row.id;
         shown.invites = super::read(&handle, move |store| super::invites::of_series(store, &id)).await?;
     }
@@ -212,6 +216,7 @@ pub(crate) async fn create(
         }
         if !spec.allow_private_data {
             crate::training::fingerprint::check_examples(store, &node.home, &task)?;
+            crate::training::fingerprint::check_topics(store, &node.home, &task)?;
         }
         Ok((task, challenge, spec))
     })
@@ -520,6 +525,7 @@ pub(crate) fn detail(
         stopped: Series::of(store, &found.challenge.id)?.and_then(|series| Some(series.stopped?.reason)),
         contribution: None,
         progress: None,
+        reports_received: None,
         invites: Vec::new(),
         consent: None,
         approvals: Vec::new(),

@@ -102,7 +102,8 @@ async fn reading(handle: &NodeHandle, add: &AddDataset) -> Result<ReadOptions, F
         };
         // A version without its person column must fail, and not become a dataset of single records.
         stated.person = stated.person.or_else(|| known.person.clone());
-        stated.by_row |= stated.person.is_some() && stated.corruptions.is_empty();
+        let needs_no_ids = stated.person.is_some() || known.by_row && stated.id.is_none();
+        stated.by_row |= needs_no_ids && stated.corruptions.is_empty();
         let mut known = known.without_absent_columns(&path, &stated);
         // Another dataset of the source may have other columns.
         if same.is_some_and(|dataset| dataset.name != name) {

@@ -8,7 +8,7 @@ use fieldmark_api::series::LeftChallenge;
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_node_core::io::{Command, CommandError, Dataset, Reply, SeriesCommand};
 use fieldmark_node_core::series::contributor::{self, Contribution, State as Step};
-use fieldmark_node_core::{privacy::datasets, registry::blobs, series::consent};
+use fieldmark_node_core::{privacy::datasets, registry::blobs, series::consent, series::feedback};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::StoreError;
 use fieldmark_protocol::task::Task;
@@ -141,7 +141,7 @@ pub(crate) async fn leave(handle: NodeHandle, Path(reference): Path<String>) -> 
 /// The registered dataset of this name, if the task reads a file.
 pub(crate) fn file_of(handle: &NodeHandle, task: &Task, name: &str) -> Result<Option<Dataset>, StoreError> {
     let data = datasets::dataset(&handle.store, name)?;
-    Ok(data.filter(|data| task.recurrence.is_none() && !data.path.is_empty()))
+    Ok(data.filter(|data| !feedback::is_served(task, &data.name) && !data.path.is_empty()))
 }
 
 /// How far this node's own contribution to a task is.

@@ -192,8 +192,11 @@ pub(super) fn unit_warning(
             "this series is not in the node's population, so requests that name a person are left out. To report them, join with \
              --population, which charges any earlier windows to everyone, or with --no-population"
         }
-        (false, _) if has_persons => {
+        (false, true) if has_persons => {
             "your requests name persons, but each is charged as a separate record; join with --population to protect persons"
+        }
+        (false, false) if has_persons => {
+            "your requests name persons, so only the first request of each is reported. Join with --population to choose among all their requests and give each person one budget"
         }
         (false, _) => return Ok(None),
     };
@@ -360,9 +363,9 @@ impl<'a> ServedIds<'a> {
             (stand_in.source != self.source).then(|| {
                 format!(
                     "at least {count} of its records have the ids of served requests that are charged to '{}'. If they are the same, \
-                     their privacy loss is the sum of both budgets; to share one, add the data with --person and join the feedback \
-                     series with the same --population",
-                    stand_in.source
+                     their privacy loss is the sum of both budgets; to share one, repeat `fieldmark feedback join` with --source {}, or with \
+                     the same --population",
+                    stand_in.source, self.source
                 )
             })
         };

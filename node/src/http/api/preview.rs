@@ -31,7 +31,9 @@ use crate::services::persons;
 use crate::services::webhook::domain_proof::published;
 
 const FETCHED: &str = "Nodes that supply the models see that you fetched them.";
-const HISTORY: &str = "The first window of this series also takes requests from before you joined, of any age, if you log them while it is open.";
+const DOMAIN_CHECKED: &str =
+    "The web server of the operator's domain sees the address from which you check its proof.";
+pub(super) const HISTORY: &str = "The first window of this series also takes requests from before you joined, of any age, if you log them while it is open.";
 
 /// Previews joining a challenge, without joining it or charging the privacy budget.
 #[utoipa::path(
@@ -170,7 +172,9 @@ fn for_tables(preview: &mut JoinPreview, round: &Task, is_additive: bool) {
 
 /// Adds the unit of privacy, and who would be in the report. If the file cannot be read, joining reports that.
 fn draw(node: &NodeHandle, preview: &mut JoinPreview, task: &Task, data: &Dataset) {
-    preview.sampled = data.exceeds(task.statistics.records_max);
+    // The noise of a feedback series covers a sample, so that costs no more.
+    let costs_more = !task.covers_exchange() || task.statistics.extra.positives_max != 0;
+    preview.sampled = costs_more && data.exceeds(task.statistics.records_max);
     preview.sample = persons::preview(node, (preview.task, task), data).ok().flatten();
     preview.registration = registration(data);
     if data.persons.is_some() {
@@ -249,6 +253,8 @@ pub(crate) fn terms(
         per_site,
     );
     shows.extend(protection(&task.statistics.extra).map(str::to_owned));
+    let operator_domain = operator.map_or(Ok(None), |key| published::of(node, &key))?;
+    shows.extend(operator_domain.as_ref().map(|_| DOMAIN_CHECKED.to_owned()));
     shows.extend(data_read(&task.statistics.extra));
     shows.extend(task.statistics.extra.default_label.iter().map(|label| {
         format!(
@@ -269,7 +275,7 @@ pub(crate) fn terms(
         refused: None,
         leaves: leaves(task)?,
         committee: committee(store, task, &trust)?,
-        operator_domain: operator.map_or(Ok(None), |key| published::of(node, &key))?,
+        operator_domain,
         eligibility: task.eligibility.name().to_owned(),
         eligible,
         min_batch: task.min_batch,

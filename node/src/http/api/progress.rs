@@ -8,6 +8,7 @@ use fieldmark_ledger::batch::{self, Phase};
 use fieldmark_ledger::{campaigns, identity, tasks};
 use fieldmark_node_core::aggregation::progress::{LISTED_MAX, Received};
 use fieldmark_node_core::io::Command;
+use fieldmark_node_core::series::contributor;
 use fieldmark_protocol::task::Eligibility;
 use fieldmark_protocol::{PublicKey, RecordId};
 use tokio::time::{Instant, sleep, timeout};
@@ -18,6 +19,33 @@ use crate::services::handle::NodeHandle;
 
 /// Longest wait for connections to the committee, and for the leader's response.
 const WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// How many reports an open feedback window has. Its leader tells the operator, and the companies that have reported.
+pub(crate) async fn reports_so_far(handle: &NodeHandle, task: RecordId) -> Result<Option<u64>, Failure> {
+    let own = handle.home.identity.public();
+    let found = read(handle, move |store| {
+        let Some(view) = tasks::task(store, &task)?.filter(|view| view.task.recurrence.is_some()) else {
+            return Ok(None);
+        };
+        let takes_part =
+            view.author == own || contributor::kept(store, view.batch())?.is_some_and(|own| !own.waits());
+        let is_open = batch::batch(store, view.batch())?.phase == Phase::Open;
+        Ok((takes_part && is_open).then_some(view))
+    });
+    let Some(view) = found.await? else { return Ok(None) };
+    let Some(leader) = view.task.leader().map(|leader| leader.node_key) else {
+        return Ok(None);
+    };
+    handle.command(Command::Reach(vec![leader])).await?;
+    let end = Instant::now() + WAIT_MAX;
+    while handle.met(&leader).is_none() && Instant::now() < end {
+        sleep(WAIT_MAX / 20).await;
+    }
+    let reply = timeout(WAIT_MAX, handle.command(Command::Progress(view))).await;
+    Ok(reply
+        .ok()
+        .and_then(|reply| Some(reply.ok()?.value::<Received>()?.count)))
+}
 
 /// `None` unless this node aggregates the task and it has not ended.
 pub(crate) async fn of(handle: &NodeHandle, task: RecordId) -> Result<Option<WindowProgress>, Failure> {

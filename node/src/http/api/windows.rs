@@ -2,16 +2,18 @@
 
 use fieldmark_api::approvals::PendingJoin;
 use fieldmark_api::budgets::Price;
+use fieldmark_api::campaigns::Participant;
 use fieldmark_api::challenges::JoinPreview;
 use fieldmark_api::challenges::{Mode, RunTime};
 use fieldmark_api::feedback::{
-    EnrolRelease, EnrolledRelease, Enrolment, FilledWindow, Forecast, ScheduledReport, Windows,
+    EnrolRelease, EnrolledRelease, Enrolment, FilledWindow, Forecast, ScheduledReport, SeriesRequest, Windows,
 };
 use fieldmark_ledger::tasks::{self, TaskView};
-use fieldmark_node_core::io::{CommandError, SeriesCommand, SourceBudget};
+use fieldmark_node_core::io::{CommandError, Dataset, SeriesCommand, SourceBudget};
+use fieldmark_node_core::kernel::names;
 use fieldmark_node_core::series::feedback::{self, Joining};
 use fieldmark_node_core::served;
-use fieldmark_node_core::{registry::blobs, series::contributor};
+use fieldmark_node_core::{registry::blobs, series::consent, series::contributor};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::{SKEW_MS, Task};
 
@@ -23,9 +25,10 @@ use crate::private_eval;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 
+mod dataset;
 mod stored;
 
-/// Joins a feedback series: from now on, this node reports sampled production requests to its windows. What would fail is refused
+/// Joins a feedback series: this node reports a dataset to it, or from now on sampled production requests. What would fail is refused
 /// here, before anything is charged.
 #[utoipa::path(
     post, path = "/challenges/{reference}/enrol",
@@ -39,6 +42,11 @@ pub(crate) async fn enrol(
     handle.refresh_trust().await?;
     let (view, standing) = window_to_join(&handle, reference).await?;
     super::committee::await_certificates(&handle, &view.task).await?;
+    if let Some(name) = asked.dataset.clone() {
+        return Box::pin(dataset::enrol(&handle, &view, (name, &asked))).await;
+    } else if asked.new_records {
+        return Err(Failure::invalid("`new_records` applies to a `dataset`"));
+    }
     let mut joining = Joining {
         budget: SourceBudget {
             epsilon: asked.epsilon,
@@ -49,10 +57,11 @@ pub(crate) async fn enrol(
         vendor_trust: asked.mode.is_none() && standing == Mode::Trusted,
         no_population: asked.no_population,
         lacks_persons: lacks_persons(&handle, &view.task, asked.traffic.clone()).await?,
-        traffic: asked.traffic,
+        traffic: asked.traffic.clone(),
         is_dry_run: true,
-        population: asked.population,
+        population: asked.population.clone(),
         period: asked.period,
+        source: asked.source.clone(),
     };
     let task = view.id;
     let enrol = |joining| handle.command(SeriesCommand::Enrol { task, joining });
@@ -63,23 +72,18 @@ pub(crate) async fn enrol(
     let (outlook, mut preview) =
         super::read_with(&handle, move |node, _| preview(node, previewed, price)).await?;
     preview.vendor_trust = joining.vendor_trust;
-    let hopeless = forecast.iter().filter(|forecast| forecast.half_width.is_none());
-    let mut warnings = Vec::from_iter(hopeless.map(too_few).chain(outlook.warnings));
-    let run_time = match run_time(&handle, &view.task, joining.mode).await {
-        Err(failure) if failure.code == "conflict" => {
-            warnings.push(failure.message);
-            None
-        }
-        timed => timed?,
-    };
-    let refusal = outlook
-        .refusal
-        .or_else(|| futile(forecast.as_ref(), run_time.as_ref()));
-    if let Some(why) = refusal.filter(|_| !asked.force && !asked.dry_run) {
-        let message = format!("{why}. Nothing was charged; to join anyway, pass --force");
-        return Err(CommandError::new("refused", message).into());
+    if asked.source.is_some() {
+        preview.costs = Some(cost.clone());
     }
-    warnings.extend(preview.warnings.iter().cloned());
+    let timed = (joining.mode == Mode::Isolated).then_some((&view.task, None));
+    let (run_time, mut warnings) = expectation(&handle, forecast.as_ref(), timed, &asked).await?;
+    warnings.extend(
+        outlook
+            .warnings
+            .into_iter()
+            .chain(preview.warnings.iter().cloned())
+            .chain(dataset::reported_before(&handle, &view)?),
+    );
     if !asked.dry_run {
         let filed = filing::feedback(&handle, (&view, &enrolment), (&preview, &warnings), cost);
         if let Some(pending) = Box::pin(filed).await? {
@@ -91,6 +95,7 @@ pub(crate) async fn enrol(
     Ok(Outcome::Done(EnrolledRelease {
         enrolled: view.id,
         isolation: preview.isolation,
+        request: Some(request_of(&handle, &view, &preview)?),
         preview: Some(preview),
         mode: enrolment.mode,
         traffic: enrolment.traffic,
@@ -99,7 +104,50 @@ pub(crate) async fn enrol(
         run_time,
         first_window_at_ms: Some(opens_at_ms),
         warnings,
+        dataset_plan: None,
     }))
+}
+
+/// How long a report of the task that is `timed` takes, with warnings. Refuses a series in which no window would show a score from this
+/// node, whatever its data is.
+async fn expectation(
+    handle: &NodeHandle,
+    forecast: Option<&Forecast>,
+    timed: Option<(&Task, Option<&Dataset>)>,
+    asked: &EnrolRelease,
+) -> Result<(Option<RunTime>, Vec<String>), Failure> {
+    let hopeless = forecast.filter(|forecast| forecast.half_width.is_none());
+    let mut warnings = Vec::from_iter(hopeless.map(too_few));
+    let run_time = match run_time(handle, timed).await {
+        Err(failure) if failure.code == "conflict" => {
+            warnings.push(failure.message);
+            None
+        }
+        timed => timed?,
+    };
+    if let Some(why) = futile(forecast, run_time.as_ref()).filter(|_| !asked.force && !asked.dry_run) {
+        let message = format!("{why}. Nothing was charged; to join anyway, pass --force");
+        return Err(CommandError::new("refused", message).into());
+    }
+    Ok((run_time, warnings))
+}
+
+/// Who asks for the reports of a series, why, and until when.
+fn request_of(handle: &NodeHandle, view: &TaskView, shown: &JoinPreview) -> Result<SeriesRequest, Failure> {
+    let (task, statement) = (&view.task, filing::statement(handle, shown)?);
+    let later_ms = task.recurrence.map_or(0, |series| {
+        let later = u64::from(series.windows).saturating_sub(task.window.saturating_add(1));
+        later.saturating_mul(series.period_ms)
+    });
+    Ok(SeriesRequest {
+        operator: Participant {
+            identity: view.author,
+            name: names::shown(&handle.store, &handle.home.trust_now()?, &view.author)?,
+        },
+        purpose: statement.purpose,
+        contact: statement.contact,
+        until_ms: task.closes_at_ms.saturating_add(later_ms),
+    })
 }
 
 /// The terms and the consent form of joining with the mode and population of `asked`. Runs no model.
@@ -123,6 +171,7 @@ pub(crate) async fn draft(
         no_population: asked.no_population,
         lacks_persons: lacks_persons(handle, &view.task, Vec::new()).await?,
         period: None,
+        source: None,
     };
     let checked = handle
         .command(SeriesCommand::Enrol {
@@ -231,7 +280,7 @@ pub(crate) async fn report_history(
     .await?
     {
         return Err(Failure::refused(format!(
-            "no request has entered the first window of '{}', so the report would spend its budget on nothing; log labelled \
+            "no new request has arrived for the first window of '{}', so the report would spend its budget on nothing; log labelled \
              requests with `fieldmark feedback log` first. Logs from before you joined must be repeated, and an id that was offered \
              to any window before does not count",
             view.task.name
@@ -253,7 +302,7 @@ fn futile(forecast: Option<&Forecast>, run_time: Option<&RunTime>) -> Option<Str
         let time = run_time.filter(|time| !time.fits)?;
         Some(format!(
             "in isolated mode a report takes {:.0} s on this machine, but a window leaves {:.0} s for it. If you trust the \
-             models, join with --trust-models; otherwise the series needs longer windows or a smaller `records_max`",
+             models, report logged requests with --trust-models; otherwise the series needs longer windows or a smaller `records_max`",
             time.seconds.ceil(),
             time.available_seconds.floor()
         ))
@@ -261,12 +310,15 @@ fn futile(forecast: Option<&Forecast>, run_time: Option<&RunTime>) -> Option<Str
 }
 
 /// How long a window takes in isolated mode, if its models are here.
-async fn run_time(handle: &NodeHandle, task: &Task, mode: Mode) -> Result<Option<RunTime>, Failure> {
+async fn run_time(
+    handle: &NodeHandle,
+    timed: Option<(&Task, Option<&Dataset>)>,
+) -> Result<Option<RunTime>, Failure> {
     let is_here = |release| blobs::is_complete(&handle.store, release).is_ok_and(|is_here| is_here);
-    if mode == Mode::Trusted || !task.statistics.releases.iter().all(is_here) {
+    let Some((task, data)) = timed.filter(|(task, _)| task.statistics.releases.iter().all(is_here)) else {
         return Ok(None);
-    }
-    Ok(Some(Box::pin(super::joining::timed(handle, task, None)).await?.0))
+    };
+    Ok(Some(Box::pin(super::joining::timed(handle, task, data)).await?.0))
 }
 
 /// Why full windows would show no score.
@@ -290,13 +342,14 @@ pub(crate) async fn list(handle: NodeHandle) -> JsonResult<Windows> {
         for view in tasks::tasks(store)? {
             // The windows of a series that this node has left stay listed.
             let enrolment = feedback::enrolment(store, &view)?;
-            if enrolment.is_some() || feedback::members(store, view.batch())?.is_some() {
+            if view.task.recurrence.is_some() {
                 windows.extend(window(store, &view, enrolment.as_ref())?);
             }
         }
         windows.sort_by(|one, other| (&one.series, one.window).cmp(&(&other.series, other.window)));
         Ok(Json(Windows {
             series: feedback::enrolments(store)?,
+            datasets: consent::dataset_series(store)?,
             windows,
             stopped_reports: Vec::new(),
         }))
@@ -318,6 +371,8 @@ fn window(
         .as_ref()
         .and_then(|own| own.counts.clone())
         .unwrap_or_default();
+    let dataset = (contribution.as_ref().map(|own| own.dataset.clone()))
+        .filter(|name| !name.is_empty() && !feedback::is_served(task, name));
     let reported = counts
         .labelled
         .and_then(|labelled| usize::try_from(labelled).ok());
@@ -359,7 +414,10 @@ fn window(
         series: task.name.clone(),
         task: view.id,
         window: task.window,
-        records: members.len(),
+        records: dataset.as_ref().map_or(members.len(), |_| {
+            usize::try_from(counts.records).unwrap_or(usize::MAX)
+        }),
+        dataset,
         labelled,
         logged: counts.logged.unwrap_or(0),
         unscored,

@@ -11,6 +11,7 @@ use fieldmark_api::invites::Invitation;
 use fieldmark_node_core::io::{Command, Dataset};
 use fieldmark_node_core::privacy::populations;
 use fieldmark_node_core::series::campaigns::{Enrolment, Request};
+use fieldmark_node_core::series::feedback::offers::Statement;
 use fieldmark_pages::console::{self as pages, InvitationPage, Page, Permission};
 
 use super::{Fields, Visit};
@@ -222,7 +223,7 @@ async fn without_data(visit: &Visit, invitation: &Invitation) -> Result<ConsentF
             Ok((
                 preview,
                 found.task.task,
-                found.challenge.challenge.scenario,
+                Statement::of(&found.challenge.challenge.scenario).scenario(),
                 "The ε shown is for one window.".to_owned(),
             ))
         })

@@ -21,6 +21,7 @@ use fieldmark_tensors::Tensor;
 
 use super::{Alone, outcome, truncate};
 use crate::inference::runners::stateless::StatelessModel;
+use crate::private_eval::contained::contained;
 use crate::private_eval::declared::Declared;
 use crate::private_eval::judge::Question;
 use crate::private_eval::pace;
@@ -122,7 +123,8 @@ impl Scorer<'_> {
         let result = result.map_err(|failure| CommandError::new("runner", failure.message))?;
         let mut views = Vec::with_capacity(sources.len());
         for ((source, outputs), bin) in sources.iter().zip(result.outputs).zip(bins) {
-            let decoded = outputs.and_then(|outputs| self.decoder.decode(&outputs, 1).ok());
+            let decoded = outputs
+                .and_then(|outputs| contained(&source.target, || self.decoder.decode(&outputs, 1).ok())?);
             let prediction = decoded.filter(|all| all.len() == 1).and_then(|mut all| all.pop());
             views.push(outcome(
                 self.question,

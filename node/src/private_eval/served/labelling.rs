@@ -9,36 +9,35 @@ use fieldmark_protocol::task::Extra;
 
 use super::logs::Models;
 use super::{Members, Scorer, annotated, member, source_of};
+use crate::private_eval::judge::Question;
 use crate::private_eval::sums::Sums;
 use crate::services::handle::NodeHandle;
 
-impl Scorer<'_> {
-    /// Counts a labelled request by the first model's `view` and by its label. `own` are the classes of the model that received it.
-    pub(super) fn count_labelled(
-        &self,
-        view: &ViewOutcome,
-        source: &Source,
-        own: &[String],
-        sums: &mut Sums,
-    ) {
-        let (question, extra) = (&self.question, self.question.extra);
-        if !extra.checks_labels {
-            return;
-        }
-        sums.add_prediction(
-            LabelTable::Labelled,
-            view,
-            view.answer.map(|class| group(extra, class)),
-        );
-        let first = self.challengers.first().map(|first| first.decoder.classes());
-        let classes = question.label_classes(first.unwrap_or(own));
-        let class = (source.target.class()).and_then(|label| question.rules().class(label, classes));
-        let index = classes.iter().position(|other| Some(other) == class);
-        if let Some(index) = index.and_then(|index| u16::try_from(index).ok()) {
-            sums.add_label(group(extra, index));
-        }
+/// Counts a labelled request by the first model's `view` and by its label. `own` are that model's classes.
+pub(in crate::private_eval) fn count_labelled(
+    question: &Question<'_>,
+    (view, source): (&ViewOutcome, &Source),
+    own: &[String],
+    sums: &mut Sums,
+) {
+    let extra = question.extra;
+    if !extra.checks_labels {
+        return;
     }
+    sums.add_prediction(
+        LabelTable::Labelled,
+        view,
+        view.answer.map(|class| group(extra, class)),
+    );
+    let classes = question.label_classes(own);
+    let class = (source.target.class()).and_then(|label| question.rules().class(label, classes));
+    let index = classes.iter().position(|other| Some(other) == class);
+    if let Some(index) = index.and_then(|index| u16::try_from(index).ok()) {
+        sums.add_label(group(extra, index));
+    }
+}
 
+impl Scorer<'_> {
     /// Counts unlabelled requests by the first model's prediction. Like labelled ones, they count only if every model can be scored.
     pub(super) async fn count_unlabelled(
         &self,

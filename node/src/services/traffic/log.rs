@@ -33,6 +33,7 @@ use super::columns::{self, Feed};
 use crate::home::{Home, now_ms};
 use crate::services::handle::NodeHandle;
 use images::ImageFiles;
+pub use images::RequestIds;
 use known::Known;
 use outputs::Outputs;
 
@@ -166,12 +167,10 @@ impl Layout {
         }
     }
 
-    fn id<'c>(&self, cell: &'c str) -> Cow<'c, str> {
+    fn id<'c>(&self, cell: &'c str) -> Result<Cow<'c, str>, String> {
         match &self.images {
-            Some(images) if self.names.inputs.contains(&self.names.id) => {
-                images.id(cell).map_or(cell.into(), Cow::Owned)
-            }
-            _ => cell.into(),
+            Some(images) if self.names.inputs.contains(&self.names.id) => images.id(cell).map(Cow::Owned),
+            _ => Ok(cell.into()),
         }
     }
 }
@@ -223,7 +222,7 @@ impl Upload {
         content: &mut Content,
     ) -> Result<usize, String> {
         let (model, mapping) = (&layout.outputs.model, &self.options.mapping);
-        let written = layout.id(&row.id);
+        let written = layout.id(&row.id)?;
         let request = name("id", &written)?
             .filter(|id| !is_missing_id(id))
             .ok_or("the id is missing")?;

@@ -136,6 +136,16 @@ impl Probe {
         rows.values().for_each(|row| self.push(row, secret));
     }
 
+    /// Adds one row, given the name and the text of each cell.
+    pub(super) fn add_cells<'c>(
+        &mut self,
+        cells: impl Iterator<Item = (&'c str, &'c str)>,
+        secret: &[u8; 32],
+    ) {
+        let row = Vec::from_iter(cells.filter_map(|(name, text)| Some((name, Cell::parse(text)?))));
+        self.push(&row, secret);
+    }
+
     /// Adds the lines of a text that have at least three numbers, as the rows of tables and code examples do.
     pub(super) fn add_lines(&mut self, text: &str, secret: &[u8; 32]) {
         for line in text.lines() {

@@ -126,7 +126,8 @@ pub(in crate::privacy) fn overlapping_sources(
     Ok(all.filter(Common::is_same).map(|common| common.source).collect())
 }
 
-/// Warnings about the other sources that have some rows of the data, but too few to share its budget.
+/// Warnings about the other sources that have some rows of the data, but keep their own budget: the rows are few, or a series
+/// is charged to it.
 pub(super) fn few_shared(
     store: &dyn Read,
     own: &str,
@@ -136,11 +137,15 @@ pub(super) fn few_shared(
     for other in compared(store, sketch, None)? {
         let is_own =
             other.source == own || populations::joined(store, &other.source)?.as_deref() == Some(own);
-        if other.shared > 0 && !other.is_same() && !is_own && warnings.len() < NAMED_MAX {
+        let is_apart = match other.is_same() {
+            true => !populations::is_population(store, &other.source)?,
+            false => other.shared > 0,
+        };
+        if is_apart && !is_own && (other.is_same() || warnings.len() < NAMED_MAX) {
             warnings.push(format!(
                 "at least {} of its rows equal rows of source '{}'. If they are about the same persons, their privacy loss is the \
                  sum of both budgets; add both datasets to one population with a person column",
-                other.shared, other.source
+                other.shared.max(1), other.source
             ));
         }
     }

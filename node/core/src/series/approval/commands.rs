@@ -310,7 +310,16 @@ fn join(
     let (dataset, mode) = (terms.data.name.clone(), terms.mode);
     consents.changed();
     match (terms.kind.as_str(), terms.epsilon_max) {
-        ("feedback", _) => {
+        ("feedback", Some(epsilon_max)) => {
+            let join = consent::DatasetJoin {
+                dataset,
+                epsilon_max,
+                has_new_records: terms.new_records,
+                is_dry_run: false,
+            };
+            consent::join_with_dataset(ctx, contributor, terms.record, &join)
+        }
+        ("feedback", None) => {
             let (epsilon, delta) = terms.source_budget.map(<(f64, f64)>::from).unzip();
             let joining = feedback::Joining {
                 budget: SourceBudget {
@@ -326,6 +335,7 @@ fn join(
                 no_population: terms.data.no_population,
                 lacks_persons: terms.data.persons.is_none(),
                 period: terms.period,
+                source: terms.data.persons.is_none().then(|| terms.data.source.clone()),
             };
             feedback::enrol(ctx, terms.record, joining)
         }

@@ -19,6 +19,13 @@ pub(in crate::series) fn report_history(ctx: &mut Context<'_>, record: RecordId)
     };
     let (task, name) = (&view.task, &view.task.name);
     let consent = of_task(&ctx.view, &view.id)?;
+    if let Some(own) = consent.as_ref().filter(|own| own.reports_dataset()) {
+        let dataset = &own.choice.dataset;
+        return refuse(
+            "conflict",
+            format!("this node reports dataset '{dataset}' to '{name}' by itself"),
+        );
+    }
     let joined = consent.and_then(|consent| Some((consent.enrolment()?.clone(), consent)));
     let Some((mut enrolment, mut consent)) = joined else {
         let remedy = fieldmark_results::Remedy::Join {
@@ -36,7 +43,7 @@ pub(in crate::series) fn report_history(ctx: &mut Context<'_>, record: RecordId)
             format!("'{name}' takes reports only on its schedule, which this node follows by itself"),
         );
     }
-    if feedback::members(&ctx.view, view.batch())?.is_some() {
+    if feedback::has_reported(&ctx.view, view.batch())? {
         return refuse(
             "conflict",
             format!("this node has already made its report for the first window of '{name}'"),

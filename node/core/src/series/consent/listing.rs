@@ -36,7 +36,7 @@ pub struct ConsentHealth {
 impl Consent {
     /// The newest window: in a feedback series, the last signed one.
     fn latest(&self, store: &dyn Read) -> Result<Option<TaskView>, StoreError> {
-        if self.enrolment().is_some() {
+        if self.enrolment().is_some() || self.reports_dataset() {
             return Ok(series::latest(store, &self.terms)?.map(|window| window.task));
         }
         self.windows
@@ -150,7 +150,7 @@ pub fn list(store: &dyn Read) -> Result<Vec<ConsentRow>, StoreError> {
         let kind = match consent.choice.scope {
             Scope::Single if joined.is_empty() => continue,
             Scope::Single | Scope::Challenge(_) => "challenge",
-            Scope::Feedback(_) => "feedback",
+            Scope::Feedback(_) | Scope::Dataset { .. } => "feedback",
             Scope::Campaign => "campaign",
         };
         let (follows, mut skipped) = (consent.follows() && !consent.is_over(store)?, consent.skipped());

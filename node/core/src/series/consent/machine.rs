@@ -11,6 +11,7 @@ use fieldmark_protocol::machine::StoreError;
 use fieldmark_protocol::task::SKEW_MS;
 use fieldmark_protocol::{Kind, PublicKey, Record, RecordId};
 
+use super::dataset::Earlier;
 use super::{CONSENTS, Choice, Consent, Occasion, Request, Scope, of_series};
 use crate::kernel::audit::Cause;
 use crate::kernel::context::{Checked, CommandResult, Context, not_found, or_refuse, refuse};
@@ -19,6 +20,9 @@ use crate::series::contributor::{self, Contributor, State};
 use crate::series::{campaigns, feedback, restore};
 use crate::served::entry::{self, Windows};
 use crate::{kernel::own_log, registry::lifecycle};
+
+/// How often a dataset's report checks whether an earlier window has ended.
+const EARLIER_RETRY_MS: u64 = 5_000;
 
 /// The state machine. Its decisions are stored in the table, so a restart repeats none.
 #[derive(Debug, Default)]
@@ -163,6 +167,12 @@ impl Consents {
                 // Reconciling makes the next tick read the table again.
             } else if waits {
                 self.due_at_ms = self.due_at_ms.min(ctx.now + contributor::RETRY_MS);
+            } else if let Some(earlier) = earlier_report(ctx, &consent, task)? {
+                if earlier == Earlier::Pending {
+                    self.due_at_ms = self.due_at_ms.min(ctx.now + EARLIER_RETRY_MS);
+                } else if let Some(window) = consent.tracked_mut(&task) {
+                    window.due_at_ms = None;
+                }
             } else if consent.follows() {
                 let user = ctx.trail.user.replace(Cause::Consent(consent.title()));
                 let decided = decide(ctx, contributor, &mut consent, task);
@@ -320,11 +330,28 @@ fn check_population(ctx: &Context<'_>, consent: &mut Consent) -> Result<(), Stor
     Ok(())
 }
 
+/// The report that keeps a dataset out of a window, for good or until its own window has ended.
+fn earlier_report(
+    ctx: &Context<'_>,
+    consent: &Consent,
+    task: RecordId,
+) -> Result<Option<Earlier>, StoreError> {
+    let Some(view) = tasks::task(&ctx.view, &task)?.filter(|_| consent.reports_dataset()) else {
+        return Ok(None);
+    };
+    Ok(match consent.earlier(&ctx.view, &view)? {
+        Earlier::Absent => None,
+        Earlier::Pending if is_settled(ctx, &consent.choice.scope, &view)? => Some(Earlier::Released),
+        earlier => Some(earlier),
+    })
+}
+
 /// Whether a due window needs no decision: it has a report, or it passed while this node was away.
 fn is_settled(ctx: &Context<'_>, scope: &Scope, view: &TaskView) -> Result<bool, StoreError> {
     let is_closed = ctx.now.saturating_add(SKEW_MS) >= view.task.closes_at_ms;
     let has_passed = match scope {
         Scope::Feedback(_) => is_closed,
+        Scope::Dataset { .. } => is_closed || feedback::has_reported(&ctx.view, view.batch())?,
         Scope::Campaign => {
             is_closed
                 || batch::batch(&ctx.view, view.batch())?.phase != Phase::Open

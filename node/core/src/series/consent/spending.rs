@@ -52,6 +52,11 @@ impl Consent {
             .unwrap_or(1) as usize;
         let counts_reports = self.choice.scope != Scope::Campaign;
         for own in contributor::contributions(store)? {
+            // The limit is that of one dataset, which is reported again after every window with too few companies.
+            if self.reports_dataset() && (own.dataset != self.choice.dataset || own.state == State::Refunded)
+            {
+                continue;
+            }
             let id = contributor::charge_id(own.batch());
             let mut charges = filters
                 .iter()

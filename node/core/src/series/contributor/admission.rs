@@ -59,7 +59,7 @@ pub(in crate::series) fn may_report(
     // Only a consent to the whole series takes its windows or steps into trusted mode.
     let is_agreed = mode == Mode::Isolated || mode == consent.choice.mode;
     or_refuse!(match consent.choice.scope {
-        Scope::Feedback(_) if is_agreed => supports_window(task, mode),
+        Scope::Feedback(_) | Scope::Dataset { .. } if is_agreed => supports_window(task, mode),
         // In either mode, the node computes the reports of a campaign itself.
         Scope::Campaign if is_agreed => supports(task, Mode::Isolated),
         _ => supports(task, mode),
@@ -99,7 +99,7 @@ pub(in crate::series) fn may_report(
     if task.training.is_some() || !consent.is_joined(&view.id) {
         or_refuse!(consent.affords(store, (&view.id, cost), reserve)?);
     }
-    Ok(charge::reserved(ctx, view, (payer, mode), consent.enrolment().is_some())?.map(|_| committee))
+    Ok(charge::reserved(ctx, view, (payer, mode))?.map(|_| committee))
 }
 
 /// Whether the task and the policy allow a report with or without persons.
@@ -193,10 +193,15 @@ pub(super) fn admissible(
     let data = or_refuse!(registered(ctx, dataset)?);
     // A window's requests are charged to the budget of its series, and to no other.
     let is_window = feedback::members(&ctx.view, view.batch())?.is_some();
-    if consent.enrolment().map(|own| own.dataset.as_str()) != is_window.then_some(dataset) {
+    if consent.enrolment().map(|own| own.dataset.as_str()) != is_window.then_some(dataset)
+        || is_window != feedback::is_served(&view.task, dataset)
+    {
         return Ok(no(
             "this window takes this node's served requests, and no dataset",
         ));
+    }
+    if !is_window {
+        or_refuse!(consent.check_first_report(&ctx.view, view)?);
     }
     // A larger budget does not help if the dataset or the time is wrong, so it is named last.
     let paid = match may_report(

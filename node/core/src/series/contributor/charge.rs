@@ -2,7 +2,7 @@
 //!
 //! A served request enters one feedback window, so the windows of a series compose in parallel: together they cost a request as
 //! much as the most expensive one. A window is charged only for what the charges of earlier windows do not cover. In a population
-//! every window is charged in full, to the persons who were admitted to it ([`super::persons`]).
+//! every window is charged in full, to the persons who were admitted to it ([`super::persons`]). So is every report of a dataset.
 
 use fieldmark_api::challenges::Mode;
 use fieldmark_fl::budget::{ChargeId, ChargeState, Filter};
@@ -84,16 +84,14 @@ pub fn cost(view: &TaskView, is_sampled: bool) -> Result<Rho, CommandError> {
         .map_err(|error| CommandError::new("refused", format!("invalid task parameters: {error}")))
 }
 
-/// What is still to be paid for a task, and the charges of earlier windows that pay the rest. `is_served` is whether the records
-/// are served requests.
+/// What is still to be paid for a task, and the charges of earlier windows that pay the rest.
 pub(in crate::series) fn due(
     store: &dyn Read,
     view: &TaskView,
     payer: &Payer,
-    is_served: bool,
 ) -> Checked<(Rho, Vec<ChargeId>)> {
     let (mut due, mut covering) = (or_refuse!(cost(view, payer.is_sampled)), Vec::new());
-    if is_served
+    if feedback::is_served(&view.task, &payer.dataset)
         && !payer.is_per_person
         && let Ok(Some(filter)) = budgets::closed(budgets::filter(store, &payer.source))?
     {
@@ -102,6 +100,8 @@ pub(in crate::series) fn due(
                 && charge.state != ChargeState::Refunded
                 && let Some(other) = of_charge(store, id)?
                 && other.task != view.id
+                // A dataset that shares the source may hold the same requests.
+                && feedback::is_stand_in(&other.dataset)
                 // A backup has no members.
                 && (feedback::members(store, other.batch())?.is_some()
                     || tasks::task(store, &other.task)?.is_some_and(|other| other.task.recurrence.is_some()))
@@ -120,10 +120,9 @@ pub(super) fn reserved(
     ctx: &Context<'_>,
     view: &TaskView,
     (payer, mode): (&Payer, Mode),
-    is_served: bool,
 ) -> Checked<(Filter, Option<Rho>)> {
     let store = &ctx.view;
-    let (cost, windows) = or_refuse!(due(store, view, payer, is_served)?);
+    let (cost, windows) = or_refuse!(due(store, view, payer)?);
     let (due, rounds) = match view.task.round() {
         Some(_) => (cost, Vec::new()),
         None => parallel::due(ctx, view, (payer, mode), cost)?,

@@ -14,6 +14,7 @@ use fieldmark_results::Remedy;
 
 use super::upload::recheck;
 use super::{Contribution, Contributor, Payer, Schedule, State, because, free_at, refund};
+use crate::aggregation::params;
 use crate::kernel::context::{Checked, Context, Work, invalid, or_refuse};
 use crate::kernel::output::CommandError;
 use crate::privacy::budgets;
@@ -22,7 +23,6 @@ use crate::registry::blobs::{self, Blobs};
 use crate::series::campaigns::{self, Lesson};
 use crate::series::consent::{self, Scope};
 use crate::series::jobs::ModelJob;
-use crate::{aggregation::params, series::feedback};
 
 impl Contribution {
     /// The dataset as it was joined with.
@@ -328,8 +328,7 @@ fn charge(ctx: &Context<'_>, view: &TaskView, contribution: &Contribution) -> Ch
         );
         return Ok(Err(CommandError::new("conflict", message)));
     }
-    let is_served = feedback::members(&ctx.view, view.batch())?.is_some();
-    let reserved = super::charge::reserved(ctx, view, (&payer, contribution.mode), is_served)?;
+    let reserved = super::charge::reserved(ctx, view, (&payer, contribution.mode))?;
     let (filter, covered) = or_refuse!(reserved);
     budgets::put_filter(&mut writes, &payer.source, &filter);
     let admission = match payer.is_per_person {

@@ -4,6 +4,8 @@
 //! trusted mode it is held first, because the records are scored before the charge. Feedback windows admit their persons as
 //! requests arrive ([`crate::served::entry`]).
 
+use std::collections::BTreeSet;
+
 use fieldmark_api::challenges::Mode;
 use fieldmark_fl::budget::Filter;
 use fieldmark_fl::cast::to_u64;
@@ -146,7 +148,7 @@ pub fn terms(
             let hold = or_refuse!(cost(view, sample.displaces(data)));
             (
                 sample,
-                ContentHash::new(*series.as_bytes()),
+                limited_together(series, &view.task),
                 hold,
                 view.task.closes_at_ms,
             )
@@ -166,6 +168,16 @@ pub fn terms(
     }))
 }
 
+/// The key of the windows that `windows_per_person` limits together. A dataset enters a feedback series anew for each set of releases.
+fn limited_together(series: RecordId, task: &Task) -> ContentHash {
+    if task.recurrence.is_none() {
+        return ContentHash::new(*series.as_bytes());
+    }
+    let releases = BTreeSet::from_iter(&task.statistics.releases);
+    let ids = std::iter::once(&series).chain(releases);
+    ContentHash::of(&Vec::from_iter(ids.flat_map(|id| *id.as_bytes())))
+}
+
 /// The terms of a task, a step or a feedback window.
 pub(in crate::series) fn terms_of(
     ctx: &Context<'_>,
@@ -173,10 +185,8 @@ pub(in crate::series) fn terms_of(
     view: &TaskView,
     data: &Dataset,
 ) -> Checked<Terms> {
-    let window = view
-        .task
-        .recurrence
-        .map(|_| feedback::person_window(&ctx.view, view, &data.name));
+    let window = feedback::is_served(&view.task, &data.name)
+        .then(|| feedback::person_window(&ctx.view, view, &data.name));
     match window.transpose()?.flatten() {
         Some(window) => Ok(Ok(window.terms(view.task.closes_at_ms))),
         None => terms(&ctx.view, population, (view.id, data), ctx.now),
@@ -211,7 +221,9 @@ pub(super) fn pay(
 ) -> Checked<u32> {
     let mut population = or_refuse!(Population::named(&ctx.view, &data.source, ctx.confirmed_now())?);
     let terms = or_refuse!(terms_of(ctx, &population, view, data)?);
-    if view.task.recurrence.is_some() && population.find(&terms.key).is_some_and(|(_, is_held)| !is_held) {
+    if feedback::is_served(&view.task, &data.name)
+        && population.find(&terms.key).is_some_and(|(_, is_held)| !is_held)
+    {
         return refuse(
             "budget",
             "the hold on the budgets of this window's persons has lapsed",

@@ -84,7 +84,8 @@ pub(crate) fn with_new_releases(store: &dyn Read, task: Task) -> Result<Task, St
 
 /// Checks that a window measures only the releases that the owner agreed to, or their successors. Its releases must be known.
 pub(crate) fn agreed(store: &dyn Read, view: &tasks::TaskView) -> Checked<()> {
-    let consent = consent::of_task(store, &view.id)?.filter(|one| one.enrolment().is_some());
+    let consent =
+        consent::of_task(store, &view.id)?.filter(|one| one.enrolment().is_some() || one.reports_dataset());
     let joined = consent.map(|one| one.terms_of(view.task.window));
     let Some(joined) = joined.map(|id| tasks::task(store, &id)).transpose()?.flatten() else {
         return Ok(Ok(()));

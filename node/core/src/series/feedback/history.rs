@@ -10,7 +10,7 @@ use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::Task;
 
-use super::{Enrolment, covers_until_ms, enrolment, members, person_window, reports_at_ms};
+use super::{Enrolment, covers_until_ms, enrolment, has_reported, person_window, reports_at_ms};
 use crate::kernel::context::Context;
 use crate::served::entry::{self, PersonWindows};
 
@@ -26,8 +26,8 @@ pub fn due_at_ms(task: &Task, enrolment: &Enrolment) -> Option<u64> {
     }
 }
 
-/// Whether the owner could ask for a report to the first window of a series, but no request has entered it. It may stop the owner's
-/// command, and never a scheduled report.
+/// Whether the owner could ask for a report to the first window of a series, but no request at all is new. It may stop the
+/// owner's command, and never a scheduled report.
 ///
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
@@ -44,8 +44,8 @@ pub fn has_nothing_to_report(store: &dyn Read, view: &TaskView, now_ms: u64) -> 
     Ok(first.task.takes_history()
         && (first.task.opens_at_ms..first.task.closes_at_ms).contains(&now_ms)
         && batch::batch(store, first.batch())?.phase == Phase::Open
-        && members(store, first.batch())?.is_none()
-        && entry::is_empty(store, space.as_deref().unwrap_or(&own.dataset), &first.task)?)
+        && !has_reported(store, first.batch())?
+        && !entry::has_new_request(store, space.as_deref().unwrap_or(&own.dataset), &first.task)?)
 }
 
 /// The time up to which a node's requests go to the first window of a series, given any of its tasks; 0 without history.
@@ -80,7 +80,6 @@ pub(super) fn limit_on_joining(ctx: &Context<'_>, view: &TaskView) -> Result<Opt
     let Some(first) = first_batch(&ctx.view, view)? else {
         return Ok(None);
     };
-    let has_ended =
-        batch::batch(&ctx.view, first)?.phase != Phase::Open || members(&ctx.view, first)?.is_some();
+    let has_ended = batch::batch(&ctx.view, first)?.phase != Phase::Open || has_reported(&ctx.view, first)?;
     Ok(has_ended.then_some(ctx.now))
 }

@@ -1,9 +1,10 @@
-//! Series before anybody joins them: their forecast, and the series that are open for a model.
+//! Series before anybody joins them: their forecast, their operator's statement, and the series that are open for a model.
 
 use std::collections::BTreeMap;
 
 use fieldmark_api::challenges::ChallengeSpec;
 use fieldmark_api::feedback::Forecast;
+use fieldmark_fl::registry;
 use fieldmark_ledger::catalogue;
 use fieldmark_ledger::series::Series;
 use fieldmark_ledger::tasks::{self, TaskView};
@@ -11,7 +12,8 @@ use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::Aggregator;
 use fieldmark_protocol::{PublicKey, RecordId};
 
-use super::{Traffic, enrolment, forecast};
+use super::{Traffic, forecast};
+use crate::series::consent;
 use crate::specs::challenges::{Draft, SpecError};
 
 /// The forecast of a series that is not signed yet. It needs no node. `None` for any other challenge.
@@ -32,6 +34,47 @@ pub fn planned(spec: &ChallengeSpec) -> Result<Option<Forecast>, SpecError> {
     let (task, _) =
         draft.task_and_challenge(releases.collect(), committee.collect(), draft.stand_ins(), 0)?;
     Ok(Traffic::of(spec).forecast(&task, 0))
+}
+
+/// What starts the last line of a scenario, if that names the operator's contact. Released nodes show it with the rest.
+const CONTACT: &str = "Contact: ";
+/// The end of the scenarios that releases up to 0.4.0 generated for a series.
+const GENERATED: &str = " on production traffic.";
+
+/// Why an operator asks for reports and how to reach them, in their own words.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Statement {
+    pub purpose: Option<String>,
+    pub contact: Option<String>,
+}
+
+impl Statement {
+    /// Reads the scenario of a series.
+    #[must_use]
+    pub fn of(scenario: &str) -> Self {
+        let (before, last) = scenario.trim().rsplit_once('\n').unwrap_or(("", scenario.trim()));
+        let contact = last.strip_prefix(CONTACT);
+        let purpose = contact.map_or(scenario, |_| before).trim();
+        let is_measure = |measure: &str| {
+            ["Performance", "Closeness", "User ratings"].contains(&measure)
+                || registry::ALL.iter().any(|metric| metric.title == measure)
+        };
+        let is_generated = purpose.strip_suffix(GENERATED).is_some_and(is_measure);
+        Self {
+            purpose: (!purpose.is_empty() && !is_generated).then(|| purpose.to_owned()),
+            contact: contact.map(str::to_owned),
+        }
+    }
+
+    /// The scenario that holds it.
+    #[must_use]
+    pub fn scenario(&self) -> String {
+        let contact = self
+            .contact
+            .as_ref()
+            .map(|contact| format!("{CONTACT}{}", contact.replace('\n', " ")));
+        Vec::from_iter(self.purpose.clone().into_iter().chain(contact)).join("\n")
+    }
 }
 
 /// A series that this node could join.
@@ -81,7 +124,7 @@ pub fn open_series(
         }
         if is_measured
             && found.len() < limit
-            && enrolment(store, &view)?.is_none()
+            && consent::of_task(store, &view.id)?.is_none_or(|own| !own.follows())
             && Series::of(store, &view.id)?.is_none_or(|series| series.stopped.is_none())
         {
             let forecast =

@@ -3,6 +3,8 @@
 //! On a node with a population, a request that names a person is charged to that person or enters no report, unless the owner has
 //! opted out. A series never changes its unit by itself: one request would decide that, and everyone would pay its earlier windows.
 
+use std::collections::BTreeSet;
+
 use fieldmark_protocol::ServedId;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::Task;
@@ -26,15 +28,16 @@ pub fn lacks_persons(store: &dyn Read, task: &Task, chosen: Vec<String>) -> Resu
     let names = super::traffic(store, task, chosen)?;
     let mut models = view::models(store)?;
     models.retain(|model| names.contains(&model.name) || task.statistics.releases.contains(&model.id));
-    let (mut has_requests, mut has_persons) = (false, false);
+    let (mut unnamed, mut persons) = (0, BTreeSet::new());
     view::each(store, |kept| {
         if models.iter().any(|model| model.id == kept.release) {
-            has_requests = true;
-            has_persons |= kept.person.is_some();
+            unnamed += usize::from(kept.person.is_none());
+            persons.extend(kept.person);
         }
         Ok(())
     })?;
-    Ok(has_requests && !has_persons)
+    // One odd request, or one person with many, must not change the unit of all others.
+    Ok(unnamed > persons.len())
 }
 
 /// Whether the series with this dataset leaves out the requests that name a person.
@@ -91,11 +94,13 @@ pub(super) fn choose(
         return Ok(Ok(None));
     }
     // Everyone would pay the earlier windows, so that needs the owner's explicit choice.
-    let own = budgets::closed(budgets::filter(&ctx.view, dataset))?;
+    let source = datasets::dataset(&ctx.view, dataset)?.map_or_else(|| dataset.clone(), |data| data.source);
+    let own = budgets::closed(budgets::filter(&ctx.view, &source))?;
     let has_spent = own.map_or(true, |own| {
         own.is_some_and(|filter| filter.charges().next().is_some())
     });
-    let is_default = !joining.lacks_persons && !populations::names(&ctx.view)?.is_empty();
+    let is_default =
+        !joining.lacks_persons && joining.source.is_none() && !populations::names(&ctx.view)?.is_empty();
     let is_chosen = needs_one || has_persons(&ctx.view, dataset)?;
     if is_default && has_spent && !is_chosen {
         let message = "this series has reported outside the node's population, in which everyone would be charged for those windows";
@@ -110,9 +115,10 @@ pub(super) fn choose(
 /// Moves the dataset of a series into its population, or out of the one that it had.
 pub(super) fn assign(ctx: &mut Context<'_>, entering: &Entering<'_>) -> Checked<()> {
     let Dataset { name, persons, .. } = entering.dataset;
-    if persons.is_some() && or_refuse!(entering.open(ctx)?).1.contains(name) {
+    let source = super::source::earlier_source(&ctx.view, entering.dataset)?.unwrap_or_else(|| name.clone());
+    if persons.is_some() && or_refuse!(entering.open(ctx)?).1.contains(&source) {
         // Windows that counted requests did not know their persons.
-        return populations::carried(ctx, name, false);
+        return populations::carried(ctx, &source, false);
     }
     if persons.is_none() && has_persons(&ctx.view, name)? {
         // Its persons keep their spending, and their requests stay marked as offered.

@@ -59,8 +59,8 @@ impl Series {
         persons: Option<PersonWindows>,
     ) -> Result<Option<Self>, StoreError> {
         let history_batch = history::first_batch(store, agreed)?;
-        let reported = history_batch.map(|batch| super::members(store, batch));
-        let is_history_reported = reported.transpose()?.flatten().is_some();
+        let is_history_reported =
+            history_batch.map_or(Ok(false), |batch| super::has_reported(store, batch))?;
         let excludes_persons = super::excludes_persons(store, &enrolment.dataset)?;
         Ok(Self::of(&agreed.task, enrolment, persons).map(|series| Self {
             history_batch,

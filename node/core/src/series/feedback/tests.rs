@@ -18,6 +18,7 @@ mod history;
 mod logs;
 mod neighbours;
 mod population;
+mod registered;
 mod series;
 pub(in crate::series) mod traffic;
 
@@ -288,7 +289,11 @@ fn spent(node: &Node) -> (f64, usize) {
 
 /// Evaluates whatever is asked for, as a shell does: one record, nothing right.
 fn tell(node: &mut Node) {
-    let mut inputs = vec![Input::Timer];
+    tell_of(node, Input::Timer);
+}
+
+fn tell_of(node: &mut Node, input: Input) {
+    let mut inputs = vec![input];
     while let Some(input) = inputs.pop() {
         for output in node.driver.step([(node.now, input)]).unwrap() {
             let Output::Compute { job, work } = output else {

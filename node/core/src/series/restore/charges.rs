@@ -14,6 +14,7 @@ use crate::privacy::persons::Population;
 use crate::privacy::{budgets, datasets};
 use crate::series::consent::Consent;
 use crate::series::contributor::{self, Contribution, Payer, charge_id};
+use crate::series::feedback;
 
 /// Makes everyone pay for the reports whose persons the backup has only in part.
 pub(super) fn charge_interrupted(ctx: &mut Context<'_>, gap: &Gap) -> Checked<()> {
@@ -67,8 +68,7 @@ pub(super) fn assume(
         charge_id(view.batch()),
     );
     // Nobody reports to a task with invalid parameters.
-    let Ok((due, covering)) = contributor::due(&ctx.view, view, &payer, view.task.recurrence.is_some())?
-    else {
+    let Ok((due, covering)) = contributor::due(&ctx.view, view, &payer)? else {
         return Ok(Ok(()));
     };
     let filter = or_refuse!(budgets::closed(budgets::filter(&ctx.view, &data.source))?);
@@ -137,7 +137,7 @@ pub(super) fn effect(ctx: &Context<'_>, view: &TaskView) -> Result<Option<Charge
             .map(|(spent, count)| (spent, Some(count)))?,
         _ => (filter.spent(), None),
     };
-    if persons_exhausted.is_none() && view.task.recurrence.is_some() {
+    if persons_exhausted.is_none() && feedback::is_served(&view.task, &own.dataset) {
         // Later windows have other requests, and cost nothing more.
         next = Rho::ZERO;
     }

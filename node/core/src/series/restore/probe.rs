@@ -251,7 +251,10 @@ fn lost_task(
     // An identity can have another node, with other data. The time in a receipt is not authenticated, unlike that in a task.
     let is_lost = node == ctx.node_key()
         || match tasks::task(&ctx.view, &batch.task)? {
-            Some(view) => gap.overlaps(&view) && (!gap.is_reconciled || report.received_at_ms < gap.until_ms),
+            Some(view) => {
+                gap.overlaps(&ctx.view, &view)?
+                    && (!gap.is_reconciled || report.received_at_ms < gap.until_ms)
+            }
             None => !gap.is_reconciled && (gap.from_ms..=gap.until_ms).contains(&report.received_at_ms),
         };
     Ok(is_lost.then_some(batch.task))

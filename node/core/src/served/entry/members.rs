@@ -10,17 +10,19 @@ use fieldmark_results::traffic::request_row;
 
 use super::place::{Candidate, Place, input_key};
 use super::pool::{self, Claim, PLACE, Window};
-use super::{CLOSES, FINAL, Final, MARK, Mark, is_final};
+use super::{ARRIVED, CLOSES, FINAL, Final, MARK, Mark, is_final};
 use crate::kernel::context::Context;
 use crate::served::{Prediction, keep, key, prediction, time_in, view, write};
 
 /// Places deleted in one step, so that no step takes long.
 const DROPPED_AT_ONCE: usize = 1_024;
 
-/// Whether no request has entered the pool of a window.
-pub(crate) fn is_empty(store: &dyn Read, space: &str, task: &Task) -> Result<bool, StoreError> {
-    let places = Window::new(space, task.closes_at_ms).key(PLACE, &[]);
-    Ok(store.scan(Column::Served, &places, &places, 1)?.is_empty())
+/// Whether a new request has arrived for the series of a first window. Releases up to 0.4.0 have only the window's pool to show that.
+pub(crate) fn has_new_request(store: &dyn Read, space: &str, task: &Task) -> Result<bool, StoreError> {
+    let window = Window::new(space, task.closes_at_ms);
+    let places = window.key(PLACE, &[]);
+    Ok(store.get(Column::Served, &window.key(ARRIVED, &[]))?.is_some()
+        || !store.scan(Column::Served, &places, &places, 1)?.is_empty())
 }
 
 /// A member of a window: its first prediction, which has the feedback, and those that other models logged for the same request. Empty if

@@ -1,4 +1,5 @@
-//! The windows of a series that was joined with a population: a person is admitted first, and then competes for one place.
+//! Requests that name a person. In a population, the person is admitted first, and then competes for one place. Outside it, only their
+//! first request is offered.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +11,10 @@ use fieldmark_results::traffic::{RecordOutcome, ServedModel};
 
 use super::place::{Candidate, Place};
 use super::pool::{Claim, Window, size_for};
-use super::{Series, Windows};
+use super::{FINAL, MARK, Series, Windows};
 use crate::kernel::context::Context;
 use crate::privacy::persons::{Gate, Population, Terms};
-use crate::served::Prediction;
+use crate::served::{Prediction, key};
 
 /// The tag of a window's entries person → the size of their place.
 const SIZE: u8 = b's';
@@ -70,6 +71,24 @@ impl Series {
     }
 }
 
+/// Whether a request may be offered to a series that charges no population, and marks its person if so. Only the owner's choice lets
+/// a person have several.
+pub(super) fn claim_only_request(
+    ctx: &mut Context<'_>,
+    (series, window): (&Series, Window),
+    request: &Prediction,
+) -> Result<bool, StoreError> {
+    let Some(person) = (request.person).filter(|_| series.persons.is_none() && !series.no_population) else {
+        return Ok(true);
+    };
+    let at = key(MARK, &[person.as_bytes()]);
+    let is_first = ctx.view.get(Column::Served, &at)?.is_none();
+    if is_first {
+        ctx.put(Column::Served, at, window.key(FINAL, &[]));
+    }
+    Ok(is_first)
+}
+
 /// The gates that one command has read, by the key of their terms. A window without one admits nobody.
 #[derive(Debug, Default)]
 pub(super) struct Gates(BTreeMap<ContentHash, Option<Gate>>);
@@ -104,22 +123,20 @@ impl Gates {
 }
 
 impl Windows<'_> {
-    /// Counts a request that all series of its model leave out because it names a person, or none.
+    /// Counts a request that all series of its model leave out because of its slice, or because it names a person, or none.
     pub(in crate::served) fn count_other_unit(
         &self,
         request: &Prediction,
         model: &ServedModel,
         outcome: &mut RecordOutcome,
     ) {
-        if let Some(entry) = request.enters.as_ref().filter(|_| request.person.is_some()) {
-            let is_unprotected = |series: &Series| {
-                series.dataset == entry.dataset && series.persons.is_none() && !series.no_population
-            };
-            outcome.unprotected_persons += u64::from(self.series.iter().any(is_unprotected));
-        }
         let is_due = |series: &&Series| series.takes(model) && series.next(request.at_ms).is_some();
-        let mut own = self.series.iter().filter(is_due).peekable();
-        if own.peek().is_some() && !own.any(|series| series.takes_unit(request)) {
+        let own = || self.series.iter().filter(is_due);
+        if own().next().is_none() {
+            return;
+        }
+        outcome.outside_slices += u64::from(!own().any(|series| series.takes_slice(request)));
+        if !own().any(|series| series.takes_unit(request)) {
             match request.person {
                 Some(_) => outcome.outside_population += 1,
                 None => outcome.without_person += 1,

@@ -7,6 +7,7 @@ use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::FIELD_SLICE;
 use fieldmark_results::traffic::ServedModel;
 
+use super::pool::Window;
 use super::{Entry, PersonWindows};
 use crate::served::Prediction;
 
@@ -53,6 +54,19 @@ impl Series {
         }
     }
 
+    /// Its window that closes at a time.
+    pub(super) fn window(&self, closes_at_ms: u64) -> Window {
+        let space = self.persons.as_ref().map(PersonWindows::space);
+        Window::new(space.as_ref().unwrap_or(&self.dataset), closes_at_ms)
+    }
+
+    /// Whether a request is in one of its slices.
+    pub(super) fn takes_slice(&self, request: &Prediction) -> bool {
+        self.slices
+            .iter()
+            .any(|slice| is_in(slice, request.slice.as_deref()))
+    }
+
     /// Whether it takes a request that names a person, or none, as this one does.
     pub(super) fn takes_unit(&self, request: &Prediction) -> bool {
         match request.person {
@@ -62,7 +76,7 @@ impl Series {
     }
 
     /// Whether the window with this closing time takes history, and can no longer get a report from this node. No request affects that,
-    /// except that an early report is refused while the window is empty.
+    /// except that an early report is refused while no request is new.
     pub(super) fn has_ended_early(&self, store: &dyn Read, closes_at_ms: u64) -> Result<bool, StoreError> {
         let is_first = closes_at_ms == self.first_opens_at_ms.saturating_add(self.length_ms);
         let Some(first) = self.history_batch.filter(|_| is_first) else {
@@ -73,10 +87,7 @@ impl Series {
 
     /// The window that a request is for, if the series takes it. A log can reach into the past, but not into the future.
     pub(crate) fn window_of(&self, model: &ServedModel, request: &Prediction) -> Option<Entry> {
-        let has_slice = self
-            .slices
-            .iter()
-            .any(|slice| is_in(slice, request.slice.as_deref()));
+        let has_slice = self.takes_slice(request);
         let (window, opens_at_ms) = self.next(request.at_ms.min(request.stored_at_ms()))?;
         let has_unit = self.takes_unit(request);
         (self.takes(model) && has_slice && has_unit && request.stored_at_ms() >= self.since_ms).then(|| {

@@ -15,7 +15,7 @@ use crate::kernel::context::{CommandResult, Context};
 use crate::kernel::output::Reply;
 use crate::served::draw::Rate;
 use crate::served::early::{self, Early};
-use crate::served::entry::Windows;
+use crate::served::entry::{LeftOut, Windows};
 use crate::served::labels::{Classes, Matcher};
 use crate::served::totals::HOUR_MS;
 use crate::served::{MODELS, Origin, Prediction, prediction};
@@ -35,7 +35,7 @@ pub(crate) fn record(
         early::bytes(&ctx.view, Early::ForStore)? > 0,
     );
     // In the order of their keys, the store reads each block once. The requests of one id, and of one person, must keep their order.
-    if !windows.has_persons() {
+    if recorded.samples.iter().all(|sample| sample.person.is_none()) {
         recorded
             .samples
             .sort_by_cached_key(|sample| request_row(&sample.id));
@@ -64,11 +64,12 @@ pub(crate) fn record(
         if let Some(item) = label {
             classes.attach(&ctx.view, &mut kept, item)?;
         }
-        let is_recurring = windows.offer(ctx, (&mut kept, model), (draw, &input), &mut classes)?;
+        let left_out = windows.offer(ctx, (&mut kept, model), (draw, &input), &mut classes)?;
         if let Some(item) = label {
             windows.give(ctx, &request_row(&kept.request_id), item, &mut classes)?;
         }
         outcome.in_windows += u64::from(kept.enters.is_some());
+        outcome.same_person += u64::from(left_out == Some(LeftOut::SamePerson));
         windows.count_other_unit(&kept, model, &mut outcome);
         if let Some(first) = first {
             outcome.repeated += 1;
@@ -87,7 +88,7 @@ pub(crate) fn record(
             }
             traffic.usage.unmatched += classes.malformed;
             outcome.stored += 1;
-            outcome.recurring += u64::from(is_recurring);
+            outcome.recurring += u64::from(left_out == Some(LeftOut::Recurring));
             traffic.insert(ctx, kept, input)?;
         }
     }

@@ -4,7 +4,7 @@
 //! A [`TrendCache`] keeps what was folded in, so that a reader who comes again costs the new windows alone;
 //! the trend is the same with and without one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_fl::board::{
     self as scores, Participation, Series, SeriesWindow, Turnover, WindowScores, field_change,
@@ -16,7 +16,7 @@ use fieldmark_ledger::series::{self, Window};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::Read;
-use fieldmark_protocol::task::Task;
+use fieldmark_protocol::task::{Statistics, Task};
 use fieldmark_protocol::trust::TrustPolicy;
 
 use super::{
@@ -192,18 +192,34 @@ pub fn trend(
             release,
         });
     }
-    let released = found
-        .iter()
-        .zip(&scores)
-        .filter_map(|(window, scores)| Some((&window.task.task.statistics, scores.as_ref()?)));
     Ok(Trend {
-        differences: super::differences::over_windows(&Vec::from_iter(released)),
+        differences: super::differences::over_windows(&with_distinct_records(&found, &scores)),
         challenge: *challenge,
         ranking: newest.and_then(|task| crate::specs::challenges::ranking::describe(&task.statistics.extra)),
         per_person: newest.and_then(crate::specs::challenges::per_person),
         windows: windows.collect::<Result<_, _>>()?,
         models,
     })
+}
+
+/// The released windows over which differences are pooled. A dataset enters a feedback series again for each set of releases, so only
+/// the windows with the newest set count there.
+fn with_distinct_records<'w>(
+    windows: &'w [Window],
+    scores: &'w [Option<WindowScores>],
+) -> Vec<(&'w Statistics, &'w WindowScores)> {
+    let released = windows.iter().zip(scores);
+    let mut released =
+        Vec::from_iter(released.filter_map(|(window, scores)| Some((&window.task.task, scores.as_ref()?))));
+    let releases = |task: &Task| BTreeSet::from_iter(task.statistics.releases.iter().copied());
+    if let Some(newest) = released.last().map(|(task, _)| releases(task)) {
+        released.retain(|(task, _)| task.recurrence.is_none() || releases(task) == newest);
+    }
+    Vec::from_iter(
+        released
+            .into_iter()
+            .map(|(task, scores)| (&task.statistics, scores)),
+    )
 }
 
 fn shown(window: &Window, batch: &BatchView, scores: Option<&WindowScores>, trusted: bool) -> TrendWindow {

@@ -13,6 +13,8 @@ use fieldmark_node_core::kernel::names;
 use fieldmark_node_core::privacy::exposure;
 use fieldmark_node_core::series::approval::Application;
 use fieldmark_node_core::series::campaigns::Enrolment;
+use fieldmark_node_core::series::consent::DatasetJoin;
+use fieldmark_node_core::series::feedback::offers::Statement;
 use fieldmark_node_core::series::feedback::stand_in;
 use fieldmark_node_data::ReadOptions;
 use fieldmark_protocol::PublicKey;
@@ -146,6 +148,7 @@ pub(crate) async fn draft_feedback(
         price.per_person.then(|| price.source.clone()),
     );
     data.no_population = enrolment.no_population;
+    data.source.clone_from(&price.source);
     let unit = if price.per_person {
         "each window that a person enters"
     } else {
@@ -167,10 +170,41 @@ pub(crate) async fn draft_feedback(
         traffic: enrolment.traffic.clone(),
         ..terms("feedback", &shown, &data, None)
     };
-    let scenario = tasks::challenge(&handle.store, &shown.challenge)?.map(|first| first.challenge.scenario);
-    let about = (view.author, scenario.unwrap_or_default(), scope);
+    let about = (view.author, statement(handle, &shown)?.scenario(), scope);
     let form = form(handle, (view.task.clone(), data), shown, about).await?;
     Ok((terms, form))
+}
+
+/// For a dataset in a feedback series whose dry run has passed.
+pub(crate) async fn dataset(
+    handle: &NodeHandle,
+    (view, data): (&TaskView, Dataset),
+    shown: &JoinPreview,
+    join: &DatasetJoin,
+) -> Filed {
+    if !is_required(handle) {
+        return Ok(None);
+    }
+    let terms = ApprovalTerms {
+        new_records: join.has_new_records,
+        ..terms("feedback", shown, &data, Some(join.epsilon_max))
+    };
+    let scope = format!(
+        "One report on the dataset to a window of the series, and one more whenever it measures newer releases of these models, without \
+         a new approval. The ε shown is for one report; all together cost up to ε = {}.",
+        join.epsilon_max
+    );
+    let about = (view.author, statement(handle, shown)?.scenario(), scope);
+    let form = form(handle, (view.task.clone(), data), shown.clone(), about).await?;
+    file(handle, terms, form, None).await
+}
+
+/// The purpose and the contact of a feedback series, in its operator's words.
+pub(crate) fn statement(handle: &NodeHandle, shown: &JoinPreview) -> Result<Statement, Failure> {
+    let found = tasks::challenge(&handle.store, &shown.challenge)?;
+    Ok(found
+        .map(|view| Statement::of(&view.challenge.scenario))
+        .unwrap_or_default())
 }
 
 /// For a campaign whose dry run has passed.
@@ -246,6 +280,7 @@ fn terms(kind: &str, shown: &JoinPreview, data: &Dataset, epsilon_max: Option<f6
         traffic: Vec::new(),
         send_data_to: Vec::new(),
         per_site: shown.per_site.is_some(),
+        new_records: false,
     }
 }
 

@@ -28,7 +28,6 @@ pub(super) struct Stored {
     pub(super) without_person: u64,
     requests: u64,
     in_slices: u64,
-    has_served: bool,
     has_earlier_logs: bool,
     logs: Vec<LogSample>,
     /// That of the model with the most feedback.
@@ -42,8 +41,6 @@ pub(super) struct Stored {
 pub(super) struct Outlook {
     pub(super) forecast: Option<Forecast>,
     pub(super) warnings: Vec<String>,
-    /// Why no request like the stored ones could be scored.
-    pub(super) refusal: Option<String>,
 }
 
 /// One model's requests in the slices of a series whose labels have had their time.
@@ -125,27 +122,24 @@ impl Stored {
         self.in_slices += u64::from(is_in_slices);
         self.without_person += u64::from(kept.person.is_none());
         self.persons.extend(kept.person);
-        self.has_served |= !kept.is_logged();
         self.has_earlier_logs |= logged_order(kept).0.is_some_and(|at_ms| at_ms < joined_at_ms);
     }
 
     pub(super) fn outlook(&self, node: &NodeHandle, task: &Task, mode: Mode) -> Outlook {
         let (extra, is_trusted) = (&task.statistics.extra, mode == Mode::Trusted);
         let needs_logs = extra.scores_logs() && !extra.external.is_empty();
-        let mut warnings = log_problems(node, task, is_trusted, &self.logs);
-        let is_futile = !warnings.is_empty() && (needs_logs || !self.has_served);
-        let refusal = is_futile.then(|| {
-            format!(
-                "none of your requests could be scored:\n  {}",
-                warnings.join("\n  ")
-            )
-        });
+        // These follow from single requests, so they must never refuse the join.
+        let problems = log_problems(node, task, is_trusted, &self.logs).into_iter();
+        let mut warnings =
+            Vec::from_iter(problems.map(|problem| {
+                format!("requests like your latest logged one count as unlabelled: {problem}")
+            }));
         let forecast = self.traffic.and_then(|traffic| traffic.forecast(task, now_ms()));
         if self.logs.is_empty() && needs_logs {
             let names = Vec::from_iter(extra.external.iter().map(|model| model.name.as_str())).join(", ");
             warnings.push(format!("no predictions of {names} are logged yet, and a request counts only with them; see `fieldmark feedback log`"));
         } else if self.requests == 0 {
-            warnings.push("no requests to the series' models are stored yet; record them with `fieldmark serve MODEL --feedback` or `fieldmark feedback log`, or name the model that you serve with --model".to_owned());
+            warnings.push("no requests to the series' models are stored yet; report a labelled file with --dataset, record requests with `fieldmark serve MODEL --feedback` or `fieldmark feedback log`, or name the model that you serve with --model".to_owned());
             let needs_inputs = !(task.reports_ratings() || is_trusted && extra.scores_logs());
             let unless = if extra.scores_logs() {
                 ", unless you join with --trust-models"
@@ -181,11 +175,7 @@ impl Stored {
                 .warning()
                 .filter(|_| !task.reports_ratings()),
         );
-        Outlook {
-            forecast,
-            warnings,
-            refusal,
-        }
+        Outlook { forecast, warnings }
     }
 }
 

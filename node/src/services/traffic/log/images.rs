@@ -6,9 +6,15 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
+use fieldmark_ledger_rocks::RocksStore;
+use fieldmark_node_core::series::feedback;
+use fieldmark_node_core::served::{self, labels};
 use fieldmark_node_data::{DataKind, View, cell_time_ms, picture_within};
 use fieldmark_prediction::{DatasetSchema, Preparation, Record, Signature};
+use fieldmark_spool::Keys;
 use fieldmark_tensors::Tensor;
+
+use crate::home::Home;
 
 /// The most pixels that are stored for a model that takes images of any size. As bytes, they are as large as the usual input of
 /// 224 × 224 pixels in single precision, of which a feedback window holds 1,000.
@@ -22,6 +28,59 @@ pub(super) struct ImageFiles {
     preparation: Preparation,
     /// `None` if preprocessing decides the size.
     pixels_max: Option<usize>,
+    /// Absent on a node that has never run.
+    pub(super) ids: Option<RequestIds>,
+}
+
+/// The request ids that a node knows.
+#[derive(Debug)]
+pub struct RequestIds {
+    store: RocksStore,
+    keys: Keys,
+    has_series: bool,
+}
+
+impl RequestIds {
+    /// `None` if the store cannot be read.
+    #[must_use]
+    pub fn open(home: &Home) -> Option<Self> {
+        let store = home.read_ledger().ok()?;
+        Some(Self {
+            has_series: !feedback::enrolments(&store).ok()?.is_empty(),
+            keys: Keys::new(&home.dataset_secret),
+            store,
+        })
+    }
+
+    /// The id under which an image was logged, if `id` is its path from `directory` or the working directory, and is no id itself.
+    #[must_use]
+    pub fn of_image(&self, id: &str, directory: &Path) -> Option<String> {
+        let file = [directory.join(id), PathBuf::from(id)]
+            .into_iter()
+            .find(|path| path.is_file())?;
+        let is_known = |id: &str| self.has(id) || self.is_stored(id);
+        content_id(&file)
+            .ok()
+            .filter(|own| !is_known(id) && is_known(own))
+    }
+
+    /// On a node with a series, only the series' marks count: other requests decide what the traffic store has evicted.
+    fn has(&self, id: &str) -> bool {
+        served::entry::has_seen(&self.store, &self.keys.prefix(id)).unwrap_or(true)
+            || !self.has_series && self.is_stored(id)
+    }
+
+    fn is_stored(&self, id: &str) -> bool {
+        labels::of_request(&self.store, &self.keys.prefix(id), id).is_ok_and(|found| !found.is_empty())
+    }
+}
+
+/// `image-` and 128 bits of the BLAKE3 hash of a file.
+fn content_id(file: &Path) -> std::io::Result<String> {
+    let hash = blake3::Hasher::new()
+        .update_reader(std::fs::File::open(file)?)?
+        .finalize();
+    Ok(format!("image-{:.32}", hash.to_hex().as_str()))
 }
 
 impl ImageFiles {
@@ -49,6 +108,7 @@ impl ImageFiles {
             directory: log.parent().filter(|_| !log.is_dir()).unwrap_or(log).to_owned(),
             preparation: Preparation::new(signature, &schema).ok()?,
             pixels_max: takes_any_size.then_some(PIXELS_MAX),
+            ids: None,
         })
     }
 
@@ -77,9 +137,22 @@ impl ImageFiles {
             })
     }
 
-    /// One id for the usual spellings of a file's path: relative to the log's directory, if the file is in it.
-    pub(super) fn id(&self, cell: &str) -> Option<String> {
-        let path = std::path::absolute(self.find(cell).ok()?).ok()?;
+    /// The id of a file, which follows from its content. One that an earlier release logged under its path keeps that id, or it would
+    /// be reported twice.
+    pub(super) fn id(&self, cell: &str) -> Result<String, String> {
+        let file = self.find(cell)?;
+        let earlier = self
+            .path_id(&file)
+            .filter(|id| self.ids.as_ref().is_some_and(|ids| ids.has(id)));
+        earlier.map_or_else(
+            || content_id(&file).map_err(|error| format!("the image '{cell:.200}' cannot be read: {error}")),
+            Ok,
+        )
+    }
+
+    /// The id that releases up to 0.4.0 gave a file: its path, relative to the log's directory if it is in that.
+    fn path_id(&self, file: &Path) -> Option<String> {
+        let path = std::path::absolute(file).ok()?;
         let directory = std::path::absolute(Path::new(".").join(&self.directory)).ok()?;
         Some(path.strip_prefix(directory).unwrap_or(&path).to_str()?.to_owned())
     }

@@ -92,8 +92,12 @@ impl LogReader {
         let names = names_of_paths(&table, &columns, names);
         check_unnamed(&table, &columns, &options, &known).map_err(invalid)?;
         let upload = Upload::new(home, options, known);
+        let mut layout = upload.layout(names, Some(source.path)).map_err(invalid)?;
+        if let Some(images) = &mut layout.images {
+            images.ids = store.and_then(|_| super::RequestIds::open(home));
+        }
         Ok(Self {
-            layout: upload.layout(names, Some(source.path)).map_err(invalid)?,
+            layout,
             table,
             columns,
             upload,

@@ -9,6 +9,7 @@ use fieldmark_results::Remedy;
 use super::{Verdict, no, no_with};
 use crate::kernel::output::CommandError;
 use crate::privacy::datasets::Dataset;
+use crate::series::feedback;
 
 pub(super) fn fits(task: &Task, data: &Dataset, mode: Mode) -> Verdict<()> {
     fitting(task, data, mode).and_then(|()| has_columns(task, data))
@@ -21,7 +22,7 @@ fn has_columns(task: &Task, data: &Dataset) -> Verdict<()> {
         .extra
         .contract
         .iter()
-        .filter(|_| task.recurrence.is_none());
+        .filter(|_| !feedback::is_served(task, &data.name));
     let missing: Vec<&str> = contract
         .flat_map(|contract| &contract.columns)
         .filter(|column| !has_column(data, &column.name, column.kind))
@@ -55,7 +56,9 @@ pub fn has_column(data: &Dataset, name: &str, kind: ColumnKind) -> bool {
 /// # Errors
 /// `refused` with what does not fit.
 pub fn fitting(task: &Task, data: &Dataset, mode: Mode) -> Result<(), CommandError> {
-    let (slices, extra) = (&task.statistics.slices, &task.statistics.extra);
+    let extra = &task.statistics.extra;
+    // A record of a feedback series is in the slices that it names, and needs none.
+    let slices = task.recurrence.map_or(task.statistics.slices.as_slice(), |_| &[]);
     let has_label = extra.target_range.is_some() || extra.contract.iter().any(|one| !one.classes.is_empty());
     // Prompts read their own columns. Scores from a file need no labels, and nor do statistics of columns alone.
     if task.statistics.releases == [NO_RELEASE] && !has_label

@@ -41,7 +41,7 @@ fn serve(node: &mut Node, request: &str) {
 }
 
 #[test]
-fn a_first_window_has_nothing_to_report_until_a_request_enters_it() {
+fn a_first_window_has_nothing_to_report_until_a_request_is_new() {
     let mut node = joined_at(20_000);
     let is_empty = |node: &Node| {
         let view = tasks::tasks(node.store()).unwrap().remove(0);

@@ -213,11 +213,12 @@ fn a_window_takes_the_labelled_requests_even_if_the_store_has_evicted_them() {
 fn the_marks_of_a_backup_keep_reported_requests_out_and_let_pooled_ones_return() {
     let mut lost = with_room(5);
     log(&mut lost, 0..2, 1, 0);
-    pass(&mut lost, 141_000);
-    log(&mut lost, 2..5, 141_000, 0);
+    // The first window is reported, and has not reached its deadline.
+    pass(&mut lost, 131_000);
+    log(&mut lost, 2..5, 131_000, 0);
     let mut backup = Batch::new();
     for (key, mark) in lost.store().scan_all(Column::Served, &[entry::MARK]).unwrap() {
-        if entry::is_used(&mark) {
+        if let Some(mark) = entry::mark_for_backup(lost.store(), &mark, lost.now).unwrap() {
             backup.put(Column::Served, key, mark);
         }
     }
@@ -501,21 +502,22 @@ fn the_task_alone_decides_whether_a_series_pauses_when_its_trusted_mode_ends() {
 }
 
 #[test]
-fn a_log_counts_reused_ids_and_persons_that_the_series_does_not_protect() {
+fn a_log_counts_reused_ids_and_further_requests_of_a_person() {
     let mut node = with_room(5);
-    let named = Sample {
+    let named = |node: &Node, request, at_ms| Sample {
         person: Some(PersonId::new([1; 16])),
-        ..row(&node, "named", 1, 0)
+        ..row(node, request, at_ms, 0)
     };
-    assert_eq!(log_rows(&mut node, vec![named]).unprotected_persons, 1);
+    let rows = vec![named(&node, "named", 1), named(&node, "second", 1)];
+    let outcome = log_rows(&mut node, rows);
+    assert_eq!((outcome.in_windows, outcome.same_person), (1, 1));
     let first = log(&mut node, 0..3, 1, 0);
-    assert_eq!(
-        (first.in_windows, first.recurring, first.unprotected_persons),
-        (3, 0, 0)
-    );
+    assert_eq!((first.in_windows, first.recurring, first.same_person), (3, 0, 0));
     pass(&mut node, 141_000);
     let again = log(&mut node, 0..4, 141_000, 0);
     assert_eq!((again.in_windows, again.recurring), (1, 3));
+    let later = vec![named(&node, "third", 141_000)];
+    assert_eq!(log_rows(&mut node, later).same_person, 1);
 }
 
 #[test]

@@ -59,7 +59,12 @@ fn reported(node: &mut Node) -> usize {
 fn a_series_from_before_the_population_pauses_uncharged_until_it_is_joined_again() {
     let blocked = |node: &Node| consent::list(node.store()).unwrap().remove(0).blocked;
     let mut node = with_room(50);
-    serve(&mut node, "before");
+    let request = |at: u8| Sample {
+        person: (at < 2).then(|| PersonId::new([at; 16])),
+        ..sample(&node, &format!("before{at}"), at.into())
+    };
+    let samples = (0..4).map(request).collect();
+    record(&mut node, samples, &[0.75, 0.25]);
     create_population(&mut node, "patients");
     let mut node = node.restart();
     assert!(pass(&mut node, 131_000).is_empty());

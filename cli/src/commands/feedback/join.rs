@@ -1,0 +1,428 @@
+//! `feedback join`: shows the terms, asks, and joins with a dataset or with the node's traffic.
+
+use fieldmark_api::challenges::{ChallengeDetail, ChallengeSeat, Mode, Stage};
+use fieldmark_api::datasets::Dataset;
+use fieldmark_api::feedback::{DatasetPlan, EnrolRelease, EnrolledRelease};
+use fieldmark_node::datasets::fingerprint;
+use fieldmark_node::private_eval::conformance::Findings;
+use fieldmark_node_data::ReadOptions;
+use fieldmark_protocol::task::Task;
+
+use super::series::{PERSON_SCOPE, cost_scope, precision};
+use super::terms::Terms;
+use crate::answer::Answer;
+use crate::args::Global;
+use crate::args::feedback::JoinWindows;
+use crate::client::{Client, encoded};
+use crate::commands::challenges::run_time;
+use crate::commands::contract::{self, Check};
+use crate::commands::datasets::joining::{self as dataset, DataChoice, Named};
+use crate::commands::invite::quoted;
+use crate::commands::{approvers, budgets, datasets, isolation, preview, pull, series};
+use crate::failure::Failure;
+use crate::output::{Output, add_field};
+use crate::text;
+
+/// A series that is about to be joined.
+struct Joining<'a> {
+    global: &'a Global,
+    args: &'a JoinWindows,
+    out: &'a Output,
+    client: Client,
+    challenge: ChallengeDetail,
+    task: Task,
+}
+
+/// `feedback join`
+pub(super) fn join(global: &Global, args: &JoinWindows, out: &Output) -> anyhow::Result<()> {
+    let joining = Joining::new(global, args, out)?;
+    let named = args
+        .dataset
+        .as_deref()
+        .map(|name| joining.find(name))
+        .transpose()?;
+    out.warn_unused();
+    let name = named.as_ref().map(name_of);
+    if args.dry_run {
+        return joining.preview(named.as_ref());
+    }
+    let mut shown = Vec::new();
+    let is_asked = out.can_ask() && !args.yes;
+    if is_asked {
+        shown = joining.ask(name)?;
+    }
+    if joining.task.recurrence.is_some() && !joining.task.reports_ratings() {
+        for release in &joining.task.statistics.releases {
+            pull::here(&joining.client, &release.to_string(), out)?;
+        }
+    }
+    let (registered, found) = named.map(|named| joining.register(named)).transpose()?.unzip();
+    let response = joining.post(registered.as_ref().map(|data| data.name.as_str()), false)?;
+    let Some(enrolled) = approvers::joined::<EnrolledRelease>(global, &response, out)? else {
+        return Ok(());
+    };
+    joining.print(&enrolled, (found.unwrap_or_default(), &shown), || {
+        let terms = (!is_asked).then(|| joining.terms(&enrolled).text());
+        Vec::from_iter(terms.into_iter().chain([joining.outcome(&enrolled)])).join("\n\n")
+    })?;
+    super::warn_of_overlap(global, out);
+    Ok(())
+}
+
+/// The name that a dataset has, or would get.
+fn name_of(named: &Named) -> &str {
+    match named {
+        Named::Registered(data) | Named::Remapped(data, _) => &data.name,
+        Named::File(_, name) => name,
+        Named::Unknown => "",
+    }
+}
+
+impl<'a> Joining<'a> {
+    fn new(global: &'a Global, args: &'a JoinWindows, out: &'a Output) -> anyhow::Result<Self> {
+        let client = Client::connect(global)?;
+        budgets::warn_if_unreconciled(&client, out);
+        let (challenge, task) = series::to_join(&client, &args.reference)?;
+        if task.recurrence.is_some() && !challenge.protected {
+            return Err(Failure::new(
+                "refused",
+                untrusted(&task.name, &challenge.committee, challenge.uncovered.as_deref()),
+            )
+            .into());
+        }
+        isolation::check_node(&client, None)?;
+        Ok(Self {
+            global,
+            args,
+            out,
+            client,
+            challenge,
+            task,
+        })
+    }
+
+    /// Whether a registered file is read again: it has changed, and its owner says that the records are new.
+    fn is_stale(&self, data: &Dataset) -> bool {
+        self.args.new_records && fingerprint::has_changed(data)
+    }
+
+    /// What `--dataset` names.
+    fn find(&self, name: &str) -> anyhow::Result<Named> {
+        let check = Check::new(&self.task, Mode::Isolated);
+        match dataset::find(&self.client, &self.data(&check), self.out)? {
+            Named::Unknown => {
+                let message = format!(
+                    "'{name}' is neither a file nor a registered dataset; `fieldmark data list` lists the datasets"
+                );
+                Err(Failure::not_found(message).into())
+            }
+            named => Ok(named),
+        }
+    }
+
+    fn data<'c>(&'c self, check: &'c Check<'_>) -> DataChoice<'c> {
+        DataChoice {
+            dataset: self.args.dataset.as_deref().unwrap_or_default(),
+            registration: &self.args.registration,
+            budget: self.args.epsilon,
+            cost: self.task.privacy.epsilon(),
+            has_scores: false,
+            may_remap: !self.args.dry_run,
+            models: check.models(),
+            refreshes: self.args.new_records,
+        }
+    }
+
+    /// Compares the data with the series and its models. A file is not registered for that.
+    fn findings(&self, check: &Check<'_>, named: &Named) -> Findings {
+        let mut found = match named {
+            Named::Registered(data) if self.is_stale(data) => {
+                let known = ReadOptions::of_note(&data.reading).unwrap_or_default();
+                dataset::remapped_findings(check, data, &known.clone().fresh().following(&known))
+            }
+            Named::Registered(data) => check.dataset(self.client.home(), data),
+            Named::Remapped(known, options) => dataset::remapped_findings(check, known, options),
+            Named::File(path, _) => dataset::findings(check, path, (&self.task, &self.data(check))),
+            Named::Unknown => Findings::default(),
+        };
+        // The report leaves soon, so a guess about the labels is worth a question.
+        let guesses = found.notes.extract_if(.., |note| note.contains("(by position"));
+        found.warnings.extend(guesses);
+        found
+    }
+
+    /// Checks the data, and registers it if it is a file. A series that takes no dataset is refused before that.
+    fn register(&self, named: Named) -> anyhow::Result<(Dataset, Findings)> {
+        if let Named::File(_, name) = &named {
+            self.post(Some(name), true)?;
+        }
+        let check = Check::new(&self.task, Mode::Isolated).with_models(self.global, self.out);
+        let found = self.findings(&check, &named);
+        contract::confirm(&found, self.args.yes, self.out)?;
+        let data = match named {
+            Named::Registered(data) if self.is_stale(&data) => {
+                let data = datasets::refreshed(&self.client, &data.name, self.out)?
+                    .into_read()
+                    .dataset;
+                self.out.note(&format!(
+                    "refreshed dataset '{}': {} records",
+                    data.name, data.records
+                ));
+                data
+            }
+            Named::Registered(data) => *data,
+            Named::Remapped(known, options) => dataset::remap(&self.client, (&*known, &*options), self.out)?,
+            Named::File(path, name) => dataset::register(
+                &self.client,
+                (path, name),
+                (&self.task, &self.data(&check)),
+                self.out,
+            )?,
+            Named::Unknown => return Err(Failure::not_found("the dataset was not found").into()),
+        };
+        Ok((data, found))
+    }
+
+    fn post(&self, dataset: Option<&str>, dry_run: bool) -> anyhow::Result<String> {
+        let (args, data) = (self.args, &self.args.registration);
+        let common = EnrolRelease {
+            epsilon: args.epsilon,
+            dry_run,
+            force: args.force,
+            ..EnrolRelease::default()
+        };
+        let body = match dataset {
+            Some(name) => EnrolRelease {
+                dataset: Some(name.to_owned()),
+                new_records: args.new_records,
+                ..common
+            },
+            None => EnrolRelease {
+                delta: data.delta,
+                mode: args.trust_models.then_some(Mode::Trusted),
+                traffic: args.model.clone(),
+                population: data.population.population.clone(),
+                no_population: data.population.no_population,
+                period: data.population.period,
+                source: data.source.clone(),
+                ..common
+            },
+        };
+        let path = format!("challenges/{}/enrol", encoded(&args.reference));
+        let post = || self.client.post_text(&path, &body);
+        self.out.during("checking the series and timing its models", post)
+    }
+
+    fn terms<'t>(&'t self, enrolled: &'t EnrolledRelease) -> Terms<'t> {
+        Terms {
+            task: &self.task,
+            args: self.args,
+            enrolled,
+        }
+    }
+
+    /// Shows the terms before anything is downloaded or registered, and asks. Returns the warnings that it printed.
+    fn ask(&self, dataset: Option<&str>) -> anyhow::Result<Vec<String>> {
+        let enrolled = Answer::<EnrolledRelease>::parse(&self.post(dataset, true)?)?.into_read();
+        self.out.note(&self.terms(&enrolled).text());
+        enrolled
+            .warnings
+            .iter()
+            .for_each(|warning| self.out.warning(&text::plain(warning)));
+        if self.out.confirm("Join on these terms?")? == Some(false) {
+            return Err(Failure::new("refused", "not joined; nothing was charged or sent").into());
+        }
+        Ok(enrolled.warnings)
+    }
+
+    /// `--dry-run`
+    fn preview(&self, named: Option<&Named>) -> anyhow::Result<()> {
+        let enrolled = Answer::<EnrolledRelease>::parse(&self.post(named.map(name_of), true)?)?;
+        let found = named.map(|named| {
+            let check = Check::new(&self.task, Mode::Isolated).with_models(self.global, self.out);
+            self.findings(&check, named)
+        });
+        let found = found.unwrap_or_default();
+        contract::confirm(&found, true, self.out)?;
+        self.print(&enrolled, (found, &[]), || self.preview_text(&enrolled))
+    }
+
+    /// Prints the result, and the node's warnings except those that were `found` or `shown` before.
+    fn print(
+        &self,
+        enrolled: &Answer<EnrolledRelease>,
+        (found, shown): (Findings, &[String]),
+        text: impl FnOnce() -> String,
+    ) -> anyhow::Result<()> {
+        let is_new = |warning: &&String| !found.warnings.contains(warning) && !found.notes.contains(warning);
+        let own = Vec::from_iter(enrolled.warnings.iter().filter(is_new));
+        let mut value = serde_json::to_value(enrolled)?;
+        add_field(
+            &mut value,
+            "warnings",
+            Vec::from_iter(found.warnings.iter().chain(own.iter().copied())),
+        );
+        self.out.result(&value, text)?;
+        for warning in own.into_iter().filter(|warning| !shown.contains(warning)) {
+            self.out.note(&format!("warning: {}", text::plain(warning)));
+        }
+        Ok(())
+    }
+
+    /// What happens next.
+    fn outcome(&self, enrolled: &EnrolledRelease) -> String {
+        let (name, track) = (&self.task.name, "Track it with `fieldmark feedback windows`.");
+        let dataset = enrolled
+            .preview
+            .as_ref()
+            .map_or("", |terms| terms.dataset.as_str());
+        let joined = format!("Joined '{name}' with dataset '{dataset}'");
+        let mut outcome = match enrolled.dataset_plan {
+            Some(DatasetPlan::OpenWindow) => {
+                let time = enrolled.run_time.as_ref().map(|time| {
+                    format!(
+                        " in about {}",
+                        text::duration(fieldmark_fl::cast::to_u64(time.seconds.ceil()))
+                    )
+                });
+                format!(
+                    "{joined}. The node sends its report to the open window{}, and must keep running until then. {track}",
+                    text::optional(time)
+                )
+            }
+            Some(DatasetPlan::NextWindow { opens_at_ms }) => {
+                format!(
+                    "{joined}. The node reports to the next window, which opens {}, if it is running then. {track}",
+                    text::when(opens_at_ms)
+                )
+            }
+            Some(DatasetPlan::Reported) => format!(
+                "{joined}. This node has already reported on the current releases, so it waits for a new one. If these are \
+                 other records, repeat the command with --new-records."
+            ),
+            None => format!(
+                "Joined '{name}': requests served or logged from now on are sampled for its windows. Track them with `fieldmark feedback windows`."
+            ),
+        };
+        if enrolled.dataset_plan.is_none() {
+            if self.task.takes_history() && self.challenge.row.stage == Stage::Open {
+                outcome += &format!(
+                    "\n\nThe first window is open, and also takes the requests that you already have. Add them with \
+                     `fieldmark feedback log`, then run:\n  fieldmark feedback report {}",
+                    quoted(name)
+                );
+            }
+            outcome.extend(self.contract().map(|contract| format!("\n\n{contract}")));
+        }
+        outcome
+    }
+
+    fn contract(&self) -> Option<String> {
+        let terms = contract::describe(self.challenge.contract.as_deref()?);
+        Some(match self.args.dataset {
+            Some(_) => terms,
+            None => format!("{terms}\n\n{BY_NAME}"),
+        })
+    }
+
+    fn preview_text(&self, enrolled: &EnrolledRelease) -> String {
+        let terms = self.terms(enrolled);
+        let first = enrolled.first_window_at_ms.map(text::when).unwrap_or_default();
+        let mut fields = terms.request();
+        fields.extend([
+            ("mode", terms.mode()),
+            ("traffic", text::joined(&enrolled.traffic)),
+            ("first window", first),
+            ("until", terms.until()),
+        ]);
+        let forecast = enrolled.forecast.as_ref();
+        let scope = match enrolled.preview.as_ref().is_some_and(|terms| terms.per_person) {
+            _ if enrolled.dataset_plan.is_some() => {
+                "one report; the dataset is reported once for each set of releases".to_owned()
+            }
+            true => PERSON_SCOPE.to_owned(),
+            false => forecast.map_or_else(|| "all windows".to_owned(), cost_scope),
+        };
+        let mut parts = vec![format!(
+            "{}\n{}",
+            preview::verdict(&self.task.name, None),
+            text::fields(&fields)
+        )];
+        parts.extend(
+            enrolled
+                .preview
+                .as_ref()
+                .map(|terms| preview::describe(terms, &scope)),
+        );
+        parts.extend(match &enrolled.own_forecast {
+            Some(own) => Some(format!(
+                "If every company has traffic like yours:\n{}",
+                precision(own)
+            )),
+            None => forecast.map(precision),
+        });
+        parts.extend(enrolled.run_time.as_ref().map(run_time::text));
+        if enrolled.mode == Mode::Isolated && enrolled.run_time.is_none() && enrolled.dataset_plan.is_none() {
+            let advice = "To estimate the run time too, download the series' models with `fieldmark pull`.";
+            parts.push(advice.to_owned());
+        }
+        parts.extend(self.contract());
+        parts.join("\n\n")
+    }
+}
+
+/// Names the aggregators of a series, in the command that trusts them. `uncovered` is why the network's defaults do not cover them.
+fn untrusted(series: &str, committee: &[ChallengeSeat], uncovered: Option<&str>) -> String {
+    let word = |seat: &ChallengeSeat| {
+        let is_unique = committee.iter().filter(|other| other.name == seat.name).count() == 1;
+        let is_word = |name: &String| {
+            name.starts_with(|c: char| c.is_ascii_alphabetic())
+                && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
+        };
+        seat.name
+            .clone()
+            .filter(|name| is_unique && is_word(name))
+            .unwrap_or_else(|| seat.identity.to_string())
+    };
+    if let Some(uncovered) = uncovered {
+        // The fix is the operator's, and a command that trusts them all would undo the protection.
+        return format!(
+            "{}. If you trust one of them by itself, add it with `fieldmark trust add`",
+            text::plain(uncovered)
+        );
+    }
+    format!(
+        "your trust policy includes none of this series' aggregators, and a report is private only if one of them is honest. \
+         Add those that you trust (one is enough), then join again:\n  fieldmark trust add {} --challenge {series}",
+        Vec::from_iter(committee.iter().map(word)).join(" ")
+    )
+}
+
+/// What a data contract means for the labels of served requests.
+const BY_NAME: &str = "Other labels, and labels given as class indices, count as unlabelled. Map them with the --label-map option of \
+     `feedback import` or `serve --feedback`.";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn aggregators_are_named_where_a_shell_can_take_the_name() {
+        let seat = |name: &str| {
+            let key = fieldmark_protocol::PublicKey::new([1; 32]);
+            ChallengeSeat {
+                identity: key,
+                name: Some(name.to_owned()),
+                node_key: key,
+                trusted: false,
+                transcript: false,
+                committed: false,
+                share: false,
+                faults: Vec::new(),
+            }
+        };
+        let committee = [seat("lab"), seat("a; b")];
+        let command = format!("fieldmark trust add lab {} --challenge s", committee[1].identity);
+        assert!(untrusted("s", &committee, None).ends_with(&command));
+    }
+}

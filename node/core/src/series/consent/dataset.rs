@@ -1,0 +1,252 @@
+//! A registered dataset in a feedback series: giving the consent, and which windows the dataset enters.
+//!
+//! It enters one released result for each set of releases. That follows from public records, this node's earlier reports and the
+//! owner's statements, never from the data. `docs/explanation/privacy.md` has the argument.
+
+use std::collections::BTreeSet;
+
+use fieldmark_api::challenges::{Mode, Stage};
+use fieldmark_api::feedback::{DatasetPlan, DatasetSeries};
+use fieldmark_fl::privacy::Epsilon;
+use fieldmark_ledger::batch::{self, Phase};
+use fieldmark_ledger::tasks::{self, TaskView};
+use fieldmark_protocol::RecordId;
+use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_protocol::task::SKEW_MS;
+use fieldmark_results::Remedy;
+
+use super::machine::stage;
+use super::{CONSENTS, Choice, Consent, Scope, of_series, series_id};
+use crate::kernel::context::{Checked, CommandResult, Context, not_found, or_refuse, refuse, refuse_with};
+use crate::kernel::output::Reply;
+use crate::privacy::datasets;
+use crate::series::contributor::{self, Contributor, State};
+use crate::series::feedback;
+
+/// How a company joins a feedback series with a dataset.
+#[derive(Debug, Clone, Default)]
+pub struct DatasetJoin {
+    /// The name of the dataset. A dry run also takes one that is not registered yet.
+    pub dataset: String,
+    /// Upper bound on the ε that all of its reports to the series may cost together.
+    pub epsilon_max: f64,
+    /// The owner's statement that no earlier report to the series had these records.
+    pub has_new_records: bool,
+    /// Only check, and store nothing.
+    pub is_dry_run: bool,
+}
+
+/// What became of this node's earlier reports on the releases of a window.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Earlier {
+    /// None is in a result, or can still enter one.
+    Absent,
+    /// One is for a window that has not ended.
+    Pending,
+    /// One is in a result.
+    Released,
+}
+
+/// The feedback series that this node has joined with a dataset.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn dataset_series(store: &dyn Read) -> Result<Vec<DatasetSeries>, StoreError> {
+    let mut all = CONSENTS.all(store)?;
+    all.retain(Consent::reports_dataset);
+    let row = |consent: Consent| DatasetSeries {
+        operator: consent.operator,
+        name: consent.name,
+        dataset: consent.choice.dataset,
+    };
+    Ok(all.into_iter().map(row).collect())
+}
+
+/// The sources that pay for the feedback series which this node has joined, with a dataset or with traffic.
+pub(crate) fn series_sources(store: &dyn Read) -> Result<BTreeSet<String>, StoreError> {
+    let mut sources = BTreeSet::new();
+    for consent in CONSENTS.all(store)? {
+        let name = match consent.enrolment() {
+            Some(enrolment) => &enrolment.dataset,
+            None if consent.reports_dataset() => &consent.choice.dataset,
+            None => continue,
+        };
+        sources.extend(datasets::dataset(store, name)?.map(|data| data.source));
+    }
+    Ok(sources)
+}
+
+/// Consents to the series of a task, and reports to its window if that is open. Replies with the [`DatasetPlan`].
+pub(in crate::series) fn join_with_dataset(
+    ctx: &mut Context<'_>,
+    contributor: &mut Contributor,
+    task: RecordId,
+    join: &DatasetJoin,
+) -> CommandResult {
+    let Some(view) = tasks::task(&ctx.view, &task)? else {
+        return not_found("task", task.short());
+    };
+    let mut consent = or_refuse!(unsaved(ctx, &view, join)?);
+    let plan = or_refuse!(plan(ctx, &consent, &view)?);
+    let is_known = datasets::dataset(&ctx.view, &join.dataset)?.is_some();
+    if join.is_dry_run && !is_known {
+        or_refuse!(contributor::may_report(
+            ctx,
+            &consent,
+            &view,
+            Mode::Isolated,
+            None
+        )?);
+        return Ok(Ok(Reply::of(plan)));
+    }
+    or_refuse!(contributor::suited(ctx, &consent, &view)?);
+    if plan == DatasetPlan::OpenWindow {
+        or_refuse!(contributor::permitted(ctx, &consent, &view)?);
+    }
+    if join.is_dry_run {
+        return Ok(Ok(Reply::of(plan)));
+    }
+    if plan == DatasetPlan::OpenWindow {
+        let report = (&view, join.dataset.as_str());
+        or_refuse!(contributor.join_under(ctx, &mut consent, report, (Mode::Isolated, None))?);
+    }
+    // Windows that ended before the consent are not reported as skipped.
+    for window in &mut consent.windows {
+        if let Some(view) = tasks::task(&ctx.view, &window.task)?
+            && !matches!(stage(ctx, &view)?, Stage::Open | Stage::Registered)
+        {
+            window.due_at_ms = None;
+        }
+    }
+    consent.give(ctx, &view.task);
+    Ok(Ok(Reply::of(plan)))
+}
+
+/// The consent that a join asks for. Leaving and joining again does not make a dataset new.
+fn unsaved(ctx: &Context<'_>, view: &TaskView, join: &DatasetJoin) -> Checked<Consent> {
+    let (task, name) = (&view.task, &view.task.name);
+    if task.recurrence.is_none() {
+        let series = "challenge".into();
+        let message = format!("'{name}' is not a feedback series");
+        return refuse_with("invalid", message, Remedy::Join { series });
+    }
+    if task.reports_ratings() || !task.statistics.extra.external.is_empty() {
+        let message = format!(
+            "'{name}' measures ratings or a model that is not a release, so it takes served or logged requests, and no dataset"
+        );
+        return refuse("refused", message);
+    }
+    if feedback::is_served(task, &join.dataset) {
+        let message = format!("the name '{}' is reserved for served requests", join.dataset);
+        return refuse("invalid", message);
+    }
+    if let Err(error) = Epsilon::new(join.epsilon_max) {
+        return refuse("invalid", format!("invalid budget: {error}"));
+    }
+    let before = of_series(&ctx.view, &view.id)?;
+    let mut first_window = before.iter().map(Consent::first_window).max().unwrap_or(0);
+    if join.has_new_records {
+        let reported = own_reports(&ctx.view, view)?.into_iter();
+        first_window = reported.fold(first_window, |first, other| {
+            first.max(other.task.window.saturating_add(1))
+        });
+    }
+    let choice = Choice {
+        scope: Scope::Dataset { first_window },
+        dataset: join.dataset.clone(),
+        mode: Mode::Isolated,
+        basis: None,
+        epsilon_max: Some(join.epsilon_max),
+    };
+    Ok(Ok(
+        Consent::new(&ctx.view, view, choice)?.previewed(join.is_dry_run)
+    ))
+}
+
+/// Which window a consent that is given now reports to first, given the latest one.
+fn plan(ctx: &Context<'_>, consent: &Consent, view: &TaskView) -> Checked<DatasetPlan> {
+    if consent.earlier(&ctx.view, view)? != Earlier::Absent {
+        return Ok(Ok(DatasetPlan::Reported));
+    }
+    let task = &view.task;
+    let stage = stage(ctx, view)?;
+    let is_free = !feedback::has_reported(&ctx.view, view.batch())?
+        && ctx.now.saturating_add(SKEW_MS) < task.closes_at_ms;
+    if stage == Stage::Open && is_free {
+        return Ok(Ok(DatasetPlan::OpenWindow));
+    }
+    if stage == Stage::Registered {
+        let opens_at_ms = task.opens_at_ms;
+        return Ok(Ok(DatasetPlan::NextWindow { opens_at_ms }));
+    }
+    let next = task.recurrence.and_then(|series| {
+        let periods = ctx.now.saturating_sub(task.opens_at_ms) / series.period_ms.max(1) + 1;
+        let opens_at_ms = (task.opens_at_ms).saturating_add(periods.saturating_mul(series.period_ms));
+        (task.window.saturating_add(periods) < u64::from(series.windows)).then_some(opens_at_ms)
+    });
+    match next {
+        Some(opens_at_ms) => Ok(Ok(DatasetPlan::NextWindow { opens_at_ms })),
+        None => refuse(
+            "refused",
+            format!("the series '{}' has no further window", task.name),
+        ),
+    }
+}
+
+/// The windows of a series that have a report of this node, or may have. Traffic counts too, as a dataset may have its rows.
+fn own_reports(store: &dyn Read, view: &TaskView) -> Result<Vec<TaskView>, StoreError> {
+    let (series, mut found) = (series_id(store, &view.id)?, Vec::new());
+    for own in contributor::contributions(store)? {
+        if !matches!(own.state, State::Failed | State::Refunded)
+            && own.campaign.is_none()
+            && let Some(other) = tasks::task(store, &own.task)?
+            && (other.author, &other.task.name) == (view.author, &view.task.name)
+            && series_id(store, &other.id)? == series
+        {
+            found.push(other);
+        }
+    }
+    Ok(found)
+}
+
+impl Consent {
+    /// Whether it is in force for a feedback series, with a dataset.
+    pub(in crate::series) const fn reports_dataset(&self) -> bool {
+        !self.is_ended && matches!(self.choice.scope, Scope::Dataset { .. })
+    }
+
+    const fn first_window(&self) -> u64 {
+        match self.choice.scope {
+            Scope::Dataset { first_window } => first_window,
+            _ => 0,
+        }
+    }
+
+    /// What became of the reports on the same releases as a window's, including its own.
+    pub(super) fn earlier(&self, store: &dyn Read, view: &TaskView) -> Result<Earlier, StoreError> {
+        let releases = |view: &TaskView| BTreeSet::from_iter(view.task.statistics.releases.iter().copied());
+        let mut found = Earlier::Absent;
+        for other in own_reports(store, view)? {
+            if other.task.window >= self.first_window() && releases(&other) == releases(view) {
+                match batch::batch(store, other.batch())?.phase {
+                    Phase::Released => return Ok(Earlier::Released),
+                    Phase::Aborted => {}
+                    _ => found = Earlier::Pending,
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    /// Refuses a dataset report to a feedback window whose releases have had one.
+    pub(in crate::series) fn check_first_report(&self, store: &dyn Read, view: &TaskView) -> Checked<()> {
+        if view.task.recurrence.is_none() || self.earlier(store, view)? == Earlier::Absent {
+            return Ok(Ok(()));
+        }
+        let message = format!(
+            "this node has already reported on these releases to '{}', and pooled results could count the records twice",
+            view.task.name
+        );
+        refuse("conflict", message)
+    }
+}

@@ -1,0 +1,290 @@
+//! A registered dataset in a series: which windows it enters, what it pays, and a budget that it shares with traffic.
+
+use fieldmark_api::feedback::DatasetPlan;
+use fieldmark_protocol::release::Release;
+use fieldmark_protocol::task::SCORER_VERSION;
+
+use super::*;
+use crate::io::{PrivacyCommand, RegistryCommand};
+use crate::series::consent::DatasetJoin;
+
+/// A node that opens four windows, at seconds 100, 160, 220 and 280, and has the dataset `cats`.
+fn company() -> Node {
+    let mut node = operating(|task| {
+        let series = task.recurrence.as_mut().unwrap();
+        (task.version, series.rate_ppm) = (SCORER_VERSION, 1_000_000);
+        (series.windows, series.follows_releases) = (4, true);
+    });
+    register(&mut node, "first");
+    node
+}
+
+fn rows() -> DatasetSketch {
+    let mut sketch = DatasetSketch::default();
+    (0..100_u8).for_each(|row| sketch.records.insert(&[row]));
+    sketch
+}
+
+fn register(node: &mut Node, version: &str) {
+    let dataset = Dataset {
+        name: "cats".into(),
+        source: "cats".into(),
+        path: "/data/cats.csv".into(),
+        version: version.into(),
+        records: 500,
+        slices: vec!["clean".into()],
+        ..Dataset::default()
+    };
+    let budget = SourceBudget {
+        epsilon: Some(9.0),
+        ..SourceBudget::default()
+    };
+    let sketch = rows();
+    node.command(Command::Privacy(PrivacyCommand::AddDataset {
+        dataset,
+        sketch,
+        budget,
+    }))
+    .unwrap();
+}
+
+fn latest(node: &Node) -> TaskView {
+    let all = tasks::tasks(node.store()).unwrap().into_iter();
+    all.max_by_key(|view| view.task.window).unwrap()
+}
+
+fn join(node: &mut Node, has_new_records: bool) -> DatasetPlan {
+    let task = latest(node).id;
+    let command = |is_dry_run| {
+        let join = DatasetJoin {
+            dataset: "cats".into(),
+            epsilon_max: 9.0,
+            has_new_records,
+            is_dry_run,
+        };
+        Command::Series(SeriesCommand::EnrolDataset { task, join })
+    };
+    let plan = node.command(command(true)).unwrap().value().unwrap();
+    let command = Box::new(command(false));
+    tell_of(node, Input::Command { id: 1, command });
+    plan
+}
+
+/// Passes time, and makes the reports that fall due.
+fn work(node: &mut Node, until: u64) {
+    while node.now < until {
+        node.now += 1_000;
+        tell(node);
+    }
+}
+
+/// Stores that the report to the latest window has reached its leader.
+fn mark_uploaded(node: &mut Node) {
+    let mut own = contributor::kept(node.store(), latest(node).batch())
+        .unwrap()
+        .unwrap();
+    (own.state, own.schedule.held_back) = (contributor::State::Uploaded { received_at_ms: 1 }, false);
+    let (mut store, mut writes) = (node.store().clone(), Batch::new());
+    own.put(&mut writes);
+    fieldmark_protocol::machine::Store::commit(&mut store, &writes).unwrap();
+    node.start_from(store);
+}
+
+/// Joins the first window, and uploads the report.
+fn reported() -> Node {
+    let mut node = company();
+    work(&mut node, 105_000);
+    assert_eq!(join(&mut node, false), DatasetPlan::OpenWindow);
+    work(&mut node, 110_000);
+    mark_uploaded(&mut node);
+    assert!(spent(&node).0 > 0.0);
+    node
+}
+
+fn windows_joined(node: &Node) -> Vec<u64> {
+    let all = contributor::contributions(node.store()).unwrap();
+    BTreeSet::from_iter(all.iter().map(|own| own.window))
+        .into_iter()
+        .collect()
+}
+
+#[test]
+fn a_dataset_waits_for_the_next_window_if_none_is_open() {
+    let mut node = company();
+    assert_eq!(
+        join(&mut node, false),
+        DatasetPlan::NextWindow { opens_at_ms: 100_000 }
+    );
+    work(&mut node, 99_000);
+    assert_eq!((windows_joined(&node), spent(&node).1), (vec![], 0));
+    work(&mut node, 103_000);
+    assert_eq!((windows_joined(&node), spent(&node).1), (vec![0], 1));
+}
+
+#[test]
+fn neither_a_new_version_nor_joining_again_reports_a_dataset_twice() {
+    let mut node = reported();
+    register(&mut node, "second");
+    work(&mut node, 170_000);
+    let task = latest(&node).id;
+    node.command(Command::Series(SeriesCommand::Leave { task }))
+        .unwrap();
+    assert_eq!(join(&mut node, false), DatasetPlan::Reported);
+    let dataset = "cats".to_owned();
+    let single = node.command(Command::Series(SeriesCommand::Join { task, dataset }));
+    assert_eq!(single.unwrap_err().code, "conflict");
+    work(&mut node, 330_000);
+    assert_eq!((windows_joined(&node), spent(&node).1), (vec![0], 1));
+}
+
+#[test]
+fn the_owners_statement_allows_one_more_report_at_the_full_cost() {
+    let mut node = reported();
+    let (cost, _) = spent(&node);
+    work(&mut node, 165_000);
+    assert_eq!(join(&mut node, true), DatasetPlan::OpenWindow);
+    work(&mut node, 170_000);
+    mark_uploaded(&mut node);
+    work(&mut node, 330_000);
+    assert_eq!(
+        (windows_joined(&node), spent(&node)),
+        (vec![0, 1], (2.0 * cost, 2))
+    );
+}
+
+#[test]
+fn a_dataset_enters_the_first_window_with_a_new_release() {
+    let mut node = reported();
+    work(&mut node, 165_000);
+    let release = Release {
+        version: "2.0.0".to_owned(),
+        ..catalogue::release(node.store(), &node.release)
+            .unwrap()
+            .unwrap()
+            .release
+    };
+    node.command(Command::Registry(RegistryCommand::Publish(release)))
+        .unwrap();
+    work(&mut node, 230_000);
+    mark_uploaded(&mut node);
+    work(&mut node, 330_000);
+    assert_eq!((windows_joined(&node), spent(&node).1), (vec![0, 2], 2));
+}
+
+#[test]
+fn a_dataset_enters_the_next_window_once_the_first_has_no_result() {
+    let mut node = reported();
+    let first = latest(&node).batch();
+    work(&mut node, 170_000);
+    assert_eq!(windows_joined(&node), [0], "the first window is undecided");
+    let detail = String::new();
+    node.command(Command::Series(SeriesCommand::Abort { batch: first, detail }))
+        .unwrap();
+    work(&mut node, 180_000);
+    assert_eq!(windows_joined(&node), [0, 1]);
+}
+
+#[test]
+fn traffic_that_shares_a_source_adds_one_charge_to_those_of_the_dataset() {
+    let mut node = reported();
+    let (cost, _) = spent(&node);
+    let joining = Joining {
+        source: Some("cats".into()),
+        ..Joining::default()
+    };
+    let task = latest(&node).id;
+    node.command(Command::Series(SeriesCommand::Enrol { task, joining }))
+        .unwrap();
+    for reported_at in [195_000, 255_000] {
+        work(&mut node, reported_at);
+        mark_uploaded(&mut node);
+    }
+    let budgets = crate::privacy::spending::budgets(node.store()).unwrap();
+    assert_eq!((budgets.len(), windows_joined(&node)), (1, vec![0, 1, 2]));
+    assert_eq!(spent(&node).0, 2.0 * cost);
+}
+
+#[test]
+fn traffic_takes_its_spending_to_the_source_that_it_overlaps_with() {
+    let mut node = company();
+    let task = latest(&node).id;
+    node.command(enrol(task, SourceBudget::default())).unwrap();
+    work(&mut node, 135_000);
+    mark_uploaded(&mut node);
+    let (cost, _) = spent(&node);
+    for source in [Some("cats".to_owned()), None] {
+        let joining = Joining {
+            source,
+            ..Joining::default()
+        };
+        node.command(Command::Series(SeriesCommand::Enrol { task, joining }))
+            .unwrap();
+    }
+    work(&mut node, 195_000);
+    let filter = budgets::filter(node.store(), "cats").unwrap().unwrap();
+    assert_eq!(filter.spent().value(), cost);
+    let own = contributor::kept(node.store(), latest(&node).batch())
+        .unwrap()
+        .unwrap();
+    assert_eq!((own.window, own.source.as_str()), (1, "cats"));
+}
+
+#[test]
+fn a_purpose_is_only_what_an_operator_wrote() {
+    let stated = offers::Statement {
+        purpose: Some("Two\nlines.".into()),
+        contact: Some("ml@example.org".into()),
+    };
+    assert_eq!(offers::Statement::of(&stated.scenario()), stated);
+    for generated in [
+        "",
+        "Performance on production traffic.",
+        "AUROC on production traffic.",
+    ] {
+        assert_eq!(offers::Statement::of(generated), offers::Statement::default());
+    }
+    assert!(
+        offers::Statement::of("We test bias on production traffic.")
+            .purpose
+            .is_some()
+    );
+}
+
+#[test]
+fn a_dataset_follows_a_report_of_traffic_only_on_the_owners_statement() {
+    let mut node = company();
+    let task = latest(&node).id;
+    node.command(enrol(task, SourceBudget::default())).unwrap();
+    work(&mut node, 135_000);
+    mark_uploaded(&mut node);
+    work(&mut node, 165_000);
+    assert_eq!(join(&mut node, false), DatasetPlan::Reported);
+    assert_eq!(join(&mut node, true), DatasetPlan::OpenWindow);
+}
+
+#[test]
+fn matching_rows_with_persons_close_a_source_only_if_no_series_is_charged_to_it() {
+    for is_joined in [false, true] {
+        let mut node = company();
+        if is_joined {
+            join(&mut node, false);
+        }
+        let dataset = Dataset {
+            name: "owners".into(),
+            source: "persons".into(),
+            version: "other".into(),
+            ..Dataset::default()
+        };
+        node.command(Command::Privacy(PrivacyCommand::OpenPopulation {
+            dataset,
+            sketch: rows(),
+            budget: SourceBudget::default(),
+            period: None,
+        }))
+        .unwrap();
+        let closed = crate::privacy::populations::joined(node.store(), "cats").unwrap();
+        assert_eq!(closed.is_none(), is_joined);
+        work(&mut node, 103_000);
+        assert_eq!(windows_joined(&node).len(), usize::from(is_joined));
+    }
+}
