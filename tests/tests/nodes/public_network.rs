@@ -1,5 +1,7 @@
 //! Strangers join a network by its URL, and a researcher gets a first result from the requests that companies already have.
 
+mod datasets;
+
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
@@ -192,7 +194,7 @@ fn a_researcher_gets_a_first_result_from_the_logs_of_three_strangers() -> Result
         refused(&company, enrol, "fieldmark admission request DOMAIN")?;
         ask(&lab, &format!("endorse {}", identity(&company)?))?;
         until("the endorsement", LIMIT, || Ok(company.ask(&words(enrol)).ok()))?;
-        refused(&company, "feedback report sides-in-use", "no request has entered")?;
+        refused(&company, "feedback report sides-in-use", "no new request")?;
         let columns = "--id id --time time --prediction predicted --label label";
         let logged = printed(
             &company,

@@ -197,21 +197,18 @@ fn releases_are_replayed_on_logged_inputs_and_otherwise_read_from_the_log() -> R
     log("globex", finder)?;
 
     create(&network, "rivals", "finder blind --records-max 200 --every 30s")?;
-    refused(
-        &network,
-        "globex",
-        &join("rivals", ""),
-        &["no inputs", "--trust-models"],
-    )?;
-    refused(
-        &network,
-        "globex",
-        &join("rivals", "--trust-models"),
-        &["blind@", "not logged", "--force"],
-    )?;
+    // Stored requests only warn, because one of them must not decide whether a company joins.
+    for (options, parts) in [
+        ("", ["no inputs", "--trust-models"]),
+        ("--trust-models", ["blind@", "not logged"]),
+    ] {
+        let joined = network.ask("globex", &join("rivals", &format!("{options} --dry-run")))?;
+        let warnings = joined["warnings"].to_string();
+        ensure!(parts.iter().all(|part| warnings.contains(part)), "{warnings}");
+    }
     let mut joined = Value::Null;
     for (bank, inputs) in BANKS.into_iter().zip(["--inputs x0,x1", "", ""]) {
-        joined = network.ask(bank, &join("rivals", "--trust-models --force"))?;
+        joined = network.ask(bank, &join("rivals", "--trust-models"))?;
         assert_eq!(
             joined["warnings"]
                 .to_string()

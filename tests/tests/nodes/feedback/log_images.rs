@@ -62,6 +62,14 @@ fn logged_image_files_are_stored_as_the_inputs_of_the_release() -> Result<()> {
         "{again}"
     );
 
+    // A copy has the id of its original, which labels and erasure find by either path.
+    fs::copy(photos.join("d.png"), photos.join("copy.png"))?;
+    fs::write(photos.join("log.csv"), "file,class,label\ncopy.png,day,\n")?;
+    run(log)?.success()?;
+    run("feedback label photos/b.png day")?.success()?;
+    let erased = run("feedback forget --id photos/d.png")?.success()?.json()?;
+    assert_eq!(count(&erased, "/forgotten")?, 2);
+
     for (line, expected) in [
         ("sky photos/log.csv --inputs file", "with --prediction"),
         (

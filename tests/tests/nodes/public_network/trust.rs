@@ -1,6 +1,7 @@
 //! Whom a company trusts after `join URL`: the default committee as a whole, and the domains that it has checked itself.
 
 use std::fs;
+use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use fieldmark_tests::{FileServer, Participant, Running, two_class_package, until};
@@ -59,6 +60,8 @@ fn one_default_aggregator_and_a_namesake_of_the_other_get_no_report() -> Result<
     let (status, error) = post(&acme, &token, "challenges/sides-in-use/enrol", &json!({}))?;
     ensure!(status == 422 && error.to_string().contains(&missing), "{error}");
 
+    restores_no_default_as_its_own_choice(&acme, &north_key, folder.path())?;
+
     // A further member does no harm, and the owner's own choice needs no other aggregator.
     let whole = format!("{north_key},{twin_key},{}", lab.identity);
     let create = format!("feedback create sides --open --name whole --committee {whole}");
@@ -66,6 +69,34 @@ fn one_default_aggregator_and_a_namesake_of_the_other_get_no_report() -> Result<
     eventually(&acme, "feedback join whole --trust-models")?;
     ask(&acme, &format!("trust add {north_key}"))?;
     eventually(&acme, join).map(drop)
+}
+
+/// A restored node has the default aggregators only together with the defaults.
+fn restores_no_default_as_its_own_choice(
+    company: &Participant,
+    aggregator: &str,
+    folder: &Path,
+) -> Result<()> {
+    let secret = folder.join("secret");
+    fs::write(&secret, "correct horse battery\n")?;
+    let file = format!("{0}/backup --passphrase-file {0}/secret", folder.display());
+    ask(company, &format!("identity backup {file}"))?;
+    let restored = |name: &str, options: &str| {
+        let again = company.with_data(&folder.join(name));
+        ask(&again, &format!("identity restore {file} {options}"))?;
+        anyhow::Ok(again)
+    };
+    let file_of = |one: &Participant, name: &str| fs::read_to_string(one.data.join(name));
+    let whole = restored("whole", "")?;
+    for name in ["trust.toml", "defaults.toml"] {
+        ensure!(file_of(&whole, name)? == file_of(company, name)?, "{name}");
+    }
+    let bare = file_of(&restored("bare", "--identity-only")?, "trust.toml")?;
+    ensure!(
+        file_of(company, "trust.toml")?.contains(aggregator) && !bare.contains(aggregator),
+        "{bare}"
+    );
+    Ok(())
 }
 
 #[test]
