@@ -26,7 +26,6 @@ from typing import Any
 COMPANIES = ["acme", "globex", "initech"]
 SERIES = "polarity-in-use"
 LOOPBACK = "/ip4/127.0.0.1/udp/0/quic-v1"
-LOG_COLUMNS = "--id id --time created --prediction predicted --label label --inputs text"
 
 
 class CommandError(Exception):
@@ -108,17 +107,15 @@ def report(root: Path) -> None:
 
     def send(company: Path) -> None:
         wait_for("the researcher's series", lambda: fieldmark(company, f"challenge show {SERIES}"), seconds=30)
-        fieldmark(company, f"feedback join {SERIES}")
-        fieldmark(company, f"feedback log polarity reviews.csv {LOG_COLUMNS}")
-        print(f"{company.name} has joined {SERIES}, and logged its reviews.", flush=True)
+        command = f"feedback join {SERIES} --dataset reviews.csv"
+        print(f"{company.name}: fieldmark {command}", flush=True)
+        fieldmark(company, command)
 
     def is_released() -> bool:
         return bool(fieldmark(root / "researcher", f"challenge show {SERIES}")["phase"] == "released")
 
     for name in COMPANIES:
         send(root / name)
-    for name in COMPANIES:
-        fieldmark(root / name, f"feedback report {SERIES}")
     print("The companies run the model on their reviews, which takes a few minutes.", flush=True)
     wait_for("the result", is_released, seconds=1800)
     print("The result is released.")

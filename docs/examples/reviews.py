@@ -1,4 +1,4 @@
-"""Writes a saved scikit-learn model and three companies' logs of synthetic reviews for docs/tutorials/researcher.md.
+"""Writes a saved scikit-learn model and three companies' labelled synthetic reviews for docs/tutorials/researcher.md.
 
 The model is trained on English reviews, but a fifth of the companies' reviews are in German.
 
@@ -64,11 +64,7 @@ def main(out: Path) -> None:
     joblib.dump(model, out / "researcher/polarity.joblib")
 
     for company in COMPANIES:
-        log = reviews(500, german_share=0.2)
-        log.insert(0, "id", [f"{company}-{number}" for number in log.index])
-        log.insert(1, "created", pd.date_range(end=pd.Timestamp.now("UTC").floor("h"), periods=len(log), freq="30min"))
-        log["predicted"] = model.predict(log.text)
-        log.to_csv(out / company / "reviews.csv", index=False)
+        reviews(500, german_share=0.2).to_csv(out / company / "reviews.csv", index=False)
 
 
 if __name__ == "__main__":
