@@ -101,10 +101,10 @@ class Series(Connection):
     ) -> Row:
         """Consents to report to a series: a labelled `dataset`, or else the requests that you `log` or `predict` from now on.
 
-        `dataset` is a file or a registered dataset, and `label` and `person` name its columns. It enters one result for each set
-        of releases; `new_records` states that it has other records than your earlier reports, and allows one more. The node must
-        run until the report is sent; `list_reports` shows its state. `source` names a data source that has the same records,
-        whose budget they then share.
+        `dataset` is a file or a registered dataset, and `label` and `person` name its columns. It enters one result for each
+        set of releases; `new_records` states that it has other records than your earlier reports, and allows one more. The node
+        must run until the report is sent; `list_reports` shows its state. `source` names a data source that has the same
+        records, whose budget they then share.
 
         `epsilon` (default 4) and `delta` limit what all series together may cost one request. `trust_models` is required for
         ratings and for logs without inputs; privacy then assumes that the model scores each record from that record alone.
