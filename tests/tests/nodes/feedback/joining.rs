@@ -72,18 +72,14 @@ fn one_command_opens_a_series_that_pull_and_serve_mention() -> Result<()> {
     mentions(&printed(acme, "pull triage")?, &[hint])?;
     serve_mentions(&network, &[hint, "30 days"])?;
 
-    for (option, enrolments) in [("--dry-run", 0), ("", 1)] {
+    let all_terms = ["Who aggregates", "take part: anyone", "subtract its own report"];
+    let short_terms = ["who can read it", "anyone", "can estimate your totals"];
+    for (option, enrolments, terms, digits) in [("--dry-run", 0, all_terms, 64), ("", 1, short_terms, 20)] {
         let preview = printed(acme, &format!("{hint} --epsilon 8 {option}"))?;
-        mentions(
-            &preview,
-            &[
-                "Who aggregates",
-                "take part: anyone",
-                "subtract its own report",
-                "charged once",
-            ],
-        )?;
-        mentions(&preview, &Vec::from_iter(committee.split(',')))?;
+        mentions(&preview, &terms)?;
+        mentions(&preview, &["charged once"])?;
+        let keys = committee.split(',').filter_map(|key| key.get(..digits));
+        mentions(&preview, &Vec::from_iter(keys))?;
         let windows = acme.ask(&["feedback", "windows"])?;
         ensure!(
             list(&windows, "/series")?.len() == enrolments,
