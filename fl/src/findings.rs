@@ -165,6 +165,11 @@ impl ExactTables {
 
     /// Adds a record with its levels in each family and its score from 0 to 1. Records must be independent. A NaN is left out.
     pub fn add(&mut self, levels: &[LevelSet], score: f64) {
+        self.add_with_ranges(levels, &[], score);
+    }
+
+    /// As [`Self::add`], with one level in each of the families after those of `levels`. A level that its family lacks is none.
+    pub fn add_with_ranges(&mut self, levels: &[LevelSet], ranges: &[usize], score: f64) {
         if score.is_nan() {
             return;
         }
@@ -175,6 +180,12 @@ impl ExactTables {
             variance: 0.0,
         };
         self.all = self.all.plus(record);
+        for (table, level) in self.tables.iter_mut().skip(levels.len()).zip(ranges) {
+            if let Some(tally) = table.levels.get_mut(*level) {
+                *tally = tally.plus(record);
+                table.total = table.total.plus(record);
+            }
+        }
         for (table, set) in self.tables.iter_mut().zip(levels) {
             for level in set.iter() {
                 if let Some(tally) = table.levels.get_mut(level) {

@@ -349,7 +349,8 @@ impl Answers {
         self.difference_at(first, second, Z95)
     }
 
-    fn difference_at(&self, first: usize, second: usize, z: f64) -> Option<Difference> {
+    /// The same with an interval of `z` standard deviations.
+    pub fn difference_at(&self, first: usize, second: usize, z: f64) -> Option<Difference> {
         let (models, rows) = (self.models.len(), self.rows() as f64);
         let (low, high) = (first.min(second), first.max(second));
         if rows == 0.0 || high >= models {

@@ -174,6 +174,15 @@ pub fn assess(counts: &Counts) -> Verdict {
     }
 }
 
+/// Whether labelled and unlabelled predictions differ within `strata`, which may have different label rates. The false alarm rate of
+/// [`assess`] is shared among so many `tests`.
+pub fn differ_within(strata: &[Period], design_effect: f64, tests: usize) -> bool {
+    let design_effect = design_effect.clamp(1.0, DESIGN_EFFECT_MAX);
+    let bins = strata.first().map_or(0, |first| first.scores.len());
+    class_difference(strata, design_effect).is_significant(CLASS_LEVEL / tests as f64)
+        || score_difference(strata, 0..bins, design_effect).is_significant(SCORE_LEVEL / tests as f64)
+}
+
 impl Verdict {
     /// Whether the labels identify a metric. `positive` is its positive class, if it is measured on the predicted classes that were counted.
     pub fn identifies(&self, metric: &Definition, positive: Option<usize>) -> bool {

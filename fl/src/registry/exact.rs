@@ -27,14 +27,14 @@ fn record(row: u64) -> usize {
     (row as u32 >> 1) as usize
 }
 
+/// The entry of a row's class. Classes alternate at random, so a branch would often be mispredicted.
+#[expect(clippy::indexing_slicing, reason = "the index is 0 or 1")]
+fn of_class<T: Copy>(row: u64, pair: [T; 2]) -> T {
+    pair[usize::from(row & 1 == 1)]
+}
+
 fn counts(rows: &[u64], weight: impl Fn(u64) -> f64) -> Pair {
-    let of = |row: &u64| {
-        if row & 1 == 1 {
-            [0.0, weight(*row)]
-        } else {
-            [weight(*row), 0.0]
-        }
-    };
+    let of = |row: &u64| of_class(*row, [[1.0, 0.0], [0.0, 1.0]]).map(|part| part * weight(*row));
     rows.iter().map(of).fold([0.0; 2], plus)
 }
 
@@ -81,8 +81,6 @@ impl Scores {
         records: u32,
         rows_max: Option<[u32; 2]>,
     ) -> Option<(f64, Vec<f32>, Pair)> {
-        let of_class =
-            |row: u64, [negatives, positives]: [u32; 2]| if row & 1 == 1 { positives } else { negatives };
         let mut sizes = vec![[0_u32; 2]; rows_max.map_or(0, |_| records as usize)];
         for row in self.0.iter().take_while(|_| rows_max.is_some()) {
             if let Some([negatives, positives]) = sizes.get_mut(record(*row)) {
@@ -96,9 +94,10 @@ impl Scores {
         };
         let weight = |row: u64| size(row).map_or(1.0, |[own, counted]| counted / own);
         let all = self.sort(weight)?;
+        let factors = all.map(|all| libm::sqrt(all / (all - 1.0).max(1.0)));
         let share = |row: u64, all: f64| match size(row) {
             Some([_, counted]) => (record(row), weight(row) * all / (all - counted).max(1.0)),
-            None => (record(row), libm::sqrt(all / (all - 1.0).max(1.0))),
+            None => (record(row), of_class(row, factors)),
         };
         let (value, influences) = self.influences(area, (records, all), weight, share);
         Some((value, influences, all))
@@ -126,8 +125,7 @@ impl Scores {
         }
         let share = |row: u64, all: f64| {
             let (own, weight) = entry(row);
-            let [negatives, positives] = totals.get(own).copied().unwrap_or_default();
-            let rest = all - if row & 1 == 1 { positives } else { negatives };
+            let rest = all - of_class(row, totals.get(own).copied().unwrap_or_default());
             (own, weight * all / rest.max(weight))
         };
         let (value, influences) = self.influences(area, (records, all), weight, share);
@@ -176,16 +174,11 @@ impl Scores {
         for (tied, step) in self.steps(all, weight) {
             let (_, slopes) = (area.tied)(&step);
             indirect = plus(indirect, slopes.above.map(|slope| -slope));
-            let [negative, positive] = plus(indirect, slopes.own);
+            let slope = plus(indirect, slopes.own);
             for &row in tied {
-                let (slope, all) = if row & 1 == 1 {
-                    (positive, all[1])
-                } else {
-                    (negative, all[0])
-                };
-                let (record, scale) = share(row, all);
+                let (record, scale) = share(row, of_class(row, all));
                 if let Some(influence) = influences.get_mut(record) {
-                    *influence += (slope * scale) as f32;
+                    *influence += (of_class(row, slope) * scale) as f32;
                 }
             }
         }

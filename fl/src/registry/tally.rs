@@ -130,9 +130,14 @@ impl Tally {
 
     /// Each pass over the groups starts elsewhere, so that periodic data is spread evenly.
     fn group_of(&self, record: usize) -> usize {
-        let pass = (record as u64 / self.groups as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+        // Most tallies have 1,024 groups, and shifts are much faster than divisions.
+        let divided = |number: usize| match self.groups.is_power_of_two() {
+            true => (number >> self.groups.trailing_zeros(), number & (self.groups - 1)),
+            false => (number / self.groups, number % self.groups),
+        };
+        let pass = (divided(record).0 as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15);
         let start = (pass ^ pass >> 29).wrapping_mul(0xBF58_476D_1CE4_E5B9) >> 48;
-        (record + usize::try_from(start).unwrap_or(0)) % self.groups
+        divided(record + usize::try_from(start).unwrap_or(0)).1
     }
 
     /// Begins the next record. Rows of one record are not treated as independent.
@@ -493,7 +498,8 @@ impl Comparison {
         self.difference_at(first, second, Z95)
     }
 
-    fn difference_at(&self, first: usize, second: usize, z: f64) -> Option<Difference> {
+    /// The same with an interval of `z` standard deviations.
+    pub fn difference_at(&self, first: usize, second: usize, z: f64) -> Option<Difference> {
         let (first, second) = if self.layout.metric.sign() > 0.0 {
             (first, second)
         } else {

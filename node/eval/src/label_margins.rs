@@ -1,81 +1,141 @@
-//! Widens the confidence intervals of an evaluation on partly labelled data, and revises the ranks that follow from them.
+//! What a label check allows: every value and comparison of a local result passes through here, and is hidden or widened.
 
 use fieldmark_fl::normal::Z95;
+use fieldmark_fl::paired::{Difference, Estimate};
 use fieldmark_fl::rank::simultaneous_deviations;
-use fieldmark_fl::registry::{ACCURACY, MAE};
 use fieldmark_fl::selection::Verdict;
-use fieldmark_fl::widening::{WIDENED, Widening};
+use fieldmark_fl::widening::Widening;
 use fieldmark_results::sites::{AcrossSites, SiteAnalysis, SiteEstimate};
-use fieldmark_results::{Compared, Evaluated, LocalScores};
-
-#[cfg(test)]
-mod tests;
+use fieldmark_results::{Compared, MetricValue};
 
 /// The lower and the upper bound of an interval.
 type Bounds = (f64, f64);
 
-/// The label checks of the sources of an evaluation, such as the versions of a served model. The default widens nothing.
+/// The label checks of the sources of a result, such as the versions of a served model. The default hides and widens nothing.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct LabelMargins {
-    /// Each with its relative number of labelled records.
-    verdicts: Vec<(Verdict, usize)>,
+    sources: Vec<Source>,
+    /// Why metrics are hidden, with the fix. By default, it is the cause that a check found.
+    pub reason: Option<String>,
+    /// The positive class, if the checks counted the very predictions that are scored. Labels on a random sample of one predicted
+    /// class then identify its precision.
+    pub positive: Option<String>,
+    /// If set, every metric but these is hidden, whatever the checks found.
+    pub only: Option<Vec<&'static str>>,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+struct Source {
+    verdict: Verdict,
+    records: usize,
+    classes: Vec<String>,
 }
 
 impl LabelMargins {
-    /// The check of a file that has all records.
+    /// Adds the check of a source with these classes. Its margin counts in proportion to its labelled records.
+    pub fn add(&mut self, verdict: Verdict, records: usize, classes: &[String]) {
+        self.sources.push(Source {
+            verdict,
+            records,
+            classes: classes.to_vec(),
+        });
+    }
+
+    /// Whether the labels identify the metric of this name.
     #[must_use]
-    pub fn of(verdict: Verdict) -> Self {
-        Self {
-            verdicts: vec![(verdict, 1)],
-        }
+    pub fn identifies(&self, metric: &str) -> bool {
+        self.only.as_ref().is_none_or(|only| only.contains(&metric))
+            && self
+                .sources
+                .iter()
+                .all(|source| self.widening(source, metric).is_some())
     }
 
-    /// Adds the check of a source. Its margin counts in proportion to its labelled records.
-    pub fn add(&mut self, verdict: Verdict, records: usize) {
-        self.verdicts.push((verdict, records));
+    /// A value with its widened interval; `None` if the labels do not identify the metric.
+    #[must_use]
+    pub fn value(&self, metric: &str, MetricValue { value, lo, hi }: MetricValue) -> Option<MetricValue> {
+        let (lo, hi) = self.bounds(metric, value, (lo, hi));
+        self.identifies(metric).then_some(MetricValue { value, lo, hi })
     }
 
-    /// Adds the sources of another.
-    pub fn merge(&mut self, other: Self) {
-        self.verdicts.extend(other.verdicts);
+    /// The same for an estimate that may be undefined.
+    pub(crate) fn estimate(&self, metric: &str, estimate: Option<Estimate>) -> Option<MetricValue> {
+        let Estimate {
+            value,
+            low: lo,
+            high: hi,
+        } = estimate?;
+        self.value(metric, MetricValue { value, lo, hi })
+            .filter(|_| (value + lo + hi).is_finite())
     }
 
-    /// Widens all intervals, with a note if any has changed.
-    pub fn apply(&self, found: &mut Evaluated) {
-        if self.verdicts.is_empty() {
-            return;
-        }
-        let before = found.clone();
-        found.models.iter_mut().for_each(|model| self.widen_model(model));
-        for metric in found.scoring.iter_mut().flat_map(|scoring| &mut scoring.metrics) {
-            self.widen_pairs(&metric.name, &found.models, &mut metric.comparisons);
-        }
-        let metric = compared_metric(found);
-        self.widen_pairs(&metric, &found.models, &mut found.comparisons);
-        if found.comparisons != before.comparisons {
-            widen_ranks(found);
-        }
-        if let Some((sites, metric)) = found.sites.as_mut().zip(found.site_metric.as_deref()) {
-            self.widen_sites(metric, sites);
-        }
-        // Undefined errors are NaN, so whole models cannot be compared.
-        let is_same = |(one, other): (&LocalScores, &LocalScores)| {
-            one.overall == other.overall && one.metrics == other.metrics
+    pub(crate) fn widens(&self, metric: &str) -> bool {
+        let mut margins = self
+            .sources
+            .iter()
+            .filter_map(|source| self.widening(source, metric));
+        margins.any(|margin| margin.widens())
+    }
+
+    pub(crate) fn describe(&self) -> String {
+        let cause = |source: &Source| Some(source.verdict.cause?.describe(&source.classes));
+        self.reason.clone().unwrap_or_else(|| {
+            let cause = self.sources.iter().find_map(cause).unwrap_or_default();
+            format!("the labels are not a random sample: {cause}")
+        })
+    }
+
+    /// Every pair of the models that have a value, the better one first. `difference` takes two models and the width of the interval
+    /// in standard deviations.
+    pub(crate) fn comparisons(
+        &self,
+        metric: &str,
+        values: &[Option<f64>],
+        difference: impl Fn(usize, usize, f64) -> Option<Difference>,
+    ) -> Vec<Compared> {
+        let models = values.len();
+        let simultaneous = simultaneous_deviations(u16::try_from(models).unwrap_or(u16::MAX));
+        let compare = |(first, second)| {
+            let (better, worse) = match difference(first, second, Z95)?.estimate.value < 0.0 {
+                true => (second, first),
+                false => (first, second),
+            };
+            let level = values.get(better)?.and(*values.get(worse)?)?;
+            let widened = |own: Estimate| self.difference(metric, level, own.value, (own.low, own.high));
+            let alone = difference(better, worse, Z95)?;
+            let (lo, hi) = widened(alone.estimate);
+            // That number follows from the sampling error alone.
+            let needed = alone.records_needed.filter(|_| !self.widens(metric));
+            Some(Compared {
+                better: better as u64,
+                worse: worse as u64,
+                difference: alone.estimate.value,
+                lo,
+                hi,
+                simultaneous: widened(difference(better, worse, simultaneous)?.estimate).into(),
+                records_needed: needed.map(|needed| fieldmark_fl::cast::to_u64(needed.ceil())),
+            })
         };
-        if !found.models.iter().zip(&before.models).all(is_same) {
-            found.notes.push(WIDENED.to_owned());
-        }
+        let pairs = (0..models).flat_map(|first| (first + 1..models).map(move |second| (first, second)));
+        pairs
+            .filter(|_| self.identifies(metric))
+            .filter_map(compare)
+            .collect()
+    }
+
+    fn widening(&self, source: &Source, metric: &str) -> Option<Widening> {
+        let positive = (source.classes.iter()).position(|class| Some(class) == self.positive.as_ref());
+        Widening::named(&source.verdict, metric, positive)
     }
 
     /// Moves each bound by the mean of what the sources add to it.
     fn widened(&self, metric: &str, (low, high): Bounds, widen: impl Fn(Widening) -> Bounds) -> Bounds {
-        let all: usize = self.verdicts.iter().map(|(_, records)| records).sum();
+        let all: usize = self.sources.iter().map(|source| source.records).sum();
         let mut bounds = (low, high);
-        for (verdict, records) in &self.verdicts {
-            // The predictions that were counted need not be this model's, so no class has a margin of its own.
-            if let Some(widening) = Widening::named(verdict, metric, None).filter(Widening::widens) {
+        for source in &self.sources {
+            if let Some(widening) = self.widening(source, metric).filter(Widening::widens) {
                 let (lower, higher) = widen(widening);
-                let share = *records as f64 / all.max(1) as f64;
+                let share = source.records as f64 / all.max(1) as f64;
                 bounds.0 += share * (lower - low);
                 bounds.1 += share * (higher - high);
             }
@@ -93,37 +153,7 @@ impl LabelMargins {
         })
     }
 
-    fn widen_model(&self, model: &mut LocalScores) {
-        for (metric, own) in &mut model.metrics {
-            (own.lo, own.hi) = self.bounds(metric, own.value, (own.lo, own.hi));
-        }
-        model.findings.retain_mut(|own| {
-            (own.lo, own.hi) = self.bounds(&own.metric, own.value, (own.lo, own.hi));
-            !(own.lo..=own.hi).contains(&own.overall)
-        });
-        let Some(overall) = &mut model.overall else { return };
-        (overall.lo, overall.hi) = self.bounds(&overall.metric, overall.value, (overall.lo, overall.hi));
-        if let Some(own) = &mut model.per_person {
-            (own.lo, own.hi) = self.bounds(&overall.metric, own.value, (own.lo, own.hi));
-        }
-    }
-
-    fn widen_pairs(&self, metric: &str, models: &[LocalScores], pairs: &mut [Compared]) {
-        for pair in pairs {
-            let worse = usize::try_from(pair.worse).ok().and_then(|at| models.get(at));
-            let level = worse.and_then(|model| {
-                let own = model.metrics.get(metric).map(|own| own.value);
-                own.or(model.mean_absolute_error).or(model.score)
-            });
-            let level = level.unwrap_or_default();
-            let bounds = self.difference(metric, level, pair.difference, (pair.lo, pair.hi));
-            // That number follows from the sampling error alone.
-            pair.records_needed = pair.records_needed.filter(|_| bounds == (pair.lo, pair.hi));
-            (pair.lo, pair.hi) = bounds;
-        }
-    }
-
-    fn widen_sites(&self, metric: &str, sites: &mut SiteAnalysis) {
+    pub(crate) fn sites(&self, metric: &str, mut sites: SiteAnalysis) -> SiteAnalysis {
         let best = sites.scores.first().and_then(|best| best.mean);
         let level = best.map_or(0.0, |mean| mean.value);
         let score =
@@ -153,6 +183,7 @@ impl LabelMargins {
                 sites.winner_survives = false;
             }
         }
+        sites
     }
 }
 
@@ -164,30 +195,25 @@ fn excludes_zero(estimate: &SiteEstimate) -> bool {
     estimate.lo > 0.0 || estimate.hi < 0.0
 }
 
-/// The metric of [`Evaluated::comparisons`].
-fn compared_metric(found: &Evaluated) -> String {
-    let is_regression = found
-        .models
-        .iter()
-        .any(|model| model.mean_absolute_error.is_some());
-    let default = if is_regression { MAE.name } else { ACCURACY.name };
-    let requested = found
-        .scoring
-        .as_ref()
-        .and_then(|scoring| scoring.ranked_by.as_deref());
-    requested.unwrap_or(default).to_owned()
-}
+#[cfg(test)]
+mod tests {
+    use fieldmark_fl::selection::{Census, Key, assess};
 
-/// Extends each rank set to the ranks that the comparisons allow at simultaneous 95% confidence.
-fn widen_ranks(found: &mut Evaluated) {
-    let count = found.models.len() as u64;
-    let scale = simultaneous_deviations(u16::try_from(count).unwrap_or(u16::MAX)) / Z95;
-    let is_significant = |pair: &&Compared| pair.difference > scale * (pair.difference - pair.lo);
-    for (at, model) in (0_u64..).zip(&mut found.models) {
-        let significant = found.comparisons.iter().filter(is_significant);
-        let losses = significant.clone().filter(|pair| pair.worse == at).count() as u64;
-        let wins = significant.filter(|pair| pair.better == at).count() as u64;
-        let [best, worst] = model.ranks;
-        model.ranks = [best.min(1 + losses), worst.max(count.saturating_sub(wins))];
+    use super::*;
+
+    #[test]
+    fn a_source_widens_in_proportion_to_its_records() {
+        let mut census = Census::new(2);
+        for (class, all, labelled) in [(0, 190, 190), (1, 15, 10)] {
+            census.add_predictions(0, Key::Predicted(class), all);
+            census.add_labelled(0, Key::Predicted(class), labelled);
+            census.add_labelled(0, Key::Label(class), labelled);
+        }
+        let mut margins = LabelMargins::default();
+        margins.add(Verdict::default(), 160, &[]);
+        assert_eq!(margins.bounds("accuracy", 0.9, (0.85, 0.93)), (0.85, 0.93));
+        margins.add(assess(&census.counts()), 40, &[]);
+        let (low, _) = margins.bounds("accuracy", 0.9, (0.85, 0.93));
+        assert!((0.85 - low - 0.2 * 5.0 / 200.0).abs() < 1e-9);
     }
 }

@@ -1,10 +1,11 @@
-//! Per-record results of several models ([`Samples`]), and the [`Verdict`] on which is better. A [`MetricPlan`] selects
-//! metrics of the registry, which [`Metrics`] computes and adds to the verdict.
+//! The [`Analysis`] of several models' results on the same local rows, and its [`conclusion`]. A [`MetricPlan`] selects the metrics
+//! of the registry, and [`Samples`] holds per-record results in memory.
 //!
 //! `pipeline` produces the results, using the other packages below this directory: `prediction` for models that Fieldmark runs,
 //! `prompts` and `providers` for language models, `imports` for the result files of other tools, and `scorers` for all of them.
 
-mod compared;
+mod analysis;
+pub mod conclusion;
 mod errors;
 mod findings;
 mod label_check;
@@ -13,15 +14,13 @@ mod metrics;
 mod persons;
 mod plan;
 mod samples;
+mod scores;
 pub mod sites;
-mod verdict;
-mod weighted;
 
-pub use compared::compared;
-pub use findings::named_findings;
-pub use label_check::LabelCheck;
+pub use analysis::{
+    Analysed, Analysis, Label, Labels, ModelInfo, RecordInfo, Row, RowPrediction, RunInfo, Scope, Slice,
+};
+pub use findings::{ConditionPlan, RangeColumn, named_findings};
 pub use label_margins::LabelMargins;
-pub use metrics::{MetricResults, Metrics, ModelMetrics};
 pub use plan::{Capability, MetricPlan, Targets, ranking_metric};
 pub use samples::{Answer, Probabilities, Samples, Scored, WorstRecord};
-pub use verdict::{Row, Scope, Verdict};

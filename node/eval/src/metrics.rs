@@ -1,20 +1,15 @@
-//! Computes the metrics of a [`MetricPlan`] row by row, and adds them to a verdict.
+//! The part of an analysis that computes the metrics of a [`MetricPlan`].
 
-use std::collections::BTreeMap;
-
-use fieldmark_fl::paired::Estimate;
-use fieldmark_fl::registry::{AUROC, Caps, Comparison, Needs, Observation, Tally};
+use fieldmark_fl::registry::{ACCURACY, AUROC, Caps, Definition, Needs, Observation, Tally};
 use fieldmark_protocol::PersonId;
-use fieldmark_results::{Curves, Evaluated, MetricSummary, MetricValue, Overall};
-use fieldmark_scorers::ACCURACY;
+use fieldmark_results::{AnalysisWarning, Compared, Curves, MetricInfo, MetricSummary, MetricValue, Sample};
 
-use crate::MetricPlan;
 use crate::persons::OneRowEach;
-use crate::verdict::{CHECK_INPUT, comparisons};
+use crate::{LabelMargins, MetricPlan, RecordInfo, Slice};
 
 /// The sums of all metrics over all rows, and of the requested metric by slice.
 #[derive(Debug)]
-pub struct Metrics {
+pub(crate) struct Metrics {
     plan: MetricPlan,
     overall: Tally,
     /// The requested metric over all rows, if it has caps.
@@ -24,260 +19,177 @@ pub struct Metrics {
     /// The person of the current record, if the requested metric needs a row of theirs.
     person: Option<PersonId>,
     chosen: OneRowEach,
-    is_weighted: bool,
+}
+
+/// All models by one metric. Lists are by model; only the metric of the overall scores has values per person and by slice.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Measured {
+    pub(crate) metric: String,
+    pub(crate) values: Vec<Option<MetricValue>>,
+    pub(crate) per_person: Vec<Option<MetricValue>>,
+    pub(crate) slices: Vec<Vec<Option<f64>>>,
+    pub(crate) comparisons: Vec<Compared>,
 }
 
 /// The result of [`Metrics`].
-#[derive(Debug)]
-pub struct MetricResults {
-    pub summary: MetricSummary,
-    pub models: Vec<ModelMetrics>,
-    pub notes: Vec<String>,
-    /// By model, for the requested metric.
-    ranks: Vec<[usize; 2]>,
-}
-
-/// The metrics of one model.
-#[derive(Debug, Clone, Default)]
-pub struct ModelMetrics {
-    /// By name, without those that are undefined.
-    pub values: BTreeMap<String, MetricValue>,
-    /// The requested metric by slice.
-    pub slices: Vec<Option<MetricValue>>,
-    /// The requested metric, unless it is accuracy, on one random row of each person.
-    pub per_person: Option<MetricValue>,
-    pub curves: Option<Curves>,
+#[derive(Debug, Default)]
+pub(crate) struct MetricResults {
+    pub(crate) summary: Option<MetricSummary>,
+    pub(crate) measured: Vec<Measured>,
+    /// The requested metric by model and slice.
+    pub(crate) slices: Vec<Vec<Option<MetricValue>>>,
+    pub(crate) curves: Vec<Option<Curves>>,
 }
 
 impl Metrics {
-    /// `is_whole` says of each slice whether it consists of all rows.
-    #[must_use]
-    pub fn new(plan: MetricPlan, is_whole: impl Iterator<Item = bool>) -> Self {
-        let of_slice = |is_whole: bool| (!is_whole).then(|| plan.tally());
-        let slices = is_whole
-            .filter(|_| plan.ranking.is_some())
-            .map(of_slice)
-            .collect();
-        let overall = Tally::new(plan.setting, plan.metrics(), plan.models.len());
+    pub(crate) fn new(plan: MetricPlan, slices: &[Slice]) -> Self {
+        let of_slice = |slice: &Slice| (!slice.is_whole).then(|| plan.tally());
         Self {
+            slices: slices
+                .iter()
+                .filter(|_| plan.ranking.is_some())
+                .map(of_slice)
+                .collect(),
+            overall: Tally::new(plan.setting, plan.metrics(), plan.models.len()),
             capped: (plan.caps != Caps::default()).then(|| plan.tally()),
             plan,
-            overall,
-            slices,
             person: None,
             chosen: OneRowEach::default(),
-            is_weighted: false,
         }
     }
 
-    /// Sets the sampling weight of the rows that follow; see [`Tally::weigh`]. There is then no value per person.
-    pub fn weigh(&mut self, weight: f64) {
-        self.is_weighted = true;
-        self.overall.weigh(weight);
-        let others = self.slices.iter_mut().chain([&mut self.capped]);
-        others.flatten().for_each(|tally| tally.weigh(weight));
-    }
-
-    /// Begins the next record. Rows of one record are not treated as independent, and neither are those of one person.
-    pub fn begin_record_of(&mut self, person: Option<PersonId>) {
-        self.overall.begin_record_of(person);
-        self.slices
-            .iter_mut()
-            .chain([&mut self.capped])
-            .flatten()
-            .for_each(|tally| tally.begin_record_of(person));
-        self.person = person.filter(|_| {
-            self.plan
-                .ranking
-                .is_some_and(|metric| metric.name != ACCURACY.name)
-        });
+    pub(crate) fn begin(&mut self, record: RecordInfo<'_>) {
+        let others = self.slices.iter_mut().flatten().chain(&mut self.capped);
+        for tally in others.chain([&mut self.overall]) {
+            tally.begin_record_of(record.person);
+            record.weight.into_iter().for_each(|weight| tally.weigh(weight));
+        }
+        self.person = (record.person).filter(|_| record.weight.is_none() && self.plan.replaces_mean_score());
     }
 
     /// Adds a row with one observation for each model. A generated row counts for its slices only.
-    pub fn add(&mut self, row: &[Observation], slices: impl IntoIterator<Item = usize>, is_generated: bool) {
+    pub(crate) fn add(&mut self, row: &[Observation], slices: &[usize], is_generated: bool) {
         if !is_generated {
             self.overall.add(row);
             self.capped.iter_mut().for_each(|tally| tally.add(row));
             self.person
-                .filter(|_| !self.is_weighted)
                 .into_iter()
                 .for_each(|person| self.chosen.offer(person, row));
         }
         for slice in slices {
-            if let Some(Some(tally)) = self.slices.get_mut(slice) {
+            if let Some(Some(tally)) = self.slices.get_mut(*slice) {
                 tally.add(row);
             }
         }
     }
 
-    /// Computes one metric at a time, because the comparison by an area takes memory for each record.
-    #[must_use]
-    pub fn finish(self) -> MetricResults {
-        let (mut plan, mut overall, mut slices) = (self.plan, self.overall, self.slices);
-        let (mut summary, mut notes, mut ranks) = (plan.summary.clone(), plan.notes(), Vec::new());
-        if self.chosen.is_empty() && plan.caps.person_rows.take().is_some() {
-            notes.push(
-                "warning: no row has a person, so every row counts in full; evaluate models on a dataset with --person"
-                    .to_owned(),
-            );
+    /// Computes one metric at a time, because the comparison by an area takes memory for each record. Unless another metric is
+    /// requested, accuracy and R² have the intervals of the `mean` score.
+    pub(crate) fn finish(
+        mut self,
+        mean: &Measured,
+        margins: &LabelMargins,
+        sample: &mut Sample,
+    ) -> MetricResults {
+        sample.notes.extend(self.plan.notes());
+        if self.chosen.is_empty() && self.plan.caps.person_rows.take().is_some() {
+            sample.warn(AnalysisWarning::UncappedRows);
         }
-        let (mut models, mut capped) = (self.chosen.measure(&plan), self.capped);
-        let provides = |model: usize, needs: Needs| {
-            plan.models
-                .get(model)
-                .is_some_and(|model| model.provides >= needs)
-        };
-        for metric in plan.metrics() {
-            let is_ranking = plan.ranking == Some(metric);
-            let tally = capped.as_mut().filter(|_| is_ranking).unwrap_or(&mut overall);
-            let (comparison, mut info) = (tally.compare(metric), plan.describe(metric));
-            let values = Vec::from_iter(
-                (0..models.len()).map(|at| value(&comparison, at).filter(|_| provides(at, metric.needs))),
-            );
-            for (model, value) in models.iter_mut().zip(&values) {
-                model.values.extend(value.map(|value| (info.name.clone(), value)));
-            }
-            if info.shown || is_ranking {
-                let is_defined = |at: usize| matches!(values.get(at), Some(Some(_)));
-                info.comparisons = comparisons(models.len(), |first, second| {
-                    comparison
-                        .difference(first, second)
-                        .filter(|_| is_defined(first) && is_defined(second))
-                });
-            }
-            info.conservative = comparison.is_conservative();
-            summary.metrics.push(info);
-            if !is_ranking {
-                continue;
-            }
-            ranks = comparison.ranks();
-            drop(comparison);
-            if values.contains(&None) {
-                notes.push(undefined(&plan, metric.title));
-            }
-            for slice in slices.drain(..) {
-                let slice = slice.map(|mut tally| tally.compare(metric));
-                for (at, (model, whole)) in models.iter_mut().zip(&values).enumerate() {
-                    model
-                        .slices
-                        .push(slice.as_ref().map_or(*whole, |slice| value(slice, at)));
+        let mut results = MetricResults::default();
+        let mut metrics = Vec::new();
+        for metric in Vec::from_iter(self.plan.metrics()) {
+            let (mut measured, mut info) = self.measure(metric, margins);
+            if metric.name == mean.metric && !self.plan.replaces_mean_score() {
+                measured.values.clone_from(&mean.values);
+                if *metric == ACCURACY {
+                    measured.comparisons.clone_from(&mean.comparisons);
                 }
             }
-        }
-        for (at, model) in models
-            .iter_mut()
-            .enumerate()
-            .filter(|(at, _)| provides(*at, Needs::Scores))
-        {
-            model.curves = curves(&mut overall, at, provides(at, Needs::Probabilities));
-        }
-        MetricResults {
-            summary,
-            models,
-            notes,
-            ranks,
-        }
-    }
-}
-
-fn undefined(plan: &MetricPlan, metric: &str) -> String {
-    let cause = match plan.setting.kind.structured() {
-        Some(_) => "nothing is annotated or predicted",
-        None => {
-            "the ground truth does not vary, the positive class is absent, or a predicted number is missing"
-        }
-    };
-    format!("warning: {metric} is undefined if {cause}")
-}
-
-fn curves(tally: &mut Tally, model: usize, has_probabilities: bool) -> Option<Curves> {
-    tally.curves(model).map(|curves| Curves {
-        roc: curves.roc,
-        precision_recall: curves.precision_recall,
-        calibration: if has_probabilities {
-            curves.calibration
-        } else {
-            Vec::new()
-        },
-    })
-}
-
-fn value(comparison: &Comparison, model: usize) -> Option<MetricValue> {
-    finite(comparison.estimate(model)?)
-}
-
-pub(crate) fn finite(estimate: Estimate) -> Option<MetricValue> {
-    let (value, lo, hi) = (estimate.value, estimate.low, estimate.high);
-    (value + lo + hi)
-        .is_finite()
-        .then_some(MetricValue { value, lo, hi })
-}
-
-impl MetricResults {
-    /// Adds the metrics to the verdict on the same rows. A requested metric replaces its scores, ranks and comparisons; accuracy
-    /// keeps those of the verdict, whose interval is made for paired proportions.
-    pub fn apply(mut self, found: &mut Evaluated, slices: &[String]) {
-        let ranking = self
-            .summary
-            .ranking()
-            .filter(|metric| metric.name != ACCURACY.name);
-        let mut ranks = self.ranks.into_iter();
-        for (model, own) in found.models.iter_mut().zip(self.models) {
-            (model.metrics, model.curves) = (own.values, own.curves);
-            if let Some(metric) = ranking {
-                model.overall = model
-                    .metrics
-                    .get(&metric.name)
-                    .map(|&MetricValue { value, lo, hi }| Overall {
-                        metric: metric.name.clone(),
-                        value,
-                        records: found.records,
-                        lo,
-                        hi,
+            if self.plan.ranking == Some(metric) {
+                if measured.values.contains(&None) && margins.identifies(metric.name) {
+                    sample.warn(AnalysisWarning::UndefinedMetric {
+                        metric: metric.title,
+                        is_structured: self.plan.setting.kind.structured().is_some(),
                     });
-                model.score = model.overall.as_ref().map(|overall| overall.value);
-                model.per_person = own.per_person;
-                model.ranks = ranks.next().unwrap_or_default().map(|rank| rank as u64);
-                let values = own.slices.into_iter().map(|slice| Some(slice?.value));
-                model.slices = slices.iter().cloned().zip(values).collect();
-            } else if let Some(Overall {
-                metric,
-                value,
-                lo,
-                hi,
-                ..
-            }) = model.overall.clone()
-            {
-                model.metrics.insert(metric, MetricValue { value, lo, hi });
+                }
+                results.slices = self.by_slice(metric, &measured.values, margins);
+                let values =
+                    |own: &Vec<Option<MetricValue>>| own.iter().map(|slice| Some((*slice)?.value)).collect();
+                measured.slices = results.slices.iter().map(values).collect();
+                let per_person = self.chosen.measure(&self.plan, metric).into_iter();
+                measured.per_person = per_person.map(|own| margins.estimate(metric.name, own)).collect();
             }
+            info.comparisons.clone_from(&measured.comparisons);
+            metrics.push(info);
+            results.measured.push(measured);
         }
-        if let Some(metric) = ranking {
-            found.comparisons.clone_from(&metric.comparisons);
-        } else if let Some(accuracy) = self
-            .summary
-            .metrics
-            .iter_mut()
-            .find(|metric| metric.name == ACCURACY.name)
-        {
-            accuracy.comparisons.clone_from(&found.comparisons);
+        if margins.identifies(AUROC.name) {
+            results.curves = (0..self.plan.models.len())
+                .map(|model| self.curves(model))
+                .collect();
         }
-        advise_threshold(found);
-        found.notes.extend(self.notes);
-        found.scoring = Some(self.summary);
+        results.summary = Some(MetricSummary {
+            metrics,
+            imbalanced: self.plan.summary.imbalanced && margins.identifies(ACCURACY.name),
+            ..self.plan.summary
+        });
+        results
     }
-}
 
-/// A nearly constant model whose scores separate the classes gets the input it expects, but has an unsuitable threshold.
-fn advise_threshold(found: &mut Evaluated) {
-    for model in &found.models {
-        if model.metrics.get(AUROC.name).is_some_and(|area| area.lo > 0.5) {
-            let start = format!("warning: {} predicts ", model.name);
-            for note in found.notes.iter_mut().filter(|note| note.starts_with(&start)) {
-                *note = note.replace(
-                    CHECK_INPUT,
-                    "its scores do separate the classes, so try another threshold",
+    fn measure(&mut self, metric: &'static Definition, margins: &LabelMargins) -> (Measured, MetricInfo) {
+        let is_ranking = self.plan.ranking == Some(metric);
+        let tally = self.capped.as_mut().filter(|_| is_ranking);
+        let comparison = tally.unwrap_or(&mut self.overall).compare(metric);
+        let info = MetricInfo {
+            conservative: comparison.is_conservative(),
+            ..self.plan.describe(metric)
+        };
+        let values = Vec::from_iter(self.plan.models.iter().enumerate().map(|(at, model)| {
+            margins
+                .estimate(metric.name, comparison.estimate(at))
+                .filter(|_| model.provides >= metric.needs)
+        }));
+        let compared = values.iter().filter(|_| info.shown || is_ranking);
+        let levels = Vec::from_iter(compared.map(|own| own.map(|own| own.value)));
+        let difference = |first, second, z| comparison.difference_at(first, second, z);
+        let measured = Measured {
+            metric: metric.name.to_owned(),
+            comparisons: margins.comparisons(metric.name, &levels, difference),
+            values,
+            ..Measured::default()
+        };
+        (measured, info)
+    }
+
+    fn by_slice(
+        &mut self,
+        metric: &'static Definition,
+        overall: &[Option<MetricValue>],
+        margins: &LabelMargins,
+    ) -> Vec<Vec<Option<MetricValue>>> {
+        let mut models = vec![Vec::new(); overall.len()];
+        for slice in self.slices.drain(..) {
+            let slice = slice.map(|mut tally| tally.compare(metric));
+            for (at, (model, whole)) in models.iter_mut().zip(overall).enumerate() {
+                model.push(
+                    slice
+                        .as_ref()
+                        .map_or(*whole, |own| margins.estimate(metric.name, own.estimate(at))),
                 );
             }
         }
+        models
+    }
+
+    fn curves(&mut self, model: usize) -> Option<Curves> {
+        let provides = Some(self.plan.models.get(model)?.provides).filter(|own| *own >= Needs::Scores)?;
+        self.overall.curves(model).map(|curves| Curves {
+            roc: curves.roc,
+            precision_recall: curves.precision_recall,
+            calibration: match provides {
+                Needs::Probabilities => curves.calibration,
+                _ => Vec::new(),
+            },
+        })
     }
 }

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use fieldmark_fl::registry::Observation;
+use fieldmark_fl::paired::Estimate;
+use fieldmark_fl::registry::{Definition, Observation};
 use fieldmark_protocol::PersonId;
 
-use crate::metrics::finite;
-use crate::{MetricPlan, ModelMetrics};
+use crate::MetricPlan;
 
 /// A reservoir sample of one row for each person. It depends on the order of the rows alone.
 #[derive(Debug, Default)]
@@ -39,21 +39,20 @@ impl OneRowEach {
         self.persons.is_empty()
     }
 
-    /// The metrics of each model, with nothing but [`ModelMetrics::per_person`].
-    pub(crate) fn measure(self, plan: &MetricPlan) -> Vec<ModelMetrics> {
-        let mut models = vec![ModelMetrics::default(); plan.models.len()];
-        if let Some(metric) = plan.ranking.filter(|_| !self.chosen.is_empty()) {
-            let mut tally = plan.tally();
-            for row in self.chosen.chunks(models.len().max(1)) {
-                tally.begin_record();
-                tally.add(row);
-            }
-            let comparison = tally.compare(metric);
-            for (at, model) in models.iter_mut().enumerate() {
-                model.per_person = comparison.estimate(at).and_then(finite);
-            }
+    /// The requested metric of each model; empty without persons.
+    pub(crate) fn measure(&self, plan: &MetricPlan, metric: &'static Definition) -> Vec<Option<Estimate>> {
+        if self.is_empty() {
+            return Vec::new();
         }
-        models
+        let mut tally = plan.tally();
+        for row in self.chosen.chunks(plan.models.len().max(1)) {
+            tally.begin_record();
+            tally.add(row);
+        }
+        let comparison = tally.compare(metric);
+        (0..plan.models.len())
+            .map(|model| comparison.estimate(model))
+            .collect()
     }
 }
 

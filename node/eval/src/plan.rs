@@ -193,6 +193,11 @@ impl MetricPlan {
         })
     }
 
+    /// Whether the requested metric gives the overall scores and ranks, and not the mean per-record score.
+    pub(crate) fn replaces_mean_score(&self) -> bool {
+        self.ranking.is_some_and(|metric| *metric != registry::ACCURACY)
+    }
+
     /// An empty tally of the requested metric.
     pub(crate) fn tally(&self) -> Tally {
         Tally::capped(self.setting, self.ranking, self.models.len(), self.caps)

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use fieldmark_protocol::PersonId;
-use fieldmark_results::RecordDisplay;
+use fieldmark_results::{RecordDisplay, Sample};
 
-use crate::LabelMargins;
+use crate::scores::is_disputed;
 
 /// What several models answered about the same records.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -17,12 +17,10 @@ pub struct Samples {
     /// Names of conditions that some records fulfil.
     pub slices: Vec<String>,
     pub records: Vec<Scored>,
-    /// The column from which every record has its [`Scored::weight`].
-    pub weight_column: Option<String>,
-    /// The label checks of files that also have unlabelled rows.
-    pub label_margins: LabelMargins,
-    /// What was decided or left out, to be told.
-    pub notes: Vec<String>,
+    /// The records without a ground truth, for the label check. Their scores mean nothing.
+    pub unlabelled: Vec<Scored>,
+    /// The description of the records.
+    pub sample: Sample,
     /// The records of a structured kind with the lowest scores, worst first.
     pub worst: Vec<WorstRecord>,
 }
@@ -48,6 +46,8 @@ pub struct Scored {
     pub person: Option<PersonId>,
     /// Its sampling weight, if the records are weighted: finite and at least 0.
     pub weight: Option<f64>,
+    /// Its site, if the sample has a site column.
+    pub site: Option<Box<str>>,
     /// What the models read, where it is known.
     pub text: Option<Box<str>>,
     /// The right answer, where there is one.
@@ -58,6 +58,21 @@ pub struct Scored {
     pub slices: Vec<bool>,
     /// By model, in the order of [`Samples::models`]: its answers, several where it was asked again.
     pub answers: Vec<Vec<Answer>>,
+}
+
+impl Scored {
+    /// A model's score, the mean where it was asked again.
+    #[must_use]
+    pub fn score(&self, model: usize) -> f32 {
+        let answers = self.answers.get(model).map_or(&[][..], Vec::as_slice);
+        answers.iter().map(|answer| answer.score).sum::<f32>() / answers.len().max(1) as f32
+    }
+
+    /// Whether one model is right where another is wrong.
+    #[must_use]
+    pub fn is_disputed(&self) -> bool {
+        is_disputed((0..self.answers.len()).map(|model| f64::from(self.score(model))))
+    }
 }
 
 /// An answer with its score.

@@ -9,7 +9,7 @@ use fieldmark_results::sites::{AcrossSites, SiteAnalysis, SiteEstimate, SiteRow,
 
 mod local;
 
-pub use local::SiteTallies;
+pub(crate) use local::SiteTallies;
 
 /// The whole analysis, given the names of the sites and of the models in their order in `sites`.
 #[must_use]

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::sites::SiteAnalysis;
-use crate::{Breakdown, Curves, Finding, MetricSummary, MetricValue};
+use crate::{Breakdown, Conclusion, Curves, Finding, MetricSummary, MetricValue, Sample};
 
 /// Scores of models on the same private records.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -67,8 +67,14 @@ pub struct Evaluated {
     pub disagreements_file: Option<PathBuf>,
     /// Correlation of correctness between two views of a record, if every record has all views.
     pub view_correlation: Option<f64>,
-    /// Assumptions made about the models.
+    /// The notes of `conclusion`, then its warnings with the prefix `warning: `.
     pub notes: Vec<String>,
+    /// The description of the rows.
+    #[serde(default)]
+    pub sample: Sample,
+    /// What the result means.
+    #[serde(default)]
+    pub conclusion: Conclusion,
 }
 
 /// The sampling weights of an evaluation.
@@ -100,10 +106,13 @@ pub struct Compared {
     pub worse: u64,
     /// Its advantage in the metric: by default in accuracy or, for regression, in mean absolute error.
     pub difference: f64,
-    /// Lower bound of the 95% confidence interval. At or below 0, there is no significant difference.
+    /// Lower bound of the 95% confidence interval of this pair alone.
     pub lo: f64,
     /// Upper bound of the confidence interval.
     pub hi: f64,
+    /// Bounds with simultaneous 95% confidence for all pairs of models. The difference is significant if the lower one is above 0.
+    #[serde(default)]
+    pub simultaneous: [f64; 2],
     /// Number of records needed to detect a difference of this size with 80% power.
     pub records_needed: Option<u64>,
 }

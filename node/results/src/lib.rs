@@ -3,6 +3,7 @@
 //! They are plain data below both, so that no library depends on the API. Field names and schema names are released
 //! interfaces: a type may be renamed in Rust only if `#[schema(as = …)]` keeps its name in the OpenAPI document.
 
+mod conclusion;
 mod error;
 mod evaluation;
 mod findings;
@@ -11,16 +12,23 @@ mod metrics;
 pub mod number;
 mod prediction;
 mod profile;
+mod sample;
 pub mod sites;
 mod structured;
 pub mod traffic;
 mod trial;
+mod warning;
 
+pub use conclusion::{Conclusion, ModelDifference, RankedModel};
 pub use error::{CommandError, Remedy};
 pub use evaluation::{Answering, Baseline, Compared, Evaluated, LocalScores, Overall, Weighting};
 pub use findings::Finding;
 pub use metrics::{Curves, IMBALANCED_MAJORITY, MetricInfo, MetricOptions, MetricSummary, MetricValue};
 pub use prediction::{LabelProbability, OutputTensor, Prediction};
 pub use profile::{ColumnProfile, Profile, Spread};
+pub use sample::Sample;
 pub use structured::{Breakdown, Mark, MarkedBox, MarkedPassage, MarkedText, RecordDisplay, TypeMetrics};
 pub use trial::Trial;
+pub use warning::{
+    AnalysisWarning, BoardWarning, LogWarning, SampleWarning, Severity, TrafficWarning, Warning,
+};

@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Deserializer};
 
+use crate::{MetricInfo, MetricValue};
+
 /// Reads `null` as a number without bound.
 pub fn or_infinity<'de, D: Deserializer<'de>>(deserializer: D) -> Result<f64, D::Error> {
     Ok(Option::deserialize(deserializer)?.unwrap_or(f64::INFINITY))
@@ -28,4 +30,25 @@ pub fn significant(value: f64, digits: usize) -> String {
     } else {
         rounded.to_string()
     }
+}
+
+/// A value of a metric. Errors may be tiny in the unit of the data.
+#[must_use]
+pub fn number(metric: &MetricInfo, value: f64) -> String {
+    match (metric.percentage, metric.lower_is_better) {
+        (true, _) => format!("{:.1}%", 100.0 * value),
+        (_, true) if value != 0.0 && value.abs() < 0.001 => format!("{value:.3e}"),
+        (_, true) => format!("{value:.4}"),
+        (_, false) => format!("{value:.3}"),
+    }
+}
+
+/// `83.0% [70.1, 91.2]`, or a dash.
+#[must_use]
+pub fn estimate(metric: &MetricInfo, found: Option<&MetricValue>) -> String {
+    let Some(found) = found else {
+        return "–".to_owned();
+    };
+    let [lo, hi] = [found.lo, found.hi].map(|end| number(metric, end).replace('%', ""));
+    format!("{} [{lo}, {hi}]", number(metric, found.value))
 }

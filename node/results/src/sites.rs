@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::BoardWarning;
+
 mod plot;
 
 /// A random-effects meta-analysis over sites. Numbers are rounded to six decimals.
@@ -101,35 +103,24 @@ impl AcrossSites {
 }
 
 impl SiteAnalysis {
-    /// Names the sites that contradict the others, if any does.
+    /// Whether sites contradict the others or have no result, and whether the winner depends on one of them.
     #[must_use]
-    pub fn contradiction(&self) -> Option<String> {
+    pub fn warnings(&self) -> Vec<BoardWarning> {
+        let mut warnings = Vec::new();
         let marked = Vec::from_iter(self.sites.iter().filter(|site| site.contradicts));
-        (!marked.is_empty()).then(|| {
-            format!(
-                "The results of {} contradict those of the other sites, which often means inverted labels or other units.",
-                names(&marked, "and")
-            )
-        })
-    }
-
-    /// Says how many sites the means rest on, unless that is all of them.
-    #[must_use]
-    pub fn incompleteness(&self) -> Option<String> {
-        let (with_value, all) = (
-            self.scores.first()?.sites.iter().flatten().count(),
-            self.sites.len(),
-        );
-        (with_value < all).then(|| {
-            format!("Only {with_value} of {all} sites have enough records of each class for a result.")
-        })
-    }
-
-    /// [`Self::robustness`], if there is a winner that does not survive.
-    #[must_use]
-    pub fn reservation(&self) -> Option<String> {
-        self.robustness()
-            .filter(|_| self.winner.is_some() && !self.winner_survives)
+        if !marked.is_empty() {
+            let sites = names(&marked, "and");
+            warnings.push(BoardWarning::SitesDisagree { sites });
+        }
+        let sites = self.sites.len();
+        let best = self.scores.first();
+        let scored = best.map_or(sites, |best| best.sites.iter().flatten().count());
+        warnings.extend((scored < sites).then_some(BoardWarning::IncompleteSites { scored, sites }));
+        if self.winner.is_some() && !self.winner_survives {
+            let sentence = self.robustness();
+            warnings.extend(sentence.map(|sentence| BoardWarning::RestsOnFewSites { sentence }));
+        }
+        warnings
     }
 
     /// Whether the ranking survives leaving out any one site, as a sentence. `None` for a single model, and without any mean.

@@ -196,6 +196,21 @@ pub struct Recorded {
     /// Present if the samples come from a prediction log: when its upload began, in Unix milliseconds. Their times are then the
     /// owner's claim, and their responses are in the same value.
     pub logged_at_ms: Option<u64>,
+    /// How logged samples were read, by the index of the first sample that each describes.
+    pub sources: BTreeMap<usize, LogSource>,
+    /// Whether logged samples replace the stored ones with the same model, id and time.
+    pub replaces: bool,
+}
+
+/// The description of some rows of a prediction log, with what is needed to compare them with those of other logs.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LogSource {
+    pub sample: crate::Sample,
+    /// The value of each column that names the model which answered.
+    pub models: BTreeMap<String, String>,
+    /// The value of each column of sampling weights or rates that is the same in all rows.
+    pub weights: BTreeMap<String, f64>,
 }
 
 /// What became of some predictions.
@@ -207,6 +222,9 @@ pub struct RecordOutcome {
     pub repeated: u64,
     /// Number of those whose prediction differs from the stored one, which is kept.
     pub conflicting: u64,
+    /// Number that replaced a stored prediction. They count as neither stored nor repeated.
+    #[serde(default)]
+    pub replaced: u64,
     /// Number skipped because predictions from the same time have been evicted, so that they may be in the totals already.
     pub expired: u64,
     /// Number that became candidates for a window of a feedback series.
@@ -237,6 +255,7 @@ impl RecordOutcome {
         self.stored += other.stored;
         self.repeated += other.repeated;
         self.conflicting += other.conflicting;
+        self.replaced += other.replaced;
         self.expired += other.expired;
         self.in_windows += other.in_windows;
         self.without_person += other.without_person;

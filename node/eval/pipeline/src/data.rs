@@ -11,14 +11,14 @@ use fieldmark_prediction::{
     Classifier, Independent, LabelRules, Regressor, Signature, class_of_column, meant,
 };
 use fieldmark_protocol::manifest::TEXT_PAIR;
-use fieldmark_results::CommandError;
+use fieldmark_results::{AnalysisWarning, CommandError, Sample};
 
 use crate::host::{Host, absolute, invalid};
 
 /// Records on which class indices are compared with columns of class names.
 const INDICES_CHECKED: usize = 2_000;
 
-/// Opens a registered dataset or any file for these models. Returns it with notes on what was decided.
+/// Opens a registered dataset or any file for these models. Returns it with the description of its rows.
 ///
 /// # Errors
 /// It does not exist, cannot be read, or has no unambiguous label column.
@@ -26,7 +26,7 @@ pub fn open(
     host: &dyn Host,
     (name, stated): (&str, &ReadOptions),
     models: &[&Signature],
-) -> anyhow::Result<(DatasetFile, Vec<String>)> {
+) -> anyhow::Result<(DatasetFile, Sample)> {
     let Some(dataset) = host.dataset(name)? else {
         return found(name, stated.clone(), models);
     };
@@ -38,12 +38,27 @@ pub fn open(
         .into());
     }
     let file = dataset.open(|options| open_with(&dataset.path, options))?;
-    let notes = [
-        dataset.options.mapping.describe(),
+    let sample = describe(&file, models, dataset.sample);
+    Ok((file, sample))
+}
+
+/// Adds what a dataset states about its rows to what is `known` of them.
+#[must_use]
+pub fn describe(file: &DatasetFile, models: &[&Signature], mut known: Sample) -> Sample {
+    let mut notes = [
+        file.reading().mapping.describe(),
         file.annotation_notes().to_vec(),
-        pair_warnings(&file, models),
-    ];
-    Ok((file, notes.concat()))
+    ]
+    .concat();
+    notes.extend(file.unlabelled().map(str::to_owned));
+    known.merge(Sample {
+        person_column: file.reading().person.clone(),
+        unlabelled: file.unlabelled_rows(),
+        notes,
+        ..Sample::default()
+    });
+    check_pairs(file, models, &mut known);
+    known
 }
 
 /// As [`open`], for a file that is not registered.
@@ -54,20 +69,35 @@ pub fn found(
     name: &str,
     stated: ReadOptions,
     models: &[&Signature],
-) -> anyhow::Result<(DatasetFile, Vec<String>)> {
+) -> anyhow::Result<(DatasetFile, Sample)> {
     let path = Path::new(name);
-    if !path.exists() {
+    if stated.rows.is_none() && !path.exists() {
         let there = "list datasets with `fieldmark data list`";
         return Err(CommandError::not_found(format!("dataset or file '{name}' not found; {there}")).into());
     }
     let is_stated = stated.label.is_some();
-    let (file, mut notes) = file(&absolute(path)?, stated, models)?;
+    let (file, mut notes) = file(&located(name, &stated)?, stated, models)?;
     if !is_stated {
         models.iter().try_for_each(|model| check_indices(&file, model))?;
     }
     notes.extend(read_together(&file, models));
-    notes.extend(pair_warnings(&file, models));
-    Ok((file, notes))
+    let sample = describe(
+        &file,
+        models,
+        Sample {
+            notes,
+            ..Sample::default()
+        },
+    );
+    Ok((file, sample))
+}
+
+/// The absolute path of a file, or the name of rows that are in none.
+pub(crate) fn located(name: &str, options: &ReadOptions) -> anyhow::Result<std::path::PathBuf> {
+    match options.rows {
+        Some(_) => Ok(name.into()),
+        None => absolute(Path::new(name)),
+    }
 }
 
 /// Refuses a model that needs its images preprocessed or laid out differently from the served model, whose inputs were stored.
@@ -152,25 +182,18 @@ fn read_together(file: &DatasetFile, models: &[&Signature]) -> Option<String> {
 }
 
 /// Names the models that get only one text of a pair, and those that may be rerankers but are scored as regressors.
-fn pair_warnings(file: &DatasetFile, models: &[&Signature]) -> Vec<String> {
+fn check_pairs(file: &DatasetFile, models: &[&Signature], sample: &mut Sample) {
     let (reading, target) = (file.reading(), file.summary().target);
     let has_pair = reading.layout.as_ref().is_some_and(Layout::has_evident_pair);
-    let warning = |model: &&Signature| {
+    for model in models.iter().filter(|_| target.kind().is_none()) {
         let name = &model.title;
         if model.inputs.iter().any(|input| input.name == TEXT_PAIR) {
-            return (target == TargetKind::Value)
-                .then(|| format!("{name} is scored as a regressor; for a reranker, use --target retrieval"));
+            let note = format!("{name} is scored as a regressor; for a reranker, use --target retrieval");
+            sample.notes.extend((target == TargetKind::Value).then_some(note));
+        } else if reading.text_pair.is_some() || has_pair && model.requests.takes_parameters {
+            sample.warn(AnalysisWarning::IgnoredTextPair { model: name.clone() });
         }
-        (reading.text_pair.is_some() || has_pair && model.requests.takes_parameters).then(|| format!(
-"warning: the data has text pairs, but {name} gets only one text; a Transformers classifier gets both if it is \
-                 imported or evaluated with --text-pair"
-))
-    };
-    models
-        .iter()
-        .filter(|_| target.kind().is_none())
-        .filter_map(warning)
-        .collect()
+    }
 }
 
 /// Any file: each row is a record where no column names records, and the truth is found by what the models answer.
@@ -193,6 +216,7 @@ fn file(
         classes: models.iter().flat_map(|model| model.labels.clone()).collect(),
         features,
         ignores_copies: true,
+        expects_valid_rows: true,
         used: Signature::used_columns(models),
         ..stated
     };

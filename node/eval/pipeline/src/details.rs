@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use fieldmark_eval::WorstRecord;
 use fieldmark_node_data::{Corpus, DataError, DatasetFile, Source, View};
 use fieldmark_prediction::{Accumulator, Structured};
-use fieldmark_results::{CommandError, Evaluated, MarkedPassage, RecordDisplay};
+use fieldmark_results::{AnalysisWarning, Breakdown, CommandError, MarkedPassage, RecordDisplay, Sample};
 
 use crate::host::invalid;
 use crate::packaged::Run;
@@ -14,8 +14,6 @@ use crate::runner::Candidate;
 /// Most records that are kept, and most bytes of their views unless there is only one.
 const WORST_MAX: usize = 20;
 const WORST_BYTES_MAX: usize = 256 << 20;
-/// Fewest records with which confidence intervals get no warning.
-const RECORDS_MIN: u64 = 10;
 /// Most types that a warning lists.
 const LISTED_MAX: usize = 10;
 
@@ -95,35 +93,33 @@ impl<'c> Details<'c> {
         self.worst.truncate(count);
     }
 
-    /// Adds the metrics by type and their warnings to the result, and returns the worst records.
-    pub(crate) fn finish(mut self, found: &mut Evaluated) -> Result<Vec<WorstRecord>, CommandError> {
-        if found.records < RECORDS_MIN && found.persons.is_none() {
-            found.notes.push(format!("warning: there are fewer than {RECORDS_MIN} records, so the confidence intervals are unreliable"));
+    /// A model's metrics by type. Their warnings are added to the sample.
+    pub(crate) fn breakdown(&mut self, at: usize, model: &str, sample: &mut Sample) -> Option<Breakdown> {
+        let breakdown = self.accumulators.get_mut(at)?.as_mut()?.finish();
+        let types = breakdown.types.iter();
+        let spurious = types
+            .clone()
+            .filter(|(name, own)| own.support == 0 && own.predicted > 0 && self.is_unknown(name));
+        if let Some(types) = listed(spurious.map(|(name, _)| name)) {
+            let model = model.to_owned();
+            sample.warn(AnalysisWarning::SpuriousTypes { model, types });
         }
-        let is_unknown = |name: &&String| !self.known.contains(&name.to_lowercase());
-        let stated = listed(self.run.kinds.types.iter().filter(is_unknown));
-        found
-            .notes
-            .extend(stated.map(|types| format!("warning: --types names {types}, which the data never has")));
-        for (model, accumulator) in found
-            .models
-            .iter_mut()
-            .zip(self.accumulators.iter_mut().flatten())
-        {
-            let (name, types) = (&model.name, &model.breakdown.insert(accumulator.finish()).types);
-            let spurious = types
-                .iter()
-                .filter(|(_, own)| own.support == 0 && own.predicted > 0);
-            found.notes.extend(listed(spurious.map(|(name, _)| name).filter(is_unknown)).map(|types| format!(
-                "warning: {name} predicts {types}, which the data never has; these predictions count as errors, so select the \
-                 scored types with --types, or rename the data's with --label-map"
-            )));
-            let missed = types
-                .iter()
-                .filter(|(_, own)| own.support > 0 && own.predicted == 0);
-            found.notes.extend(listed(missed.map(|(name, _)| name)).map(|types| format!(
-                "warning: {name} never predicts {types} with enough confidence; if it lacks these types or names them differently, use --types or --label-map"
-            )));
+        let missed = types.filter(|(_, own)| own.support > 0 && own.predicted == 0);
+        if let Some(types) = listed(missed.map(|(name, _)| name)) {
+            let model = model.to_owned();
+            sample.warn(AnalysisWarning::MissedTypes { model, types });
+        }
+        Some(breakdown)
+    }
+
+    fn is_unknown(&self, name: &str) -> bool {
+        !self.known.contains(&name.to_lowercase())
+    }
+
+    /// Warns of requested types that the data lacks, and returns the worst records.
+    pub(crate) fn finish(mut self, sample: &mut Sample) -> Result<Vec<WorstRecord>, CommandError> {
+        if let Some(types) = listed(self.run.kinds.types.iter().filter(|name| self.is_unknown(name))) {
+            sample.warn(AnalysisWarning::UnknownTypes { types });
         }
         if let Some(corpus) = &self.corpus {
             look_up(&mut self.worst, corpus).map_err(invalid)?;

@@ -2,13 +2,12 @@
 
 use std::path::PathBuf;
 
-use fieldmark_eval::{Samples, Scored, WorstRecord, ranking_metric};
-use fieldmark_fl::registry::{Definition, Kind, Needs};
-use fieldmark_imports::{PredictionsWriter, ScoresError, TableProblem};
+use fieldmark_eval::{LabelMargins, RunInfo, Samples, Scored, WorstRecord, ranking_metric};
+use fieldmark_imports::PredictionsWriter;
 use fieldmark_node_data::{DatasetFile, ReadOptions, TargetKind};
 use fieldmark_prediction::Signature;
 use fieldmark_providers::Kept;
-use fieldmark_results::{CommandError, Evaluated, MetricOptions};
+use fieldmark_results::{CommandError, Evaluated, MetricOptions, Sample};
 use fieldmark_scorers::{ABSOLUTE_ERROR, ACCURACY};
 
 use crate::Fact;
@@ -17,7 +16,7 @@ use crate::language::{self, Data, ServerModel};
 use crate::models::Models;
 use crate::packaged::{Run, Sink, compare_in_detail};
 use crate::reading::Selection;
-use crate::samples::{SampleObserver, compared, targets};
+use crate::samples::SampleObserver;
 use crate::sites::SiteColumn;
 use crate::structured::{self, KindOptions, embeds};
 use crate::weights::{self, WeightColumn};
@@ -33,6 +32,12 @@ pub struct Request {
     pub models: Vec<String>,
     /// A registered dataset or a path; `None` if the task brings its own records.
     pub dataset: Option<String>,
+    /// The name of the dataset in the result, if it is not that.
+    pub name: Option<String>,
+    /// What the caller knows about the rows.
+    pub sample: Sample,
+    /// The label check, if the dataset is recorded traffic.
+    pub labels: Option<LabelMargins>,
     /// How a file is read.
     pub reading: ReadOptions,
     /// The model for which the dataset's numbers were already preprocessed, if it is recorded traffic.
@@ -43,7 +48,7 @@ pub struct Request {
     pub replays_chats: bool,
     /// The ranking metric, the positive class and the threshold.
     pub metrics: MetricOptions,
-    /// The column that names each record's site. Only packaged models are compared within sites.
+    /// The column that names each record's site. It applies to packaged models and to `scores`.
     pub site: Option<String>,
     /// The column with sampling weights, for packaged models and for `scores`.
     pub weight: Option<String>,
@@ -93,6 +98,16 @@ impl Request {
     pub(crate) fn data(&self) -> &str {
         self.dataset.as_deref().unwrap_or_default()
     }
+
+    /// What the result on some per-record results states about this run.
+    pub(crate) fn info(&self, dataset: &str, samples: &Samples) -> RunInfo {
+        RunInfo {
+            dataset: self.name.as_deref().unwrap_or(dataset).to_owned(),
+            is_metric_requested: self.metrics.metric.is_some(),
+            models: crate::stored::model_infos(samples),
+            ..RunInfo::default()
+        }
+    }
 }
 
 /// The result of a run.
@@ -125,8 +140,14 @@ pub fn evaluate(host: &Context, request: &Request) -> anyhow::Result<Outcome> {
             "--topics does not apply to --scores or to language models that are prompted; remove it";
         return Err(CommandError::usage(message).into());
     }
-    let mut outcome = if let Some((files, options)) = &request.scores {
-        imported(&**host, files, options, request)?
+    let outcome = if let Some((files, options)) = &request.scores {
+        let (name, mut samples, metrics) = crate::scores::read(&**host, files, options, request)?;
+        let info = request.info(&name, &samples);
+        Outcome {
+            found: crate::stored::analyse(&mut samples, &metrics, None, info)?,
+            samples,
+            failed: None,
+        }
     } else {
         let (prompted, packaged) = language::partition(&**host, request)?;
         if prompted.is_empty() {
@@ -156,121 +177,17 @@ pub fn evaluate(host: &Context, request: &Request) -> anyhow::Result<Outcome> {
             .transpose()?;
         language::compared(&**host, request, &data, models, classified)?
     };
-    // Accuracy that was asked for ranks imbalanced classes even if no other metric can be computed.
-    if request.metrics.metric.is_some() && outcome.found.baseline.is_some() {
-        outcome.found.scoring.get_or_insert_default();
-    }
     if let Some(path) = &request.predictions {
         let mut writer = PredictionsWriter::of(path, &outcome.samples)?;
         for record in &outcome.samples.records {
             writer.push(record)?;
         }
+        for record in &outcome.samples.unlabelled {
+            writer.push_unlabelled(record)?;
+        }
         writer.finish()?;
     }
     Ok(outcome)
-}
-
-fn imported(
-    host: &dyn Host,
-    files: &[PathBuf],
-    options: &fieldmark_imports::Options,
-    request: &Request,
-) -> anyhow::Result<Outcome> {
-    let spinner = host.spinner("reading scores");
-    let mut metrics = request.metrics.clone();
-    let options = fieldmark_imports::Options {
-        weight: request.weight.clone(),
-        ..options.clone()
-    };
-    let mut samples = read_scores(files, &options, &mut metrics)?;
-    structured::check_mean(&samples.metric)?;
-    spinner.finish_and_clear();
-    let selection = Selection::limited(request.limit, samples.records.len());
-    let mut places = 0..;
-    samples
-        .records
-        .retain(|_| places.next().is_some_and(|at| selection.contains(at)));
-    samples.notes.extend(selection.note());
-    let name = match files {
-        [only] => only.display().to_string(),
-        several => format!("{} files", several.len()),
-    };
-    if let Some(column) = &samples.weight_column
-        && samples.records.iter().all(|record| record.weight == Some(0.0))
-    {
-        return Err(weights::all_zero(&name, column).into());
-    }
-    let mut found = compared(&name, &mut samples, &metrics)?;
-    samples.label_margins.apply(&mut found);
-    Ok(Outcome {
-        found,
-        samples,
-        failed: None,
-    })
-}
-
-/// Reads result files. `--metric` selects a per-record score of theirs, and is then removed from `metrics`. If they have no such
-/// score, it names a metric of the registry, which is computed from their predictions.
-fn read_scores(
-    files: &[PathBuf],
-    options: &fieldmark_imports::Options,
-    metrics: &mut MetricOptions,
-) -> anyhow::Result<Samples> {
-    let stated = fieldmark_imports::read(files, options);
-    let named = metrics.metric.as_deref().and_then(Definition::named);
-    let Some(metric) = named.filter(|metric| metric.kinds.iter().all(|kind| kind.structured().is_none()))
-    else {
-        metrics.metric = None;
-        return Ok(stated?);
-    };
-    let has_targets = |samples: &Samples| samples.records.iter().any(|record| record.truth.is_some());
-    let is_regression = metric.kinds == [Kind::Value];
-    // Beside a ground truth, probabilities and predicted numbers must not be averaged as if they were scores.
-    let needs_outputs = is_regression || metric.needs > Needs::Prediction;
-    let error: anyhow::Error = match stated {
-        Ok(samples) if targets(&samples).is_some() => return Ok(samples),
-        Ok(samples) if needs_outputs && has_targets(&samples) => CommandError::usage(format!(
-            "--metric {} needs the models' outputs, but these files were read as per-record scores; pass files that --predictions wrote",
-            metric.name
-        )).into(),
-        Ok(samples) => {
-            if has_targets(&samples) && samples.metric != ACCURACY.name {
-                check_unambiguous(files, options)?;
-            }
-            metrics.metric = None;
-            return Ok(samples);
-        }
-        Err(error) => error.into(),
-    };
-    let options = fieldmark_imports::Options {
-        metric: is_regression.then(|| ABSOLUTE_ERROR.name.to_owned()),
-        ..options.clone()
-    };
-    let predictions = fieldmark_imports::read(files, &options).ok();
-    predictions
-        .filter(|samples| targets(samples).is_some())
-        .ok_or(error)
-}
-
-/// Refuses a table whose columns may be predictions. A name such as `recall` does not show that they are scores.
-fn check_unambiguous(files: &[PathBuf], options: &fieldmark_imports::Options) -> anyhow::Result<()> {
-    let unstated = fieldmark_imports::Options {
-        metric: None,
-        ..options.clone()
-    };
-    let Err(error) = fieldmark_imports::read(files, &unstated) else {
-        return Ok(());
-    };
-    let ScoresError::Content { problem, .. } = &error else {
-        return Ok(());
-    };
-    match &**problem {
-        TableProblem::PredictionsOrScores { metric, .. } if options.metric.as_ref() != Some(metric) => {
-            Err(error.into())
-        }
-        TableProblem::EncodedOrScores { .. } => Err(error.into()),
-        _ => Ok(()),
-    }
 }
 
 /// Finds packaged models, and opens the data for them.
@@ -278,7 +195,7 @@ fn open(
     host: &Context,
     request: &Request,
     (names, reading): (&[String], &ReadOptions),
-) -> anyhow::Result<(Models, DatasetFile, Vec<String>)> {
+) -> anyhow::Result<(Models, DatasetFile, Sample)> {
     let servers = ServerModel::find(host, request, names)?;
     let spinner = host.spinner("loading the models");
     let mut models = Models::beside(servers, host, names, &spinner)?.on_gpus();
@@ -310,7 +227,7 @@ fn open(
             .try_for_each(|model| crate::data::check_preprocessing(served, model))?;
     }
     spinner.set_message(format!("reading {}", request.data()));
-    let (file, notes) = crate::data::open(&**host, (request.data(), &reading), &models.signatures())?;
+    let (file, sample) = crate::data::open(&**host, (request.data(), &reading), &models.signatures())?;
     host.observe(&Fact::of_data(file.summary().kind));
     for model in models.signatures() {
         host.observe(&[
@@ -320,23 +237,25 @@ fn open(
         ]);
     }
     spinner.finish_and_clear();
-    Ok((models, file, notes))
+    Ok((models, file, sample))
 }
 
-fn run(
+/// How packaged models are compared on an opened dataset, given what its reader says about it.
+fn plan(
     host: &dyn Host,
     request: &Request,
-    (models, file): (&Models, DatasetFile),
+    models: &Models,
+    file: &DatasetFile,
+    read: Sample,
     selection: Selection,
-    sink: Option<Sink<'_>>,
-) -> anyhow::Result<(Evaluated, Vec<WorstRecord>)> {
-    let find = |site: &str| SiteColumn::find(site, (request.data(), &file), &models.signatures());
+) -> anyhow::Result<Run> {
+    let find = |site: &str| SiteColumn::find(site, (request.data(), file), &models.signatures());
     let site = request.site.as_deref().map(find).transpose()?;
     let find = |weight: &str| {
         WeightColumn::find(
             host,
             weight,
-            (request.data(), &file),
+            (request.data(), file),
             &models.signatures(),
             &selection,
         )
@@ -347,7 +266,17 @@ fn run(
     note.iter().for_each(|note| host.note(note));
     let bar = host.records_bar(&format!("evaluating on {}", request.data()));
     bar.set_length(selection.count(usize::try_from(file.summary().records)?) as u64);
-    let run = Run {
+    let mut sample = request.sample.clone();
+    sample.merge(read);
+    let mut info = RunInfo::default();
+    models
+        .servers
+        .iter()
+        .for_each(|server| server.describe(&mut info, &mut sample));
+    Ok(Run {
+        sample,
+        info,
+        labels: request.labels.clone(),
         secret: host.secret(),
         metrics: request.metrics.clone(),
         site,
@@ -356,21 +285,32 @@ fn run(
         selection,
         kinds: request.kinds.clone(),
         wants_worst: request.wants_worst,
-        bar: Some(bar.clone()),
+        bar: Some(bar),
         cache: host.cache().ok().map(|cache| (cache, !request.ignores_cache)),
-    };
-    let advance = |done| bar.inc(done as u64);
-    let found = models.ask(async |entrants| {
-        compare_in_detail(entrants, (request.data(), file), &run, &advance, sink).await
-    });
-    bar.finish_and_clear();
+    })
+}
+
+fn compare(
+    request: &Request,
+    models: &Models,
+    file: DatasetFile,
+    run: &Run,
+    sink: Option<Sink<'_>>,
+) -> anyhow::Result<(Evaluated, Vec<WorstRecord>)> {
+    let name = request.name.as_deref().unwrap_or(request.data());
+    let advance = |done| run.bar.iter().for_each(|bar| bar.inc(done as u64));
+    let found =
+        models.ask(async |entrants| compare_in_detail(entrants, (name, file), run, &advance, sink).await);
+    run.bar.iter().for_each(indicatif::ProgressBar::finish_and_clear);
     found
 }
 
 /// Per-record results are streamed, because there may be more than memory holds.
 fn only_packaged(host: &Context, request: &Request) -> anyhow::Result<Outcome> {
     ranking_metric(&request.metrics)?;
-    let (models, file, notes) = open(host, request, (&request.models, &request.reading))?;
+    let (models, file, read) = open(host, request, (&request.models, &request.reading))?;
+    let selection = Selection::limited(request.limit, usize::try_from(file.summary().records)?);
+    let run = plan(&**host, request, &models, &file, read, selection)?;
     let scorer = if file.summary().target == TargetKind::Value {
         &ABSOLUTE_ERROR
     } else {
@@ -388,7 +328,7 @@ fn only_packaged(host: &Context, request: &Request) -> anyhow::Result<Outcome> {
             .map(|model| model.title.clone())
             .collect(),
         metric: own.unwrap_or_else(|| scorer.name.to_owned()),
-        weight_column: request.weight.clone(),
+        sample: run.describe(&file, &models.signatures()),
         ..Samples::default()
     };
     let writer = request.predictions.as_ref();
@@ -397,28 +337,18 @@ fn only_packaged(host: &Context, request: &Request) -> anyhow::Result<Outcome> {
         .transpose()?;
     let wants_records = writer.is_some() || request.wants_samples;
     let mut sink = |record: Scored| {
-        if let Some(writer) = &mut writer {
-            writer.push(&record).map_err(invalid)?;
+        match (&mut writer, &record.truth) {
+            (Some(writer), Some(_)) => writer.push(&record).map_err(invalid)?,
+            (Some(writer), None) => writer.push_unlabelled(&record).map_err(invalid)?,
+            (None, _) => {}
         }
         if request.wants_samples && *scorer != ABSOLUTE_ERROR && record.is_disputed() {
             samples.records.push(record);
         }
         Ok(())
     };
-    let selection = Selection::limited(request.limit, usize::try_from(file.summary().records)?);
-    let (mut found, worst) = run(
-        &**host,
-        request,
-        (&models, file),
-        selection,
-        wants_records.then_some(&mut sink),
-    )?;
+    let (found, worst) = compare(request, &models, file, &run, wants_records.then_some(&mut sink))?;
     writer.map(PredictionsWriter::finish).transpose()?;
-    found.notes.splice(0..0, notes);
-    models
-        .servers
-        .iter()
-        .for_each(|server| server.describe(&mut found));
     samples.worst = worst;
     Ok(Outcome {
         found,
@@ -451,7 +381,7 @@ fn classified(
         // Slices are evaluated on the task's records.
         (reading.label, reading.slices) = (Some(label.to_owned()), Vec::new());
     }
-    let (models, file, mut notes) = open(host, request, (names, &reading))?;
+    let (models, file, read) = open(host, request, (names, &reading))?;
     let summary = file.summary();
     if summary.target != TargetKind::Class || [summary.records, summary.rows] != [data.table_rows as u64; 2] {
         return Err(refused("it does not read each row of the table as one record with a class").into());
@@ -465,13 +395,15 @@ fn classified(
         records.push(record);
         Ok(())
     };
-    let (found, _) = run(
+    let run = plan(
         &**host,
         request,
-        (&models, file),
+        &models,
+        &file,
+        read,
         Selection::Marked(marks.into()),
-        Some(&mut sink),
     )?;
+    let (found, _) = compare(request, &models, file, &run, Some(&mut sink))?;
     // The results are in the order of the table.
     let mut order: Vec<usize> = (0..data.rows.len()).collect();
     order.sort_by_key(|at| data.rows.get(*at));
@@ -495,17 +427,14 @@ fn classified(
             .into());
         }
     }
-    // The joint verdict repeats the warnings.
-    notes.extend(
-        found
-            .notes
-            .into_iter()
-            .filter(|note| !note.starts_with("warning:")),
-    );
     Ok(language::Classified {
         models: found.models,
         records: records.into_iter().map(|(_, record)| record).collect(),
-        notes,
+        // The joint analysis repeats the warnings that are not the reader's.
+        sample: Sample {
+            notes: found.conclusion.notes,
+            ..run.sample
+        },
     })
 }
 

@@ -10,7 +10,7 @@ use fieldmark_node_data::{DataError, DatasetFile, RawTable, ReadOptions, TableFi
 use fieldmark_package::{Original, Package, RunnerBuilder};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::release::Release;
-use fieldmark_results::CommandError;
+use fieldmark_results::{CommandError, Sample};
 use indicatif::ProgressBar;
 
 /// File extensions of images.
@@ -74,6 +74,8 @@ pub struct Registered {
     pub version: String,
     /// The copy that is read instead of `path`; `None` if it stays in place.
     pub snapshot: Option<PathBuf>,
+    /// The age of that copy, and whether it is outdated. Only [`Host::dataset`] looks that up; private tasks do not.
+    pub sample: Sample,
 }
 
 impl Registered {
@@ -185,6 +187,7 @@ mod tests {
             options: file.reading().clone(),
             version: file.summary().version.clone(),
             snapshot: Some(snapshot),
+            sample: Sample::default(),
         };
         assert_eq!(dataset.load(&dataset.options).unwrap().rows.len(), 2);
         std::fs::write(&dataset.path, "id,text,label\n3,late,post\n4,lost,post\n").unwrap();

@@ -14,10 +14,10 @@ mod single;
 
 use std::collections::BTreeMap;
 
-use fieldmark_eval::{Answer, Samples, Scored};
+use fieldmark_eval::{Answer, RunInfo, Samples, Scored};
 use fieldmark_prompts::{Question, Record, Reply, Task, Unread};
 use fieldmark_providers::Responses;
-use fieldmark_results::{Answering, CommandError, LocalScores};
+use fieldmark_results::{Answering, CommandError, LocalScores, Sample};
 
 pub use self::cost::shown as cost_text;
 pub(crate) use self::data::Data;
@@ -48,7 +48,7 @@ pub fn tasks(host: &dyn Host, request: &Request) -> anyhow::Result<Vec<(String, 
 pub(crate) struct Classified {
     pub(crate) models: Vec<LocalScores>,
     pub(crate) records: Vec<Scored>,
-    pub(crate) notes: Vec<String>,
+    pub(crate) sample: Sample,
 }
 
 /// Prompts the models, and compares all results. A model that fails does not cost the others their result.
@@ -67,7 +67,7 @@ pub(crate) fn compared(
     let asking = Asking::new(host, request)?;
     let (responses, failed) = asked(&mut models, &asking, data, &questions)?;
     let mut samples = data.samples();
-    samples.notes.extend(models.notes.iter().cloned());
+    samples.sample.notes.extend(models.notes.iter().cloned());
     let mut columns = Vec::new();
     for (at, ((prompt, task), questions)) in data.prompts.iter().zip(&questions).enumerate() {
         let own = models.contestants.iter().zip(&responses);
@@ -85,7 +85,7 @@ pub(crate) fn compared(
     let Classified {
         models: packaged,
         records,
-        notes,
+        sample,
     } = classified.unwrap_or_default();
     let names = packaged.iter().map(|model| model.name.clone()).collect();
     join(
@@ -93,15 +93,19 @@ pub(crate) fn compared(
         Samples {
             models: names,
             records,
-            notes,
+            sample,
             ..Samples::default()
         },
     );
-    let mut found = crate::samples::compared(&data.name, &mut samples, &request.metrics)?;
-    found.task = Some(data.task.title());
-    found.label = data.task.answer_column().map(str::to_owned);
-    (found.asked, found.sent_to) = (models.titles(), models.elsewhere());
-    let mut rows = found.models.iter_mut();
+    samples.sample.merge(request.sample.clone());
+    let mut info = RunInfo {
+        task: Some(data.task.title()),
+        label: data.task.answer_column().map(str::to_owned),
+        asked: models.titles(),
+        sent_to: models.elsewhere(),
+        ..request.info(&data.name, &samples)
+    };
+    let mut rows = info.models.iter_mut();
     for ((model, responses), row) in columns.into_iter().zip(&mut rows) {
         let known = row.answering.take().unwrap_or_default();
         row.answering = Some(Answering {
@@ -113,6 +117,7 @@ pub(crate) fn compared(
     }
     rows.zip(packaged)
         .for_each(|(row, model)| row.release = model.release);
+    let found = crate::stored::analyse(&mut samples, &request.metrics, request.labels.clone(), info)?;
     // After a failure, the responses of the other models are kept for the next attempt.
     if failed.is_none() {
         asking.complete();
@@ -127,11 +132,7 @@ pub(crate) fn compared(
 /// Adds the results of further models on the same records.
 fn join(samples: &mut Samples, more: Samples) {
     samples.models.extend(more.models);
-    for note in more.notes {
-        if !samples.notes.contains(&note) {
-            samples.notes.push(note);
-        }
-    }
+    samples.sample.merge(more.sample);
     for (record, more) in samples.records.iter_mut().zip(more.records) {
         record.answers.extend(more.answers);
     }
@@ -228,14 +229,15 @@ fn scored(
             );
         }
         let percent = |sum: f64| 100.0 * sum / responses.replies.len().max(1) as f64;
-        samples.notes.extend(responses.notes(&name));
+        samples.sample.notes.extend(responses.notes(&name));
         let answers = samples.records.iter().filter_map(|row| row.answers.last());
         if answers.flatten().any(|answer| answer.is_truncated) {
             samples
+                .sample
                 .notes
                 .push("truncated responses are not parsed, and count as incorrect".to_owned());
         }
-        samples.notes.extend(
+        samples.sample.notes.extend(
             companions
                 .into_iter()
                 .map(|(metric, sum)| format!("{name}: {metric} {:.1}%", percent(sum))),

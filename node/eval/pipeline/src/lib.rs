@@ -1,4 +1,4 @@
-//! The evaluation pipeline: records go to predictors, predictions to scorers, and scores into a verdict.
+//! The evaluation pipeline: records go to predictors, predictions to scorers, and scores into an analysis.
 //!
 //! | module | responsibility |
 //! | --- | --- |
@@ -6,13 +6,15 @@
 //! | `host` | what the pipeline needs from its caller: releases, registered datasets, progress |
 //! | [`models`], [`data`], [`unlabelled`] | finds the models and the data that the user names |
 //! | `reading` | reads a dataset in chunks while models work |
-//! | `runner`, `checkpoints`, `packaged` | models in sandboxed runners: predicting, resuming, scoring |
+//! | `blocks` | the same for tables of numbers, as matrices and class codes |
+//! | `runner`, `checkpoints`, `packaged`, `scoring` | models in sandboxed runners: predicting, resuming, scoring |
 //! | `observer`, `samples` | what the metrics of the registry read of running models, and of stored results |
+//! | `scores`, `stored` | reads result files; passes results in memory to the analysis |
 //! | `structured`, `corpus`, `details` | structured kinds: selecting one, embedding a corpus, metrics by type and the worst records |
-//! | `sites` | the site column, and the observations of each site |
+//! | `sites` | the site column |
 //! | `findings`, `topics` | the conditions under which a model fails; the public examples that topics are made of |
 //! | `weights` | the column of sampling weights, and the warning about one that is not applied |
-//! | `partly_labelled` | whether the labelled rows of a table are a random sample of it |
+//! | `partly_labelled` | the predictions for the unlabelled rows of a table |
 //! | `categories` | the categories that a model knows, and those in the data that it does not |
 //! | `guarded` | the same models for private reports in trusted mode |
 //! | `language` | language models behind servers: tasks, prompts, judges |
@@ -21,6 +23,7 @@
 //!
 //! Isolated private tasks have their own loop in the node, with a fork for each record, but use the same [`Fit`] and scorers.
 
+mod blocks;
 mod categories;
 mod checkpoints;
 mod corpus;
@@ -40,8 +43,11 @@ mod partly_labelled;
 mod reading;
 mod runner;
 mod samples;
+mod scores;
+mod scoring;
 mod served;
 mod sites;
+mod stored;
 mod structured;
 mod topics;
 pub mod unlabelled;

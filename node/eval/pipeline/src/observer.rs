@@ -6,7 +6,9 @@ use std::sync::Arc;
 use fieldmark_eval::{Capability, MetricPlan, Probabilities, Targets};
 use fieldmark_fl::registry::{Kind, Needs, Observation};
 use fieldmark_node_data::{DatasetFile, Source, alike, boolean};
-use fieldmark_prediction::{Classifier, Decoder, LabelRules, Prediction, Signature, class_of_column};
+use fieldmark_prediction::{
+    Classification, Classifier, Decoder, LabelRules, Prediction, Signature, class_of_column,
+};
 use fieldmark_results::{CommandError, MetricOptions};
 use rustc_hash::FxHashMap;
 
@@ -20,8 +22,8 @@ pub struct Observer {
     pub plan: MetricPlan,
     /// By model: the shared classes in its spelling, and its own classes in the data's spelling.
     spellings: Vec<(Vec<String>, Arc<[String]>)>,
-    /// By model; `None` unless it is a classifier with scores.
-    indices: Vec<Option<ClassIndices>>,
+    /// By model; `None` unless it is a classifier.
+    pub(crate) indices: Vec<Option<ClassIndices>>,
 }
 
 impl Observer {
@@ -136,7 +138,9 @@ impl Observer {
         prediction: &Prediction,
     ) -> Observation {
         if let Some(Some(indices)) = self.indices.get(model)
-            && let Some(observed) = indices.observe(source, prediction)
+            && let Prediction::Class(_, scores) = prediction
+            && let Some(truth) = source.target.class().and_then(|label| indices.labels.get(label))
+            && let Some(observed) = indices.observe(*truth, scores)
         {
             return observed;
         }
@@ -189,31 +193,39 @@ impl Observer {
 }
 
 /// What a classifier's `observe` looks up by name for every record, looked up once.
-#[derive(Debug)]
-struct ClassIndices {
-    classifier: Classifier,
-    /// By label of the data: its index among the shared classes, and among the model's.
-    labels: FxHashMap<String, (u16, u16)>,
+#[derive(Debug, Clone)]
+pub(crate) struct ClassIndices {
+    pub(crate) classifier: Classifier,
+    /// By label of the data.
+    pub(crate) labels: FxHashMap<String, ClassIndex>,
     /// By class of the model: its index among the shared classes.
     shared: Vec<Option<u16>>,
-    /// The positive class among the model's.
-    positive: Option<u16>,
+    shared_count: usize,
+    positive: Option<ClassIndex>,
+}
+
+/// The index of a class among the shared classes, and among those of one model.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ClassIndex {
+    shared: u16,
+    own: u16,
 }
 
 impl ClassIndices {
     fn new(fit: &Fit, labels: &[String], shared: &[String], positive: Option<u16>) -> Option<Self> {
-        let classifier = match &fit.decoder {
-            Decoder::Class(classifier) if fit.decoder.provides() > Needs::Prediction => classifier.clone(),
-            _ => return None,
+        let Decoder::Class(classifier) = &fit.decoder else {
+            return None;
         };
         let index = |classes: &[String], class: &str| {
             u16::try_from(classes.iter().position(|other| other == class)?).ok()
         };
-        let own = |class: &str| index(&classifier.classes, class).unwrap_or(u16::MAX);
-        let label = |label: &String| {
-            let class = fit.class(label);
-            Some((label.clone(), (index(shared, class)?, own(class))))
+        let both = |at: u16| {
+            Some(ClassIndex {
+                shared: at,
+                own: index(&classifier.classes, shared.get(usize::from(at))?).unwrap_or(u16::MAX),
+            })
         };
+        let label = |label: &String| Some((label.clone(), both(index(shared, fit.class(label))?)?));
         Some(Self {
             labels: labels.iter().filter_map(label).collect(),
             shared: classifier
@@ -221,21 +233,31 @@ impl ClassIndices {
                 .iter()
                 .map(|class| index(shared, class))
                 .collect(),
-            positive: positive.and_then(|class| Some(own(shared.get(usize::from(class))?))),
-            classifier,
+            shared_count: shared.len(),
+            positive: positive.and_then(both),
+            classifier: classifier.clone(),
         })
     }
 
-    /// `None` for an unknown label or an invalid prediction.
-    fn observe(&self, source: &Source, prediction: &Prediction) -> Option<Observation> {
-        let scores = match prediction {
-            Prediction::Class(_, scores) if !prediction.is_invalid() => scores,
-            _ => return None,
+    /// `None` for invalid scores.
+    #[inline]
+    pub(crate) fn observe(&self, truth: ClassIndex, scores: &Classification) -> Option<Observation> {
+        if scores.logits.iter().any(|logit| logit.is_nan()) {
+            return None;
+        }
+        let mut observed = match self.classifier.provides() {
+            Needs::Prediction => Observation::without_scores(
+                self.shared_count,
+                truth.shared,
+                None,
+                self.positive.map(|class| class.shared),
+            ),
+            _ => self
+                .classifier
+                .observe_scores(scores, truth.own, self.positive.map(|class| class.own)),
         };
-        let (truth, own) = *self.labels.get(source.target.class()?)?;
-        let mut observed = self.classifier.observe_scores(scores, own, self.positive);
         if let Observation::Class(class) = &mut observed {
-            class.truth = truth;
+            class.truth = truth.shared;
             class.predicted = scores.class().and_then(|own| *self.shared.get(own)?);
         }
         Some(observed)
@@ -346,7 +368,7 @@ mod tests {
 
     use super::*;
 
-    fn classifier(role: Role) -> Signature {
+    fn classifier(role: Option<Role>) -> Signature {
         Signature {
             requests: Default::default(),
             strings: Default::default(),
@@ -363,7 +385,7 @@ mod tests {
                 name: "scores".into(),
                 datatype: "FP32".into(),
                 shape: vec![-1, 3],
-                role: Some(role),
+                role,
             }],
             labels: vec!["White".into(), "red".into(), "black".into()],
             is_language: false,
@@ -377,9 +399,10 @@ mod tests {
         let path = folder.path().join("colours.csv");
         std::fs::write(&path, "record_id,x,label\na,0.5,black\nb,1.5,white\n").unwrap();
         for (role, positive) in [
-            (Role::Logits, None),
-            (Role::Logits, Some("white")),
-            (Role::DecisionValues, Some("black")),
+            (None, Some("white")),
+            (Some(Role::Logits), None),
+            (Some(Role::Logits), Some("white")),
+            (Some(Role::DecisionValues), Some("black")),
         ] {
             let (file, model) = (fieldmark_node_data::open(&path).unwrap(), classifier(role));
             let options = MetricOptions {

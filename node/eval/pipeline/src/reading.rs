@@ -10,20 +10,34 @@ use fieldmark_results::CommandError;
 use futures::StreamExt as _;
 use futures::stream::FuturesOrdered;
 use tokio::sync::mpsc;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinError, JoinHandle};
 
 use crate::host::invalid;
 use crate::runner::{Candidate, Fit, Output};
 
 /// Most source records evaluated at a time.
-const CHUNK: usize = 4096;
+pub(crate) const CHUNK: usize = 4096;
 /// Bytes of views from which a chunk takes no further record.
-const CHUNK_BYTES: usize = 64 << 20;
+pub(crate) const CHUNK_BYTES: usize = 64 << 20;
 /// Chunks in progress at once, so that models have the next one while predictions are scored.
 const AT_ONCE: usize = 2;
 /// The same while a chunk takes less than `FAST`: two would then leave the scoring idle.
 const FAST_AT_ONCE: usize = 6;
 const FAST: Duration = Duration::from_millis(20);
+
+/// How many chunks may be in progress, after `done` of them since `started`.
+pub(crate) fn at_once(started: Instant, done: u32) -> usize {
+    if started.elapsed() < FAST * done {
+        FAST_AT_ONCE
+    } else {
+        AT_ONCE
+    }
+}
+
+/// The error for a reading thread that did not finish.
+pub(crate) fn interrupted(_: JoinError) -> CommandError {
+    CommandError::new("storage", "reading the dataset was interrupted")
+}
 
 /// Which records of a dataset are evaluated.
 #[derive(Debug, Clone, Default)]
@@ -229,13 +243,14 @@ impl Reading {
     ) -> Result<(), CommandError> {
         self.keep_spellings(candidates.iter().map(|candidate| &candidate.fit));
         let (mut working, mut is_read) = (FuturesOrdered::new(), false);
-        let (started, mut allowed, mut at_once) = (Instant::now(), Duration::ZERO, AT_ONCE);
+        let started = Instant::now();
+        let mut done = 0;
         // Models of structured kinds use all cores, so only one may work at a time.
         let is_serial = candidates
             .iter()
             .any(|candidate| candidate.fit.decoder.structured().is_some());
         loop {
-            at_once = if is_serial { 1 } else { at_once };
+            let at_once = if is_serial { 1 } else { at_once(started, done) };
             let predicted = tokio::select! {
                 chunk = self.next(), if !is_read && working.len() < at_once => {
                     is_read = chunk.is_none();
@@ -246,12 +261,7 @@ impl Reading {
                 else => break,
             };
             take(&predicted)?;
-            allowed += FAST;
-            at_once = if started.elapsed() < allowed {
-                FAST_AT_ONCE
-            } else {
-                AT_ONCE
-            };
+            done += 1;
             // Shorter chunks have large records, which are better freed at once.
             if let Some(sources) = Arc::into_inner(predicted.sources).filter(|sources| sources.len() == CHUNK)
             {
@@ -268,13 +278,7 @@ impl Reading {
     /// The dataset could not be read to its end.
     pub async fn finish(self) -> Result<(), CommandError> {
         drop((self.chunks, self.wishes, self.spelled));
-        let interrupted = |_| {
-            Err(CommandError::new(
-                "storage",
-                "reading the dataset was interrupted",
-            ))
-        };
-        self.reader.await.unwrap_or_else(interrupted)
+        self.reader.await.map_err(interrupted)?
     }
 }
 

@@ -182,13 +182,9 @@ impl Fit {
         }
         let target = self.target(source).filter(|_| !prediction.is_invalid());
         let score = target.map(|target| self.decoder.score(target, prediction));
-        score.filter(|score| score.is_finite()).ok_or_else(|| {
-            let message = format!(
-                "{}: the model returned NaN for record '{}'",
-                self.name, source.record_id
-            );
-            CommandError::new("runner", message)
-        })
+        score
+            .filter(|score| score.is_finite())
+            .ok_or_else(|| returned_nan(&self.name, &source.record_id))
     }
 
     /// Checks a model's inputs against what a dataset has. An error in finding the `decoder` is reported after those of the inputs.
@@ -256,6 +252,13 @@ impl Fit {
         };
         unknown.describe(&self.name).into_iter().map(note).collect()
     }
+}
+
+pub(crate) fn returned_nan(model: &str, record: &str) -> CommandError {
+    CommandError::new(
+        "runner",
+        format!("{model}: the model returned NaN for record '{record}'"),
+    )
 }
 
 /// The decoder for a dataset's targets, and the model's spelling of its labels.

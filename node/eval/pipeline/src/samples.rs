@@ -2,64 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fieldmark_eval::{Answer, Capability, MetricPlan, Metrics, Probabilities, Samples, Targets};
+use fieldmark_eval::{Answer, Capability, MetricPlan, Probabilities, Samples, Targets};
 use fieldmark_fl::cast::to_u64;
 use fieldmark_fl::registry::{Kind, Observation};
 use fieldmark_node_data::{alike, boolean};
 use fieldmark_prediction::{Prediction, Recorded};
-use fieldmark_results::{CommandError, Evaluated, MetricOptions};
+use fieldmark_results::{CommandError, MetricOptions};
 use fieldmark_scorers::{ABSOLUTE_ERROR, ACCURACY, Target};
 
 use crate::host::invalid;
 use crate::weights::as_counts;
 
 /// Most distinct targets and predictions that are treated as classes.
-const CLASSES_MAX: usize = 256;
-
-/// The verdict with all metrics that apply. A threshold changes the predictions and scores in `samples`.
-pub(crate) fn compared(
-    name: &str,
-    samples: &mut Samples,
-    options: &MetricOptions,
-) -> Result<Evaluated, CommandError> {
-    let Some(observer) = SampleObserver::new(samples, options)? else {
-        return Ok(fieldmark_eval::compared(name, samples));
-    };
-    if options.threshold.is_some() {
-        observer.apply_threshold(samples);
-    }
-    let is_whole = |slice: usize| {
-        samples
-            .records
-            .iter()
-            .all(|record| record.slices.get(slice) == Some(&true))
-    };
-    let mut metrics = Metrics::new(observer.plan.clone(), (0..samples.slices.len()).map(is_whole));
-    let (mut previous, mut row) = (None, Vec::new());
-    for record in &samples.records {
-        let key = (&record.id, record.person);
-        if previous.replace(key) != Some(key) {
-            metrics.begin_record_of(record.person);
-        }
-        record.weight.into_iter().for_each(|weight| metrics.weigh(weight));
-        for repetition in 0..record.answers.iter().map(Vec::len).max().unwrap_or(0) {
-            row.clear();
-            row.extend(record.answers.iter().enumerate().map(|(model, answers)| {
-                let answer = answers.get(repetition % answers.len().max(1));
-                answer
-                    .map(|answer| observer.observe(model, record.truth.as_deref(), answer))
-                    .unwrap_or_default()
-            }));
-            let slices = (0..)
-                .zip(&record.slices)
-                .filter_map(|(at, is_in)| is_in.then_some(at));
-            metrics.add(&row, slices, false);
-        }
-    }
-    let mut found = fieldmark_eval::compared(name, samples);
-    metrics.finish().apply(&mut found, &samples.slices);
-    Ok(found)
-}
+pub(crate) const CLASSES_MAX: usize = 256;
 
 /// The metrics of stored predictions.
 #[derive(Debug)]
@@ -150,8 +105,8 @@ impl SampleObserver {
         )
     }
 
-    fn apply_threshold(&self, samples: &mut Samples) {
-        for record in &mut samples.records {
+    pub(crate) fn apply_threshold(&self, samples: &mut Samples) {
+        for record in samples.records.iter_mut().chain(&mut samples.unlabelled) {
             let target = Target::Text(record.truth.as_deref().unwrap_or_default());
             for (model, answers) in self.models.iter().zip(&mut record.answers) {
                 for answer in answers {
@@ -173,7 +128,7 @@ impl SampleObserver {
     }
 }
 
-fn values(answer: &Answer) -> &[f32] {
+pub(crate) fn values(answer: &Answer) -> &[f32] {
     answer.probabilities.as_ref().map_or(&[], |found| &found.values)
 }
 
@@ -193,7 +148,7 @@ fn probabilities(samples: &Samples, model: usize) -> Option<&Probabilities> {
 }
 
 /// The class that a prediction spells.
-fn find<'c>(classes: &'c [String], text: &str) -> Option<&'c String> {
+pub(crate) fn find<'c>(classes: &'c [String], text: &str) -> Option<&'c String> {
     let number = |text: &str| boolean(text).map(f64::from).or_else(|| text.parse().ok());
     classes
         .iter()
@@ -269,7 +224,7 @@ pub(crate) fn targets(samples: &Samples) -> Option<Targets> {
     is_usable.then(|| Targets {
         kind: if is_multi_label { Kind::Labels } else { Kind::Class },
         classes,
-        counts: match samples.weight_column {
+        counts: match samples.sample.weight_column {
             Some(_) => as_counts(&Vec::from_iter(counts.into_values())),
             None => counts.into_values().map(to_u64).collect(),
         },
@@ -307,7 +262,8 @@ mod tests {
             threshold: threshold.parse().ok(),
             ..MetricOptions::default()
         };
-        let found = compared("data", &mut samples, &options).map_err(|error| error.message)?;
+        let found = crate::stored::analyse(&mut samples, &options, None, Default::default())
+            .map_err(|error| error.message)?;
         Ok(format!(
             "{} {:.4}",
             found.scoring.unwrap().ranking().unwrap().label,

@@ -1,18 +1,13 @@
-//! `evaluate --site`: finds the site column, and passes each record's observations to the tally of its site.
+//! `evaluate --site`: finds the site column, and reads each record's site.
 
 use std::borrow::Cow;
 use std::path::Path;
 
-use fieldmark_eval::sites::SiteTallies;
-use fieldmark_node_data::{DatasetFile, ReadOptions, Source, Summary, alike, column_names, is_gap};
+use fieldmark_node_data::{DatasetFile, ReadOptions, Source, alike, column_names, is_gap};
 use fieldmark_prediction::Signature;
-use fieldmark_results::{CommandError, Evaluated};
+use fieldmark_results::CommandError;
 
 use crate::host::invalid;
-use crate::observer::Observer;
-use crate::packaged::generated;
-use crate::reading::Predicted;
-use crate::runner::Candidate;
 
 /// Columns that an error lists.
 const LISTED_MAX: usize = 20;
@@ -126,72 +121,6 @@ impl SiteColumn {
 
 fn takes_all_features(model: &Signature) -> bool {
     matches!(model.inputs.as_slice(), [input] if input.columns.is_empty() && input.datatype != "BYTES")
-}
-
-/// Feeds the tallies of the sites.
-pub(crate) struct BySite<'s> {
-    column: &'s SiteColumn,
-    observer: &'s Observer,
-    candidates: &'s [Candidate],
-    summary: &'s Summary,
-    tallies: SiteTallies,
-}
-
-impl<'s> BySite<'s> {
-    /// `None` without a site column.
-    pub(crate) fn new(
-        column: Option<&'s SiteColumn>,
-        observer: Option<&'s Observer>,
-        candidates: &'s [Candidate],
-        summary: &'s Summary,
-    ) -> Result<Option<Self>, CommandError> {
-        let Some(column) = column else {
-            return Ok(None);
-        };
-        let observer = observer.ok_or_else(|| {
-            CommandError::usage(
-                "--site needs models that all predict numbers or a limited set of classes; these records are scored \
-                 differently, so remove the option",
-            )
-        })?;
-        Ok(Some(Self {
-            tallies: SiteTallies::new(&observer.plan, &column.name)?,
-            column,
-            observer,
-            candidates,
-            summary,
-        }))
-    }
-
-    /// Adds the rows that are in the file, as the overall score does.
-    pub(crate) fn add(&mut self, predicted: &Predicted) -> Result<(), CommandError> {
-        let (generated, mut rows) = (generated(self.summary), Vec::new());
-        for (source, outputs) in predicted.records() {
-            rows.clear();
-            for (slice, _) in generated
-                .iter()
-                .enumerate()
-                .filter(|(_, is_generated)| !**is_generated)
-            {
-                for (model, candidate) in self.candidates.iter().enumerate() {
-                    if let Some(Some(output)) = outputs.get(model * generated.len() + slice) {
-                        rows.push(
-                            self.observer
-                                .observe((model, &candidate.fit), source, &output.prediction),
-                        );
-                    }
-                }
-            }
-            let site = self.column.site(source, &self.summary.file_slices);
-            self.tallies.add(site.as_deref(), source.person, &rows)?;
-        }
-        Ok(())
-    }
-
-    /// Adds the analysis to the pooled result.
-    pub(crate) fn finish(self, found: &mut Evaluated) -> Result<(), CommandError> {
-        self.tallies.apply(found)
-    }
 }
 
 #[cfg(test)]

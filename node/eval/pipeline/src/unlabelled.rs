@@ -39,7 +39,7 @@ pub struct Opened {
 pub fn open(host: &dyn Host, (name, how): (&str, &ReadOptions), model: &Signature) -> anyhow::Result<Opened> {
     refuse_structured(name, kind_of(host, (name, how), &[]))?;
     let mut laid_out = None;
-    let (file, notes) = match data::open(host, (name, how), &[model]) {
+    let (file, sample) = match data::open(host, (name, how), &[model]) {
         Err(error) if is_invalid(&error) && host.dataset(name)?.is_none() => {
             laid_out = as_one_class(Path::new(name))?;
             let path = laid_out
@@ -55,8 +55,8 @@ pub fn open(host: &dyn Host, (name, how): (&str, &ReadOptions), model: &Signatur
                     let message = other.to_string().replace(&format!("{path}/{CLASS}"), "");
                     CommandError::new("invalid", message).into()
                 }
-                None if is_about_labels(&error) => other,
-                None => error,
+                // The first error may only be that labels are missing, which is allowed here.
+                None => other,
             })?
         }
         opened => opened?,
@@ -65,7 +65,7 @@ pub fn open(host: &dyn Host, (name, how): (&str, &ReadOptions), model: &Signatur
     Ok(Opened {
         has_labels: !file.reading().may_lack_label,
         file,
-        notes,
+        notes: sample.listed_notes(),
         laid_out,
     })
 }
@@ -74,11 +74,6 @@ fn is_invalid(error: &anyhow::Error) -> bool {
     error
         .downcast_ref::<CommandError>()
         .is_some_and(|error| error.code == "invalid")
-}
-
-/// Whether data was refused for want of labels, so that what goes wrong without them is the news.
-fn is_about_labels(error: &anyhow::Error) -> bool {
-    error.to_string().contains("label")
 }
 
 /// A folder in which one picture, or those that lie loose in a folder, are one class; nothing where there are none, or folders too.

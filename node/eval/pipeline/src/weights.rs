@@ -5,10 +5,10 @@ use std::path::Path;
 
 use fieldmark_node_data::{
     DatasetFile, ReadOptions, Source, VALID_WEIGHT, alike, column_names, looks_like_weights, open_with,
-    sample_weight, unweighted_note,
+    sample_weight, unapplied_weights,
 };
 use fieldmark_prediction::Signature;
-use fieldmark_results::CommandError;
+use fieldmark_results::{CommandError, SampleWarning};
 
 use crate::evaluate::Request;
 use crate::host::{Host, invalid};
@@ -130,7 +130,7 @@ pub(crate) fn all_zero(dataset: &str, column: &str) -> CommandError {
 }
 
 /// Warns of the columns that look like weights and that no model takes as an input.
-pub(crate) fn unused(file: &DatasetFile, models: &[&Signature]) -> Vec<String> {
+pub(crate) fn unused(file: &DatasetFile, models: &[&Signature]) -> Vec<SampleWarning> {
     let is_input = |name: &str, is_feature: bool| {
         models.iter().any(|model| {
             let (used, has) = (Signature::used_columns(&[*model]), |names: &[String]| {
@@ -148,7 +148,7 @@ pub(crate) fn unused(file: &DatasetFile, models: &[&Signature]) -> Vec<String> {
     attributes
         .chain(features)
         .filter(|(name, is_feature)| looks_like_weights(name) && !is_input(name, *is_feature))
-        .map(|(name, _)| unweighted_note(name))
+        .map(|(name, _)| unapplied_weights(name))
         .collect()
 }
 

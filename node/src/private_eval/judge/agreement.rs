@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use fieldmark_eval::{Row, Scope, Verdict};
+use fieldmark_eval::{Analysis, Row, Scope};
 use fieldmark_fl::interval::Release;
 use fieldmark_fl::registry::released::Reader;
 use fieldmark_fl::registry::{Ranked, Tally};
@@ -187,11 +187,12 @@ impl Case {
         );
         let schema = self.schema();
         let mut sums = vec![0; schema.len()];
-        let mut verdict = Verdict::new(Scope {
-            metric: local.decoder.score_name().to_owned(),
+        let scope = Scope {
+            score: local.decoder.score_name().to_owned(),
             models: vec![local.name.clone()],
             ..Scope::default()
-        });
+        };
+        let mut analysis = Analysis::new(scope, Default::default()).unwrap();
 
         let decoded = |fit: &Fit| {
             fit.decoder
@@ -202,12 +203,10 @@ impl Case {
         for (at, (source, (here, there))) in file.records().unwrap().zip(predictions).enumerate() {
             let source = source.unwrap();
             let scores = [local.score(&source, &here).unwrap()];
-            verdict.begin_record();
-            verdict.add(&Row {
-                target: local.target(&source),
-                slices: &[],
-                is_generated: false,
+            analysis.begin(Default::default()).unwrap();
+            analysis.add(&Row {
                 scores: &scores,
+                ..Row::default()
             });
             let view = question.read(&private.decoder, &source.target, &there).unwrap();
             schema
@@ -219,7 +218,12 @@ impl Case {
                 .unwrap();
         }
 
-        let model = verdict.finish("data").models.remove(0);
+        let model = analysis
+            .finish(Default::default())
+            .unwrap()
+            .result
+            .models
+            .remove(0);
         let here = model
             .mean_absolute_error
             .map_or_else(|| model.score.unwrap(), |error| 1.0 - error / RANGE);

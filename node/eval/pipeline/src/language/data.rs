@@ -1,21 +1,24 @@
 //! The records that language models are asked about, and the task.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use fieldmark_eval::{Samples, Scored};
 use fieldmark_node_data::predicate::Predicate;
-use fieldmark_node_data::{PersonKey, RawTable, ReadOptions, SliceRule, TableFile, TargetKind, is_gap};
+use fieldmark_node_data::{
+    PersonKey, RawTable, ReadOptions, RowSource, SliceRule, TableFile, TargetKind, is_gap,
+};
 use fieldmark_prompts::{Question, Record, Stated, Task, chat};
 use fieldmark_protocol::PersonId;
-use fieldmark_results::CommandError;
+use fieldmark_results::{AnalysisWarning, CommandError, Sample, Warning};
 use serde_json::Value;
 
 use crate::Fact;
 use crate::evaluate::Request;
-use crate::host::{Host, absolute, invalid};
-use crate::packaged::no_persons;
+use crate::host::{Host, invalid};
 use crate::reading::Selection;
+
+const NO_RECORDS: &str = "the task includes no records; specify a table with --dataset";
 
 /// Why records are left out, and which.
 type Reason = (&'static str, fn(&Task, &Record) -> bool);
@@ -36,7 +39,7 @@ pub(crate) struct Data {
     slices: Vec<(String, Predicate)>,
     /// By record; empty without a person column.
     persons: Vec<Option<PersonId>>,
-    pub(crate) notes: Vec<String>,
+    pub(crate) sample: Sample,
 }
 
 impl Data {
@@ -58,21 +61,24 @@ impl Data {
                     .unwrap_or_default();
                 (file.to_string_lossy().into_owned(), Vec::new(), records)
             }
-            (None, None) => {
-                return Err(CommandError::usage(
-                    "the task includes no records; specify a table with --dataset",
-                )
-                .into());
-            }
+            (None, None) => return Err(CommandError::usage(NO_RECORDS).into()),
         };
         let person = person_column(host, request, &mut columns, &records)?;
-        notes.extend(unused_weights(&columns));
+        let registered = request
+            .dataset
+            .as_deref()
+            .map(|name| host.dataset(name))
+            .transpose()?
+            .flatten();
+        let mut known = registered.map(|dataset| dataset.sample).unwrap_or_default();
+        notes.append(&mut known.notes);
+        let mut warnings = Vec::from_iter(known.warnings.drain(..).chain(unused_weights(&columns)));
         let tasks = prompts.iter_mut();
         notes.extend(tasks.filter_map(|(_, task)| task.resolve_targets(&records)));
         let task = match prompts.first() {
             Some((_, task)) => task.clone(),
             None => {
-                columns.retain(|column| column != chat::NAME);
+                columns.retain(|column| column != chat::NAME && column != RowSource::SLICE);
                 let task = inferred(&columns, &mut records, request, &mut notes)?
                     .replaying_chats(request.replays_chats);
                 prompts.push((String::new(), task.clone()));
@@ -93,9 +99,9 @@ impl Data {
             return Err(invalid(format!("{name}: no records left to evaluate; {notes}")).into());
         }
         check_comparable(&prompts, &records)?;
-        notes.extend(prompts.iter().find_map(|(_, task)| task.unsent_tools(&records)));
+        warnings.extend(prompts.iter().find_map(|(_, task)| unsent_tools(task, &records)));
         Ok(Self {
-            persons: person.map_or_else(Vec::new, |column| persons(&column, &records, &mut notes)),
+            persons: (person.as_ref()).map_or_else(Vec::new, |column| persons(column, &records)),
             name,
             task,
             prompts,
@@ -103,7 +109,12 @@ impl Data {
             rows,
             table_rows,
             slices,
-            notes,
+            sample: Sample {
+                person_column: person,
+                notes,
+                warnings,
+                ..known
+            },
         })
     }
 
@@ -167,7 +178,7 @@ impl Data {
             metric: self.task.metric().to_owned(),
             slices: self.slice_names(),
             records: self.records.iter().enumerate().map(row).collect(),
-            notes: self.notes.clone(),
+            sample: self.sample.clone(),
             ..Samples::default()
         }
     }
@@ -249,13 +260,18 @@ fn read_tasks(
 }
 
 /// Warns of the columns that look like sample weights. A prompt may well read one that is just called `weight`.
-fn unused_weights(columns: &[String]) -> impl Iterator<Item = String> {
+fn unused_weights(columns: &[String]) -> impl Iterator<Item = Warning> {
     let weights = columns
         .iter()
         .filter(|name| fieldmark_node_data::is_likely_weights(name, true));
-    weights.map(|name| {
-        format!("warning: column '{name}' looks like sample weights, but the results of prompted models are unweighted")
-    })
+    weights.map(|name| AnalysisWarning::UnweightedPrompts { column: name.clone() }.into())
+}
+
+/// Warns of the conversations that define tools.
+pub(super) fn unsent_tools(task: &Task, records: &[Record]) -> Option<Warning> {
+    let count = task.unsent_tools(records)?;
+    let all = records.len();
+    Some(AnalysisWarning::ToolsNotSent { count, all }.into())
 }
 
 /// The stated or registered person column. It is removed from `columns`, so that an inferred task does not read it.
@@ -293,14 +309,12 @@ fn person_column(
 }
 
 /// The person of each record. These hashes only group records and are never stored, so they need no secret.
-fn persons(column: &str, records: &[Record], notes: &mut Vec<String>) -> Vec<Option<PersonId>> {
+fn persons(column: &str, records: &[Record]) -> Vec<Option<PersonId>> {
     let key = PersonKey::new(&[0; 32]);
-    let persons = Vec::from_iter(records.iter().map(|record| match record.fields.get(column)? {
+    Vec::from_iter(records.iter().map(|record| match record.fields.get(column)? {
         Value::String(text) => key.person(text),
         other => key.person(&other.to_string()),
-    }));
-    notes.extend(persons.iter().all(Option::is_none).then(|| no_persons(column)));
-    persons
+    }))
 }
 
 /// Leaves out what any of the tasks cannot score, and puts the rows of a record together.
@@ -416,7 +430,7 @@ fn records(host: &dyn Host, name: &str, stated: &ReadOptions, infers_task: bool)
             (dataset.load(&options)?, options)
         }
         None => (
-            TableFile::new(&absolute(Path::new(name))?, stated).load()?,
+            TableFile::new(&crate::data::located(name, stated)?, stated).load()?,
             stated.clone(),
         ),
     };

@@ -3,11 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use fieldmark_eval::RunInfo;
 use fieldmark_package::Package;
 use fieldmark_prediction::Signature;
 use fieldmark_protocol::manifest::{Input, Output, Role};
 use fieldmark_providers::Served;
-use fieldmark_results::Evaluated;
+use fieldmark_results::Sample;
 use fieldmark_serving::{
     Backend, Doing, Failure, Instance, Kind, Model, PoolOptions, Refusal, Remedy, Servable,
 };
@@ -102,18 +103,18 @@ impl ServerModel {
     }
 
     /// Adds to a result where the records went.
-    pub(crate) fn describe(&self, found: &mut Evaluated) {
+    pub(crate) fn describe(&self, info: &mut RunInfo, sample: &mut Sample) {
         let server = &self.served.server;
-        found.notes.push(format!(
+        sample.notes.push(format!(
             "{} is served by {}",
             self.signature.title,
             server.title()
         ));
-        if !found.asked.contains(&server.title()) {
-            found.asked.push(server.title());
+        if !info.asked.contains(&server.title()) {
+            info.asked.push(server.title());
         }
-        if !server.is_here && !found.sent_to.contains(&server.host) {
-            found.sent_to.push(server.host.clone());
+        if !server.is_here && !info.sent_to.contains(&server.host) {
+            info.sent_to.push(server.host.clone());
         }
     }
 }

@@ -105,7 +105,7 @@ fn graded(
         }
         notes.push(format!("{message}; these count as failed"));
     }
-    samples.notes.append(&mut notes);
+    samples.sample.notes.append(&mut notes);
     Ok(())
 }
 
@@ -119,7 +119,7 @@ fn judged(
     let (places, opinions): (Vec<Place>, Vec<Question>) =
         asked(judge, (data, task), questions, samples).into_iter().unzip();
     let replies = asking.responses(model, &opinions, OPINION_TOKENS)?;
-    samples.notes.extend(replies.notes(&model.name));
+    samples.sample.notes.extend(replies.notes(&model.name));
     let is_graded = samples.models.len() == 1;
     // How much better the first answer is, from 0 to 1.
     let read = |reply| match is_graded {
@@ -174,7 +174,10 @@ fn judged(
             }
         }
     }
-    samples.notes.extend(told(judge, &said, places.len(), is_graded));
+    samples
+        .sample
+        .notes
+        .extend(told(judge, &said, places.len(), is_graded));
     Ok(())
 }
 

@@ -308,7 +308,7 @@ impl Prompts {
         skipped
             .into_iter()
             .chain(unanswerable)
-            .chain(task.unsent_tools(&self.records))
+            .chain(super::data::unsent_tools(task, &self.records).map(|warning| warning.note()))
             .collect()
     }
 }

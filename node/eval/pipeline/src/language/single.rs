@@ -63,7 +63,7 @@ impl<'a> Single<'a> {
     }
 
     pub(crate) fn notes(&self) -> Vec<String> {
-        [self.data.notes.clone(), self.models.notes.clone()].concat()
+        [self.data.sample.listed_notes(), self.models.notes.clone()].concat()
     }
 
     /// Other machines that get the records.

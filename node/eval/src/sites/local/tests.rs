@@ -1,8 +1,8 @@
 //! Standard errors against their formulas, and the sites that have no value or no variance.
 
 use fieldmark_fl::registry::Needs;
+use fieldmark_protocol::PersonId;
 use fieldmark_results::MetricOptions;
-use fieldmark_results::sites::SiteAnalysis;
 
 use super::*;
 use crate::{Capability, Targets};
@@ -25,7 +25,7 @@ fn tallies(metric: Option<&str>, kind: Kind, counts: [u64; 2]) -> Result<SiteTal
         ..MetricOptions::default()
     };
     let plan = MetricPlan::new(&options, Some(&targets), vec![model("a"), model("b")]);
-    SiteTallies::new(&plan.unwrap().unwrap(), "hospital")
+    SiteTallies::new(plan.unwrap().as_ref(), "hospital")
 }
 
 fn by(metric: &str) -> SiteTallies {
@@ -45,14 +45,72 @@ fn observed((truth, scores): (u16, [f32; 2])) -> [Observation; 2] {
 
 fn add(tallies: &mut SiteTallies, site: &str, records: impl Iterator<Item = u16>, gap: f32) {
     for at in records {
-        tallies.add(Some(site), None, &observed(record(at, gap))).unwrap();
+        tallies
+            .record(Some(site), None, &observed(record(at, gap)))
+            .unwrap();
     }
 }
 
 fn finish(tallies: SiteTallies) -> (SiteAnalysis, String) {
-    let mut found = Evaluated::default();
-    tallies.apply(&mut found).unwrap();
-    (found.sites.unwrap(), found.notes.join("\n"))
+    let (analysis, warnings) = tallies.finished().unwrap();
+    (analysis.unwrap(), warnings)
+}
+
+impl SiteTallies {
+    fn record(
+        &mut self,
+        site: Option<&str>,
+        person: Option<PersonId>,
+        row: &[Observation],
+    ) -> Result<(), CommandError> {
+        self.begin(RecordInfo {
+            site,
+            person,
+            weight: None,
+        })?;
+        self.add(row);
+        Ok(())
+    }
+
+    fn finished(self) -> Result<(Option<SiteAnalysis>, String), CommandError> {
+        let mut sample = Sample::default();
+        let analysis = self.finish(&LabelMargins::default(), &mut sample)?;
+        Ok((
+            analysis,
+            sample.warnings.iter().map(ToString::to_string).collect(),
+        ))
+    }
+}
+
+#[test]
+fn a_metric_without_a_denominator_at_a_site_has_no_value_there() {
+    for (metric, score, is_defined) in [
+        ("precision", -1.0, false),
+        ("mcc", -1.0, false),
+        ("npv", 1.0, false),
+        ("recall", -1.0, true),
+        ("precision", 1.0, true),
+    ] {
+        let mut tallies = by(metric);
+        add(&mut tallies, "a", 0..100, 0.55);
+        add(&mut tallies, "b", 0..100, 0.55);
+        for at in 0..100 {
+            let (truth, [_, other]) = record(at, 0.55);
+            tallies
+                .record(Some("constant"), None, &observed((truth, [score, other])))
+                .unwrap();
+        }
+        let (analysis, warnings) = finish(tallies);
+        for plot in &analysis.scores {
+            assert_eq!(
+                plot.sites[2].is_some(),
+                is_defined || plot.model == "b",
+                "{metric}"
+            );
+        }
+        assert_eq!(analysis.differences[0].sites[2].is_some(), is_defined);
+        assert_eq!(warnings.contains("within 'constant'"), !is_defined, "{warnings}");
+    }
 }
 
 /// The mean of a kernel over all pairs of a positive and a negative record, with the standard error of `DeLong` et al.
@@ -144,7 +202,7 @@ fn regression_ranks_by_the_lowest_error_even_if_a_site_has_none() {
             let (target, error) = (f64::from(at), size * f64::from(at % 4));
             let row = [target + 2.0 * error + 3.0, target + error]
                 .map(|predicted| Observation::Value { target, predicted });
-            tallies.add(Some(site), None, &row).unwrap();
+            tallies.record(Some(site), None, &row).unwrap();
         }
     }
     let (analysis, _) = finish(tallies);
@@ -167,7 +225,7 @@ fn repeating_a_persons_row_adds_no_precision() {
     for at in (0..600_u16).map(|row| row % 60) {
         let person = PersonId::new(u128::from(at).to_be_bytes());
         tallies
-            .add(Some("repeated"), Some(person), &observed(record(at, 0.55)))
+            .record(Some("repeated"), Some(person), &observed(record(at, 0.55)))
             .unwrap();
     }
     let (analysis, _) = finish(tallies);
@@ -177,9 +235,9 @@ fn repeating_a_persons_row_adds_no_precision() {
 
 #[test]
 fn unusable_site_columns_are_named() {
-    let (row, mut found) = (observed(record(0, 1.0)), Evaluated::default());
+    let row = observed(record(0, 1.0));
     let mut many = by("accuracy");
-    let error = (0..=SITES_MAX).try_for_each(|site| many.add(Some(&site.to_string()), None, &row));
+    let error = (0..=SITES_MAX).try_for_each(|site| many.record(Some(&site.to_string()), None, &row));
     assert!(
         error
             .unwrap_err()
@@ -188,7 +246,7 @@ fn unusable_site_columns_are_named() {
     );
     assert!(
         by("accuracy")
-            .apply(&mut found)
+            .finished()
             .unwrap_err()
             .message
             .contains("empty in every record")
@@ -196,16 +254,15 @@ fn unusable_site_columns_are_named() {
 
     let mut single = by("accuracy");
     add(&mut single, "north", 0..20, 1.0);
-    single.add(None, None, &row).unwrap();
-    found.records = 21;
-    single.apply(&mut found).unwrap();
+    single.record(None, None, &row).unwrap();
+    let (analysis, warnings) = single.finished().unwrap();
     assert!(
-        found.sites.is_none() && found.notes[0].contains("in 1 of 21 records"),
-        "{found:?}"
+        analysis.is_none() && warnings.contains("in 1 of 21 records"),
+        "{warnings}"
     );
     assert!(
-        found.notes[1].contains("'north' is the only site in 'hospital'"),
-        "{found:?}"
+        warnings.contains("'north' is the only site in 'hospital'"),
+        "{warnings}"
     );
 
     let imbalanced = tallies(None, Kind::Class, [95, 5]).unwrap_err();

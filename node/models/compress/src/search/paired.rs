@@ -5,9 +5,8 @@
 //! which the variant is no better than the mean; one that is far worse, and so rare that the data has none, is in no interval.
 
 use anyhow::Context as _;
-use fieldmark_eval::{Row, Scope, Verdict};
 use fieldmark_fl::normal::Z95;
-use fieldmark_fl::paired::Estimate;
+use fieldmark_fl::paired::{Answers, Estimate};
 use fieldmark_fl::registry::Observation;
 use serde::Serialize;
 
@@ -83,24 +82,15 @@ impl Scores {
             self.mean().is_finite(),
             "some of its predictions are NaN or infinite"
         );
-        let mut verdict = Verdict::new(Scope {
-            metric: self.metric.clone(),
-            models: vec![String::new(); 2],
-            ..Scope::default()
-        });
+        let mut answers = Answers::of_classes(2);
         let mut previous = None;
         for ((record, own), (_, other)) in self.rows.iter().zip(&original.rows) {
             if previous.replace(record) != Some(record) {
-                verdict.begin_record();
+                answers.begin_record();
             }
-            verdict.add(&Row {
-                target: None,
-                slices: &[],
-                is_generated: false,
-                scores: &[*own, *other],
-            });
+            answers.scored(0, [*own, *other]);
         }
-        let found = verdict.difference(0, 1).context("no records were scored")?;
+        let found = answers.difference(0, 1).context("no records were scored")?;
         let (estimate, rows) = (found.estimate, asked as f64);
         Ok(Difference {
             points: 100.0 * estimate.value,

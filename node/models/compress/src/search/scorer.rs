@@ -247,7 +247,7 @@ impl<'a> Scorer<'a> {
             is_of_original: false,
             ms_per_record: median(times.collect()),
         };
-        Ok((scores, samples.notes))
+        Ok((scores, samples.sample.listed_notes()))
     }
 
     /// Times the original in `folder` and the variants that were scored, unless that was done while scoring.

@@ -5,25 +5,23 @@
 
 use fieldmark_fl::findings::ExactTables;
 use fieldmark_fl::interval::Micro;
-use fieldmark_node_data::alike;
-use fieldmark_prediction::Signature;
-use fieldmark_protocol::task::{ConditionFamily, Conditions, Feature, LevelSet};
+use fieldmark_protocol::task::{ConditionFamily, Conditions, LevelSet};
 
 /// Most columns that get ranges. Each adds three tests to the correction.
 const COLUMNS_MAX: usize = 16;
-/// This many columns that a model does not name are taken for pixels or an embedding.
-const VECTOR_COLUMNS_MIN: usize = 64;
 /// The number of records from which the edges are computed.
 const SAMPLE_RECORDS: usize = 10_000;
 
 /// A numeric column.
-pub(super) struct Column {
-    name: String,
+#[derive(Debug)]
+pub struct RangeColumn {
+    pub name: String,
     /// Its index among a record's numbers.
-    index: usize,
+    pub index: usize,
 }
 
 /// A record that is not counted yet.
+#[derive(Debug)]
 struct Pending {
     levels: Vec<LevelSet>,
     /// One for each of the columns.
@@ -32,11 +30,12 @@ struct Pending {
 }
 
 /// The scores of each model by condition.
+#[derive(Debug)]
 pub(super) struct Tables {
     conditions: Conditions,
-    columns: Vec<Column>,
-    /// For each of the last families, the position of its column in `columns`.
-    ranged: Vec<usize>,
+    columns: Vec<RangeColumn>,
+    /// For each of the last families, the position of its column in `columns`, and its edges. A missing edge is NaN.
+    ranged: Vec<(usize, [f64; 2])>,
     /// The columns whose values no edge can separate.
     unsplit: Vec<String>,
     /// The records that wait for the edges; `None` once those are fixed.
@@ -48,29 +47,9 @@ pub(super) struct Tables {
     levels: Vec<LevelSet>,
 }
 
-/// The first of a dataset's `numeric` columns that any of the models takes. One that names none takes all.
-pub(super) fn columns<'m>(numeric: &[String], models: impl Iterator<Item = &'m Signature>) -> Vec<Column> {
-    let mut is_taken = vec![false; numeric.len()];
-    for model in models {
-        let mut names = model.columns();
-        names.extend(model.inputs.iter().map(|input| input.name.clone()));
-        let is_named = |name: &String| names.iter().any(|own| alike(own, name));
-        let takes_all = numeric.len() < VECTOR_COLUMNS_MIN && !numeric.iter().any(is_named);
-        for (is_taken, name) in is_taken.iter_mut().zip(numeric) {
-            *is_taken = *is_taken || takes_all || is_named(name);
-        }
-    }
-    let taken = numeric.iter().enumerate().zip(is_taken);
-    let taken = taken.filter_map(|(column, is_taken)| is_taken.then_some(column));
-    let column = |(index, name): (usize, &String)| Column {
-        name: name.clone(),
-        index,
-    };
-    taken.take(COLUMNS_MAX).map(column).collect()
-}
-
 impl Tables {
-    pub(super) fn new(conditions: Conditions, columns: Vec<Column>, models: usize) -> Self {
+    pub(super) fn new(conditions: Conditions, mut columns: Vec<RangeColumn>, models: usize) -> Self {
+        columns.truncate(COLUMNS_MAX);
         Self {
             ranged: Vec::new(),
             unsplit: Vec::new(),
@@ -141,10 +120,11 @@ impl Tables {
                 continue;
             };
             if !edges.is_empty() {
+                let edge = |at: usize| edges.get(at).map_or(f64::NAN, |edge| Micro(*edge).to_f64());
+                self.ranged.push((at, [edge(0), edge(1)]));
                 self.conditions
                     .families
                     .push(ConditionFamily::of_column(&column.name, edges));
-                self.ranged.push(at);
             }
         }
         self.by_model.fill(ExactTables::new(&self.conditions));
@@ -158,16 +138,14 @@ impl Tables {
         self.levels.clear();
         self.levels.extend_from_slice(levels);
         self.levels.resize(given, LevelSet::default());
-        for (at, family) in self
-            .ranged
-            .iter()
-            .zip(self.conditions.families.iter().skip(given))
-        {
-            let value = values.get(*at).copied().unwrap_or(f64::NAN);
-            self.levels.push(family.levels_of(&Feature::Number(value)));
+        let mut ranges = [usize::MAX; COLUMNS_MAX];
+        for (range, (at, [low, high])) in ranges.iter_mut().zip(&self.ranged) {
+            if let Some(value) = values.get(*at).filter(|value| !value.is_nan()) {
+                *range = usize::from(low <= value) + usize::from(high <= value);
+            }
         }
         for (table, score) in self.by_model.iter_mut().zip(scores) {
-            table.add(&self.levels, *score);
+            table.add_with_ranges(&self.levels, &ranges, *score);
         }
     }
 }
@@ -207,10 +185,8 @@ fn rounded(sorted: &[f64], value: f64) -> Option<i64> {
 
 #[cfg(test)]
 mod tests {
-    use fieldmark_eval::named_findings;
-    use fieldmark_protocol::manifest::Manifest;
-
     use super::*;
+    use crate::named_findings;
 
     #[test]
     fn edges_are_rounded_terciles_above_the_minimum() {
@@ -242,25 +218,9 @@ mod tests {
     }
 
     #[test]
-    fn the_columns_of_every_model_get_ranges() {
-        let model = |column: &str| {
-            let manifest = format!(
-                "[model]\nname = 'm'\nversion = '1.0.0'\nruntime = 'python'\nartifact = 'predict.py'\n[[input]]\nname = '{column}'\n\
-                 datatype = 'FP32'\nshape = [-1, 1]\n[[output]]\nname = 'logits'\ndatatype = 'FP32'\nshape = [-1, 2]\n"
-            );
-            Signature::of(&Manifest::parse(&manifest).unwrap())
-        };
-        let found = columns(
-            &["x", "y", "z"].map(String::from),
-            [model("z"), model("x")].iter(),
-        );
-        assert_eq!(Vec::from_iter(found.iter().map(|column| column.index)), [0, 2]);
-    }
-
-    #[test]
     fn a_failing_range_is_found_before_and_after_the_sample_ends() {
         for records in [900, 12_000] {
-            let column = |name: &str, index| Column {
+            let column = |name: &str, index| RangeColumn {
                 name: name.to_owned(),
                 index,
             };

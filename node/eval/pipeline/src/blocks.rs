@@ -1,0 +1,325 @@
+//! Evaluates a table of numbers in blocks of columns: a matrix for each model, class codes and persons. No row
+//! becomes a record or a prediction with strings.
+//!
+//! One thread fills blocks, others score the models' outputs, and the caller adds the rows to the analysis in their order. The
+//! requests and the result are those of [`crate::reading`], which takes all other data, and every private task.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::time::Instant;
+
+use fieldmark_eval::{Label, RecordInfo, Row, RowPrediction};
+use fieldmark_fl::registry::Observation;
+use fieldmark_node_data::{DatasetFile, NumericRow};
+use fieldmark_prediction::{Decoder, MatrixInput, RecordError, Regressor, Request};
+use fieldmark_protocol::PersonId;
+use fieldmark_results::CommandError;
+use fieldmark_tensors::Tensor;
+use futures::StreamExt as _;
+use futures::stream::FuturesOrdered;
+use tokio::sync::mpsc;
+use tokio::task::spawn_blocking;
+
+use crate::host::invalid;
+use crate::observer::{ClassIndex, ClassIndices};
+use crate::reading::{CHUNK, CHUNK_BYTES, Selection, at_once, interrupted};
+use crate::runner::{Candidate, returned_nan};
+use crate::scoring::Scoring;
+
+/// The evaluation of a table on which every model takes one matrix.
+pub(crate) struct Blocks {
+    filler: Filler,
+    /// By model.
+    scorers: Vec<Arc<Scorer>>,
+}
+
+/// Consecutive rows, by column.
+#[derive(Default)]
+struct Block {
+    /// Each ends with a line break, which no id contains. Only errors read them.
+    ids: Vec<u8>,
+    classes: Vec<u16>,
+    values: Vec<f64>,
+    persons: Vec<Option<PersonId>>,
+    /// The features that findings read, row by row.
+    ranged: Vec<f64>,
+    /// By model.
+    requests: Vec<Request>,
+    outcomes: Vec<Vec<Outcome>>,
+}
+
+/// One model's result for a row.
+struct Outcome {
+    observation: Observation,
+    /// The predicted class, among the model's own.
+    class: Option<usize>,
+}
+
+/// Makes blocks of rows.
+struct Filler {
+    /// By model, with its name.
+    matrices: Vec<(String, MatrixInput)>,
+    ranged_width: usize,
+    /// A request ends where a chunk of records would, because a model's output can depend on the other rows of its batch.
+    chunk_rows: usize,
+    selection: Selection,
+    secret: [u8; 32],
+}
+
+/// Reads the outputs of one model.
+enum Scorer {
+    /// With the class of each code.
+    Classes(Box<ClassIndices>, Vec<ClassIndex>),
+    Values(Regressor),
+}
+
+impl Blocks {
+    /// `None` if the data, a model or the analysis needs whole records.
+    pub(crate) fn new(scoring: &Scoring<'_>, file: &DatasetFile) -> Option<Self> {
+        let observer = scoring
+            .observer
+            .filter(|_| file.has_numeric_rows() && !scoring.needs_records())?;
+        let row_bytes = file.summary().columns.len() * size_of::<f64>();
+        let mut matrices = Vec::new();
+        let mut scorers = Vec::new();
+        for (Candidate { fit, .. }, indices) in scoring.candidates.iter().zip(&observer.indices) {
+            matrices.push((fit.name.clone(), fit.inputs.preparation.matrix(row_bytes)?));
+            scorers.push(Arc::new(if let Decoder::Value(regressor) = &fit.decoder {
+                Scorer::Values(regressor.clone())
+            } else {
+                let indices = indices.as_ref()?;
+                let classes = file
+                    .summary()
+                    .labels
+                    .iter()
+                    .map(|label| indices.labels.get(label).copied());
+                Scorer::Classes(Box::new(indices.clone()), classes.collect::<Option<_>>()?)
+            }));
+        }
+        let filler = Filler {
+            matrices,
+            ranged_width: scoring.ranged_width,
+            chunk_rows: CHUNK_BYTES.div_ceil(row_bytes.max(1)).min(CHUNK),
+            selection: scoring.run.selection.clone(),
+            secret: scoring.run.secret,
+        };
+        Some(Self { filler, scorers })
+    }
+
+    /// Adds all selected rows to the analysis. `advance` receives the number of new predictions.
+    pub(crate) async fn evaluate(
+        self,
+        file: DatasetFile,
+        scoring: &mut Scoring<'_>,
+        advance: &(dyn Fn(usize) + Sync),
+    ) -> Result<(), CommandError> {
+        let (send, mut blocks) = mpsc::channel(1);
+        let reader = spawn_blocking(move || self.filler.read(file, &send));
+        let candidates = scoring.candidates;
+        let mut working = FuturesOrdered::new();
+        let started = Instant::now();
+        let mut done = 0;
+        loop {
+            tokio::select! {
+                biased;
+                Some(block) = blocks.recv(), if working.len() < at_once(started, done) => {
+                    working.push_back(Block::predict(block, candidates, &self.scorers, advance));
+                }
+                Some(block) = working.next() => {
+                    block?.add_to(scoring)?;
+                    done += 1;
+                }
+                else => return reader.await.map_err(interrupted)?,
+            }
+        }
+    }
+}
+
+impl Filler {
+    /// Sends blocks until the table ends, or nobody takes them.
+    fn read(mut self, file: DatasetFile, send: &mpsc::Sender<Block>) -> Result<(), CommandError> {
+        let rows_max = self.matrices.iter().map(|(_, matrix)| matrix.rows_max).min();
+        let secret = self.secret;
+        let mut block = Block::default();
+        let mut indices = 0..;
+        let mut in_chunk = 0;
+        let mut pushed = Ok(());
+        let mut visit = |row: &NumericRow<'_>| {
+            if !indices.next().is_some_and(|at| self.selection.contains(at)) {
+                return true;
+            }
+            pushed = self.push(&mut block, row);
+            in_chunk = if in_chunk + 1 < self.chunk_rows {
+                in_chunk + 1
+            } else {
+                0
+            };
+            let is_full = in_chunk == 0 || Some(block.persons.len()) == rows_max;
+            pushed.is_ok() && (!is_full || self.send(&mut block, send))
+        };
+        file.read_numeric_rows(&secret, &mut visit).map_err(invalid)?;
+        if pushed.is_ok() && !block.persons.is_empty() {
+            self.send(&mut block, send);
+        }
+        pushed
+    }
+
+    fn push(&mut self, block: &mut Block, row: &NumericRow<'_>) -> Result<(), CommandError> {
+        if block.persons.is_empty() {
+            block.ranged.reserve_exact(self.chunk_rows * self.ranged_width);
+        }
+        block.ids.extend_from_slice(row.id);
+        block.ids.push(b'\n');
+        block.classes.push(row.class);
+        block.values.push(row.value);
+        block.persons.push(row.person);
+        block
+            .ranged
+            .extend_from_slice(row.numbers.get(..self.ranged_width).unwrap_or_default());
+        for (name, matrix) in &mut self.matrices {
+            let id = || String::from_utf8_lossy(row.id);
+            matrix
+                .push(row.numbers)
+                .map_err(|error| invalid(format!("{name}, record '{}': {error}", id())))?;
+        }
+        Ok(())
+    }
+
+    /// False if the receiver has left, which then has an error of its own.
+    fn send(&mut self, block: &mut Block, send: &mpsc::Sender<Block>) -> bool {
+        let matrices = self.matrices.iter_mut();
+        block.requests = matrices
+            .map(|(_, matrix)| matrix.request(block.persons.len()))
+            .collect();
+        send.blocking_send(std::mem::take(block)).is_ok()
+    }
+}
+
+impl Block {
+    /// Replaces its requests by their outcomes.
+    async fn predict(
+        mut self,
+        candidates: &[Candidate],
+        scorers: &[Arc<Scorer>],
+        advance: &(dyn Fn(usize) + Sync),
+    ) -> Result<Self, CommandError> {
+        let requests = std::mem::take(&mut self.requests);
+        for ((candidate, scorer), mut request) in candidates.iter().zip(scorers).zip(requests) {
+            let inferred = candidate
+                .infer(std::mem::take(&mut request.inputs), request.records)
+                .await;
+            let (outputs, _) = inferred.map_err(|failure| CommandError::new("runner", failure.message))?;
+            let scorer = Arc::clone(scorer);
+            let scored = spawn_blocking(move || {
+                let outcomes = scorer.score(&self, &request, &outputs)?;
+                self.outcomes.push(outcomes);
+                Ok(self)
+            });
+            let failed =
+                |error: RecordError| CommandError::new("runner", format!("{}: {error}", candidate.fit.name));
+            self = scored.await.map_err(interrupted)?.map_err(failed)?;
+            advance(self.persons.len());
+        }
+        Ok(self)
+    }
+
+    fn add_to(&self, scoring: &mut Scoring<'_>) -> Result<(), CommandError> {
+        let (mut scores, mut predictions, mut observations) = (Vec::new(), Vec::new(), Vec::new());
+        // By model and its own class. A class without a label gets its code when it is first predicted.
+        let mut codes = Vec::from_iter(
+            scoring
+                .candidates
+                .iter()
+                .map(|model| vec![None; model.fit.decoder.classes().len()]),
+        );
+        let mut ranged = self.ranged.chunks(scoring.ranged_width.max(1));
+        for (at, (class, person)) in self.classes.iter().zip(&self.persons).enumerate() {
+            let mut label = Label::Class(*class);
+            let outcomes = self.outcomes.iter().filter_map(|outcomes| outcomes.get(at));
+            for ((Candidate { fit, .. }, codes), outcome) in
+                scoring.candidates.iter().zip(&mut codes).zip(outcomes)
+            {
+                match outcome.observation {
+                    Observation::Class(observed) => {
+                        let code = outcome.class.and_then(|own| {
+                            let find = || scoring.analysis.class(fit.label(fit.decoder.classes().get(own)?));
+                            *codes.get_mut(own)?.get_or_insert_with(find)
+                        });
+                        scores.push(f64::from(observed.predicted == Some(observed.truth)));
+                        predictions.push(code.map_or(RowPrediction::Other, |code| RowPrediction::Class {
+                            code,
+                            bin: None,
+                        }));
+                    }
+                    Observation::Value { target, predicted } if (predicted - target).is_finite() => {
+                        label = Label::Value(target);
+                        scores.push((predicted - target).abs());
+                        predictions.push(RowPrediction::Value(predicted));
+                    }
+                    _ => return Err(returned_nan(&fit.name, &self.id(at))),
+                }
+                observations.push(outcome.observation);
+            }
+            scoring.analysis.begin(RecordInfo {
+                person: *person,
+                ..RecordInfo::default()
+            })?;
+            scoring.analysis.add(&Row {
+                label,
+                slices: &[0],
+                scores: &scores,
+                predictions: &predictions,
+                observations: &observations,
+                numbers: ranged.next().unwrap_or_default(),
+                ..Row::default()
+            });
+            scores.clear();
+            predictions.clear();
+            observations.clear();
+        }
+        Ok(())
+    }
+
+    fn id(&self, at: usize) -> Cow<'_, str> {
+        String::from_utf8_lossy(self.ids.split(|byte| *byte == b'\n').nth(at).unwrap_or_default())
+    }
+}
+
+impl Scorer {
+    /// Scores with a NaN give [`Observation::Unlabelled`].
+    fn score(
+        &self,
+        block: &Block,
+        request: &Request,
+        outputs: &[Tensor],
+    ) -> Result<Vec<Outcome>, RecordError> {
+        Ok(match self {
+            Self::Classes(indices, classes) => {
+                let answers = request.answers(indices.classifier.read(outputs)?)?;
+                Vec::from_iter(answers.iter().zip(&block.classes).map(|(scores, code)| {
+                    Outcome {
+                        observation: (classes.get(usize::from(*code)))
+                            .and_then(|truth| indices.observe(*truth, scores))
+                            .unwrap_or_default(),
+                        class: scores.class(),
+                    }
+                }))
+            }
+            Self::Values(regressor) => {
+                let answers = request.answers(regressor.read(outputs)?)?;
+                Vec::from_iter(
+                    answers
+                        .iter()
+                        .zip(&block.values)
+                        .map(|(&predicted, &target)| Outcome {
+                            observation: Observation::Value { target, predicted },
+                            class: None,
+                        }),
+                )
+            }
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,183 @@
+//! Blocks give the results and the errors that records give.
+
+use fieldmark_node_data::ReadOptions;
+use fieldmark_prediction::Signature;
+use fieldmark_protocol::manifest::{Input, Manifest, Output};
+use fieldmark_results::{Evaluated, MetricOptions};
+use fieldmark_serving::{Backend, Doing, Failure, Instance, Model, PoolOptions, Refusal, Servable};
+use fieldmark_supervisor::RunnerStatus;
+use fieldmark_tensors::Arena;
+
+use super::*;
+use crate::{Entrant, Observer, Run, block_on, compare, data};
+
+/// Returns its input, with NaN in place of 99.
+#[derive(Debug)]
+struct Identity;
+
+impl Backend for Identity {
+    fn start(&self, _: Option<Arena>) -> Doing<'_, Result<Box<dyn Instance>, Failure>> {
+        Box::pin(async { Ok(Box::new(Self) as Box<dyn Instance>) })
+    }
+}
+
+impl Instance for Identity {
+    #[expect(clippy::cast_possible_truncation, reason = "outputs have single precision")]
+    fn ask(&self, inputs: Vec<Tensor>) -> Doing<'_, Result<Vec<Tensor>, Refusal>> {
+        let output = |number: f64| if number == 99.0 { f32::NAN } else { number as f32 };
+        let values = Vec::from_iter(inputs[0].numbers().into_iter().map(output));
+        Box::pin(async move { Ok(vec![Tensor::fp32("y", inputs[0].shape.clone(), &values)]) })
+    }
+
+    fn status(&self) -> RunnerStatus {
+        RunnerStatus::default()
+    }
+
+    fn close(&self) -> Doing<'_, ()> {
+        Box::pin(async {})
+    }
+}
+
+fn model(datatype: &str, columns: &[&str], labels: &[&str], role: &str) -> Signature {
+    let manifest = format!(
+        "[model]\nname = '{}'\nversion = '1.0.0'\nruntime = 'python'\nartifact = 'predict.py'\nlabels = {labels:?}\n\
+         [[input]]\nname = 'x'\ndatatype = '{datatype}'\nshape = [-1, {1}]\ncolumns = {columns:?}\n\
+         [[output]]\nname = 'y'\ndatatype = 'FP32'\nshape = [-1, {1}]\n{role}",
+        columns.concat(),
+        columns.len()
+    );
+    Signature::of(&Manifest::parse(&manifest).unwrap())
+}
+
+async fn load(signature: &Signature) -> Entrant {
+    let servable = Servable {
+        name: signature.title.clone(),
+        version: "1".into(),
+        platform: "test".into(),
+        inputs: signature.inputs.iter().map(Input::spec).collect(),
+        outputs: signature.outputs.iter().map(Output::spec).collect(),
+        labels: Vec::new(),
+        backend: Arc::new(Identity),
+        options: PoolOptions::patient(),
+        observer: None,
+        recorder: None,
+        pipeline: None,
+    };
+    Entrant {
+        release: None,
+        signature: Arc::new(signature.clone()),
+        model: Model::load(servable).await.unwrap(),
+        reference: None,
+        digest: None,
+    }
+}
+
+/// Evaluates a table in blocks and, because of a sink, by records, and returns what both give.
+fn both_ways(table: &str, models: &[&Signature], run: &Run) -> Result<Evaluated, String> {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("table.csv");
+    std::fs::write(&path, table).unwrap();
+    let options = ReadOptions {
+        person: table.starts_with("user").then(|| "user".into()),
+        ..ReadOptions::default()
+    };
+    let (file, _) = data::found(path.to_str().unwrap(), options, models).unwrap();
+    let [by_records, in_blocks] = block_on(Box::pin(async {
+        let entrants = futures::future::join_all(models.iter().copied().map(load)).await;
+        let (fits, observer) = Observer::fit(models, ("table", &file), &run.metrics).unwrap();
+        let candidates = Vec::from_iter(
+            fits.into_iter()
+                .map(|fit| Candidate::new(fit, entrants[0].model.clone())),
+        );
+        let scoring = Scoring::new(&entrants, &candidates, observer.as_ref(), &file, run).unwrap();
+        assert!(Blocks::new(&scoring, &file).is_some());
+        let by_records = compare(
+            &entrants,
+            ("table", file.again().unwrap()),
+            run,
+            &|_| (),
+            Some(&mut |_| Ok(())),
+        )
+        .await;
+        let in_blocks = compare(&entrants, ("table", file), run, &|_| (), None).await;
+        [by_records, in_blocks].map(|result| result.map_err(|error| error.message))
+    }))
+    .unwrap();
+    assert_eq!(format!("{in_blocks:?}"), format!("{by_records:?}"));
+    in_blocks
+}
+
+/// More rows than one block has. The first column has `keys` different values.
+fn table(first: &str, keys: usize, labels: [&str; 2]) -> String {
+    let row = |at: usize| {
+        let label = labels[usize::from(at % 7 < 3)];
+        format!(
+            "k{},{label},0.{}1,0.{}2,0.{}3\n",
+            at % keys,
+            at % 7,
+            at % 5,
+            at % 3
+        )
+    };
+    format!(
+        "{first},label,a,b,c\n{}",
+        String::from_iter((0..CHUNK + 100).map(row))
+    )
+}
+
+#[test]
+fn classifiers_get_the_same_metrics_and_findings() {
+    let whole = model(
+        "FP32",
+        &["a", "b", "c"],
+        &["yes", "no", "maybe"],
+        "role = 'logits'",
+    );
+    let reordered = model("FP64", &["c", "a"], &["No", "Yes"], "role = 'decision-values'");
+    let without_scores = model("FP32", &["b", "a"], &["no", "yes"], "");
+    let rows = table("id", usize::MAX, ["yes", "no"]);
+    let found = both_ways(&rows, &[&whole, &without_scores], &Run::default()).unwrap();
+    assert!(
+        found.models[0]
+            .findings
+            .iter()
+            .any(|found| found.condition.contains("'b'"))
+    );
+    let run = Run {
+        metrics: MetricOptions {
+            metric: Some("auroc".into()),
+            positive: Some("no".into()),
+            ..MetricOptions::default()
+        },
+        selection: Selection::limited(Some(1_000), CHUNK + 100),
+        ..Run::default()
+    };
+    let found = both_ways(&table("user", 53, ["yes", "no"]), &[&whole, &reordered], &run).unwrap();
+    assert_eq!((found.records, found.persons), (1_000, Some(53)));
+}
+
+#[test]
+fn regressors_get_the_same_errors() {
+    let models = ["a", "c"].map(|column| model("FP32", &[column], &[], "role = 'value'"));
+    let found = both_ways(
+        &table("id", usize::MAX, ["0.45", "0.1"]),
+        &models.each_ref(),
+        &Run::default(),
+    );
+    assert_eq!(found.unwrap().records, CHUNK as u64 + 100);
+}
+
+#[test]
+fn an_error_names_its_record() {
+    let classifier = model("FP32", &["a", "b"], &["0", "1"], "role = 'logits'");
+    for model in [classifier, model("FP32", &["b"], &[], "role = 'value'")] {
+        for (cell, expected) in [
+            ("99", "returned NaN for record 'second'"),
+            ("1e300", "record 'second': "),
+        ] {
+            let table = format!("id,label,a,b\nfirst,0,1,2\nsecond,1,1,{cell}\n");
+            let error = both_ways(&table, &[&model], &Run::default()).unwrap_err();
+            assert!(error.contains(expected), "{error}");
+        }
+    }
+}

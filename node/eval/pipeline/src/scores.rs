@@ -1,0 +1,127 @@
+//! `evaluate --scores`: reads result files, and decides whether `--metric` names one of their scores or is computed from their
+//! predictions.
+
+use std::path::PathBuf;
+
+use fieldmark_eval::Samples;
+use fieldmark_fl::registry::{Definition, Kind, Needs};
+use fieldmark_imports::{Options, ScoresError, TableProblem};
+use fieldmark_results::{CommandError, MetricOptions};
+use fieldmark_scorers::{ABSOLUTE_ERROR, ACCURACY};
+
+use crate::evaluate::Request;
+use crate::host::Host;
+use crate::reading::Selection;
+use crate::samples::targets;
+use crate::{structured, weights};
+
+/// Returns the name of the files, their rows, and the options that remain to be applied.
+pub(crate) fn read(
+    host: &dyn Host,
+    files: &[PathBuf],
+    options: &Options,
+    request: &Request,
+) -> anyhow::Result<(String, Samples, MetricOptions)> {
+    let spinner = host.spinner("reading scores");
+    let mut metrics = request.metrics.clone();
+    let named = metrics.metric.as_deref().and_then(Definition::named);
+    let metric = named.filter(|metric| metric.kinds.iter().all(|kind| kind.structured().is_none()));
+    let options = Options {
+        weight: request.weight.clone(),
+        site: request.site.clone(),
+        positive: metrics.positive.clone(),
+        needs_outputs: metrics.threshold.is_some() || metric.is_some_and(needs_outputs),
+        ..options.clone()
+    };
+    let mut samples = match metric {
+        Some(metric) => read_for(metric, files, &options)?,
+        None => fieldmark_imports::read(files, &options)?,
+    };
+    // Otherwise `--metric` has selected or named a per-record score.
+    metrics.metric = metrics
+        .metric
+        .filter(|_| metric.is_some() && targets(&samples).is_some());
+    structured::check_mean(&samples.metric)?;
+    spinner.finish_and_clear();
+    let selection = Selection::limited(request.limit, samples.records.len());
+    for records in [&mut samples.records, &mut samples.unlabelled] {
+        let mut places = 0..;
+        records.retain(|_| places.next().is_some_and(|at| selection.contains(at)));
+    }
+    samples.sample.notes.extend(selection.note());
+    let name = match files {
+        [only] => only.display().to_string(),
+        several => format!("{} files", several.len()),
+    };
+    if let Some(column) = &samples.sample.weight_column {
+        // A predictions file may bring weights and sites without the flags.
+        weights::check_options(&Request {
+            weight: Some(column.clone()),
+            site: samples.sample.site_column.clone(),
+            ..request.clone()
+        })?;
+        if samples.records.iter().all(|record| record.weight == Some(0.0)) {
+            return Err(weights::all_zero(&name, column).into());
+        }
+    }
+    Ok((name, samples, metrics))
+}
+
+/// Whether a metric is computed from probabilities or predicted numbers, which must not be averaged as if they were scores.
+fn needs_outputs(metric: &Definition) -> bool {
+    metric.kinds == [Kind::Value] || metric.needs > Needs::Prediction
+}
+
+/// Reads the per-record scores that have the name of a metric of the registry, or else the predictions to compute it from.
+fn read_for(metric: &Definition, files: &[PathBuf], options: &Options) -> anyhow::Result<Samples> {
+    let has_truth = |samples: &Samples| samples.records.iter().any(|record| record.truth.is_some());
+    let stated = match fieldmark_imports::read(files, options) {
+        Ok(samples) if !has_truth(&samples) => return Ok(samples),
+        stated => stated,
+    };
+    let unstated = Options {
+        metric: (metric.kinds == [Kind::Value]).then(|| ABSOLUTE_ERROR.name.to_owned()),
+        ..options.clone()
+    };
+    match (stated, fieldmark_imports::read(files, &unstated)) {
+        (_, Ok(outputs)) if !outputs.sample.score_classes.is_empty() => Ok(outputs),
+        (Ok(samples), _) if targets(&samples).is_some() => Ok(samples),
+        (Ok(_), _) if needs_outputs(metric) => Err(CommandError::usage(format!(
+            "--metric {} needs the models' outputs, but these files were read as per-record scores; pass files that --predictions wrote",
+            metric.name
+        )).into()),
+        (Ok(scores), Err(error)) if may_be_outputs(&error, &scores.metric) => Err(error.into()),
+        (Ok(scores), _) => Ok(scores),
+        (Err(_), Ok(predictions)) if targets(&predictions).is_some() => Ok(predictions),
+        (Err(_), Err(error)) if !is_about_metrics(&error) => Err(error.into()),
+        (Err(error), _) => Err(error.into()),
+    }
+}
+
+/// Whether a table's columns may be the models' outputs. Calling them `recall` does not show that they are scores.
+fn may_be_outputs(error: &ScoresError, called: &str) -> bool {
+    match error.problem() {
+        Some(TableProblem::PredictionsOrScores { metric, .. }) => called != metric && called != ACCURACY.name,
+        Some(TableProblem::EncodedOrScores { .. }) => called != ACCURACY.name,
+        Some(
+            TableProblem::ProbabilitiesOrScores { .. }
+            | TableProblem::UnmatchedProbabilities { .. }
+            | TableProblem::MixedColumns { .. }
+            | TableProblem::Cell { .. },
+        ) => true,
+        _ => false,
+    }
+}
+
+/// Whether the files were refused only because they were read without the user's `--metric`.
+fn is_about_metrics(error: &ScoresError) -> bool {
+    matches!(
+        error,
+        ScoresError::UnknownMetric { .. }
+            | ScoresError::LowerIsBetter { .. }
+            | ScoresError::DifferentMetrics { .. }
+    ) || matches!(
+        error.problem(),
+        Some(TableProblem::SeveralMetrics(_) | TableProblem::ModelsOrMetrics { .. })
+    )
+}

@@ -1,0 +1,55 @@
+//! Warnings about a leaderboard. Local results for each site use those about sites too.
+
+const STUFFED: &str = "one party could have sent every report under made-up identities";
+
+warnings! {
+    /// A reason to doubt a leaderboard.
+    BoardWarning {
+        OpenToAnyone { closes_after_reports: u32 = 12 }
+            => "open-to-anyone", Serious, "open to anyone",
+            match closes_after_reports {
+                0 => format!("Anyone may contribute: {STUFFED}."),
+                reports => format!("Anyone may contribute: {STUFFED}, and closed the window to others with its first {reports}."),
+            };
+        UntrustedEndorser
+            => "untrusted-endorser", Serious, "unvetted companies",
+            format!("An endorser outside the trust policy admits the companies: {STUFFED}.");
+        UntrustedOperator
+            => "untrusted-operator", Serious, "unvetted companies",
+            format!("An operator outside the trust policy chose the companies: {STUFFED}.");
+        UntrustedCommittee
+            => "untrusted-committee", Serious, "untrusted committee",
+            "An aggregator is not in the trust policy under which this was computed. A single dishonest aggregator can change any \
+             result without being detected.";
+        Unconfirmed
+            => "unconfirmed", Serious, "unconfirmed",
+            "Unconfirmed: a share was signed with a key that is no longer valid, and neither another aggregator nor a witness that \
+             you trust confirms it. A stolen key could have backdated this result, so it does not rank.";
+        Refused { sentences: String = "The result is refused: the sum counts too many records.".into() }
+            => "refused", Serious, "refused", sentences;
+        ImbalancedClasses { baseline: String = "0.950".into() }
+            => "imbalanced-classes", Serious, "imbalanced classes",
+            format!("The classes are imbalanced, so accuracy alone is misleading: the majority-class baseline is about {baseline}.");
+        UnexpectedLabels { class: String = "yes".into(), share: String = "21%".into(), expected: String = "5% to 15%".into() }
+            => "unexpected-labels", Serious, "unexpected labels",
+            format!("Unexpected labels: {share} of the records are '{class}', but the data contract expects {expected}.");
+        LabelsNotRandom { sentences: String = "The labels are not a random sample: only alarms have one.".into() }
+            => "labels-not-random", Serious, "labels not random", sentences;
+        SitesDisagree { sites: String = "site 6".into() }
+            => "sites-disagree", Serious, "sites disagree",
+            format!("The results of {sites} contradict those of the other sites, which often means inverted labels or other units.");
+        IncompleteSites { scored: usize = 6, sites: usize = 7 }
+            => "incomplete-sites", Serious, "sites without a result",
+            format!("Only {scored} of {sites} sites have enough records of each class for a result.");
+        RestsOnFewSites { sentence: String = "The lead is no longer significant without site 2.".into() }
+            => "rests-on-few-sites", Serious, "rests on few sites", sentence;
+        RestsOnHonesty { model: String = "a@1.0.0".into(), decisive_influence: Option<String> = Some("0.250".into()) }
+            => "rests-on-one-company", Serious, "may rest on one company",
+            format!(
+                "The lead of {model} is significant only if every company was honest.{}",
+                decisive_influence.map_or_else(String::new, |influence| format!(
+                    " One company could have caused this lead: a single report can move each score by up to {influence}."
+                ))
+            );
+    }
+}
