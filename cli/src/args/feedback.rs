@@ -149,6 +149,9 @@ pub(crate) struct Import {
     /// Column with the logged times of the predictions, for ids that recur [default: the latest]
     #[arg(long, value_name = "COLUMN")]
     pub(crate) time: Option<String>,
+    /// Column with the times of the labels; the newest for an id counts [default: one such as updated_at]
+    #[arg(long, value_name = "COLUMN")]
+    pub(crate) label_time: Option<String>,
     /// Column with the row in a batched request, from 0
     #[arg(long, value_name = "COLUMN")]
     pub(crate) row: Option<String>,

@@ -22,6 +22,7 @@ mod packed;
 pub mod prediction;
 pub mod report;
 pub mod selection;
+pub mod sources;
 pub mod text;
 pub mod totals;
 pub mod traffic;
@@ -43,7 +44,7 @@ use keep::Counts;
 pub use crate::kernel::retention::Keeping;
 pub use entry::Entry;
 pub(crate) use keep::forget;
-pub use prediction::{NewRequest, Origin, Prediction, Rating, Truth};
+pub use prediction::{NewRequest, Origin, Prediction, Provenance, Rating, Truth};
 
 /// Most bytes of an input that is kept for people to look at (as JSON); a larger one is left out.
 pub const INPUT_BYTES_MAX: usize = 64 * 1024;

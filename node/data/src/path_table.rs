@@ -4,6 +4,7 @@
 //! path is never wrapped.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
@@ -64,8 +65,13 @@ pub(crate) fn wrap(
     }
     let visible = table.names().to_vec();
     let new = |table| PathTable::new(path, table, &visible, &wanted, options);
-    new(other.unwrap_or(table))?.check_matches()?;
-    Ok(Box::new(new(open(&nested)?)?))
+    let optional = new(other.unwrap_or(table))?.check_matches(&options.paths.optional)?;
+    let mut table = new(open(&nested)?)?;
+    table
+        .names
+        .extend(optional.iter().map(|own| own.path.text.clone()));
+    table.optional = optional;
+    Ok(Box::new(table))
 }
 
 struct PathColumn {
@@ -78,11 +84,13 @@ struct PathColumn {
 struct PathTable {
     path: PathBuf,
     table: Box<dyn Table>,
-    /// Those of `kept`, then those of `columns`.
+    /// Those of `kept`, then those of `columns` and `optional`.
     names: Vec<String>,
     /// The columns of `table` that stay visible.
     kept: Vec<usize>,
     columns: Vec<PathColumn>,
+    /// See [`PathOptions::optional`].
+    optional: Vec<PathColumn>,
     kind: RowKind,
     id: Option<usize>,
     /// The id of the current row of a dataset, if it needs its position to be distinct.
@@ -119,9 +127,11 @@ impl PathTable {
                 .iter()
                 .any(|own| own.path.column == at && !own.is_condition)
         };
-        let visible = std::collections::BTreeSet::from_iter(visible);
-        let is_kept =
-            |(at, name): &(usize, &String)| visible.contains(name) && (!is_root(*at) || named.contains(at));
+        let visible = BTreeSet::from_iter(visible);
+        let is_kept = |(at, name): &(usize, &String)| {
+            visible.contains(name)
+                && (!is_root(*at) || named.contains(at) || options.paths.optional.contains(name))
+        };
         let kept = table.names().iter().enumerate().filter(is_kept);
         let (kept, mut names): (Vec<usize>, Vec<String>) = kept.map(|(at, name)| (at, name.clone())).unzip();
         names.extend(columns.iter().map(|column| match column.is_condition {
@@ -138,6 +148,7 @@ impl PathTable {
             names,
             kept,
             columns,
+            optional: Vec::new(),
             kind: options.paths.rows,
             numbered_id: None,
             location: Location::Line(0),
@@ -147,7 +158,9 @@ impl PathTable {
     }
 
     /// Refuses a path that exists in no row, as a column that does not exist. It usually reads only the first row.
-    fn check_matches(mut self) -> Result<(), DataError> {
+    /// Returns the `optional` paths that the first request has.
+    fn check_matches(mut self, optional: &[String]) -> Result<Vec<PathColumn>, DataError> {
+        let mut present = None;
         // For each path without a match: how far it got, and where and why it stopped.
         let mut pending = Vec::from_iter(self.columns.iter().map(|own| (own.path.clone(), None)));
         while !pending.is_empty() {
@@ -156,6 +169,7 @@ impl PathTable {
                 Some(Err(error)) if error.is_of_row() => continue,
                 Some(location) => location?,
             };
+            present.get_or_insert_with(|| self.present(optional));
             pending.retain_mut(|(path, furthest): &mut (JsonPath, Option<(usize, String)>)| {
                 let (steps, why) = match path.select(&text(&*self.table, path.column)) {
                     Ok(found) if found.is_match => return false,
@@ -176,8 +190,30 @@ impl PathTable {
                 let detail = format!("the path '{path}' matches nothing: {why}");
                 Err(DataError::options(&self.path, detail))
             }
-            None => Ok(()),
+            None => Ok(present.unwrap_or_default()),
         }
+    }
+
+    /// Those of some further paths that exist in the current row.
+    fn present(&self, paths: &[String]) -> Vec<PathColumn> {
+        let roots = self.table.names();
+        let expand = |path: &String| match path.starts_with('.') {
+            true => roots.iter().map(|root| format!("{root}{path}")).collect(),
+            false => vec![path.clone()],
+        };
+        let column = |name: String| {
+            let path = JsonPath::parse(&name, roots)?.ok()?;
+            let found = path.select(&text(&*self.table, path.column)).ok()?;
+            (found.is_match && !self.names.contains(&name)).then_some(PathColumn {
+                path,
+                is_condition: false,
+                found,
+            })
+        };
+        BTreeSet::from_iter(paths.iter().flat_map(expand))
+            .into_iter()
+            .filter_map(column)
+            .collect()
     }
 
     /// Goes to the next row of the table that has predictions.
@@ -206,6 +242,12 @@ impl PathTable {
                 first.map_or("the record", |column| column.path.text.as_str()),
             ));
         }
+        for column in &mut self.optional {
+            let found = column.path.select(&text(&*self.table, column.path.column)).ok();
+            column.found = found
+                .filter(|found| !found.is_batch || found.values.len() == rows)
+                .unwrap_or_default();
+        }
         self.check_lists(rows)?;
         if rows > 1 {
             if self.id.is_none() {
@@ -213,7 +255,7 @@ impl PathTable {
                     "the rows of a batch need the id of their request; select it with --id".to_owned(),
                 );
             }
-            let repeated = (0..self.names.len()).filter(|at| !self.is_batch(*at));
+            let repeated = (0..self.kept.len() + self.columns.len()).filter(|at| !self.is_batch(*at));
             let bytes: usize = repeated.map(|at| text(&*self, at).len()).sum();
             if bytes.saturating_mul(rows) > REPEATED_BYTES_MAX {
                 let limit = REPEATED_BYTES_MAX >> 20;
@@ -226,7 +268,10 @@ impl PathTable {
     }
 
     fn path_column(&self, column: usize) -> Option<&PathColumn> {
-        self.columns.get(column.checked_sub(self.kept.len())?)
+        self.columns
+            .iter()
+            .chain(&self.optional)
+            .nth(column.checked_sub(self.kept.len())?)
     }
 
     fn is_batch(&self, column: usize) -> bool {

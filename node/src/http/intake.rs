@@ -177,6 +177,9 @@ async fn spool(
     let read = move |body: &[u8]| {
         let keys = Keys::new(&checker.home.dataset_secret);
         let mut content = decode_batch(body, &keys, now_ms()).map_err(Failure::invalid)?;
+        // Only the owner can replace or describe a log.
+        content.recorded.replaces = false;
+        content.recorded.sources.clear();
         identify_models(&mut content.recorded, |model| {
             let release = checker.runners.recordable(model.id).ok();
             release.is_some_and(|release| release.model() == model)

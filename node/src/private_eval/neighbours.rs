@@ -145,6 +145,7 @@ async fn log_rows(company: &Company, rows: &[Row]) -> Result<(), Failure> {
             time: "time".to_owned(),
             prediction: Some("guess".to_owned()),
             probabilities: Vec::new(),
+            score_names: None,
             confidence: None,
             label: Some("label".to_owned()),
             slice: Some("ward".to_owned()),
@@ -152,14 +153,14 @@ async fn log_rows(company: &Company, rows: &[Row]) -> Result<(), Failure> {
             inputs: vec!["x0".to_owned()],
         },
         has_all_inputs: false,
+        filter: Vec::new(),
+        is_one_model: false,
     };
     let options = ModelOptions {
         name: "own".to_owned(),
         target: None,
         classes: ["no", "yes", FAULTY_LABEL].map(str::to_owned).to_vec(),
-        positive: None,
-        threshold: None,
-        mapping: fieldmark_node_data::Mapping::default(),
+        ..ModelOptions::default()
     };
     let mut reader = LogReader::open(&company.node.home, Some(&company.node.store), source, options).unwrap();
     let batches = Vec::from_iter(std::iter::from_fn(|| reader.next_batch().unwrap()));

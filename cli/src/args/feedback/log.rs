@@ -55,6 +55,15 @@ pub(crate) struct Log {
     /// Store the columns that the release takes as inputs, or else all other columns
     #[arg(long, conflicts_with = "inputs")]
     pub(crate) all_inputs: bool,
+    /// Log only the rows with this value, such as those of one model; can be repeated
+    #[arg(long = "where", value_name = "COLUMN=VALUE", value_parser = condition, hide_short_help = true)]
+    pub(crate) filter: Vec<(String, String)>,
+    /// Count all rows as one model, even if a column such as `variant` has several values
+    #[arg(long, hide_short_help = true)]
+    pub(crate) one_model: bool,
+    /// Replace the stored rows with the same id and time, and correct --classes and --positive
+    #[arg(long, hide_short_help = true)]
+    pub(crate) replace: bool,
     #[command(flatten)]
     pub(crate) mapping: crate::args::datasets::MappingArgs,
     /// Sheet of a workbook [default: the only one with values]
@@ -66,4 +75,9 @@ pub(crate) struct Log {
     /// Check every row, without storing anything
     #[arg(long)]
     pub(crate) dry_run: bool,
+}
+
+fn condition(text: &str) -> Result<(String, String), &'static str> {
+    let (column, value) = text.split_once('=').ok_or("expected COLUMN=VALUE")?;
+    Ok((column.trim().to_owned(), value.trim().to_owned()))
 }

@@ -6,6 +6,7 @@ use fieldmark_node::services::traffic::classes::is_negative;
 use fieldmark_node::services::traffic::import::{self, Columns};
 use fieldmark_node_core::served::{self, labels::Preview};
 use fieldmark_node_data::{ReadOptions, boolean};
+use fieldmark_results::Sample;
 use serde::Serialize;
 
 use crate::args::Global;
@@ -30,6 +31,7 @@ struct Summary<'a> {
     outcome: &'a FeedbackOutcome,
     /// The number of rows without a label or rating.
     empty: u64,
+    sample: &'a Sample,
 }
 
 /// [`fieldmark_api::feedback::GiveFeedback`], without a copy of the items.
@@ -48,6 +50,7 @@ pub(super) fn import(global: &Global, args: &Import, out: &Output) -> anyhow::Re
         comment: args.comment.clone(),
         withdraws: args.withdraw,
         time: args.time.clone(),
+        label_time: args.label_time.clone(),
         row: args.row.clone(),
         model: args.model.clone(),
     };
@@ -71,10 +74,8 @@ pub(super) fn import(global: &Global, args: &Import, out: &Output) -> anyhow::Re
     };
     let mut imported = import::read(&args.file, &columns, reading, is_class)?;
     spinner.finish_and_clear();
-    imported
-        .notes
-        .iter()
-        .for_each(|note| out.note(&text::plain(note)));
+    let mut sample = imported.sample;
+    sample.notes.iter().for_each(|note| out.note(&text::plain(note)));
     let (mut outcome, empty) = (imported.outcome, imported.empty);
     let ids = imported.items.iter_mut().map(|item| &mut item.id);
     super::resolve_images(global, args.file.parent().unwrap_or(&args.file), ids);
@@ -85,10 +86,15 @@ pub(super) fn import(global: &Global, args: &Import, out: &Output) -> anyhow::Re
     } else {
         outcome.merge(send(global, &imported.items, out)?);
     }
+    sample.unmatched_labels = args.label.as_ref().map_or(0, |_| outcome.unknown);
+    for warning in &sample.warnings {
+        out.warning(&warning.message);
+    }
     out.result(
         &Summary {
             outcome: &outcome,
             empty,
+            sample: &sample,
         },
         || outcome_text(&outcome, empty),
     )?;
@@ -283,14 +289,16 @@ pub(super) fn mapped_text(outcome: &FeedbackOutcome) -> String {
     )
 }
 
+/// A count and what it counts; empty for 0, which hides its field.
+pub(super) fn line(count: u64, what: &str) -> String {
+    if count > 0 {
+        format!("{count}{what}")
+    } else {
+        String::new()
+    }
+}
+
 pub(super) fn outcome_text(outcome: &FeedbackOutcome, empty: u64) -> String {
-    let line = |count: u64, what: &str| {
-        if count > 0 {
-            format!("{count}{what}")
-        } else {
-            String::new()
-        }
-    };
     let unknown = listed(outcome.unknown_ids.iter().cloned(), outcome.unknown);
     let rejected = listed(
         outcome

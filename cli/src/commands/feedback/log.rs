@@ -5,13 +5,14 @@ use std::sync::mpsc::{self, Receiver};
 use anyhow::Context as _;
 use fieldmark_node::home::Home;
 use fieldmark_node::services::traffic::log::table::{LogReader, Progress, Source};
-use fieldmark_node::services::traffic::log::{Fields, LogOutcome, ModelOptions, Target};
+use fieldmark_node::services::traffic::log::{Fields, LogOutcome, ModelOptions, Syntax, Target};
 use fieldmark_node_data::ReadOptions;
 use fieldmark_protocol::machine::Read;
+use fieldmark_results::Sample;
 use fieldmark_spool::{Content, Spool};
 use serde::Serialize;
 
-use super::import::{LISTED_MAX, mapped_text, unless_stopped};
+use super::import::{LISTED_MAX, line, mapped_text, unless_stopped};
 use crate::args::Global;
 use crate::args::feedback::Log;
 use crate::client::{Client, data_dir};
@@ -37,6 +38,7 @@ struct Summary<'a> {
     prediction: String,
     inputs: &'a [String],
     warnings: Vec<String>,
+    sample: &'a Sample,
     #[serde(flatten)]
     progress: &'a Progress,
     #[serde(flatten)]
@@ -77,9 +79,13 @@ pub(super) fn log(global: &Global, args: &Log, out: &Output) -> anyhow::Result<(
         prediction: reader.describe(),
         inputs: reader.inputs(),
         warnings: reader.warnings(),
+        sample: &reader.sample,
         progress: &reader.progress,
         delivered: delivered?,
     };
+    for note in &reader.sample.notes {
+        out.note(&text::plain(note));
+    }
     for warning in &summary.warnings {
         out.warning(&text::plain(warning));
     }
@@ -90,6 +96,7 @@ pub(super) fn log(global: &Global, args: &Log, out: &Output) -> anyhow::Result<(
     if summary.delivered.outcome.predictions.in_windows > 0 {
         super::warn_of_overlap(global, out);
     }
+    summary.warn(args, out);
     summary.check(args, out)?;
     if summary.delivered.outcome.predictions.in_windows > 0
         && !out.is_json()
@@ -120,6 +127,7 @@ fn open(home: &Home, args: &Log) -> anyhow::Result<LogReader> {
             time: or_images(args.time.as_ref()),
             prediction: args.prediction.clone(),
             probabilities: args.probabilities.clone(),
+            score_names: None,
             confidence: args.confidence.clone(),
             label: args.label.clone(),
             slice: args.slice.clone(),
@@ -127,6 +135,8 @@ fn open(home: &Home, args: &Log) -> anyhow::Result<LogReader> {
             inputs: args.inputs.clone(),
         },
         has_all_inputs: args.all_inputs,
+        filter: args.filter.clone(),
+        is_one_model: args.one_model,
     };
     let options = ModelOptions {
         name: args.model.clone(),
@@ -135,6 +145,8 @@ fn open(home: &Home, args: &Log) -> anyhow::Result<LogReader> {
         positive: args.positive.clone(),
         threshold: args.threshold,
         mapping: args.mapping.parse()?,
+        replaces: args.replace,
+        syntax: Syntax::Flags,
     };
     let has_store = home
         .ledger_dir()
@@ -180,14 +192,9 @@ fn deliver(
 
 impl Summary<'_> {
     fn text(&self) -> String {
-        let LogOutcome { predictions, labels } = &self.delivered.outcome;
-        let line = |count: u64, what: &str| {
-            if count > 0 {
-                format!("{count}{what}")
-            } else {
-                String::new()
-            }
-        };
+        let LogOutcome {
+            predictions, labels, ..
+        } = &self.delivered.outcome;
         text::fields(&[
             ("model", text::plain(&self.model)),
             ("classes", text::cut(&self.classes.join(", "), SHOWN_MAX)),
@@ -195,6 +202,8 @@ impl Summary<'_> {
             ("inputs", text::cut(&self.inputs.join(", "), SHOWN_MAX)),
             ("rows", self.progress.rows.to_string()),
             ("stored", line(predictions.stored, "")),
+            ("replaced", line(predictions.replaced, "")),
+            ("other rows", line(self.progress.filtered, " skipped by --where")),
             (
                 "queued",
                 line(
@@ -234,19 +243,16 @@ impl Summary<'_> {
         ])
     }
 
-    /// Warns of what was not stored, and fails if a row was invalid, so that a scheduler notices.
-    fn check(&self, args: &Log, out: &Output) -> anyhow::Result<()> {
-        let LogOutcome { predictions, labels } = &self.delivered.outcome;
-        let Progress {
-            rows,
-            rejected,
-            errors,
-            ..
-        } = self.progress;
+    /// Warns of what was not stored.
+    fn warn(&self, args: &Log, out: &Output) {
+        let LogOutcome {
+            predictions, labels, ..
+        } = &self.delivered.outcome;
+        let rows = self.progress.rows;
         let warnings = [
             (
                 predictions.conflicting,
-                "differ from the stored prediction with the same id and time, which is kept; log a second model under another name",
+                "differ from the stored prediction with the same id and time, which is kept; log a second model under another name, or correct the stored ones with --replace",
             ),
             (
                 predictions.expired,
@@ -285,7 +291,19 @@ impl Summary<'_> {
             args.label.as_ref().filter(|_| args.mapping.label_map.is_empty()),
             out,
         );
-        if *rows == 0 {
+    }
+
+    /// Fails if a row was invalid, or none was selected, so that a scheduler notices.
+    fn check(&self, args: &Log, out: &Output) -> anyhow::Result<()> {
+        let Progress {
+            rows,
+            rejected,
+            errors,
+            ..
+        } = self.progress;
+        if *rows == 0 && self.progress.filtered > 0 {
+            return Err(Failure::new("no-match", "no row has the value that --where names").into());
+        } else if *rows == 0 {
             out.warning(&format!("{} has no rows", args.file.display()));
         }
         let Some(first) = errors.first() else {

@@ -428,6 +428,40 @@ fn repeat(
     ))
 }
 
+/// Corrects the response in an open window's copy of a logged prediction. Its mark, place, person, slice and input stay as they are, so
+/// no request enters or leaves a window.
+pub(super) fn correct(
+    ctx: &mut Context<'_>,
+    new: &Prediction,
+    classes: &mut Classes,
+) -> Result<(), StoreError> {
+    let Some(mut place) = Mark::read(&ctx.view, &request_row(&new.request_id))?.open_place(ctx)? else {
+        return Ok(());
+    };
+    let fits = Candidate::of(new, 0, &[]).bytes <= place.room;
+    let mut copies = place
+        .candidates
+        .iter_mut()
+        .flat_map(|own| std::iter::once(&mut own.first).chain(&mut own.others));
+    if let Some(copy) = copies
+        .find(|copy| fits && copy.request_id == new.request_id && copy.is_logged() && !copy.is_too_large())
+    {
+        let mut corrected = Prediction {
+            release: new.release,
+            output: new.output,
+            is_free_text: new.is_free_text,
+            answer: new.answer.clone(),
+            probabilities: new.probabilities.clone(),
+            truth: new.truth.clone(),
+            ..copy.clone()
+        };
+        classes.inherit(&ctx.view, &mut corrected, copy)?;
+        *copy = corrected;
+        place.save(ctx);
+    }
+    Ok(())
+}
+
 /// Sets the label of a window's copy of a prediction.
 pub(super) fn relabel(ctx: &mut Context<'_>, id: &ServedId, truth: Option<Truth>) -> Result<(), StoreError> {
     if let Some(mut place) = Mark::read(&ctx.view, &request_row(id))?.open_place(ctx)?

@@ -3,15 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_api::feedback::ErasedRequests;
-use fieldmark_protocol::ServedId;
 use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_protocol::{RecordId, ServedId};
 use fieldmark_results::traffic::{Feedback, FeedbackOutcome, PREFIX_BYTES, ServedOutput, request_row};
 
 use super::early::{self, Early};
 use super::entry::{self, Windows};
 use super::keep::Counts;
+use super::sources::Unmatched;
 use super::traffic::{self, Traffic};
-use super::{Prediction, Truth, model, place, prediction, text, view};
+use super::{Prediction, Truth, model, place, prediction, report, text, view};
 use crate::kernel::context::{CommandResult, Context, or_refuse, refuse};
 use crate::kernel::output::Reply;
 
@@ -58,6 +59,8 @@ fn row_of(prefix: &Prefix, item: &Feedback) -> Vec<u8> {
 pub(crate) fn give(ctx: &mut Context<'_>, given: Given, windows: &Windows<'_>) -> CommandResult {
     let (mut outcome, mut traffic) = (FeedbackOutcome::default(), Traffic::read(&ctx.view)?);
     let mut classes = Classes::new(given.matcher);
+    let mut labels = Vec::new();
+    let mut models = BTreeSet::new();
     for (prefix, item) in &given.items {
         if let Err(reason) = item.check() {
             outcome.add_rejected(&item.id, reason);
@@ -71,6 +74,7 @@ pub(crate) fn give(ctx: &mut Context<'_>, given: Given, windows: &Windows<'_>) -
             }
             _ => windows.give(ctx, &row, item, &mut classes)?,
         };
+        let unknown_before = outcome.unknown;
         match addressed(&ctx.view, (prefix, item), &mut classes)? {
             Err(reason) => outcome.add_rejected(&item.id, reason),
             Ok(found) if found.is_empty() && is_in_window => outcome.accepted += 1,
@@ -83,16 +87,47 @@ pub(crate) fn give(ctx: &mut Context<'_>, given: Given, windows: &Windows<'_>) -
             }
             Ok(found) => {
                 for (old, new) in apply(&ctx.view, item, found, &mut outcome)? {
+                    models.insert(new.release);
                     traffic.update(ctx, &old, &new)?;
                 }
             }
         }
+        if item.label.is_some() && item.predicted_at_ms != Some(item.at_ms) {
+            labels.push((item, outcome.unknown == unknown_before));
+        }
     }
+    count_unmatched(ctx, &labels, models)?;
     if given.was_queued {
         traffic.usage.unmatched += outcome.unknown + outcome.rejected;
     }
     traffic.save(ctx)?;
     Ok(Ok(Reply::Feedback(Box::new(outcome))))
+}
+
+/// Counts labels, each with whether its request is known, for the `models` that some of them reached. If they reached none, they are
+/// for the model that they name, or for the only one.
+fn count_unmatched(
+    ctx: &mut Context<'_>,
+    labels: &[(&Feedback, bool)],
+    mut models: BTreeSet<RecordId>,
+) -> Result<(), StoreError> {
+    if let Some((item, _)) = labels.first().filter(|_| models.is_empty()) {
+        let all = traffic::models(&ctx.view)?;
+        let meant = all.iter().filter(|model| {
+            item.model
+                .as_ref()
+                .map_or(all.len() == 1, |name| report::is_named(model, name))
+        });
+        models.extend(meant.map(|model| model.id));
+    }
+    let count = |unmatched: &mut Unmatched| {
+        for (item, is_matched) in labels {
+            unmatched.count(item.at_ms, *is_matched);
+        }
+    };
+    models
+        .iter()
+        .try_for_each(|model| Unmatched::update(ctx, model, count))
 }
 
 /// What feedback would do if it were stored.
@@ -362,6 +397,10 @@ pub(crate) fn label(ctx: &mut Context<'_>, id: ServedId, matched: Matched, local
         local,
         by_position: matched.by_position,
     });
+    if let Some(origin) = &mut kept.origin {
+        origin.provenance.has_conflicting_label = false;
+        origin.provenance.has_inherited_label = false;
+    }
     if let Some(old) = stored {
         let mut traffic = Traffic::read(&ctx.view)?;
         traffic.update(ctx, &old, &kept)?;

@@ -8,7 +8,7 @@ use fieldmark_results::traffic::ServedOutput;
 use prost::Message;
 
 use super::draw::Rate;
-use super::{Entry, Origin, Prediction, Rating, Truth};
+use super::{Entry, Origin, Prediction, Provenance, Rating, Truth};
 
 /// Everything but the id and the input.
 #[derive(Clone, PartialEq, Message)]
@@ -53,6 +53,8 @@ struct Packed {
     rated_at_ms: Option<u64>,
     #[prost(string, optional, tag = "19")]
     comment: Option<String>,
+    #[prost(fixed32, optional, tag = "20")]
+    source: Option<u32>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -79,6 +81,8 @@ pub(super) fn encode(kept: &Prediction) -> Vec<u8> {
         truth.is_some_and(|truth| truth.by_position),
         truth.is_some_and(|truth| truth.is_mark),
         kept.output == ServedOutput::Structured,
+        kept.provenance().has_conflicting_label,
+        kept.provenance().has_inherited_label,
     ];
     let packed = Packed {
         model: kept.release.as_bytes().to_vec(),
@@ -108,6 +112,7 @@ pub(super) fn encode(kept: &Prediction) -> Vec<u8> {
         satisfaction: kept.rating.map(|rating| rating.satisfaction),
         rated_at_ms: kept.rated_at_ms(),
         comment: kept.comment.clone(),
+        source: kept.provenance().source,
     };
     packed.encode_to_vec()
 }
@@ -129,6 +134,8 @@ fn unpack(id: &[u8], value: &[u8]) -> Option<Prediction> {
         by_position,
         is_mark,
         is_structured,
+        has_conflicting_label,
+        has_inherited_label,
     ] = std::array::from_fn(|bit| packed.flags >> bit & 1 == 1);
     Some(Prediction {
         request_id: ServedId::from_slice(id).ok()?,
@@ -167,6 +174,11 @@ fn unpack(id: &[u8], value: &[u8]) -> Option<Prediction> {
             rows: packed.rows.try_into().ok()?,
             input_bytes: packed.input_bytes,
             logged_at_ms: packed.logged_at_ms,
+            provenance: Provenance {
+                source: packed.source,
+                has_conflicting_label,
+                has_inherited_label,
+            },
         }),
         slice: packed.slice,
         rating: (packed.satisfaction.zip(packed.rated_at_ms))

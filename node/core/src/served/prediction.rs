@@ -63,6 +63,19 @@ pub struct Origin {
     /// When it was stored, if it comes from a prediction log.
     #[serde(default)]
     pub logged_at_ms: Option<u64>,
+    #[serde(skip)]
+    pub provenance: Provenance,
+}
+
+/// What [`super::sources`] knows of one prediction.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Provenance {
+    /// The id of its log's description.
+    pub source: Option<u32>,
+    /// Whether the import that gave its label also had a different one.
+    pub has_conflicting_label: bool,
+    /// Whether its label was read for classes that have been corrected since.
+    pub has_inherited_label: bool,
 }
 
 /// A served prediction as it is kept.
@@ -165,6 +178,16 @@ impl Prediction {
                 .as_ref()
                 .is_none_or(|old| old.at_ms <= at_ms || old.local)
         {
+            if let Some(Origin { provenance, .. }) = &mut self.origin {
+                // The labels of one import have the same time. That of a logged row always has its prediction's.
+                let rival = self
+                    .truth
+                    .as_ref()
+                    .filter(|old| old.at_ms == at_ms && at_ms != self.at_ms);
+                provenance.has_conflicting_label =
+                    rival.is_some_and(|old| provenance.has_conflicting_label || old.label != label.class);
+                provenance.has_inherited_label = false;
+            }
             self.truth = Some(Truth {
                 label: label.class,
                 at_ms,
@@ -180,6 +203,13 @@ impl Prediction {
             (self.comment, self.withdrawn_at_ms) =
                 (item.comment.clone(), item.withdraws_rating.then_some(at_ms));
         }
+    }
+
+    pub(super) fn provenance(&self) -> Provenance {
+        self.origin
+            .as_ref()
+            .map(|origin| origin.provenance)
+            .unwrap_or_default()
     }
 
     pub(super) fn rated_at_ms(&self) -> Option<u64> {

@@ -89,6 +89,11 @@ pub struct Totals {
     /// The number of stored ones that count for the field score.
     pub counted: u64,
     pub(super) without_person: u64,
+    /// The counts of each field of [`super::Provenance`].
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) sources: BTreeMap<u32, u64>,
+    pub(super) conflicting_labels: u64,
+    pub(super) inherited_labels: u64,
     #[serde(skip_serializing_if = "PastLabels::is_empty")]
     pub(super) past_labels: PastLabels,
     /// By name in lower case. The empty name stands for all other slices, and for none.
@@ -142,6 +147,10 @@ impl Totals {
         };
         add(&mut self.counted, kept.counted);
         add(&mut self.without_person, kept.person.is_none());
+        let provenance = kept.provenance();
+        add(&mut self.conflicting_labels, provenance.has_conflicting_label);
+        add(&mut self.inherited_labels, provenance.has_inherited_label);
+        adjust(&mut self.sources, provenance.source.as_ref(), change);
         for counts in self.counts_of(kept, change > 0) {
             add(&mut counts.requests, true);
             add(&mut counts.failed, kept.is_unanswered);

@@ -14,6 +14,7 @@ use fieldmark_protocol::{RecordId, ServedId};
 use fieldmark_results::traffic::ServedModel;
 use serde::{Deserialize, Serialize};
 
+use super::sources::SUPERSEDED;
 use super::totals::{HOUR_MS, TOTALS, Totals};
 use super::{COUNTS, MODELS, Prediction, entry, key, packed, place, read, write};
 use crate::kernel::context::Context;
@@ -104,12 +105,20 @@ pub fn input(store: &dyn Read, kept: &Prediction) -> Result<Option<Vec<u8>>, Sto
     }
 }
 
-/// The models whose traffic has been recorded or logged.
+/// The models whose traffic has been recorded or logged. One whose classes were corrected comes last, and only while it has requests.
 ///
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
 pub fn models(store: &dyn Read) -> Result<Vec<ServedModel>, StoreError> {
-    MODELS.all(store)
+    let superseded = SUPERSEDED.all(store)?;
+    let mut models = MODELS.all(store)?;
+    for model in Vec::from_iter(models.extract_if(.., |model| superseded.contains(&model.id))) {
+        let hours = TOTALS.key(model.id.as_bytes());
+        if !store.scan(Column::Served, &hours, &hours, 1)?.is_empty() {
+            models.push(model);
+        }
+    }
+    Ok(models)
 }
 
 pub(super) fn stored(store: &dyn Read, id: &ServedId) -> Result<Option<Prediction>, StoreError> {
@@ -236,7 +245,7 @@ impl Traffic {
             ctx.write(|writes| write(writes, place(new.at_ms, &new.request_id), new));
             return Ok(());
         }
-        if !old.has_response_of(new) {
+        if !old.has_response_of(new) || old.provenance() != new.provenance() {
             let hour = self.hour(&ctx.view, new)?;
             hour.count(new, 1);
             hour.count(old, -1);

@@ -22,6 +22,9 @@ pub enum RowKind {
 pub struct PathOptions {
     /// The names that it will look up, beside those in the other options.
     pub columns: Vec<String>,
+    /// Paths that become columns if the table is read by paths anyway, and its first request has them. One that starts with a dot is tried
+    /// in every column. They never change the rows: where one does not fit, its value is missing.
+    pub optional: Vec<String>,
     pub rows: RowKind,
     /// Whether the table is opened to follow paths, so that its nested values are needed as they are written.
     pub(crate) reads_nested: bool,
@@ -34,7 +37,7 @@ impl PathOptions {
         Self {
             columns,
             rows,
-            reads_nested: false,
+            ..Self::default()
         }
     }
 }

@@ -2,7 +2,11 @@
 //! of records, each with a tag. Numbers are little endian; strings and byte arrays follow their length.
 
 use fieldmark_protocol::{PersonId, RecordId, ServedId};
-use fieldmark_results::traffic::{Feedback, Recorded, Response, Sample, ServedModel, TEXT_BYTES_MAX};
+use fieldmark_results::traffic::{
+    Feedback, LogSource, Recorded, Response, Sample, ServedModel, TEXT_BYTES_MAX,
+};
+use serde::Deserialize;
+use serde_json::json;
 
 /// The start of every file, with the version of the format.
 pub(crate) const MAGIC: &[u8] = b"FMSPOOL1";
@@ -69,7 +73,12 @@ impl Content {
             out.extend_from_slice(&at_ms.to_le_bytes());
         }
         put_dropped(&mut out, recorded.dropped);
-        (recorded.models.iter()).for_each(|model| put_model(&mut out, model));
+        for model in &recorded.models {
+            match recorded.sources.get(&0) {
+                Some(source) => put_logged_model(&mut out, model, source, recorded.replaces),
+                None => put_model(&mut out, model),
+            }
+        }
         (recorded.samples.iter()).for_each(|sample| put_sample(&mut out, sample));
         (recorded.responses.iter()).for_each(|response| put_response(&mut out, response));
         put_feedback(&mut out, &self.feedback);
@@ -95,6 +104,25 @@ fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
 pub(crate) fn put_model(out: &mut Vec<u8>, model: &ServedModel) {
     out.push(MODEL);
     put_bytes(out, &serde_json::to_vec(model).unwrap_or_default());
+}
+
+/// What [`put_logged_model`] adds to a model.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct LogFields {
+    source: Option<LogSource>,
+    replaces: bool,
+}
+
+/// The source is part of the model's JSON, because earlier releases skip an unknown key but not an unknown record.
+fn put_logged_model(out: &mut Vec<u8>, model: &ServedModel, source: &LogSource, replaces: bool) {
+    let mut fields = json!(model);
+    if let Some(fields) = fields.as_object_mut() {
+        fields.insert("source".to_owned(), json!(source));
+        fields.insert("replaces".to_owned(), replaces.into());
+    }
+    out.push(MODEL);
+    put_bytes(out, fields.to_string().as_bytes());
 }
 
 pub(crate) fn put_feedback(out: &mut Vec<u8>, feedback: &[Feedback]) {
@@ -221,7 +249,15 @@ impl<'a> Cursor<'a> {
 
     fn record(&mut self, Content { recorded, feedback }: &mut Content) -> Option<()> {
         match self.array()? {
-            [MODEL] => recorded.models.push(serde_json::from_slice(self.bytes()?).ok()?),
+            [MODEL] => {
+                let bytes = self.bytes()?;
+                recorded.models.push(serde_json::from_slice(bytes).ok()?);
+                let log: LogFields = serde_json::from_slice(bytes).ok()?;
+                recorded
+                    .sources
+                    .extend(log.source.map(|source| (recorded.samples.len(), source)));
+                recorded.replaces |= log.replaces;
+            }
             [SAMPLE] => recorded.samples.push(self.sample()?),
             [PERSON] => recorded.samples.last_mut()?.person = Some(PersonId::new(self.array()?)),
             [LOGGED] => recorded.logged_at_ms = Some(u64::from_le_bytes(self.array()?)),

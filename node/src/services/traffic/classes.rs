@@ -4,23 +4,9 @@
 //! were every other word to count as negative, `chargeback` and `pending` would too.
 
 use fieldmark_node_data::{alike, boolean};
+pub use fieldmark_node_data::{is_negative, is_opposite};
 
 const NOT: &str = "not ";
-/// The usual names of the class that a detector is not looking for.
-const NEGATIVES: [&str; 12] = [
-    "legit",
-    "legitimate",
-    "genuine",
-    "normal",
-    "benign",
-    "negative",
-    "ok",
-    "good",
-    "clean",
-    "healthy",
-    "ham",
-    "no",
-];
 /// The words by which the name of a column says that it holds probabilities.
 const PROBABILITY: [&str; 8] = [
     "p",
@@ -84,12 +70,6 @@ pub fn renamed(own: &[String], named: &[String]) -> Option<Vec<String>> {
     Some(order.map(String::clone).into())
 }
 
-/// Whether a class is usually the negative one.
-#[must_use]
-pub fn is_negative(class: &str) -> bool {
-    NEGATIVES.iter().any(|word| alike(word, class)) || boolean(class) == Some(false)
-}
-
 /// The classes of a binary classifier with this class.
 pub(super) fn around(class: &str) -> Vec<String> {
     match boolean(class) {
@@ -115,12 +95,4 @@ pub(super) fn of_probability(column: &str) -> Option<String> {
         .take_while(|word| is_in(&FILLERS, word))
         .count();
     Some(words.get(fillers..)?.join("_"))
-}
-
-/// Whether a name says that something is not of this class.
-pub(super) fn is_opposite(name: &str, class: &str) -> bool {
-    is_negative(name) && !is_negative(class)
-        || ["not", "non", "no"]
-            .iter()
-            .any(|prefix| alike(name, &format!("{prefix}{class}")))
 }

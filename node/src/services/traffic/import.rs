@@ -1,6 +1,7 @@
 //! Labels and ratings from a table, for `feedback import`.
 
 use std::borrow::Cow;
+use std::collections::{HashMap, HashSet};
 use std::path::Path;
 
 use fieldmark_node_core::io::CommandError;
@@ -13,6 +14,7 @@ use fieldmark_node_data::{
 use fieldmark_protocol::ServedId;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_results::traffic::{Feedback, FeedbackOutcome, satisfaction};
+use fieldmark_results::{LogWarning, Sample};
 use fieldmark_spool::{Keys, Spool};
 use serde_json::Value;
 
@@ -28,6 +30,23 @@ const CHUNK_BYTES: usize = 2 << 20;
 const CHECKED_MAX: usize = 4_096;
 /// From here on, floating-point numbers skip integers.
 const EXACT_MAX: f64 = 9_007_199_254_740_992.0;
+/// What the name of a column with the times of labels contains. The first that a table has counts.
+const EVENTS: [&str; 13] = [
+    "updat", "modif", "chang", "correct", "revis", "label", "review", "annotat", "verdict", "decid",
+    "resolv", "valid", "creat",
+];
+/// Names of a time that do not say of what.
+const TIMES: [&str; 9] = [
+    "timestamp",
+    "timestamp_ms",
+    "event_time",
+    "datetime",
+    "time",
+    "ts",
+    "at",
+    "as_of",
+    "date",
+];
 
 /// Which columns hold the feedback.
 #[derive(Debug, Clone, Default)]
@@ -43,6 +62,8 @@ pub struct Columns {
     pub withdraws: bool,
     /// The column with the times of the predictions.
     pub time: Option<String>,
+    /// The column with the times at which the labels were given; by default one with a name such as `updated_at`.
+    pub label_time: Option<String>,
     /// The column with the rows of batched requests.
     pub row: Option<String>,
     /// The name of the model that all the feedback is for.
@@ -52,14 +73,82 @@ pub struct Columns {
 /// The feedback in a table.
 #[derive(Debug, Default)]
 pub struct Imported {
-    /// In the order of the rows, so that a later row corrects an earlier one.
+    /// In the order of their times, or else of the rows, so that a later one corrects an earlier one.
     pub items: Vec<Feedback>,
     /// The number of rows without a label or rating.
     pub empty: u64,
     /// The rows that cannot be used.
     pub outcome: FeedbackOutcome,
-    /// What the reader did without being asked.
-    pub notes: Vec<String>,
+    /// What the reader decided without being asked.
+    pub sample: Sample,
+}
+
+impl Imported {
+    /// Takes the items, each with its time in each of the `columns`. Of different labels for one request, the newest stays.
+    fn take_newest(&mut self, mut rows: Vec<(Feedback, Vec<Option<u64>>)>, columns: &[&String]) {
+        rows.sort_by(|(_, one), (_, other)| one.cmp(other));
+        let mut newest = HashMap::with_capacity(rows.len());
+        let mut conflicting = HashSet::new();
+        let mut outdated = HashSet::new();
+        let mut decisive = None;
+        for (at, (item, times)) in rows
+            .iter()
+            .enumerate()
+            .rev()
+            .filter(|(_, row)| row.0.label.is_some())
+        {
+            let request = (item.id.as_str(), item.row, item.predicted_at_ms);
+            let (label, latest) = *newest.entry(request).or_insert((&item.label, times));
+            if *label == item.label {
+                continue;
+            }
+            if let Some(column) = times.iter().zip(latest).position(|(own, other)| own != other) {
+                decisive = columns.get(column);
+                outdated.insert(at);
+            } else {
+                conflicting.insert(request);
+            }
+        }
+        if let Some(column) = decisive {
+            self.sample.notes.push(format!(
+                "of different labels for one request, the newest by column '{column}' counts ({} skipped)",
+                outdated.len()
+            ));
+        }
+        if !conflicting.is_empty() {
+            self.sample.warn(LogWarning::ConflictingLabels {
+                requests: conflicting.len() as u64,
+            });
+        }
+        for (at, (mut item, _)) in rows.into_iter().enumerate() {
+            item.label.take_if(|_| outdated.contains(&at));
+            self.items.extend(item.check().is_ok().then_some(item));
+        }
+    }
+}
+
+/// The columns that may say when a label was given, the likeliest first. Only their names count, so that no row decides for another.
+fn label_times<'t>(table: &'t RawTable, columns: &'t Columns) -> Vec<&'t String> {
+    if let Some(stated) = &columns.label_time {
+        return vec![stated];
+    }
+    let roles = [&columns.label, &columns.rating, &columns.comment, &columns.time];
+    let rank = |name: &String| {
+        let lower = name.to_lowercase();
+        // The number of a reviewer can look like a Unix time.
+        let is_other = roles.into_iter().flatten().any(|role| alike(role, name))
+            || ["id", "by", "er", "or"].iter().any(|end| lower.ends_with(end));
+        let generic =
+            (lower.ends_with("_at") || TIMES.iter().any(|time| alike(time, name))).then_some(EVENTS.len());
+        EVENTS
+            .iter()
+            .position(|event| lower.contains(event))
+            .or(generic)
+            .filter(|_| !is_other)
+    };
+    let mut names = Vec::from_iter(table.names.iter().filter(|name| rank(name).is_some()));
+    names.sort_by_key(|name| rank(name));
+    names
 }
 
 fn text(value: &Value) -> Cow<'_, str> {
@@ -149,6 +238,24 @@ fn batch_rows(table: &RawTable, at_id: usize) -> impl Iterator<Item = Option<u16
     })
 }
 
+fn read_options(columns: &Columns, reading: ReadOptions) -> ReadOptions {
+    let others = [
+        &columns.rating,
+        &columns.comment,
+        &columns.time,
+        &columns.label_time,
+        &columns.row,
+    ];
+    ReadOptions {
+        paths: PathOptions::new(RowKind::Labels, others.into_iter().flatten().cloned().collect()),
+        id: Some(columns.id.clone()),
+        label: columns.label.clone().or_else(|| columns.rating.clone()),
+        // With all three stated, no other column has to be readable.
+        text: Some(columns.id.clone()),
+        ..reading
+    }
+}
+
 /// Reads a table. A word for a missing value, such as `NA`, is a label only if `is_class` says so.
 ///
 /// # Errors
@@ -159,15 +266,7 @@ pub fn read(
     reading: ReadOptions,
     mut is_class: impl FnMut(&str) -> bool,
 ) -> anyhow::Result<Imported> {
-    let others = [&columns.rating, &columns.comment, &columns.time, &columns.row];
-    let options = ReadOptions {
-        paths: PathOptions::new(RowKind::Labels, others.into_iter().flatten().cloned().collect()),
-        id: Some(columns.id.clone()),
-        label: columns.label.clone().or_else(|| columns.rating.clone()),
-        // With all three stated, no other column has to be readable.
-        text: Some(columns.id.clone()),
-        ..reading
-    };
+    let options = read_options(columns, reading);
     let table = TableFile::new(path, &options).load()?;
     let find = |name: &Option<String>| name.as_ref().map(|name| position(path, &table, name)).transpose();
     let (at_id, at_label) = (position(path, &table, &columns.id)?, find(&columns.label)?);
@@ -175,7 +274,11 @@ pub fn read(
     let (at_comment, at_time) = (find(&columns.comment)?, find(&columns.time)?);
     let classes = at_label.and_then(|at| table.classes.get(table.names.get(at)?));
     let (mut imported, at_ms, file) = (Imported::default(), now_ms(), path.display());
-    imported.notes.clone_from(&table.notes);
+    imported.sample.notes.clone_from(&table.notes);
+    let time_columns = label_times(&table, columns);
+    let at_times = time_columns.iter().map(|name| position(path, &table, name));
+    let at_times = at_times.collect::<Result<Vec<_>, _>>()?;
+    let mut items = Vec::new();
     let label_column = (columns.label.as_ref()).map(|name| last_key(options.mapping.original(name)));
     let rows = table.rows.iter().zip(table.locations.iter().copied());
     for ((row, location), batch_row) in rows.zip(batch_rows(&table, at_id)) {
@@ -212,12 +315,19 @@ pub fn read(
             predicted_at_ms: time.transpose().map_err(refused)?,
             at_ms,
         };
+        let times = at_times
+            .iter()
+            .map(|at| match number(Some(*at)).map(|time| cell_time_ms(&time)) {
+                Some(Err(why)) if columns.label_time.is_some() => Err(refused(why)),
+                time => Ok(time.and_then(Result::ok)),
+            });
         match item.check() {
-            Ok(()) => imported.items.push(item),
+            Ok(()) => items.push((item, times.collect::<Result<_, _>>()?)),
             Err(why) if item.id.is_empty() => imported.outcome.add_rejected(&location.to_string(), why),
             Err(why) => imported.outcome.add_rejected(&item.id, why),
         }
     }
+    imported.take_newest(items, &time_columns);
     Ok(imported)
 }
 
@@ -449,6 +559,35 @@ mod tests {
             Vec::from_iter(items.iter().map(|item| (item.row, item.label.as_deref()))),
             [(Some(0), Some("1")), (Some(2), Some("0")), (None, Some("1"))]
         );
+    }
+
+    #[test]
+    fn the_newest_label_counts_and_a_tie_is_reported() {
+        let read = |column: &str, columns: &Columns| {
+            let content = format!(
+                "ticket,category,{column}\na,bug,2025-03-02\na,other,2025-03-01\nb,other,\nb,bug,2025-03-01\n"
+            );
+            let found = imported("a.csv", &content, columns).unwrap();
+            let labels = Vec::from_iter(found.items.into_iter().filter_map(|item| item.label));
+            (labels.join(" "), found.sample.warnings)
+        };
+        for column in ["updated_at", "LastModified", "review date", "timestamp"] {
+            assert_eq!(
+                read(column, &labels()),
+                ("bug bug".to_owned(), vec![]),
+                "{column}"
+            );
+        }
+        let tie = LogWarning::ConflictingLabels { requests: 2 };
+        assert_eq!(
+            read("stand", &labels()),
+            ("bug other other bug".to_owned(), vec![tie.into()])
+        );
+        let stated = Columns {
+            label_time: Some("stand".into()),
+            ..labels()
+        };
+        assert_eq!(read("stand", &stated).0, "bug bug");
     }
 
     #[test]

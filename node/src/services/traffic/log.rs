@@ -8,6 +8,8 @@ mod images;
 pub mod json;
 mod known;
 mod outputs;
+mod scores;
+mod survey;
 pub mod table;
 #[cfg(test)]
 mod tests;
@@ -21,6 +23,7 @@ use fieldmark_node_data::{
     BatchRow, Mapping, PersonKey, cell_time_ms, is_missing_id, is_sql_null, whole_number,
 };
 use fieldmark_protocol::release::Threshold;
+use fieldmark_results::Warning;
 use fieldmark_results::traffic::{
     Feedback, FeedbackOutcome, ID_BYTES_MAX, INPUT_BYTES_MAX, RecordOutcome, Recorded, Response, Sample,
 };
@@ -32,6 +35,7 @@ use utoipa::ToSchema;
 use super::columns::{self, Feed};
 use crate::home::{Home, now_ms};
 use crate::services::handle::NodeHandle;
+use consistency::Consistency;
 use images::ImageFiles;
 pub use images::RequestIds;
 use known::Known;
@@ -89,6 +93,32 @@ pub struct ModelOptions {
     pub threshold: Option<Threshold>,
     /// Applies to labels and to predicted classes.
     pub mapping: Mapping,
+    /// Whether the rows replace stored ones, and the options the stored classes.
+    pub replaces: bool,
+    pub syntax: Syntax,
+}
+
+/// How the caller writes options, for the messages that name them.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Syntax {
+    #[default]
+    Flags,
+    Json,
+}
+
+impl Syntax {
+    /// Options, each with any placeholder or value, such as `classes A,B` or `target text`.
+    fn options<const N: usize>(self, options: [&str; N]) -> [String; N] {
+        options.map(
+            |option| match (self, option.split_once(' ').unwrap_or((option, ""))) {
+                (Self::Flags, _) => format!("--{option}"),
+                (Self::Json, (key, value)) if value.starts_with(char::is_lowercase) => {
+                    format!("\"{key}\": \"{value}\"")
+                }
+                (Self::Json, (key, _)) => format!("\"{}\"", key.replace('-', "_")),
+            },
+        )
+    }
 }
 
 /// The columns of a log, or the cells of one of its rows.
@@ -98,6 +128,8 @@ pub struct Fields<T> {
     pub time: T,
     pub prediction: Option<T>,
     pub probabilities: Vec<T>,
+    /// A list beside a list of probabilities, which may name their classes.
+    pub score_names: Option<T>,
     /// The probability of the predicted class.
     pub confidence: Option<T>,
     pub label: Option<T>,
@@ -113,6 +145,7 @@ impl<T> Fields<T> {
             time: convert(&self.time),
             prediction: self.prediction.as_ref().map(&mut convert),
             probabilities: self.probabilities.iter().map(&mut convert).collect(),
+            score_names: self.score_names.as_ref().map(&mut convert),
             confidence: self.confidence.as_ref().map(&mut convert),
             label: self.label.as_ref().map(&mut convert),
             slice: self.slice.as_ref().map(&mut convert),
@@ -129,12 +162,23 @@ pub struct LogOutcome {
     pub predictions: RecordOutcome,
     /// What became of the labels in their rows.
     pub labels: FeedbackOutcome,
+    /// Reasons to doubt results on these rows. They are stored with them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<Warning>,
 }
 
 /// Stores logged rows. They are durable on return.
 pub(crate) async fn store(node: &NodeHandle, content: Content) -> Result<LogOutcome, CommandError> {
+    let sources = content.recorded.sources.values();
+    let warnings = sources
+        .flat_map(|source| source.sample.warnings.clone())
+        .collect();
     let (predictions, labels) = super::ingest(node, content).await?;
-    Ok(LogOutcome { predictions, labels })
+    Ok(LogOutcome {
+        predictions,
+        labels,
+        warnings,
+    })
 }
 
 /// What all rows of one upload share.
@@ -207,6 +251,7 @@ impl Upload {
             recorded: Recorded {
                 models: vec![layout.outputs.model.clone()],
                 logged_at_ms: Some(self.at_ms),
+                replaces: self.options.replaces,
                 ..Recorded::default()
             },
             feedback: Vec::new(),
@@ -220,6 +265,7 @@ impl Upload {
         row: &Fields<Cow<'_, str>>,
         place: BatchRow,
         content: &mut Content,
+        consistency: &mut Consistency,
     ) -> Result<usize, String> {
         let (model, mapping) = (&layout.outputs.model, &self.options.mapping);
         let written = layout.id(&row.id)?;
@@ -231,7 +277,7 @@ impl Upload {
             return Err(format!("the time '{:.40}' is in the future", row.time));
         }
         let slice = name("slice", row.slice.as_deref().unwrap_or_default())?;
-        let (answer, probabilities) = layout.outputs.read(row, mapping)?;
+        let output = layout.outputs.read(row, mapping)?;
         let label = match layout.names.label.as_ref().zip(row.label.as_ref()) {
             Some((column, cell)) => layout.outputs.label(column, cell, mapping)?,
             None => None,
@@ -250,8 +296,9 @@ impl Upload {
         let id = self
             .keys
             .id(request, &model.title(), place.row, Occasion::Logged { at_ms });
-        let texts = 2 * request.len() + answer.len() + row.label.as_deref().map_or(0, str::len);
-        let bytes = size_of::<Sample>() + texts + input.len() + size_of_val(probabilities.as_slice());
+        let texts = 2 * request.len() + output.answer.len() + row.label.as_deref().map_or(0, str::len);
+        let bytes = size_of::<Sample>() + texts + input.len() + size_of_val(output.probabilities.as_slice());
+        consistency.add(&layout.outputs, &output);
         content.recorded.samples.push(Sample {
             id,
             model: model.id,
@@ -268,8 +315,8 @@ impl Upload {
         });
         content.recorded.responses.push(Response {
             id,
-            answer,
-            probabilities,
+            answer: output.answer,
+            probabilities: output.probabilities,
         });
         content.feedback.extend(label);
         Ok(bytes)

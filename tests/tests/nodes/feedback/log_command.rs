@@ -124,7 +124,7 @@ fn a_confidence_gives_the_auroc_and_is_refused_as_a_probability() -> Result<()> 
     // The positives have the probabilities 0.9 and 0.3, and the negatives 0.6 and 0.1, so three of four pairs are in order.
     let mut table = "id,t,class,score,outcome,sample_weight\n".to_owned();
     for (id, row) in (0..200).zip(["1,0.9,1", "0,0.7,1", "1,0.6,0", "0,0.9,0"].iter().cycle()) {
-        table += &format!("c{id},2025-03-01,{row},1\n");
+        table += &format!("c{id},2025-03-01,{row},{}\n", 1 + id / 100);
     }
     fs::write(folder.path().join("t.csv"), table)?;
     let log = "log churn t.csv --id id --time t --prediction class --label outcome --positive 1";
@@ -132,7 +132,7 @@ fn a_confidence_gives_the_auroc_and_is_refused_as_a_probability() -> Result<()> 
     ensure!(refused.is_err_and(|why| format!("{why:#}").contains("--confidence")));
     let logged = run(&format!("{log} --confidence score"))?.success()?.json()?;
     assert_eq!(count(&logged, "/stored")?, 200);
-    ensure!(text(&logged, "/warnings/0")?.contains("'sample_weight' looks like sample weights"));
+    ensure!(text(&logged, "/warnings/0")?.contains("sample weights in column 'sample_weight'"));
     let shown = run("show churn --metric auroc")?.success()?.json()?;
     ensure!(
         (number(&shown, "/models/0/metrics/auroc/value")? - 0.75).abs() < 1e-6,

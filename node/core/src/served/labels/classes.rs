@@ -8,7 +8,7 @@ use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_results::traffic::{Feedback, ServedModel, ServedOutput};
 
 use crate::served::report::is_named;
-use crate::served::{Prediction, model, traffic};
+use crate::served::{Prediction, Truth, model, traffic};
 
 /// The most models that an error lists.
 const NAMES_SHOWN_MAX: usize = 20;
@@ -84,6 +84,43 @@ impl Classes {
         }
         kept.take_feedback(item, label);
         Ok(true)
+    }
+
+    /// Gives a corrected prediction the feedback of the one that it replaces, except for a label that came from the replaced row.
+    pub(in crate::served) fn inherit(
+        &mut self,
+        store: &dyn Read,
+        new: &mut Prediction,
+        old: &Prediction,
+    ) -> Result<(), StoreError> {
+        new.rating = old.rating;
+        new.withdrawn_at_ms = old.withdrawn_at_ms;
+        new.comment.clone_from(&old.comment);
+        let is_valid =
+            |truth: &Truth| truth.at_ms != old.at_ms && (!truth.is_mark || new.answer == old.answer);
+        let Some(mut truth) = old.truth.clone().filter(is_valid) else {
+            return Ok(());
+        };
+        let mut provenance = old.provenance();
+        if new.release != old.release {
+            let item = Feedback {
+                label: Some(truth.label.clone()),
+                by_name: true,
+                ..Feedback::default()
+            };
+            match self.spelled(store, new, &item)? {
+                Ok(Some(matched)) => truth.label = matched.class,
+                _ if new.output.is_text() => {}
+                _ => return Ok(()),
+            }
+            provenance.has_inherited_label = true;
+        }
+        new.truth = Some(truth);
+        if let Some(origin) = &mut new.origin {
+            provenance.source = origin.provenance.source;
+            origin.provenance = provenance;
+        }
+        Ok(())
     }
 
     /// Whether an item names the model of a prediction, or none.

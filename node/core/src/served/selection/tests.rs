@@ -10,7 +10,6 @@ use super::*;
 use crate::io::{Command, ServedCommand};
 use crate::lone_node::Node;
 use crate::served::alerts::{History, Monitor};
-use crate::served::labelling::LabelScope;
 use crate::served::labels::{Given, Prefix};
 
 const DAY_MS: u64 = 24 * HOUR_MS;
@@ -29,7 +28,11 @@ fn model(node: &Node) -> ServedModel {
         .unwrap()
 }
 
-/// Logs 100 requests a day. Three in ten are predicted as "dog", and the first of those is one.
+fn is_dog(number: u64) -> bool {
+    number.is_multiple_of(10) || number % 50 == 5
+}
+
+/// Logs 100 requests a day. Three in ten are predicted as "dog", and the first of those is one. Two more are missed.
 fn log(node: &mut Node, days: Range<u64>, is_labelled: fn(u64) -> bool) {
     let numbers = 100 * days.start..100 * days.end;
     let id = |number| ServedId::from_slice(&[&prefix(number)[..], &[1, 1, 1, 1, 0, 0]].concat()).unwrap();
@@ -61,11 +64,11 @@ fn log(node: &mut Node, days: Range<u64>, is_labelled: fn(u64) -> bool) {
         models: vec![model(node)],
         samples: numbers.clone().map(sample).collect(),
         responses: numbers.clone().map(response).collect(),
-        dropped: 0,
         logged_at_ms: Some(node.now),
+        ..Recorded::default()
     };
     let label = |number: u64| {
-        let item = json!({ "id": number.to_string(), "label": if number.is_multiple_of(10) { "dog" } else { "cat" } });
+        let item = json!({ "id": number.to_string(), "label": if is_dog(number) { "dog" } else { "cat" } });
         (prefix(number), Feedback::from_json(&item, now).unwrap())
     };
     let given = Given {
@@ -94,7 +97,7 @@ fn flagged(node: &Node, scope: &LabelScope) -> (u64, u64) {
 #[test]
 fn positives_alone_raise_no_alert_until_there_is_a_default_label() {
     let mut node = Node::keeping(10, 1_000_000);
-    log(&mut node, 0..20, |number| number.is_multiple_of(10));
+    log(&mut node, 0..20, is_dog);
     let verdict = assess(node.store(), &model(&node), ALL).unwrap();
     assert!(!verdict.identifies(&PRECISION, Some(1)) && !verdict.identifies(&ACCURACY, None));
     let monitor = |scope: &LabelScope| {
@@ -144,4 +147,30 @@ fn eviction_neither_hides_selection_nor_invents_it_nor_biases_a_default_label() 
             assert!(all >= 30 && all.abs_diff(3 * correct) <= 2, "{correct} of {all}");
         }
     }
+}
+
+#[test]
+fn a_default_label_identifies_nothing_about_a_predicted_class_without_labels() {
+    let shown = |is_labelled: fn(u64) -> bool| {
+        let mut node = Node::keeping(10, 1_000_000);
+        log(&mut node, 0..12, is_labelled);
+        let scope = LabelScope::new(node.store(), &node.release, u64::MAX, Some("cat".into())).unwrap();
+        let check = CheckedLabels::new(node.store(), &model(&node), &scope, 0).unwrap();
+        let mut history = History::read(node.store(), model(&node), 12 * DAY_MS).unwrap();
+        history.read_feedback(node.store(), &scope).unwrap();
+        assert_eq!(history.unidentified, check.finding);
+        let mut margins = LabelMargins::default();
+        check.add_to(&mut margins, 1, &model(&node).labels);
+        margins.positive = Some("dog".into());
+        let metrics = ["accuracy", "precision", "recall", "npv"].into_iter();
+        Vec::from_iter(metrics.filter(|metric| margins.identifies(metric))).join(" ")
+    };
+    assert_eq!(shown(is_dog), "accuracy precision recall npv");
+    assert_eq!(shown(|number| number % 50 == 5), "npv", "declined");
+    assert_eq!(
+        shown(|number| number % 50 == 5 || number == 10),
+        "npv",
+        "one was let through"
+    );
+    assert_eq!(shown(|number| number % 10 < 3), "precision", "reviewed");
 }

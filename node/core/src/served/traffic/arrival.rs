@@ -15,10 +15,11 @@ use crate::kernel::context::{CommandResult, Context};
 use crate::kernel::output::Reply;
 use crate::served::draw::Rate;
 use crate::served::early::{self, Early};
-use crate::served::entry::{LeftOut, Windows};
+use crate::served::entry::{self, LeftOut, Windows};
 use crate::served::labels::{Classes, Matcher};
+use crate::served::sources::{self, SUPERSEDED, Unmatched};
 use crate::served::totals::HOUR_MS;
-use crate::served::{MODELS, Origin, Prediction, prediction};
+use crate::served::{MODELS, Origin, Prediction, Provenance, prediction};
 
 /// Stores what was recorded or logged, evicts what is beyond the limits, and replies with a [`RecordOutcome`]. `labels` are those in
 /// the rows of a log.
@@ -29,23 +30,18 @@ pub(crate) fn record(
     mut windows: Windows<'_>,
 ) -> CommandResult {
     let (mut traffic, mut outcome) = (Traffic::read(&ctx.view)?, RecordOutcome::default());
-    let (models, mut classes) = (describe(ctx, recorded.models)?, Classes::new(matcher));
-    let (upload_ms, has_early) = (
-        recorded.logged_at_ms,
-        early::bytes(&ctx.view, Early::ForStore)? > 0,
-    );
-    // In the order of their keys, the store reads each block once. The requests of one id, and of one person, must keep their order.
-    if recorded.samples.iter().all(|sample| sample.person.is_none()) {
-        recorded
-            .samples
-            .sort_by_cached_key(|sample| request_row(&sample.id));
-    }
+    let upload_ms = recorded.logged_at_ms;
+    let replaces = recorded.replaces && upload_ms.is_some();
+    let samples = take_samples(ctx, &mut recorded);
+    let models = describe(ctx, recorded.models, replaces)?;
+    let mut classes = Classes::new(matcher);
+    let has_early = early::bytes(&ctx.view, Early::ForStore)? > 0;
     let labels = labels.iter().filter(|item| item.check().is_ok());
     let labels = BTreeMap::from_iter(labels.map(|item| ((item.predicted_at_ms, item.id.as_str()), item)));
     let mut responses = by_id(recorded.responses);
-    let most = eviction::AT_ONCE + 2 * recorded.samples.len();
+    let most = eviction::AT_ONCE + 2 * samples.len();
     let mut finder = Finder::new(&ctx.view, &models, upload_ms.is_some())?;
-    for mut sample in recorded.samples {
+    for (mut sample, source) in samples {
         let Some(model) = models.get(&sample.model) else {
             continue;
         };
@@ -53,7 +49,7 @@ pub(crate) fn record(
             .get(&(Some(sample.at_ms), sample.request.as_str()))
             .copied();
         let (draw, input) = (sample.draw, std::mem::take(&mut sample.input));
-        let mut kept = unanswered(sample, model, upload_ms.map(|_| ctx.now));
+        let mut kept = unanswered(sample, model, upload_ms.map(|_| ctx.now), source);
         let first = finder.stored(&ctx.view, &mut traffic, &kept)?;
         let own = responses
             .get_mut(&kept.request_id)
@@ -64,6 +60,9 @@ pub(crate) fn record(
         if let Some(item) = label {
             classes.attach(&ctx.view, &mut kept, item)?;
         }
+        if replaces {
+            entry::correct(ctx, &kept, &mut classes)?;
+        }
         let left_out = windows.offer(ctx, (&mut kept, model), (draw, &input), &mut classes)?;
         if let Some(item) = label {
             windows.give(ctx, &request_row(&kept.request_id), item, &mut classes)?;
@@ -71,22 +70,19 @@ pub(crate) fn record(
         outcome.in_windows += u64::from(kept.enters.is_some());
         outcome.same_person += u64::from(left_out == Some(LeftOut::SamePerson));
         windows.count_other_unit(&kept, model, &mut outcome);
-        if let Some(first) = first {
+        if let Some(first) = first.as_ref().filter(|first| replaces && first.is_logged()) {
+            outcome.replaced += 1;
+            traffic.replace(ctx, first, kept, input, &mut classes)?;
+        } else if let Some(first) = first {
             outcome.repeated += 1;
             outcome.conflicting += u64::from(kept.is_logged() && !kept.has_response_of(&first));
             traffic.repeat(ctx, &first, &kept, input)?;
-        } else if let Some(upload_ms) = upload_ms
-            && traffic
-                .hour(&ctx.view, &kept)?
-                .may_have_evicted(kept.at_ms, upload_ms)
-        {
+        } else if traffic.may_have_evicted(&ctx.view, &kept, upload_ms)? {
             outcome.expired += 1;
         } else {
-            classes.malformed = 0;
-            if has_early && early::claim(ctx, Early::ForStore, &mut kept, &mut classes)? {
-                traffic.usage.ambiguous += 1;
+            if has_early {
+                traffic.claim_feedback(ctx, &mut kept, &mut classes)?;
             }
-            traffic.usage.unmatched += classes.malformed;
             outcome.stored += 1;
             outcome.recurring += u64::from(left_out == Some(LeftOut::Recurring));
             traffic.insert(ctx, kept, input)?;
@@ -99,6 +95,23 @@ pub(crate) fn record(
     traffic.count_left_out(&outcome);
     traffic.evict(ctx, most)?;
     Ok(Ok(Reply::of(outcome)))
+}
+
+/// Stores the sources, and returns each sample with the id of its own, in the order in which to store them.
+fn take_samples(ctx: &mut Context<'_>, recorded: &mut Recorded) -> Vec<(Sample, Option<u32>)> {
+    let mut source = None;
+    let mut samples = Vec::with_capacity(recorded.samples.len());
+    for (at, sample) in recorded.samples.drain(..).enumerate() {
+        if let Some(next) = recorded.sources.get(&at) {
+            source = sources::save(ctx, &sample.model, next);
+        }
+        samples.push((sample, source));
+    }
+    // In the order of their keys, the store reads each block once. The requests of one id, and of one person, must keep their order.
+    if samples.iter().all(|(sample, _)| sample.person.is_none()) {
+        samples.sort_by_cached_key(|(sample, _)| request_row(&sample.id));
+    }
+    samples
 }
 
 /// The responses to each sample, the last one first.
@@ -170,6 +183,48 @@ impl Traffic {
         self.usage.outside_population += outcome.outside_population;
     }
 
+    fn may_have_evicted(
+        &mut self,
+        store: &dyn Read,
+        kept: &Prediction,
+        upload_ms: Option<u64>,
+    ) -> Result<bool, StoreError> {
+        let hour = self.hour(store, kept)?;
+        Ok(upload_ms.is_some_and(|upload_ms| hour.may_have_evicted(kept.at_ms, upload_ms)))
+    }
+
+    /// Gives a new prediction the feedback that waited for it.
+    fn claim_feedback(
+        &mut self,
+        ctx: &mut Context<'_>,
+        kept: &mut Prediction,
+        classes: &mut Classes,
+    ) -> Result<(), StoreError> {
+        classes.malformed = 0;
+        let before = kept.truth.clone();
+        self.usage.ambiguous += u64::from(early::claim(ctx, Early::ForStore, kept, classes)?);
+        self.usage.unmatched += classes.malformed;
+        if kept.truth != before {
+            Unmatched::update(ctx, &kept.release, Unmatched::claim)?;
+        }
+        Ok(())
+    }
+
+    /// Stores a logged prediction in place of another, whose feedback it keeps.
+    fn replace(
+        &mut self,
+        ctx: &mut Context<'_>,
+        old: &Prediction,
+        mut new: Prediction,
+        input: Vec<u8>,
+        classes: &mut Classes,
+    ) -> Result<(), StoreError> {
+        classes.inherit(&ctx.view, &mut new, old)?;
+        new.enters = new.enters.or_else(|| old.enters.clone());
+        self.erase(ctx, old)?;
+        self.insert(ctx, new, input)
+    }
+
     /// Handles a prediction that is already stored. A log may add its input, and of a chat's tool loop the last call is replayed.
     fn repeat(
         &mut self,
@@ -209,12 +264,20 @@ impl Traffic {
 fn describe(
     ctx: &mut Context<'_>,
     mut models: Vec<ServedModel>,
+    replaces: bool,
 ) -> Result<BTreeMap<RecordId, ServedModel>, StoreError> {
     models.retain(|_| ctx.shared.policy.keeping.inputs_max > 0);
     for model in &mut models {
         let stored = MODELS.get(&ctx.view, model.id.as_bytes())?;
-        // Like the classes, the positive one is fixed once it is stated.
-        if let Some(positive) = stored.as_ref().and_then(|stored| stored.positive.clone()) {
+        if replaces {
+            for other in MODELS.all(&ctx.view)? {
+                if other.title() == model.title() && other.manifest.is_none() {
+                    ctx.write(|writes| SUPERSEDED.put(writes, other.id.as_bytes(), &other.id));
+                }
+            }
+            ctx.write(|writes| SUPERSEDED.delete(writes, model.id.as_bytes()));
+        } else if let Some(positive) = stored.as_ref().and_then(|stored| stored.positive.clone()) {
+            // Like the classes, the positive one is fixed once it is stated.
             model.positive = Some(positive);
         }
         if stored.as_ref() != Some(&*model) {
@@ -224,7 +287,12 @@ fn describe(
     Ok(models.into_iter().map(|model| (model.id, model)).collect())
 }
 
-fn unanswered(sample: Sample, model: &ServedModel, logged_at_ms: Option<u64>) -> Prediction {
+fn unanswered(
+    sample: Sample,
+    model: &ServedModel,
+    logged_at_ms: Option<u64>,
+    source: Option<u32>,
+) -> Prediction {
     Prediction {
         outlying: sample.outlying,
         rate: Rate::from_ppm(sample.rate_ppm).unwrap_or(Rate::ALL),
@@ -236,6 +304,10 @@ fn unanswered(sample: Sample, model: &ServedModel, logged_at_ms: Option<u64>) ->
             rows: sample.rows,
             input_bytes: 0,
             logged_at_ms,
+            provenance: Provenance {
+                source,
+                ..Provenance::default()
+            },
         }),
         ..Prediction::unanswered(sample.id, model, sample.at_ms)
     }

@@ -38,9 +38,8 @@ pub(super) fn scorer(
     };
     let (decoder, kind) = (structured::scorer(info, Settings::default())?, info.name);
     if !options.mapping.labels.is_empty() {
-        return Err(format!(
-            "--label-map VALUE=CLASS does not apply to {kind}; remove it"
-        ));
+        let [label_map] = options.syntax.options(["label-map VALUE=CLASS"]);
+        return Err(format!("{label_map} does not apply to {kind}; remove it"));
     }
     if !names.inputs.is_empty()
         && decoder

@@ -1,13 +1,14 @@
 //! Whether the probabilities of a log agree with its predicted classes.
 //!
-//! The threshold is not known and may differ between rows, so only the order is checked: a class's probability must tend to be
-//! higher in the rows that predict it. The result refuses an upload or warns of it, and never changes how a row is read.
+//! The threshold is not known and may differ between rows, so a row may predict another class than its most probable one. Those two
+//! classes are then compared: the odds of one must tend to be higher in the rows that predict it. The result refuses an upload or warns
+//! of it, and never changes how a row is read.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use fieldmark_results::traffic::Response;
+use fieldmark_results::{LogWarning, Sample};
 
-use super::outputs::Outputs;
+use super::outputs::{Outputs, RowOutput};
 
 /// The most rows of each of two classes that are compared.
 const CLASS_ROWS_MAX: usize = 8_192;
@@ -23,15 +24,17 @@ const ROUNDING: f32 = 0.011;
 const CONCORDANCE_REVERSED: f64 = 0.25;
 /// Below this concordance, the predicted classes do not follow from the probabilities.
 const CONCORDANCE_WEAK: f64 = 0.75;
-/// By how much a class's mean probability must be higher in the rows that predict another class.
-const MEAN_EXCESS_MIN: f32 = 0.1;
+/// The same for a match by position, which nothing else supports.
+const CONCORDANCE_WEAK_BY_POSITION: f64 = 0.9;
+/// With fewer rows, all may be in descending order by chance.
+const SORTED_ROWS_MIN: usize = 50;
 
 /// A disagreement, with its likely cause and the fix.
 #[derive(Debug)]
-pub(super) struct Contradiction {
-    pub(super) message: String,
+struct Contradiction {
+    message: String,
     /// Whether it is clear enough to refuse the log.
-    pub(super) is_clear: bool,
+    is_clear: bool,
 }
 
 /// A bounded sample of the first rows of a log.
@@ -39,64 +42,113 @@ pub(super) struct Contradiction {
 pub(super) struct Consistency {
     /// For two classes: the probabilities of the scored class in the rows that predict the other class, and in those that predict it.
     binary: [Vec<f32>; 2],
-    /// For more classes, by predicted class: the number of rows and the sum of each probability.
-    sums: BTreeMap<usize, (usize, Vec<f32>)>,
-    values: usize,
+    /// For more classes: the probabilities of each row, by its predicted class.
+    by_class: BTreeMap<usize, Vec<Vec<f32>>>,
+    /// The number of all rows with probabilities.
+    rows: usize,
+    /// The number of those that were matched by position.
+    by_position: usize,
+    /// The number of those whose probabilities were in descending order.
+    sorted: usize,
 }
 
 impl Consistency {
-    pub(super) fn add(&mut self, outputs: &Outputs, responses: &[Response]) {
+    pub(super) fn add(&mut self, outputs: &Outputs, row: &RowOutput) {
         let labels = &outputs.model.labels;
         let scored = outputs.single_class().unwrap_or(1);
-        for response in responses {
-            if self.values >= VALUES_MAX || self.binary.iter().all(|rows| rows.len() >= CLASS_ROWS_MAX) {
-                return;
+        let Some(probability) = row.probabilities.get(scored) else {
+            return;
+        };
+        let Some(class) = labels.iter().position(|class| *class == row.answer) else {
+            return;
+        };
+        self.rows += 1;
+        if row.by_position {
+            self.by_position += 1;
+            self.sorted += usize::from(
+                outputs
+                    .order
+                    .iter()
+                    .rev()
+                    .is_sorted_by_key(|at| row.probabilities.get(*at)),
+            );
+        }
+        if labels.len() == 2 {
+            let rows = self.binary.get_mut(usize::from(class == scored));
+            if let Some(rows) = rows.filter(|rows| rows.len() < CLASS_ROWS_MAX) {
+                rows.push(*probability);
             }
-            let probabilities = &response.probabilities;
-            let Some(probability) = probabilities.get(scored) else {
-                continue;
-            };
-            let Some(class) = labels.iter().position(|class| *class == response.answer) else {
-                continue;
-            };
-            if labels.len() == 2 {
-                let rows = self.binary.get_mut(usize::from(class == scored));
-                if let Some(rows) = rows.filter(|rows| rows.len() < CLASS_ROWS_MAX) {
-                    rows.push(*probability);
-                }
-                continue;
-            }
-            let (count, sums) = self
-                .sums
+        } else if self.rows <= VALUES_MAX / labels.len() {
+            self.by_class
                 .entry(class)
-                .or_insert_with(|| (0, vec![0.0; labels.len()]));
-            *count += 1;
-            sums.iter_mut()
-                .zip(probabilities)
-                .for_each(|(sum, value)| *sum += value);
-            self.values += labels.len();
+                .or_default()
+                .push(row.probabilities.clone());
         }
     }
 
-    pub(super) fn contradiction(&self, outputs: &Outputs) -> Option<Contradiction> {
-        match outputs.model.labels.len() {
+    /// The description of the scores so far.
+    ///
+    /// # Errors
+    /// A clear contradiction, if it `may_refuse`.
+    pub(super) fn sample(&self, outputs: &Outputs, may_refuse: bool) -> Result<Sample, String> {
+        let mut sample = outputs.sample(self.rows > 0, self.by_position > 0);
+        let found = match outputs.model.labels.len() {
             2 => self.of_two_classes(outputs),
             _ => self.of_many_classes(outputs),
+        };
+        match found {
+            Some(found) if found.is_clear && may_refuse => return Err(found.message),
+            Some(found) if found.is_clear || self.by_position >= ROWS_MIN && outputs.predicted.is_some() => {
+                sample.warn(LogWarning::MisorderedScores {
+                    evidence: found.message,
+                })
+            }
+            Some(found) => sample.warn(LogWarning::DoubtfulScores {
+                evidence: found.message,
+            }),
+            None => {}
         }
+        Ok(sample)
+    }
+
+    fn is_sorted(&self) -> bool {
+        self.sorted == self.rows && self.rows >= SORTED_ROWS_MIN
+    }
+
+    fn is_weak(&self, concordance: f64) -> bool {
+        concordance
+            < if self.by_position > 0 {
+                CONCORDANCE_WEAK_BY_POSITION
+            } else {
+                CONCORDANCE_WEAK
+            }
+    }
+
+    fn another_order(&self, outputs: &Outputs) -> String {
+        let [classes] = outputs.syntax.options(["classes"]);
+        match self.is_sorted() {
+true => "The probabilities are probably sorted by rank: log them in the order of the classes, or with their names".to_owned(),
+false => format!("The probabilities are probably in another order: give that order with {classes}, or name each column after its class"),
+}
     }
 
     fn of_two_classes(&self, outputs: &Outputs) -> Option<Contradiction> {
         let [others, own] = &self.binary;
+        let [prediction, confidence, probabilities, positive, classes] =
+            outputs
+                .syntax
+                .options(["prediction", "confidence", "probabilities", "positive", "classes"]);
         let scored = outputs.single_class().unwrap_or(1);
         let (class, other) = (name(outputs, scored), name(outputs, 1 - scored));
         let is_large = own.len() + others.len() >= ROWS_MIN;
         if highest(others) <= lowest(own) {
-            let is_unnamed = outputs.has_unnamed_probability && outputs.single_class().is_some();
+            let is_unnamed =
+                outputs.has_unnamed_probability && outputs.single_class().is_some() && self.by_position == 0;
             let is_suspect = is_large && is_unnamed && lowest(own).min(lowest(others)) >= 0.5;
             return is_suspect.then(|| Contradiction {
                 message: format!(
                     "every probability of '{class}' is at least 0.5. If the column holds the probability of the predicted class, \
-                     pass that class as --prediction and the column as --confidence"
+                     pass that class as {prediction} and the column as {confidence}"
                 ),
                 is_clear: false,
             });
@@ -107,23 +159,26 @@ impl Consistency {
         let concordance = concordance(own, others);
         let is_reversed = concordance < CONCORDANCE_REVERSED;
         let cause = match (is_folded, is_reversed) {
-            (false, _) if concordance >= CONCORDANCE_WEAK => return None,
+            (false, _) if !self.is_weak(concordance) => return None,
+            _ if self.by_position > 0 => self.another_order(outputs),
             _ if outputs.has_confidence => {
-                "The column may hold the probability of one class: pass it as --probabilities, and name its class with --positive"
-                    .to_owned()
+                format!(
+                    "The column may hold the probability of one class: pass it as {probabilities}, and name its class with {positive}"
+                )
             }
             (true, _) if highest(own) <= lowest(others) => format!(
-                "If the column holds the probability of '{other}', name that class with --positive; if it holds that of the \
-                 predicted class, pass it as --confidence instead of --probabilities"
+                "If the column holds the probability of '{other}', name that class with {positive}; if it holds that of the \
+                 predicted class, pass it as {confidence} instead of {probabilities}"
             ),
-            (true, _) => "The column probably holds the probability of the predicted class: pass it as --confidence instead of \
-                          --probabilities"
-                .to_owned(),
+            (true, _) => format!(
+                "The column probably holds the probability of the predicted class: pass it as {confidence} instead of \
+                          {probabilities}"
+            ),
             (false, true) if outputs.single_class().is_some() => format!(
                 "The column probably holds the probability of '{other}': name it after that class, or name the class with \
-                 --positive. For a list, give its order with --classes"
+                 {positive}. For a list, give its order with {classes}"
             ),
-            (false, true) => ANOTHER_ORDER.to_owned(),
+            (false, true) => self.another_order(outputs),
             (false, false) => "Check that both columns come from the same model".to_owned(),
         };
         Some(Contradiction {
@@ -133,36 +188,64 @@ impl Consistency {
                 highest(others),
                 lowest(own)
             ),
-            is_clear: is_folded && is_large || is_reversed && own.len().min(others.len()) >= CLASS_ROWS_MIN,
+            is_clear: is_folded && is_large
+                || (is_reversed || self.is_sorted() && concordance < CONCORDANCE_WEAK)
+                    && own.len().min(others.len()) >= CLASS_ROWS_MIN,
         })
     }
 
     fn of_many_classes(&self, outputs: &Outputs) -> Option<Contradiction> {
-        let mean = |(count, sums): &(usize, Vec<f32>), class: usize| Some(sums.get(class)? / *count as f32);
-        let mut found = self.sums.iter().filter_map(|(class, own)| {
-            let expected = mean(own, *class)?;
-            let others = self.sums.iter().filter(|(_, rows)| rows.0 >= own.0.min(CLASS_ROWS_MIN));
-            let means = others.filter_map(|(other, rows)| Some((*other, mean(rows, *class)?)));
-            let (other, most) = means.max_by(|one, other| one.1.total_cmp(&other.1))?;
-            let (class, other) = (name(outputs, *class), name(outputs, other));
-            (most > expected + MEAN_EXCESS_MIN).then(|| Contradiction {
-                message: format!(
-                    "the probabilities contradict the predicted classes: the mean probability of '{class}' is {expected:.3} where it \
-                     is predicted, but {most:.3} where '{other}' is. {ANOTHER_ORDER}"
-                ),
-                is_clear: own.0 >= CLASS_ROWS_MIN,
-            })
-        });
-        let first = found.next()?;
-        Some(
-            found
-                .find(|next| next.is_clear && !first.is_clear)
-                .unwrap_or(first),
-        )
+        let mut rivals = Vec::new();
+        for (class, rows) in &self.by_class {
+            for row in rows {
+                let most = highest(row);
+                if *row.get(*class)? + ROUNDING < most {
+                    rivals.push([*class, row.iter().position(|value| *value >= most)?]);
+                }
+            }
+        }
+        let checked: usize = self.by_class.values().map(Vec::len).sum();
+        let mut is_doubtful = false;
+        let mut is_clear = false;
+        let mut unexplained = 0;
+        for pair in BTreeSet::from_iter(&rivals) {
+            let [own, others] = pair.map(|predicted| self.odds(predicted, *pair));
+            if others.is_empty() {
+                unexplained += rivals.iter().filter(|rival| *rival == pair).count();
+                continue;
+            }
+            let concordance = concordance(&own, &others);
+            let limit = if self.is_sorted() {
+                CONCORDANCE_WEAK
+            } else {
+                CONCORDANCE_REVERSED
+            };
+            let is_large = own.len().min(others.len()) >= CLASS_ROWS_MIN;
+            is_doubtful |= concordance < limit || is_large && self.is_weak(concordance);
+            is_clear |= concordance < limit && is_large;
+        }
+        let evidence = if is_doubtful || checked >= ROWS_MIN && unexplained * 2 > checked {
+            format!(
+                "the probabilities contradict the predicted classes: {} of {checked} rows do not predict their most probable class, and no threshold explains that",
+                rivals.len()
+            )
+        } else {
+            (self.is_sorted() && outputs.predicted.is_none())
+                .then(|| "the probabilities of every row are in descending order".to_owned())?
+        };
+        Some(Contradiction {
+            message: format!("{evidence}. {}", self.another_order(outputs)),
+            is_clear,
+        })
+    }
+
+    /// The odds of one class against another, in each row that predicts `predicted`.
+    fn odds(&self, predicted: usize, [class, other]: [usize; 2]) -> Vec<f32> {
+        let rows = self.by_class.get(&predicted).into_iter().flatten();
+        rows.filter_map(|row| Some((row.get(class)? + f32::EPSILON) / (row.get(other)? + f32::EPSILON)))
+            .collect()
     }
 }
-
-const ANOTHER_ORDER: &str = "The probabilities are probably in another order: give that order with --classes, or name each column after its class";
 
 fn name(outputs: &Outputs, class: usize) -> &str {
     outputs.model.labels.get(class).map_or("", String::as_str)

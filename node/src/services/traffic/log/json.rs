@@ -8,13 +8,14 @@ use fieldmark_node_core::io::CommandError;
 use fieldmark_node_data::{BatchRow, Mapping, Members};
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::release::Threshold;
+use fieldmark_results::traffic::LogSource;
 use fieldmark_spool::Content;
 use serde::Deserialize;
 use serde::de::{self, Deserializer, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
 use super::consistency::Consistency;
-use super::{Fields, Known, Layout, LogOutcome, ModelOptions, Target, Upload};
+use super::{Fields, Known, Layout, LogOutcome, ModelOptions, Syntax, Target, Upload};
 use crate::home::Home;
 use crate::services::handle::NodeHandle;
 use crate::support::{blocking, invalid};
@@ -113,6 +114,8 @@ pub(super) fn envelope(body: &[u8]) -> Result<(ModelOptions, Vec<&RawValue>), St
         classes: classes.collect::<Result<_, _>>()?,
         positive: optional("positive", body.positive)?.map(Cow::into_owned),
         threshold: body.threshold,
+        replaces: false,
+        syntax: Syntax::Json,
         mapping: Mapping {
             labels: values
                 .into_iter()
@@ -130,6 +133,7 @@ pub(super) fn content(upload: &Upload, rows: &[&RawValue]) -> Result<Content, St
         super::outputs::target(&upload.options, &upload.known),
         Target::Structured(_)
     );
+    let mut consistency = Consistency::default();
     let mut add = |row: &RawValue| {
         let (names, cells) = fields(row, is_structured)?;
         if layouts.len() < LAYOUTS_MAX && layouts.iter().all(|layout| layout.names != names) {
@@ -143,28 +147,31 @@ pub(super) fn content(upload: &Upload, rows: &[&RawValue]) -> Result<Content, St
             .first()
             .is_some_and(|first| first.outputs.model.id != layout.outputs.model.id)
         {
-            return Err("its classes differ from those of row 1; state them with --classes".to_owned());
+            return Err("its classes differ from those of row 1; state them with \"classes\"".to_owned());
         }
         bytes += upload.add(
             layout,
             &cells,
             BatchRow::SINGLE,
             content.get_or_insert_with(|| upload.content(layout)),
+            &mut consistency,
         )?;
         (bytes <= CONTENT_BYTES_MAX)
             .then_some(())
             .ok_or_else(|| "the rows are too large; send several requests".to_owned())
     };
     for (row, number) in rows.iter().zip(1..) {
-        add(row).map_err(|why| format!("row {number}: {}", with_keys(why)))?;
+        add(row).map_err(|why| format!("row {number}: {why}"))?;
     }
-    let content = content.unwrap_or_default();
+    let mut content = content.unwrap_or_default();
     if let Some(Layout { outputs, .. }) = layouts.first() {
-        let mut consistency = Consistency::default();
-        consistency.add(outputs, &content.recorded.responses);
-        if let Some(found) = consistency.contradiction(outputs).filter(|found| found.is_clear) {
-            return Err(with_keys(found.message));
-        }
+        let mut source = LogSource {
+            sample: consistency.sample(outputs, true)?,
+            ..LogSource::default()
+        };
+        let has_persons = content.recorded.samples.iter().any(|row| row.person.is_some());
+        source.sample.person_column = has_persons.then(|| "person".to_owned());
+        content.recorded.sources.insert(0, source);
     }
     Ok(content)
 }
@@ -211,6 +218,7 @@ fn fields<'a>(
         time: scalar("time", row.time)?,
         prediction: output("prediction", row.prediction)?,
         probabilities,
+        score_names: None,
         confidence: optional("confidence", row.confidence)?,
         label: output("label", row.label)?,
         slice: optional("slice", row.slice)?,
@@ -256,34 +264,6 @@ fn scalar<'a>(key: &str, value: &'a RawValue) -> Result<Cow<'a, str>, String> {
 
 fn optional<'a>(key: &str, value: Option<&'a RawValue>) -> Result<Option<Cow<'a, str>>, String> {
     value.map(|value| scalar(key, value)).transpose()
-}
-
-/// A message with the keys of the body in place of the command's options.
-fn with_keys(mut message: String) -> String {
-    if let Some(at) = message.find(super::outputs::BY_ADDING) {
-        message.truncate(at);
-    }
-    let phrases = [
-        ("--label-map VALUE=CLASS", r#""label_map""#),
-        ("--classes A,B", r#""classes""#),
-        ("--target value", r#""target": "value""#),
-        ("--target text", r#""target": "text""#),
-    ];
-    let message = phrases
-        .iter()
-        .fold(message, |message, (option, key)| message.replace(option, key));
-    let keys = [
-        "classes",
-        "target",
-        "positive",
-        "threshold",
-        "prediction",
-        "probabilities",
-        "confidence",
-    ];
-    keys.iter().fold(message, |message, key| {
-        message.replace(&format!("--{key}"), &format!("\"{key}\""))
-    })
 }
 
 /// Splits an array into its rows without building them, which would take many times the size of the body.

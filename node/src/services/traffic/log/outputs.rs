@@ -7,10 +7,11 @@ use fieldmark_node_data::{Mapping, boolean, cell_number, is_gap};
 use fieldmark_prediction::{Decoder, LabelRules};
 use fieldmark_protocol::release::Threshold;
 use fieldmark_results::traffic::{Feedback, ServedModel, ServedOutput, TEXT_BYTES_MAX};
-use serde_json::Value;
+use fieldmark_results::{LogWarning, Sample};
 
 use super::known::Known;
-use super::{Fields, ModelOptions, Target, annotated};
+use super::scores::{self, ScoreList};
+use super::{Fields, ModelOptions, Syntax, Target, annotated};
 use crate::services::traffic::{classes, label_of_item, matching_class, structured};
 
 /// The most classes of a model that is not a release.
@@ -19,8 +20,16 @@ const CLASSES_MAX: usize = 1_024;
 const SUM_ERROR_MAX: f64 = 0.05;
 /// The most classes that an error lists.
 const LISTED_MAX: usize = 10;
-/// Starts the end of an error that applies only to the command line.
-pub(super) const BY_ADDING: &str = ", by adding ";
+
+/// What a row predicts.
+#[derive(Debug)]
+pub(super) struct RowOutput {
+    pub(super) answer: String,
+    /// The probability of each class; empty if there are none.
+    pub(super) probabilities: Vec<f32>,
+    /// Whether they were matched with the classes by position.
+    pub(super) by_position: bool,
+}
 
 /// How the outputs in a row are read. Classes are indices into the model's labels.
 #[derive(Debug)]
@@ -29,22 +38,26 @@ pub(super) struct Outputs {
     /// Present for a structured kind.
     scorer: Option<Decoder>,
     /// The name of the column with the prediction, unless that holds a probability.
-    predicted: Option<String>,
+    pub(super) predicted: Option<String>,
     /// Whether a column holds the probability of the predicted class.
     pub(super) has_confidence: bool,
     /// Whether there is one column of probabilities, whose name does not contain its class.
     pub(super) has_unnamed_probability: bool,
     /// The class of each probability column; empty if they are not known.
     scored: Vec<usize>,
+    /// The probability columns, if their names do not contain their classes.
+    unnamed: Vec<String>,
     /// The classes in the order of the model's outputs; empty if that is not known.
-    order: Vec<usize>,
+    pub(super) order: Vec<usize>,
+    pub(super) syntax: Syntax,
     positive: Option<usize>,
     threshold: Option<Threshold>,
 }
 
 impl Outputs {
     pub(super) fn new(options: &ModelOptions, known: &Known, names: &Fields<String>) -> Result<Self, String> {
-        check_confidence(names, target(options, known))?;
+        check_confidence(names, target(options, known), options.syntax)?;
+        let [threshold_option, positive_option] = options.syntax.options(["threshold", "positive"]);
         let is_probability = |name: &String| {
             names.probabilities.is_empty()
                 && names.confidence.is_none()
@@ -59,7 +72,9 @@ impl Outputs {
             name => (name.clone(), names.probabilities.as_slice()),
         };
         if predicted.is_some() && options.threshold.is_some() {
-            return Err("--threshold does not apply, because the log has the prediction itself".to_owned());
+            return Err(format!(
+                "{threshold_option} does not apply, because the log has the prediction itself"
+            ));
         }
         // A probability column may be named after its class alone; the prediction column is not.
         let class = |name: &String| {
@@ -68,18 +83,14 @@ impl Outputs {
         let named = Vec::from_iter(columns.iter().map(|name| class(name).unwrap_or_default()));
         let model = with_positive(describe(options, known, &named)?, options, known);
         let (labels, decision) = (&model.labels, known.decision.clone().unwrap_or_default());
-        let index =
-            |class: &String| find(class, labels).ok_or_else(|| not_a_class("positive class", class, &model));
-        let positive = options
-            .positive
-            .as_ref()
-            .or(decision.positive.as_ref())
-            .or(model.positive.as_ref())
-            .or(classes::positive(labels));
-        let positive = positive
-            .map(index)
-            .transpose()?
-            .or_else(|| find("1", labels).filter(|_| is_numbered(labels)));
+        let index = |class: &String| {
+            find(class, labels)
+                .ok_or_else(|| not_a_class("positive class", class, &model) + correction(options, known))
+        };
+        let stated = options.positive.as_ref().or(decision.positive.as_ref());
+        let positive = stated.or(model.positive.as_ref()).or(classes::positive(labels));
+        let positive = positive.map(index).transpose()?;
+        let positive = positive.or_else(|| find("1", labels).filter(|_| is_numbered(labels)));
         let order = match options.classes.as_slice() {
             [] if known.decision.is_some() || is_numbered(labels) => (0..labels.len()).collect(),
             stated => stated.iter().map(index).collect::<Result<_, _>>()?,
@@ -93,6 +104,8 @@ impl Outputs {
             predicted,
             has_confidence: names.confidence.is_some(),
             scored: Vec::new(),
+            unnamed: Vec::new(),
+            syntax: options.syntax,
             order,
             positive,
             threshold,
@@ -103,28 +116,42 @@ impl Outputs {
             outputs.threshold = threshold.or(Threshold::try_from(0.5).ok());
         }
         if threshold.is_some() && outputs.positive.is_none() {
-            return Err("a threshold needs a class; name it with --positive".to_owned());
+            return Err(format!(
+                "a threshold needs a class; name it with {positive_option}"
+            ));
         }
         Ok(outputs)
     }
 
     /// The class of each probability column. `named` are the classes in their names.
     fn classes_of(
-        &self,
+        &mut self,
         columns: &[String],
         named: &[String],
         options: &ModelOptions,
     ) -> Result<Vec<usize>, String> {
         let labels = &self.model.labels;
-        let class = |(column, name): (&String, &String)| {
+        let by_name = |(column, name): (&String, &String)| {
             let after_prefix = || find(column.split_once('_')?.1, labels);
-            let by_index = || self.order.get(name.parse::<usize>().ok()?).copied();
             find(column, labels)
                 .or_else(|| find(name, labels))
                 .or_else(after_prefix)
-                .or_else(by_index)
         };
-        let found = Vec::from_iter(columns.iter().zip(named).filter_map(class));
+        let pairs = || columns.iter().zip(named);
+        if columns.len() > 1 && pairs().any(|pair| by_name(pair).is_none()) {
+            // The 1 in `scores[1]` is a position, even if it is also a class.
+            let is_indexed = |column: &String| {
+                column
+                    .strip_suffix(']')
+                    .is_some_and(|rest| rest.ends_with(char::is_numeric))
+            };
+            match scores::classes_in(columns, labels).filter(|_| !columns.iter().all(is_indexed)) {
+                Some(found) => return Ok(found),
+                None => self.unnamed = columns.to_vec(),
+            }
+        }
+        let found =
+            Vec::from_iter(pairs().filter_map(|pair| by_name(pair).or_else(|| self.at_index(pair.1))));
         match named {
             [] => Ok(found),
             // Only a list in each cell can serve more classes.
@@ -147,6 +174,47 @@ impl Outputs {
                 listed(labels)
             )),
         }
+    }
+
+    /// The class at a position among the model's outputs, such as `2` or `LABEL_2`.
+    fn at_index(&self, name: &str) -> Option<usize> {
+        self.order
+            .get(name.trim_start_matches("LABEL_").parse::<usize>().ok()?)
+            .copied()
+    }
+
+    /// The class of each score, and what follows from how they were matched.
+    pub(super) fn sample(&self, has_scores: bool, by_position: bool) -> Sample {
+        let labels = &self.model.labels;
+        let names =
+            |classes: &[usize]| Vec::from_iter(classes.iter().filter_map(|at| labels.get(*at).cloned()));
+        let mut sample = Sample {
+            score_classes: match self.scored.as_slice() {
+                [] | [_] if by_position => names(&self.order),
+                [] if has_scores => labels.clone(),
+                scored => names(scored),
+            },
+            scores_by_position: by_position,
+            ..Sample::default()
+        };
+        let classes = listed(&sample.score_classes);
+        // Numbered columns have an order, as a list has.
+        if self.unnamed.iter().any(|name| !name.contains(char::is_numeric)) {
+            sample.warn(LogWarning::ColumnsByPosition {
+                columns: listed(&self.unnamed),
+                classes,
+            });
+        } else if by_position {
+            sample.notes.push(format!(
+                "the logged probabilities do not name their classes, and are read by position, as {classes}"
+            ));
+        }
+        if self.has_confidence && labels.len() > 2 {
+            sample.warn(LogWarning::UnusedConfidence {
+                classes: labels.len(),
+            });
+        }
+        sample
     }
 
     /// The class of the only probability column, if there are two classes.
@@ -176,21 +244,29 @@ impl Outputs {
     }
 
     /// The prediction of a row, and the probability of each class if it has any.
-    pub(super) fn read(
-        &self,
-        row: &Fields<Cow<'_, str>>,
-        mapping: &Mapping,
-    ) -> Result<(String, Vec<f32>), String> {
-        let probabilities = self.probabilities(match row.probabilities.as_slice() {
+    pub(super) fn read(&self, row: &Fields<Cow<'_, str>>, mapping: &Mapping) -> Result<RowOutput, String> {
+        let cells = match row.probabilities.as_slice() {
             [] if self.predicted.is_none() => row.prediction.as_slice(),
             cells => cells,
-        })?;
+        };
+        let mut by_position = !self.unnamed.is_empty();
+        let probabilities = match cells {
+            [] => Vec::new(),
+            [cell] if cell.starts_with(['[', '{']) => {
+                let list = ScoreList::read(cell, row.score_names.as_deref());
+                by_position = list.names.is_empty()
+                    || list.names.iter().any(|name| self.named(name, mapping).is_none());
+                self.probabilities(&self.classes_of_list(&list, cell, mapping)?, &list.values)?
+            }
+            [_] if self.scored.is_empty() => return Err(self.unknown_probability()),
+            cells => self.probabilities(&self.scored, cells)?,
+        };
         let answer = match self.predicted.as_ref().zip(row.prediction.as_ref()) {
             Some((column, cell)) => self.prediction(column, cell, mapping)?,
             None => self.decide(&probabilities).cloned().unwrap_or_default(),
         };
         let probabilities = match &row.confidence {
-            Some(cell) => self.around(&answer, probability(cell)?),
+            Some(cell) => self.around(&answer, probability(cell, self.syntax)?),
             None => probabilities,
         };
         #[expect(
@@ -198,7 +274,11 @@ impl Outputs {
             reason = "probabilities are stored in single precision"
         )]
         let probabilities = probabilities.iter().map(|value| *value as f32).collect();
-        Ok((answer, probabilities))
+        Ok(RowOutput {
+            answer,
+            probabilities,
+            by_position,
+        })
     }
 
     /// The probabilities that follow from the `confidence` in the predicted class; none for more than two classes.
@@ -239,8 +319,8 @@ impl Outputs {
         let class = label_of_item(&item, &self.model)?.filter(|found| !(found.by_position && is_doubtful()));
         if class.is_none() && !labels.is_empty() {
             return Err(not_a_class("label", label, &self.model)
-                + "; map it with --label-map VALUE=CLASS"
-                + &map_options(cell, mapping, labels));
+                + "; map it with "
+                + &self.label_map(cell, mapping));
         }
         Ok(Some(item))
     }
@@ -274,47 +354,90 @@ impl Outputs {
         };
         let class = matching_class(mapping.label(cell).unwrap_or(cell), labels, rules);
         class.map(|found| found.class).ok_or_else(|| {
+            let [probabilities] = self.syntax.options(["probabilities"]);
             not_a_class("prediction", cell, &self.model)
-                + "; a probability needs --probabilities, and a code --label-map VALUE=CLASS"
-                + &map_options(cell, mapping, labels)
+                + &format!(
+                    "; a probability needs {probabilities}, and a code {}",
+                    self.label_map(cell, mapping)
+                )
         })
     }
 
-    fn probabilities(&self, cells: &[Cow<'_, str>]) -> Result<Vec<f64>, String> {
+    /// The option that maps a cell to a class.
+    fn label_map(&self, cell: &str, mapping: &Mapping) -> String {
+        let [option] = self.syntax.options(["label-map VALUE=CLASS"]);
+        match self.syntax {
+            Syntax::Flags => option + &map_options(cell, mapping, &self.model.labels),
+            Syntax::Json => option,
+        }
+    }
+
+    fn named(&self, name: &str, mapping: &Mapping) -> Option<usize> {
+        let labels = &self.model.labels;
+        labels
+            .iter()
+            .position(|class| class == name)
+            .or_else(|| find(mapping.label(name).unwrap_or(name), labels))
+    }
+
+    /// The class of each score in a cell.
+    fn classes_of_list(&self, list: &ScoreList, cell: &str, mapping: &Mapping) -> Result<Vec<usize>, String> {
         let count = self.model.labels.len();
-        let (classes, values): (_, Result<Vec<f64>, String>) = match cells {
-            [] => return Ok(Vec::new()),
-            [list] if list.starts_with(['[', '{']) => match elements(list) {
-                _ if self.order.is_empty() => {
-                    return Err("a list of probabilities needs --classes, in its order".to_owned());
-                }
-                cells if cells.len() != count => {
-                    return Err(format!(
-                        "expected a list of {count} probabilities, found '{list:.40}'"
-                    ));
-                }
-                cells => (&self.order, cells.iter().map(|cell| probability(cell)).collect()),
-            },
-            [_] if count != 2 => {
-                return Err(format!(
-                    "expected a probability for each of the {count} classes; pass that of the predicted class as --confidence"
-                ));
-            }
-            [_] if self.scored.is_empty() => {
-                return Err(format!(
-                    "the class of the probability is not known; state it with --positive ({}), or pass the probability of the \
-                     predicted class as --confidence",
-                    listed(&self.model.labels)
-                ));
-            }
-            cells => (&self.scored, cells.iter().map(|cell| probability(cell)).collect()),
+        let option = || self.syntax.options(["classes"]).concat();
+        let class = |name: &String| {
+            self.named(name, mapping)
+                .or_else(|| self.at_index(name))
+                .ok_or_else(|| {
+                    not_a_class("scored class", name, &self.model)
+                        + &format!(
+                            "; state the classes with {}, or map it with {}",
+                            option(),
+                            self.label_map(name, mapping)
+                        )
+                })
         };
-        let values = values?;
+        let classes: Vec<usize> = match list.names.as_slice() {
+            [] if self.order.is_empty() => {
+                return Err(format!(
+                    "a list of probabilities needs {}, in its order",
+                    option()
+                ));
+            }
+            [] => self.order.clone(),
+            names => names.iter().map(class).collect::<Result<_, _>>()?,
+        };
+        // One of two probabilities determines the other.
+        let is_complete = list.values.len() == count && BTreeSet::from_iter(&classes).len() == count
+            || count == 2 && list.names.len() == 1;
+        is_complete
+            .then_some(classes)
+            .ok_or_else(|| format!("expected a list of {count} probabilities, found '{cell:.40}'"))
+    }
+
+    /// Why a single probability cannot be read.
+    fn unknown_probability(&self) -> String {
+        let [positive, confidence] = self.syntax.options(["positive", "confidence"]);
+        match self.model.labels.len() {
+            2 => format!(
+                "the class of the probability is not known; state it with {positive} ({}), or pass the probability of the \
+                 predicted class as {confidence}",
+                listed(&self.model.labels)
+            ),
+            count => format!(
+                "expected a probability for each of the {count} classes; pass that of the predicted class as {confidence}"
+            ),
+        }
+    }
+
+    /// The probability of each of the model's classes, from those of `classes`.
+    fn probabilities(&self, classes: &[usize], cells: &[impl AsRef<str>]) -> Result<Vec<f64>, String> {
+        let values = cells.iter().map(|cell| probability(cell.as_ref(), self.syntax));
+        let values = values.collect::<Result<Vec<f64>, String>>()?;
         let sum: f64 = values.iter().sum();
         if values.len() > 1 && (sum - 1.0).abs() > SUM_ERROR_MAX {
             return Err(format!("the probabilities add up to {sum:.3}, not 1"));
         }
-        let mut all = vec![1.0 - sum; count];
+        let mut all = vec![1.0 - sum; self.model.labels.len()];
         for (class, value) in classes.iter().zip(values) {
             if let Some(slot) = all.get_mut(*class) {
                 *slot = value;
@@ -341,18 +464,64 @@ impl Outputs {
     }
 }
 
-fn check_confidence(names: &Fields<String>, target: Target) -> Result<(), String> {
-    let problem = match names.confidence {
-        Some(_) if target != Target::Class => "applies only to classifiers; remove it",
+fn check_confidence(names: &Fields<String>, target: Target, syntax: Syntax) -> Result<(), String> {
+    let [confidence, prediction, probabilities] =
+        syntax.options(["confidence", "prediction", "probabilities"]);
+    Err(match names.confidence {
+        Some(_) if target != Target::Class => format!("{confidence} applies only to classifiers; remove it"),
         Some(_) if names.prediction.is_none() => {
-            "is the probability of the predicted class, so it needs --prediction"
+            format!("{confidence} is the probability of the predicted class, so it needs {prediction}")
         }
         Some(_) if !names.probabilities.is_empty() => {
-            "cannot be combined with --probabilities; give one of them"
+            format!("{confidence} cannot be combined with {probabilities}; give one of them")
         }
         _ => return Ok(()),
+    })
+}
+
+/// Forgets what earlier logs stated about a model, as far as the options contradict it. Releases and packages declare their own.
+pub(super) fn restate(options: &mut ModelOptions, known: &mut Known) {
+    let Some(mut model) = known.model.take_if(|_| known.decision.is_none()) else {
+        return;
     };
-    Err(format!("--confidence {problem}"))
+    options.name = model.title();
+    let positive = options.positive.as_ref().map(|class| find(class, &model.labels));
+    let labels = &model.labels;
+    if positive == Some(None)
+        || !has_classes(&model, &options.classes)
+        || options.target.is_some_and(|target| target != target_of(&model))
+    {
+        return;
+    }
+    if positive == Some(Some(0))
+        && labels.len() == 2
+        && !is_numbered(labels)
+        && classes::positive(labels).is_none()
+    {
+        // As for a new model, the positive class comes second.
+        let labels = labels.iter().rev().cloned().collect();
+        model = ServedModel::described(&model.name, &model.version, labels, model.output, None);
+    }
+    model.positive.take_if(|_| positive.is_some());
+    known.model = Some(model);
+}
+
+/// Whether the `stated` classes, if there are any, are those of a model.
+fn has_classes(model: &ServedModel, stated: &[String]) -> bool {
+    let matched = BTreeSet::from_iter(stated.iter().filter_map(|class| find(class, &model.labels)));
+    stated.is_empty() || stated.len() == model.labels.len() && matched.len() == stated.len()
+}
+
+/// How to correct the classes of a model, if only its logs have stated them.
+fn correction(options: &ModelOptions, known: &Known) -> &'static str {
+    match known.model.is_some()
+        && known.decision.is_none()
+        && options.syntax == Syntax::Flags
+        && !options.replaces
+    {
+        true => ". If an earlier log was wrong, correct it with --replace",
+        false => "",
+    }
 }
 
 pub(super) fn target(options: &ModelOptions, known: &Known) -> Target {
@@ -390,24 +559,22 @@ fn describe(options: &ModelOptions, known: &Known, named: &[String]) -> Result<S
         target != Target::Class && !(stated.is_empty() && named.is_empty() && options.positive.is_none());
     let annotated = annotated::model(options, known).filter(|_| !is_mixed);
     if let Some(model) = annotated.as_ref().or(known.model.as_ref()) {
-        let matched =
-            || BTreeSet::from_iter(stated.iter().filter_map(|class| find(class, &model.labels))).len();
-        let has_classes =
-            stated.is_empty() || stated.len() == model.labels.len() && matched() == stated.len();
-        if target != target_of(model) || is_mixed || !has_classes {
+        if target != target_of(model) || is_mixed || !has_classes(model, stated) {
             return Err(format!(
-                "{} predicts {}, which does not match this log; log another model under a new name or as NAME@VERSION",
+                "{} predicts {}, which does not match this log; log another model under a new name or as NAME@VERSION{}",
                 model.title(),
-                kind(model)
+                kind(model),
+                correction(options, known)
             ));
         }
         return Ok(model.clone());
     }
     let (labels, output) = match target {
         _ if is_mixed => {
-            return Err(
-                "classes and probabilities apply only to classifiers; remove them or --target".to_owned(),
-            );
+            let [target] = options.syntax.options(["target"]);
+            return Err(format!(
+                "classes and probabilities apply only to classifiers; remove them or {target}"
+            ));
         }
         Target::Class => (new_classes(options, named)?, ServedOutput::Text),
         Target::Value => (Vec::new(), ServedOutput::Value),
@@ -436,6 +603,13 @@ fn with_positive(mut model: ServedModel, options: &ModelOptions, known: &Known) 
 }
 
 fn new_classes(options: &ModelOptions, named: &[String]) -> Result<Vec<String>, String> {
+    let [classes, confidence, probabilities, value, text] = options.syntax.options([
+        "classes A,B",
+        "confidence",
+        "probabilities",
+        "target value",
+        "target text",
+    ]);
     let mut labels = match (named, &options.positive) {
         _ if !options.classes.is_empty() => options.classes.clone(),
         ([_, _, ..], _) => named.to_vec(),
@@ -446,9 +620,9 @@ fn new_classes(options: &ModelOptions, named: &[String]) -> Result<Vec<String>, 
         ([name], None) => classes::around(if name.is_empty() { "1" } else { name }),
         ([], None) => {
             return Err(format!(
-                "'{}' is a new model, so state what it predicts: a class with --classes A,B (and its probability with \
-                 --confidence), a fixed class's probability with --probabilities, a number with --target value, or free text \
-                 with --target text",
+                "'{}' is a new model, so state what it predicts: a class with {classes} (and its probability with \
+                 {confidence}), a fixed class's probability with {probabilities}, a number with {value}, or free text \
+                 with {text}",
                 options.name
             ));
         }
@@ -461,7 +635,7 @@ fn new_classes(options: &ModelOptions, named: &[String]) -> Result<Vec<String>, 
     }
     for class in &labels {
         super::name("name of a class", class)?
-            .ok_or("a class has no name; state the classes with --classes A,B")?;
+            .ok_or_else(|| format!("a class has no name; state the classes with {classes}"))?;
     }
     // The positive class comes second, so that a later label 1 or True means it.
     let positive = options.positive.as_ref().or(named
@@ -492,30 +666,6 @@ fn is_numbered(labels: &[String]) -> bool {
     labels.len() == 2 && labels.iter().all(|class| boolean(class).is_some())
 }
 
-/// The elements of a list as JSON or NumPy writes it, or of a dense vector of Spark ML.
-fn elements(cell: &str) -> Vec<String> {
-    let vector = cell
-        .starts_with('{')
-        .then(|| {
-            Some(
-                serde_json::from_str::<Value>(cell)
-                    .ok()?
-                    .get("values")?
-                    .to_string(),
-            )
-        })
-        .flatten();
-    let parts = vector
-        .as_deref()
-        .unwrap_or(cell)
-        .split(['[', ']', '(', ')', ',', '"', ' ', '\n']);
-    parts
-        .filter(|part| !part.is_empty() && !part.starts_with("np.float"))
-        .take(usize::from(u16::MAX))
-        .map(str::to_owned)
-        .collect()
-}
-
 fn number(what: &str, cell: &str) -> Result<f64, String> {
     cell_number(cell).ok_or_else(|| match is_gap(cell) {
         true => format!("the {what} is missing"),
@@ -523,9 +673,14 @@ fn number(what: &str, cell: &str) -> Result<f64, String> {
     })
 }
 
-fn probability(cell: &str) -> Result<f64, String> {
+fn probability(cell: &str, syntax: Syntax) -> Result<f64, String> {
     let value = Some(number("probability", cell)?).filter(|value| (0.0..=1.0).contains(value));
-    value.ok_or_else(|| format!("the probability {cell:.40} is not between 0 and 1; rescale it, or use --target value for a regressor"))
+    value.ok_or_else(|| {
+        let [target] = syntax.options(["target value"]);
+        format!(
+            "the probability {cell:.40} is not between 0 and 1; rescale it, or use {target} for a regressor"
+        )
+    })
 }
 
 fn not_a_class(what: &str, cell: &str, model: &ServedModel) -> String {
@@ -550,12 +705,12 @@ pub(super) fn map_options(cell: &str, mapping: &Mapping, labels: &[String]) -> S
     // With the equals sign, a value such as -1 is not taken for an option.
     let option = |class: &String| format!("`--label-map='{}={}'`", escaped(cell), escaped(class));
     format!(
-        "{BY_ADDING}{}",
+        ", by adding {}",
         Vec::from_iter(labels.iter().map(option)).join(" or ")
     )
 }
 
-fn listed(names: &[String]) -> String {
+pub(super) fn listed(names: &[String]) -> String {
     let more = if names.len() > LISTED_MAX { ", …" } else { "" };
     Vec::from_iter(names.iter().take(LISTED_MAX).map(|name| format!("{name:.40}"))).join(", ") + more
 }

@@ -2,16 +2,20 @@
 
 use std::path::Path;
 
+use fieldmark_node_core::served::sources;
 use fieldmark_node_data::{
-    PathEnd, PathOptions, ReadOptions, RowKind, Skipped, TableFile, TableStream, alike, looks_like_weights,
+    PathEnd, PathOptions, ReadOptions, RowKind, Skipped, TableFile, TableStream, alike,
 };
 use fieldmark_protocol::machine::Read;
-use fieldmark_results::traffic::{LISTED_MAX, ServedModel};
+use fieldmark_results::Sample;
+use fieldmark_results::traffic::{LISTED_MAX, LogSource, ServedModel};
 use fieldmark_spool::Content;
 use serde::Serialize;
 
 use super::consistency::Consistency;
-use super::{Fields, Known, Layout, ModelOptions, Upload};
+use super::scores::NAME_LISTS;
+use super::survey::{self, MODEL_KEYS, Surveyed};
+use super::{Fields, Known, Layout, ModelOptions, Upload, outputs};
 use crate::home::Home;
 use crate::support::invalid;
 
@@ -28,6 +32,74 @@ pub struct Source<'a> {
     pub columns: Fields<String>,
     /// Whether the inputs are the columns that the model takes by name, or else all that have no other role.
     pub has_all_inputs: bool,
+    /// The value that each of these columns must have in a row that is logged.
+    pub filter: Vec<(String, String)>,
+    /// Whether all rows are of one model, whatever their columns say.
+    pub is_one_model: bool,
+}
+
+impl Source<'_> {
+    fn read_options(&self, options: &ModelOptions) -> ReadOptions {
+        let names = &self.columns;
+        let mut paths = PathOptions::new(RowKind::Predictions, names.names());
+        paths
+            .columns
+            .extend(self.filter.iter().map(|(name, _)| name.clone()));
+        paths.optional = name_lists(names);
+        // A model is named in any column, or on the way to its prediction.
+        let output = names
+            .probabilities
+            .first()
+            .or(names.prediction.as_ref())
+            .map_or("", String::as_str);
+        for parent in output
+            .match_indices('.')
+            .filter_map(|(at, _)| output.get(..at))
+            .chain([""])
+        {
+            paths.optional.extend(
+                MODEL_KEYS
+                    .iter()
+                    .chain(&["sample_weight"])
+                    .map(|key| format!("{parent}.{key}")),
+            );
+        }
+        ReadOptions {
+            paths,
+            id: Some(names.id.clone()),
+            text: Some(names.time.clone()),
+            mapping: options.mapping.clone(),
+            ..self.reading.clone()
+        }
+    }
+}
+
+impl Fields<String> {
+    fn names(&self) -> Vec<String> {
+        let mut names = Vec::new();
+        self.map(|name| names.push(name.clone()));
+        names
+    }
+}
+
+/// The columns or paths that may list the classes of a list of scores: the one whose first element is the prediction, and its siblings.
+fn name_lists(names: &Fields<String>) -> Vec<String> {
+    let [scores] = names.probabilities.as_slice() else {
+        return Vec::new();
+    };
+    let parent = scores.trim_end_matches(|c| c != '.');
+    let each = if scores.ends_with("[*]") { "[*]" } else { "" };
+    let ranked = names
+        .prediction
+        .as_ref()
+        .and_then(|name| name.strip_suffix("[0]"));
+    let lists = ranked
+        .map(str::to_owned)
+        .into_iter()
+        .chain(NAME_LISTS.map(|key| format!("{parent}{key}{each}")));
+    lists
+        .filter(|name| name != scores && Some(name) != names.label.as_ref())
+        .collect()
 }
 
 /// What has been read so far.
@@ -40,6 +112,8 @@ pub struct Progress {
     pub errors: Vec<String>,
     /// The entries of the log that have no prediction. They are not among the rows.
     pub skipped: Skipped,
+    /// The number that the filter left out. They are not among the rows either.
+    pub filtered: u64,
 }
 
 /// Reads a log.
@@ -51,6 +125,11 @@ pub struct LogReader {
     layout: Layout,
     is_finished: bool,
     consistency: Consistency,
+    filter: Vec<(usize, String)>,
+    /// What the other columns say.
+    surveyed: LogSource,
+    /// The description of the rows read so far.
+    pub sample: Sample,
     pub progress: Progress,
 }
 
@@ -63,22 +142,26 @@ impl LogReader {
         home: &Home,
         store: Option<&dyn Read>,
         source: Source<'_>,
-        options: ModelOptions,
+        mut options: ModelOptions,
     ) -> anyhow::Result<Self> {
-        let (known, mut names) = (Known::find(home, store, &options.name)?, source.columns);
-        let mut stated = Vec::new();
-        names.map(|name| stated.push(name.clone()));
-        let reading = ReadOptions {
-            paths: PathOptions::new(RowKind::Predictions, stated),
-            id: Some(names.id.clone()),
-            text: Some(names.time.clone()),
-            mapping: options.mapping.clone(),
-            ..source.reading
-        };
+        let mut known = Known::find(home, store, &options.name)?;
+        if options.replaces {
+            outputs::restate(&mut options, &mut known);
+        }
+        let reading = source.read_options(&options);
         let table = TableFile::new(source.path, &reading).stream()?;
+        let mut names = source.columns.clone();
         if source.has_all_inputs {
             names.inputs = all_inputs(&table, &names, &known);
         }
+        names.score_names = name_lists(&names)
+            .into_iter()
+            .find(|name| table.column(name).is_ok());
+        let filter = source
+            .filter
+            .iter()
+            .map(|(name, value)| Ok((table.column(name)?, value.clone())));
+        let filter = filter.collect::<anyhow::Result<_>>()?;
         let mut missing = Vec::new();
         let columns = names.map(|name| {
             table
@@ -96,15 +179,70 @@ impl LogReader {
         if let Some(images) = &mut layout.images {
             images.ids = store.and_then(|_| super::RequestIds::open(home));
         }
-        Ok(Self {
+        let mut reader = Self {
             layout,
             table,
             columns,
             upload,
             is_finished: false,
             consistency: Consistency::default(),
+            filter,
+            surveyed: LogSource::default(),
+            sample: Sample::default(),
             progress: Progress::default(),
-        })
+        };
+        reader.surveyed = reader.survey(store, &source, &reading)?;
+        reader.surveyed.sample.person_column = source.columns.person;
+        Ok(reader)
+    }
+
+    /// Reads the columns that describe the rows, and refuses a log of several models.
+    fn survey(
+        &self,
+        store: Option<&dyn Read>,
+        source: &Source<'_>,
+        reading: &ReadOptions,
+    ) -> anyhow::Result<LogSource> {
+        let mut roles = source.columns.names();
+        roles.extend(
+            self.upload
+                .known
+                .signature
+                .iter()
+                .flat_map(|signature| signature.columns()),
+        );
+        let others = self
+            .table
+            .names()
+            .iter()
+            .zip(0..)
+            .filter(|(name, _)| !roles.iter().any(|role| alike(role, name)));
+        let mut columns = Vec::from_iter(
+            others.filter_map(|(name, at)| Surveyed::new(name, at, self.columns.inputs.contains(&at))),
+        );
+        if columns.is_empty() {
+            return Ok(LogSource::default());
+        }
+        let mut table = TableFile::new(source.path, reading).stream()?;
+        while let Some(row) = table.advance() {
+            match row {
+                Ok(_) if self.is_selected(&table) => columns.iter_mut().for_each(|column| column.add(&table)),
+                // Logging reports it, after the rows before it.
+                Err(error) if !error.is_of_row() => break,
+                _ => {}
+            }
+        }
+        let earlier = match store.filter(|_| !self.upload.options.replaces) {
+            Some(store) => sources::of_model(store, &self.model().id)?,
+            None => Vec::new(),
+        };
+        Ok(survey::describe(columns, &self.model().name, &earlier, source.is_one_model).map_err(invalid)?)
+    }
+
+    fn is_selected(&self, table: &TableStream) -> bool {
+        self.filter
+            .iter()
+            .all(|(at, value)| survey::value(&table.text(*at)) == survey::value(value))
     }
 
     /// The model under which the rows are stored.
@@ -140,32 +278,12 @@ impl LogReader {
     /// What may make results on the rows read so far misleading.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
-        let Layout { names, outputs, .. } = &self.layout;
-        let mut roles = Vec::new();
-        names.map(|name| roles.push(name.clone()));
-        let taken = self.upload.known.signature.iter();
-        roles.extend(taken.flat_map(|signature| signature.columns()));
-        let is_weight =
-            |name: &&String| looks_like_weights(name) && !roles.iter().any(|role| alike(role, name));
-        let weights = self.table.names().iter().filter(is_weight).map(|name| {
-            format!(
-                "the column '{name:.40}' looks like sample weights, but results on a log are unweighted; if rows were sampled at \
-                 different rates, such as by class, they do not describe all traffic"
-            )
-        });
-        let classes = outputs.model.labels.len();
-        let unused = (outputs.has_confidence && classes > 2).then(|| {
-            format!(
-                "--confidence is not stored: with {classes} classes, it does not determine the other probabilities. The log gives \
-                 accuracy, precision, recall and F1; for AUROC and log-loss, log a column for each class with --probabilities"
-            )
-        });
-        let contradiction = self.consistency.contradiction(outputs).map(|found| found.message);
         let feed = self.layout.feed.iter();
-        let unknown = feed.flat_map(|feed| feed.unknown_categories(&outputs.model.name));
-        weights
-            .chain(unused)
-            .chain(contradiction)
+        let unknown = feed.flat_map(|feed| feed.unknown_categories(&self.model().name));
+        self.sample
+            .warnings
+            .iter()
+            .map(ToString::to_string)
             .chain(unknown)
             .collect()
     }
@@ -174,7 +292,7 @@ impl LogReader {
     ///
     /// # Errors
     /// The file is damaged, or most rows of the first batch are invalid, or its probabilities contradict its predicted classes.
-    /// That suggests a wrong option, and a stored prediction cannot be replaced.
+    /// That suggests a wrong option.
     pub fn next_batch(&mut self) -> anyhow::Result<Option<Content>> {
         let (mut content, mut bytes, is_first) =
             (self.upload.content(&self.layout), 0, self.progress.rows == 0);
@@ -183,6 +301,10 @@ impl LogReader {
                 None => {
                     self.is_finished = true;
                     break;
+                }
+                Some(Ok(_)) if !self.is_selected(&self.table) => {
+                    self.progress.filtered += 1;
+                    continue;
                 }
                 Some(Ok(at)) => self
                     .add(&mut content)
@@ -218,19 +340,18 @@ impl LogReader {
             ))
             .into());
         }
-        let outputs = &self.layout.outputs;
-        self.consistency.add(outputs, &content.recorded.responses);
         // Later batches only add to the warnings, so that a log is never cut short by what its other rows hold.
-        let contradiction = is_first
-            .then(|| self.consistency.contradiction(outputs))
-            .flatten();
-        if let Some(found) = contradiction.filter(|found| found.is_clear) {
-            return Err(invalid(format!("{}. Nothing was logged", found.message)).into());
-        }
+        let scores = self.consistency.sample(&self.layout.outputs, is_first);
+        let mut source = self.surveyed.clone();
+        source
+            .sample
+            .merge(scores.map_err(|why| invalid(format!("{why}. Nothing was logged")))?);
+        self.sample = source.sample.clone();
+        content.recorded.sources.insert(0, source);
         Ok(Some(content).filter(|content| !content.recorded.samples.is_empty()))
     }
 
-    fn add(&self, content: &mut Content) -> Result<usize, String> {
+    fn add(&mut self, content: &mut Content) -> Result<usize, String> {
         if self.table.is_rounded(self.columns.id) {
             return Err("the id has lost digits as a floating-point number; write ids as strings".to_owned());
         }
@@ -239,6 +360,7 @@ impl LogReader {
             &self.columns.map(|at| self.table.text(*at)),
             self.table.batch_row(),
             content,
+            &mut self.consistency,
         )
     }
 }
@@ -302,15 +424,24 @@ fn all_inputs(table: &TableStream, names: &Fields<String>, known: &Known) -> Vec
             .iter()
             .flat_map(|signature| signature.table_columns()),
     );
-    let mut roles = Vec::new();
-    names.map(|name| roles.push(name.clone()));
+    let roles = names.names();
+    let is_root = |name: &str| {
+        roles
+            .iter()
+            .any(|role| role.strip_prefix(name).is_some_and(|rest| rest == "[0]"))
+    };
     let is_input = |name: &&String| match taken.as_slice() {
         [] => {
             !name.is_empty()
                 && !name.starts_with("__index_level_")
+                && !is_root(name)
+                && !table.column(name).is_ok_and(|at| table.path_end(at).is_some())
                 && !roles.iter().any(|role| alike(role, name))
         }
         taken => taken.iter().any(|column| alike(&column.name, name)),
     };
     table.names().iter().filter(is_input).cloned().collect()
 }
+
+#[cfg(test)]
+mod tests;

@@ -37,8 +37,8 @@ fn log_labelled(node: &mut Node, samples: Vec<Sample>, labels: Vec<Feedback>) ->
         models: Vec::from_iter(served::model(node.store(), &node.release).unwrap()),
         responses: samples.iter().map(respond).collect(),
         samples,
-        dropped: 0,
         logged_at_ms: Some(node.now),
+        ..Recorded::default()
     };
     let reply = node.command(Command::Served(ServedCommand::Log(recorded, labels, matcher)));
     reply.unwrap().value().unwrap()
@@ -126,6 +126,45 @@ fn a_label_waits_for_its_prediction_and_reaches_no_later_one() {
         report(&node, 0),
         [(row(&node, "r0", 1, 0).id, Some("dog".to_owned()), 0)].into()
     );
+}
+
+#[test]
+fn a_replaced_prediction_is_corrected_in_its_open_window_and_enters_no_other() {
+    let mut node = with_room(5);
+    log(&mut node, 0..1, 1, 0);
+    label(&mut node, 0..1, "dog");
+    let id = row(&node, "r0", 1, 0).id;
+    let replace = |node: &mut Node, answer: &str| {
+        let marks = node.store().scan_all(Column::Served, &[entry::MARK]).unwrap();
+        let recorded = Recorded {
+            models: Vec::from_iter(served::model(node.store(), &node.release).unwrap()),
+            samples: vec![row(node, "r0", 1, 0)],
+            responses: vec![Response {
+                id,
+                answer: answer.to_owned(),
+                probabilities: vec![0.5, 0.5],
+            }],
+            logged_at_ms: Some(node.now),
+            replaces: true,
+            ..Recorded::default()
+        };
+        let reply = node.command(Command::Served(ServedCommand::Log(recorded, Vec::new(), matcher)));
+        let outcome: RecordOutcome = reply.unwrap().value().unwrap();
+        assert_eq!([outcome.replaced, outcome.stored, outcome.in_windows], [1, 0, 0]);
+        assert_eq!(
+            node.store().scan_all(Column::Served, &[entry::MARK]).unwrap(),
+            marks
+        );
+        assert_eq!(node.predictions()[0].answer, answer);
+        assert_eq!(requests(node), 1);
+    };
+    replace(&mut node, "dog");
+    pass(&mut node, 131_000);
+    let budgets = node.store().scan_all(Column::Budgets, &[]).unwrap();
+    replace(&mut node, "cat");
+    assert_eq!(node.store().scan_all(Column::Budgets, &[]).unwrap(), budgets);
+    assert_eq!(report(&node, 0), [(id, Some("dog".to_owned()), 0)].into());
+    assert_eq!(entry::member(node.store(), &id).unwrap()[0].answer, "dog");
 }
 
 #[test]

@@ -1,0 +1,190 @@
+//! What the other columns of a log say about its rows: which model answered, and whether they were sampled at different rates.
+//!
+//! If there are such columns, the whole log is read once before anything is stored. That can refuse it, but never changes a row.
+
+use std::collections::BTreeSet;
+
+use fieldmark_node_data::{TableStream, alike, cell_number, is_gap, is_likely_weights, whole_number};
+use fieldmark_results::TrafficWarning;
+use fieldmark_results::traffic::LogSource;
+
+use super::outputs::listed;
+
+/// The keys with which responses and their metadata name a model.
+pub(super) const MODEL_KEYS: [&str; 10] = [
+    "model",
+    "model_name",
+    "model_version",
+    "model_id",
+    "modelName",
+    "modelVersion",
+    "modelId",
+    "deployedModelId",
+    "modelVersionId",
+    "variant",
+];
+/// How the names of columns that identify a model end, before any of [`SUFFIXES`].
+const MODEL_NAMES: [&str; 11] = [
+    "modelversion",
+    "modelvariant",
+    "servedentity",
+    "servedmodel",
+    "deployedmodel",
+    "inferenceservice",
+    "productionvariant",
+    "servedby",
+    "scoredby",
+    "predictedby",
+    "answeredby",
+];
+/// Whole names that can also be those of a feature, such as the model of a car.
+const AMBIGUOUS_NAMES: [&str; 13] = [
+    "model",
+    "mlmodel",
+    "variant",
+    "abvariant",
+    "version",
+    "revision",
+    "deployment",
+    "endpoint",
+    "checkpoint",
+    "predictor",
+    "classifier",
+    "arm",
+    "experimentarm",
+];
+const SUFFIXES: [&str; 9] = [
+    "", "id", "name", "version", "ver", "revision", "uri", "tag", "alias",
+];
+/// With more values, a column with an ambiguous name is a feature.
+const MODELS_MAX: usize = 8;
+const RATES: [&str; 6] = [
+    "sample_rate",
+    "sampling_rate",
+    "sampling_fraction",
+    "sampling_probability",
+    "inclusion_probability",
+    "keep_probability",
+];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Meaning {
+    Model,
+    ModelOrFeature,
+    Weight,
+    Rate,
+}
+
+/// A column that describes the rows.
+#[derive(Debug)]
+pub(super) struct Surveyed {
+    name: String,
+    at: usize,
+    meaning: Meaning,
+    /// Its first distinct values.
+    values: BTreeSet<String>,
+}
+
+impl Surveyed {
+    /// `None` unless its name has such a meaning.
+    pub(super) fn new(name: &str, at: usize, is_input: bool) -> Option<Self> {
+        let key = name
+            .rsplit('.')
+            .next()?
+            .to_lowercase()
+            .replace(['_', '-', ' '], "");
+        let stems = || SUFFIXES.iter().filter_map(|suffix| key.strip_suffix(suffix));
+        let meaning = if stems().any(|stem| MODEL_NAMES.iter().any(|known| stem.ends_with(known))) {
+            Meaning::Model
+        } else if stems().any(|stem| AMBIGUOUS_NAMES.contains(&stem)) {
+            Meaning::ModelOrFeature
+        } else if is_likely_weights(name, is_input) || key == "sampleweight" {
+            Meaning::Weight
+        } else {
+            RATES
+                .iter()
+                .any(|rate| alike(rate, &key))
+                .then_some(Meaning::Rate)?
+        };
+        Some(Self {
+            name: name.to_owned(),
+            at,
+            meaning,
+            values: BTreeSet::new(),
+        })
+    }
+
+    /// Adds the current row.
+    pub(super) fn add(&mut self, table: &TableStream) {
+        if self.values.len() > MODELS_MAX {
+            return;
+        }
+        let cell = table.text(self.at);
+        self.values.extend(match self.meaning {
+            Meaning::Model | Meaning::ModelOrFeature => {
+                (!is_gap(&cell)).then(|| format!("{:.256}", value(&cell)))
+            }
+            // A row without a weight was not sampled, and a rate above 1 is that of a recording.
+            _ => Some(
+                cell_number(&cell)
+                    .filter(|rate| self.meaning == Meaning::Weight || *rate <= 1.0)
+                    .unwrap_or(1.0)
+                    .to_string(),
+            ),
+        });
+    }
+}
+
+/// A cell as it is compared: pandas writes 2 as `2.0` if a value is missing.
+pub(super) fn value(cell: &str) -> &str {
+    whole_number(cell).unwrap_or(cell)
+}
+
+/// The description of a log of the model `name`, whose `earlier` logs it must agree with.
+pub(super) fn describe(
+    columns: Vec<Surveyed>,
+    name: &str,
+    earlier: &[LogSource],
+    is_one_model: bool,
+) -> Result<LogSource, String> {
+    const OTHERWISE: &str = "If they are one model, pass --one-model. Nothing was logged";
+    let mut source = LogSource::default();
+    for Surveyed {
+        name: column,
+        meaning,
+        values,
+        ..
+    } in columns
+    {
+        let values = Vec::from_iter(values);
+        match (meaning, values.as_slice()) {
+            (_, []) => {}
+            (Meaning::Weight | Meaning::Rate, [only]) => source
+                .weights
+                .extend(cell_number(only).map(|weight| (column, weight))),
+            (Meaning::Weight | Meaning::Rate, _) => source.sample.warn(TrafficWarning::SampledLog { column }),
+            (Meaning::ModelOrFeature, _) if values.len() > MODELS_MAX => {}
+            _ if is_one_model => source.sample.notes.push(format!(
+                "all values of the log's column '{column}' count as one model"
+            )),
+            (_, [only]) => {
+                let mut known = earlier.iter().filter_map(|source| source.models.get(&column));
+                if let Some(other) = known.find(|other| *other != only) {
+                    return Err(format!(
+                        "the column '{column}' names the model '{only}', but earlier logs named '{other}'; log this one as another version, such as '{name}@{only}'. {OTHERWISE}"
+                    ));
+                }
+                source.models.insert(column, only.clone());
+            }
+            (_, [first, ..]) => {
+                return Err(format!(
+                    "the column '{column}' names several models ({}); log each by itself, such as '{name}@{first}' with --where '{column}={first}'. {OTHERWISE}",
+                    listed(&values)
+                ));
+            }
+        }
+    }
+    let names = Vec::from_iter(source.models.values().cloned());
+    source.sample.answered_by = (!names.is_empty()).then(|| names.join(", "));
+    Ok(source)
+}
