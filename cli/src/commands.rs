@@ -59,6 +59,8 @@ mod sources;
 mod spec_files;
 pub(crate) mod subscriptions;
 pub(crate) mod verify;
+#[cfg(test)]
+mod warning_tests;
 
 use std::path::PathBuf;
 

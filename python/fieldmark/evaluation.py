@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from fieldmark.program import FieldmarkError
-from fieldmark.table import Row, Table
+from fieldmark.table import Row, Scores, Table
 
 if TYPE_CHECKING:
     import pandas
@@ -16,8 +16,10 @@ _COLUMNS = ("id", "model", "prediction", "score", "latency", "error", "target", 
 _NUMBERS = {"score": "float64", "latency": "float64", "repetition": "Int64"}
 
 
-class Evaluation(Table):
+class Evaluation(Scores):
     """A table with one row per model. `predictions` has one row per record and model, if they were requested.
+
+    `conclusion` says what the scores mean, and `warnings` lists the reasons to doubt them, each with a `code` and a `message`.
 
     With `site=`, `sites` is the analysis within sites, as in the command's JSON: `sites["winner"]` is the model that is
     significantly better than every other, if there is one. It is None without a site column, and for a single site.
@@ -35,9 +37,10 @@ class Evaluation(Table):
         sites: dict[str, Any] | None = None,
         site_metric: str | None = None,
         weighting: dict[str, Any] | None = None,
+        conclusion: Row | None = None,
     ) -> None:
         """Creates the table and reads the file `predictions`, which may be deleted afterwards."""
-        super().__init__(rows if sites is None else _within_sites(rows, sites, site_metric))
+        super().__init__(rows if sites is None else _within_sites(rows, sites, site_metric), conclusion or {})
         self.sites = sites
         self.weighting = weighting
         self.findings = Table([])

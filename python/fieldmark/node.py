@@ -18,7 +18,7 @@ from fieldmark.networks import Networks
 from fieldmark.program import FieldmarkError, Isolation, ask, report, sandboxed, several
 from fieldmark.results import Results, finding_table
 from fieldmark.series import Series
-from fieldmark.table import Row, Table
+from fieldmark.table import Row, Scores, Table
 
 # What is told of a language model's answers.
 _ANSWERING = ("answers_per_second", "half_within", "unread", "truncated", "reused", "engine", "quantization")
@@ -175,6 +175,9 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         slice: str | None = None,
         person: str | None = None,
         inputs: str | Iterable[str] | bool = False,
+        where: Mapping[str, Any] | None = None,
+        one_model: bool = False,
+        replace: bool = False,
         label_map: Mapping[Any, str] | None = None,
         columns: Mapping[str, str] | None = None,
         dry_run: bool = False,
@@ -185,6 +188,7 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         column "model". The other arguments are the options of `fieldmark feedback log`; `inputs=True` is `--all-inputs`.
         Without `prediction` and `probabilities`, the column "prediction" is used. `confidence` is a column with the
         probability of the predicted class. If `inputs` is a column with the paths of images, `id` and `time` may be None.
+        `where={"variant": "b"}` selects the rows of one model, and `replace` corrects rows that were logged wrongly.
 
         Repeating a call changes nothing. Invalid rows raise an error that names the first. If the node is stopped,
         the rows are `queued` for it.
@@ -201,6 +205,8 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         named = {"id": id, "time": time, "prediction": prediction, "label": label, "slice": slice, "person": person}
         stated = {**named, "confidence": confidence, "positive": positive, "threshold": threshold, "target": target}
         words += [word for name, value in stated.items() for word in option(name, value)]
+        words += [f"--where={column}={value}" for column, value in (where or {}).items()]
+        words += ["--one-model"] * one_model + ["--replace"] * replace
         words += ["--all-inputs"] * (inputs is True) + ["--dry-run"] * dry_run + mappings(label_map, columns)
         with exporting.scratch() as folder:
             name, file = model or recording.model_of(data), exporting.table(data, folder)
@@ -217,6 +223,7 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         comment: str | None = None,
         withdraw: bool = False,
         time: str | None = None,
+        label_time: str | None = None,
         row: str | None = None,
         model: str | None = None,
         dry_run: bool = False,
@@ -230,7 +237,8 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         and `rating`, the column "label" is used. Ratings are thumbs (1, 0 or -1), or run from 1 to `scale`. `row` addresses
         the rows of a batch, and `model` names the model if several received the same ids. `label_map` and `columns` are as
         in `evaluate`. `comment` is a column with comments on the ratings, and `withdraw` removes the ratings of all rows.
-        `time` is a column with the logged times of the predictions, for ids that recur.
+        `time` is a column with the logged times of the predictions, for ids that recur. Of several labels for one id, the
+        newest by the column `label_time` counts, by default one such as "updated_at".
 
         Repeating a call changes nothing, and a later label corrects an earlier one. It raises an error if no id matches,
         or if most labels are not classes of the model, unless `force` is set. `dry_run` returns the counts and stores nothing.
@@ -245,7 +253,7 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
             label = "label"
         stated = {"id": id, "label": label, "rating": rating, "scale": scale, "row": row, "model": model}
         words = [word for name, value in stated.items() for word in option(name, value)]
-        words += [*option("comment", comment), *option("time", time), *["--withdraw"] * withdraw]
+        words += [*option("comment", comment), *option("time", time), *option("label-time", label_time), *["--withdraw"] * withdraw]
         words += ["--dry-run"] * dry_run + ["--force"] * force + mappings(label_map, columns)
         with exporting.scratch() as folder:
             outcome = dict(self._ask("feedback", "import", *words, "--", exporting.table(data, folder)))
@@ -413,12 +421,7 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
             written = folder / "predictions.jsonl" if predictions is True else Path(predictions) if predictions else None
             files = [*option("dataset", dataset), *(f"--scores={file}" for file in saved), *option("predictions", written)]
             files += [] if topics is None else option("topics", exporting.table(topics, folder, "topics"))
-            result = self._ask_about(models, "evaluate", *files, *reading)
-            rows = [_scores(model, result.get("scoring", {})) for model in result["models"]]
-            evaluation = Evaluation(rows, written, result.get("sites"), result.get("site_metric"), result.get("weighting"))
-            evaluation.findings = finding_table((model["name"], model) for model in result["models"])
-            evaluation.detectable_drops = {model["name"]: model.get("detectable_drop") for model in result["models"]}
-            return evaluation
+            return _evaluation(self._ask_about(models, "evaluate", *files, *reading), written)
 
     def publish(
         self,
@@ -604,18 +607,19 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         url: str | None = self._ask("challenge", "join", *words, "--", what).get("approval_url")
         return url
 
-    def leaderboard(self, challenge: str, *, wait: int | None = None, latest: bool = False) -> Table:
+    def leaderboard(self, challenge: str, *, wait: int | None = None, latest: bool = False) -> Scores:
         """Returns a challenge's leaderboard with 95% confidence intervals, waiting up to `wait` seconds for the result.
 
-        A series' name means its first window. `latest` selects the last window that has a result. A leaderboard that anyone
-        could have stuffed prints a warning.
+        A series' name means its first window. `latest` selects the last window that has a result. Reasons to doubt the
+        result are printed, and are in the table's `warnings` and its column `warning`. `conclusion` says what the scores mean.
 
         >>> board = fieldmark.leaderboard("digits-in-the-field", wait=60).to_pandas()
         >>> drop = board["slice:clean"] - board["score"]
         >>> board.loc[drop.idxmax(), "model"]  # loses the most accuracy in the field
         'digits-cnn@1.0.0'
         """
-        return _leaderboard(self._ask("leaderboard", *options(wait=wait, latest=latest), "--", challenge))
+        board = self._ask("leaderboard", *options(wait=wait, latest=latest), "--", challenge)
+        return _leaderboard(board, self._ask("leaderboard", "--format=disclosures", "--", board["challenge"]))
 
     def proof(self, challenge: str, file: StrPath, *, wait: int | None = None, latest: bool = False) -> None:
         """Writes the signed records from which a leaderboard follows to `file`, for `verify`.
@@ -633,12 +637,13 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         code `invalid` if the proof is not valid, and `refused` if it does not meet the requirements.
 
         >>> fieldmark.proof("digits-in-the-field", "board.proof")
-        >>> fieldmark.verify("board.proof")["leaderboard"][0] == fieldmark.leaderboard("digits-in-the-field")[0]
+        >>> best = fieldmark.verify("board.proof")["leaderboard"][0]
+        >>> best["score"] == fieldmark.leaderboard("digits-in-the-field")[0]["score"]
         True
         """
         trusted = [f"--trust={key}" for key in several(trust)]
         found: Row = ask(["verify", f"--witnesses={witnesses}", *trusted, *option("window", window), "--", file])
-        return {**found, "leaderboard": _leaderboard(found["board"])}
+        return {**found, "leaderboard": _leaderboard(found["board"], found["disclosures"])}
 
     def audit(self, *, since: str | datetime.date | None = None) -> Table:
         """Returns the audit log, oldest entry first: what left this node, and changes to trust, policy and budgets.
@@ -674,11 +679,8 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         return self._ask(*words, "--", *models)
 
 
-def _leaderboard(board: Row) -> Table:
-    if board["eligibility"] == "open" or board.get("publication", {}).get("unvetted"):
-        reason = "one party could have sent every report under made-up identities"
-        report("warning", f"nobody whom you trust has vetted the companies of {board['name']}: {reason}")
-    return Table(
+def _leaderboard(board: Row, disclosures: Row) -> Scores:
+    rows = (
         {
             "ranks": model["rank"],
             "model": model["name"],
@@ -689,6 +691,21 @@ def _leaderboard(board: Row) -> Table:
         }
         for model in board["models"]
     )
+    if "conclusion" not in disclosures:
+        report("warning", "the running node is an older version that does not list warnings; restart it")
+    scores = Scores(rows, disclosures.get("conclusion", {}))
+    for warning in scores.warnings:
+        report("warning", f"{board['name']}: {warning['message']}")
+    return scores
+
+
+def _evaluation(result: Row, predictions: Path | None) -> Evaluation:
+    rows = [_scores(model, result.get("scoring", {})) for model in result["models"]]
+    parts = {name: result.get(name) for name in ("sites", "site_metric", "weighting", "conclusion")}
+    evaluation = Evaluation(rows, predictions, **parts)
+    evaluation.findings = finding_table((model["name"], model) for model in result["models"])
+    evaluation.detectable_drops = {model["name"]: model.get("detectable_drop") for model in result["models"]}
+    return evaluation
 
 
 def _range(bounds: tuple[float, float] | None) -> str | None:

@@ -71,22 +71,44 @@ class Table(Sequence[Row]):
         """Iterates over the rows in order."""
         return iter(self._rows)
 
-    def _cells(self) -> list[list[str]]:
-        return [[_shown(row.get(name)) for name in self.columns] for row in self._rows]
+    def _layout(self) -> tuple[list[list[str]], list[str]]:
+        """Returns the header with the cells, and the footnotes. A warning is too long for a cell, so it becomes a footnote."""
+        warnings = dict.fromkeys(row["warning"] for row in self._rows if isinstance(row.get("warning"), str))
+        marks = {warning: f"[{number}]" for number, warning in enumerate(warnings, 1)}
+        rows = ({**row, "warning": marks.get(str(row.get("warning")), row.get("warning"))} for row in self._rows)
+        cells = [[_shown(row.get(name)) for name in self.columns] for row in rows]
+        return [self.columns, *cells], [f"{mark} {warning}" for warning, mark in marks.items()]
 
     def __repr__(self) -> str:
         """Formats the table as text."""
-        lines = [self.columns, *self._cells()]
+        lines, footnotes = self._layout()
         widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
-        return "\n".join(
-            "  ".join(cell.ljust(width) for cell, width in zip(line, widths, strict=True)).rstrip() for line in lines
-        )
+        rows = ["  ".join(cell.ljust(width) for cell, width in zip(line, widths, strict=True)).rstrip() for line in lines]
+        return "\n".join(rows + footnotes)
 
     def _repr_html_(self) -> str:
-        head = "".join(f"<th>{escape(name)}</th>" for name in self.columns)
-        rows = ["".join(f"<td>{escape(cell)}</td>" for cell in row) for row in self._cells()]
+        (header, *cells), footnotes = self._layout()
+        head = "".join(f"<th>{escape(name)}</th>" for name in header)
+        rows = ["".join(f"<td>{escape(cell)}</td>" for cell in row) for row in cells]
         body = "".join(f"<tr>{row}</tr>" for row in rows)
-        return f"<table><thead><tr>{head}</tr></thead><tbody>{body}</tbody></table>"
+        below = "".join(f"<p>{escape(footnote)}</p>" for footnote in footnotes)
+        return f"<table><thead><tr>{head}</tr></thead><tbody>{body}</tbody></table>{below}"
+
+
+class Scores(Table):
+    """A table of models' scores, with what they mean.
+
+    `conclusion` has the `metric`, the `winner` if there is one, `statements`, ranks and simultaneous `differences`. `warnings`
+    lists the reasons to doubt the scores, each with a stable `code`, a `severity`, a `label` and a `message`. If there are any,
+    the column `warning` has their messages, so that they stay with the scores in a DataFrame.
+    """
+
+    def __init__(self, rows: Iterable[Row], conclusion: Row) -> None:
+        """Creates the table from its rows and the `conclusion` in a command's JSON."""
+        self.conclusion = conclusion
+        self.warnings: list[Row] = conclusion.get("warnings", [])
+        messages = " ".join(warning["message"] for warning in self.warnings)
+        super().__init__({**row, "warning": messages} if messages else row for row in rows)
 
 
 def selected(rows: Iterable[Row], *columns: str) -> Table:

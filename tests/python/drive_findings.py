@@ -11,7 +11,6 @@ import nbformat
 from nbclient import NotebookClient
 
 import fieldmark
-from fieldmark.node import _leaderboard
 
 refused = TestCase().assertRaisesRegex
 
@@ -37,15 +36,10 @@ def check_finding(researcher, acme, findings, requests, root):
 
 
 def check_warning(researcher, root):
-    board = researcher.verify(root / "board.proof")["board"]
-
-    def warns(**changes):
-        with redirect_stderr(StringIO()) as printed:
-            _leaderboard(board | changes)
-        return "made-up identities" in printed.getvalue()
-
-    assert not warns()
-    assert warns(eligibility="open") and warns(publication={"unvetted": "operator"})
+    with redirect_stderr(StringIO()) as printed:
+        verified = researcher.verify(root / "board.proof")["leaderboard"]
+    assert verified.conclusion["models"][0]["name"] == "loans@1.0.0", verified.conclusion
+    assert "made-up identities" not in printed.getvalue()
 
 
 def check_challenge(operator, companies, applications, root):

@@ -3,7 +3,7 @@
 
 mod node;
 pub(super) mod outcome;
-mod report;
+pub(super) mod report;
 mod traffic;
 
 use std::path::Path;
@@ -11,7 +11,6 @@ use std::path::Path;
 use fieldmark_node::services::traffic::dataset::PREFIX;
 use fieldmark_pipeline::{Host, Outcome, Prompting, Request};
 
-use self::traffic::Traffic;
 use super::datasets::piped::Piped;
 use super::datasets::reading;
 use super::host;
@@ -53,7 +52,8 @@ pub(crate) fn evaluate(global: &Global, args: &Evaluate, out: &Output) -> anyhow
         .map(fieldmark_imports::PredictionsWriter::check)
         .transpose()?;
     let piped = Piped::replace(&mut request.dataset)?;
-    let traffic = Traffic::prepare(global, &host, &mut request, out)?;
+    request.name = piped.as_ref().map(|_| "stdin".to_owned());
+    let request = traffic::prepare(global, &host, request, out)?;
     super::audit::events::data_transfer(global, "evaluate", &options.send_data_to, args.dataset.as_deref())?;
     let is_packaged = fieldmark_pipeline::is_packaged(&*host, &request)?;
     if is_packaged {
@@ -69,39 +69,31 @@ pub(crate) fn evaluate(global: &Global, args: &Evaluate, out: &Output) -> anyhow
     if request.models.is_empty() && request.scores.is_none() {
         return Ok(());
     }
-    let of_node = (is_packaged && !needs_records(&request) && traffic.is_none() && piped.is_none())
+    let of_node = (is_packaged && !needs_records(&request) && piped.is_none())
         .then(|| node::asked(global, &*host, args, out))
         .transpose()?;
     let Outcome {
-        mut found,
+        found,
         samples,
         failed,
-    } = match (of_node.flatten(), traffic) {
-        (Some(found), _) => Outcome {
+    } = match of_node.flatten() {
+        Some(found) => Outcome {
             found,
             ..Outcome::default()
         },
-        (None, Some(traffic)) => traffic.evaluate(&host, &request)?,
-        (None, None) => fieldmark_pipeline::evaluate(&host, &request)?,
+        None => fieldmark_pipeline::evaluate(&host, &request)?,
     };
-    found.dataset = piped.map_or(found.dataset, |_| "stdin".to_owned());
-    outcome::write(&mut found, &samples, options, out)?;
-    for note in &found.notes {
-        // The Python module shows warnings, but not notes.
-        match note.strip_prefix("warning: ") {
-            Some(warning) => out.warning(warning),
-            None => out.note(&text::inert(note)),
-        }
-    }
+    let found = outcome::write(found, &samples, options, out)?;
     // The command ends here; to free millions of texts one by one would take a while.
     std::mem::forget(samples);
-    out.result(&found, || report::text(&found))?;
+    report::print(&found, args.verbose, out)?;
     failed.map_or(Ok(()), Err)
 }
 
 /// Whether the request needs single records, which a node does not return.
 fn needs_records(request: &Request) -> bool {
     request.limit.is_some()
+        || request.reading.rows.is_some()
         || request.predictions.is_some()
         || request.wants_samples
         || request.site.is_some()
@@ -131,9 +123,6 @@ fn request(args: &Evaluate) -> Result<Request, Failure> {
         models: args.references.clone(),
         dataset: args.dataset.clone(),
         reading,
-        preprocessed_for: None,
-        is_free_text: false,
-        replays_chats: false,
         metrics: args.caps.added_to(args.metrics.options()),
         site: args.site.clone(),
         weight: args.weight.clone(),
@@ -155,6 +144,7 @@ fn request(args: &Evaluate) -> Result<Request, Failure> {
             concurrency: options.at_once.map(|count| count as usize),
             prices: options.price.clone(),
         },
+        ..Request::default()
     })
 }
 

@@ -1,7 +1,7 @@
 //! `label` and `feedback`: labels and ratings for the predictions that this node and its servers made. Nothing leaves the machine
 //! except what a series reports privately.
 
-mod check;
+pub(super) mod check;
 mod first_window;
 mod import;
 pub(super) mod intake;
@@ -9,7 +9,7 @@ mod join;
 mod labelling;
 mod log;
 pub(super) mod series;
-mod show;
+pub(super) mod show;
 mod spec;
 mod terms;
 

@@ -10,11 +10,11 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::challenges::Speed;
 
+mod conclusion;
 mod differences;
 mod disclosures;
 mod findings;
 mod fixed;
-mod headline;
 mod provenance;
 mod ranking;
 mod shares;

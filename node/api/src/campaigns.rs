@@ -2,6 +2,7 @@
 
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::{PublicKey, RecordId};
+use fieldmark_results::Warning;
 use fieldmark_results::sites::SiteAnalysis;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -46,6 +47,9 @@ pub struct CampaignDetail {
     /// Each class's share of the comparison's labelled records, if the data contract states expected shares.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub class_shares: Vec<ClassShare>,
+    /// With `to_join`, and after a join: the notices of its preview.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notices: Vec<String>,
 }
 
 /// A node's participation in a campaign.
@@ -256,7 +260,11 @@ impl CampaignSummary {
             return Vec::new();
         }
         let of_table = table.and_then(|table| ClassShare::warning(&table.class_shares));
-        Vec::from_iter(of_table.or(of_comparison))
+        Vec::from_iter(
+            of_table
+                .or(of_comparison)
+                .map(|cause| Warning::from(cause).message),
+        )
     }
 
     /// Whether any identity may participate.

@@ -5,6 +5,7 @@
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::release::Access;
 use fieldmark_protocol::{PublicKey, RecordId};
+use fieldmark_results::Warning;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -57,8 +58,10 @@ pub struct LeaderboardSummary {
     /// Whether scores and ranks are means within sites.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub per_site: bool,
-    /// Reasons to doubt the result, as sentences: unvetted companies, a class's share outside its expected range, or a site that
-    /// contradicts the others. Show them with every score.
+    /// The warnings of the leaderboard. Show them with every score.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<Warning>,
+    /// The messages of `warnings`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub doubts: Vec<String>,
     /// Why its result is refused, if it is, in sentences. It then has no scores.
@@ -211,6 +214,9 @@ pub struct HistoryPoint {
     /// How the contributors or their volume changed, which can also move the score.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub turnover: Option<ContributorChange>,
+    /// The warnings of the window's leaderboard.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<Warning>,
 }
 
 /// Everything that a buyer needs to know about a release.

@@ -2,6 +2,7 @@
 
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::{PublicKey, RecordId};
+use fieldmark_results::Warning;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -161,6 +162,9 @@ pub struct News {
     pub title: String,
     /// Human-readable details; may be empty.
     pub detail: String,
+    /// The warnings of the leaderboards that the event is derived from.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<Warning>,
     /// URL path of the item on the public pages.
     pub path: String,
     /// Records that the event is derived from.

@@ -118,13 +118,9 @@ pub(crate) fn verdict(verdict: Option<&Verdict>) -> Markup {
                 (difference(verdict)) @if verdict.per_site { " within sites" } " (95% confidence interval)."
                 @if !verdict.trusted { " " span.badge.warn { "untrusted committee" } }
             }
-            @for doubt in &verdict.doubts { (warning(doubt)) }
+            (leaderboard::banners(&verdict.warnings))
         }
     }
-}
-
-fn warning(doubt: &str) -> Markup {
-    html! { p.banner.warn.typed { span aria-hidden="true" { "⚠ " } (doubt) } }
 }
 
 fn difference(verdict: &Verdict) -> Markup {
@@ -174,7 +170,7 @@ pub fn campaign(
             (identities.byline(campaign.author, campaign.author_name.as_deref()))
         }
         (worse_banner(campaign.verdict.as_ref()))
-        @for doubt in campaign.doubts_beside_verdict(joint, compared) { (warning(&doubt)) }
+        (leaderboard::banners(campaign.doubts_beside_verdict(joint, compared)))
         (standing(campaign))
         (figures(campaign))
         (leaderboard::class_shares::section(shares, &counted))
@@ -252,6 +248,8 @@ fn comparison(campaign: &CampaignSummary, board: &Board, setting: &Setting<'_>) 
             }
             @if board.phase != "released" { p { (phase::sentence(board, board.contributors)) } }
         }
+        @let in_verdict = campaign.verdict.as_ref().map_or(&[][..], |verdict| verdict.warnings.as_slice());
+        (leaderboard::banners(board.conclusion().warnings.iter().filter(|warning| !in_verdict.contains(warning))))
         @if board.phase == "released" { (leaderboard::scores(board, setting)) }
     }
 }

@@ -59,9 +59,12 @@ pub fn challenge(site: Site, page: &ChallengePage<'_>) -> Markup {
 
 /// What a link preview shows: the warnings and the result, or else the scenario.
 fn description(board: &Board) -> String {
-    let headline = board.headline().filter(|_| board.phase == "released");
-    let mut sentences = leaderboard::doubts_above_headline(board);
-    sentences.push(headline.unwrap_or_else(|| board.scenario.clone()));
+    let conclusion = board.conclusion();
+    let mut sentences = Vec::from_iter(conclusion.warnings.into_iter().map(|warning| warning.message));
+    match board.phase == "released" {
+        true => sentences.extend(conclusion.statements),
+        false => sentences.push(board.scenario.clone()),
+    }
     sentences.join(" ")
 }
 

@@ -7,7 +7,7 @@ use fieldmark_api::marketplace::{FieldEvidence, LeaderboardSummary, OpenChalleng
 use maud::{Markup, html};
 
 use crate::layout::by_host;
-use crate::leaderboard::{Scale, axis, cell_values, interval};
+use crate::leaderboard::{Scale, axis, banners, cell_values, interval};
 use crate::text;
 use crate::{identity, phase};
 
@@ -51,7 +51,7 @@ pub(crate) fn summary(evidence: &FieldEvidence, is_under_heading: bool) -> Marku
             @if let Some(origin) = &evidence.origin { p.meta { (origin) } }
             @if !is_under_heading {
                 p.meta { (basis(board)) " · by " bdi { (by_host(board.operator.label(), identity::neutral_label(&board.operator))) } }
-                (doubts(board))
+                (banners(&board.warnings))
             }
         }
     }
@@ -78,12 +78,8 @@ pub(crate) fn about(board: &LeaderboardSummary) -> Markup {
             @if board.windows > 1 { " · window " (board.window) " of " (board.windows) }
         }
         p.meta { "Created by " (identity::byline(&board.operator)) }
-        (doubts(board))
+        (banners(&board.warnings))
     }
-}
-
-fn doubts(board: &LeaderboardSummary) -> Markup {
-    html! { @for doubt in &board.doubts { p.banner.warn.typed { span aria-hidden="true" { "⚠ " } (doubt) } } }
 }
 
 /// Labelled scores with their confidence intervals, on a common axis.

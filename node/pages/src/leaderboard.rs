@@ -147,6 +147,7 @@ fn fold(title: &str, content: Markup) -> Markup {
 pub(crate) fn simulated(board: &Board, setting: &Setting<'_>) -> Markup {
     html! {
         @if board.phase == "released" {
+            (warnings(board))
             (result::section(board))
             (figures(board))
             (field::section(board, setting))
@@ -165,10 +166,9 @@ pub(crate) fn simulated(board: &Board, setting: &Setting<'_>) -> Markup {
     }
 }
 
-/// The scores of a released board alone.
+/// The scores of a released board alone, without its warnings.
 pub(crate) fn scores(board: &Board, setting: &Setting<'_>) -> Markup {
     html! {
-        (warnings(board))
         (field::section(board, setting))
         (crate::findings::of_board(board))
         (sites(board))
@@ -216,44 +216,24 @@ fn entered(board: &Board, setting: &Setting<'_>) -> Markup {
     }
 }
 
-/// Reasons to doubt the whole result, for places that show it without its page.
-#[must_use]
-pub fn doubts(board: &Board) -> Vec<String> {
-    let refusal = Vec::from_iter(board.refusal.clone());
-    [refusal, doubts_above_headline(board), board.doubts()].concat()
-}
-
-/// Those that the headline does not state itself.
-pub(crate) fn doubts_above_headline(board: &Board) -> Vec<String> {
-    let mut doubts = board.warnings();
-    if has_untrusted_seat(board) {
-        doubts.push("An aggregator is not in the trust policy under which this was computed.".to_owned());
-    }
-    doubts
-}
-
-/// Whether the policy rejects the committee. An unconfirmed result has a warning of its own.
-fn has_untrusted_seat(board: &Board) -> bool {
-    !board.trusted && (!board.publication.unconfirmed || board.committee.iter().any(|seat| !seat.trusted))
-}
-
-/// The same reasons, for the top of a page.
+/// The warnings for the top of a page, and how to accept a committee.
 pub(crate) fn warnings(board: &Board) -> Markup {
     let untrusted = board.committee.iter().filter(|seat| !seat.trusted);
     let strangers: Vec<_> = untrusted.map(|seat| seat.identity).collect();
     html! {
-        @for warning in board.warnings() { p.banner.warn { span aria-hidden="true" { "⚠ " } (warning) } }
-        @if has_untrusted_seat(board) {
-            p.banner.warn {
-                strong { span aria-hidden="true" { "⚠ " } "Not accepted by " (trust_policy()) ". " }
-                "At least one aggregator is not in the policy. A single dishonest aggregator can change any result \
-                without being detected."
-                @if !strangers.is_empty() {
-                    (on_node(html! { " If you trust this committee, run " code.typed { (trust_command(&strangers)) } }))
-                }
+        (banners(board.conclusion().warnings))
+        @if !strangers.is_empty() {
+            p.note {
+                "Not accepted by " (trust_policy()) "."
+                (on_node(html! { " If you trust this committee, run " code.typed { (trust_command(&strangers)) } }))
             }
         }
     }
+}
+
+/// A banner for each warning.
+pub(crate) fn banners(warnings: impl IntoIterator<Item = impl ToString>) -> Markup {
+    html! { @for warning in warnings { p.banner.warn.typed { span aria-hidden="true" { "⚠ " } (warning.to_string()) } } }
 }
 
 /// Notices are expanded if they change how the scores are to be read.

@@ -58,7 +58,6 @@ pub use identity::Identities;
 pub use issues::issue;
 pub use label::{label, label_content_security_policy};
 pub use layout::content_security_policy;
-pub use leaderboard::doubts;
 pub use model::model;
 pub use model_index::model_index;
 pub use publisher::publisher;

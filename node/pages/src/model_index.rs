@@ -7,7 +7,6 @@
 use fieldmark_api::boards::{Board, Estimate, ModelRow};
 use fieldmark_api::per_person;
 
-use crate::leaderboard::doubts_above_headline;
 use crate::share::{operator, visible, weights};
 use crate::site::file_name;
 use crate::text;
@@ -68,7 +67,7 @@ fn dataset_name(board: &Board, row: &ModelRow) -> String {
     sentences.extend(weights(board).map(|weights| format!("Slice weights: {weights}.")));
     sentences.extend(row.origin.as_ref().map(|origin| format!("Scores: {origin}.")));
     sentences.extend(row.withdrawn.then(|| "The release was withdrawn.".to_owned()));
-    let warnings = [doubts_above_headline(board), board.reservations()].concat();
+    let warnings = board.conclusion().warnings;
     sentences.extend(warnings.iter().map(|warning| format!("Warning: {warning}")));
     sentences.join(" ")
 }

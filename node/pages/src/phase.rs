@@ -79,7 +79,7 @@ pub(crate) fn sentence(board: &Board, reports: u64) -> String {
             "Shares are being published, so the batch counts as released. Scores appear once all shares are in.".into()
         }
         "aborted" => "Aborted. Nothing was released.".into(),
-        "refused" => board.refusal.clone().unwrap_or_else(|| "The result is refused.".into()),
+        "refused" => "The result is refused.".into(),
         "disagreement" => {
             "No result. The aggregators' transcripts differ, so no share was committed or published.".into()
         }

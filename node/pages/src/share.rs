@@ -11,7 +11,6 @@ use fieldmark_protocol::text::is_obeyed;
 use serde_json::{Value, json};
 
 use crate::feed::{escaped, uuid};
-use crate::leaderboard::doubts;
 use crate::site::file_name;
 use crate::text;
 
@@ -31,22 +30,9 @@ pub fn badge(board: &Board, model: Option<&ModelRow>) -> String {
         ],
         _ => vec!["no score".to_owned()],
     };
-    let warning = match (board.publication.unconfirmed, board.unvetted(), board.trusted) {
-        (true, ..) => Some("unconfirmed"),
-        (_, Some(unvetted), is_trusted) if is_trusted || board.eligibility == "open" => {
-            Some(unvetted.label())
-        }
-        (.., false) => Some("untrusted committee"),
-        _ if board.class_shares.iter().any(|share| share.outside) => Some("unexpected labels"),
-        _ if board.sites.iter().any(|sites| sites.contradiction().is_some()) => Some("sites disagree"),
-        _ if board.label_bias().is_some() => Some("labels not random"),
-        _ if board.is_misleading() => Some("imbalanced classes"),
-        _ if board.reservations().is_empty() => None,
-        _ if board.per_site => Some("rests on few sites"),
-        _ => Some("may rest on one company"),
-    };
-    parts.extend(warning.map(str::to_owned));
-    let colour = if warning.is_some() { "#8a4b00" } else { "#0d6b54" };
+    let warnings = board.conclusion().warnings;
+    let colour = if warnings.is_empty() { "#0d6b54" } else { "#8a4b00" };
+    parts.extend(warnings.into_iter().map(|warning| warning.label));
     let (label, message) = (visible(&board.name), visible(&parts.join(" · ")));
     // The font is not known, so the text is fitted to an estimated width.
     let [left, right] = [&label, &message].map(|text| text.chars().count() * 13 / 2 + 12);
@@ -85,8 +71,12 @@ fn literal(text: &str) -> String {
 #[must_use]
 pub fn markdown_table(board: &Board) -> String {
     let mut lines = vec![format!("**{}**", literal(&board.name)), String::new()];
-    for doubt in doubts(board) {
-        lines.extend([format!("> **Warning:** {}", literal(&doubt)), String::new()]);
+    let conclusion = board.conclusion();
+    for warning in &conclusion.warnings {
+        lines.extend([
+            format!("> **Warning:** {}", literal(&warning.message)),
+            String::new(),
+        ]);
     }
     lines.push(format!(
         "| Rank | Model | Vendor | Field score ({}) | 95% CI |\n| --- | --- | --- | ---: | --- |",
@@ -107,10 +97,7 @@ pub fn markdown_table(board: &Board) -> String {
         let (name, author) = (literal(&name), literal(&author(board, row).unwrap_or_default()));
         lines.push(format!("| {rank} | {name} | {author} | {score} | {interval} |"));
     }
-    let mut notes: Vec<String> = board.margin().into_iter().collect();
-    if let Some(first) = board.first().filter(|_| !notes.is_empty()) {
-        notes.insert(0, format!("{} has the {}.", first.name, board.superlative()));
-    }
+    let mut notes = conclusion.statements;
     notes.extend(
         board
             .per_site
@@ -179,9 +166,9 @@ pub fn every_eval_ever(board: &Board, row: &ModelRow) -> Option<(String, Value)>
         ("delta", board.delta.to_string()),
         ("rank_set", format!("{}-{}", row.rank[0], row.rank[1])),
     ]);
-    let warnings = Some(doubts(board).join(" ")).filter(|warnings| !warnings.is_empty());
+    let warnings = Vec::from_iter(board.conclusion().warnings.iter().map(ToString::to_string));
     let optional = [
-        ("warnings", warnings),
+        ("warnings", (!warnings.is_empty()).then(|| warnings.join(" "))),
         (
             "privacy_unit",
             board.per_person.map(|_| per_person::unit(true).to_owned()),

@@ -118,7 +118,7 @@ pub struct ChallengeSummary {
     /// `name@version` of the highest field score, once released.
     pub leader: Option<String>,
     /// Reasons to doubt that result.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<fieldmark_results::Warning>,
 }
 
 /// One challenge with its leaderboard.

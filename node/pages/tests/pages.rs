@@ -302,10 +302,13 @@ fn the_headline_claims_no_more_than_the_rank_sets() {
     let mut board = sample::board();
     assert!(shown(&board).contains("has the highest field score"));
     assert!(shown(&board).contains("No significant difference from digits-vit-tiny@0.3.0."));
+    assert!(!shown(&board).contains("One company could have caused this lead"));
     board.models[0].rank = [1, 1];
     assert!(shown(&board).contains("One company could have caused this lead"));
     assert!(!shown(&board).contains("Significantly better"));
     board.influence = Some(fieldmark_api::boards::Fixed(1_000));
+    assert!(shown(&board).contains("statistically significant, but see the warnings."));
+    board.eligibility = "list".to_owned();
     assert!(shown(&board).contains("Significantly better than every other model."));
     board.models[0].rank = [1, 4];
     assert!(shown(&board).contains("No significant difference from 3 other models."));

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use fieldmark_api::boards::RankingMetric;
 use fieldmark_node_core::views::board::{Board, Cell, Fixed, MetricCell, ModelRow, Range};
 use fieldmark_protocol::RecordId;
+use fieldmark_results::Warning;
 use fieldmark_tables::{Table, TableError, Values};
 
 use crate::inference::speed::Speed;
@@ -27,7 +28,7 @@ struct Line<'a> {
 /// without_group_lowest, without_group_highest, without_group_rank_changes`. Ranks stand beside field scores and
 /// strengths only; numbers are absent where they cannot be estimated, and the last three where there are no
 /// replicate groups. With results for each site, a model has further rows: `site:N`, `site-spread` and `site-prediction`.
-/// The last column, `warning`, has the leaderboard's reservations beside field scores, and marks a site that contradicts the others.
+/// The last column, `warning`, has the leaderboard's warnings beside field scores, and marks a site that contradicts the others.
 ///
 /// # Errors
 /// None in practice; see [`Table::new`].
@@ -70,7 +71,7 @@ pub fn table(board: &Board, speeds: &BTreeMap<RecordId, Speed>) -> Result<Table,
 }
 
 fn warnings(board: &Board, lines: &[Line<'_>]) -> Values {
-    let of_board = [board.warnings(), board.reservations()].concat().join(" ");
+    let of_board = messages(&board.conclusion().warnings);
     let sites = board.sites.iter().flat_map(|analysis| &analysis.sites);
     let marked = (1..).zip(sites).filter(|(_, site)| site.contradicts);
     let marked = Vec::from_iter(marked.map(|(number, _): (u32, _)| format!("site:{number}")));
@@ -79,6 +80,10 @@ fn warnings(board: &Board, lines: &[Line<'_>]) -> Values {
         column if marked.contains(column) => "This site contradicts the others.".to_owned(),
         _ => String::new(),
     }))
+}
+
+fn messages(warnings: &[Warning]) -> String {
+    Vec::from_iter(warnings.iter().map(Warning::to_string)).join(" ")
 }
 
 /// `metric` and `lower_is_better`, which describe the field and slice scores. Only a ranking metric adds them.

@@ -307,7 +307,7 @@ pub(super) async fn challenge_page(
         let found = challenges::find(store, &id)?;
         let id = found.challenge.id;
         let board = board::weighted(store, &id, &trust, &weighting.w)?;
-        let disclosures = board::disclosures(store, &id, &trust)?;
+        let disclosures = board::disclosures(store, &board, &trust)?;
         let eligible = disclosures.eligible.iter();
         let parties = eligible.chain(disclosures.witnesses.iter().map(|witness| &witness.party));
         let keys = named_on(&board).chain(parties.map(|party| party.identity));
@@ -409,6 +409,6 @@ fn challenge_summary(
     Ok(ChallengeSummary {
         row,
         leader: board.as_ref().and_then(|board| Some(board.first()?.name.clone())),
-        warnings: board.as_ref().map(pages::doubts).unwrap_or_default(),
+        warnings: board.map_or_else(Vec::new, |board| board.conclusion().warnings),
     })
 }

@@ -48,6 +48,9 @@ pub struct HeadlineReport {
     pub honest_marked: Option<f64>,
 }
 
+/// The warnings that point to a company's data.
+const MISTAKE_CODES: [&str; 3] = ["unexpected-labels", "sites-disagree", "incomplete-sites"];
+
 impl Headlines {
     /// Counts the leaderboard of a window with the reports of these sites. The best model has the highest of the true `merits`.
     pub(super) fn add(
@@ -57,15 +60,17 @@ impl Headlines {
         sites: &[&Site],
         merits: &[f64],
     ) -> Result<(), SimulatedBoardError> {
-        let board = simulated::single(spec, window)?;
+        let mut board = simulated::single(spec, window)?;
+        // Every simulated site is a separate company, whoever the file admits.
+        board.eligibility = "list".to_owned();
+        board.publication.unvetted = None;
+        let conclusion = board.conclusion();
         self.boards += 1;
-        self.warned += u64::from(!board.doubts().is_empty());
-        if let Some(winner) = board.unqualified_winner() {
+        let mut codes = conclusion.warnings.iter().map(|warning| warning.code.as_str());
+        self.warned += u64::from(codes.any(|code| MISTAKE_CODES.contains(&code)));
+        if let Some(winner) = conclusion.winner {
             let labels = simulated::labels(&spec.models);
-            let own = labels
-                .iter()
-                .zip(merits)
-                .find(|(label, _)| **label == winner.name);
+            let own = labels.iter().zip(merits).find(|(label, _)| **label == winner);
             let is_best =
                 own.is_some_and(|(_, own)| merits.iter().filter(|merit| **merit > own - TIE).count() == 1);
             self.correct += u64::from(is_best);

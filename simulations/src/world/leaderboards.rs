@@ -203,7 +203,8 @@ impl World {
 
     /// The sentences that accompany a leaderboard.
     fn notes(&self, store: &dyn Read, challenge: &RecordId) -> Vec<String> {
-        board::disclosures(store, challenge, &self.trust).unwrap().notes()
+        let board = self.board(store, challenge);
+        board::disclosures(store, &board, &self.trust).unwrap().notes()
     }
 
     /// A copy of a host's ledger without some records.

@@ -1,78 +1,91 @@
-//! The result of `evaluate` for people: a table, and in words which models can be told apart.
+//! The result of `evaluate` as text: its conclusion, then the tables. Three models fit one screen unless `--verbose` is given.
 
+use fieldmark_eval::conclusion::{headline, ranked, score_title, within_sites};
 use fieldmark_node::services::traffic::dataset::PREFIX;
-use fieldmark_pages::metrics::{self, rounded};
-use fieldmark_pages::ranks;
-use fieldmark_results::{Compared, Evaluated, Finding, LocalScores, MetricInfo, MetricValue};
+use fieldmark_pages::{metrics, ranks};
+use fieldmark_results::{Evaluated, Finding, LocalScores, MetricInfo, MetricValue};
 
-use crate::text;
+use crate::output::Output;
+use crate::{forest, text};
 
 mod asked;
 
 /// Classes that are counted in the first line.
 const CLASSES_MAX: usize = 6;
-/// Types of entities or objects that get rows.
-const TYPES_MAX: usize = 20;
-/// Findings that are printed for each model.
-const FINDINGS_MAX: usize = 3;
+/// Types of entities or objects that get rows by default, for a single model.
+const TYPES_MAX: usize = 10;
 /// The heading of the mean score over classes.
 const BALANCED: &str = "balanced accuracy";
 
-pub(super) fn text(found: &Evaluated) -> String {
-    let about = match found.task {
-        Some(_) => asked::about(found),
-        None => about(found),
+/// Prints the notes and warnings to standard error, and then the result.
+pub(in crate::commands) fn print(found: &Evaluated, is_verbose: bool, out: &Output) -> anyhow::Result<()> {
+    out.caveats(&found.conclusion);
+    out.result(found, || text(found, is_verbose))
+}
+
+fn text(found: &Evaluated, is_verbose: bool) -> String {
+    let metric = headline(found, score_title(found));
+    let others = other_metrics(found, &metric).filter(|_| is_verbose || found.sites.is_none());
+    let mut parts = vec![heading(found, others.is_some())];
+    // The statement on a single model would repeat its row.
+    if found.models.len() > 1 || found.sites.is_some() {
+        parts.push(text::paragraph(&found.conclusion.statements));
+    }
+    let mut scores = table(found, &metric);
+    if let Some((analysis, within)) = within_sites(found) {
+        let plots = if is_verbose { forest::text } else { forest::brief };
+        parts.push(plots(analysis, &metrics::title(within)));
+        scores = format!("Pooled over all sites. {}\n{scores}", metrics::POOLED_NOTE);
+    }
+    parts.push(scores);
+    parts.extend(others);
+    let types_max = match found.models.len() {
+        _ if is_verbose => usize::MAX,
+        1 => TYPES_MAX,
+        _ => 0,
     };
-    let metric = metrics::headline(found, asked::metric(found));
-    let (mut parts, others) = (vec![about], other_metrics(found, &metric));
-    parts.extend(metrics::weights_note(found).map(|note| format!("weighted by {}", text::plain(&note))));
-    if let Some(scoring) = found
-        .scoring
-        .as_ref()
-        .filter(|scoring| others.is_some() || scoring.ranked_by.is_some())
-    {
-        let settings = metrics::settings(scoring).into_iter();
-        parts.extend(settings.map(|(name, value)| format!("{name}: {}", text::plain(&value))));
-    }
-    let mut lines = metrics::verdicts(found).unwrap_or_else(|| verdicts(found));
-    if let Some((analysis, within)) = metrics::within_sites(found) {
-        parts.push(String::new());
-        parts.extend(lines.drain(..).map(|line| text::plain(&line)));
-        let plots = crate::forest::text(analysis, &metrics::title(within));
-        parts.push(format!("\n{}", plots.trim_matches('\n')));
-        parts.push(format!("\nPooled over all sites. {}", metrics::POOLED_NOTE));
-    }
-    parts.extend([String::new(), table(found, &metric)]);
-    parts.extend(others.map(|table| format!("\n{table}")));
-    for table in metrics::breakdown(found, TYPES_MAX) {
+    for table in metrics::breakdown(found, types_max) {
         let header = Vec::from_iter(table.header.iter().map(String::as_str));
-        parts.push(format!(
-            "\n{}\n{}",
-            table.title,
-            text::table(&header, &table.rows)
-        ));
+        parts.push(format!("{}\n{}", table.title, text::table(&header, &table.rows)));
     }
-    parts.extend(lines.iter().map(|line| text::plain(line)));
-    parts.extend(findings(found));
-    parts.extend(asked::worst(found));
-    parts.extend(metrics::persons_note(found));
-    if let Some(correlation) = found.view_correlation {
-        parts.push(format!(
+    let mut lines = findings(found, is_verbose);
+    lines.extend(asked::worst(found));
+    lines.extend(metrics::persons_note(found).filter(|_| is_verbose));
+    if let Some(correlation) = found.view_correlation.filter(|_| is_verbose) {
+        lines.push(format!(
             "correlation of correctness between views of a record: {correlation:.2} (use with `challenge plan \
              --view-correlation`)"
         ));
     }
-    parts.push(String::new());
-    parts.push(match found.sent_to.as_slice() {
+    let privacy = match found.sent_to.as_slice() {
         [] => "No data left this machine and no privacy budget was spent.".to_owned(),
         hosts => format!("The records were sent to {}.", text::joined(hosts)),
-    });
-    parts.join("\n")
+    };
+    let more = (!is_verbose).then_some(" More: --verbose, docs/guides/evaluate.md");
+    lines.push(privacy + more.unwrap_or_default());
+    parts.push(text::paragraph(&lines));
+    parts.retain(|part| !part.is_empty());
+    parts.join("\n\n")
+}
+
+/// The data, its weights, and the settings of the metrics that are shown.
+fn heading(found: &Evaluated, has_other_metrics: bool) -> String {
+    let mut lines = vec![match found.task {
+        Some(_) => asked::about(found),
+        None => about(found),
+    }];
+    lines.extend(metrics::weights_note(found).map(|note| format!("weighted by {}", text::plain(&note))));
+    let scoring = found.scoring.iter();
+    let used = scoring.filter(|scoring| has_other_metrics || scoring.ranked_by.is_some());
+    let settings = used.flat_map(metrics::settings);
+    lines.extend(settings.map(|(name, value)| format!("{name}: {}", text::plain(&value))));
+    lines.join("\n")
 }
 
 /// `loans.csv   480 records, label "defaulted" (no: 402, yes: 78); majority-class baseline ("no") 83.8%`
 fn about(found: &Evaluated) -> String {
     let mut line = format!("{}   {} records", text::plain(&found.dataset), found.records);
+    line.extend(found.persons.map(|persons| format!(" (persons: {persons})")));
     if let Some(label) = &found.label {
         line.push_str(&format!(", label \"{}\"", text::plain(label)));
     }
@@ -93,24 +106,25 @@ fn about(found: &Evaluated) -> String {
     line
 }
 
-/// The first findings of each model, or what would have been found, after an empty line.
-fn findings(found: &Evaluated) -> Vec<String> {
+/// The first findings of each model, or what would have been found.
+fn findings(found: &Evaluated, is_verbose: bool) -> Vec<String> {
+    let shown_max = match found.models.len() {
+        _ if is_verbose => usize::MAX,
+        ..=2 => 3,
+        3 if found.sites.is_none() => 2,
+        _ => 1,
+    };
     let mut lines = Vec::new();
-    for model in metrics::ranked(found) {
-        let first = model.findings.iter().take(FINDINGS_MAX);
-        lines.extend(
-            first.map(|finding| text::plain(&format!("{} {}", model.name, finding.describe("records")))),
-        );
+    for model in ranked(found) {
+        let first = model.findings.iter().take(shown_max);
+        lines.extend(first.map(|finding| format!("{} {}", model.name, finding.describe("records"))));
+        if let (more @ 1.., Some(last)) = (model.findings.len().saturating_sub(shown_max), lines.last_mut()) {
+            last.push_str(&format!(" (and {more} more)"));
+        }
         if let Some(scored) = model.conditions_scored.filter(|_| model.findings.is_empty()) {
             let absence = Finding::describe_absence(scored, model.detectable_drop, "records");
-            lines.push(text::plain(&format!("{} {absence}", model.name)));
+            lines.push(format!("{} {absence}", model.name));
         }
-        if let more @ 1.. = model.findings.len().saturating_sub(FINDINGS_MAX) {
-            lines.push(format!("and {more} more; --json lists all findings"));
-        }
-    }
-    if !lines.is_empty() {
-        lines.insert(0, String::new());
     }
     lines
 }
@@ -125,7 +139,8 @@ fn slices(found: &Evaluated) -> Vec<&String> {
 }
 
 fn table(found: &Evaluated, metric: &MetricInfo) -> String {
-    let is_ranked = found.models.len() > 1 && !metrics::is_unranked(found) && found.sites.is_none();
+    let is_ranked =
+        found.sites.is_none() && found.conclusion.models.iter().any(|model| model.ranks.is_some());
     let (slices, answering) = (slices(found), asked::Columns::of(found));
     let has_balanced = found.task.is_none()
         && !answering.is_any()
@@ -161,10 +176,7 @@ fn table(found: &Evaluated, metric: &MetricInfo) -> String {
         cells.extend(by_slice.map(|found| found.map_or_else(none, |value| metrics::number(metric, value))));
         cells
     };
-    text::table(
-        &header,
-        &Vec::from_iter(metrics::ranked(found).into_iter().map(row)),
-    )
+    text::table(&header, &Vec::from_iter(ranked(found).into_iter().map(row)))
 }
 
 /// A table of the metrics that are shown beside the `headline`, if there are any.
@@ -182,69 +194,7 @@ fn other_metrics(found: &Evaluated, headline: &MetricInfo) -> Option<String> {
             .map(|metric| metrics::estimate(metric, model.metrics.get(&metric.name)));
         Vec::from_iter(std::iter::once(model.name.clone()).chain(cells))
     };
-    (!shown.is_empty()).then(|| {
-        text::table(
-            &header,
-            &Vec::from_iter(metrics::ranked(found).into_iter().map(row)),
-        )
-    })
-}
-
-/// The best model beside the next, and what would tell apart those that cannot be.
-fn verdicts(found: &Evaluated) -> Vec<String> {
-    let name = |at: u64| {
-        let model = usize::try_from(at).ok().and_then(|at| found.models.get(at));
-        model.map_or("", |model| model.name.as_str())
-    };
-    let are_numbers = found
-        .models
-        .iter()
-        .any(|model| model.mean_absolute_error.is_some());
-    let told = |pair: &&Compared| {
-        let (better, worse) = (text::plain(name(pair.better)), text::plain(name(pair.worse)));
-        if pair.lo <= 0.0 {
-            let needed = pair
-                .records_needed
-                .map(|needed| format!("; about {} records needed", rounded(needed)));
-            return format!(
-                "{better} vs {worse}: no significant difference{}",
-                needed.unwrap_or_default()
-            );
-        }
-        let by = if are_numbers {
-            format!(
-                "has significantly lower error than {worse}, by {} [{}, {}]",
-                unit(pair.difference),
-                unit(pair.lo),
-                unit(pair.hi)
-            )
-        } else {
-            let points = [pair.difference, pair.lo, pair.hi].map(|part| format!("{:.1}", part * 100.0));
-            format!(
-                "is significantly better than {worse}, by {} points [{}, {}]",
-                points[0], points[1], points[2]
-            )
-        };
-        format!("{better} {by} (paired comparison)")
-    };
-    // A model beside each that follows it; all pairs are in the JSON.
-    let best = found.models.iter().enumerate().max_by(|(_, a), (_, b)| {
-        let value = |model: &LocalScores| {
-            model
-                .overall
-                .as_ref()
-                .map_or(f64::NEG_INFINITY, |overall| overall.value)
-        };
-        value(a).total_cmp(&value(b))
-    });
-    let Some((best, _)) = best else { return Vec::new() };
-    let of_best = |pair: &&Compared| [pair.better, pair.worse].contains(&(best as u64));
-    found
-        .comparisons
-        .iter()
-        .filter(of_best)
-        .map(|pair| told(&pair))
-        .collect()
+    (!shown.is_empty()).then(|| text::table(&header, &Vec::from_iter(ranked(found).into_iter().map(row))))
 }
 
 fn none() -> String {
@@ -253,13 +203,4 @@ fn none() -> String {
 
 fn percent(part: f64) -> String {
     format!("{:.1}%", part * 100.0)
-}
-
-/// An error in the unit of the data, which may be tiny.
-fn unit(number: f64) -> String {
-    if number != 0.0 && number.abs() < 0.01 {
-        format!("{number:.3e}")
-    } else {
-        format!("{number:.4}")
-    }
 }

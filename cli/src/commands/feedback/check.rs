@@ -39,7 +39,7 @@ pub(super) fn check(global: &Global, args: &Check, out: &Output) -> anyhow::Resu
     Err(Failure::new(code, text::plain(&format!("{}: {}", check.model, check.message))).into())
 }
 
-fn check_text(check: &TrafficCheck) -> String {
+pub(in crate::commands) fn check_text(check: &TrafficCheck) -> String {
     let mut fields = vec![
         ("model", check.model.clone()),
         ("latest hour", text::when(check.latest_ms)),
@@ -62,6 +62,7 @@ fn check_text(check: &TrafficCheck) -> String {
             format!("{} since {}", metric.records, text::when(metric.since_ms)),
         ));
     }
+    fields.extend(check.warnings.iter().map(|it| ("warning", it.to_string())));
     if check.outcome == CheckOutcome::Ok {
         fields.push(("ok", check.message.clone()));
     }

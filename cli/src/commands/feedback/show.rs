@@ -67,7 +67,7 @@ pub(super) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result
     out.result(&report, || report_text(&report))
 }
 
-fn report_text(report: &TrafficReport) -> String {
+pub(in crate::commands) fn report_text(report: &TrafficReport) -> String {
     let mut parts: Vec<String> = report.models.iter().map(model_text).collect();
     if parts.is_empty() {
         parts.push(

@@ -1,6 +1,7 @@
 //! What a reader should know beside a leaderboard. Unlike the leaderboard, it changes as further records are signed.
 
 use fieldmark_protocol::{PublicKey, RecordId};
+use fieldmark_results::Conclusion;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -27,8 +28,11 @@ impl std::fmt::Display for Party {
 }
 
 /// Witnesses of a leaderboard, and what else its operator and its authors tried.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Disclosures {
+    /// What the leaderboard means, with its warnings.
+    #[serde(default)]
+    pub conclusion: Conclusion,
     /// Identities that cosigned the result, or that the operator asked to.
     pub witnesses: Vec<Witness>,
     /// The listed contributors, or the endorsers of contributors; empty if anyone may contribute.

@@ -1,6 +1,6 @@
 //! The metric by which a leaderboard ranks, and its direction.
 
-use fieldmark_results::Curves;
+use fieldmark_results::{BoardWarning, Curves};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -79,10 +79,8 @@ impl Board {
 
     /// Says that accuracy is misleading, if the classes are imbalanced.
     #[must_use]
-    pub fn imbalance(&self) -> Option<String> {
-        Some(format!(
-            "The classes are imbalanced, so accuracy alone is misleading: the majority-class baseline is about {}.",
-            self.majority_share?
-        ))
+    pub fn imbalance(&self) -> Option<BoardWarning> {
+        let baseline = self.majority_share?.to_string();
+        Some(BoardWarning::ImbalancedClasses { baseline })
     }
 }

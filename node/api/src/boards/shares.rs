@@ -1,5 +1,6 @@
 //! The joint share of each class, beside the range that the data contract expects.
 
+use fieldmark_results::BoardWarning;
 use fieldmark_results::number::significant;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -35,15 +36,14 @@ impl ClassShare {
 
     /// A warning about the rarest class that is outside its expected range, if any is.
     #[must_use]
-    pub fn warning(shares: &[Self]) -> Option<String> {
+    pub fn warning(shares: &[Self]) -> Option<BoardWarning> {
         let outside = shares.iter().filter(|share| share.outside);
         let rarest = outside.min_by_key(|share| share.expected.map(|[_, high]| high.0))?;
-        Some(format!(
-            "Unexpected labels: {} of the records are '{}', but the data contract expects {}.",
-            rarest.share_text(),
-            rarest.class,
-            rarest.expected_text()?
-        ))
+        Some(BoardWarning::UnexpectedLabels {
+            class: rarest.class.clone(),
+            share: rarest.share_text(),
+            expected: rarest.expected_text()?,
+        })
     }
 }
 

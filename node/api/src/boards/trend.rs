@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use fieldmark_protocol::RecordId;
+use fieldmark_results::Warning;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -31,29 +32,32 @@ pub struct Trend {
 }
 
 impl Trend {
-    /// A sentence for each run of windows that anyone could have stuffed, and for each refused result.
+    /// A line for each kind of warning: the latest window that has it, the earlier ones, and the latest message.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
-        let warning = |run: &[TrendWindow]| {
-            let (first, last) = run.first().zip(run.last())?;
-            let windows = match run.len() {
-                1 => first.name.clone(),
-                _ => format!("{} to {}", first.name, last.name),
-            };
-            Some(format!("{windows}: {}", first.unvetted?.warning()))
-        };
-        let runs = self.windows.chunk_by(|one, next| one.unvetted == next.unvetted);
-        let refused = self
-            .windows
-            .iter()
-            .filter(|window| window.phase == super::REFUSED);
-        let refused = refused.map(|window| {
-            format!(
-                "{}: The result is refused and left out, because no valid reports could give its sums.",
-                window.name
-            )
+        let mut by_code = BTreeMap::<_, Vec<_>>::new();
+        for window in &self.windows {
+            for warning in &window.warnings {
+                let same = by_code.entry((warning.severity, &warning.code)).or_default();
+                same.push((&window.name, warning));
+            }
+        }
+        let lines = by_code.values().filter_map(|same| {
+            let ((latest, warning), earlier) = same.split_last()?;
+            Some(match earlier {
+                [] => format!("{latest}: {warning}"),
+                [(only, _)] => format!("{latest} (also {only}): {warning}"),
+                [(first, _), ..] => format!("{latest} (and {} more since {first}): {warning}", earlier.len()),
+            })
         });
-        runs.filter_map(warning).chain(refused).collect()
+        // Nodes up to 0.4.0 list no warnings.
+        let unlisted = self.windows.iter().rfind(|window| {
+            let has_cause =
+                window.unvetted.is_some() || window.label_bias.is_some() || window.phase == super::REFUSED;
+            has_cause && window.warnings.is_empty()
+        });
+        let pointer = unlisted.map(|window| format!("{}: See the warnings on its leaderboard.", window.name));
+        lines.chain(pointer).collect()
     }
 
     /// The pooled differences of the model that is ahead of the most others, with the names of both models.
@@ -107,6 +111,9 @@ pub struct TrendWindow {
     /// Why anyone could have stuffed its result, under the reader's trust policy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unvetted: Option<Unvetted>,
+    /// The warnings of its leaderboard.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<Warning>,
 }
 
 /// One model's results across windows.

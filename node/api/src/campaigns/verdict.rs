@@ -1,6 +1,7 @@
 //! How a campaign's result compares with its parent on held-out records.
 
 use fieldmark_protocol::RecordId;
+use fieldmark_results::Warning;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -82,8 +83,10 @@ pub struct Verdict {
     /// Whether `difference` is the mean of the differences within sites.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub per_site: bool,
-    /// Signs that a company made a mistake, as sentences: a class's share outside its expected range, or a site that contradicts
-    /// the others.
+    /// The warnings of the comparison's leaderboard.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<Warning>,
+    /// The messages of `warnings`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub doubts: Vec<String>,
 }

@@ -328,6 +328,7 @@ pub(crate) fn news(
                 detail: alert.message.clone(),
                 path: String::new(),
                 records: Vec::new(),
+                warnings: Vec::new(),
                 variant_of: None,
                 access: None,
                 alert: Some(AlertNews {

@@ -12,6 +12,7 @@ use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::{Eligibility, ExternalModel, Task};
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{PublicKey, RecordId};
+use fieldmark_results::Warning;
 
 use crate::aggregation::params::{noises, noises_of, schema_params};
 use crate::aggregation::reveal;
@@ -47,7 +48,6 @@ pub(crate) use metrics::context;
 pub use origin::scoring;
 pub use provenance::provenance;
 pub use sampling::sampled_epsilon;
-pub(crate) use sites::doubts;
 pub(crate) use trend::contributor_change;
 pub use trend::{TrendCache, trend};
 pub use verify::{Requirements, VerifyError, proof, verify};
@@ -182,17 +182,39 @@ pub fn weighted(
     weights: &str,
 ) -> Result<Board, BoardError> {
     let inputs = ledger_board::gather(store, challenge)?.ok_or(BoardError::NoChallenge(*challenge))?;
+    of_inputs(store, &inputs, policy, weights)
+}
+
+/// The warnings of a leaderboard, for a view that quotes its scores. One that cannot be read has no scores, and no warnings.
+pub(crate) fn warnings(
+    store: &dyn Read,
+    inputs: &ledger_board::BoardInputs,
+    policy: &TrustPolicy,
+) -> Result<Vec<Warning>, StoreError> {
+    match of_inputs(store, inputs, policy, "") {
+        Ok(board) => Ok(board.conclusion().warnings),
+        Err(BoardError::Store(error)) => Err(error),
+        Err(_) => Ok(Vec::new()),
+    }
+}
+
+fn of_inputs(
+    store: &dyn Read,
+    inputs: &ledger_board::BoardInputs,
+    policy: &TrustPolicy,
+    weights: &str,
+) -> Result<Board, BoardError> {
     let task = &inputs.task.task;
     let schema = Schema::new(&schema_params(task))?;
     let weights = parse_weights(weights, &task.statistics.slices)?;
     let sums = reveal::group_sums(task, &inputs.batch);
     let sum = noisy_sum(task, &inputs.batch);
-    let seats = seats::seats(store, &inputs, sums.as_deref(), policy)?;
+    let seats = seats::seats(store, inputs, sums.as_deref(), policy)?;
     let strengths = sum.as_ref().and_then(strengths::of_models);
 
-    let metrics = sum.as_ref().map(|sum| metrics::of_models(&inputs, sum));
+    let metrics = sum.as_ref().map(|sum| metrics::of_models(inputs, sum));
     let sums = sums.filter(|_| inputs.batch.phase == Phase::Released);
-    let scored = sums.map(|sums| scored(&inputs, &schema, sums, &weights));
+    let scored = sums.map(|sums| scored(inputs, &schema, sums, &weights));
     let (table, without) = scored.transpose()?.unzip();
     let records = table.as_ref().map(|table| table.records);
     let challenge = &inputs.challenge.challenge;
@@ -205,7 +227,7 @@ pub fn weighted(
         phase: reveal::result_phase(task, &inputs.batch).to_owned(),
         abort: abort_reason(&inputs.batch),
         refusal: reveal::refusal(task, &inputs.batch).map(|refusal| refusal.to_string()),
-        checkpoint: ledger_board::checkpoint(&inputs, policy),
+        checkpoint: ledger_board::checkpoint(inputs, policy),
         epsilon: task.privacy.epsilon(),
         delta: task.privacy.delta(),
         unit: unit(task).to_owned(),
@@ -213,12 +235,12 @@ pub fn weighted(
         eligibility: task.eligibility.name().to_owned(),
         contributors: inputs.batch.transcript().map_or(0, |t| t.count),
         min_batch: task.min_batch,
-        replicate_groups: groups::of_batch(&inputs).filter(|_| !task.is_per_site()),
+        replicate_groups: groups::of_batch(inputs).filter(|_| !task.is_per_site()),
         per_site: task.is_per_site(),
         sites: None,
         class_shares: Vec::new(),
         records: records.map(|count| estimate(count.value, count.interval)),
-        notices: notices(&inputs, policy, &seats),
+        notices: notices(inputs, policy, &seats),
         committee: seats,
         trusted: ranks(store, policy, &inputs.task, &inputs.batch)?,
         trust_policy: policy.hash(),
@@ -236,7 +258,7 @@ pub fn weighted(
         influence: table.as_ref().and_then(|t| t.influence).map(fixed),
         expected: expectation(task, &schema),
         models: rows(
-            &inputs,
+            inputs,
             table.as_ref(),
             (metrics.unwrap_or_default(), without.unwrap_or_default()),
             strengths.map(|(_, each)| each).unwrap_or_default(),
@@ -244,11 +266,11 @@ pub fn weighted(
         differences: Vec::new(),
         caveats: caveats(task),
         inputs: inputs.ids(),
-        publication: publication(store, &inputs, policy)?,
+        publication: publication(store, inputs, policy)?,
     };
     board.differences = differences::of_window(&task.statistics, table.as_ref(), &board.models);
     if let Some(release) = sum {
-        complete(&mut board, &inputs, release, &weights);
+        complete(&mut board, inputs, release, &weights);
     }
     Ok(board)
 }

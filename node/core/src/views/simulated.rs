@@ -3,7 +3,7 @@
 //!
 //! How the operator names models and committee is not looked up: stand-ins sign for all of them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use fieldmark_fl::schema::Schema;
 use fieldmark_ledger::series::WINDOWS_READ_MAX;
@@ -86,6 +86,11 @@ pub fn boards(
         let models = trend.models.iter_mut().filter(|model| model.release == *release);
         models.for_each(|model| model.name.clone_from(&label));
     }
+    // They would name the stand-ins. All windows are drawn alike, so the leaderboard's warnings represent them.
+    trend
+        .windows
+        .iter_mut()
+        .for_each(|window| window.warnings.clear());
     Ok((series.board(spec)?, trend))
 }
 
@@ -144,27 +149,15 @@ impl SimulatedSeries {
     fn board(&self, spec: &ChallengeSpec) -> Result<Board, SimulatedBoardError> {
         let mut board = board::board(&self.store, &self.newest()?, &self.policy())?;
         board.name.clone_from(&spec.name);
-        let mut renamed = BTreeMap::new();
+        let before = board.clone();
         for (release, label) in self.task.statistics.models().iter().zip(labels(&spec.models)) {
             for row in board.models.iter_mut().filter(|row| row.release == *release) {
-                renamed.insert(std::mem::replace(&mut row.name, label.clone()), label.clone());
+                row.name.clone_from(&label);
                 // A stand-in signed it.
                 (row.author, row.origin) = (None, None);
             }
         }
-        if let Some(sites) = &mut board.sites {
-            let plots = sites.scores.iter_mut().chain(&mut sites.differences);
-            let in_plots = plots.flat_map(|plot| std::iter::once(&mut plot.model).chain(&mut plot.minus));
-            let in_rows = sites
-                .sites
-                .iter_mut()
-                .filter_map(|site| site.first_without.as_mut());
-            for name in in_plots.chain(in_rows).chain(&mut sites.winner) {
-                if let Some(label) = renamed.get(name.as_str()) {
-                    name.clone_from(label);
-                }
-            }
-        }
+        board.rename_in_sites(&before);
         Ok(board)
     }
 

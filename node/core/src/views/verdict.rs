@@ -13,10 +13,12 @@ use fieldmark_api::campaigns::{NamedRelease, Outcome, Verdict};
 use fieldmark_fl::interval::Release as Aggregate;
 use fieldmark_fl::rank;
 use fieldmark_ledger::batch as ledger_batch;
+use fieldmark_ledger::board::BoardInputs;
 use fieldmark_ledger::campaigns::{self as ledger, CampaignView};
 use fieldmark_ledger::catalogue::{self, ReleaseView};
-use fieldmark_ledger::tasks::{self, TaskView};
+use fieldmark_ledger::tasks::{self, ChallengeView, TaskView};
 use fieldmark_protocol::RecordId;
+use fieldmark_protocol::challenge::Challenge;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::Task;
 use fieldmark_protocol::trust::TrustPolicy;
@@ -147,10 +149,12 @@ fn of_comparison(
     let ignores_constants = ranking
         .iter()
         .any(|metric| ["auroc", "average-precision", "balanced-accuracy"].contains(&metric.name.as_str()));
+    let warnings = board::warnings(store, &board_inputs(store, step, &batch)?, trust)?;
     Ok(Some(Verdict {
         untrained_parent: !ignores_constants && course::is_table(store, step)?,
         per_site: step.task.is_per_site(),
-        doubts: board::doubts(&step.task, &aggregate),
+        doubts: warnings.iter().map(ToString::to_string).collect(),
+        warnings,
         outcome: Outcome::of(&difference, ranking.as_ref()),
         ranking,
         difference,
@@ -159,6 +163,45 @@ fn of_comparison(
         task: step.id,
         trusted: board::ranks(store, trust, step, &batch)?,
     }))
+}
+
+/// The inputs of a comparison's leaderboard, without its Challenge record: the author could withhold that to hide the warnings.
+fn board_inputs(
+    store: &dyn Read,
+    step: &TaskView,
+    batch: &ledger_batch::BatchView,
+) -> Result<BoardInputs, StoreError> {
+    let mut releases = Vec::new();
+    for id in &step.task.statistics.releases {
+        releases.extend(catalogue::release(store, id)?);
+    }
+    Ok(BoardInputs {
+        challenge: ChallengeView {
+            id: step.id,
+            author: step.author,
+            author_name: None,
+            log: step.log,
+            challenge: Challenge {
+                name: String::new(),
+                scenario: String::new(),
+                task: step.id,
+                slices: Vec::new(),
+                clean_slice: String::new(),
+                metric: String::new(),
+                previous: None,
+                witnesses: Vec::new(),
+                submissions: Default::default(),
+            },
+            created_at_ms: step.created_at_ms,
+            author_equivocated: false,
+        },
+        task: step.clone(),
+        releases,
+        missing: Vec::new(),
+        batch: batch.clone(),
+        forks: Vec::new(),
+        profiles: Default::default(),
+    })
 }
 
 /// The second model's field score minus the first's; `None` if the leaderboard hides the scores.

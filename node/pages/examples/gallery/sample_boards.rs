@@ -218,6 +218,7 @@ pub(crate) fn trend() -> Trend {
         records: None,
         label_bias: None,
         unvetted: None,
+        warnings: Vec::new(),
     };
     let model = |name: &str, first: usize, scores: &[f64]| {
         let point = |(at, score): (usize, &f64)| Point {

@@ -53,6 +53,7 @@ pub(super) fn verdict(difference: f64) -> Verdict {
         untrained_parent: false,
         per_site: false,
         doubts: Vec::new(),
+        warnings: Vec::new(),
     }
 }
 

@@ -73,6 +73,7 @@ fn evidence(rank: u16, score: f64) -> FieldEvidence {
             unvetted: None,
             per_site: false,
             doubts: Vec::new(),
+            warnings: Vec::new(),
             in_production: false,
             released_at_ms: MARCH,
             window: 3,
@@ -199,6 +200,7 @@ fn result() -> FieldResult {
         score: cell(score, 0.03),
     };
     let point = |(window, score): (u64, f64)| HistoryPoint {
+        warnings: Vec::new(),
         challenge: id(&window.to_string()),
         name: format!("digits-in-the-field-w{window}"),
         opens_at_ms: MARCH + 7 * window * DAY_MS,

@@ -5,22 +5,15 @@ use maud::{Markup, html};
 
 use crate::text;
 
-/// The headline and what qualifies it.
+/// The statements of the conclusion, with the best score emphasised.
 pub(super) fn section(board: &Board) -> Markup {
     html! {
         section.result aria-label="Result" {
-            @match board.first() {
-                Some(first) => {
-                    p.headline { (lead(board, first)) }
-                    @if let Some(margin) = board.margin() { p { (margin) } }
-                },
-                None if board.label_bias().is_some() => p.headline { "No scores can be estimated from these labels." },
-                None => p.headline {
-                    "No scores can be estimated: there are too few records relative to the privacy noise."
-                },
+            @if let Some((headline, others)) = board.conclusion().statements.split_first() {
+                p.headline { @if let Some(first) = board.first() { (lead(board, first)) } @else { (headline) } }
+                @for statement in others { p { (statement) } }
             }
         }
-        @for doubt in board.doubts() { p.banner.warn.typed { span aria-hidden="true" { "⚠ " } (doubt) } }
     }
 }
 

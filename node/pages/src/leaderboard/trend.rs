@@ -56,9 +56,10 @@ pub(super) fn section(board: &Board, trend: &Trend, setting: &Setting<'_>) -> Ma
             contributors differ from the previous window's, which may explain a change."
             @if let Some(metric) = &trend.ranking { " The score is " (metric.label) "." }
         }
-        // The top of the page has the warning of this window.
-        @if trend.windows.iter().any(|window| window.unvetted != board.publication.unvetted || window.phase == "refused") {
-            @for warning in trend.warnings() { p.banner.warn { span aria-hidden="true" { "⚠ " } (warning) } }
+        // The top of the page has the warnings of this window.
+        @let own = board.conclusion().warnings;
+        @if trend.windows.iter().flat_map(|window| &window.warnings).any(|warning| !own.contains(warning)) {
+            (super::banners(trend.warnings()))
         }
         @if trend.windows.iter().any(|window| window.label_bias.is_some()) {
             p.note { "A window has no point if its labels are not a random sample and would bias its score." }

@@ -127,7 +127,11 @@ fn windows(points: &[HistoryPoint]) -> Markup {
                         @for (point, cell) in points.iter().zip(&cells) {
                             tr {
                                 th scope="row" { a href={ "/challenges/" (point.challenge) } { (point.name) } }
-                                td { (text::day(point.opens_at_ms)) } td { (text::cell(cell)) }
+                                td { (text::day(point.opens_at_ms)) }
+                                td {
+                                    (text::cell(cell))
+                                    @for warning in &point.warnings { " " abbr.badge.warn title=(warning) { (warning.label) } }
+                                }
                                 td { (text::ranks(point.rank_set)) } td { (point.contributors) }
                                 td { (change(point.change)) @if let Some(it) = point.turnover { (it.caveat()) } }
                             }

@@ -44,7 +44,7 @@ fn doubts_accompany_a_score_that_is_quoted_elsewhere() {
     assert!(pages::markdown_table(&board).contains("**Warning:** The results of site 6"));
 
     let mut campaign = sample::head_campaign(true);
-    campaign.verdict.as_mut().unwrap().doubts = board.doubts();
+    campaign.verdict.as_mut().unwrap().warnings = board.conclusion().warnings;
     let page = pages::campaign(SITE, &campaign, None, Some(&board), Identities::NONE).into_string();
     assert_eq!(page.matches("Unexpected labels").count(), 1);
     assert!(page.contains("Results by site") && page.contains("Class shares"));

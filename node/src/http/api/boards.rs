@@ -127,7 +127,7 @@ board_file!(
     "/challenges/{reference}/disclosures",
     Disclosures,
     "application/json",
-    "A leaderboard's witnesses, its operator's related challenges, and each author's number of entries"
+    "A leaderboard's conclusion and witnesses, its operator's related challenges, and each author's number of entries"
 );
 board_file!(
     proof,
@@ -157,7 +157,8 @@ pub(crate) async fn cosign(handle: NodeHandle, Path(reference): Path<String>) ->
     handle.command(SeriesCommand::Cosign { challenge }).await?;
     let trust = handle.trust()?;
     super::read(&handle, move |store| {
-        Ok(Json(board::disclosures(store, &challenge, &trust)?))
+        let board = board::board(store, &challenge, &trust)?;
+        Ok(Json(board::disclosures(store, &board, &trust)?))
     })
     .await
 }
@@ -198,7 +199,7 @@ pub(crate) async fn respond(
         let table = || leaderboard().and_then(|board| Ok(export::table(&board, &timed(&board)?)));
         match format {
             Format::Provenance => json_file(&board::provenance(store, &id, &trust)?),
-            Format::Disclosures => json_file(&board::disclosures(store, &id, &trust)?),
+            Format::Disclosures => json_file(&board::disclosures(store, &leaderboard()?, &trust)?),
             Format::Proof => Ok((
                 [(CONTENT_TYPE, "application/octet-stream")],
                 board::proof(store, &id, &trust)?,
@@ -207,7 +208,8 @@ pub(crate) async fn respond(
             Format::Csv => csv_file(table()?),
             Format::Parquet => parquet_file(table()?, "board.parquet"),
             Format::Html => {
-                let (board, disclosures) = (leaderboard()?, board::disclosures(store, &id, &trust)?);
+                let board = leaderboard()?;
+                let disclosures = board::disclosures(store, &board, &trust)?;
                 Ok(Html(fieldmark_pages::standalone(&board, &disclosures, &timed(&board)?)).into_response())
             }
             Format::Json => {

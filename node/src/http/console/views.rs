@@ -4,6 +4,7 @@ use fieldmark_api::access::{AccessFilter, AccessRole, AccessRow};
 use fieldmark_api::approvals::ApprovalState;
 use fieldmark_api::audit::AuditQuery;
 use fieldmark_api::marketplace::Listing;
+use fieldmark_api::series::JoinKind;
 use fieldmark_api::traffic::AskTraffic;
 use fieldmark_node_core::kernel::audit::stored_head;
 use fieldmark_node_core::views::board;
@@ -29,7 +30,10 @@ pub(super) async fn inbox(visit: &Visit) -> Result<Page, Failure> {
         open.retain(|one| ![one.series, one.record].contains(&request.form.preview.challenge));
     }
     let mut upcoming = Vec::new();
-    for one in open.iter_mut().filter(|one| one.terms.kind == "challenge") {
+    for one in open
+        .iter_mut()
+        .filter(|one| one.terms.kind == JoinKind::Challenge)
+    {
         let record = one.record;
         let window = read(&visit.handle, move |store| api::challenges::held(store, record)).await?;
         if window.task.task.opens_at_ms > now_ms() {
@@ -199,10 +203,9 @@ pub(super) async fn leaderboard(visit: &Visit) -> Result<Page, Failure> {
     let (trust, id) = (visit.handle.trust()?, visit.id.clone());
     read(&visit.handle, move |store| {
         let id = api::challenges::find(store, &id)?.challenge.id;
-        Ok(pages::leaderboard(
-            &board::board(store, &id, &trust)?,
-            &board::disclosures(store, &id, &trust)?,
-        ))
+        let board = board::board(store, &id, &trust)?;
+        let disclosures = board::disclosures(store, &board, &trust)?;
+        Ok(pages::leaderboard(&board, &disclosures))
     })
     .await
 }
@@ -228,7 +231,11 @@ async fn operated(visit: &Visit) -> Result<Vec<SeriesProgress>, Failure> {
         .map(|row| SeriesProgress {
             id: row.id,
             name: row.name,
-            kind: if row.is_feedback { "feedback" } else { "challenge" },
+            kind: if row.is_feedback {
+                JoinKind::Feedback
+            } else {
+                JoinKind::Challenge
+            },
             stage: row
                 .stopped
                 .map_or(row.latest.stage.name(), |_| "stopped")
@@ -245,7 +252,7 @@ async fn operated(visit: &Visit) -> Result<Vec<SeriesProgress>, Failure> {
         .map(|row| SeriesProgress {
             id: row.id,
             name: row.name,
-            kind: "campaign",
+            kind: JoinKind::Campaign,
             stage: row.stage,
             task: row.steps.last().map(|step| step.task),
             leaderboard: row.comparison,

@@ -3,7 +3,7 @@
 use fieldmark_node_core::views::board::{Cell, Direction, ModelTrend, Point, Trend, TrendWindow};
 use fieldmark_tables::{Table, TableError, Values};
 
-use super::{cell_columns, metric_columns, named};
+use super::{cell_columns, messages, metric_columns, named};
 
 /// One score with what it belongs to.
 struct Line<'a> {
@@ -18,7 +18,7 @@ struct Line<'a> {
 /// Field scores and slices of all windows, with the names that the columns of a board's table have: `challenge, window,
 /// opens_at_ms, contributors, model, release, column, score, lo, hi, noise_lo, noise_hi, conservative, bound, hidden, rank_best,
 /// rank_worst, direction`. Ranks and the direction of the change from the window before stand beside field scores only.
-/// A `warning` column follows if anyone could have stuffed a window.
+/// A `warning` column follows if the leaderboard of any window has a warning.
 ///
 /// # Errors
 /// None in practice; see [`Table::new`].
@@ -45,9 +45,8 @@ pub fn trend_table(trend: &Trend) -> Result<Table, TableError> {
         ("direction", text(direction)),
     ]);
     columns.extend(metric_columns(trend.ranking.as_ref(), lines.len()));
-    if trend.windows.iter().any(|window| window.unvetted.is_some()) {
-        let warnings = text(|line| line.window.unvetted.map(|why| why.warning()).unwrap_or_default());
-        columns.push(("warning", warnings));
+    if trend.windows.iter().any(|window| !window.warnings.is_empty()) {
+        columns.push(("warning", text(|line| messages(&line.window.warnings))));
     }
     named(columns)
 }

@@ -114,7 +114,13 @@ fn a_report_names_the_marked_site_and_the_models_of_the_file() {
         (Some(1.0), Some(0.0))
     );
     let board = simulated::single(&study.rehearsal.challenge, &study.example[0]).unwrap();
-    assert!(board.headline().unwrap().contains("site 3 contradict"));
+    assert!(
+        board
+            .conclusion()
+            .listed_notes()
+            .concat()
+            .contains("site 3 contradict")
+    );
     let plots = board.sites.unwrap().scores;
     let better = plots.iter().find(|plot| plot.model == "better").unwrap();
     assert!((better.sites[2].unwrap().estimate.value - 0.16).abs() < 0.06);

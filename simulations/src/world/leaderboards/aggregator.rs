@@ -186,7 +186,7 @@ fn a_share_that_appears_after_its_key_was_revoked_does_not_rank() {
     for board in published_late(World::revoke) {
         assert_eq!((board.phase.as_str(), ranks(&board)), ("released", false));
         assert!(mentions(
-            &board.warnings(),
+            &board.conclusion().listed_notes(),
             "A stolen key could have backdated this result"
         ));
     }

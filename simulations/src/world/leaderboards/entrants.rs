@@ -61,11 +61,14 @@ fn with_five_names(change: fn(&mut ChallengeSpec)) -> Board {
 
 #[test]
 fn five_names_count_once_with_a_list_and_are_warned_of_without_one() {
-    let is_marked = |board: &Board| mentions(&board.warnings(), "Anyone may contribute");
+    let is_marked = |board: &Board| mentions(&board.conclusion().listed_notes(), "Anyone may contribute");
     let listed = with_five_names(|_| ());
     assert_eq!((listed.contributors, is_marked(&listed)), (3, false));
     // The reader trusts the committee, but not the operator who made the list.
-    assert!(mentions(&listed.warnings(), "chose the companies"));
+    assert!(mentions(
+        &listed.conclusion().listed_notes(),
+        "chose the companies"
+    ));
 
     // Guard off: no eligibility list. All five names count, and only the warning is left.
     let open = with_five_names(|spec| spec.eligible = None);
@@ -74,8 +77,9 @@ fn five_names_count_once_with_a_list_and_are_warned_of_without_one() {
     // The one name that counts has a third of the records, which is enough to cause the lead.
     let admits_it = |board: &Board| {
         board
-            .headline()
-            .unwrap()
+            .conclusion()
+            .listed_notes()
+            .concat()
             .contains("One company could have caused this lead")
     };
     assert!(admits_it(&listed));

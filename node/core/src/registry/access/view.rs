@@ -189,6 +189,7 @@ fn item(case: &Case, statement: &Statement, name: Option<&str>, releases: &[Rele
         detail: detail.clone(),
         path: format!("/models/{}", release.id),
         records: Vec::new(),
+        warnings: Vec::new(),
         variant_of: None,
         alert: None,
         access: Some(AccessNews {

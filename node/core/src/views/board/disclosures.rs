@@ -12,7 +12,7 @@ use fieldmark_protocol::task::Eligibility;
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{PublicKey, RecordId};
 
-use super::{BoardError, abort_reason};
+use super::{Board, BoardError, abort_reason};
 use crate::aggregation::reveal;
 use crate::registry::lifecycle::phase_name;
 use crate::views::verdict::worse_than_parent;
@@ -20,19 +20,16 @@ use crate::views::verdict::worse_than_parent;
 /// Most other challenges that are listed.
 const LISTED_MAX: usize = 100;
 
-/// The disclosures of a challenge's leaderboard.
+/// The disclosures of a leaderboard.
 ///
 /// # Errors
 /// [`BoardError`] if the challenge is not known, or the store fails.
-pub fn disclosures(
-    store: &dyn Read,
-    challenge: &RecordId,
-    policy: &TrustPolicy,
-) -> Result<Disclosures, BoardError> {
-    let inputs = ledger_board::gather(store, challenge)?.ok_or(BoardError::NoChallenge(*challenge))?;
+pub fn disclosures(store: &dyn Read, board: &Board, policy: &TrustPolicy) -> Result<Disclosures, BoardError> {
+    let inputs =
+        ledger_board::gather(store, &board.challenge)?.ok_or(BoardError::NoChallenge(board.challenge))?;
     let chain = log::places(store, &inputs.challenge.log, 0)?;
     let operator_log: Vec<RecordId> = chain.into_iter().map(|(_, id)| id).collect();
-    let mut found = with_log(store, &inputs, policy, &operator_log)?;
+    let mut found = with_log(store, board, &inputs, policy, &operator_log)?;
     for release in &inputs.releases {
         let worse = worse_than_parent(store, release)?.map(|difference| WorseResult {
             release: release.id,
@@ -61,6 +58,7 @@ pub fn latest(store: &dyn Read, challenge: &RecordId) -> Result<RecordId, BoardE
 /// The disclosures that follow from a proof's records, given the ids of the operator's log as the reader has it.
 pub(super) fn with_log(
     store: &dyn Read,
+    board: &Board,
     inputs: &BoardInputs,
     policy: &TrustPolicy,
     operator_log: &[RecordId],
@@ -100,6 +98,7 @@ pub(super) fn with_log(
     let task = &inputs.task.task;
     let sampled = super::sampled_epsilon(task.privacy.epsilon(), task.privacy.delta());
     Ok(Disclosures {
+        conclusion: board.conclusion(),
         epsilon_sampled: sampled
             .filter(|_| task.recurrence.is_none())
             .map(super::Fixed::from_f64),

@@ -10,7 +10,7 @@ use fieldmark_fl::registry::{ACCURACY, Definition};
 use fieldmark_ledger::board::BoardInputs;
 use fieldmark_protocol::release::ClassScores;
 use fieldmark_protocol::task::{ScoreKind, Statistics};
-use fieldmark_results::{Curves, IMBALANCED_MAJORITY};
+use fieldmark_results::{Curves, IMBALANCED_MAJORITY, Warning};
 
 use super::{Board, Fixed, MetricCell, calibration, cell, fixed};
 
@@ -70,7 +70,8 @@ pub(super) fn complete(board: &mut Board, inputs: &BoardInputs, release: &Releas
         }
     }
     board.majority_share = majority_share(release, IMBALANCED_MAJORITY).map(Fixed::from_f64);
-    let mut notices = Vec::from_iter(board.imbalance().filter(|_| !board.is_misleading()));
+    let imbalance = board.imbalance().filter(|_| !board.is_misleading());
+    let mut notices = Vec::from_iter(imbalance.map(|cause| Warning::from(cause).message));
     if let Some(ranked) = Reader::of(release) {
         let conservative = "Comparisons and rank sets are conservative: this metric has no paired statistics, so they assume the \
                             worst correlation between models.";

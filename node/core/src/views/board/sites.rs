@@ -13,8 +13,6 @@ use super::{Board, Fixed, estimate, model_name};
 /// Metrics of the order of all records, whose pooled value also reflects differences between the companies.
 const ORDER_METRICS: [&str; 2] = ["auroc", "average-precision"];
 
-const FRAGILE: &str = "One site could have decided this: a difference is significant with all sites, but not without one of them.";
-
 /// Adds the shares, the analysis and their notices to a released leaderboard.
 pub(super) fn complete(board: &mut Board, inputs: &BoardInputs, release: &Release) {
     let task = &inputs.task.task;
@@ -72,22 +70,6 @@ fn class_shares(task: &Task, release: &Release) -> Vec<ClassShare> {
     classes
         .zip(fieldmark_fl::board::class_shares(release))
         .map(beside)
-        .collect()
-}
-
-/// As [`Board::doubts`], without the leaderboard. It also warns of a difference that rests on one site, which a headline states itself.
-pub(crate) fn doubts(task: &Task, release: &Release) -> Vec<String> {
-    let of_sites = analysis(release, &[]).map(|sites| [sites.contradiction(), sites.incompleteness()]);
-    let is_fragile = Sites::of(release).is_some_and(|sites| sites.is_fragile());
-    ClassShare::warning(&class_shares(task, release))
-        .into_iter()
-        .chain(
-            release
-                .label_bias()
-                .map(|bias| super::labelling::describe(task, bias)),
-        )
-        .chain(of_sites.into_iter().flatten().flatten())
-        .chain(is_fragile.then(|| FRAGILE.to_owned()))
         .collect()
 }
 

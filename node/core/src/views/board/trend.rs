@@ -11,6 +11,7 @@ use fieldmark_fl::board::{
 };
 use fieldmark_fl::interval::Micro;
 use fieldmark_ledger::batch::{self, BatchView, Phase};
+use fieldmark_ledger::board::gather;
 use fieldmark_ledger::catalogue;
 use fieldmark_ledger::series::{self, Window};
 use fieldmark_protocol::RecordId;
@@ -18,6 +19,7 @@ use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::task::{Statistics, Task};
 use fieldmark_protocol::trust::TrustPolicy;
+use fieldmark_results::Warning;
 
 use super::{
     BoardError, Cell, Change, ContributorChange, Direction, Estimate, ModelTrend, Point, Trend, TrendWindow,
@@ -30,13 +32,26 @@ use crate::registry::lifecycle::phase_name;
 /// Layouts that a cache keeps; a reader of more starts anew.
 const LAYOUTS_MAX: usize = 64;
 
+/// Windows whose warnings a cache keeps.
+const WINDOWS_CACHED_MAX: usize = 16_384;
+
 /// Released windows that were folded in before, by their series and what they measure.
 #[derive(Debug, Default)]
 pub struct TrendCache {
     layouts: BTreeMap<ContentHash, Series<RecordId>>,
     /// The committee's records from which each task's scores were computed.
     sources: BTreeMap<(ContentHash, RecordId), Vec<RecordId>>,
+    /// The warnings of each challenge's leaderboard, with what can change them.
+    warnings: BTreeMap<RecordId, (WarningInputs, Vec<Warning>)>,
     folded: u64,
+}
+
+/// What can change about a window after it is signed.
+#[derive(Debug, PartialEq)]
+struct WarningInputs {
+    window: TrendWindow,
+    records: Vec<RecordId>,
+    policy: ContentHash,
 }
 
 impl TrendCache {
@@ -44,6 +59,31 @@ impl TrendCache {
     #[must_use]
     pub fn folded(&self) -> u64 {
         self.folded
+    }
+
+    /// A window with the warnings of its leaderboard, which is computed again only if they may have changed.
+    fn with_warnings(
+        &mut self,
+        store: &dyn Read,
+        policy: &TrustPolicy,
+        window: TrendWindow,
+        batch: &BatchView,
+    ) -> Result<TrendWindow, BoardError> {
+        let id = window.challenge;
+        let current = WarningInputs {
+            window: window.clone(),
+            records: batch.records(),
+            policy: policy.hash(),
+        };
+        let warnings = match self.warnings.remove(&id) {
+            Some((before, warnings)) if before == current => warnings,
+            _ => {
+                let inputs = gather(store, &id)?.ok_or(BoardError::NoChallenge(id))?;
+                super::warnings(store, &inputs, policy)?
+            }
+        };
+        self.warnings.insert(id, (current, warnings.clone()));
+        Ok(TrendWindow { warnings, ..window })
     }
 
     /// Drops a window's whole pool if its result is no longer the one that was folded in, as when a forged share is displaced.
@@ -152,6 +192,9 @@ pub fn trend(
         cache.layouts.clear();
         cache.sources.clear();
     }
+    if cache.warnings.len() > WINDOWS_CACHED_MAX {
+        cache.warnings.clear();
+    }
     let mut batches = Vec::new();
     for (window, key) in found.iter().zip(&layouts) {
         let batch = batch::batch(store, window.task.batch())?;
@@ -162,17 +205,15 @@ pub fn trend(
     for ((window, batch), key) in found.iter().zip(&batches).zip(&layouts) {
         scores.push(cache.scores(*key, window, batch)?.cloned());
     }
-    let windows = found
-        .iter()
-        .zip(&batches)
-        .zip(&scores)
-        .map(|((window, batch), scores)| {
-            let trusted = super::ranks(store, policy, &window.task, batch)?;
-            Ok::<_, BoardError>(TrendWindow {
-                unvetted: super::unvetted(store, policy, &window.task)?,
-                ..shown(window, batch, scores.as_ref(), trusted)
-            })
-        });
+    let mut windows = Vec::new();
+    for ((window, batch), scores) in found.iter().zip(&batches).zip(&scores) {
+        let trusted = super::ranks(store, policy, &window.task, batch)?;
+        let window = TrendWindow {
+            unvetted: super::unvetted(store, policy, &window.task)?,
+            ..shown(window, batch, scores.as_ref(), trusted)
+        };
+        windows.push(cache.with_warnings(store, policy, window, batch)?);
+    }
     let newest = found.last().map(|window| &window.task.task);
     let (pooled_at, pooled) = cache.pooled(&layouts).unwrap_or_default();
     let mut models = Vec::new();
@@ -197,7 +238,7 @@ pub fn trend(
         challenge: *challenge,
         ranking: newest.and_then(|task| crate::specs::challenges::ranking::describe(&task.statistics.extra)),
         per_person: newest.and_then(crate::specs::challenges::per_person),
-        windows: windows.collect::<Result<_, _>>()?,
+        windows,
         models,
     })
 }
@@ -236,6 +277,7 @@ fn shown(window: &Window, batch: &BatchView, scores: Option<&WindowScores>, trus
         phase: phase.to_owned(),
         trusted,
         unvetted: None,
+        warnings: Vec::new(),
         contributors: batch.transcript().map_or(0, |t| t.count),
         records: scores.map(|scores| estimate(scores.records.value, scores.records.interval)),
         label_bias: scores.and_then(|scores| Some(labelling::describe(task, scores.label_bias.as_ref()?))),
@@ -444,6 +486,25 @@ mod tests {
         assert!(kept.models.iter().any(|model| model.pooled.is_some()));
         let other = field.challenge("other", &[a, b], &slices, &[&[10, 10], &[10, 10]]);
         assert_eq!(of(&field, &other, &mut cache).models[0].pooled, None);
+    }
+
+    #[test]
+    fn a_window_has_the_warnings_of_its_leaderboard_for_each_reader() {
+        let mut field = Field::new();
+        let release = field.ada.release(&mut field.store, "1.0.0");
+        let id = field.per_site("wards", &[release], &[&[85], &[85], &[85], &[85], &[15]]);
+        let mut cache = TrendCache::default();
+        for policy in [field.policy(), TrustPolicy::default(), field.policy()] {
+            let found = trend(&field.store, &id, &policy, &mut cache).unwrap();
+            let conclusion = board(&field.store, &id, &policy).unwrap().conclusion();
+            assert_eq!(found.windows[0].warnings, conclusion.warnings);
+            assert!(
+                found
+                    .warnings()
+                    .concat()
+                    .contains("wards: The results of site 5 contradict")
+            );
+        }
     }
 
     #[test]

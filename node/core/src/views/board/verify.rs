@@ -77,7 +77,7 @@ pub fn verify(bytes: &[u8], required: &Requirements) -> Result<Verification, Ver
     }
     let policy = policy(&proof, &inputs, &required.trust)?;
     let board = board(&store, &id, &policy)?;
-    let disclosures = disclosures::with_log(&store, &inputs, &policy, &operator_log)?;
+    let disclosures = disclosures::with_log(&store, &board, &inputs, &policy, &operator_log)?;
     let counts = |identity| required.trust.is_empty() || policy.aggregators.contains(identity);
     let witnesses = disclosures.witnesses.iter();
     let witnesses =
@@ -301,7 +301,10 @@ mod tests {
             found.trend,
             Some(trend(store, &first, &policy, &mut TrendCache::default()).unwrap())
         );
-        assert_eq!(found.disclosures, disclosures(store, &first, &policy).unwrap());
+        assert_eq!(
+            found.disclosures,
+            disclosures(store, &found.board, &policy).unwrap()
+        );
         assert_eq!(
             found.disclosures.latest.map(|window| window.challenge),
             Some(second)
@@ -334,7 +337,7 @@ mod tests {
             (shown.phase.as_str(), shown.records, shown.first()),
             ("refused", None, None)
         );
-        let cause = shown.headline().unwrap();
+        let cause = shown.conclusion().warnings.pop().unwrap().message;
         assert!(
             cause.contains("about 1002000 records, but its reports can hold only 0 to 30000"),
             "{cause}"
@@ -459,27 +462,31 @@ mod tests {
     fn a_lead_within_one_contributors_influence_is_not_called_significant() {
         let (_, _, bytes) = series();
         let mut board = verify(&bytes, &Requirements::default()).unwrap().board;
-        let headline = board.headline().unwrap();
+        board.publication.unvetted = None;
+        let found = board.conclusion();
         assert!(
-            headline.contains("by 0.100") && headline.contains("One company could have caused this lead"),
-            "{headline}"
+            found.statements[1].contains("by 0.100") && found.winner.is_none(),
+            "{found:?}"
         );
+        assert!(
+            found.warnings[0]
+                .message
+                .contains("One company could have caused this lead")
+        );
+        let mut tied = board.clone();
+        tied.models[0].rank = [1, 2];
+        assert!(!format!("{:?}", tied.conclusion()).contains("company"));
         // The lead exceeds twice this influence, but its lower confidence limit does not.
         let least = board.differences[0].difference.lo.0;
         board.influence = Some(super::super::Fixed(least / 2 + 1));
         assert!(
-            board
-                .headline()
-                .unwrap()
+            board.conclusion().warnings[0]
+                .message
                 .ends_with("only if every company was honest.")
         );
-        assert!(board.reservations()[0].ends_with("only if every company was honest."));
         board.influence = Some(super::super::Fixed(least / 2));
-        assert!(
-            board
-                .headline()
-                .unwrap()
-                .ends_with("Significantly better than every other model.")
-        );
+        let found = board.conclusion();
+        assert!(found.statements[1].ends_with("Significantly better than every other model."));
+        assert_eq!(found.winner.as_deref(), Some("digits@1.0.0"));
     }
 }

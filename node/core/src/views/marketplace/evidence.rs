@@ -18,6 +18,7 @@ use fieldmark_ledger::{catalogue, tasks};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{PublicKey, RecordId};
+use fieldmark_results::Warning;
 
 use super::{Directory, Reader};
 use crate::views::board::findings::{Parent, Pool};
@@ -38,7 +39,8 @@ struct Scores {
     in_production: bool,
     per_site: bool,
     has_label_bias: bool,
-    doubts: Vec<String>,
+    unvetted: Option<Unvetted>,
+    warnings: Vec<Warning>,
     refusal: Option<String>,
     /// Best first.
     rows: Vec<ModelRow>,
@@ -119,7 +121,8 @@ impl Scores {
             metric_label: board.metric_label().to_owned(),
             per_site: board.per_site,
             has_label_bias: board.label_bias().is_some(),
-            doubts: board.reservations(),
+            unvetted: board.unvetted(),
+            warnings: board.conclusion().warnings,
             refusal: board.refusal,
             metric: board.metric,
             contributors: board.contributors,
@@ -132,7 +135,8 @@ impl Scores {
     /// A window's scores, which are the `known` ones unless its shares changed. Its own leaderboard reports why it has none.
     fn current(
         store: &dyn Read,
-        (id, batch): (&RecordId, &batch::BatchView),
+        id: &RecordId,
+        batch: &batch::BatchView,
         trust: &TrustPolicy,
         known: Option<&Arc<Self>>,
     ) -> Result<Option<Arc<Self>>, StoreError> {
@@ -167,7 +171,6 @@ impl Scores {
 
 impl Leaderboard {
     fn summary(&self, directory: &mut Directory<'_>) -> Result<LeaderboardSummary, StoreError> {
-        let warning = self.unvetted.map(Unvetted::warning);
         Ok(LeaderboardSummary {
             id: self.id,
             name: self.name.clone(),
@@ -180,7 +183,8 @@ impl Leaderboard {
             unvetted: self.unvetted,
             in_production: self.scores.in_production,
             per_site: self.scores.per_site,
-            doubts: warning.into_iter().chain(self.scores.doubts.clone()).collect(),
+            doubts: self.scores.warnings.iter().map(Warning::to_string).collect(),
+            warnings: self.scores.warnings.clone(),
             refusal: self.scores.refusal.clone(),
             released_at_ms: self.released_at_ms,
             window: self.window.0,
@@ -293,7 +297,9 @@ impl Evidence {
             {
                 continue;
             }
-            let Some(scores) = Scores::current(store, (&id, batch), trust, known.get(&id).copied())? else {
+            let unvetted = board::unvetted(store, trust, &window.task)?;
+            let known = known.get(&id).copied().filter(|known| known.unvetted == unvetted);
+            let Some(scores) = Scores::current(store, &id, batch, trust, known)? else {
                 continue;
             };
             let is_latest = covered.is_empty();
@@ -309,7 +315,7 @@ impl Evidence {
                 scenario: window.challenge.challenge.scenario.clone(),
                 operator: window.challenge.author,
                 standing,
-                unvetted: board::unvetted(store, trust, &window.task)?,
+                unvetted,
                 released_at_ms: board::released_at_ms(store, batch)?.unwrap_or(0),
                 window: (position + 1, trusted.len()),
                 is_latest,
@@ -648,6 +654,7 @@ fn history(
             rank_set: point.rank,
             change: change.map(|change| change.observed()),
             turnover: change.and_then(|change| change.contributors),
+            warnings: window.warnings.clone(),
         })
     });
     Ok(points.collect())

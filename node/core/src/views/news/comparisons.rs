@@ -6,6 +6,7 @@ use fieldmark_fl::board::is_lower_better;
 use fieldmark_fl::interval::{Interval, Micro, Release as Aggregate};
 use fieldmark_fl::rank;
 use fieldmark_fl::regression::{self, Difference};
+use fieldmark_fl::sites::Sites;
 use fieldmark_ledger::catalogue::{Model, ReleaseView};
 use fieldmark_protocol::RecordId;
 
@@ -77,7 +78,14 @@ fn on_one_board(release: &ReleaseView, before: &ReleaseView, board: &Measured) -
     if board.is_per_site() {
         // Only field scores are compared within sites. A slice's sums would mix the sites.
         let how = "the mean difference within sites on one leaderboard";
-        return Some((Vec::from_iter(mean), how.to_owned()));
+        // The leaderboard's warnings cover only its winner, which may be neither of these releases.
+        let is_fragile = Sites::of(&board.aggregate).is_some_and(|sites| sites.is_fragile());
+        let limit = if is_fragile {
+            ", where one site could have decided a difference"
+        } else {
+            ""
+        };
+        return Some((Vec::from_iter(mean), format!("{how}{limit}")));
     }
     let slices = regression::on_one_board(&board.aggregate, newer, older);
     let found = mean
@@ -171,7 +179,7 @@ impl Comparison<'_> {
         let metric = first.metric();
         // A gain follows the news of the first board's result, which has that board's warning.
         let warned = self.boards.iter().skip(usize::from(!is_worse));
-        let warnings = String::from_iter(warned.map(|board| board.warning()));
+        let warnings = String::from_iter(warned.clone().map(|board| board.warning()));
         Some(News {
             id: news_id(kind, self.model, &about),
             kind,
@@ -182,6 +190,7 @@ impl Comparison<'_> {
                 lines.join("; "),
                 self.how
             ),
+            warnings: warned.flat_map(|board| board.warnings.clone()).collect(),
             path: format!("/challenges/{}", first.inputs.challenge.id),
             records: self.boards.iter().flat_map(|board| board.shares()).collect(),
             ..published(self.model, release)

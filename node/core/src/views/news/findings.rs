@@ -14,7 +14,8 @@ pub(super) fn lead(news: &mut News, release: &ReleaseView, weaknesses: &Weakness
     if !weaknesses.findings.is_empty() && !sentences.is_empty() {
         let first = sentences.remove(0);
         let title = format!("{}{}", first.trim_end_matches('.'), board.warning_mark());
-        sentences.push(format!("{}.", std::mem::replace(&mut news.title, title)));
+        sentences.push(format!("{}.", news.title));
+        news.title = title;
     }
     news.detail = format!("{} {}", sentences.join(" "), news.detail);
 }

@@ -13,10 +13,11 @@ use fieldmark_ledger::tasks;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::trust::TrustPolicy;
+use fieldmark_results::Warning;
 
 use super::{News, NewsKind, comparisons, findings, news_id, published};
 use crate::specs::challenges::ranking;
-use crate::views::board::{context, contributor_change, doubts, estimate, noisy_sum};
+use crate::views::board::{context, contributor_change, estimate, noisy_sum, warnings};
 use crate::views::listing::is_listed;
 
 /// Challenges with a model's releases that are read, newest first by their operators' clocks. Each costs
@@ -32,8 +33,8 @@ pub(super) struct Measured {
     pub(super) inputs: BoardInputs,
     pub(super) aggregate: Aggregate,
     pub(super) at_ms: u64,
-    /// Unvetted companies and signs of a mistake, which accompany every score.
-    doubts: Vec<String>,
+    /// The warnings of its leaderboard, which accompany every score.
+    pub(super) warnings: Vec<Warning>,
     pub(super) trusted: bool,
     /// Whether anyone could have stuffed it.
     pub(super) is_unvetted: bool,
@@ -65,15 +66,12 @@ impl Measured {
         self.inputs.task.task.is_per_site()
     }
 
-    /// The signs of a mistake, to follow a sentence that lacks its full stop; empty without any.
+    /// The warnings, to follow a sentence that lacks its full stop; empty without any.
     pub(super) fn warning(&self) -> String {
-        match self.doubts.is_empty() {
-            true => String::new(),
-            false => format!(
-                ". Warning for {}: {}",
-                self.name(),
-                self.doubts.join(" ").trim_end_matches('.')
-            ),
+        let messages = Vec::from_iter(self.warnings.iter().map(Warning::to_string)).join(" ");
+        match messages.trim_end_matches('.') {
+            "" => String::new(),
+            messages => format!(". Warning for {}: {messages}", self.name()),
         }
     }
 
@@ -144,7 +142,7 @@ impl Measured {
 
     /// Ends a title whose detail has a warning.
     pub(super) fn warning_mark(&self) -> &'static str {
-        if self.doubts.is_empty() {
+        if self.warnings.is_empty() {
             ""
         } else {
             " (with a warning)"
@@ -213,6 +211,7 @@ fn tell(found: &mut Vec<News>, item: News) {
         found.push(item);
     } else if let Some(result) = found.iter_mut().find(is_its_result) {
         result.detail = format!("{}; {}: {}", result.detail, item.title, item.detail);
+        result.warnings.extend(item.warnings);
     }
 }
 
@@ -270,11 +269,9 @@ fn measure(
     let trusted = crate::views::board::ranks(store, policy, &inputs.task, &inputs.batch)?;
     let strangers = policy.strangers(task, &inputs.task.author);
     let unvetted = crate::views::board::unvetted(store, policy, &inputs.task)?;
-    let warning = unvetted.map(|why| why.warning());
-    let doubts = warning.into_iter().chain(doubts(task, &aggregate)).collect();
     Ok(Some(Measured {
         is_unvetted: unvetted.is_some(),
-        doubts,
+        warnings: warnings(store, &inputs, policy)?,
         inputs,
         aggregate,
         at_ms,
@@ -325,6 +322,7 @@ fn aggregate(model: &Model, release: &ReleaseView, board: &Measured, previous: O
         detail: format!("{contributors}{doubt}"),
         path: format!("/challenges/{challenge}"),
         records: board.shares(),
+        warnings: board.warnings.clone(),
         ..published(model, release)
     }
 }
@@ -377,6 +375,7 @@ fn drift(model: &Model, release: &ReleaseView, board: &Measured) -> Vec<News> {
             ),
             path: format!("/challenges/{challenge}"),
             records: board.shares(),
+            warnings: board.warnings.clone(),
             ..published(model, release)
         })
     };

@@ -186,7 +186,13 @@ fn the_verdict_is_the_difference_on_the_leaderboard() {
         let board = board::board(&ledger.store, &challenge, &TrustPolicy::default()).unwrap();
         let row = board.models.iter().find(|row| row.release == result).unwrap();
         assert_eq!(row.against_parent.as_ref().unwrap().difference, found.difference);
-        let disclosed = board::disclosures(&ledger.store, &challenge, &TrustPolicy::default()).unwrap();
+        let disclosed = board::disclosures(&ledger.store, &board, &TrustPolicy::default()).unwrap();
+        let view = catalogue::release(&ledger.store, &result).unwrap().unwrap();
+        let untrusted = verdict(&ledger.store, &view, &TrustPolicy::default())
+            .unwrap()
+            .unwrap();
+        assert!(!untrusted.warnings.is_empty());
+        assert_eq!(untrusted.warnings, disclosed.conclusion.warnings);
         let warning =
             "digits@1.1.0 is significantly worse than its parent on the held-out comparison: -0.250";
         let is_marked = disclosed.notes().iter().any(|note| note.starts_with(warning));

@@ -300,12 +300,9 @@ fn a_leaderboard_of_errors_puts_the_lowest_first() {
     for found in [best.field.score, board.lead()] {
         assert!((found.unwrap().to_f64() - 150.0).abs() < 0.5, "{found:?}");
     }
-    assert!(
-        board
-            .headline()
-            .unwrap()
-            .starts_with("b has the best MAE (lower is better)")
-    );
+    assert!(board.conclusion().statements[0].starts_with("b has the best MAE (lower is better)"));
+    let advantage = board.conclusion().differences[0].advantage;
+    assert!(0.0 < advantage.lo && advantage.lo < advantage.value && advantage.value < advantage.hi);
     // The two slices may have the same records.
     assert!(board.influence.is_some() && board.differences[0].conservative);
     let [pooled] = trend.differences[..] else {
@@ -343,7 +340,12 @@ fn a_leaderboard_of_accuracy_shows_imbalance_and_the_binning_error() {
     ));
     let (board, _) = boards(&spec, &[scores(&spec, &[])]).unwrap();
     assert_eq!(binning_error(&board), 0.5);
-    assert!(board.warnings()[0].ends_with("misleading: the majority-class baseline is about 0.950."));
+    let baseline = "0.950".to_owned();
+    assert!(
+        board
+            .warnings()
+            .contains(&fieldmark_results::BoardWarning::ImbalancedClasses { baseline })
+    );
     let shown = board.models[0]
         .metrics
         .iter()

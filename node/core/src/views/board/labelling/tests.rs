@@ -185,8 +185,8 @@ fn selective_labels_give_no_score() {
         let simulation = Simulation::new(metric);
         for release in simulation.releases(policy, 50) {
             assert_eq!(ModelScores::of(&release, 0).field.value(), None, "{metric:?}");
-            let doubts = crate::views::board::doubts(&simulation.task, &release);
-            assert!(doubts[0].contains("are hidden"), "{doubts:?}");
+            let warning = describe(&simulation.task, release.label_bias().unwrap());
+            assert!(warning.contains("are hidden"), "{warning}");
         }
     }
 }

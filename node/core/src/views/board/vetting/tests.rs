@@ -166,15 +166,17 @@ fn a_stuffed_result_carries_its_warning_everywhere() {
         assert_eq!(network.verdict(&stuffed), Some(expected));
         for (id, is_warned) in [(network.genuine, false), (stuffed, true)] {
             let board = board::board(store, &id, trust).unwrap();
-            assert_eq!(board.warnings().concat().contains(WARNING), is_warned);
+            let warnings = board.conclusion().warnings;
+            assert_eq!(
+                warnings.iter().any(|one| one.message.contains(WARNING)),
+                is_warned
+            );
             let trend = board::trend(store, &id, trust, &mut TrendCache::default()).unwrap();
             assert_eq!(trend.warnings().concat().contains(WARNING), is_warned);
             let mut directory = Directory::new(store, &network.reader);
             let shown = network.evidence().leaderboard(&mut directory, &id).unwrap();
-            assert_eq!(
-                shown.unwrap().leaderboard.doubts.concat().contains(WARNING),
-                is_warned
-            );
+            let shown = shown.unwrap().leaderboard;
+            assert_eq!(shown.doubts.concat().contains(WARNING), is_warned);
             let model = Model {
                 owner: network.field.ada.author,
                 name: "digits".into(),
@@ -182,6 +184,18 @@ fn a_stuffed_result_carries_its_warning_everywhere() {
             let mut items = news::news(store, &model, trust).unwrap();
             items.retain(|item| item.kind == NewsKind::Aggregate && item.path.ends_with(&id.to_string()));
             assert_eq!(items[0].detail.contains(WARNING), is_warned, "{items:?}");
+            let disclosed = board::disclosures(store, &board, trust).unwrap().conclusion;
+            for quoted in [
+                &trend.windows[0].warnings,
+                &shown.warnings,
+                &items[0].warnings,
+                &disclosed.warnings,
+            ] {
+                assert_eq!(*quoted, warnings);
+            }
+            for warning in &warnings {
+                assert!(items[0].detail.contains(warning.message.trim_end_matches('.')));
+            }
         }
     }
 }
