@@ -2,7 +2,7 @@
 
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::release::Threshold;
-use fieldmark_results::MetricValue;
+use fieldmark_results::{MetricValue, Warning};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -135,6 +135,9 @@ pub struct TrafficCheck {
     pub monitored: Vec<AlertSignal>,
     /// The requested metric.
     pub metric: Option<CheckedMetric>,
+    /// Reasons to doubt the verdict.
+    #[serde(default)]
+    pub warnings: Vec<Warning>,
 }
 
 /// A metric over a recent period.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use fieldmark_protocol::RecordId;
-use fieldmark_results::{Curves, MetricSummary, MetricValue};
+use fieldmark_results::{Conclusion, Curves, MetricSummary, MetricValue, Sample};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -102,9 +102,15 @@ pub struct ModelTraffic {
     /// The active alerts, as of the node's latest look.
     #[serde(default)]
     pub alerts: Vec<crate::alerts::Alert>,
-    /// What the metrics leave out.
+    /// The notes of `conclusion`, then its warnings with the prefix `warning: `.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
+    /// The description of the requests.
+    #[serde(default)]
+    pub sample: Sample,
+    /// What the stored labels show, with findings and warnings.
+    #[serde(default)]
+    pub conclusion: Conclusion,
     /// Number of requests that are no longer stored, and remain only in the totals.
     #[serde(default)]
     pub evicted: u64,

@@ -4,7 +4,7 @@ use fieldmark_api::traffic::{
     ModelTraffic, TrafficDrift, TrafficDrop, TrafficEstimate, TrafficReport, TrafficScores,
 };
 use fieldmark_node_core::views::board::Fixed;
-use fieldmark_results::{MetricInfo, MetricSummary};
+use fieldmark_results::{Conclusion, MetricInfo, MetricSummary};
 use maud::{Markup, html};
 
 use crate::layout::{Document, PageHost};
@@ -206,21 +206,27 @@ pub fn traffic_findings(model: &ModelTraffic) -> Vec<(&'static str, String)> {
     let findings = findings
         .into_iter()
         .filter_map(|(name, finding)| Some((name, finding?)));
-    let notes = model.notes.iter().map(|note| ("note", note.clone()));
-    let first = person_findings(model).into_iter().chain(warnings(model));
-    first.chain(findings).chain(notes).collect()
+    let first = conclusion(model).chain(person_findings(model));
+    first.chain(findings).chain(notes(model)).collect()
 }
 
-/// The metrics that the labels do not identify, and the active alerts.
-fn warnings(model: &ModelTraffic) -> impl Iterator<Item = (&'static str, String)> {
-    let hidden = model.unidentified.iter().map(|hidden| {
-        let metrics = hidden.metrics.join(", ");
-        (
-            "warning",
-            format!("{metrics} cannot be measured, because {}", hidden.reason),
-        )
-    });
-    hidden.chain(model.alerts.iter().map(|alert| ("alert", alert.message.clone())))
+/// A node up to version 0.4.0 sends no conclusion.
+fn notes(model: &ModelTraffic) -> Vec<(&'static str, String)> {
+    let note = |note: &String| ("note", note.clone());
+    if model.conclusion != Conclusion::default() {
+        return model.conclusion.notes.iter().map(note).collect();
+    }
+    let hidden = model.unidentified.iter().map(|it| ("warning", it.reason.clone()));
+    hidden.chain(model.notes.iter().map(note)).collect()
+}
+
+/// The warnings, the active alerts and the findings.
+fn conclusion(model: &ModelTraffic) -> impl Iterator<Item = (&'static str, String)> {
+    let Conclusion { warnings, models, .. } = &model.conclusion;
+    let findings = models.iter().flat_map(|model| &model.findings);
+    (warnings.iter().map(|warning| ("warning", warning.to_string())))
+        .chain(model.alerts.iter().map(|alert| ("alert", alert.message.clone())))
+        .chain(findings.map(|finding| ("finding", finding.describe("labelled traffic"))))
 }
 
 /// Why the predictions were not tested for drift.

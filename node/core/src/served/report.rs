@@ -4,15 +4,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use fieldmark_api::alerts::Alert;
 use fieldmark_api::feedback::CalibrationDrift;
 use fieldmark_api::traffic::{
-    ModelTraffic, TrafficComment, TrafficDrift, TrafficDrop, TrafficPeriod, TrafficPersons, TrafficScores,
-    TrafficSlice,
+    Labelling, ModelTraffic, TrafficComment, TrafficDrift, TrafficDrop, TrafficEstimate, TrafficPeriod,
+    TrafficPersons, TrafficScores, TrafficSlice, Unidentified,
 };
+use fieldmark_eval::LabelMargins;
 use fieldmark_fl::drift::comparison::{RECORDS_MIN, compare};
 use fieldmark_fl::drift::{Distribution, LEVEL};
-use fieldmark_protocol::{PersonId, RecordId};
+use fieldmark_fl::registry::ACCURACY;
+use fieldmark_protocol::PersonId;
 use fieldmark_results::traffic::ServedModel;
+use fieldmark_results::{Evaluated, MetricValue};
 
 use super::Prediction;
 use super::totals::{self, HOUR_MS, SLICES_MAX, Totals, adjust};
@@ -37,6 +41,49 @@ const PERIODS: [u64; 7] = [1, 10, 60, 360, 1_440, 10_080, 40_320];
 #[must_use]
 pub fn is_named(model: &ServedModel, name: &str) -> bool {
     model.name == name.trim_end_matches(":latest") || model.title() == name || model.base_title() == name
+}
+
+/// The analysis of a model's stored labels, which completes its counts.
+#[derive(Debug, Default)]
+pub struct Assessment {
+    pub result: Evaluated,
+    /// The requested metric in the order of [`Parts`].
+    pub parts: Vec<Option<MetricValue>>,
+    /// They also apply to accuracy as served, which covers evicted labels.
+    pub margins: LabelMargins,
+    pub unidentified: Option<Unidentified>,
+    pub labelling: Option<Labelling>,
+    pub wants_curves: bool,
+}
+
+/// The rows of a report's tables: its periods, its largest slices, and all other slices together.
+#[derive(Debug)]
+pub struct Parts {
+    starts_ms: Vec<u64>,
+    slices: Vec<String>,
+    /// By part, whether it has all labelled requests.
+    pub is_whole: Vec<bool>,
+}
+
+impl Parts {
+    /// The indices of a request's period and slice.
+    #[must_use]
+    pub fn of(&self, kept: &Prediction) -> [usize; 2] {
+        let later = self.starts_ms.partition_point(|from_ms| *from_ms <= kept.at_ms);
+        let own = kept.slice.as_deref().unwrap_or_default();
+        let slice = self.slices.iter().position(|name| name.eq_ignore_ascii_case(own));
+        [
+            later.saturating_sub(1),
+            self.starts_ms.len() + slice.unwrap_or(self.slices.len()),
+        ]
+    }
+}
+
+/// An accuracy as far as the labels identify it.
+fn identified(margins: &LabelMargins, accuracy: Option<TrafficEstimate>) -> Option<TrafficEstimate> {
+    let TrafficEstimate { value, lo, hi } = accuracy?;
+    let MetricValue { value, lo, hi } = margins.value(ACCURACY.name, MetricValue { value, lo, hi })?;
+    Some(TrafficEstimate { value, lo, hi })
 }
 
 fn merge<K: Ord>(counts: &mut BTreeMap<K, u64>, more: BTreeMap<K, u64>) {
@@ -80,15 +127,15 @@ impl Counts {
         self.ratings.merge(other.ratings);
     }
 
-    fn scores(&self) -> TrafficScores {
+    fn scores(&self, margins: &LabelMargins, metrics: BTreeMap<String, MetricValue>) -> TrafficScores {
         TrafficScores {
             requests: self.requests,
             failed: self.failed,
             labelled: self.labelled,
             rated: self.ratings.count(),
             coverage: self.labelled as f64 / self.requests.max(1) as f64,
-            accuracy: self.correct.estimate(),
-            metrics: BTreeMap::new(),
+            accuracy: identified(margins, self.correct.estimate()),
+            metrics,
             satisfaction: self.ratings.estimate(),
         }
     }
@@ -227,19 +274,42 @@ impl Report {
         }
     }
 
+    fn sum(&self, of: fn(&Counts) -> u64) -> u64 {
+        self.periods.values().map(|period| of(&period.counts)).sum()
+    }
+
+    /// The number of requests without a label that counts.
+    #[must_use]
+    pub fn unlabelled(&self) -> u64 {
+        self.sum(|counts| counts.requests.saturating_sub(counts.labelled))
+    }
+
+    /// Its periods and slices, once all requests are counted.
+    #[must_use]
+    pub fn parts(&self) -> Parts {
+        let mut slices = Vec::from_iter(&self.slices);
+        slices.sort_by_key(|(_, counts)| std::cmp::Reverse(counts.requests));
+        slices.truncate(ROWS_MAX);
+        let labelled = self.sum(|counts| counts.labelled);
+        let periods = self.periods.values().map(|period| &period.counts);
+        let parts = periods.chain(slices.iter().map(|(_, counts)| *counts));
+        let is_whole = parts.map(|part| part.labelled == labelled);
+        Parts {
+            starts_ms: self.periods.keys().copied().collect(),
+            is_whole: is_whole.chain([slices.is_empty()]).collect(),
+            slices: slices.into_iter().map(|(name, _)| name.clone()).collect(),
+        }
+    }
+
     /// What the scores and counts do not cover.
-    fn notes(&self) -> Vec<String> {
-        let sum = |of: fn(&Counts) -> u64| {
-            self.periods
-                .values()
-                .map(|period| of(&period.counts))
-                .sum::<u64>()
-        };
-        let (labelled, past) = (sum(|counts| counts.labelled), self.past_labels);
+    #[must_use]
+    pub fn notes(&self) -> Vec<String> {
+        let (labelled, past) = (self.sum(|counts| counts.labelled), self.past_labels);
         let notes = [
-            (labelled > 0 && (labelled as f64) < COVERAGE_LOW * sum(|counts| counts.requests) as f64)
+            (labelled > 0 && (labelled as f64) < COVERAGE_LOW * self.sum(|counts| counts.requests) as f64)
                 .then(|| format!("the scores hold for the {labelled} labelled requests, which may not be typical of the others")),
             (past > 0).then(|| format!("{past} labelled requests are no longer stored; they count towards accuracy, but no other metric")),
+            (self.unknown_labels > 0).then(|| "unknown labels count only towards the accuracy as served".to_owned()),
             (self.evicted.is_some() && !self.persons.is_empty()).then(|| "only persons with a stored label or rating are counted".to_owned()),
         ];
         notes.into_iter().flatten().collect()
@@ -323,7 +393,7 @@ impl Report {
 
     /// Compares the latest period that has scores with the earlier ones. If it has too few to show a drop, it is joined with those
     /// before it, so that a period that has just begun hides none.
-    fn drop_of(&self, of: fn(&Counts) -> &Histogram) -> Option<TrafficDrop> {
+    fn drop_of(&self, margins: &LabelMargins, of: fn(&Counts) -> &Histogram) -> Option<TrafficDrop> {
         let scores = |(_, period): (&u64, &Period)| of(&period.counts).clone();
         let scored = self
             .periods
@@ -334,11 +404,12 @@ impl Report {
             let recent = Histogram::sum(self.periods.range(since_ms..).map(scores));
             let (before, latest) = (
                 Histogram::sum(self.periods.range(..since_ms).map(scores)),
-                recent.estimate()?,
+                identified(margins, recent.estimate())?,
             );
             // The mean costs far less than its interval.
             if latest.hi < before.mean()
-                && let Some(earlier) = before.estimate().filter(|earlier| latest.hi < earlier.lo)
+                && let Some(earlier) =
+                    identified(margins, before.estimate()).filter(|earlier| latest.hi < earlier.lo)
             {
                 let since_ms = *since_ms;
                 return Some(TrafficDrop {
@@ -356,47 +427,64 @@ impl Report {
 
     /// The report.
     #[must_use]
-    pub fn finish(mut self, release: RecordId, name: String, calibration: CalibrationDrift) -> ModelTraffic {
-        let (prediction_drift, input_drift) = (
-            self.drift(|period| &period.classes),
-            self.drift(|period| &period.bins),
-        );
+    pub fn finish(
+        mut self,
+        model: &ServedModel,
+        calibration: CalibrationDrift,
+        alerts: Vec<Alert>,
+        assessment: Assessment,
+    ) -> ModelTraffic {
+        let Assessment { result, margins, .. } = assessment;
+        let prediction_drift = self.drift(|period| &period.classes);
+        let input_drift = self.drift(|period| &period.bins);
         self.persons
             .sort_unstable_by_key(|person| u128::from_be_bytes(*person.as_bytes()));
         self.persons.dedup();
-        let notes = self.notes();
-        let accuracy_drop = self.drop_of(|counts| &counts.correct);
-        let satisfaction_drop = self.drop_of(|counts| &counts.ratings);
+        let accuracy_drop = self.drop_of(&margins, |counts| &counts.correct);
+        let satisfaction_drop = self.drop_of(&LabelMargins::default(), |counts| &counts.ratings);
+        let requested = result
+            .scoring
+            .as_ref()
+            .and_then(|scoring| scoring.ranked_by.clone());
+        let mut values = assessment.parts.into_iter();
+        let mut next_part = |counts: &Counts| {
+            let metric = requested.clone().zip(values.next().flatten());
+            counts.scores(&margins, metric.into_iter().collect())
+        };
+        let names = self.parts().slices;
         let (mut overall, mut periods) = (Counts::default(), Vec::new());
         for (from_ms, period) in self.periods {
-            periods.push(TrafficPeriod {
-                from_ms,
-                scores: period.counts.scores(),
-            });
+            let scores = next_part(&period.counts);
+            periods.push(TrafficPeriod { from_ms, scores });
             overall.merge(period.counts);
         }
-        let (mut slices, mut others) = (Vec::from_iter(self.slices), self.other_slices);
-        slices.sort_by_key(|(_, counts)| std::cmp::Reverse(counts.requests));
-        for (_, counts) in slices.split_off(slices.len().min(ROWS_MAX)) {
-            others.merge(counts);
-        }
-        ModelTraffic {
-            release,
+        let slices = Vec::from_iter(names.into_iter().map(|name| TrafficSlice {
+            scores: next_part(&self.slices.remove(&name).unwrap_or_default()),
             name,
-            overall: overall.scores(),
+        }));
+        let mut others = self.other_slices;
+        self.slices.into_values().for_each(|counts| others.merge(counts));
+        let own = result.models.into_iter().next().unwrap_or_default();
+        let is_other_metric = requested.as_ref().is_some_and(|name| name != ACCURACY.name);
+        ModelTraffic {
+            release: model.id,
+            name: model.title(),
+            overall: overall.scores(&margins, own.metrics),
             persons: (!self.persons.is_empty()).then(|| TrafficPersons {
                 count: self.persons.len() as u64,
                 requests_without_person: self.requests_without_person,
-                accuracy: overall.correct.over_persons(),
+                accuracy: identified(&margins, overall.correct.over_persons()),
                 satisfaction: overall.ratings.over_persons(),
-                metric: None,
+                metric: own.per_person.filter(|_| is_other_metric),
             }),
-            scoring: None,
-            labelling: None,
-            unidentified: None,
-            alerts: Vec::new(),
-            curves: None,
-            notes,
+            scoring: result.scoring,
+            labelling: assessment.labelling,
+            unidentified: assessment.unidentified,
+            alerts,
+            curves: own.curves.filter(|_| assessment.wants_curves),
+            notes: result.notes,
+            sample: result.sample,
+            conclusion: result.conclusion,
             evicted: self.evicted.unwrap_or(0),
             comments: self.comments,
             is_free_text: self.is_free_text,
@@ -405,14 +493,8 @@ impl Report {
             satisfaction_drop,
             period_seconds: self.period_ms / 1_000,
             periods,
-            other_slices: (others.requests > 0 && !slices.is_empty()).then(|| others.scores()),
-            slices: slices
-                .into_iter()
-                .map(|(name, counts)| TrafficSlice {
-                    name,
-                    scores: counts.scores(),
-                })
-                .collect(),
+            other_slices: (others.requests > 0 && !slices.is_empty()).then(|| next_part(&others)),
+            slices,
             calibration,
             prediction_drift,
             input_drift,

@@ -5,25 +5,113 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use fieldmark_eval::LabelMargins;
+use fieldmark_fl::registry::Definition;
 use fieldmark_fl::selection::{self, Census, Key, Verdict};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_results::traffic::{ServedModel, ServedOutput};
+use fieldmark_results::{Sample, TrafficWarning};
 
+use super::labelling::LabelScope;
 use super::totals::{self, HOUR_MS, Totals, score_bin};
 use super::traffic::Usage;
-use super::{Prediction, keep, view};
+use super::{Prediction, keep, sources, view};
+
+mod default_label;
 
 /// Traffic of up to this many hours is too short for hourly counts, and is read request by request.
 const SCANNED_HOURS_MAX: usize = 48;
 /// That is done only in a store of up to this many requests.
 const SCANNED_MAX: u64 = 100_000;
 
+/// Under a default label, unmatched labels hide the metrics if there is more than one for this many stored labels.
+const LABELS_PER_UNMATCHED: u64 = 10;
+
+/// The label check of one model version, for reports, checks, alerts and evaluations.
+#[derive(Debug, Clone, Default)]
+pub struct CheckedLabels {
+    pub verdict: Verdict,
+    /// Whether so many labels matched no request that a default label identifies no metric.
+    pub has_lost_labels: bool,
+    /// Why some metrics may not be identified.
+    pub finding: Option<String>,
+    /// The description of the requests.
+    pub sample: Sample,
+}
+
+impl CheckedLabels {
+    /// Checks the labels of a scope, for the requests since a time.
+    ///
+    /// # Errors
+    /// [`StoreError`] when the store fails or is damaged.
+    pub fn new(
+        store: &dyn Read,
+        model: &ServedModel,
+        scope: &LabelScope,
+        since_ms: u64,
+    ) -> Result<Self, StoreError> {
+        let span_ms = since_ms.max(scope.span_ms().start)..scope.span_ms().end;
+        let mut sample = sources::sample(store, &model.id, span_ms.clone())?;
+        let Some(default) = scope.default_class() else {
+            let verdict = assess(store, model, span_ms)?;
+            let cause = verdict.cause.map(|cause| cause.describe(&model.labels));
+            if verdict.outside_differs {
+                let note = "the scores describe the times that have labels; at other times the predictions were different";
+                sample.notes.push(note.to_owned());
+            }
+            return Ok(Self {
+                verdict,
+                has_lost_labels: false,
+                finding: cause.map(|cause| format!("the labels are not a random sample: {cause}")),
+                sample,
+            });
+        };
+        let mut own = default_label::OwnLabels::default();
+        // An unmatched label has no time, so it is compared with the labels of all times.
+        let mut matched = 0;
+        scope.each_stored(store, &model.id, |kept| {
+            matched += u64::from(kept.truth.is_some());
+            if span_ms.contains(&kept.at_ms) && !kept.is_unanswered {
+                own.add(kept);
+            }
+            Ok(())
+        })?;
+        let (verdict, mut finding) = own.assess(&model.labels, default);
+        let count = sample.unmatched_labels;
+        let has_lost_labels = count > matched / LABELS_PER_UNMATCHED && !own.has_recorded;
+        if has_lost_labels {
+            finding = Some(format!(
+                "{count} labels matched no request, so their requests may wrongly count as '{default}'"
+            ));
+        } else if count > 0 {
+            let default = default.to_owned();
+            sample.warn(TrafficWarning::UnmatchedLabels { count, default });
+        }
+        Ok(Self {
+            verdict,
+            has_lost_labels,
+            finding,
+            sample,
+        })
+    }
+
+    /// Adds it to the margins of a result, in which this version has `records` records.
+    pub fn add_to(&self, margins: &mut LabelMargins, records: usize, classes: &[String]) {
+        margins.add(self.verdict.clone(), records, classes);
+        margins.reason = margins.reason.take().or_else(|| self.finding.clone());
+        margins.only = margins.only.take().or(self.has_lost_labels.then(Vec::new));
+    }
+
+    /// Whether the labels identify a metric for any model and threshold.
+    #[must_use]
+    pub fn identifies(&self, metric: &Definition) -> bool {
+        !self.has_lost_labels && self.verdict.identifies(metric, None)
+    }
+}
+
 /// Compares the labelled predictions of a period with the unlabelled ones. Free text and structured predictions have neither
 /// classes nor scores to compare, and pass.
-///
-/// # Errors
-/// [`StoreError`] when the store fails or is damaged.
-pub fn assess(store: &dyn Read, model: &ServedModel, span_ms: Range<u64>) -> Result<Verdict, StoreError> {
+fn assess(store: &dyn Read, model: &ServedModel, span_ms: Range<u64>) -> Result<Verdict, StoreError> {
     let is_classifier = model.output.is_text() && !model.labels.is_empty();
     if !is_classifier && model.output != ServedOutput::Value {
         return Ok(Verdict::default());
@@ -70,13 +158,6 @@ pub fn assess(store: &dyn Read, model: &ServedModel, span_ms: Range<u64>) -> Res
         design_effect: counter.design_effect(),
         ..counter.census.counts()
     }))
-}
-
-/// Why a verdict does not identify some metrics.
-#[must_use]
-pub fn finding(verdict: &Verdict, classes: &[String]) -> Option<String> {
-    let cause = verdict.cause?.describe(classes);
-    Some(format!("the labels are not a random sample: {cause}"))
 }
 
 struct Counter<'a> {

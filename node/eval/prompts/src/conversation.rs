@@ -16,9 +16,9 @@ const SYSTEM_COLUMNS: [&str; 2] = ["system", "system_prompt"];
 const TOOL_COLUMNS: [&str; 2] = ["tools", "functions"];
 
 impl Task {
-    /// A warning if any of these records is a conversation that defines tools.
+    /// How many of these records are conversations that define tools, if any are.
     #[must_use]
-    pub fn unsent_tools(&self, records: &[Record]) -> Option<String> {
+    pub fn unsent_tools(&self, records: &[Record]) -> Option<usize> {
         self.conversation_column()?;
         let has_tools = |record: &&Record| {
             TOOL_COLUMNS
@@ -27,13 +27,7 @@ impl Task {
                 .any(|tools| tools != "[]")
         };
         let count = records.iter().filter(has_tools).count();
-        (count > 0).then(|| {
-            format!(
-                "warning: {count} of {} conversations define tools, which are not sent to the models; only traffic recorded with \
-                 --feedback-context is replayed with its tools",
-                records.len()
-            )
-        })
+        (count > 0).then_some(count)
     }
 
     /// Why records are skipped if they are not [complete](Self::is_complete).

@@ -1,7 +1,7 @@
 //! `feedback check`: a verdict on a model's traffic, from its alerts or from limits on one metric.
 
 use fieldmark_api::alerts::{AlertSignal, CheckOutcome, CheckTraffic, CheckedMetric, TrafficCheck};
-use fieldmark_api::traffic::{ModelTraffic, TrafficEstimate};
+use fieldmark_api::traffic::TrafficEstimate;
 use fieldmark_fl::drift::Calibration;
 use fieldmark_fl::normal::upper_quantile;
 use fieldmark_ledger::catalogue;
@@ -12,7 +12,7 @@ use fieldmark_node_core::served::totals::HOUR_MS;
 use fieldmark_pages::metrics;
 use fieldmark_protocol::machine::Read;
 use fieldmark_results::traffic::ServedModel;
-use fieldmark_results::{CommandError, MetricInfo, MetricOptions, MetricValue};
+use fieldmark_results::{CommandError, MetricInfo, MetricOptions, MetricValue, Warning};
 
 use super::extract::{Json, JsonResult};
 use crate::home::now_ms;
@@ -20,7 +20,7 @@ use crate::inference::drift;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 use crate::services::traffic::labelling::{self, Labels};
-use crate::services::traffic::metrics::LabelCounts;
+use crate::services::traffic::metrics::{LabelCounts, Requests};
 use crate::services::traffic::{self, alerts};
 
 const DAY_MS: u64 = 24 * HOUR_MS;
@@ -72,7 +72,13 @@ pub(crate) async fn check_traffic(
             (None, Some(alert)) => (CheckOutcome::Alert, alert.message.clone()),
             _ => without_alerts(&monitor),
         };
+        let stored = served::sources::sample(store, &latest.model.id, since_ms..until_ms)?.warnings;
+        let (outcome, message) = match stored.iter().find(|warning| warning.is_serious()) {
+            Some(warning) if outcome == CheckOutcome::Ok => (CheckOutcome::InsufficientData, format!("{message}; this is not a pass, because {warning}")),
+            _ => (outcome, message),
+        };
         Ok(Json(TrafficCheck {
+            warnings: measured.as_ref().map_or(stored, |measured| measured.warnings.clone()),
             model: latest.model.title(),
             outcome,
             message: [vec![message], labels.notes].concat().join("; "),
@@ -174,6 +180,7 @@ struct Measured {
     unknown: u64,
     /// Why the labels do not identify it.
     unidentified: Option<String>,
+    warnings: Vec<Warning>,
 }
 
 impl Measured {
@@ -201,80 +208,6 @@ fn measure(
     ask: &CheckTraffic,
     since_ms: u64,
 ) -> Result<Measured, Failure> {
-    let (mut report, counts) = count(store, model, labels, since_ms)?;
-    let verdict = labels.verdict(store, model, since_ms)?;
-    let options = MetricOptions {
-        metric: ask.metric.clone(),
-        positive: ask.positive.clone(),
-        threshold: ask.threshold,
-        ..MetricOptions::default()
-    };
-    let mut info = MetricInfo {
-        label: ask.metric.clone().unwrap_or_default(),
-        ..MetricInfo::default()
-    };
-    let value = |TrafficEstimate { value, lo, hi }| MetricValue { value, lo, hi };
-    let is_plain = ask.positive.is_none() && ask.threshold.is_none();
-    let (mut records, mut estimate) = (report.overall.labelled, None);
-    if info.label == SATISFACTION {
-        (info.percentage, records, estimate) =
-            (true, report.overall.rated, report.overall.satisfaction.map(value));
-    } else if info.label == "accuracy" && is_plain && model.output.is_text() {
-        labelling::restrict(&mut report, &verdict, &model.labels);
-        info.name.clone_from(&info.label);
-        (info.percentage, estimate) = (true, report.overall.accuracy.map(value));
-    } else if let Some(mut metrics) = counts
-        .plan(
-            node.runners.signature(model.id).ok().as_deref(),
-            &report,
-            &options,
-            Default::default(),
-        )?
-        .filter(|_| records > 0)
-    {
-        labels.scope.each(store, &model.id, |kept| {
-            if kept.at_ms >= since_ms {
-                metrics.add(store, &kept, &report)?;
-            }
-            Ok(())
-        })?;
-        let (marked, unscored) = metrics.left_out();
-        metrics.finish(&mut report, false);
-        labelling::restrict(&mut report, &verdict, &model.labels);
-        report.overall.labelled -= marked;
-        info = report
-            .scoring
-            .and_then(|scoring| scoring.ranking().cloned())
-            .unwrap_or(info);
-        (records, estimate) = (
-            records.saturating_sub(report.unknown_labels + marked + unscored),
-            report.overall.metrics.remove(&info.name),
-        );
-    }
-    let unidentified = report
-        .unidentified
-        .filter(|found| found.metrics.contains(&info.name));
-    let unknown = report.overall.labelled.saturating_sub(records);
-    Ok(Measured {
-        metric: CheckedMetric {
-            label: info.label.clone(),
-            since_ms,
-            records,
-            estimate,
-        },
-        unknown: if info.label == SATISFACTION { 0 } else { unknown },
-        unidentified: unidentified.map(|found| found.reason),
-        info,
-    })
-}
-
-/// The report on the feedback since a time, and the counts of all labels.
-fn count(
-    store: &dyn Read,
-    model: &ServedModel,
-    labels: &Labels,
-    since_ms: u64,
-) -> Result<(ModelTraffic, LabelCounts), Failure> {
     let (mut report, mut counts) = (Report::of(model), LabelCounts::new(model.clone()));
     labels.scope.each(store, &model.id, |kept| {
         // All labels choose the positive class, so that it does not change with the period.
@@ -284,8 +217,57 @@ fn count(
         }
         Ok(())
     })?;
+    let name = ask.metric.as_deref().unwrap_or_default();
+    // The report has these two for any model, including unknown labels.
+    let is_plain = ask.positive.is_none() && ask.threshold.is_none();
+    let is_counted = name == SATISFACTION || name == "accuracy" && is_plain && model.output.is_text();
+    let options = MetricOptions {
+        metric: (!is_counted).then(|| name.to_owned()),
+        positive: ask.positive.clone(),
+        threshold: ask.threshold,
+        ..MetricOptions::default()
+    };
+    let signature = node.runners.signature(model.id).ok();
+    let mut scorer = counts.plan(signature.as_deref(), &options, Default::default())?;
+    let requests = Requests {
+        model,
+        labels,
+        check: &labels.check(store, model, since_ms)?,
+        report: &report,
+        since_ms,
+    };
+    let assessment = scorer.assess(store, &requests, false)?;
+    let scored = assessment.result.records;
     let calibration = drift::calibration(&Calibration::default(), None);
-    Ok((report.finish(model.id, model.title(), calibration), counts))
+    let report = report.finish(model, calibration, Vec::new(), assessment);
+    let ranking = report.scoring.as_ref().and_then(|scoring| scoring.ranking());
+    let info = ranking.filter(|_| !is_counted).cloned().unwrap_or(MetricInfo {
+        name: name.to_owned(),
+        label: name.to_owned(),
+        percentage: is_counted,
+        ..MetricInfo::default()
+    });
+    let overall = &report.overall;
+    let value = |TrafficEstimate { value, lo, hi }| MetricValue { value, lo, hi };
+    let (records, estimate) = match name {
+        SATISFACTION => (overall.rated, overall.satisfaction.map(value)),
+        _ if is_counted => (overall.labelled, overall.accuracy.map(value)),
+        _ => (scored, overall.metrics.get(&info.name).copied()),
+    };
+    let unscored = overall.labelled.saturating_sub(scored + scorer.marked());
+    let hidden = report.unidentified.filter(|it| it.metrics.contains(&info.name));
+    Ok(Measured {
+        metric: CheckedMetric {
+            label: info.label.clone(),
+            since_ms,
+            records,
+            estimate,
+        },
+        unknown: if is_counted { 0 } else { unscored },
+        unidentified: hidden.map(|hidden| hidden.reason),
+        warnings: report.conclusion.warnings,
+        info,
+    })
 }
 
 /// Names the labels that a metric leaves out. They may be the very errors, so with more than 1% a check does not pass.

@@ -3,20 +3,21 @@
 use std::collections::BTreeMap;
 
 use fieldmark_api::feedback::{ReleaseTally, Served, Tally};
-use fieldmark_api::traffic::{AskTraffic, ModelTraffic, SaveLabelling, TrafficReport};
+use fieldmark_api::traffic::{AskTraffic, SaveLabelling, TrafficReport};
 use fieldmark_fl::drift::Calibration;
-use fieldmark_fl::selection::Verdict;
+use fieldmark_fl::registry::ECE;
 use fieldmark_node_core::io::ServedCommand;
 use fieldmark_node_core::served::alerts::Monitor;
 use fieldmark_node_core::served::report::{self, Report};
+use fieldmark_node_core::served::selection::CheckedLabels;
 use fieldmark_node_core::served::totals::{self, Totals};
 use fieldmark_node_core::served::traffic::Usage;
 use fieldmark_node_core::served::{self, Prediction, view};
 use fieldmark_prediction::Settings;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_results::traffic::ServedModel;
-use fieldmark_results::{CommandError, MetricOptions};
+use fieldmark_results::MetricOptions;
+use fieldmark_results::traffic::{ServedModel, ServedOutput};
 
 use super::extract::{Json, JsonResult, Query};
 use crate::home::now_ms;
@@ -25,7 +26,7 @@ use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 use crate::services::traffic;
 use crate::services::traffic::labelling::{self, Labels};
-use crate::services::traffic::metrics::{LabelCounts, TrafficMetrics};
+use crate::services::traffic::metrics::{LabelCounts, Requests, Scorer};
 
 /// Up to this many requests, all are read, which gives periods of less than an hour and the number of all persons.
 const SCANNED_MAX: u64 = 100_000;
@@ -34,7 +35,6 @@ const SCANNED_MAX: u64 = 100_000;
 type Hours = BTreeMap<RecordId, Vec<(u64, Totals)>>;
 
 /// What is counted of one model.
-#[derive(Default)]
 struct Counted {
     name: String,
     is_wanted: bool,
@@ -45,16 +45,9 @@ struct Counted {
     has_calibration: bool,
     calibration: Calibration,
     report: Report,
-    labels: Option<LabelCounts>,
-    /// The labels that count, and what they identify.
-    sample: Sample,
-}
-
-#[derive(Default)]
-struct Sample {
+    counts: LabelCounts,
     labels: Labels,
-    verdict: Verdict,
-    classes: Vec<String>,
+    check: CheckedLabels,
 }
 
 /// Decides which labels of a model count.
@@ -89,30 +82,34 @@ pub(crate) async fn traffic_report(
         let (runners, keeping) = (&node.runners, node.home.config.serving.keeping());
         let hours = hours(store)?;
         let labels_of = |model: &ServedModel| Labels::new(store, model, stated.as_ref(), now_ms());
-        let counted = count(store, ask.model.as_deref(), &hours, &labels_of)?;
+        let mut counted = count(store, ask.model.as_deref(), &hours, &labels_of)?;
+        counted.retain(|_, model| model.is_wanted);
         let hours = Vec::from_iter(hours.values().flatten().map(|(_, hour)| hour));
-        let mut plans = Vec::new();
+        let plans = Vec::from_iter(counted.iter().map(|(release, model)| {
+            let signature = runners.signature(*release).ok();
+            model
+                .counts
+                .plan(signature.as_deref(), &options, settings.clone())
+        }));
+        // Options that apply to only some of the models leave a note on the others.
+        let applies = plans.iter().any(Result::is_ok);
         let (mut tallies, mut models) = (Vec::new(), Vec::new());
-        for (release, of_model) in counted.into_iter().filter(|(_, model)| model.is_wanted) {
+        for ((release, mut of_model), plan) in counted.into_iter().zip(plans) {
+            let mut scorer = match plan {
+                Err(error) if applies => {
+                    of_model.check.sample.notes.push(error.message);
+                    Scorer::default()
+                }
+                plan => plan?,
+            };
+            let assessment = scorer.assess(store, &of_model.requests(), ask.curves == Some(true))?;
             let tally = of_model.tally(node, release);
-            let mut model = of_model
-                .report
-                .finish(release, of_model.name, tally.calibration.clone());
-            model.alerts.extend(
-                Monitor::read(store, &release)?
-                    .iter()
-                    .flat_map(Monitor::active)
-                    .cloned(),
-            );
-            let signature = runners.signature(release).ok();
-            let plan = of_model.labels.map_or(Ok(None), |labels| {
-                labels.plan(signature.as_deref(), &model, &options, settings.clone())
-            });
-            plans.push((plan, of_model.sample));
-            models.push(model);
+            let monitor = Monitor::read(store, &release)?;
+            let alerts = monitor.iter().flat_map(Monitor::active).cloned().collect();
+            let Counted { report, counts, .. } = of_model;
+            models.push(report.finish(&counts.model, tally.calibration.clone(), alerts, assessment));
             tallies.push(tally);
         }
-        add_metrics(store, &mut models, plans, ask.curves == Some(true))?;
         models.sort_by(|one, other| one.name.cmp(&other.name));
         Ok(Json(TrafficReport {
             served: Served {
@@ -190,17 +187,22 @@ fn count(
     for model in view::models(store)? {
         let hours = hours.get(&model.id).map_or(&[][..], Vec::as_slice);
         let (id, is_wanted) = (model.id, wanted.is_none_or(|name| report::is_named(&model, name)));
-        let mut of_model = Counted::new(store, model, is_wanted.then_some(labels_of))?;
+        let mut of_model = Counted::new(model, is_wanted);
+        if is_wanted {
+            of_model.labels = labels_of(&of_model.counts.model)?;
+            of_model.check = of_model.labels.check(store, &of_model.counts.model, 0)?;
+            of_model.has_calibration = of_model.check.identifies(&ECE);
+        }
         if is_wanted && !hours.is_empty() && (!is_small || hours.iter().any(|(_, hour)| hour.evicted > 0)) {
             of_model.add_totals(store, &id, hours)?;
         }
         counted.insert(id, of_model);
     }
     let add = |kept: Prediction| {
-        let of_model = counted.entry(kept.release).or_insert_with(|| Counted {
-            name: kept.release.short(),
-            is_wanted: wanted.is_none(),
-            ..Counted::default()
+        let of_model = counted.entry(kept.release).or_insert_with(|| {
+            let id = kept.release;
+            let unknown = ServedModel::described(&id.short(), "", Vec::new(), ServedOutput::Other, None);
+            Counted::new(ServedModel { id, ..unknown }, wanted.is_none())
         });
         of_model.has_requests = true;
         if of_model.is_wanted && !(of_model.has_totals && kept.origin.is_some()) {
@@ -224,23 +226,30 @@ fn count(
 }
 
 impl Counted {
-    /// Without `labels_of`, the model is not wanted.
-    fn new(store: &dyn Read, model: ServedModel, labels_of: Option<LabelsOf<'_>>) -> Result<Self, Failure> {
-        let mut sample = Sample::default();
-        if let Some(labels_of) = labels_of {
-            sample.labels = labels_of(&model)?;
-            sample.verdict = sample.labels.verdict(store, &model, 0)?;
-            sample.classes.clone_from(&model.labels);
-        }
-        Ok(Self {
-            is_wanted: labels_of.is_some(),
+    fn new(model: ServedModel, is_wanted: bool) -> Self {
+        Self {
             name: model.title(),
+            is_wanted,
+            has_totals: false,
+            has_requests: false,
+            tally: Tally::default(),
+            has_calibration: false,
+            calibration: Calibration::default(),
             report: Report::of(&model),
-            labels: Some(LabelCounts::new(model)),
-            has_calibration: labelling::identifies_calibration(&sample.verdict),
-            sample,
-            ..Self::default()
-        })
+            counts: LabelCounts::new(model),
+            labels: Labels::default(),
+            check: CheckedLabels::default(),
+        }
+    }
+
+    fn requests(&self) -> Requests<'_> {
+        Requests {
+            model: &self.counts.model,
+            labels: &self.labels,
+            check: &self.check,
+            report: &self.report,
+            since_ms: 0,
+        }
     }
 
     fn tally(&self, node: &NodeHandle, release: RecordId) -> ReleaseTally {
@@ -256,11 +265,11 @@ impl Counted {
     /// Counts a stored prediction, and returns it with the label that counts.
     fn add_label(&mut self, stored: Prediction) -> Prediction {
         view::count(&mut self.tally, &stored);
-        let kept = self.sample.labels.scope.apply(stored);
+        let kept = self.labels.scope.apply(stored);
         if self.has_calibration {
-            drift::add_to_calibration(&mut self.calibration, &kept, &self.sample.classes);
+            drift::add_to_calibration(&mut self.calibration, &kept, &self.counts.model.labels);
         }
-        self.labels.iter_mut().for_each(|labels| labels.add(&kept));
+        self.counts.add(&kept);
         kept
     }
 
@@ -271,7 +280,7 @@ impl Counted {
         hours: &[(u64, Totals)],
     ) -> Result<(), StoreError> {
         let (mut served, mut counted) = (0, 0);
-        let scope = self.sample.labels.scope.clone();
+        let scope = self.labels.scope.clone();
         for (from_ms, hour) in hours {
             match scope.span_ms().contains(from_ms) {
                 true => self.report.add_totals(*from_ms, hour),
@@ -299,30 +308,4 @@ impl Counted {
         );
         Ok(())
     }
-}
-
-/// The second pass. Options that apply to only some of the models leave a note on the others.
-fn add_metrics(
-    store: &dyn Read,
-    models: &mut [ModelTraffic],
-    plans: Vec<(Result<Option<TrafficMetrics>, CommandError>, Sample)>,
-    wants_curves: bool,
-) -> Result<(), Failure> {
-    let applies = plans.iter().any(|(plan, _)| plan.is_ok());
-    for (model, (plan, sample)) in models.iter_mut().zip(plans) {
-        match plan {
-            Ok(None) => {}
-            Ok(Some(mut metrics)) => {
-                let release = model.release;
-                (sample.labels.scope).each(store, &release, |kept| metrics.add(store, &kept, model))?;
-                metrics.finish(model, wants_curves);
-            }
-            Err(error) if applies => model.notes.push(error.message),
-            Err(error) => return Err(error.into()),
-        }
-        labelling::restrict(model, &sample.verdict, &sample.classes);
-        model.notes.extend(sample.labels.notes);
-        model.labelling = sample.labels.labelling;
-    }
-    Ok(())
 }

@@ -1,6 +1,6 @@
 //! The labelled requests to a model as a dataset, for `evaluate --dataset feedback:NAME`.
 //!
-//! They are written to a private Parquet file in the data directory, which is removed after the run. It is never registered, so it
+//! The pipeline reads each row from the store when it needs it, so no copy outlives an erasure. The dataset is never registered, so it
 //! has no privacy budget and cannot enter a challenge.
 
 mod cells;
@@ -8,46 +8,43 @@ mod cells;
 use std::collections::{BTreeMap, HashSet};
 use std::fs::File;
 use std::path::Path;
+use std::sync::Arc;
 
 use anyhow::Context as _;
 use fieldmark_eval::LabelMargins;
-use fieldmark_fl::registry::RECALL;
-use fieldmark_fl::selection::Verdict;
+use fieldmark_fl::registry::ACCURACY;
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::served::labelling::LabelScope;
 use fieldmark_node_core::served::report::{ROWS_MAX, is_named};
+use fieldmark_node_core::served::selection::CheckedLabels;
 use fieldmark_node_core::served::{self, Prediction, view};
-use fieldmark_node_data::{ReadOptions, SliceRule, TargetKind, alike, cell_number, is_gap, is_total};
+use fieldmark_node_data::{
+    OwnedCell as Cell, ReadOptions, RowSource, SliceRule, TargetKind, alike, cell_number, is_gap, is_total,
+};
+use fieldmark_pipeline::Request;
 use fieldmark_prediction::Signature;
 use fieldmark_prompts::chat::{self, Chat};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::manifest::{Manifest, TEXT_PAIR};
 use fieldmark_protocol::{RecordId, ServedId, text};
-use fieldmark_results::Evaluated;
 use fieldmark_results::traffic::{ServedModel, ServedOutput};
+use fieldmark_results::{Sample, TrafficWarning};
 use fieldmark_spool::Spool;
-use fieldmark_tables::{ParquetWriter, Table, Values};
 use fieldmark_tensors::{Tensor, packed};
-use tempfile::NamedTempFile;
 
 use super::chat::{missing_context, strip};
 use super::labelling::Labels;
 use super::{classes, columns};
 use crate::home::now_ms;
-use cells::Cell;
 
 /// What the name of such a dataset starts with.
 pub const PREFIX: &str = "feedback:";
 const FILE_PREFIX: &str = ".feedback-";
 const ID: &str = "record_id";
-const SLICE: &str = "request_slice";
+const SLICE: &str = RowSource::SLICE;
 const PERSON: &str = "request_person";
 /// The slice in which the reader of tables puts every row.
 const CLEAN: &str = "clean";
-/// The start of that reader's note on columns of strings.
-const ATTRIBUTES_NOTE: &str = "columns that are not numeric features";
-/// The bytes of cells that are held in memory.
-const CHUNK_BYTES: usize = 64 << 20;
 /// The most input columns of logged predictions.
 const COLUMNS_MAX: usize = 16_384;
 /// The most models that an error lists.
@@ -60,7 +57,7 @@ const NO_NUMBER: &str = "their label is not a number";
 const NO_CLASS: &str = "their label is not a class of the model (`feedback show` counts them as incorrect)";
 const OTHER_INPUTS: &str = "they were sent to a version with other inputs or image preprocessing";
 
-/// The evaluation that a dataset is written for.
+/// The evaluation that a dataset is read for.
 pub struct Purpose<'a> {
     /// Whether the store lacks data which is still in the spool.
     pub has_queued: bool,
@@ -68,32 +65,14 @@ pub struct Purpose<'a> {
     pub replays_chats: bool,
     /// Looks up the classes of the evaluated models.
     pub classes: &'a dyn Fn() -> Vec<String>,
+    /// Looks up the manifest of a release.
+    pub manifest: &'a dyn Fn(&RecordId) -> Option<String>,
 }
 
 impl std::fmt::Debug for Purpose<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Purpose").finish_non_exhaustive()
     }
-}
-
-/// The labelled requests in a file.
-#[derive(Debug)]
-pub struct Labelled {
-    file: NamedTempFile,
-    label: &'static str,
-    columns: Vec<String>,
-    slices: Vec<SliceRule>,
-    has_gaps: bool,
-    /// The column that is the text input, if the file has it.
-    text: Option<String>,
-    is_regression: bool,
-    /// Whether the model has no classes, so that labels are expected responses.
-    pub is_free_text: bool,
-    /// The model whose inputs the file holds; `None` for an upstream model.
-    pub signature: Option<Signature>,
-    /// What was left out, and why.
-    notes: Vec<String>,
-    margins: LabelMargins,
 }
 
 /// The error for a model without stored requests.
@@ -110,7 +89,7 @@ pub(crate) fn no_traffic<'n>(name: &str, known: impl Iterator<Item = &'n str>) -
     }
 }
 
-/// Removes the files of evaluations that were killed. Those in use are locked.
+/// Removes the copies of traffic that killed evaluations of versions up to 0.4.0 left. Those in use are locked.
 pub fn remove_stale(data_dir: &Path) {
     for entry in std::fs::read_dir(data_dir).into_iter().flatten().flatten() {
         let is_ours = entry.file_name().to_string_lossy().starts_with(FILE_PREFIX);
@@ -137,8 +116,7 @@ struct Selection {
     models: BTreeMap<RecordId, ServedModel>,
     /// The labels of each model that count.
     scopes: BTreeMap<RecordId, LabelScope>,
-    /// What limits them.
-    notes: Vec<String>,
+    sample: Sample,
     margins: LabelMargins,
     /// The largest slices, in lower case.
     slices: Vec<String>,
@@ -204,28 +182,6 @@ impl Selection {
         Ok(())
     }
 
-    /// The labels of a model that count, and their check. Labels that are not a random sample would favour some models, and are an error.
-    fn check_labels(
-        &mut self,
-        store: &dyn Read,
-        model: &ServedModel,
-    ) -> anyhow::Result<(LabelScope, Verdict)> {
-        let labels = Labels::saved(store, model, now_ms())?;
-        let verdict = labels.verdict(store, model, 0)?;
-        if !verdict.identifies(&RECALL, None) {
-            let message = format!(
-                "models cannot be evaluated on the requests to {}, because {}. Set these options with `fieldmark feedback show {} --save`",
-                model.title(),
-                super::labelling::reason(&verdict, &model.labels).unwrap_or_default(),
-                model.name
-            );
-            return Err(CommandError::new("insufficient-data", message).into());
-        }
-        self.notes.extend(labels.notes);
-        self.scopes.insert(model.id, labels.scope.clone());
-        Ok((labels.scope, verdict))
-    }
-
     /// Eviction takes the inputs of unlabelled requests first, which under a default label are all of one class.
     fn check_inputs(&self, name: &str, without_input: usize) -> anyhow::Result<()> {
         let (has_default, all) = (
@@ -240,12 +196,6 @@ impl Selection {
         Ok(())
     }
 
-    /// A stored request with the label that counts.
-    fn request(&self, store: &dyn Read, id: &ServedId) -> Result<Option<Prediction>, StoreError> {
-        let kept = served::prediction(store, id)?;
-        Ok(kept.and_then(|kept| Some(self.scopes.get(&kept.release)?.apply(kept))))
-    }
-
     fn of(store: &dyn Read, name: &str, has_queued: bool) -> anyhow::Result<Self> {
         let (mut found, mut slices, known) = (
             Self::default(),
@@ -258,9 +208,11 @@ impl Selection {
             .partition(|model| model.kind.is_some());
         for model in plain {
             found.models.insert(model.id, model.clone());
-            let (scope, verdict) = found.check_labels(store, model)?;
+            let labels = Labels::saved(store, model, now_ms())?;
+            let check = labels.check(store, model, 0)?;
+            refuse_selected(model, &check)?;
             let before = found.requests.len();
-            scope.each(store, &model.id, |kept| {
+            labels.scope.each(store, &model.id, |kept| {
                 match kept.truth.as_ref().filter(|truth| !truth.local) {
                     Some(truth) if truth.is_mark || truth.label.trim().is_empty() => found.marks += 1,
                     Some(_) => {
@@ -273,7 +225,9 @@ impl Selection {
                 }
                 Ok(())
             })?;
-            found.margins.add(verdict, found.requests.len() - before);
+            check.add_to(&mut found.margins, found.requests.len() - before, &model.labels);
+            found.sample.merge(check.sample);
+            found.scopes.insert(model.id, labels.scope);
         }
         if let Some(kind) = structured
             .first()
@@ -318,18 +272,14 @@ impl Selection {
     }
 
     /// What limits the meaning of a result.
-    fn warnings(&self, purpose: &Purpose<'_>) -> impl Iterator<Item = String> {
+    fn warnings(&self, purpose: &Purpose<'_>) -> impl Iterator<Item = TrafficWarning> {
         let Self { marks, contexts, .. } = *self;
-        [
-            (marks > 0).then(|| format!(
-                "warning: {marks} requests marked --correct or --incorrect are left out, because a mark judges only the served \
-                 response. The remaining selection is biased if the served response decided which requests got a label"
-            )),
-            (contexts > 0 && !purpose.replays_chats).then(|| format!(
-                "warning: {contexts} chats had a system prompt, earlier turns or tools; a classifier or a --task gets only the last user message"
-            )),
-            purpose.has_queued.then(|| format!("warning: some traffic may be left out: {QUEUED}")),
-        ].into_iter().flatten().chain(self.notes.clone())
+        let warnings = [
+            (marks > 0).then_some(TrafficWarning::MarksLeftOut { marks }),
+            (contexts > 0 && !purpose.replays_chats).then_some(TrafficWarning::ContextNotSent { contexts }),
+            purpose.has_queued.then_some(TrafficWarning::QueuedTraffic),
+        ];
+        warnings.into_iter().flatten()
     }
 
     /// The cells of logged inputs as they were written, which the reader of tables interprets.
@@ -367,67 +317,42 @@ impl Selection {
     }
 }
 
-/// The rows that are not written yet.
+/// Labels that do not identify accuracy identify no metric, so no model needs to run.
+fn refuse_selected(model: &ServedModel, check: &CheckedLabels) -> Result<(), CommandError> {
+    if check.identifies(&ACCURACY) {
+        return Ok(());
+    }
+    let message = format!(
+        "models cannot be evaluated on the requests to {}, because {}. Set these options with `fieldmark feedback show {} --save`",
+        model.title(),
+        check.finding.as_deref().unwrap_or_default(),
+        model.name
+    );
+    Err(CommandError::new("insufficient-data", message))
+}
+
+/// The requests that form a table, newest first.
+#[derive(Default)]
 struct Rows {
     names: Vec<String>,
-    columns: Vec<Values>,
-    bytes: usize,
-    writer: ParquetWriter<File>,
+    is_numeric: Vec<bool>,
+    /// Each with its record id.
+    requests: Vec<(ServedId, String)>,
+    has_gaps: bool,
+    /// What was left out, and why.
+    notes: Vec<String>,
 }
 
 impl Rows {
-    fn new(file: File, like: &[(String, Cell)]) -> anyhow::Result<Self> {
-        let empty = |(name, cell): &(String, Cell)| (name.clone(), cell.empty_column());
-        let writer = ParquetWriter::new(file, &Table::new(like.iter().map(empty).collect())?)?;
-        let (names, columns) = like.iter().map(empty).unzip();
-        Ok(Self {
-            names,
-            columns,
-            bytes: 0,
-            writer,
-        })
-    }
-
-    fn fits(&self, row: &[(String, Cell)]) -> bool {
-        let is_like = |((_, cell), column): (&(String, Cell), &Values)| {
-            matches!(
-                (cell, column),
-                (Cell::Text(_), Values::Text(_)) | (Cell::Number(_), Values::Number(_))
-            )
-        };
-        row.iter().map(|(name, _)| name).eq(&self.names) && row.iter().zip(&self.columns).all(is_like)
-    }
-
-    fn push(&mut self, row: Vec<(String, Cell)>) -> anyhow::Result<()> {
-        for ((_, cell), column) in row.into_iter().zip(&mut self.columns) {
-            self.bytes += size_of::<Cell>();
-            match (cell, column) {
-                (Cell::Text(text), Values::Text(texts)) => {
-                    self.bytes += text.as_ref().map_or(0, String::len);
-                    texts.push(text);
-                }
-                (Cell::Number(number), Values::Number(numbers)) => numbers.push(number),
-                _ => {}
-            }
+    /// Whether a row has the columns of the first.
+    fn admits(&mut self, row: &[(String, Cell)]) -> bool {
+        let names = row.iter().map(|(name, _)| name);
+        let is_numeric = Vec::from_iter(row.iter().map(|(_, cell)| matches!(cell, Cell::Number(_))));
+        if self.requests.is_empty() {
+            self.names = names.clone().cloned().collect();
+            self.is_numeric.clone_from(&is_numeric);
         }
-        if self.bytes >= CHUNK_BYTES {
-            self.flush()
-        } else {
-            Ok(())
-        }
-    }
-
-    fn flush(&mut self) -> anyhow::Result<()> {
-        let take = |column: &mut Values| match column {
-            Values::Text(texts) => Values::Text(std::mem::take(texts)),
-            Values::Number(numbers) => Values::Number(std::mem::take(numbers)),
-            other => other.clone(),
-        };
-        if std::mem::take(&mut self.bytes) > 0 {
-            let columns = self.names.iter().cloned().zip(self.columns.iter_mut().map(take));
-            self.writer.append(&Table::new(columns.collect())?)?;
-        }
-        Ok(())
+        names.eq(&self.names) && is_numeric == self.is_numeric
     }
 }
 
@@ -444,39 +369,29 @@ fn record_id(kept: &Prediction) -> String {
 }
 
 /// Turns requests into rows, in the columns of the version that was served last.
-struct Converter<'a> {
-    store: &'a dyn Read,
-    selection: &'a Selection,
+struct Converter {
+    store: Box<dyn Read + Send + Sync>,
+    selection: Selection,
     signatures: BTreeMap<RecordId, Signature>,
     latest: RecordId,
     label: &'static str,
     replays_chats: bool,
     /// The served classes as the evaluated models name them, if the log named only the positive one.
     renamed: Option<Vec<String>>,
-    /// The record ids so far.
-    ids: HashSet<String>,
 }
 
-impl<'a> Converter<'a> {
-    fn new(
-        store: &'a dyn Read,
-        selection: &'a Selection,
-        purpose: &Purpose<'_>,
-        manifest: &dyn Fn(&RecordId) -> Option<String>,
-    ) -> Option<Self> {
-        let (signatures, latest) = (signatures(selection, manifest), selection.requests.last()?.2);
+impl Converter {
+    fn new(store: Box<dyn Read + Send + Sync>, selection: Selection, purpose: &Purpose<'_>) -> Option<Self> {
+        let signatures = signatures(&selection, purpose.manifest);
+        let latest = selection.requests.last()?.2;
         let declared = signatures.get(&latest).into_iter().flat_map(Signature::columns);
-        let mut taken = declared.chain(selection.logged.iter().map(|(name, _)| name.clone()));
+        let logged = selection.logged.iter().map(|(name, _)| name.clone());
+        let is_taken = declared.chain(logged).any(|column| alike(&column, "label"));
         let own = &selection.model(&latest)?.labels;
         Some(Self {
-            label: if taken.any(|column| alike(&column, "label")) {
-                "feedback_label"
-            } else {
-                "label"
-            },
+            label: if is_taken { "feedback_label" } else { "label" },
             replays_chats: purpose.replays_chats,
             renamed: classes::positive(own).and_then(|_| classes::renamed(own, &(purpose.classes)())),
-            ids: HashSet::new(),
             store,
             selection,
             signatures,
@@ -504,7 +419,7 @@ impl<'a> Converter<'a> {
     }
 
     /// The row of a request, or why it has none.
-    fn row(&mut self, kept: &Prediction) -> anyhow::Result<Result<Vec<(String, Cell)>, &'static str>> {
+    fn row(&self, kept: &Prediction, id: &str) -> anyhow::Result<Result<Vec<(String, Cell)>, &'static str>> {
         let inputs = |id: &RecordId| {
             self.signatures
                 .get(id)
@@ -518,7 +433,7 @@ impl<'a> Converter<'a> {
         if !pictures(&kept.release).eq(pictures(&self.latest)) {
             return Ok(Err(OTHER_INPUTS));
         }
-        let (tensors, chat) = stored(self.store, kept)?;
+        let (tensors, chat) = stored(&*self.store, kept)?;
         let cells = match tensors.as_deref().and_then(columns::of) {
             Some(named) => Ok(self.selection.logged_cells(named)),
             None => cells::stored(tensors, kept.input.as_ref())
@@ -526,17 +441,12 @@ impl<'a> Converter<'a> {
         };
         if self.replays_chats
             && cells.is_ok()
-            && let Some(why) = missing_context(self.store, kept, chat.as_ref())
+            && let Some(why) = missing_context(&*self.store, kept, chat.as_ref())
         {
             return Ok(Err(why));
         }
-        // The latest prediction of an id that recurs keeps it.
-        let mut id = record_id(kept);
-        while !self.ids.insert(id.clone()) {
-            id = format!("{id}@{}", kept.request_id);
-        }
         let mut row = vec![
-            (ID.to_owned(), Cell::Text(Some(id))),
+            (ID.to_owned(), Cell::Text(Some(id.to_owned()))),
             (self.label.to_owned(), label),
         ];
         if self.replays_chats && self.selection.has_chats {
@@ -564,7 +474,93 @@ impl<'a> Converter<'a> {
                 Cell::Text(Some(at.map_or_else(|| "other".to_owned(), |at| format!("s{at}")))),
             ));
         }
-        Ok(cells.map(|cells| [row, cells].concat()))
+        Ok(cells.map(|cells| row.into_iter().chain(cells).collect()))
+    }
+
+    /// A selected request with the label that counts.
+    fn request(&self, id: &ServedId) -> anyhow::Result<Prediction> {
+        let kept = served::prediction(&*self.store, id)?;
+        kept.and_then(|kept| Some(self.selection.scopes.get(&kept.release)?.apply(kept)))
+            .with_context(|| format!("the labelled request {id} is missing from the store"))
+    }
+
+    fn rows(&self, name: &str) -> anyhow::Result<Rows> {
+        let mut rows = Rows::default();
+        let mut skipped = BTreeMap::<&str, usize>::new();
+        let mut ids = HashSet::new();
+        let mut failed = 0;
+        for (_, request, _) in self.selection.requests.iter().rev() {
+            let kept = self.request(request)?;
+            // The latest prediction of an id that recurs keeps it.
+            let mut id = record_id(&kept);
+            while ids.contains(&id) {
+                id = format!("{id}@{request}");
+            }
+            match self.row(&kept, &id)? {
+                Ok(row) if rows.admits(&row) => {
+                    rows.has_gaps |= row.iter().any(|(_, cell)| matches!(cell, Cell::Number(None)));
+                    failed += usize::from(kept.is_unanswered);
+                    ids.insert(id.clone());
+                    rows.requests.push((*request, id));
+                }
+                Ok(_) if kept.release == self.latest && self.selection.logged.is_empty() => anyhow::bail!(
+                    "the requests to '{name}' vary in size, so they do not form a table; evaluate a file with the original records"
+                ),
+                row => *skipped.entry(row.err().unwrap_or(OTHER_INPUTS)).or_default() += 1,
+            }
+        }
+        (self.selection).check_inputs(name, skipped.get(NO_INPUT).copied().unwrap_or(0))?;
+        let all = self.selection.requests.len();
+        for (why, count) in skipped {
+            (rows.notes).push(format!("{count} of {all} labelled requests were skipped: {why}"));
+        }
+        rows.notes.extend((failed > 0).then(|| {
+            format!("{failed} labelled requests failed when they were served; `feedback show` counts them as incorrect, and here they are run again")
+        }));
+        Ok(rows)
+    }
+
+    /// The user's options, completed with the rows and what their columns mean.
+    fn into_options(self, rows: Rows, stated: ReadOptions) -> ReadOptions {
+        let logged = self.selection.logged.as_slice();
+        let has_logged_numbers = logged.iter().any(|(_, is_numeric)| *is_numeric);
+        // The first two columns are the id and the label.
+        let has_numbers = has_logged_numbers || rows.is_numeric.iter().skip(2).any(|numeric| *numeric);
+        let column = |name: &str| rows.names.iter().find(|column| *column == name).cloned();
+        let text = column(if let [(only, _)] = logged {
+            only
+        } else {
+            cells::TEXT
+        });
+        ReadOptions {
+            id: Some(ID.to_owned()),
+            label: Some(self.label.to_owned()),
+            person: stated.person.or_else(|| column(PERSON)),
+            target: match self.selection.model(&self.latest).map(|model| model.output) {
+                Some(ServedOutput::Value) => TargetKind::Value,
+                _ => stated.target,
+            },
+            // A table with a text column has no numeric features.
+            text: stated.text.or(text.filter(|_| !has_numbers)),
+            text_pair: stated.text_pair.or_else(|| column(TEXT_PAIR)),
+            fill: (stated.fill).or((rows.has_gaps || has_logged_numbers).then_some(f64::NAN)),
+            rows: Some(RowSource {
+                names: rows.names,
+                is_numeric: rows.is_numeric,
+                row: Arc::new(move |at: usize| {
+                    let (request, id) = rows.requests.get(at)?;
+                    Some(self.cells(request, id).map_err(|error| format!("{error:#}")))
+                }),
+            }),
+            ..stated
+        }
+    }
+
+    fn cells(&self, request: &ServedId, id: &str) -> anyhow::Result<Vec<Cell>> {
+        let row = self
+            .row(&self.request(request)?, id)?
+            .map_err(anyhow::Error::msg)?;
+        Ok(row.into_iter().map(|(_, cell)| cell).collect())
     }
 }
 
@@ -580,145 +576,40 @@ fn signatures(
     selection.models.values().filter_map(signature).collect()
 }
 
-/// A new temporary file, which [`remove_stale`] leaves alone while it is open.
-fn locked_file(data_dir: &Path) -> anyhow::Result<NamedTempFile> {
-    remove_stale(data_dir);
-    let file = tempfile::Builder::new()
-        .prefix(FILE_PREFIX)
-        .suffix(".parquet")
-        .tempfile_in(data_dir);
-    let file = file.with_context(|| format!("{}: cannot create a temporary file", data_dir.display()))?;
-    file.as_file().lock()?;
-    Ok(file)
-}
-
-impl Labelled {
-    /// Writes the labelled requests to `name` or `name@version`, newest first. `manifest` returns the manifest of a release.
-    ///
-    /// # Errors
-    /// There are none that can be evaluated, or the store or the file fails.
-    pub fn write(
-        store: &dyn Read,
-        data_dir: &Path,
-        name: &str,
-        purpose: &Purpose<'_>,
-        manifest: &dyn Fn(&RecordId) -> Option<String>,
-    ) -> anyhow::Result<Self> {
-        let selection = Selection::of(store, name, purpose.has_queued)?;
-        let mut converter =
-            Converter::new(store, &selection, purpose, manifest).context("there are no labelled requests")?;
-        let (latest, all) = (converter.latest, selection.requests.len());
-        let file = locked_file(data_dir)?;
-        let (mut rows, mut skipped) = (None::<Rows>, BTreeMap::<&str, usize>::new());
-        let (mut has_gaps, mut failed) = (false, 0);
-        for (_, id, _) in selection.requests.iter().rev() {
-            let Some(kept) = selection.request(store, id)? else {
-                continue;
-            };
-            let row = converter.row(&kept)?;
-            if let (None, Ok(row)) = (&rows, &row) {
-                rows = Some(Rows::new(file.as_file().try_clone()?, row)?);
-            }
-            match (row, &mut rows) {
-                (Ok(row), Some(rows)) if rows.fits(&row) => {
-                    has_gaps |= row.iter().any(|(_, cell)| matches!(cell, Cell::Number(None)));
-                    failed += usize::from(kept.is_unanswered);
-                    rows.push(row)?;
-                }
-                (Ok(_), _) if kept.release == latest && selection.logged.is_empty() => anyhow::bail!(
-                    "the requests to '{name}' vary in size, so they do not form a table; evaluate a file with the original records"
-                ),
-                (row, _) => *skipped.entry(row.err().unwrap_or(OTHER_INPUTS)).or_default() += 1,
-            }
-        }
-        selection.check_inputs(name, skipped.get(NO_INPUT).copied().unwrap_or(0))?;
-        let note =
-            |(why, count): (&str, usize)| format!("{count} of {all} labelled requests were skipped: {why}");
-        let mut notes: Vec<String> = skipped.into_iter().map(note).collect();
-        notes.extend(selection.warnings(purpose));
-        let mut rows =
-            rows.with_context(|| format!("{PREFIX}{name} has no records; {}", notes.join("; ")))?;
-        rows.flush()?;
-        rows.writer.finish()?;
-        notes.extend((failed > 0).then(|| {
-            format!("{failed} labelled requests failed when they were served; `feedback show` counts them as incorrect, and here they are run again")
-        }));
-        let slices = selection.rules(&mut notes);
-        let is_numeric = |column: &Values| matches!(column, Values::Number(_));
-        let has_logged_numbers = selection.logged.iter().any(|(_, is_numeric)| *is_numeric);
-        // The first two columns are the id and the label.
-        let has_numbers = has_logged_numbers || rows.columns.iter().skip(2).any(is_numeric);
-        let (model, text) = (
-            selection.model(&latest),
-            match selection.logged.as_slice() {
-                [(only, _)] => only.as_str(),
-                _ => cells::TEXT,
-            },
-        );
-        Ok(Self {
-            file,
-            label: converter.label,
-            columns: rows.names,
-            slices,
-            has_gaps: has_gaps || has_logged_numbers,
-            // A table with a text column has no numeric features.
-            text: (!has_numbers).then(|| text.to_owned()),
-            is_regression: model.is_some_and(|model| model.output == ServedOutput::Value),
-            is_free_text: model.is_some_and(ServedModel::is_free_text),
-            signature: converter.signatures.remove(&latest),
-            margins: selection.margins.clone(),
-            notes,
-        })
+/// Makes a request read the labelled requests to `name` or `name@version` from a store, which must not change.
+///
+/// # Errors
+/// The user chose an id or label column, no request can be evaluated, or the store fails.
+pub fn open(
+    store: Box<dyn Read + Send + Sync>,
+    name: &str,
+    purpose: &Purpose<'_>,
+    mut request: Request,
+) -> anyhow::Result<Request> {
+    if request.reading.id.is_some() || request.reading.label.is_some() {
+        let message = "--id and --label do not apply to recorded traffic, which has its own ids and labels";
+        return Err(CommandError::usage(message).into());
     }
-
-    /// The file. It exists as long as this value does.
-    #[must_use]
-    pub fn path(&self) -> &Path {
-        self.file.path()
+    let selection = Selection::of(&*store, name, purpose.has_queued)?;
+    let converter = Converter::new(store, selection, purpose).context("there are no labelled requests")?;
+    let mut rows = converter.rows(name)?;
+    let selection = &converter.selection;
+    let mut sample = selection.sample.clone();
+    sample.notes.append(&mut rows.notes);
+    (selection.warnings(purpose)).for_each(|warning| sample.warn(warning));
+    if rows.requests.is_empty() {
+        let warnings = sample.warnings.iter().map(ToString::to_string);
+        sample.notes.extend(warnings);
+        anyhow::bail!("{PREFIX}{name} has no records; {}", sample.notes.join("; "));
     }
-
-    /// The user's options, completed with what the file's columns mean.
-    ///
-    /// # Errors
-    /// `usage` if the user chose an id or label column.
-    pub fn reading(&self, stated: ReadOptions) -> Result<ReadOptions, CommandError> {
-        if stated.id.is_some() || stated.label.is_some() {
-            let message =
-                "--id and --label do not apply to recorded traffic, which has its own ids and labels";
-            return Err(CommandError::new("usage", message));
-        }
-        let column = |name: &str| self.columns.iter().find(|column| *column == name).cloned();
-        Ok(ReadOptions {
-            id: Some(ID.to_owned()),
-            label: Some(self.label.to_owned()),
-            person: stated.person.clone().or_else(|| column(PERSON)),
-            target: if self.is_regression {
-                TargetKind::Value
-            } else {
-                stated.target
-            },
-            text: stated.text.clone().or_else(|| column(self.text.as_ref()?)),
-            text_pair: stated.text_pair.clone().or_else(|| column(TEXT_PAIR)),
-            fill: stated.fill.or(self.has_gaps.then_some(f64::NAN)),
-            slices: [self.slices.as_slice(), stated.slices.as_slice()].concat(),
-            ..stated
-        })
-    }
-
-    /// Adds the notes on what was left out and the margins of the label check to a result, and removes what only describes the temporary file.
-    pub fn describe(&self, found: &mut Evaluated, reading: &ReadOptions) {
-        found
-            .notes
-            .retain(|note| !note.starts_with(ATTRIBUTES_NOTE) && !note.contains(SLICE));
-        found.notes.splice(0..0, self.notes.iter().cloned());
-        self.margins.apply(found);
-        let has_views = !reading.corruptions.is_empty();
-        let keeps_clean = has_views || reading.slices.iter().any(|rule| rule.slice == CLEAN);
-        found.view_correlation = found.view_correlation.filter(|_| has_views);
-        for model in &mut found.models {
-            model.slices.retain(|slice, _| keeps_clean || slice != CLEAN);
-            // Slices of traffic differ in size and need not cover it, so their mean says little.
-            model.score = model.overall.as_ref().map(|overall| overall.value);
-        }
-    }
+    (request.reading.slices).splice(0..0, selection.rules(&mut sample.notes));
+    Ok(Request {
+        sample,
+        labels: Some(selection.margins.clone()),
+        replays_chats: purpose.replays_chats,
+        is_free_text: (selection.model(&converter.latest)).is_some_and(ServedModel::is_free_text),
+        preprocessed_for: converter.signatures.get(&converter.latest).cloned(),
+        reading: converter.into_options(rows, request.reading),
+        ..request
+    })
 }

@@ -1,23 +1,19 @@
 //! Which labels of a model count, and which results they do not identify.
 
-use fieldmark_api::traffic::{Labelling, ModelTraffic, TrafficEstimate, TrafficScores, Unidentified};
-use fieldmark_fl::registry::{ACCURACY, ECE};
-use fieldmark_fl::selection::{Cause, Verdict};
-use fieldmark_fl::widening::{WIDENED, Widening};
+use fieldmark_api::traffic::Labelling;
+use fieldmark_fl::selection::Cause;
 use fieldmark_node_core::served::labelling::{self, LabelScope};
-use fieldmark_node_core::served::{selection, view};
+use fieldmark_node_core::served::selection::CheckedLabels;
 use fieldmark_pages::period_start;
 use fieldmark_prediction::LabelRules;
 use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_results::CommandError;
 use fieldmark_results::traffic::ServedModel;
-use fieldmark_results::{CommandError, MetricValue};
 
 use crate::services::failure::Failure;
 
 /// The most classes that an error lists.
 const LISTED_MAX: usize = 10;
-/// With fewer labels, all may be on flagged requests by chance.
-const UNREVIEWED_LABELS_MIN: usize = 20;
 
 /// The statement of a request's two options.
 pub(crate) fn stated(
@@ -137,9 +133,6 @@ impl Labels {
                 time(from_ms)
             )
         }));
-        if let Some(class) = &default_label {
-            notes.extend(unreviewed(store, model, class)?);
-        }
         let labelling = Some(Labelling {
             default_label,
             wait_seconds,
@@ -151,160 +144,30 @@ impl Labels {
         })
     }
 
-    /// Whether the labels of the requests since a time are a random sample. With a default class, every request has one.
-    pub(crate) fn verdict(
+    /// Checks the labels of the requests since a time. The finding includes its fix.
+    pub(crate) fn check(
         &self,
         store: &dyn Read,
         model: &ServedModel,
         since_ms: u64,
-    ) -> Result<Verdict, StoreError> {
-        match self.scope.default_class() {
-            Some(_) => Ok(Verdict::default()),
-            None => selection::assess(store, model, since_ms..self.scope.span_ms().end),
-        }
-    }
-}
-
-/// Why a verdict does not identify some metrics, and what to do about it.
-pub(crate) fn reason(verdict: &Verdict, classes: &[String]) -> Option<String> {
-    let (finding, cause) = selection::finding(verdict, classes).zip(verdict.cause)?;
-    // Requests that nobody has reviewed have no known class.
-    let default = match classes.is_empty() || cause == Cause::Delay || cause.is_confined() {
-        true => "",
-        false => {
-            "If every request without a label has the same class, state it with --default-label CLASS --label-wait DURATION. "
-        }
-    };
-    Some(format!(
-        "{finding}. {default}If labels are still arriving, leave out recent requests with --label-wait DURATION. Otherwise, label \
-         requests at random"
-    ))
-}
-
-/// Warns if only the requests that were predicted otherwise have labels. The default label then makes the rest correct.
-fn unreviewed(store: &dyn Read, model: &ServedModel, class: &str) -> Result<Option<String>, StoreError> {
-    let (mut labelled, mut has_own) = (0_usize, false);
-    view::each_with_feedback(store, &model.id, |kept| {
-        labelled += usize::from(kept.label().is_some());
-        has_own |= kept.label().is_some() && kept.answer == class;
-        Ok(())
-    })?;
-    Ok((labelled >= UNREVIEWED_LABELS_MIN && !has_own).then(|| {
-        format!(
-            "no prediction of '{class}' has a label of its own, so all count as correct; if only flagged requests are reviewed, \
-             every metric but precision is too good"
-        )
-    }))
-}
-
-/// Whether the labels identify the calibration of a model.
-pub(crate) fn identifies_calibration(verdict: &Verdict) -> bool {
-    verdict.identifies(&ECE, None)
-}
-
-/// Removes from a report what the labels do not identify, and widens the intervals that they leave in doubt.
-pub(crate) fn restrict(report: &mut ModelTraffic, verdict: &Verdict, classes: &[String]) {
-    // The predicted classes were counted as they were served, which another threshold changes.
-    let scoring = report
-        .scoring
-        .as_ref()
-        .filter(|scoring| scoring.threshold.is_none());
-    let positive = scoring.and_then(|scoring| {
-        classes
-            .iter()
-            .position(|class| Some(class) == scoring.positive.as_ref())
-    });
-    let mut limits = Limits {
-        verdict,
-        positive,
-        hidden: Vec::new(),
-        has_widened: false,
-    };
-    let periods = report.periods.iter_mut().map(|period| &mut period.scores);
-    let slices = report.slices.iter_mut().map(|slice| &mut slice.scores);
-    for scores in [&mut report.overall]
-        .into_iter()
-        .chain(periods)
-        .chain(slices)
-        .chain(&mut report.other_slices)
-    {
-        limits.scores(scores);
-    }
-    if let Some(persons) = &mut report.persons {
-        let ranked_by = report
-            .scoring
-            .as_ref()
-            .and_then(|scoring| scoring.ranked_by.as_deref());
-        persons.accuracy = persons.accuracy.and_then(|accuracy| limits.accuracy(accuracy));
-        persons.metric = persons
-            .metric
-            .and_then(|value| limits.value(ranked_by.unwrap_or("r2"), value));
-    }
-    report.accuracy_drop = report.accuracy_drop.and_then(|mut drop| {
-        (drop.earlier, drop.latest) = (limits.accuracy(drop.earlier)?, limits.accuracy(drop.latest)?);
-        (drop.latest.hi < drop.earlier.lo).then_some(drop)
-    });
-    let notes = [
-        (limits.has_widened, WIDENED),
-        (
-            verdict.outside_differs,
-            "the scores describe the times that have labels; at other times the predictions were different",
-        ),
-    ];
-    report.notes.extend(
-        notes
-            .into_iter()
-            .filter(|(applies, _)| *applies)
-            .map(|(_, note)| note.to_owned()),
-    );
-    // A metric can be undefined for the very reason that it is not identified.
-    let planned = report.scoring.iter().flat_map(|scoring| &scoring.metrics);
-    planned.for_each(|metric| _ = limits.margin(&metric.name));
-    if let Some(reason) = reason(verdict, classes).filter(|_| !limits.hidden.is_empty()) {
-        report.curves = None;
-        report
-            .scoring
-            .iter_mut()
-            .for_each(|scoring| scoring.imbalanced = false);
-        report.unidentified = Some(Unidentified {
-            metrics: limits.hidden,
-            reason,
-        });
-    }
-}
-
-/// Applies a verdict to values, and records what it did.
-struct Limits<'a> {
-    verdict: &'a Verdict,
-    positive: Option<usize>,
-    hidden: Vec<String>,
-    has_widened: bool,
-}
-
-impl Limits<'_> {
-    fn margin(&mut self, name: &str) -> Option<Widening> {
-        let margin = Widening::named(self.verdict, name, self.positive);
-        if margin.is_none() && self.hidden.iter().all(|hidden| hidden != name) {
-            self.hidden.push(name.to_owned());
-        }
-        margin
-    }
-
-    fn value(&mut self, name: &str, MetricValue { value, lo, hi }: MetricValue) -> Option<MetricValue> {
-        let margin = self.margin(name)?;
-        self.has_widened |= margin.widens();
-        let (lo, hi) = margin.bounds(value, (lo, hi));
-        Some(MetricValue { value, lo, hi })
-    }
-
-    fn accuracy(&mut self, TrafficEstimate { value, lo, hi }: TrafficEstimate) -> Option<TrafficEstimate> {
-        let MetricValue { value, lo, hi } = self.value(ACCURACY.name, MetricValue { value, lo, hi })?;
-        Some(TrafficEstimate { value, lo, hi })
-    }
-
-    fn scores(&mut self, scores: &mut TrafficScores) {
-        scores.accuracy = scores.accuracy.and_then(|accuracy| self.accuracy(accuracy));
-        (scores.metrics)
-            .retain(|name, value| self.value(name, *value).map(|widened| *value = widened).is_some());
+    ) -> Result<CheckedLabels, StoreError> {
+        const WAIT: &str = "If labels are still arriving, leave out recent requests with --label-wait DURATION. Otherwise, label requests at random";
+        let mut check = CheckedLabels::new(store, model, &self.scope, since_ms)?;
+        let fix = match check.verdict.cause {
+            _ if check.has_lost_labels => {
+                "Log their predictions, or import the labels again with only ids that the log has"
+            }
+            _ if self.scope.default_class().is_some() => {
+                "Import labels for those requests, or label requests at random and use no default label"
+            }
+            // Requests that nobody has reviewed have no known class.
+            Some(cause) if model.labels.is_empty() || cause == Cause::Delay || cause.is_confined() => WAIT,
+            _ => &format!(
+                "If every request without a label has the same class, state it with --default-label CLASS --label-wait DURATION. {WAIT}"
+            ),
+        };
+        check.finding = check.finding.map(|finding| format!("{finding}. {fix}"));
+        check.sample.notes.extend(self.notes.iter().cloned());
+        Ok(check)
     }
 }

@@ -1,24 +1,31 @@
-//! The metrics of the registry on the labelled requests to a classifier, a regressor or a structured kind.
+//! Feeds the labelled requests to a model to the [`Analysis`] that `evaluate` uses.
 //!
 //! The positive class, the periods and the slices depend on all requests, so the store is read twice: once for [`LabelCounts`] and
 //! the rest of the report, and once for the metrics.
 
 use std::collections::BTreeMap;
 
-use fieldmark_api::traffic::ModelTraffic;
-use fieldmark_eval::{Capability, MetricPlan, Metrics, Targets};
-use fieldmark_fl::registry::{Kind, KindInfo, Needs, Observation};
+use fieldmark_api::traffic::Unidentified;
+use fieldmark_eval::{
+    Analysis, Capability, ConditionPlan, Label, LabelMargins, MetricPlan, RecordInfo, Row, RowPrediction,
+    RunInfo, Scope, Slice, Targets,
+};
+use fieldmark_fl::registry::{Kind, Needs, Observation};
+use fieldmark_node_core::served::report::{Assessment, Report};
+use fieldmark_node_core::served::selection::CheckedLabels;
 use fieldmark_node_core::served::{self, Prediction};
 use fieldmark_node_data::DataKind;
-use fieldmark_prediction::{Decoder, Recorded, Settings, Signature, Structured};
+use fieldmark_prediction::{Decoder, Measured, Recorded, Settings, Signature, Structured};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::manifest::Manifest;
 use fieldmark_results::traffic::{ServedModel, ServedOutput};
 use fieldmark_results::{CommandError, MetricOptions};
-use fieldmark_scorers::Target;
+use fieldmark_scorers::{ABSOLUTE_ERROR, Target};
 use fieldmark_tensors::packed;
 
+use super::labelling::Labels;
 use super::structured;
+use crate::services::failure::Failure;
 
 /// Why the feedback on a structured prediction counts towards no metric.
 const MARKED: &str =
@@ -26,6 +33,10 @@ const MARKED: &str =
 const CUT: &str = "left out of the metrics, because the prediction reached the storage limit of 64 KiB";
 const UNFIT: &str =
     "left out of the metrics, because the label names a passage or span that the request does not have";
+/// What a threshold does to structured predictions, and to classes.
+const FILTERED: &str = "--threshold filters the stored predictions, so it cannot add what was below the threshold when they were made";
+const AS_SERVED: &str =
+    "accuracy and drift describe the predictions as served; the other metrics use --threshold";
 
 /// The labelled requests to one model, by class.
 #[derive(Debug)]
@@ -57,159 +68,196 @@ impl LabelCounts {
         }
     }
 
-    /// Plans the second pass; `None` for free text and without labels. A release has a `signature`.
+    /// Plans the second pass. A release has a `signature`.
     pub(crate) fn plan(
-        self,
+        &self,
         signature: Option<&Signature>,
-        report: &ModelTraffic,
         options: &MetricOptions,
-        settings: Settings,
-    ) -> Result<Option<TrafficMetrics>, CommandError> {
+        mut settings: Settings,
+    ) -> Result<Scorer, CommandError> {
+        let mut options = options.clone();
+        let mut scorer = Scorer::default();
+        let mut capability = self.capability(signature);
+        let classes = &self.model.labels;
+        let mut targets = Targets {
+            kind: Kind::Class,
+            classes: classes.clone(),
+            counts: Vec::from_iter(classes.iter().filter_map(|class| self.counts.get(class).copied())),
+        };
         if let Some(info) = structured::kind(&self.model) {
-            return Ok(
-                TrafficMetrics::structured(info, report, options, settings)?.filter(|_| self.has_labels)
-            );
+            settings.threshold = options.threshold.take();
+            scorer
+                .notes
+                .extend(settings.threshold.map(|_| FILTERED.to_owned()));
+            scorer.model.decoder = structured::scorer(info, settings).map_err(CommandError::usage)?;
+            targets = Targets {
+                kind: info.kind,
+                ..Targets::default()
+            };
         } else if !settings.types.is_empty() || settings.normaliser.is_some() {
-            return Err(CommandError::usage(format!(
-                "--types and --normaliser do not apply to {}",
-                report.name
-            )));
+            let message = format!("--types and --normaliser do not apply to {}", capability.name);
+            return Err(CommandError::usage(message));
+        } else if self.model.output == ServedOutput::Value {
+            targets.kind = Kind::Value;
+        } else if capability.limitation.is_empty() {
+            scorer.model = Recorded::new(classes.clone(), false);
+            capability.provides = scorer.model.decoder.provides();
         }
-        let manifest = self.model.manifest.and_then(|text| Manifest::parse(&text).ok());
+        let is_free_text = targets.kind == Kind::Class && classes.is_empty();
+        let plan = MetricPlan::new(&options, (!is_free_text).then_some(&targets), vec![capability])?;
+        scorer.plan = plan.filter(|_| self.has_labels);
+        if let Some((plan, threshold)) = scorer.plan.as_ref().zip(options.threshold) {
+            let applied = (scorer.model.decoder).set_threshold(plan.summary.positive.as_deref(), threshold);
+            applied.map_err(|error| CommandError::usage(error.to_string()))?;
+            scorer.notes.push(AS_SERVED.to_owned());
+        }
+        scorer.classes = targets.classes;
+        Ok(scorer)
+    }
+
+    fn capability(&self, signature: Option<&Signature>) -> Capability {
+        let model = &self.model;
+        let manifest = model
+            .manifest
+            .as_ref()
+            .and_then(|text| Manifest::parse(text).ok());
         let declared = manifest.as_ref().map(Signature::of);
-        let (signature, classes) = (signature.or(declared.as_ref()), self.model.labels);
+        let signature = signature.or(declared.as_ref()).filter(|_| model.kind.is_none());
         let limitation = match signature.map(Decoder::of) {
             Some(decoder) if decoder.provides() == Needs::Prediction => decoder.limitation(),
             Some(decoder) if decoder.provides() == Needs::Probabilities && self.has_probabilities => String::new(),
             None if self.has_probabilities => String::new(),
             _ => "no probabilities are stored; `fieldmark evaluate --dataset feedback:MODEL` runs the model again".to_owned(),
         };
-        let scored = limitation.is_empty().then(|| classes.clone());
-        let mut model = Recorded::new(scored.unwrap_or_default(), false);
-        let capability = Capability {
-            name: report.name.clone(),
-            provides: model.decoder.provides(),
+        Capability {
+            name: model.title(),
+            provides: Needs::Prediction,
             limitation,
-            classes: classes.clone(),
+            classes: model.labels.clone(),
             positive: signature
                 .and_then(|signature| signature.rules.decision.positive.clone())
-                .or(self.model.positive)
-                .or_else(|| super::classes::positive(&classes).cloned()),
-        };
-        let counts = classes
-            .iter()
-            .filter_map(|class| self.counts.get(class).copied())
-            .collect();
-        let targets = Targets {
-            kind: if self.model.output == ServedOutput::Value {
-                Kind::Value
-            } else {
-                Kind::Class
-            },
-            classes,
-            counts,
-        };
-        let plan = MetricPlan::new(
-            options,
-            (!targets.classes.is_empty() || targets.kind == Kind::Value).then_some(&targets),
-            vec![capability],
-        )?;
-        let Some(plan) = plan.filter(|_| self.has_labels) else {
-            return Ok(None);
-        };
-        if let Some(threshold) = options.threshold {
-            let applied = model
-                .decoder
-                .set_threshold(plan.summary.positive.as_deref(), threshold);
-            applied.map_err(|error| CommandError::usage(error.to_string()))?;
+                .or_else(|| model.positive.clone())
+                .or_else(|| super::classes::positive(&model.labels).cloned()),
         }
-        Ok(Some(TrafficMetrics::new(model, targets.classes, plan, report)))
     }
 }
 
-/// The second pass over the requests to one model. The slices of its metrics are the report's periods, then its slices.
+/// The requests to one model version since a time, after the first pass.
+pub(crate) struct Requests<'a> {
+    pub(crate) model: &'a ServedModel,
+    pub(crate) labels: &'a Labels,
+    pub(crate) check: &'a CheckedLabels,
+    pub(crate) report: &'a Report,
+    pub(crate) since_ms: u64,
+}
+
+/// The second pass. The default scores no request.
 #[derive(Debug)]
-pub(crate) struct TrafficMetrics {
+pub(crate) struct Scorer {
     model: Recorded,
     classes: Vec<String>,
-    positive: Option<u16>,
-    /// Whether a threshold applies to structured predictions.
-    has_threshold: bool,
-    metrics: Metrics,
+    /// `None` for free text and without labels.
+    plan: Option<MetricPlan>,
+    notes: Vec<String>,
     /// By reason, how many labelled requests are not scored, and the id of one.
     left_out: BTreeMap<&'static str, (u64, String)>,
 }
 
-impl TrafficMetrics {
-    fn new(model: Recorded, classes: Vec<String>, plan: MetricPlan, report: &ModelTraffic) -> Self {
-        let periods = report.periods.iter().map(|period| &period.scores);
-        let parts = periods
-            .chain(report.slices.iter().map(|slice| &slice.scores))
-            .chain(&report.other_slices);
+impl Default for Scorer {
+    fn default() -> Self {
         Self {
-            model,
-            classes,
-            positive: plan.setting.positive,
-            has_threshold: false,
-            metrics: Metrics::new(plan, parts.map(|part| part.labelled == report.overall.labelled)),
+            model: Recorded::new(Vec::new(), false),
+            classes: Vec::new(),
+            plan: None,
+            notes: Vec::new(),
             left_out: BTreeMap::new(),
         }
     }
+}
 
-    fn structured(
-        info: &KindInfo,
-        report: &ModelTraffic,
-        options: &MetricOptions,
-        mut settings: Settings,
-    ) -> Result<Option<Self>, CommandError> {
-        let (mut options, mut model) = (options.clone(), Recorded::new(Vec::new(), false));
-        settings.threshold = options.threshold.take();
-        let has_threshold = settings.threshold.is_some();
-        model.decoder = structured::scorer(info, settings).map_err(CommandError::usage)?;
-        let capability = Capability {
-            name: report.name.clone(),
-            provides: Needs::Prediction,
-            limitation: String::new(),
-            classes: Vec::new(),
-            positive: None,
-        };
-        let plan = MetricPlan::new(
-            &options,
-            Some(&Targets {
-                kind: info.kind,
-                ..Targets::default()
-            }),
-            vec![capability],
-        )?;
-        Ok(plan.map(|plan| Self {
-            has_threshold,
-            ..Self::new(model, Vec::new(), plan, report)
-        }))
-    }
-
-    pub(crate) fn add(
+impl Scorer {
+    pub(crate) fn assess(
         &mut self,
         store: &dyn Read,
-        kept: &Prediction,
-        report: &ModelTraffic,
-    ) -> Result<(), StoreError> {
-        let Some(label) = kept.label() else { return Ok(()) };
+        requests: &Requests<'_>,
+        wants_curves: bool,
+    ) -> Result<Assessment, Failure> {
+        let Requests { model, report, .. } = *requests;
+        let mut margins = LabelMargins::default();
+        requests.check.add_to(&mut margins, 1, &model.labels);
+        // The predicted classes were counted as they were served, which another threshold changes.
+        let as_served = self.plan.as_ref().filter(|plan| plan.summary.threshold.is_none());
+        margins.positive = as_served.and_then(|plan| plan.summary.positive.clone());
+        let score = match model.output {
+            ServedOutput::Value => ABSOLUTE_ERROR.name,
+            _ => self.model.decoder.score_name(),
+        };
+        let parts = report.parts();
+        let scope = Scope {
+            score: score.to_owned(),
+            models: vec![model.title()],
+            slices: Vec::from_iter(
+                parts
+                    .is_whole
+                    .iter()
+                    .map(|&is_whole| Slice { name: None, is_whole }),
+            ),
+            classes: self.classes.clone(),
+            plan: self.plan.clone(),
+            conditions: (!self.classes.is_empty()).then(|| ConditionPlan::of_classes(&self.classes, score)),
+            labels: fieldmark_eval::Labels::Checked(margins.clone()),
+        };
+        let mut analysis = Analysis::new(scope, requests.check.sample.clone())?;
+        if self.plan.is_some() {
+            requests.labels.scope.each(store, &model.id, |kept| {
+                if kept.at_ms >= requests.since_ms
+                    && let Some(measured) = self.measure(store, &kept)?
+                {
+                    add(&mut analysis, &kept, &measured, &parts.of(&kept));
+                }
+                Ok(())
+            })?;
+        }
+        analysis.sample.unlabelled = report.unlabelled();
+        let notes = &mut analysis.sample.notes;
+        notes.extend(report.notes().into_iter().chain(self.notes.drain(..)));
+        notes.extend((self.model.decoder.structured().into_iter()).flat_map(Structured::notes));
+        for (why, (count, id)) in &self.left_out {
+            notes.push(format!("{count} of the labelled requests, such as '{id}': {why}"));
+        }
+        let mut analysed = analysis.finish(RunInfo::default())?;
+        let metrics = analysed.hidden;
+        let reason = margins.reason.clone().filter(|_| !metrics.is_empty());
+        Ok(Assessment {
+            result: analysed.result,
+            parts: analysed.slices.pop().unwrap_or_default(),
+            unidentified: reason.map(|reason| Unidentified { metrics, reason }),
+            labelling: requests.labels.labelling.clone(),
+            margins,
+            wants_curves,
+        })
+    }
+
+    /// The number of requests that are only marked as correct or incorrect.
+    pub(crate) fn marked(&self) -> u64 {
+        self.left_out.get(MARKED).map_or(0, |(count, _)| *count)
+    }
+
+    /// `None` without a label that can be scored.
+    fn measure(&mut self, store: &dyn Read, kept: &Prediction) -> Result<Option<Measured>, StoreError> {
+        let Some(label) = kept.label() else {
+            return Ok(None);
+        };
         if let Some(model) = self.model.decoder.structured() {
             let id = || {
-                kept.origin
-                    .as_ref()
-                    .map_or_else(|| kept.request_id.to_string(), |origin| origin.id.clone())
+                (kept.origin.as_ref()).map_or_else(|| kept.request_id.to_string(), |origin| origin.id.clone())
             };
-            match observe(store, model, kept, label)? {
-                Ok(observation) => self.count(kept, observation, report),
-                Err(why) => self.left_out.entry(why).or_insert_with(|| (0, id())).0 += 1,
-            }
-            return Ok(());
+            let count = |why| self.left_out.entry(why).or_insert_with(|| (0, id())).0 += 1;
+            return Ok(observe(store, model, kept, label)?.map_err(count).ok());
         }
-        let prediction = self.model.prediction(
-            (!kept.is_unanswered).then_some(kept.answer.as_str()),
-            &kept.probabilities,
-        );
+        let answer = (!kept.is_unanswered).then_some(kept.answer.as_str());
+        let prediction = self.model.prediction(answer, &kept.probabilities);
+        let positive = self.plan.as_ref().and_then(|plan| plan.setting.positive);
         let observation = match (kept.output, label.parse()) {
             (ServedOutput::Value, Ok(target)) => Observation::Value {
                 target,
@@ -219,94 +267,42 @@ impl TrafficMetrics {
                 prediction.as_ref(),
                 Target::Text(label),
                 &self.classes,
-                self.positive,
+                positive,
             ),
         };
-        if observation != Observation::Unlabelled {
-            self.count(kept, observation, report);
+        let score = match observation {
+            Observation::Class(class) => f64::from(class.predicted == Some(class.truth)),
+            Observation::Value { target, predicted } => (target - predicted).abs(),
+            _ => return Ok(None),
+        };
+        Ok(Some(Measured { score, observation }))
+    }
+}
+
+fn add(analysis: &mut Analysis, kept: &Prediction, measured: &Measured, slices: &[usize]) {
+    let (label, prediction) = match measured.observation {
+        Observation::Class(class) => {
+            let predicted = class
+                .predicted
+                .map(|code| RowPrediction::Class { code, bin: None });
+            (Label::Class(class.truth), predicted.unwrap_or_default())
         }
-        Ok(())
-    }
-
-    /// The number of requests that are only marked, and of other labelled ones that are not scored.
-    pub(crate) fn left_out(&self) -> (u64, u64) {
-        let count = |why: &str| self.left_out.get(why).map_or(0, |(count, _)| *count);
-        (count(MARKED), count(CUT) + count(UNFIT))
-    }
-
-    fn count(
-        &mut self,
-        kept: &Prediction,
-        observation: Observation,
-        ModelTraffic { periods, slices, .. }: &ModelTraffic,
-    ) {
-        let period = periods
-            .partition_point(|period| period.from_ms <= kept.at_ms)
-            .saturating_sub(1);
-        let slice = kept.slice.as_ref().and_then(|name| {
-            slices
-                .iter()
-                .position(|slice| slice.name.eq_ignore_ascii_case(name))
-        });
-        self.metrics.begin_record_of(kept.person);
-        self.metrics.add(
-            &[observation],
-            [period, periods.len() + slice.unwrap_or(slices.len())],
-            false,
-        );
-    }
-
-    pub(crate) fn finish(self, report: &mut ModelTraffic, wants_curves: bool) {
-        let mut results = self.metrics.finish();
-        let own = results.models.pop().unwrap_or_default();
-        let periods = report.periods.iter_mut().map(|period| &mut period.scores);
-        let parts = periods
-            .chain(report.slices.iter_mut().map(|slice| &mut slice.scores))
-            .chain(&mut report.other_slices);
-        for (part, value) in parts.zip(own.slices) {
-            part.metrics.extend(results.summary.ranked_by.clone().zip(value));
-        }
-        let caveats = [
-            (
-                self.has_threshold,
-                "--threshold filters the stored predictions, so it cannot add what was below the threshold when they were made",
-            ),
-            (
-                report.unknown_labels > 0,
-                "unknown labels count only towards the accuracy as served",
-            ),
-            (
-                results.summary.threshold.is_some(),
-                "accuracy and drift describe the predictions as served; the other metrics use --threshold",
-            ),
-        ];
-        report.notes.extend(results.notes);
-        report.notes.extend(
-            self.model
-                .decoder
-                .structured()
-                .into_iter()
-                .flat_map(Structured::notes),
-        );
-        report.notes.extend(
-            self.left_out
-                .iter()
-                .map(|(why, (count, id))| format!("{count} of the labelled requests, such as '{id}': {why}")),
-        );
-        report.notes.extend(
-            caveats
-                .into_iter()
-                .filter(|(applies, _)| *applies)
-                .map(|(_, text)| text.to_owned()),
-        );
-        report
-            .persons
-            .iter_mut()
-            .for_each(|persons| persons.metric = own.per_person);
-        report.overall.metrics = own.values;
-        report.curves = own.curves.filter(|_| wants_curves);
-        report.scoring = Some(results.summary);
-    }
+        Observation::Value { target, predicted } => (Label::Value(target), RowPrediction::Value(predicted)),
+        _ => (Label::Other, RowPrediction::Other),
+    };
+    // Only sites can make this fail, and traffic has none.
+    let _ = analysis.begin(RecordInfo {
+        person: kept.person,
+        ..RecordInfo::default()
+    });
+    analysis.add(&Row {
+        label,
+        slices,
+        scores: &[measured.score],
+        predictions: &[prediction],
+        observations: &[measured.observation],
+        ..Row::default()
+    });
 }
 
 /// What the metrics read of a structured prediction, or why they leave it out. A failed request counts as an empty prediction.
@@ -315,7 +311,7 @@ fn observe(
     model: &dyn Structured,
     kept: &Prediction,
     label: &str,
-) -> Result<Result<Observation, &'static str>, StoreError> {
+) -> Result<Result<Measured, &'static str>, StoreError> {
     // Recordings and images are too large to read for every report.
     let input = match model.data() {
         DataKind::Texts | DataKind::Queries => served::traffic::input(store, kept)?,
@@ -330,6 +326,6 @@ fn observe(
         Err(UNFIT)
     } else {
         let measured = model.measure(label, (!kept.is_unanswered).then_some(kept.answer.as_str()));
-        measured.map(|measured| measured.observation).map_err(|_| UNFIT)
+        measured.map_err(|_| UNFIT)
     })
 }

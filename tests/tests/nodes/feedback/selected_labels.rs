@@ -22,8 +22,7 @@ fn payments() -> Result<String> {
     ))
 }
 
-#[test]
-fn chargebacks_alone_give_no_precision_until_a_default_label_is_stated() -> Result<()> {
+fn bank() -> Result<(tempfile::TempDir, Participant, Node)> {
     let folder = tempfile::tempdir()?;
     let user = Participant::init(
         &Programs::beside_this_test()?,
@@ -32,6 +31,61 @@ fn chargebacks_alone_give_no_precision_until_a_default_label_is_stated() -> Resu
         &["contributor"],
     )?;
     let (node, _) = Node::started(&user, folder.path(), &NodeOptions::default())?;
+    Ok((folder, user, node))
+}
+
+#[test]
+fn unmatched_chargebacks_and_sampled_logs_pass_no_check() -> Result<()> {
+    let (folder, user, node) = bank()?;
+    let run = |line: &str| user.run(&Vec::from_iter(line.split_whitespace()));
+    let store = |command: &str, table: String| -> Result<()> {
+        let path = folder.path().join("table.csv");
+        fs::write(&path, table)?;
+        run(&format!("feedback {command} {} --id id", path.display()))?.success()?;
+        Ok(())
+    };
+    let import = |letter: fn(u64) -> char| {
+        let rows = (0..2_000)
+            .step_by(5)
+            .map(|at| format!("{}{at},fraud\n", letter(at)));
+        store(
+            "import --label outcome",
+            format!("id,outcome\n{}", String::from_iter(rows)),
+        )
+    };
+    let check = "feedback check screen --metric recall --min 0.3 --default-label legit --label-wait 1h";
+    store("log screen --time at --prediction p_fraud", payments()?)?;
+    import(|at| if at.is_multiple_of(3) { 'q' } else { 'p' })?;
+    let lost = run(check)?;
+    ensure!(
+        lost.code == Some(9) && lost.json()?["metric"]["estimate"].is_null(),
+        "{lost:?}"
+    );
+    ensure!(text(&lost.json()?, "/message")?.contains("134 labels matched no request"));
+    import(|_| 'p')?;
+    run(check)?.success()?;
+
+    let sampled = (payments()?.replace("p_fraud\n", "p_fraud,outcome,sample_weight\n"))
+        .replace("\np", "\ns")
+        .replace("0.9\n", "0.9,1,1\n")
+        .replace("0.1\n", "0.1,0,20\n");
+    store(
+        "log sampled --time at --prediction p_fraud --label outcome",
+        sampled,
+    )?;
+    for limit in ["", "--metric recall --min 0.9"] {
+        let checked = run(&format!("feedback check sampled {limit}"))?;
+        ensure!(
+            checked.code == Some(9) && checked.json()?["warnings"][0]["code"] == "sampled-log",
+            "{checked:?}"
+        );
+    }
+    node.stop()
+}
+
+#[test]
+fn chargebacks_alone_give_no_precision_until_a_default_label_is_stated() -> Result<()> {
+    let (folder, user, node) = bank()?;
     let ask = |line: &str| user.ask(&Vec::from_iter(line.split_whitespace()));
     let check = |options: &str, code: i32| -> Result<Value> {
         let line = format!("feedback check screen --positive fraud {options}");
@@ -76,7 +130,7 @@ fn chargebacks_alone_give_no_precision_until_a_default_label_is_stated() -> Resu
         is_third(number(&missed, "/metric/estimate/value")?) && missed["metric"]["records"] == 1_900,
         "{missed}"
     );
-    ensure!(text(&missed, "/message")?.contains("all count as correct"));
+    ensure!(text(&missed, "/warnings/0/message")?.contains("all count as correct"));
     check(
         "--metric precision --min 0.9 --default-label refund --label-wait 1d",
         2,
@@ -86,7 +140,7 @@ fn chargebacks_alone_give_no_precision_until_a_default_label_is_stated() -> Resu
         &ask("feedback show screen")?,
         "/models/0/metrics/precision/value"
     )?));
-    ensure!(ask("feedback check screen")?["monitored"][0] == "performance");
+    ensure!(text(&check("--metric recall --min 0.3", 9)?, "/message")?.contains("all count as correct"));
 
     // With every flagged payment reviewed, precision is known, and recall still is not.
     ask("feedback show screen --save")?;
@@ -94,6 +148,11 @@ fn chargebacks_alone_give_no_precision_until_a_default_label_is_stated() -> Resu
     let passed = check("--metric precision --min 0.3 --last 99d", 0)?;
     ensure!(is_third(number(&passed, "/metric/estimate/value")?), "{passed}");
     check("--metric recall --min 0.3", 9)?;
+
+    // Chargebacks on payments that were not flagged show that those are observed too.
+    import(|at| (at % 50 == 5).then_some("fraud"))?;
+    ask(&format!("feedback show screen {stated} --save"))?;
+    ensure!(ask("feedback check screen")?["monitored"][0] == "performance");
     node.stop()
 }
 
@@ -124,14 +183,7 @@ fn decisions(is_labelled: fn(u64) -> bool) -> Result<String> {
 
 #[test]
 fn models_are_evaluated_on_partly_labelled_traffic_only_if_its_labels_are_random() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let user = Participant::init(
-        &Programs::beside_this_test()?,
-        folder.path(),
-        "bank",
-        &["contributor"],
-    )?;
-    let (node, _) = Node::started(&user, folder.path(), &NodeOptions::default())?;
+    let (folder, user, node) = bank()?;
     let model = format!("{}/fixtures/metrics/finder.onnx", env!("CARGO_MANIFEST_DIR"));
     let evaluate = |name: &str, is_labelled: fn(u64) -> bool| {
         let log = folder.path().join("log.csv");
@@ -169,6 +221,8 @@ fn models_are_evaluated_on_partly_labelled_traffic_only_if_its_labels_are_random
         "{found}"
     );
     let shown = user.ask(&["feedback", "show", "sampled"])?;
+    ensure!(found["dataset"] == "feedback:sampled");
+    ensure!(shown["models"][0]["conclusion"]["warnings"] == found["conclusion"]["warnings"]);
     ensure!(
         text(&shown, "/models/0/scoring/positive_reason")? == "declared by a model",
         "{shown}"

@@ -122,11 +122,10 @@ impl History {
         (self.labels, self.ratings) = (labels.finish(), ratings.finish());
         self.labelled_until_ms = scope.span_ms().end;
         let first_ms = self.labels.iter().map(|label| label.at_ms).min();
-        if let Some(first_ms) = first_ms.filter(|_| scope.default_class().is_none()) {
-            let verdict = selection::assess(store, &self.model, first_ms..self.labelled_until_ms)?;
+        if let Some(first_ms) = first_ms {
+            let check = selection::CheckedLabels::new(store, &self.model, scope, first_ms)?;
             // Recall has the smallest denominator of the monitored statistics.
-            self.unidentified = selection::finding(&verdict, &self.model.labels)
-                .filter(|_| !verdict.identifies(&RECALL, None));
+            self.unidentified = check.finding.clone().filter(|_| !check.identifies(&RECALL));
         }
         Ok(())
     }

@@ -10,7 +10,7 @@ const DAY_MS: u64 = 24 * HOUR_MS;
 
 fn model() -> ServedModel {
     ServedModel {
-        id: RecordId::new([1; 32]),
+        id: fieldmark_protocol::RecordId::new([1; 32]),
         name: "triage".into(),
         version: "1.0.0".into(),
         labels: vec!["bug".into(), "refund".into()],
@@ -47,7 +47,7 @@ fn report(predictions: impl IntoIterator<Item = Prediction>) -> ModelTraffic {
         threshold: None,
         drifted: false,
     };
-    report.finish(RecordId::new([1; 32]), "triage@1.0.0".into(), calibration)
+    report.finish(&model(), calibration, Vec::new(), Assessment::default())
 }
 
 #[test]

@@ -63,13 +63,9 @@ impl Data {
             }
             (None, None) => return Err(CommandError::usage(NO_RECORDS).into()),
         };
-        let person = person_column(host, request, &mut columns, &records)?;
-        let registered = request
-            .dataset
-            .as_deref()
-            .map(|name| host.dataset(name))
-            .transpose()?
-            .flatten();
+        let registered = (request.dataset.as_deref()).map_or(Ok(None), |name| host.dataset(name))?;
+        let person = (options.person.clone()).or_else(|| registered.as_ref()?.options.person.clone());
+        let person = person_column(person, &mut columns, &records)?;
         let mut known = registered.map(|dataset| dataset.sample).unwrap_or_default();
         notes.append(&mut known.notes);
         let mut warnings = Vec::from_iter(known.warnings.drain(..).chain(unused_weights(&columns)));
@@ -276,19 +272,11 @@ pub(super) fn unsent_tools(task: &Task, records: &[Record]) -> Option<Warning> {
 
 /// The stated or registered person column. It is removed from `columns`, so that an inferred task does not read it.
 fn person_column(
-    host: &dyn Host,
-    request: &Request,
+    stated: Option<String>,
     columns: &mut Vec<String>,
     records: &[Record],
 ) -> anyhow::Result<Option<String>> {
-    let registered = request
-        .dataset
-        .as_deref()
-        .map(|name| host.dataset(name))
-        .transpose()?
-        .flatten();
-    let registered = registered.and_then(|dataset| dataset.options.person);
-    let Some(stated) = request.reading.person.clone().or(registered) else {
+    let Some(stated) = stated else {
         return Ok(None);
     };
     let names = || {

@@ -1,8 +1,8 @@
 //! From the stored inputs of a request to the cells of a table, from which the pipeline makes the same inputs again.
 
 use fieldmark_fl::corrupt::text::TEXT_BYTES_MAX;
+use fieldmark_node_data::OwnedCell as Cell;
 use fieldmark_protocol::manifest::{Input, TEXT_PAIR};
-use fieldmark_tables::Values;
 use fieldmark_tensors::{Datatype, Tensor};
 use serde_json::Value;
 
@@ -17,22 +17,6 @@ const TOO_WIDE: &str =
     "they have more than 16,384 values, as preprocessed images do; evaluate the original files instead";
 const NO_COLUMNS: &str = "the model's inputs do not correspond to the columns of a table";
 const NO_VALUE: &str = "they contain binary data, a text that is empty or above 1 MiB, an infinite number, an integer above 2^53 or an unknown category";
-
-/// A value; `None` is a missing one.
-#[derive(Debug, Clone, PartialEq)]
-pub(super) enum Cell {
-    Text(Option<String>),
-    Number(Option<f64>),
-}
-
-impl Cell {
-    pub(super) fn empty_column(&self) -> Values {
-        match self {
-            Self::Text(_) => Values::Text(Vec::new()),
-            Self::Number(_) => Values::Number(Vec::new()),
-        }
-    }
-}
 
 /// The values of each input, by its name. `None` stands for a value that a table cannot hold.
 pub(super) type Stored = Vec<(String, Vec<Option<Cell>>)>;
