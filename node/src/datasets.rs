@@ -49,6 +49,7 @@ fn locate(home: &Path, data: &Dataset) -> Result<Registered, CommandError> {
         options: ReadOptions::of_note(&data.reading).map_err(unreadable)?,
         version: data.version.clone(),
         snapshot: snapshots::path(home, data),
+        sample: fieldmark_results::Sample::default(),
     })
 }
 

@@ -37,14 +37,11 @@ struct Command {
     interrupted: std::cell::OnceCell<Arc<AtomicBool>>,
     /// The package of each `hf:` name, so that a command uses one commit throughout.
     imported: RefCell<BTreeMap<String, PathBuf>>,
-    /// Whether the user was warned that a dataset's file has changed.
-    has_warned: std::cell::Cell<bool>,
 }
 
 /// The host of one command.
 pub(super) fn new(global: &Global, runner: &RunnerArgs, out: &Output) -> Context {
     Rc::new(Command {
-        has_warned: false.into(),
         global: global.clone(),
         runner: runner.clone(),
         out: out.clone(),
@@ -166,7 +163,7 @@ impl Host for Command {
 
     fn dataset(&self, name: &str) -> anyhow::Result<Option<Registered>> {
         // No dataset has such a name, so there is no need to wait for a node.
-        if name.starts_with('/') {
+        if name.starts_with('/') || name.contains(':') {
             return Ok(None);
         }
         let known = Client::connect(&self.global)
@@ -184,12 +181,9 @@ impl Host for Command {
         let Some(dataset) = dataset else {
             return Ok(None);
         };
-        let found = registered(&data_dir(&self.global)?, &dataset)?;
-        if let Some(warning) = fingerprint::warning(&dataset)
-            && !self.has_warned.replace(true)
-        {
-            self.out.warning(&warning);
-        }
+        let home = data_dir(&self.global)?;
+        let mut found = registered(&home, &dataset)?;
+        found.sample = fingerprint::describe(&home, &dataset);
         Ok(Some(found))
     }
 

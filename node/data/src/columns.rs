@@ -205,7 +205,7 @@ impl Divided {
         Ok(())
     }
 
-    fn describe(&self) -> (Vec<String>, Vec<String>) {
+    fn describe(&self, options: &ReadOptions) -> (Vec<String>, Vec<String>) {
         let few = |names: &[String]| {
             let shown: Vec<String> = names
                 .iter()
@@ -223,7 +223,7 @@ impl Divided {
         let (mut notes, mut warnings) = (Vec::new(), Vec::new());
         let strings = self.words.iter().filter(|name| !self.undeclared.contains(name));
         let strings = Vec::from_iter(strings.cloned());
-        if !strings.is_empty() {
+        if !strings.is_empty() && options.rows.is_none() {
             notes.push(format!(
                 "columns that are not numeric features, kept as attributes for slices and for models that read text: {}",
                 few(&strings)
@@ -315,7 +315,7 @@ impl Columns {
             });
         }
         divided.check(path, options)?;
-        let (mut notes, warnings) = divided.describe();
+        let (mut notes, warnings) = divided.describe(options);
         notes.extend(
             told_classes(&layout.classes)
                 .into_iter()
@@ -351,6 +351,24 @@ impl Columns {
 
     fn is_free_form(&self) -> bool {
         self.options.target.is_free_form()
+    }
+
+    /// Whether a row is no more than an id, a class or value, and numbers, and no slice is derived from it.
+    pub(crate) fn is_numeric(&self) -> bool {
+        let Roles {
+            slice,
+            group,
+            text,
+            file,
+            ..
+        } = self.roles;
+        slice.or(group).or(text).or(file).is_none()
+            && matches!(self.options.target, TargetKind::Class | TargetKind::Value)
+            && self.attributes.is_empty()
+            && !self.has_spellings()
+            && self.options.contract.is_none()
+            && self.options.slices.is_empty()
+            && self.options.corruptions.is_empty()
     }
 
     /// Whether rows keep the spellings of any column.

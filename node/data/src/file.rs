@@ -21,7 +21,7 @@ use crate::persons::{Quota, RecordSet, Roster};
 use crate::roles::{has_part, is_id};
 use crate::row::{Buffers, Row};
 use crate::rows::Rows;
-use crate::scan::{Scanned, scan};
+use crate::scan::{Scanned, scan, scan_numeric};
 use crate::several;
 use crate::snapshot::Snapshot;
 use crate::sort::Sorted;
@@ -30,7 +30,10 @@ use crate::spool::{self, Ordered, Replay, Unordered};
 use crate::summary::Summary;
 use crate::truth;
 
+mod numeric;
 mod snapshots;
+
+pub use numeric::NumericRow;
 
 /// Rows of a table that mostly tell how the others are written.
 const START_ROWS: usize = 4096;
@@ -98,7 +101,22 @@ fn read(
         && !path.is_dir()
         && let Ok((mut rows, assumed)) = format::open_early(path, options, START_ROWS, decoding)
     {
-        early = Some((scan(path, &mut *rows, &assumed, keeps_rows), assumed.layout));
+        let numeric = rows
+            .as_numeric()
+            .filter(|_| keeps_rows && options.expects_valid_rows);
+        let scanned = match numeric.map(|rows| scan_numeric(path, rows, &assumed)) {
+            Some(Some(scanned)) => Ok(scanned),
+            Some(None) => {
+                drop(rows);
+                let options = ReadOptions {
+                    expects_valid_rows: false,
+                    ..options.clone()
+                };
+                return read(path, &options, keeps_rows, decoding);
+            }
+            None => scan(path, &mut *rows, &assumed, keeps_rows),
+        };
+        early = Some((scanned, assumed.layout));
         survey = rows.survey();
     }
     let mut found = match survey {
@@ -244,6 +262,12 @@ impl DatasetFile {
         self.scanned.unlabelled.as_deref()
     }
 
+    /// The number of those rows; 0 for a snapshot of release 0.4.0 or earlier, which has only the note.
+    #[must_use]
+    pub fn unlabelled_rows(&self) -> u64 {
+        self.scanned.unlabelled_rows
+    }
+
     /// A sentence for each cause of rows that were dropped under a data contract, without their values. The profile's warnings
     /// include them.
     #[must_use]
@@ -277,7 +301,8 @@ impl DatasetFile {
     #[must_use]
     pub fn again(&self) -> Option<Self> {
         let scanned = self.scanned.again()?;
-        (self.snapshot.is_some() || self.stamp.is_some() && stamp(&self.path) == self.stamp).then(|| Self {
+        let is_immutable = self.snapshot.is_some() || self.options.rows.is_some();
+        (is_immutable || self.stamp.is_some() && stamp(&self.path) == self.stamp).then(|| Self {
             path: self.path.clone(),
             options: self.options.clone(),
             scanned,
@@ -559,7 +584,7 @@ impl Records {
     fn any_row(&mut self) -> Result<Option<Row>, DataError> {
         match &mut self.feed {
             Feed::Spooled(ordered) => {
-                let failed = |error| io_error(&self.path, "read the temporary copy of", error);
+                let failed = |error| spool::unreadable(&self.path, error);
                 let next = ordered.read().map_err(failed)?;
                 next.map(|(row, _)| spool::decode(row, Buffers::default()).map_err(failed))
                     .transpose()

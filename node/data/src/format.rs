@@ -29,6 +29,9 @@ use crate::survey::{self, Survey};
 use crate::table::Table;
 use crate::workbook::{self, WorkbookTable};
 
+/// Most typed cells that [`open_early`] surveys in advance.
+const START_CELLS: usize = 1 << 21;
+
 /// The options with all that is found out about a dataset, if they lack it.
 pub(crate) fn completed(path: &Path, options: &ReadOptions) -> Result<ReadOptions, DataError> {
     match open_path(path, options, Purpose::Dataset)? {
@@ -55,6 +58,11 @@ pub(crate) fn open_early(
     let mut table = table(path, options, Purpose::Dataset)?;
     check_needed(path, &*table, options)?;
     let pictures = table.has_pictures();
+    // Formats with typed columns leave little to find out, so a few wide rows suffice.
+    let rows_max = match table.has_header_row() {
+        true => rows_max,
+        false => rows_max.min(START_CELLS / table.names().len().max(1) + 1),
+    };
     let survey = Survey::new(path, &mut *table, options, pictures, rows_max)?;
     drop(table);
     let assumed = survey.completed(path, options)?;
@@ -240,6 +248,9 @@ fn open_path(path: &Path, options: &ReadOptions, purpose: Purpose) -> Result<Ope
 }
 
 fn find(path: &Path, options: &ReadOptions, purpose: Purpose) -> Result<Opened, DataError> {
+    if let Some(rows) = &options.rows {
+        return Ok(Opened::Table(rows.open(path)));
+    }
     let found = std::fs::metadata(path).map_err(|error| io_error(path, "open", error))?;
     if !found.is_dir() {
         crate::table_formats::check_file(path)?;

@@ -504,7 +504,7 @@ impl Rows for ImageRows {
         }
     }
 
-    fn unlabelled(&self) -> Option<String> {
+    fn unlabelled(&self) -> Option<(u64, String)> {
         match &self.list {
             List::Table(rows) => rows.unlabelled(),
             List::Labels { .. } => None,

@@ -70,6 +70,7 @@ mod raw;
 mod request;
 mod roles;
 mod row;
+mod row_source;
 mod rows;
 mod sample;
 mod scan;
@@ -107,13 +108,15 @@ pub use decoder::{ImageLimits, find_decoder};
 pub use error::{ALSO_MAX, DataError, Location};
 pub use fieldmark_images::Picture;
 pub use fields::Fields;
-pub use file::{DatasetFile, Records};
+pub use file::{DatasetFile, NumericRow, Records};
 pub use form::Form;
 pub use format::has_encoded_images;
 pub use image_times::{ImageTimes, image_times, thread_time};
 pub use images::{Planes, picture, picture_file, picture_within};
 pub use json_file::Members;
-pub use label_names::{LabelGroup, is_likely_weights, label_names, looks_like_weights};
+pub use label_names::{
+    LabelGroup, is_likely_weights, is_negative, is_opposite, label_names, looks_like_weights,
+};
 pub use layout::Layout;
 pub use limits::{FEATURES_MAX, GROUPS_MAX, LABELS_MAX, ROWS_MAX};
 pub use mapping::{Mapping, boolean, column_names};
@@ -126,6 +129,7 @@ pub use profile::{ColumnProfile, Profile, Spread};
 pub use raw::{RawTable, is_json};
 pub use request::RequestRows;
 pub use roles::{ID_NAMES, alike, id_column, is_total, plain as plain_name};
+pub use row_source::{OwnedCell, RowSource};
 pub use sample::SampleColumn;
 pub use source::{Preference, SliceName, Source, Target, TargetKind, View};
 pub use stream::{PathEnd, TableStream, cell_number, cell_time_ms};
@@ -135,7 +139,7 @@ pub use texts::{pair, standing_out};
 pub use truth::columns_of_labels;
 pub use used::{UsedColumns, as_written, is_spelling, shortest_form};
 pub use value::{Decimal, is_gap, is_missing_id, is_sql_null, whole_number};
-pub use weights::{VALID_WEIGHT, ignored_weights_warning, sample_weight, unweighted_note};
+pub use weights::{VALID_WEIGHT, ignored_weights_warning, sample_weight, unapplied_weights};
 
 use std::path::Path;
 

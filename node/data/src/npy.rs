@@ -199,6 +199,23 @@ impl Header {
         }
     }
 
+    /// Appends values as [`Self::number`] reads them, and returns whether all are finite. The usual types are vectorised.
+    pub(crate) fn extend(&self, numbers: &mut Vec<f64>, bytes: &[u8]) -> bool {
+        let start = numbers.len();
+        match (self.kind, self.little_endian, self.item_bytes) {
+            (Kind::Float, true, 4) => {
+                let singles = bytes.as_chunks().0.iter().map(|word| f32::from_le_bytes(*word));
+                numbers.extend(singles.clone().map(f64::from));
+                return singles.fold(true, |all, number| all & number.is_finite());
+            }
+            (Kind::Float, true, 8) => {
+                numbers.extend(bytes.as_chunks().0.iter().map(|word| f64::from_le_bytes(*word)))
+            }
+            (.., size) => numbers.extend(bytes.chunks_exact(size).map(|item| self.number(item))),
+        }
+        numbers.iter().skip(start).all(|number| number.is_finite())
+    }
+
     /// A value as text; integers are written in decimal.
     pub(crate) fn text(&self, bytes: &[u8]) -> String {
         match self.kind {

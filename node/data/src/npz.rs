@@ -9,6 +9,7 @@ use std::io::{self, BufReader, Read};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::thread::JoinHandle;
 
 use flate2::{CrcReader, bufread::DeflateDecoder};
 use zip::{CompressionMethod, ZipArchive};
@@ -17,11 +18,12 @@ use crate::error::{DataError, Location, io_error, shortened};
 use crate::limits::{FEATURES_MAX, ROWS_MAX};
 use crate::npy::{Header, NpyError};
 use crate::table::{Cell, Cells, Declared, Table};
+use crate::value::Decimal;
 
 /// Members that an error lists.
 const LISTED_MAX: usize = 12;
-/// Bytes read ahead of each array.
-const BUFFER_BYTES: usize = 64 * 1024;
+/// Bytes read ahead of each array. Longer rows bypass the buffer.
+const BUFFER_BYTES: usize = 16 * 1024;
 
 /// The arrays that a dataset needs.
 const NEEDED: [&str; 3] = ["record_id", "label", "features"];
@@ -43,6 +45,7 @@ pub(crate) struct NpzTable {
     ended: bool,
     /// The other arrays of the file.
     unread: Vec<String>,
+    hashing: Option<JoinHandle<Result<String, DataError>>>,
 }
 
 impl NpzTable {
@@ -95,6 +98,7 @@ impl NpzTable {
             at: 0,
             ended: false,
             unread: archive.others(),
+            hashing: None,
         })
     }
 
@@ -139,6 +143,17 @@ impl Cells for NpzTable {
         }
         self.named_cell(column)
     }
+
+    fn plain_numbers(&self, columns: &[(usize, String)], _: Decimal, numbers: &mut Vec<f64>) {
+        let Member {
+            header, row, width, ..
+        } = &self.features;
+        let is_whole =
+            columns.len() == *width && columns.first().is_some_and(|(at, _)| *at == self.named.len());
+        if is_whole && !header.extend(numbers, row) {
+            numbers.truncate(numbers.len() - width);
+        }
+    }
 }
 
 impl Table for NpzTable {
@@ -168,7 +183,13 @@ impl Table for NpzTable {
     }
 
     fn version(&mut self) -> Result<String, DataError> {
-        hash(&self.path)
+        let hashed = self.hashing.take().and_then(|thread| thread.join().ok());
+        hashed.unwrap_or_else(|| hash(&self.path))
+    }
+
+    fn read_ahead(&mut self) {
+        let path = self.path.clone();
+        self.hashing = std::thread::Builder::new().spawn(move || hash(&path)).ok();
     }
 
     fn skipped(&self) -> Vec<String> {

@@ -75,7 +75,10 @@ pub fn plain(name: &str) -> impl Iterator<Item = char> {
 /// Whether two names differ in case, spaces, `-` and `_` alone.
 #[must_use]
 pub fn alike(one: &str, other: &str) -> bool {
-    plain(one).eq(plain(other))
+    // A wide table has thousands of names, most of which differ from a given one in their first letter.
+    let initial = |name: &str| name.bytes().next().filter(u8::is_ascii_alphanumeric);
+    let initials = initial(one).zip(initial(other));
+    initials.is_none_or(|(one, other)| one.eq_ignore_ascii_case(&other)) && plain(one).eq(plain(other))
 }
 
 /// The column of a name: as it is written, or else the first that differs in case and spaces only.

@@ -87,7 +87,7 @@ impl Row {
             })
         };
         let id = &self.record_id;
-        if id.is_empty() || !is_free(id, RECORD_ID_BYTES_MAX) {
+        if !self.has_valid_id() {
             let expected = "an id of 1 to 256 bytes without control characters";
             return fail("record_id", id, expected, "give every source record its own id");
         }
@@ -117,6 +117,10 @@ impl Row {
             Some(group) => fail("group", group, expected, "shorten the group name"),
             None => Ok(()),
         }
+    }
+
+    pub(crate) fn has_valid_id(&self) -> bool {
+        !self.record_id.is_empty() && is_free(&self.record_id, RECORD_ID_BYTES_MAX)
     }
 
     /// What a row without a text or features is compared by: its label and attributes, or else its id.

@@ -37,6 +37,14 @@ pub(crate) trait Rows {
         }
         Ok(true)
     }
+    /// The next row as [`crate::spool::encode`] wrote it; `None` at the end, and always unless the rows are stored that way.
+    fn next_encoded(&mut self) -> Result<Option<&[u8]>, DataError> {
+        Ok(None)
+    }
+    /// Itself, if it reads a [numeric](Columns::is_numeric) table.
+    fn as_numeric(&mut self) -> Option<&mut TableRows> {
+        None
+    }
     /// The views of all other records need not be decoded.
     fn restrict(&mut self, _records: &RecordSet) {}
     /// Makes it return the valid unlabelled rows instead, with meaningless targets. False if it cannot.
@@ -45,8 +53,8 @@ pub(crate) trait Rows {
     }
     /// See [`Table::read_ahead`].
     fn read_ahead(&mut self) {}
-    /// A note on the rows that were left out because they have no label, after the last row.
-    fn unlabelled(&self) -> Option<String> {
+    /// The number of rows that were left out because they have no label, and a note on them, after the last row.
+    fn unlabelled(&self) -> Option<(u64, String)> {
         None
     }
     /// A sentence for each cause of rows that were dropped under a data contract, after the last row.
@@ -85,7 +93,7 @@ pub(crate) trait Rows {
 pub(crate) struct TableRows {
     pub(crate) table: Box<dyn Table>,
     pub(crate) columns: Columns,
-    missing: Vec<u64>,
+    pub(crate) missing: Vec<u64>,
     /// Rows of the right width so far.
     count: u64,
     /// Is given every row.
@@ -96,7 +104,7 @@ pub(crate) struct TableRows {
     /// See [`Rows::select_unlabelled`].
     returns_unlabelled: bool,
     /// Rows returned so far.
-    labelled: u64,
+    pub(crate) labelled: u64,
     dropped: Dropped,
     notation: Option<Notation>,
     buffers: Buffers,
@@ -148,7 +156,7 @@ impl TableRows {
     }
 
     /// Counts the current row if it is not a labelled record, and returns whether it is left out.
-    fn skips(&mut self, location: Location, is_first: bool) -> bool {
+    pub(crate) fn skips(&mut self, location: Location, is_first: bool) -> bool {
         if let Some(what) = self.columns.aside(&*self.table, is_first) {
             self.aside.entry(what).or_insert((0, location)).0 += 1;
             return true;
@@ -192,6 +200,10 @@ impl TableRows {
 }
 
 impl Rows for TableRows {
+    fn as_numeric(&mut self) -> Option<&mut TableRows> {
+        self.columns.is_numeric().then_some(self)
+    }
+
     fn select_unlabelled(&mut self) -> bool {
         self.returns_unlabelled = true;
         true
@@ -270,7 +282,7 @@ impl Rows for TableRows {
         self.table.read_ahead();
     }
 
-    fn unlabelled(&self) -> Option<String> {
+    fn unlabelled(&self) -> Option<(u64, String)> {
         let Unlabelled {
             count,
             first,
@@ -287,7 +299,7 @@ impl Rows for TableRows {
                 "; if {markers} is a class, list all classes with --labels"
             ));
         }
-        Some(note)
+        Some((*count, note))
     }
 
     fn survey(&mut self) -> Option<Survey> {
@@ -312,7 +324,7 @@ impl Rows for TableRows {
             1 => format!("{location} {what} and was skipped"),
             _ => format!("{location} {what} and was skipped, along with {} more", count - 1),
         }));
-        notes.extend(self.unlabelled());
+        notes.extend(self.unlabelled().map(|(_, note)| note));
         notes.extend(self.columns.notes.iter().cloned());
         notes
     }

@@ -27,10 +27,12 @@ use crate::summary::{DataKind, Summary};
 mod entry;
 mod explain;
 mod grouped;
+mod numeric;
 
 use entry::{CONTENT, ENTRY, Entry, Names, content};
 use explain::explained;
 use grouped::{Grouped, identical};
+pub(crate) use numeric::scan_numeric;
 
 /// Most distinct slices of a file.
 const SLICES_MAX: usize = 1024;
@@ -58,6 +60,7 @@ pub(crate) struct Scanned {
     pub(crate) copy: Option<File>,
     /// See [`Rows::unlabelled`].
     pub(crate) unlabelled: Option<String>,
+    pub(crate) unlabelled_rows: u64,
     /// See [`Rows::dropped`].
     pub(crate) dropped: Vec<String>,
     pub(crate) findings: Arc<Findings>,
@@ -74,6 +77,7 @@ impl Scanned {
             sort_bytes: 0,
             copy: None,
             unlabelled: header.unlabelled.clone(),
+            unlabelled_rows: header.unlabelled_rows,
             dropped: header.dropped.clone(),
             findings: Arc::new(Findings {
                 corpus: None,
@@ -93,6 +97,7 @@ impl Scanned {
             sort_bytes: self.sort_bytes,
             copy: None,
             unlabelled: self.unlabelled.clone(),
+            unlabelled_rows: self.unlabelled_rows,
             dropped: self.dropped.clone(),
             findings: Arc::clone(&self.findings),
         })
@@ -403,9 +408,11 @@ impl Scan {
         let scattered = sorted.filter(|_| self.starts != grouped.records);
         // Scattered rows get a temporary copy of their own.
         let recorder = self.recorder.filter(|_| scattered.is_none());
+        let (unlabelled_rows, unlabelled) = rows.unlabelled().unzip();
         Ok(Scanned {
             copy: recorder.and_then(Recorder::finish),
-            unlabelled: rows.unlabelled(),
+            unlabelled,
+            unlabelled_rows: unlabelled_rows.unwrap_or(0),
             dropped: rows.dropped(),
             findings: Arc::default(),
             summary,

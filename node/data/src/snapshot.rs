@@ -42,6 +42,8 @@ pub(crate) struct Header {
     pub(crate) summary: Summary,
     pub(crate) profile: Profile,
     pub(crate) unlabelled: Option<String>,
+    #[serde(default)]
+    pub(crate) unlabelled_rows: u64,
     pub(crate) dropped: Vec<String>,
     pub(crate) annotated_types: Vec<String>,
     pub(crate) annotation_notes: Vec<String>,
@@ -101,6 +103,7 @@ pub(crate) fn write(
         summary: scanned.summary.clone(),
         profile: scanned.profile.clone(),
         unlabelled: scanned.unlabelled.clone(),
+        unlabelled_rows: scanned.unlabelled_rows,
         dropped: scanned.dropped.clone(),
         annotated_types: scanned.findings.types.clone(),
         annotation_notes: scanned.findings.notes.clone(),
@@ -201,12 +204,18 @@ pub(crate) struct SnapshotRows {
 
 impl SnapshotRows {
     #[inline(always)]
-    fn read(&mut self) -> io::Result<Row> {
+    fn fill(&mut self) -> io::Result<()> {
         if self.rows.is_finished() {
             let file = &self.snapshot.file;
             let middle = file.read(self.offset, Some(&mut self.rows))?;
             self.offset = file.read(middle, self.cells.as_mut())?;
         }
+        Ok(())
+    }
+
+    #[inline(always)]
+    fn read(&mut self) -> io::Result<Row> {
+        self.fill()?;
         let mut row = spool::decode(self.rows.advance()?, std::mem::take(&mut self.buffers))?;
         if matches!(row.view, View::Picture(_) | View::Audio(_)) {
             return Err(broken());
@@ -236,6 +245,16 @@ impl Rows for SnapshotRows {
             self.read()
                 .map_err(|error| unreadable(&self.snapshot.path, &error)),
         )
+    }
+
+    fn next_encoded(&mut self) -> Result<Option<&[u8]>, DataError> {
+        let Some(left) = self.left.checked_sub(1) else {
+            return Ok(None);
+        };
+        self.left = left;
+        let row = self.fill().and(self.rows.advance());
+        row.map(Some)
+            .map_err(|error| unreadable(&self.snapshot.path, &error))
     }
 
     #[inline]

@@ -4,6 +4,8 @@
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::thread::JoinHandle;
 
 use fieldmark_images::Picture;
 
@@ -23,6 +25,8 @@ pub(crate) use reorder::{Ordered, Unordered};
 const COPY_BYTES_MAX: u64 = 512 << 20;
 /// Bytes written or read at a time.
 const BUFFER_BYTES: usize = 128 << 10;
+/// Most buffers that wait to be written.
+const QUEUED_MAX: usize = 16;
 /// In place of a length of one byte: eight bytes follow, or there is no text.
 const LONG: u8 = 254;
 const ABSENT: u8 = 255;
@@ -30,7 +34,9 @@ const ABSENT: u8 = 255;
 /// Copies the rows of a CSV file while they are checked, so that they need not be parsed again.
 #[derive(Debug)]
 pub(crate) struct Recorder {
-    file: File,
+    /// Full buffers go to a thread, because writing them takes half as long as parsing their rows.
+    full: SyncSender<Vec<u8>>,
+    writer: JoinHandle<io::Result<File>>,
     buffer: Vec<u8>,
     written: u64,
 }
@@ -43,8 +49,15 @@ impl Recorder {
         if !metadata.is_file() || metadata.len() > COPY_BYTES_MAX / 2 {
             return None;
         }
+        let mut file = tempfile::tempfile().ok()?;
+        let (full, buffers) = sync_channel::<Vec<u8>>(QUEUED_MAX);
+        let write = move || {
+            buffers.iter().try_for_each(|buffer| file.write_all(&buffer))?;
+            file.rewind().map(|()| file)
+        };
         Some(Self {
-            file: tempfile::tempfile().ok()?,
+            full,
+            writer: std::thread::Builder::new().spawn(write).ok()?,
             buffer: Vec::new(),
             written: 0,
         })
@@ -68,16 +81,15 @@ impl Recorder {
         if self.written > COPY_BYTES_MAX {
             return None;
         }
-        self.file.write_all(&self.buffer).ok()?;
-        self.buffer.clear();
-        Some(())
+        let empty = Vec::with_capacity(self.buffer.capacity());
+        self.full.send(std::mem::replace(&mut self.buffer, empty)).ok()
     }
 
     /// The copy, for [`Replay`].
     pub(crate) fn finish(mut self) -> Option<File> {
         self.flush()?;
-        self.file.rewind().ok()?;
-        Some(self.file)
+        drop(self.full);
+        self.writer.join().ok()?.ok()
     }
 }
 
@@ -101,23 +113,32 @@ impl Replay {
         }
     }
 
-    fn read(&mut self) -> io::Result<Option<Row>> {
+    /// Reads the next row into `bytes`; false at the end.
+    fn read(&mut self) -> io::Result<bool> {
         if self.copy.fill_buf()?.is_empty() {
-            return Ok(None);
+            return Ok(false);
         }
         let mut length = [0; 4];
         self.copy.read_exact(&mut length)?;
         self.bytes.resize(u32::from_le_bytes(length) as usize, 0);
         self.copy.read_exact(&mut self.bytes)?;
-        decode(&self.bytes, std::mem::take(&mut self.buffers)).map(Some)
+        Ok(true)
     }
 }
 
 impl Rows for Replay {
     fn next_row(&mut self) -> Option<Result<Row, DataError>> {
-        let row = self.read();
-        row.map_err(|e| io_error(&self.path, "read the temporary copy of", e))
-            .transpose()
+        let buffers = std::mem::take(&mut self.buffers);
+        let row = self
+            .next_encoded()
+            .transpose()?
+            .map(|bytes| decode(bytes, buffers));
+        Some(row.and_then(|row| row.map_err(|error| unreadable(&self.path, error))))
+    }
+
+    fn next_encoded(&mut self) -> Result<Option<&[u8]>, DataError> {
+        let is_read = self.read().map_err(|error| unreadable(&self.path, error))?;
+        Ok(is_read.then_some(self.bytes.as_slice()))
     }
 
     fn recycle(&mut self, buffers: Buffers) {
@@ -139,6 +160,10 @@ impl Rows for Replay {
     fn notes(&self) -> Vec<String> {
         self.original.notes()
     }
+}
+
+pub(crate) fn unreadable(path: &Path, error: io::Error) -> DataError {
+    io_error(path, "read the temporary copy of", error)
 }
 
 /// Appends a row to `out`.
@@ -184,9 +209,7 @@ pub(crate) fn encode(row: &Row, out: &mut Vec<u8>) {
         }
         View::Numbers(numbers) => {
             out.push(1);
-            for number in numbers {
-                out.extend_from_slice(&number.to_le_bytes());
-            }
+            out.extend(numbers.iter().flat_map(|number| number.to_le_bytes()));
         }
         View::Query(query) => {
             out.push(3);
@@ -213,6 +236,7 @@ pub(crate) fn encode(row: &Row, out: &mut Vec<u8>) {
     }
 }
 
+#[inline]
 pub(crate) fn length(out: &mut Vec<u8>, length: usize) {
     match u8::try_from(length) {
         Ok(short) if short < LONG => out.push(short),
@@ -223,6 +247,7 @@ pub(crate) fn length(out: &mut Vec<u8>, length: usize) {
     }
 }
 
+#[inline]
 pub(crate) fn text(out: &mut Vec<u8>, text: Option<&str>) {
     let Some(text) = text else {
         return out.push(ABSENT);
@@ -302,6 +327,48 @@ pub(crate) fn decode(bytes: &[u8], mut buffers: Buffers) -> io::Result<Row> {
     })
 }
 
+/// What identifies and labels a row of numbers, borrowed from it.
+#[derive(Debug, Default)]
+pub(crate) struct Head<'b> {
+    pub(crate) id: &'b [u8],
+    pub(crate) class: Option<&'b [u8]>,
+    pub(crate) value: f64,
+    pub(crate) person: Option<&'b str>,
+}
+
+/// As [`decode`] for a row of numbers with a class or a value, without copying any text. `person` is the index of an attribute.
+#[inline]
+pub(crate) fn decode_numeric<'b>(
+    bytes: &'b [u8],
+    person: Option<usize>,
+    numbers: &mut Vec<f64>,
+) -> io::Result<Head<'b>> {
+    let mut left = Left(bytes);
+    let _location = left.take::<9>()?;
+    let mut head = Head {
+        id: left.bytes()?.ok_or_else(broken)?,
+        ..Head::default()
+    };
+    let _slice = left.bytes()?;
+    match left.byte()? {
+        0 => head.class = left.bytes()?,
+        _ => head.value = f64::from_le_bytes(left.take()?),
+    }
+    let _group = left.bytes()?;
+    for at in 0..left.length()?.ok_or_else(broken)? {
+        head.person = left.text()?.filter(|_| Some(at) == person).or(head.person);
+    }
+    for _ in 0..left.length()?.ok_or_else(broken)? {
+        let _spelling = [left.bytes()?, left.bytes()?];
+    }
+    let [1, words @ ..] = left.0 else {
+        return Err(broken());
+    };
+    numbers.clear();
+    numbers.extend(words.as_chunks().0.iter().map(|word| f64::from_le_bytes(*word)));
+    Ok(head)
+}
+
 /// The bytes that are not decoded yet.
 pub(crate) struct Left<'b>(pub(crate) &'b [u8]);
 
@@ -330,12 +397,20 @@ impl<'b> Left<'b> {
 
     #[inline]
     pub(crate) fn text(&mut self) -> io::Result<Option<&'b str>> {
+        self.bytes()?
+            .map(std::str::from_utf8)
+            .transpose()
+            .map_err(|_| broken())
+    }
+
+    #[inline]
+    fn bytes(&mut self) -> io::Result<Option<&'b [u8]>> {
         let Some(length) = self.length()? else {
             return Ok(None);
         };
         let (head, tail) = self.0.split_at_checked(length).ok_or_else(broken)?;
         self.0 = tail;
-        std::str::from_utf8(head).map(Some).map_err(|_| broken())
+        Ok(Some(head))
     }
 
     #[inline]

@@ -395,6 +395,37 @@ impl Survey {
                 seen.take(table.cell(*at), location);
             }
         }
+        self.take_order(table);
+    }
+
+    /// The positions of the surveyed columns, without those on which further numbers in the columns `parsed` have no effect.
+    pub(crate) fn unsettled(&self, parsed: &[(usize, String)]) -> Vec<usize> {
+        let is_parsed = |at: &usize| parsed.binary_search_by_key(at, |(at, _)| *at).is_ok();
+        let columns = self.looked.iter().zip(&self.seen).enumerate();
+        let open = columns.filter(|(_, (at, seen))| !(seen.has_points() && is_parsed(at)));
+        open.map(|(of, _)| of).collect()
+    }
+
+    /// As [`Self::take`] for a record of a table without any invalid row, in the [`Self::unsettled`] columns alone.
+    pub(crate) fn take_record(
+        &mut self,
+        row: u64,
+        table: &dyn Table,
+        location: Location,
+        unsettled: &[usize],
+    ) {
+        if row < self.rows {
+            return;
+        }
+        for of in unsettled {
+            if let (Some(at), Some(seen)) = (self.looked.get(*of), self.seen.get_mut(*of)) {
+                seen.take(table.cell(*at), location);
+            }
+        }
+        self.take_order(table);
+    }
+
+    fn take_order(&mut self, table: &dyn Table) {
         for of in &self.indices {
             if let (Some(at), Some(seen)) = (self.looked.get(*of), self.seen.get_mut(*of)) {
                 seen.order(table.cell(*at));

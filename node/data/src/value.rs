@@ -97,6 +97,10 @@ pub(crate) fn short(text: &str) -> Option<f64> {
     // Signs vary at random, so no branch depends on them.
     let is_negative = *text.as_bytes().first()? == b'-';
     let digits = text.as_bytes().get(usize::from(is_negative)..)?;
+    let signed = |number: f64| f64::from_bits(number.to_bits() | u64::from(is_negative) << 63);
+    if let Some(number) = in_one_word(digits) {
+        return Some(signed(number));
+    }
     if digits.len() > TENS.len() {
         return None;
     }
@@ -114,7 +118,28 @@ pub(crate) fn short(text: &str) -> Option<f64> {
     }
     #[expect(clippy::cast_precision_loss, reason = "below 2^53")]
     let number = whole as f64 / TENS.get(below.unwrap_or(0))?;
-    Some(f64::from_bits(number.to_bits() | u64::from(is_negative) << 63))
+    Some(signed(number))
+}
+
+/// Four to eight bytes that are digits and one point, converted together in one register.
+#[inline]
+fn in_one_word(text: &[u8]) -> Option<f64> {
+    const EACH: u64 = u64::from_le_bytes([1; 8]);
+    let values = |half: &[u8; 4]| u64::from(u32::from_le_bytes(*half) ^ 0x3030_3030);
+    // The halves may overlap. The lowest bytes are leading zeros.
+    let word = values(text.first_chunk()?) << (8 * 8_usize.checked_sub(text.len())?)
+        | values(text.last_chunk()?) << 32;
+    let others = (word.wrapping_add(0x76 * EACH) | word) & (0x80 * EACH);
+    let point = others.trailing_zeros() / 8 % 8;
+    if others != 0x80 << (8 * point) || (word >> (8 * point)) & 0xff != u64::from(b'.' ^ b'0') {
+        return None;
+    }
+    let from_point = u64::MAX << (8 * point);
+    let digits = (word & !from_point) << 8 | word & (from_point << 8);
+    let pairs = (digits.wrapping_mul(10 << 8 | 1) >> 8) & 0x00ff_00ff_00ff_00ff;
+    let fours = (pairs.wrapping_mul(100 << 16 | 1) >> 16) & 0x0000_ffff_0000_ffff;
+    let whole = u32::try_from(fours.wrapping_mul(10_000 << 32 | 1) >> 32).ok()?;
+    Some(f64::from(whole) / TENS.get(7 - point as usize)?)
 }
 
 /// A number, with or without signs between its thousands; `true` and `false` are 1 and 0.
@@ -346,6 +371,12 @@ mod tests {
             if let Some(number) = short(&text) {
                 prop_assert_eq!(Ok(number.to_bits()), text.parse::<f64>().map(f64::to_bits));
             }
+        }
+
+        #[test]
+        fn a_word_of_digits_is_read_as_the_library_does(text in "[0-9]{0,5}[./:é]?[0-9]{0,5}[.]?") {
+            let expected = text.parse::<f64>().ok().filter(|_| text.contains('.') && (4..=8).contains(&text.len()));
+            prop_assert_eq!(in_one_word(text.as_bytes()), expected);
         }
 
         #[test]

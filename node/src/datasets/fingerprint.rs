@@ -5,7 +5,25 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use fieldmark_node_core::io::Dataset;
+use fieldmark_results::{Sample, SampleWarning};
 use serde_json::json;
+
+/// What a local result states about a dataset's snapshot in the data directory `home`: its age, and whether it is outdated.
+#[must_use]
+pub fn describe(home: &Path, data: &Dataset) -> Sample {
+    let written = super::snapshots::path(home, data).and_then(|path| path.metadata().ok());
+    let mut sample = Sample {
+        snapshot_ms: written.and_then(|file| u64::try_from(file.mtime()).ok()?.checked_mul(1_000)),
+        ..Sample::default()
+    };
+    match warning(data) {
+        Some(_) if Path::new(&data.path).exists() => sample.warn(SampleWarning::OutdatedSnapshot {
+            dataset: data.name.clone(),
+        }),
+        removed => sample.notes.extend(removed),
+    }
+    sample
+}
 
 /// A warning if the file behind a snapshot was modified or removed.
 #[must_use]

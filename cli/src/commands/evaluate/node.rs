@@ -57,7 +57,6 @@ pub(super) fn asked(
     let bar = out.records_bar(&format!("evaluating on {}", args.data()));
     watch(&client, &name, &bar);
     let options = args.metrics.options();
-    let is_default = options == MetricOptions::default();
     let body = Ask {
         metric: options.metric,
         positive: options.positive,
@@ -70,8 +69,8 @@ pub(super) fn asked(
     };
     let compared = client.post::<Evaluated>("evaluate", &body);
     bar.finish_and_clear();
-    // A node of an earlier version ignores the options.
-    Ok(Some(compared?.into_read()).filter(|found| is_default || found.scoring.is_some()))
+    // A node of an earlier version draws no conclusion, and may ignore the options.
+    Ok(Some(compared?.into_read()).filter(|found| !found.conclusion.models.is_empty()))
 }
 
 /// Moves a bar until it is finished.

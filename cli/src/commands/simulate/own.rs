@@ -46,7 +46,8 @@ pub(crate) fn answers(
     let models = Models::find(&host, models, &spinner)?;
     models.releases().try_for_each(contributor::counts)?;
     spinner.set_message(format!("reading {data}"));
-    let (file, mut notes) = read(&*host, data, &extra, &models)?;
+    let (file, sample) = read(&*host, data, &extra, &models)?;
+    let mut notes = sample.listed_notes();
     let (file, more) = completed(file, (data, column), &spec, &models)?;
     notes.extend(more);
     spinner.finish_and_clear();
@@ -83,11 +84,11 @@ fn read(
     data: &str,
     extra: &Extra,
     models: &Models,
-) -> anyhow::Result<(DatasetFile, Vec<String>)> {
+) -> anyhow::Result<(DatasetFile, fieldmark_results::Sample)> {
     if let Some(dataset) = host.dataset(data)? {
         return Ok((
             dataset.open(|options| open_with(&dataset.path, options))?,
-            Vec::new(),
+            dataset.sample,
         ));
     }
     let stated = ReadOptions {

@@ -50,10 +50,7 @@ impl Columns {
         let mut row = Row {
             location,
             attributes: self.attributes.iter().map(&mut attribute).collect(),
-            record_id: match self.roles.are_by_row() {
-                true => location.record_id(),
-                false => self.id(location, cells.cell(self.roles.id), buffers.id)?,
-            },
+            record_id: self.id(location, cells.cell(self.roles.id), buffers.id)?,
             slice: self
                 .roles
                 .slice
@@ -93,6 +90,24 @@ impl Columns {
         }
         row.check(&self.path, self.options.target)?;
         Ok(row)
+    }
+
+    /// Replaces the id and the numbers of a row of a [numeric](Self::is_numeric) table. `None` if they are invalid, or the row may
+    /// repeat the header.
+    pub(crate) fn refill(
+        &self,
+        row: &mut Row,
+        cells: &(impl Cells + ?Sized),
+        missing: &mut [u64],
+    ) -> Option<()> {
+        let id = std::mem::take(&mut row.record_id);
+        row.record_id = self.id(row.location, cells.cell(self.roles.id), id).ok()?;
+        if let View::Numbers(numbers) = &mut row.view {
+            *numbers = self
+                .numbers(row.location, cells, missing, std::mem::take(numbers))
+                .ok()?;
+        }
+        (row.has_valid_id() && self.names.get(self.roles.id) != Some(&row.record_id)).then_some(())
     }
 
     /// Under a data contract, refuses a date whose order only other rows could settle, and a row that would be slow to read.
@@ -200,6 +215,7 @@ impl Columns {
     /// The id, in one form however its digits are written.
     fn id(&self, location: Location, cell: Cell<'_>, buffer: String) -> Result<String, DataError> {
         let mut text = match cell {
+            _ if self.roles.are_by_row() => return Ok(location.record_id()),
             // The same instant is the same record in any time zone.
             Cell::Moment(moment, _) => moment.at_offset(0).text(),
             cell => self.word_in(cell, buffer),

@@ -123,3 +123,12 @@ fn rounded_identifiers_and_a_record_of_two_persons_are_refused() {
         assert!(error.contains(expected), "{error}");
     }
 }
+
+/// The expected rows were computed in Python, from the encoding of release 0.4.0.
+#[test]
+fn the_same_row_stands_for_each_person_as_in_earlier_releases() {
+    let rows = String::from_iter((0..200).map(|at| format!("{},yes,{at}\n", at % 4)));
+    let chosen = chosen(&format!("patient_id,label,x\n{rows}"));
+    let of = |person| chosen[&PersonKey::new(&SECRET).person(person).unwrap()];
+    assert_eq!(["0", "1", "2", "3"].map(of), [152.0, 1.0, 134.0, 131.0]);
+}

@@ -149,7 +149,10 @@ impl Classifier {
         Ok(())
     }
 
-    pub(crate) fn provides(&self) -> Needs {
+    /// What its outputs give to metrics.
+    #[must_use]
+    #[inline]
+    pub fn provides(&self) -> Needs {
         match self.scores.as_ref().and_then(|scores| scores.role) {
             Some(Role::DecisionValues) => Needs::Scores,
             Some(_) => Needs::Probabilities,

@@ -40,7 +40,7 @@ pub use kinds::{
 };
 pub use labels::{LabelRules, binary_names, class_of, class_of_column, class_of_synonym, meant};
 pub use prediction::{output_tensors, predictions, written};
-pub use preparation::{Preparation, Request};
+pub use preparation::{MatrixInput, Preparation, Request};
 pub use recorded::Recorded;
 pub use schema::{DatasetSchema, PixelRange, Record};
 pub use signature::{OutputRules, RequestRules, Signature};

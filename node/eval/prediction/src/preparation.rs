@@ -70,6 +70,49 @@ impl Limits {
     }
 }
 
+/// The only input of a model, if that is a matrix of a table's features with any number of rows.
+#[derive(Debug, Clone)]
+pub struct MatrixInput {
+    name: String,
+    datatype: Datatype,
+    columns: Columns,
+    /// The rows of a full request, as [`Preparation::requests`] makes it.
+    pub rows_max: usize,
+    elements: Vec<u8>,
+}
+
+impl MatrixInput {
+    /// Appends a record with these features.
+    ///
+    /// # Errors
+    /// [`RecordError::Value`] for a number that the datatype cannot hold.
+    pub fn push(&mut self, numbers: &[f64]) -> Result<(), RecordError> {
+        let is_first = self.elements.is_empty();
+        self.columns.push_numbers(&mut self.elements, numbers)?;
+        if is_first {
+            self.elements
+                .reserve_exact(self.elements.len() * (self.rows_max - 1));
+        }
+        Ok(())
+    }
+
+    /// The request for the `rows` records that were appended since the last one.
+    pub fn request(&mut self, rows: usize) -> Request {
+        let count = i64::try_from(rows).unwrap_or(i64::MAX);
+        let tensor = Tensor {
+            name: self.name.clone(),
+            datatype: self.datatype,
+            shape: std::iter::once(count).chain(self.columns.sizes.clone()).collect(),
+            elements: Elements::Dense(std::mem::take(&mut self.elements).into()),
+        };
+        Request {
+            inputs: vec![tensor],
+            records: rows,
+            rows,
+        }
+    }
+}
+
 /// How records of one dataset become the inputs of one model.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Preparation {
@@ -153,6 +196,22 @@ impl Preparation {
                 structured,
                 ..Self::new(signature, given)?
             },
+        })
+    }
+
+    /// Its input, if that is a matrix. The features of one record have `row_bytes` bytes.
+    #[must_use]
+    pub fn matrix(&self, row_bytes: usize) -> Option<MatrixInput> {
+        let [(name, datatype, Feed::Columns(columns))] = self.inputs.as_slice() else {
+            return None;
+        };
+        let rows_max = BYTES_MAX.checked_div(row_bytes)?.clamp(1, self.limits.rows_max);
+        (self.rows == Rows::Free && self.structured.is_none() && columns.is_numeric()).then(|| MatrixInput {
+            name: name.clone(),
+            datatype: *datatype,
+            columns: columns.clone(),
+            rows_max,
+            elements: Vec::new(),
         })
     }
 

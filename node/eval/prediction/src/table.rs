@@ -213,7 +213,7 @@ impl Columns {
         for record in records {
             match record.view {
                 View::Numbers(numbers) if self.whole && self.datatype == Datatype::Fp32 => {
-                    self.fp32(&mut out, numbers)?;
+                    self.push_numbers(&mut out, numbers)?
                 }
                 _ => self
                     .columns
@@ -237,19 +237,39 @@ impl Columns {
         })
     }
 
-    /// What most tables of numbers become, in one go.
-    fn fp32(&self, out: &mut Vec<u8>, numbers: &[f64]) -> Result<(), RecordError> {
-        #[expect(clippy::cast_possible_truncation, reason = "rounding is meant")]
-        if numbers.iter().all(|number| number.abs() <= f64::from(f32::MAX)) {
+    /// Whether it takes only features, as numbers.
+    pub(crate) fn is_numeric(&self) -> bool {
+        let is_number = |column: &Column| {
+            matches!(column.source, ValueSource::Number(_))
+                && column.categories.is_empty()
+                && column.known.is_empty()
+                && !column.is_as_written
+        };
+        self.datatype != Datatype::Bytes && self.columns.iter().all(is_number)
+    }
+
+    /// Appends the elements of a record with these features, if it takes nothing else.
+    pub(crate) fn push_numbers(&self, out: &mut Vec<u8>, numbers: &[f64]) -> Result<(), RecordError> {
+        // Most tables are converted in one go. Without an early exit, both loops are vectorised.
+        if self.whole && self.datatype == Datatype::Fp32 {
+            let start = out.len();
+            #[expect(clippy::cast_possible_truncation, reason = "rounding is meant")]
             out.extend(numbers.iter().flat_map(|number| (*number as f32).to_le_bytes()));
-            return Ok(());
+            let (words, _) = out.split_at(start).1.as_chunks();
+            if !words
+                .iter()
+                .fold(false, |any, word| any | f32::from_le_bytes(*word).is_infinite())
+            {
+                return Ok(());
+            }
+            out.truncate(start);
         }
-        for (at, number) in numbers.iter().enumerate() {
-            if !push(out, Datatype::Fp32, *number) {
-                return Err(self.unfit(
-                    self.columns.get(at).map_or("", |column| &column.name),
-                    &number.to_string(),
-                ));
+        for column in &self.columns {
+            if let ValueSource::Number(at) = column.source
+                && let Some(number) = numbers.get(at)
+                && !push(out, self.datatype, *number)
+            {
+                return Err(self.unfit(&column.name, &number.to_string()));
             }
         }
         Ok(())

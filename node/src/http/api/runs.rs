@@ -11,13 +11,13 @@ use fieldmark_api::failure::Refusal;
 use fieldmark_api::runs::{Evaluate, Infer, Inferred, Progress, Writing};
 use fieldmark_ledger::catalogue;
 use fieldmark_node_data::{DatasetFile, ReadOptions};
-use fieldmark_pipeline::{Entrant, Run, compare};
+use fieldmark_pipeline::{Entrant, Run, compare, data};
 use fieldmark_prediction::{output_tensors, predictions};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::release::TensorSpec;
 use fieldmark_protocol::task::RELEASES_MAX;
-use fieldmark_results::Evaluated;
 use fieldmark_results::traffic::Recorded;
+use fieldmark_results::{Evaluated, Sample};
 use fieldmark_tensors::{Tensor, fits, packed, values};
 use futures::{Stream, StreamExt as _};
 use serde_json::{Map, Value};
@@ -26,6 +26,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::datasets;
 use super::extract::{Json, JsonResult, Path};
+use crate::datasets::fingerprint;
 use crate::private_eval;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
@@ -202,7 +203,7 @@ pub(crate) async fn evaluate(handle: NodeHandle, Json(evaluate): Json<Evaluate>)
         Ok(releases.iter().map(id).collect::<Result<Vec<RecordId>, _>>()?)
     })
     .await?;
-    let file = file(&handle, &dataset, evaluate.path, evaluate.reading).await?;
+    let (file, known) = file(&handle, &dataset, evaluate.path, evaluate.reading).await?;
     let mut entrants = Vec::with_capacity(ids.len());
     for id in ids {
         entrants.push(Entrant {
@@ -214,7 +215,9 @@ pub(crate) async fn evaluate(handle: NodeHandle, Json(evaluate): Json<Evaluate>)
         });
     }
     let watched = handle.evaluations.begin(evaluate.name, file.summary().records);
+    let models = Vec::from_iter(entrants.iter().map(|entrant| &*entrant.signature));
     let run = Run {
+        sample: data::describe(&file, &models, known),
         secret: handle.home.dataset_secret,
         metrics: fieldmark_results::MetricOptions {
             metric: evaluate.metric,
@@ -229,13 +232,13 @@ pub(crate) async fn evaluate(handle: NodeHandle, Json(evaluate): Json<Evaluate>)
     Ok(Json(Box::pin(compared).await?))
 }
 
-/// The dataset called `name`, else the file at `path`.
+/// The dataset called `name`, else the file at `path`, and what is known of its snapshot.
 async fn file(
     handle: &NodeHandle,
     name: &str,
     path: Option<PathBuf>,
     reading: Map<String, Value>,
-) -> Result<DatasetFile, Failure> {
+) -> Result<(DatasetFile, Sample), Failure> {
     let known = private_eval::find(handle, name);
     let path = match (known, path) {
         (Ok(_), _) if !reading.is_empty() => {
@@ -248,11 +251,22 @@ async fn file(
             let there = "`fieldmark data list` lists the datasets";
             Failure::not_found(format!("no dataset or file named '{name}'; {there}"))
         })?,
-        (known, _) => return Ok(private_eval::file(handle, &known?).await?),
+        (known, _) => {
+            let known = known?;
+            let file = private_eval::file(handle, &known).await?;
+            let home = handle.home.path().to_owned();
+            return super::blocking(move || Ok((file, fingerprint::describe(&home, &known)))).await;
+        }
     };
     let reading = ReadOptions {
         by_row: true,
         ..datasets::options(reading)?.fresh()
     };
-    super::blocking(move || Ok(fieldmark_node_data::open_with(&path, &reading)?)).await
+    super::blocking(move || {
+        Ok((
+            fieldmark_node_data::open_with(&path, &reading)?,
+            Sample::default(),
+        ))
+    })
+    .await
 }

@@ -73,3 +73,109 @@ fn a_change_is_noticed_when_rows_come_from_their_copy() {
     let last = file.records().unwrap().last().unwrap();
     assert!(matches!(last, Err(DataError::Changed { .. })));
 }
+
+#[test]
+fn a_table_of_numbers_is_checked_as_any_other() {
+    let first = String::from_iter((0..START_ROWS + 9).map(|at| format!("{at};{};{at};-0.25;7\n", at % 3)));
+    // The last row, and whether the file is read without starting over if it has ids and no fill value.
+    for (last, is_valid) in [
+        ("9000;1;9000;1e-5; 7", true),
+        ("a.0;new;9000;0.5;7.5", true),
+        ("9000;1.0;0;0.5;7", true),
+        ("9000;NA;9000;0,5;7", true),
+        ("id;label;index;a;b", true),
+        ("total;;;0.5;7", true),
+        ("17.0;1;9000;0.5;7", false),
+        ("4104;1;9000;0.5;7", false),
+        ("total;1;9000;0.5;7", false),
+        (";1;9000;0.5;7", false),
+        ("9000;1;9000;;7", false),
+        ("9000;1;9000;0,5;inf", false),
+        ("9000;1", false),
+    ] {
+        for (id, fill, target) in [
+            ("id", None, TargetKind::Class),
+            ("c", Some(0.0), TargetKind::Class),
+            ("id", Some(0.0), TargetKind::Value),
+        ] {
+            let (_dir, path) = csv(&format!("{id};label;index;a;b\n{first}{last}\n"));
+            let [expected, mut found] = [false, true].map(|expects_valid_rows| {
+                let options = ReadOptions {
+                    expects_valid_rows,
+                    ignores_copies: true,
+                    by_row: true,
+                    fill,
+                    target,
+                    ..ReadOptions::default()
+                };
+                crate::open_with(&path, &options)
+            });
+            let was_quick = found
+                .as_mut()
+                .is_ok_and(|file| std::mem::take(&mut file.options.expects_valid_rows));
+            assert!(fill.is_some() || was_quick == is_valid, "{last}");
+            assert!(outcome(found) == outcome(expected), "{last}, {id}, {target:?}");
+        }
+    }
+}
+
+#[test]
+fn numeric_rows_are_the_records_of_a_file_its_copy_and_its_snapshot() {
+    let (dir, path) =
+        csv("id,city,user,group,label,a,b\nr1,Kiel,7,g,2,1.5,01\nr2,,NA,,1,2,3\nr3,Ulm,8,g,,4,5\n");
+    for target in [TargetKind::Class, TargetKind::Value] {
+        let mut options = ReadOptions {
+            ignores_copies: true,
+            person: Some("user".into()),
+            target,
+            ..ReadOptions::default()
+        };
+        options.used.strings.push("b".into());
+        let file = crate::open_with(&path, &options).unwrap();
+        let labels = file.summary().labels.clone();
+        let records = file
+            .again()
+            .unwrap()
+            .records_with(&[1; 32])
+            .unwrap()
+            .map(Result::unwrap);
+        let expected = Vec::from_iter(records.map(|source| {
+            let numbers = source.views.get("clean").unwrap().numbers().unwrap().to_vec();
+            (
+                source.record_id.into_bytes(),
+                source.target.to_string(),
+                source.person,
+                numbers,
+            )
+        }));
+        for file in [
+            file.write_snapshot(&dir.path().join("snapshot")).unwrap(),
+            file.again().unwrap(),
+            file,
+        ] {
+            assert!(file.has_numeric_rows() && file.unlabelled_rows() == 1);
+            let mut found = Vec::new();
+            let mut visit = |row: &NumericRow<'_>| {
+                let label = labels
+                    .get(usize::from(row.class))
+                    .cloned()
+                    .unwrap_or(row.value.to_string());
+                found.push((row.id.to_vec(), label, row.person, row.numbers.to_vec()));
+                true
+            };
+            file.read_numeric_rows(&[1; 32], &mut visit).unwrap();
+            assert_eq!(found, expected);
+        }
+    }
+}
+
+#[test]
+fn a_change_is_noticed_when_rows_are_read_as_numbers() {
+    let (_dir, path) = csv("id,label,a\nr1,0,1\n");
+    let file = crate::open(&path).unwrap();
+    std::fs::write(&path, "id,label,a\nr1,0,12\n").unwrap();
+    assert!(matches!(
+        file.read_numeric_rows(&[0; 32], &mut |_| true),
+        Err(DataError::Changed { .. })
+    ));
+}

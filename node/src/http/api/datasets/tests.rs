@@ -330,3 +330,14 @@ async fn a_public_table_is_accepted_if_only_its_numeric_columns_coincide_with_pr
         .unwrap();
     assert_eq!(source_of(&private[100..140]).as_deref(), Some("customers"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_local_result_states_that_its_snapshot_is_outdated() {
+    let ward = Ward::new(false).await;
+    let sample = || fingerprint::describe(ward.node.home.path(), &ward.data());
+    assert!(sample().snapshot_ms.is_some() && sample().warnings.is_empty());
+    fs::write(&ward.file, table(30)).unwrap();
+    assert_eq!(sample().warnings[0].code, "outdated-snapshot");
+    fs::remove_file(&ward.file).unwrap();
+    assert!(sample().warnings.is_empty() && sample().notes[0].contains("no longer exists"));
+}
