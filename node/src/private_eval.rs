@@ -157,7 +157,7 @@ pub(crate) fn check_corpus(task: &Task, data: &Dataset) -> Result<(), CommandErr
 }
 
 /// What the owner of a dataset should know before an isolated task is evaluated on it. This never changes the report.
-pub(crate) fn warnings(node: &NodeHandle, task: &Task, data: &Dataset) -> Vec<String> {
+pub(crate) fn warnings(node: &NodeHandle, task: &Task, data: &Dataset) -> conformance::Findings {
     let statistics = &task.statistics;
     let question = Question::new(&statistics.slices, &statistics.extra, task.version);
     let signatures = statistics
@@ -187,11 +187,7 @@ pub(crate) fn input_warnings(node: &NodeHandle, task: &Task, data: &Dataset) -> 
             |file| fieldmark_pipeline::input_warnings(&fits, file, &node.home.dataset_secret),
         ))
     };
-    check()
-        .into_iter()
-        .flatten()
-        .map(|text| format!("warning: {text}"))
-        .collect()
+    check().unwrap_or_default()
 }
 
 /// The persons of a dataset, with the records that a task may take from each. It blocks.

@@ -4,6 +4,7 @@ mod reconcile;
 
 use fieldmark_api::budgets::{BudgetView, Budgets, LimitBudget, RefundCharge, format_epsilon};
 use fieldmark_api::persons::Period;
+use fieldmark_api::series::UNRECONCILED;
 use fieldmark_fl::privacy::{Delta, Epsilon, rho_limit};
 use serde_json::json;
 
@@ -23,16 +24,6 @@ pub(crate) fn budget(global: &Global, args: &Budget, out: &Output) -> anyhow::Re
         Some(BudgetAction::Refund(refund)) => give_back(global, refund, out),
         Some(BudgetAction::Reconcile(answers)) => reconcile::reconcile(global, answers, out),
         None => show(global, args, out),
-    }
-}
-
-/// Warns before a join whose reports a restored node would hold back.
-pub(super) fn warn_if_unreconciled(client: &Client, out: &Output) {
-    if client
-        .get::<Budgets>("budgets")
-        .is_ok_and(|found| found.needs_reconciling)
-    {
-        out.warning(RESTORED.trim_start());
     }
 }
 
@@ -113,8 +104,6 @@ const VERBOSE_LEGEND: &str = "ε spent: all charges together, if they did not de
 /// Why a budget can be above its limit.
 const ABOVE: &str = "The limit was exceeded: a batch was released after its charge had been refunded, so it was charged again, or reports that the node had lost were charged.";
 
-const RESTORED: &str = "\nThis node was restored, and may have spent more since the backup. It sends no report until you run `fieldmark budget reconcile`.";
-
 /// Budgets by source and the organisation's.
 fn table(found: &Budgets, is_verbose: bool) -> String {
     let (header, legend) = match is_verbose {
@@ -132,7 +121,7 @@ fn table(found: &Budgets, is_verbose: bool) -> String {
             .then(|| ABOVE.to_owned()),
     );
     lines.extend(budgets().filter_map(persons));
-    lines.extend(found.needs_reconciling.then(|| RESTORED.to_owned()));
+    lines.extend(found.needs_reconciling.then(|| format!("\n{UNRECONCILED}")));
     lines.join("\n")
 }
 

@@ -2,16 +2,15 @@
 //!
 //! Only `data check --for`, a dry run and a join that can ask its user do so.
 
-use fieldmark_api::challenges::Mode;
 use fieldmark_api::datasets::Dataset;
 use fieldmark_node::home::Home;
 use fieldmark_node::private_eval::chance::{self, Allowance, ChanceCheck};
 use fieldmark_node::private_eval::conformance::Findings;
 use fieldmark_pipeline::models::Models;
-use fieldmark_protocol::task::Task;
 use fieldmark_results::CommandError;
 
 use super::challenges::run_time;
+use super::contract::Check;
 use super::host;
 use crate::args::Global;
 use crate::args::models::RunnerArgs;
@@ -23,15 +22,15 @@ use crate::output::{Output, causes};
 pub(super) fn check(
     global: &Global,
     runner: &RunnerArgs,
-    (task, mode): (&Task, Mode),
+    check: &Check<'_>,
     found: &mut Findings,
     out: &Output,
 ) {
-    let is_usable = chance::applies(task) && found.errors.is_empty() && !found.lacks_labels;
+    let is_usable = chance::applies(check.task) && found.errors.is_empty() && !found.lacks_labels;
     let Some(data) = found.data.as_deref().filter(|_| is_usable) else {
         return;
     };
-    match run(global, runner, (task, mode), data, out) {
+    match run(global, runner, check, data, out) {
         Ok(mut scores) => {
             found.warnings.append(&mut scores.warnings);
             found.notes.append(&mut scores.notes);
@@ -43,13 +42,14 @@ pub(super) fn check(
 fn run(
     global: &Global,
     runner: &RunnerArgs,
-    (task, mode): (&Task, Mode),
+    check: &Check<'_>,
     data: &Dataset,
     out: &Output,
 ) -> anyhow::Result<Findings> {
+    let task = check.task;
     let client = Client::connect(global)?;
     let home = Home::open(client.home())?;
-    let allowance = Allowance::new(&*home.snapshot()?, &home, &home.trust, task, mode)?;
+    let allowance = Allowance::new(&*home.snapshot()?, &home, &home.trust, task, check.mode)?;
     let names = Vec::from_iter(task.statistics.releases.iter().map(ToString::to_string));
     run_time::fetch(&client, &names, out)?;
     let spinner = out.spinner("running the models on a sample of your data");

@@ -7,6 +7,7 @@ use fieldmark_api::challenges::{ChallengeDetail, Mode, PerSite};
 use fieldmark_api::contract::{ColumnSpec, DataContract};
 use fieldmark_api::datasets::Dataset;
 use fieldmark_node::private_eval::conformance::{Findings, note};
+use fieldmark_node_core::registry::blobs::NO_ACCESS;
 use fieldmark_node_core::series::contributor;
 use fieldmark_node_data::{ReadOptions, Report, TargetKind, alike, boolean, column_names};
 use fieldmark_pipeline::SignedPrompt;
@@ -125,8 +126,8 @@ pub(super) fn unnamed_classes<'l>(
 
 /// A comparison of data with a task.
 pub(super) struct Check<'a> {
-    task: &'a Task,
-    mode: Mode,
+    pub(super) task: &'a Task,
+    pub(super) mode: Mode,
     models: Vec<Signature>,
     /// Why the models were not compared.
     skipped: Option<String>,
@@ -155,20 +156,14 @@ impl<'a> Check<'a> {
                 out,
             ) {
                 Ok(models) => self.models = models,
-                Err(error)
-                    if self.task.recurrence.is_none()
-                        && self.task.training.is_none()
-                        && causes(&error).contains("you have no grant") =>
-                {
-                    let message = "the data was not compared with the models, because one is restricted; `challenge join` with \
-                        --accept-license obtains access, but a dry run does not";
-                    self.skipped = Some(message.to_owned());
-                }
                 Err(error) => {
-                    self.skipped = Some(format!(
-                        "the data was not compared with the models: {}",
-                        causes(&error)
-                    ))
+                    let mut message =
+                        format!("the data was not compared with the models: {}", causes(&error));
+                    let is_challenge = self.task.recurrence.is_none() && self.task.training.is_none();
+                    if is_challenge && classify(&error).1 == NO_ACCESS {
+                        message += ". `challenge join` with --accept-license requests access, but a dry run does not";
+                    }
+                    self.skipped = Some(message);
                 }
             }
         }
@@ -222,7 +217,12 @@ pub(super) fn confirm(found: &Findings, is_confirmed: bool, out: &Output) -> any
     found.notes.iter().for_each(|note| out.note(&text::plain(note)));
     found.warnings.iter().for_each(|warning| out.warning(warning));
     refuse_errors(found)?;
-    if is_confirmed || found.warnings.is_empty() || out.confirm("Join anyway?")? != Some(false) {
+    ask("Join anyway?", is_confirmed || found.warnings.is_empty(), out)
+}
+
+/// Fails a join if a user at a terminal declines it.
+pub(super) fn ask(question: &str, is_confirmed: bool, out: &Output) -> anyhow::Result<()> {
+    if is_confirmed || out.confirm(question)? != Some(false) {
         return Ok(());
     }
     Err(Failure::new("refused", "not joined; nothing was charged or sent").into())

@@ -92,7 +92,7 @@ fn check_for(task: &Task, path: &Path, args: &DatasetAdd, out: &Output) -> anyho
         models: &[],
         refreshes: false,
     };
-    let found = joining::findings(&Check::new(task, mode_for(task)), path, (task, &choice));
+    let found = joining::findings(&Check::new(task, mode_for(task)), path, &choice);
     contract::confirm(&found, true, out)
 }
 
@@ -323,13 +323,7 @@ fn compare(
         found.errors.push(message.to_owned());
     }
     if report.errors.is_empty() && !contract::is_table_campaign(global, name, task)? {
-        super::chance::check(
-            global,
-            &RunnerArgs::default(),
-            (task, mode_for(task)),
-            &mut found,
-            out,
-        );
+        super::chance::check(global, &RunnerArgs::default(), &check, &mut found, out);
     }
     Ok(found)
 }

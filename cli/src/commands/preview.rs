@@ -53,6 +53,16 @@ pub(super) fn verdict(name: &str, refusal: Option<&str>) -> String {
     ))
 }
 
+/// The outcome of a dry run with a file, if nothing speaks against it.
+pub(super) fn unregistered(file: &str, name: &str) -> String {
+    format!(
+        "Nothing was sent or charged. {file} is not registered, so it was not checked against your budget and your trust \
+         policy; joining would register it as dataset '{name}'. For a complete preview, run \
+         `fieldmark data add FILE --name NAME` first (with `--target text` for free-text answers, or \
+         `--target none` without labels)."
+    )
+}
+
 /// The preview as text. `scope` is what its cost pays for, such as "one window".
 pub(super) fn describe(found: &JoinPreview, scope: &str) -> String {
     let shows = Vec::from_iter(found.shows.iter().map(|line| text::plain(line))).join("\n  ");

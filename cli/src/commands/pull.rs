@@ -171,6 +171,11 @@ fn title(release: &ReleaseRow) -> String {
 
 /// A release with all its files on this machine: what is missing is fetched first.
 pub(super) fn here(client: &Client, reference: &str, out: &Output) -> anyhow::Result<ReleaseDetail> {
+    downloaded(client, reference, out).inspect(|release| print_notices(release, out))
+}
+
+/// As [`here`], for a caller that has printed the release's notices.
+pub(super) fn downloaded(client: &Client, reference: &str, out: &Output) -> anyhow::Result<ReleaseDetail> {
     let mut release = client.get::<ReleaseDetail>(&format!("releases/{}", encoded(reference)))?;
     if !release.row.whole {
         out.note(&format!(
@@ -181,7 +186,6 @@ pub(super) fn here(client: &Client, reference: &str, out: &Output) -> anyhow::Re
         // Its manifest and card are known only now.
         release = client.get(&format!("releases/{}", release.row.id))?;
     }
-    print_notices(&release, out);
     Ok(release.into_read())
 }
 

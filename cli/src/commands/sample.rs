@@ -12,7 +12,6 @@ use fieldmark_protocol::task::Task;
 
 use crate::args::Global;
 use crate::client::{Client, data_dir};
-use crate::failure::Failure;
 use crate::output::Output;
 
 /// Says who is in the report and, at a terminal, asks before the higher cost of sampling is accepted.
@@ -20,10 +19,7 @@ pub(super) fn confirm(found: &JoinPreview, is_confirmed: bool, out: &Output) -> 
     super::preview::sample(found)
         .iter()
         .for_each(|line| out.note(line));
-    if found.sampled && !is_confirmed && out.confirm("Join at this cost?")? == Some(false) {
-        return Err(Failure::new("refused", "not joined; nothing was charged or sent").into());
-    }
-    Ok(())
+    super::contract::ask("Join at this cost?", is_confirmed || !found.sampled, out)
 }
 
 /// The node's store, for drawing the records of a report in trusted mode.

@@ -5,6 +5,7 @@ use fieldmark_api::boards::{Trend, TrendWindow};
 use fieldmark_api::budgets::format_epsilon;
 use fieldmark_api::challenges::{ChallengeDetail, Challenges};
 use fieldmark_api::consents::{ConsentRow, StoppedReport, TrustBasis};
+use fieldmark_api::series::JoinKind;
 use fieldmark_api::series::{Consents, SeriesRow, StoppedSeries};
 use fieldmark_protocol::task::Task;
 use serde::Deserialize;
@@ -36,7 +37,7 @@ pub(crate) fn consents(global: &Global, out: &Output) -> anyhow::Result<()> {
             .map_or_else(|| "dataset's".to_owned(), text::decimal);
         vec![
             ("name", consent.name.clone()),
-            ("kind", consent.kind.clone()),
+            ("kind", consent.kind.name().to_owned()),
             ("dataset", consent.dataset.clone()),
             ("mode", consent.mode.name().to_owned()),
             ("recurs", text::yes(consent.follows).to_owned()),
@@ -84,15 +85,17 @@ pub(super) fn ended_trust(consent: &ConsentRow) -> Option<String> {
     if let Some(reason) = &consent.blocked {
         return Some(text::plain(reason));
     }
-    let effect = match consent.kind.as_str() {
-        "campaign" => {
+    let effect = match consent.kind {
+        JoinKind::Campaign => {
             "Its features are computed again, and steps that then exceed their time or the budget are skipped"
         }
         _ => "Logged predictions no longer count, and windows that are too short for it are skipped",
     };
     Some(text::plain(&format!(
         "'{}' continues in isolated mode, because a vendor of its models is not trusted. {effect}. To stop, run `fieldmark {} leave {}`.",
-        consent.name, consent.kind, consent.name
+        consent.name,
+        consent.kind.name(),
+        consent.name
     )))
 }
 

@@ -85,7 +85,7 @@ impl ApprovalState {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ApprovalTerms {
     /// `challenge`, `feedback` or `campaign`.
-    pub kind: String,
+    pub kind: crate::series::JoinKind,
     /// ID of the signed Task or Campaign record, which fixes the committee, models, statistics, contract and ε.
     pub record: RecordId,
     /// Whether later windows or rounds are covered too.

@@ -217,6 +217,9 @@ pub struct ChallengeDetail {
     /// This node's standing consent to the challenge's series of windows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consent: Option<StandingConsent>,
+    /// With `to_join`: the notices of its preview.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notices: Vec<String>,
 }
 
 /// What an aggregator knows about a window that has not ended. It is not public.
@@ -358,7 +361,7 @@ pub struct CreatedChallenge {
 /// Selects a window of a challenge.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 pub struct ShowWindow {
-    /// Whether a name shared by several windows resolves to the joinable one, as it does when joining.
+    /// Whether a name shared by several windows resolves to the joinable one, and a stranger's is refused, as when joining.
     #[serde(default)]
     pub to_join: bool,
 }
@@ -406,6 +409,9 @@ pub struct JoinedChallenge {
     /// Warnings for the participant, such as an unreachable aggregator.
     #[serde(default)]
     pub notes: Vec<String>,
+    /// The notices of its preview.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notices: Vec<String>,
 }
 
 /// Request to abort a window or to stop a series.

@@ -12,7 +12,7 @@ pub struct ConsentRow {
     /// ID of the first record of the series.
     pub series: RecordId,
     /// `challenge`, `feedback` or `campaign`.
-    pub kind: String,
+    pub kind: crate::series::JoinKind,
     /// Name of the series.
     pub name: String,
     /// Identity of its operator.

@@ -62,7 +62,7 @@ pub struct Invitation {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SeriesTerms {
     /// `challenge`, `feedback` or `campaign`.
-    pub kind: String,
+    pub kind: crate::series::JoinKind,
     /// ε of one window, or of a whole campaign.
     pub epsilon: f64,
     /// δ.

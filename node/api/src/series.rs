@@ -7,6 +7,33 @@ use utoipa::ToSchema;
 use crate::challenges::{ChallengeRow, OwnContribution};
 use crate::consents::{ConsentRow, StoppedReport};
 
+/// The notice of a node whose budgets must be reconciled.
+pub const UNRECONCILED: &str = "This node was restored, and may have spent more since the backup. It sends no report until you run `fieldmark budget reconcile`.";
+
+/// What a company can join. Approvals store these names, and their digests include them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum JoinKind {
+    /// A challenge.
+    Challenge,
+    /// A feedback series.
+    Feedback,
+    /// A campaign.
+    Campaign,
+}
+
+impl JoinKind {
+    /// Its name in JSON and in commands.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Challenge => "challenge",
+            Self::Feedback => "feedback",
+            Self::Campaign => "campaign",
+        }
+    }
+}
+
 /// Summary of all windows of a challenge or feedback series.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SeriesRow {

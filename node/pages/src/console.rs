@@ -9,6 +9,7 @@ mod operator;
 mod vendor;
 
 use fieldmark_api::campaigns::Participant;
+use fieldmark_api::series::JoinKind;
 use maud::{Markup, PreEscaped, Render, html};
 
 use crate::layout::{self, Document, PageHost};
@@ -221,11 +222,11 @@ fn badge(state: &str) -> Markup {
 }
 
 /// What a kind of series is called.
-fn kind_name(kind: &str) -> &'static str {
+fn kind_name(kind: JoinKind) -> &'static str {
     match kind {
-        "feedback" => "Feedback series",
-        "campaign" => "Campaign",
-        _ => "Challenge",
+        JoinKind::Feedback => "Feedback series",
+        JoinKind::Campaign => "Campaign",
+        JoinKind::Challenge => "Challenge",
     }
 }
 

@@ -104,7 +104,7 @@ pub async fn answers(
     };
     reading.predict(&candidates, slices, &|_| {}, take).await?;
     let mut notes =
-        super::declared::label_notes(&question, entrants.iter().map(|one| &*one.signature), &data);
+        super::declared::label_notes(&question, entrants.iter().map(|one| &*one.signature), &data).lines();
     for Candidate { fit, .. } in &candidates {
         notes.extend(fit.notes.iter().cloned());
         notes.append(&mut fit.finish()?);

@@ -21,8 +21,6 @@ use crate::support::invalid;
 
 /// Most values that are kept as examples of a mismatch.
 const EXAMPLES_MAX: usize = 6;
-/// The end of the warning that counts the records without a usable label.
-pub const UNLABELLED: &str = "records have a label outside the data contract, and are not scored";
 
 /// The mismatches between a dataset and a task.
 #[derive(Debug, Clone, Default, Serialize)]
@@ -45,13 +43,23 @@ pub struct Findings {
     /// The dataset that was compared, for further checks.
     #[serde(skip)]
     pub data: Option<Box<Dataset>>,
+    /// The notes about labels that were matched with classes by position.
+    #[serde(skip)]
+    pub guesses: Vec<String>,
+    /// The warning that counts the records with a label outside the contract.
+    #[serde(skip)]
+    pub unlabelled: Option<String>,
+    /// Whether some labels are not classes of the contract, which a label map can correct.
+    #[serde(skip)]
+    pub needs_label_map: bool,
 }
 
 impl Findings {
     /// Compares the columns and labels that a dataset's description lists.
     #[must_use]
     pub fn of((task, mode): (&Task, Mode), models: &[&Signature], data: &Dataset) -> Self {
-        let (question, mut found) = (question(task), Self::default());
+        let question = question(task);
+        let mut found = label_notes(&question, models.iter().copied(), data);
         // A series takes served requests, of which a file is only a sample.
         let unfit = contributor::fitting(task, data, mode)
             .and_then(|()| super::check_corpus(task, data))
@@ -89,12 +97,6 @@ impl Findings {
             found
                 .errors
                 .extend(fits.filter_map(Result::err).map(|error| error.message));
-        }
-        for note in label_notes(&question, models.iter().copied(), data) {
-            match note.strip_prefix("warning: ") {
-                Some(warning) => found.warnings.push(warning.to_owned()),
-                None => found.notes.push(note),
-            }
         }
         found.lacks_labels = knows_no_label(&question, models, data);
         found.data = Some(Box::new(data.clone()));
@@ -229,10 +231,12 @@ impl Findings {
                 check.add(&source, &slices);
             }
         }
-        if unlabelled > 0 {
-            self.warnings
-                .push(format!("{unlabelled} of {records} {UNLABELLED}"));
-        }
+        self.unlabelled = (unlabelled > 0).then(|| {
+            format!(
+                "{unlabelled} of {records} records have a label outside the data contract, and are not scored"
+            )
+        });
+        self.warnings.extend(self.unlabelled.clone());
         self.lacks_labels |= unlabelled > 0 && unlabelled == records;
         self.warnings
             .extend(expected.and_then(|contract| super::shares::warning(&contract.classes, &counts)));

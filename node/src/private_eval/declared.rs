@@ -9,6 +9,7 @@ use fieldmark_node_core::io::Dataset;
 use fieldmark_node_data::{DataKind, ReadOptions, TargetKind};
 use fieldmark_prediction::{DatasetSchema, Decoder, PixelRange, Signature};
 
+use super::conformance::Findings;
 use super::judge::Question;
 use super::structured::Passages;
 use crate::datasets::{encoded_images, without_sizes};
@@ -76,9 +77,13 @@ pub(super) fn label_notes<'s>(
     question: &Question<'_>,
     signatures: impl Iterator<Item = &'s Signature>,
     data: &Dataset,
-) -> Vec<String> {
+) -> Findings {
     let reading = ReadOptions::of_note(&data.reading).unwrap_or_default();
-    let (rules, mut notes) = (question.reading(&reading).rules(), reading.mapping.describe());
+    let rules = question.reading(&reading).rules();
+    let mut found = Findings {
+        notes: reading.mapping.describe(),
+        ..Findings::default()
+    };
     let mapped = |owner: &str, classes: &[String]| {
         rules.describe(owner, classes, &rules.classes(&data.labels, classes))
     };
@@ -93,17 +98,18 @@ pub(super) fn label_notes<'s>(
             .iter()
             .filter(|label| rules.class(label, &contract).is_none()),
     );
-    notes.extend(mapped("the data contract", &contract));
+    found.notes.extend(mapped("the data contract", &contract));
     if !contract.is_empty() && !outside.is_empty() {
-        notes.push(format!(
-            "warning: records labelled {} count as unlabelled, because the data contract's classes are {}; map the labels with \
+        found.needs_label_map = true;
+        found.warnings.push(format!(
+            "records labelled {} count as unlabelled, because the data contract's classes are {}; map the labels with \
              --label-map VALUE=CLASS",
             listed(outside),
             listed(&contract)
         ));
     }
     for signature in signatures {
-        notes.extend(renamed_classes(question, signature));
+        found.notes.extend(renamed_classes(question, signature));
         let Some(decoder) = question.decoder(signature).ok().filter(|_| contract.is_empty()) else {
             continue;
         };
@@ -113,11 +119,19 @@ pub(super) fn label_notes<'s>(
             Decoder::Labels(independent) => independent.canonical(label).is_err(),
             _ => false,
         };
-        notes.extend(mapped(&signature.title, classes).filter(|_| matches!(decoder, Decoder::Class(_))));
+        let mapping = mapped(&signature.title, classes).filter(|_| matches!(decoder, Decoder::Class(_)));
+        if data
+            .labels
+            .iter()
+            .any(|label| rules.is_by_position(label, classes))
+        {
+            found.guesses.extend(mapping.clone());
+        }
+        found.notes.extend(mapping);
         let unknown: Vec<&String> = data.labels.iter().filter(is_unknown).collect();
         if !unknown.is_empty() {
-            notes.push(format!(
-                "warning: {} does not know {} of the {} labels in dataset '{}' ({}), so it is incorrect on those records; its \
+            found.warnings.push(format!(
+                "{} does not know {} of the {} labels in dataset '{}' ({}), so it is incorrect on those records; its \
                  classes are {}, and --label-map VALUE=CLASS maps labels to them",
                 signature.title,
                 unknown.len(),
@@ -128,7 +142,7 @@ pub(super) fn label_notes<'s>(
             ));
         }
     }
-    notes
+    found
 }
 
 /// A note on which classes of the task a model's classes 0 and 1 stand for.

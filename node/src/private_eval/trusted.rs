@@ -296,7 +296,7 @@ impl Trusted<'_> {
             notes.extend(candidate.complete()?);
         }
         let signatures = entrants.iter().map(|entrant| &*entrant.signature);
-        notes.extend(declared::label_notes(&question, signatures, self.dataset));
+        notes.extend(declared::label_notes(&question, signatures, self.dataset).lines());
         Ok((sums, notes))
     }
 }

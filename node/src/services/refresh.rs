@@ -1,6 +1,7 @@
 //! Decides whether the current content of a dataset's file may replace its registered version.
 
 use fieldmark_api::challenges::Mode;
+use fieldmark_api::series::JoinKind;
 use fieldmark_ledger::tasks;
 use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_core::privacy::datasets;
@@ -46,7 +47,7 @@ pub(crate) fn check_successor(node: &NodeHandle, before: &Dataset, new: &Dataset
     let consents = consent::list(&node.store)?;
     match consents
         .iter()
-        .find(|row| row.follows && row.kind == "campaign" && row.dataset == *name)
+        .find(|row| row.follows && row.kind == JoinKind::Campaign && row.dataset == *name)
     {
         Some(row) if !is_same(before, new) => Err(conflict(format!(
             "the rounds of campaign '{}' read one version of dataset '{name}'; wait for its end, or leave it",

@@ -247,6 +247,15 @@ fn a_dataset_above_the_limit_is_thinned_at_the_printed_budget_once_it_has_a_boun
             .ask_until_found(words, LIMIT, || Ok(()))
     };
     found(OPERATOR, &["campaign", "create", &file.to_string_lossy()])?;
+    found(PLAIN, &["campaign", "show", "census"])?;
+    fs::copy(network.path(&format!("{PLAIN}.csv")), network.path("new.csv"))?;
+    let of_file = network.ask(
+        PLAIN,
+        "campaign join census --dataset new.csv --fill nan --budget 4 --dry-run",
+    )?;
+    let warnings = at(&of_file, "/mismatches/warnings")?.to_string();
+    ensure!(warnings.contains("is sampled"), "{of_file}");
+    ensure!(at(&network.ask(PLAIN, "data list")?, "/datasets/1").is_err());
     let join = "campaign join census --dataset own --budget 4";
     for (company, flag) in [(PLAIN, "--rows-max"), (CODED, "--persons-max")] {
         found(company, &["campaign", "show", "census"])?;

@@ -5,22 +5,24 @@ use fieldmark_api::campaigns::{CampaignDetail, JoinCampaign};
 use fieldmark_api::challenges::{Mode, PerSite};
 use fieldmark_api::datasets::Dataset;
 use fieldmark_api::releases::ReleaseDetail;
+use fieldmark_api::series::JoinKind;
 use fieldmark_node::home::{Home, read_policy};
 use fieldmark_node::private_eval::conformance::Findings;
 use fieldmark_node::training::features::{self, Features};
+use fieldmark_node_core::privacy::exposure;
 use fieldmark_node_data::ReadOptions;
 use fieldmark_prediction::LabelRules;
 use fieldmark_protocol::campaign::CampaignKind;
+use fieldmark_protocol::task::Task;
 use serde_json::{Value, json};
 
-use super::{find, futile_comparison, invalid, listed, oversize, registered, signed};
+use super::{futile_comparison, invalid, listed, oversize, registered, signed};
 use crate::answer::Answer;
 use crate::args::Global;
 use crate::args::campaigns::Join;
-use crate::client::{Client, data_dir};
+use crate::client::{Client, data_dir, encoded};
 use crate::commands::contract::{self, Check};
 use crate::commands::datasets::joining::{self as dataset, DataChoice, Named};
-use crate::commands::invite::quoted;
 use crate::commands::sample::{self, Draw};
 use crate::commands::{approvers, chance, host, preview};
 use crate::failure::Failure;
@@ -35,8 +37,8 @@ struct Joining<'a> {
     client: Client,
     campaign: CampaignDetail,
     kind: CampaignKind,
-    /// The name of the registered dataset.
-    dataset: String,
+    /// The template of its rounds.
+    task: Task,
     /// The base release of a head campaign, if this node knows it.
     base: Option<ReleaseDetail>,
     /// The classes of any campaign's base release.
@@ -45,7 +47,7 @@ struct Joining<'a> {
 
 /// `campaign join`
 pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result<()> {
-    let mut joining = Joining::new(global, args, out)?;
+    let joining = Joining::new(global, args, out)?;
     let mode = joining.mode()?;
     if joining.kind.is_table() {
         if args.trust_models || !args.runner.is_default() || args.runner.isolation.is_some() {
@@ -61,24 +63,46 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
         }
         crate::commands::isolation::check_node(&joining.client, args.runner.isolation)?;
     }
-    joining.dataset = joining.dataset_name(mode)?;
-    if args.dry_run {
-        return joining.dry_run(mode);
+    let data = joining.data();
+    if data.may_remap {
+        dataset::state_bounds(&joining.client, &data, out)?;
     }
-    let mut warnings = joining.check_data(mode)?;
-    warnings.extend(joining.confirm_sample(mode)?);
-    let features = (mode == Mode::Trusted).then(|| joining.features()).transpose()?;
+    let named = dataset::find(&joining.client, &data, out)?;
+    if args.dry_run {
+        return joining.dry_run(&named, mode);
+    }
+    if matches!(named, Named::File(..)) && joining.campaign.summary.contract.is_some() {
+        contract::refuse_errors(&named.findings(&joining.client, &Check::new(&joining.task, mode), &data))?;
+    }
+    let dataset = named.register(&joining.client, &joining.task, &data, out)?;
+    let dataset = dataset.map_or_else(|| registered(&joining.client, named.name()), Ok)?;
+    submit(&joining, &dataset, mode)
+}
+
+/// Checks the data, joins or requests approval, and prints the result.
+fn submit(joining: &Joining<'_>, dataset: &Dataset, mode: Mode) -> anyhow::Result<()> {
+    let Joining {
+        global, args, out, ..
+    } = joining;
+    let found = joining.check_data(dataset, mode)?;
+    let mut warnings = found.warnings.clone();
+    warnings.extend(joining.confirm_sample(dataset, mode)?);
+    let features = (mode == Mode::Trusted)
+        .then(|| joining.features(dataset))
+        .transpose()?;
     let mut more = match &features {
         Some(features) => self::warnings(features),
-        None => joining.unknown_labels()?.into_iter().collect(),
+        None => joining.unknown_labels(dataset)?.into_iter().collect(),
     };
     more.extend(futile_comparison(&joining.campaign));
     more.iter().for_each(|warning| out.warning(warning));
     warnings.append(&mut more);
-    let Some(joined) = approvers::joined::<CampaignDetail>(global, &joining.post(mode, false)?, out)? else {
+    let response = joining.post(dataset, mode, false)?;
+    let Some(joined) = approvers::joined::<CampaignDetail>(global, &response, out)? else {
         return Ok(());
     };
-    if let Some(advice) = joining.label_advice(&warnings) {
+    if let Some(advice) = dataset::label_advice(dataset, JoinKind::Campaign, &args.campaign.reference, &found)
+    {
         out.warning(&advice);
         warnings.push(advice);
     }
@@ -108,7 +132,7 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
         format!(
             "dataset '{}' joined campaign '{}'{how}; the node {reports} automatically. Track progress with \
              `fieldmark campaign show {} --wait`",
-            joining.dataset,
+            dataset.name,
             text::plain(&joined.summary.name),
             args.campaign.reference
         )
@@ -118,8 +142,10 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
 impl<'a> Joining<'a> {
     fn new(global: &'a Global, args: &'a Join, out: &'a Output) -> anyhow::Result<Self> {
         let client = Client::connect(global)?;
-        crate::commands::budgets::warn_if_unreconciled(&client, out);
-        let campaign = find(&client, &args.campaign.reference)?;
+        let path = format!("campaigns/{}?to_join=true", encoded(&args.campaign.reference));
+        let campaign = client.get::<CampaignDetail>(&path)?.into_read();
+        campaign.notices.iter().for_each(|notice| out.warning(notice));
+        let signed = signed(&campaign)?;
         // If the release is unknown, joining reports that.
         let base = campaign.summary.base.as_ref();
         let base = base.and_then(|base| {
@@ -131,8 +157,8 @@ impl<'a> Joining<'a> {
             args,
             out,
             client,
-            dataset: args.dataset.clone(),
-            kind: signed(&campaign).map_or(CampaignKind::Part, |signed| signed.kind()),
+            kind: signed.kind(),
+            task: signed.round,
             classes: base.as_ref().map(|base| base.labels.clone()).unwrap_or_default(),
             base: base.filter(|_| campaign.summary.head).map(Answer::into_read),
             campaign,
@@ -161,10 +187,9 @@ impl<'a> Joining<'a> {
         Ok(Mode::Trusted)
     }
 
-    /// The dataset that `--dataset` names. A file is registered first, unless it does not fit the contract.
-    fn dataset_name(&self, mode: Mode) -> anyhow::Result<String> {
+    fn data(&self) -> DataChoice<'a> {
         let (args, summary) = (self.args, &self.campaign.summary);
-        let data = DataChoice {
+        DataChoice {
             dataset: &args.dataset,
             registration: &args.registration,
             budget: Some(args.epsilon_max),
@@ -174,37 +199,12 @@ impl<'a> Joining<'a> {
             may_remap: !args.dry_run && self.campaign.own.is_none(),
             models: &[],
             refreshes: false,
-        };
-        if data.may_remap {
-            dataset::state_bounds(&self.client, &data, self.out)?;
         }
-        let (path, name) = match dataset::find(&self.client, &data, self.out)? {
-            Named::Registered(dataset) => return Ok(dataset.name),
-            Named::Remapped(known, options) => {
-                return Ok(dataset::remap(&self.client, (&*known, &*options), self.out)?.name);
-            }
-            Named::Unknown => return Ok(args.dataset.clone()),
-            Named::File(path, name) => (path, name),
-        };
-        if args.dry_run {
-            let message = "--dry-run needs a registered dataset; register the file with `fieldmark data add`, or compare it with the \
-                campaign with `fieldmark data check FILE --for NAME`";
-            return Err(Failure::usage(message).into());
-        }
-        let task = signed(&self.campaign)?.round;
-        if summary.contract.is_some() {
-            contract::refuse_errors(&dataset::findings(
-                &Check::new(&task, mode),
-                &path,
-                (&task, &data),
-            ))?;
-        }
-        Ok(dataset::register(&self.client, (path, name), (&task, &data), self.out)?.name)
     }
 
-    fn post(&self, mode: Mode, dry_run: bool) -> anyhow::Result<String> {
+    fn post(&self, dataset: &Dataset, mode: Mode, dry_run: bool) -> anyhow::Result<String> {
         let body = JoinCampaign {
-            dataset: self.dataset.clone(),
+            dataset: dataset.name.clone(),
             epsilon_max: self.args.epsilon_max,
             mode,
             vendor_trust: mode == Mode::Trusted && !self.args.trust_models,
@@ -215,40 +215,48 @@ impl<'a> Joining<'a> {
     }
 
     /// Prints the preview, every mismatch, and whether the node would join.
-    fn dry_run(&self, mode: Mode) -> anyhow::Result<()> {
-        let (task, dataset) = (
-            signed(&self.campaign)?.round,
-            registered(&self.client, &self.dataset)?,
-        );
-        let mut found = match self.kind.is_table() {
-            true => Check::new(&task, mode),
-            false => Check::new(&task, mode).with_models(self.global, self.out),
+    fn dry_run(&self, named: &Named, mode: Mode) -> anyhow::Result<()> {
+        let task = &self.task;
+        let dataset = match named {
+            Named::File(..) => None,
+            _ => Some(registered(&self.client, named.name())?),
+        };
+        let mut check = Check::new(task, mode);
+        if !self.kind.is_table() {
+            check = check.with_models(self.global, self.out);
         }
-        .dataset(self.client.home(), &dataset);
-        let outcome = contract::refuse_errors(&found)
-            .and_then(|()| self.unknown_labels())
-            .and_then(|_| self.post(mode, true));
+        let mut found = named.findings(&self.client, &check, &self.data());
+        let outcome = self.verdict(&found, dataset.as_ref(), mode);
         let refused = outcome.as_ref().err().map(crate::output::causes);
         if refused.is_none() && self.has_scores() {
-            chance::check(
-                self.global,
-                &self.args.runner,
-                (&task, mode),
-                &mut found,
-                self.out,
-            );
+            chance::check(self.global, &self.args.runner, &check, &mut found, self.out);
         }
         let campaign = &self.campaign.summary;
         let path = format!("campaigns/{}", campaign.id);
-        let terms = match preview::fetch(&self.client, &path, &dataset.name, mode) {
+        let mut terms = match preview::fetch(&self.client, &path, named.name(), mode) {
             // The refusal explains why the campaign's guarantee would not hold.
             Err(_) if refused.is_some() => None,
-            terms => Some(terms?),
+            terms => Some(terms?.into_read()),
         };
-        let oversize = terms
-            .as_ref()
-            .and_then(|terms| oversize::warning(&self.campaign, &dataset, terms));
-        found.warnings.extend(oversize);
+        match (&mut terms, &dataset) {
+            (Some(terms), Some(data)) => {
+                found
+                    .warnings
+                    .extend(oversize::warning(&self.campaign, data, terms))
+            }
+            // The node knows the unit of privacy only of a registered dataset.
+            (Some(terms), None) if self.args.registration.reading.person.is_some() => {
+                exposure::for_persons(terms, task)
+            }
+            _ => {}
+        }
+        let records = found.data.as_ref().map_or(0, |data| data.records);
+        if dataset.is_none() && records > u64::from(campaign.records_max) {
+            found.warnings.extend(
+                oversize::caveat(&self.campaign)
+                    .map(|it| format!("the cost shown is the campaign's budget. {it}")),
+            );
+        }
         let value = json!({ "mode": mode, "refused": refused, "mismatches": found, "preview": terms });
         self.out.result(&value, || {
             let comparison = if self.kind == CampaignKind::Statistics {
@@ -259,8 +267,9 @@ impl<'a> Joining<'a> {
             let scope = text::plural(campaign.rounds as usize, "round")
                 + comparison
                 + "; repeated rounds cost more, up to --budget";
-            let mut parts = Vec::from_iter(preview::own_totals(PerSite::of(&task)));
+            let mut parts = Vec::from_iter(preview::own_totals(PerSite::of(task)));
             parts.push(match refused.as_deref() {
+                None if dataset.is_none() => preview::unregistered(&self.args.dataset, named.name()),
                 None if self.kind.is_table() => text::plain(&format!(
                     "Nothing was sent or charged. Joining '{}' would succeed.",
                     task.name
@@ -273,44 +282,40 @@ impl<'a> Joining<'a> {
         })
     }
 
-    /// Prints how the labels are mapped, and checks the dataset against the contract. Returns the warnings.
-    fn check_data(&self, mode: Mode) -> anyhow::Result<Vec<String>> {
-        // If the dataset is unknown, joining reports that.
-        let Ok(dataset) = registered(&self.client, &self.dataset) else {
-            return Ok(Vec::new());
+    /// Whether the join would succeed. The node decides only about a registered `dataset`.
+    fn verdict(&self, found: &Findings, dataset: Option<&Dataset>, mode: Mode) -> anyhow::Result<()> {
+        contract::refuse_errors(found)?;
+        if let Some(data) = &found.data {
+            self.unknown_labels(data)?;
+        }
+        let Some(dataset) = dataset else {
+            anyhow::ensure!(!self.campaign.summary.has_ended(), "the campaign has ended");
+            return dataset::check_options(&self.task, &self.data());
         };
-        let task = signed(&self.campaign)?.round;
+        self.post(dataset, mode, true).map(drop)
+    }
+
+    /// Prints how the labels are mapped, and checks the dataset against the contract.
+    fn check_data(&self, dataset: &Dataset, mode: Mode) -> anyhow::Result<Findings> {
+        let task = &self.task;
+        let check = Check::new(task, mode);
         let mut found = Findings::default();
         if self.campaign.summary.contract.is_some() {
-            found = Check::new(&task, mode).dataset(self.client.home(), &dataset);
+            found = check.dataset(self.client.home(), dataset);
             if self.campaign.own.is_none() {
                 found.refuse_coded_labels();
             }
         } else {
-            self.note_labels(&dataset);
+            self.note_labels(dataset);
         }
         // Only for a user who can be asked, and for a campaign that the node would join.
-        if self.has_scores() && self.out.can_ask() && !self.args.yes && self.post(mode, true).is_ok() {
-            chance::check(
-                self.global,
-                &self.args.runner,
-                (&task, mode),
-                &mut found,
-                self.out,
-            );
+        if self.has_scores() && self.out.can_ask() && !self.args.yes && self.post(dataset, mode, true).is_ok()
+        {
+            chance::check(self.global, &self.args.runner, &check, &mut found, self.out);
         }
-        contract::warn_of_own_totals(&task, &mut found);
+        contract::warn_of_own_totals(task, &mut found);
         contract::confirm(&found, self.args.yes, self.out)?;
-        Ok(found.warnings)
-    }
-
-    /// How to undo the join, if its warnings count labels outside the contract.
-    fn label_advice(&self, warnings: &[String]) -> Option<String> {
-        let leave = format!(
-            "fieldmark campaign leave {}",
-            quoted(&self.args.campaign.reference)
-        );
-        dataset::label_advice(&registered(&self.client, &self.dataset).ok()?, &leave, warnings)
+        Ok(found)
     }
 
     /// Whether the base model can be compared with chance: a campaign on tables runs no model.
@@ -328,42 +333,40 @@ impl<'a> Joining<'a> {
         }
     }
 
-    /// Says who is in the reports and what that costs, and returns the warning about an oversized dataset. Joining reports a dataset
-    /// or a campaign that cannot be used.
-    fn confirm_sample(&self, mode: Mode) -> anyhow::Result<Option<String>> {
+    /// Says who is in the reports and what that costs, and returns the warning about an oversized dataset. Joining reports a
+    /// campaign that cannot be used.
+    fn confirm_sample(&self, dataset: &Dataset, mode: Mode) -> anyhow::Result<Option<String>> {
         let path = format!("campaigns/{}", self.campaign.summary.id);
-        let found = preview::fetch(&self.client, &path, &self.dataset, mode);
-        let (Ok(found), Ok(dataset)) = (found, registered(&self.client, &self.dataset)) else {
+        let Ok(found) = preview::fetch(&self.client, &path, &dataset.name, mode) else {
             return Ok(None);
         };
-        let warning = oversize::warning(&self.campaign, &dataset, &found);
+        let warning = oversize::warning(&self.campaign, dataset, &found);
         warning.iter().for_each(|warning| self.out.warning(warning));
         if found.sampled {
             // Nobody is asked to accept a cost that the node would refuse.
-            self.post(mode, true)?;
+            self.post(dataset, mode, true)?;
         }
         sample::confirm(&found, self.args.yes, self.out)?;
         Ok(warning)
     }
 
     /// Computes and caches the features, once the node has confirmed that it would join.
-    fn features(&self) -> anyhow::Result<Features> {
+    fn features(&self, dataset: &Dataset) -> anyhow::Result<Features> {
         let campaign = signed(&self.campaign)?;
-        self.post(Mode::Trusted, true)?;
+        self.post(dataset, Mode::Trusted, true)?;
         self.check_level()?;
-        let dataset = registered(&self.client, &self.dataset)?;
         let host = host::new(self.global, &self.args.runner, self.out);
         let draw = Draw::new(
             self.global,
             Some(&self.client),
             (self.campaign.summary.id, &campaign.round),
-            &dataset,
+            dataset,
         )?;
         let computed = features::for_join(
             &host,
             &data_dir(self.global)?,
             &campaign,
-            (&dataset, draw.as_ref().map(Draw::drawn)),
+            (dataset, draw.as_ref().map(Draw::drawn)),
         );
         let features = computed.context("nothing was charged or sent")?;
         if self.campaign.summary.contract.is_none()
@@ -372,7 +375,7 @@ impl<'a> Joining<'a> {
             && features.unknown_labels > 0
             && features.training.iter().all(|example| example.label.is_none())
         {
-            return Err(self.no_known_label());
+            return Err(self.no_known_label(dataset));
         }
         Ok(features)
     }
@@ -398,32 +401,29 @@ impl<'a> Joining<'a> {
         Err(Failure::new("policy", message).into())
     }
 
-    fn no_known_label(&self) -> anyhow::Error {
+    fn no_known_label(&self, dataset: &Dataset) -> anyhow::Error {
         invalid(format!(
             "no training record of dataset '{}' has one of the campaign's classes ({}), so it would spend privacy budget and \
              add nothing; check its label column",
-            self.dataset,
+            dataset.name,
             listed(self.base.iter().flat_map(|base| &base.labels))
         ))
     }
 
     /// A warning about the dataset's labels that are not classes of a head campaign; an error if none is.
-    fn unknown_labels(&self) -> anyhow::Result<Option<String>> {
+    fn unknown_labels(&self, dataset: &Dataset) -> anyhow::Result<Option<String>> {
         let base = self
             .base
             .as_ref()
             .filter(|base| !base.labels.is_empty() && self.campaign.summary.contract.is_none());
-        // If the dataset is unknown, joining reports that.
-        let (Some(base), Ok(dataset)) = (base, registered(&self.client, &self.dataset)) else {
+        let (Some(base), Ok(options)) = (base, ReadOptions::of_note(&dataset.reading)) else {
             return Ok(None);
         };
-        let (classes, Ok(options)) = (&base.labels, ReadOptions::of_note(&dataset.reading)) else {
-            return Ok(None);
-        };
+        let classes = &base.labels;
         let is_unknown = |label: &&String| LabelRules::of(&options).class(label, classes).is_none();
         let unknown: Vec<&String> = dataset.labels.iter().filter(is_unknown).collect();
         if !unknown.is_empty() && unknown.len() == dataset.labels.len() {
-            return Err(self.no_known_label());
+            return Err(self.no_known_label(dataset));
         }
         Ok((!unknown.is_empty()).then(|| {
             format!(

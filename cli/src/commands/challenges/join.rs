@@ -8,6 +8,7 @@ use fieldmark_api::challenges::{
     ChallengeDetail, JoinChallenge, JoinPreview, JoinedChallenge, Mode, OwnContribution, ScoredSums,
 };
 use fieldmark_api::datasets::Dataset;
+use fieldmark_api::series::JoinKind;
 use fieldmark_node::datasets::sample::is_needed;
 use fieldmark_node::private_eval::Trusted;
 use fieldmark_node::private_eval::conformance::Findings;
@@ -25,9 +26,8 @@ use crate::client::{Client, encoded};
 use crate::commands::audit::events;
 use crate::commands::contract::{self, Check};
 use crate::commands::datasets::joining::{self as dataset, DataChoice, Named};
-use crate::commands::invite::quoted;
 use crate::commands::sample::{self, Draw};
-use crate::commands::{access, approvers, chance, host, isolation, policy, releases, series};
+use crate::commands::{access, approvers, chance, host, isolation, policy, series};
 use crate::failure::Failure;
 use crate::output::{Output, add_field};
 use crate::text;
@@ -62,27 +62,16 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
         return preview::preview(&joining, &named);
     }
     // Before it costs anything.
-    let shown = joining.review(&named)?;
-    let dataset = match named {
-        Named::Registered(dataset) => Some(*dataset),
-        Named::Remapped(known, options) => Some(dataset::remap(&joining.client, (&*known, &*options), out)?),
-        Named::File(path, name) => {
-            // The mode decides how the file is read.
-            fieldmark_node_core::series::contributor::supports(&joining.task, joining.mode)?;
-            Some(dataset::register(
-                &joining.client,
-                (path, name),
-                (&joining.task, &joining.data()),
-                out,
-            )?)
-        }
-        Named::Unknown => None,
-    };
-    let leave = format!("fieldmark challenge leave {}", quoted(&args.challenge.reference));
-    let advice = dataset
-        .as_ref()
-        .and_then(|dataset| dataset::label_advice(dataset, &leave, &shown));
-    submit(&joining, dataset.as_ref(), shown)?;
+    let found = joining.review(&named)?;
+    if matches!(named, Named::File(..)) {
+        // The mode decides how the file is read.
+        fieldmark_node_core::series::contributor::supports(&joining.task, joining.mode)?;
+    }
+    let dataset = named.register(&joining.client, &joining.task, &joining.data(), out)?;
+    submit(&joining, dataset.as_ref(), found.lines())?;
+    let reference = &args.challenge.reference;
+    let advice =
+        dataset.and_then(|data| dataset::label_advice(&data, JoinKind::Challenge, reference, &found));
     if let Some(advice) = advice {
         out.warning(&advice);
     }
@@ -169,6 +158,7 @@ impl<'a> Joining<'a> {
     fn new(global: &'a Global, args: &'a Join, out: &'a Output) -> anyhow::Result<Self> {
         let client = Client::connect(global)?;
         let (challenge, task) = series::to_join(&client, &args.challenge.reference)?;
+        challenge.notices.iter().for_each(|notice| out.warning(notice));
         if let Some(message) = over_budget(task.privacy.epsilon(), args).filter(|_| !args.dry_run) {
             return Err(Failure::new("budget", message).into());
         }
@@ -234,26 +224,17 @@ impl<'a> Joining<'a> {
         Ok(Some(RemoteScoring { hosts, isolation }))
     }
 
-    /// Reports withdrawn models and mismatches with the data contract or the largest record, scores below chance, and `per_site`.
-    /// Returns the lines about the data.
-    fn review(&self, named: &Named) -> anyhow::Result<Vec<String>> {
-        for release in &self.task.statistics.releases {
-            releases::tell_withdrawn(self.global, &release.to_string(), self.out);
-        }
+    /// Reports mismatches with the data contract or the largest record, scores below chance, and `per_site`.
+    fn review(&self, named: &Named) -> anyhow::Result<Findings> {
         let has_terms = self.challenge.contract.is_some() || self.task.statistics.extra.structure().is_some();
         let tries_models = self.tries_models(named);
+        let check = Check::new(&self.task, self.mode);
         let mut found = match has_terms || tries_models {
-            true => self.findings(&Check::new(&self.task, self.mode), named),
+            true => self.findings(&check, named),
             false => Findings::default(),
         };
         if tries_models {
-            chance::check(
-                self.global,
-                &self.args.runner,
-                (&self.task, self.mode),
-                &mut found,
-                self.out,
-            );
+            chance::check(self.global, &self.args.runner, &check, &mut found, self.out);
         }
         if !has_terms {
             // The node reports those, as it does for a script.
@@ -261,7 +242,7 @@ impl<'a> Joining<'a> {
         }
         contract::warn_of_own_totals(&self.task, &mut found);
         contract::confirm(&found, self.args.yes, self.out)?;
-        Ok(found.lines())
+        Ok(found)
     }
 
     /// Whether the models first run on a sample: only for a user who can be asked, and for a challenge that the node would join.
@@ -272,25 +253,18 @@ impl<'a> Joining<'a> {
                 .is_ok_and(|found| found.refused.is_none()),
             // The node decides only about registered data, but its policy also applies to downloading and running a model.
             Named::File(..) | Named::Remapped(..) => self.challenge.protected,
-            Named::Unknown => false,
+            Named::Unknown(_) => false,
         };
         self.out.can_ask() && !self.args.yes && self.args.scores.is_empty() && self.is_new() && is_admitted()
     }
 
     /// Compares the data with the task. A file is not registered for that.
     pub(super) fn findings(&self, check: &Check<'_>, named: &Named) -> Findings {
-        match named {
-            Named::Registered(dataset) => {
-                let mut found = check.dataset(self.client.home(), dataset);
-                if self.is_new() && self.args.scores.is_empty() {
-                    found.refuse_coded_labels();
-                }
-                found
-            }
-            Named::Remapped(known, options) => dataset::remapped_findings(check, known, options),
-            Named::Unknown => Findings::default(),
-            Named::File(path, _) => dataset::findings(check, path, (&self.task, &self.data())),
+        let mut found = named.findings(&self.client, check, &self.data());
+        if matches!(named, Named::Registered(_)) && self.is_new() && self.args.scores.is_empty() {
+            found.refuse_coded_labels();
         }
+        found
     }
 
     /// Whether this node has no report for the window, sent or under way.

@@ -5,7 +5,6 @@ use std::time::Instant;
 use fieldmark_api::challenges::{ChallengeDetail, JoinPreview, Mode};
 use fieldmark_api::datasets::Dataset;
 use fieldmark_api::failure::Refusal;
-use fieldmark_fl::privacy::Relation;
 use fieldmark_node::private_eval::conformance::Findings;
 use fieldmark_node_core::aggregation::committee::UNCERTIFIED;
 use fieldmark_node_core::privacy::exposure;
@@ -17,7 +16,7 @@ use super::{run_time, tell};
 use crate::commands::chance;
 use crate::commands::contract::{self, Check};
 use crate::commands::datasets::joining::Named;
-use crate::commands::preview::{describe, indented, own_totals, verdict};
+use crate::commands::preview::{describe, indented, own_totals, unregistered, verdict};
 use crate::commands::sample::Draw;
 use crate::failure::classify;
 use crate::output::{add_field, causes};
@@ -27,11 +26,10 @@ use crate::text;
 const TIMED_RECORDS: u32 = 16;
 
 pub(super) fn preview(joining: &Joining<'_>, named: &Named) -> anyhow::Result<()> {
-    let (dataset, name) = match named {
-        Named::Registered(dataset) => (Some(&**dataset), &dataset.name),
-        Named::Remapped(dataset, _) => (None, &dataset.name),
-        Named::File(_, name) => (None, name),
-        Named::Unknown => (None, &joining.args.dataset),
+    let name = named.name();
+    let dataset = match named {
+        Named::Registered(dataset) => Some(&**dataset),
+        _ => None,
     };
     let answer = joining.preview(name)?;
     let (mut value, mut found) = (serde_json::to_value(&answer)?, answer.into_read());
@@ -59,13 +57,9 @@ pub(super) fn preview(joining: &Joining<'_>, named: &Named) -> anyhow::Result<()
         .flatten();
     // After the estimate, which a slow model would disturb.
     if found.refused.is_none() && joining.args.scores.is_empty() {
-        chance::check(
-            joining.global,
-            &joining.args.runner,
-            (&joining.task, joining.mode),
-            &mut mismatches,
-            joining.out,
-        );
+        let check = Check::new(&joining.task, joining.mode);
+        let runner = &joining.args.runner;
+        chance::check(joining.global, runner, &check, &mut mismatches, joining.out);
     }
     if let Some(refused) = &mut found.refused {
         refused.message = crate::advice::advised(&refused.message, refused.remedy.as_deref());
@@ -79,13 +73,7 @@ pub(super) fn preview(joining: &Joining<'_>, named: &Named) -> anyhow::Result<()
         let verdict = match named {
             // The rest of the preview describes a guarantee that would not hold.
             _ if is_uncertified => return verdict(&found.name, refusal),
-            Named::File(..) if found.refused.is_none() => format!(
-                "Nothing was sent or charged. {} is not registered, so it was not checked against your budget and your trust \
-                 policy; joining would register it as dataset '{name}'. For a complete preview, run \
-                 `fieldmark data add FILE --name NAME` first (with `--target text` for free-text answers, or \
-                 `--target none` without labels).",
-                joining.args.dataset
-            ),
+            Named::File(..) if found.refused.is_none() => unregistered(&joining.args.dataset, name),
             _ => verdict(&found.name, refusal),
         };
         let more = terms(&joining.challenge).chain(estimate.map(|(_, text)| text));
@@ -109,15 +97,14 @@ fn apply_options(joining: &Joining<'_>, named: &Named, found: &mut JoinPreview, 
     let has_persons =
         joining.task.statistics.extra.per_person || joining.args.registration.reading.person.is_some();
     if matches!(named, Named::File(..)) && has_persons {
-        (found.per_person, found.windows_per_person) = (true, joining.task.windows_per_person());
-        found.reveals.neighbouring = Relation::AddOrRemoveOnePerson.to_string();
+        exposure::for_persons(found, &joining.task);
         add_field(value, "per_person", true);
         add_field(value, "windows_per_person", found.windows_per_person);
         add_field(value, "reveals", &found.reveals);
     }
     if let Named::Remapped(dataset, _) = named {
-        // The node's warnings are about the earlier map.
-        found.warnings.retain(|warning| !warning.contains("label"));
+        // The node's warnings are about the earlier map; the mismatches replace them.
+        found.warnings.clear();
         add_field(value, "warnings", &found.warnings);
         joining.out.note(&format!(
             "joining would replace the label map of dataset '{}'",

@@ -4,9 +4,10 @@ use std::path::{Path, PathBuf};
 
 use fieldmark_api::budgets::Budgets;
 use fieldmark_api::datasets::{AddDataset, AddedDataset, Dataset, Datasets};
+use fieldmark_api::series::JoinKind;
 use fieldmark_node::datasets::{fingerprint, model_inputs};
 use fieldmark_node::private_eval::coded_labels;
-use fieldmark_node::private_eval::conformance::{Findings, UNLABELLED};
+use fieldmark_node::private_eval::conformance::Findings;
 use fieldmark_node_core::privacy::budgets::EPSILON_DEFAULT;
 use fieldmark_node_data::{DataKind, ReadOptions, Report, TargetKind};
 use fieldmark_prediction::Signature;
@@ -70,7 +71,48 @@ pub(in crate::commands) enum Named {
     /// A file that is not registered, with the name that it would get.
     File(PathBuf, String),
     /// Neither; the node says so.
-    Unknown,
+    Unknown(String),
+}
+
+impl Named {
+    /// The name that the dataset has, or would get.
+    pub(in crate::commands) fn name(&self) -> &str {
+        match self {
+            Self::Registered(data) | Self::Remapped(data, _) => &data.name,
+            Self::File(_, name) | Self::Unknown(name) => name,
+        }
+    }
+
+    /// Compares the data with the task. Nothing is registered for that.
+    pub(in crate::commands) fn findings(
+        &self,
+        client: &Client,
+        check: &Check<'_>,
+        args: &DataChoice<'_>,
+    ) -> Findings {
+        match self {
+            Self::Registered(data) => check.dataset(client.home(), data),
+            Self::Remapped(known, options) => remapped_findings(check, known, options),
+            Self::File(path, _) => findings(check, path, args),
+            Self::Unknown(_) => Findings::default(),
+        }
+    }
+
+    /// Registers the file or its new label map, and returns the dataset unless it is unknown.
+    pub(in crate::commands) fn register(
+        &self,
+        client: &Client,
+        task: &Task,
+        args: &DataChoice<'_>,
+        out: &Output,
+    ) -> anyhow::Result<Option<Dataset>> {
+        match self {
+            Self::Registered(data) => Ok(Some(Dataset::clone(data))),
+            Self::Remapped(known, options) => remap(client, known, options, out).map(Some),
+            Self::File(path, name) => register(client, path, name, task, args, out).map(Some),
+            Self::Unknown(_) => Ok(None),
+        }
+    }
 }
 
 /// Finds the dataset by its name, or else by its file.
@@ -85,15 +127,10 @@ pub(in crate::commands) fn find(
         ..
     } = client.get::<Datasets>("datasets")?.into_read();
     let path = Path::new(args.dataset).canonicalize().ok();
-    let by_name = known.iter().find(|dataset| dataset.name == args.dataset);
-    let by_path: Vec<&Dataset> = known
-        .iter()
-        .filter(|dataset| path.as_deref() == Some(dataset.path.as_ref()))
-        .collect();
-    let registered = match (by_name, by_path.as_slice()) {
-        (Some(dataset), _) | (None, &[dataset]) => Some(dataset),
-        (None, []) => None,
-        (None, several) => {
+    let registered = match matching(&known, args).as_slice() {
+        [] => None,
+        &[dataset] => Some(dataset),
+        several => {
             let names: Vec<&str> = several.iter().map(|dataset| dataset.name.as_str()).collect();
             let message = format!(
                 "{} is registered as {}; pass one of these names",
@@ -115,11 +152,8 @@ pub(in crate::commands) fn find(
             args.warn_above(own.epsilon_limit, out);
         }
         let is_idle = in_use.is_some_and(|names| !names.contains(&dataset.name));
-        return reuse(
-            dataset,
-            args,
-            args.may_remap && is_idle && by_path.contains(&dataset),
-        );
+        let is_by_path = path.as_deref() == Some(dataset.path.as_ref());
+        return reuse(dataset, args, args.may_remap && is_idle && is_by_path);
     }
     let Some(path) = path else {
         if args
@@ -129,10 +163,20 @@ pub(in crate::commands) fn find(
             let message = "recorded traffic is a dataset for `evaluate` only; to report it, join a series with `fieldmark feedback join`";
             return Err(Failure::usage(message).into());
         }
-        return Ok(Named::Unknown);
+        return Ok(Named::Unknown(args.dataset.to_owned()));
     };
     let name = free_name(&path, &known);
     Ok(Named::File(path, name))
+}
+
+/// The dataset of that name, or else all that are registered from that file.
+fn matching<'d>(known: &'d [Dataset], args: &DataChoice<'_>) -> Vec<&'d Dataset> {
+    let path = Path::new(args.dataset).canonicalize().ok();
+    let is_same_file = |data: &&Dataset| path.as_deref() == Some(data.path.as_ref());
+    match known.iter().find(|data| data.name == args.dataset) {
+        Some(data) => vec![data],
+        None => known.iter().filter(is_same_file).collect(),
+    }
 }
 
 /// A dataset name for a file, which no known dataset or source has.
@@ -181,11 +225,7 @@ fn reuse(dataset: &Dataset, args: &DataChoice<'_>, may_remap: bool) -> anyhow::R
 }
 
 /// Registers a dataset again under its name, so it keeps its source or population, and what that has spent.
-pub(in crate::commands) fn remap(
-    client: &Client,
-    (dataset, options): (&Dataset, &ReadOptions),
-    out: &Output,
-) -> anyhow::Result<Dataset> {
+fn remap(client: &Client, dataset: &Dataset, options: &ReadOptions, out: &Output) -> anyhow::Result<Dataset> {
     let added = add_again(client, &same_file(dataset, options)?, out)?;
     out.note(&format!(
         "replaced the label map of dataset '{}'; its budget and spending are unchanged",
@@ -209,12 +249,7 @@ pub(in crate::commands) fn state_bounds(
         return Ok(());
     }
     let Datasets { datasets, in_use, .. } = client.get::<Datasets>("datasets")?.into_read();
-    let path = Path::new(args.dataset).canonicalize().ok();
-    let by_name = datasets.iter().find(|dataset| dataset.name == args.dataset);
-    let mut by_path = datasets
-        .iter()
-        .filter(|dataset| path.as_deref() == Some(dataset.path.as_ref()));
-    let Some(dataset) = by_name.or_else(|| by_path.next().filter(|_| by_path.next().is_none())) else {
+    let &[dataset] = matching(&datasets, args).as_slice() else {
         return Ok(());
     };
     let bound = dataset.persons.map_or(rows_max, |_| persons_max);
@@ -255,11 +290,8 @@ fn add_again(client: &Client, body: &AddDataset, out: &Output) -> anyhow::Result
 }
 
 /// Compares a file with the task, without registering it.
-pub(in crate::commands) fn findings(
-    check: &Check<'_>,
-    path: &Path,
-    (task, args): (&Task, &DataChoice<'_>),
-) -> Findings {
+pub(in crate::commands) fn findings(check: &Check<'_>, path: &Path, args: &DataChoice<'_>) -> Findings {
+    let task = check.task;
     let report = read_for(path, (task, args), |options| {
         Ok(fieldmark_node_data::check(path, options)?)
     });
@@ -378,11 +410,17 @@ fn add_command(dataset: &Dataset) -> String {
     )
 }
 
-/// The last warning of a join whose findings, `lines`, count labels outside the contract. Labels may not decide whether a report
-/// is sent, so the join has gone ahead. `leave` is the command that undoes it.
-pub(in crate::commands) fn label_advice(dataset: &Dataset, leave: &str, lines: &[String]) -> Option<String> {
-    let line = lines.iter().find(|line| line.ends_with(UNLABELLED))?;
-    let repair = match lines.iter().any(|line| line.contains("--label-map")) {
+/// The last warning of a join whose findings count labels outside the contract. Labels may not decide whether a report
+/// is sent, so the join has gone ahead.
+pub(in crate::commands) fn label_advice(
+    dataset: &Dataset,
+    kind: JoinKind,
+    reference: &str,
+    found: &Findings,
+) -> Option<String> {
+    let warning = found.unlabelled.as_ref()?;
+    let leave = format!("fieldmark {} leave {}", kind.name(), quoted(reference));
+    let repair = match found.needs_label_map {
         true => format!(
             "join again with `--dataset {} --label-map VALUE=CLASS,...`",
             quoted(&dataset.path)
@@ -393,8 +431,7 @@ pub(in crate::commands) fn label_advice(dataset: &Dataset, leave: &str, lines: &
         ),
     };
     Some(format!(
-        "{}, but the report costs the full ε. Until it is sent, you can withdraw with `{leave}`; then {repair}",
-        line.trim_start_matches("warning: ")
+        "{warning}, but the report costs the full ε. Until it is sent, you can withdraw with `{leave}`; then {repair}"
     ))
 }
 
@@ -434,13 +471,8 @@ fn read_for<T>(
     })
 }
 
-/// Registers a file, with the label column and type that the task needs.
-pub(in crate::commands) fn register(
-    client: &Client,
-    (path, name): (PathBuf, String),
-    (task, args): (&Task, &DataChoice<'_>),
-    out: &Output,
-) -> anyhow::Result<Dataset> {
+/// Refuses options with which a file could not join once it is registered.
+pub(in crate::commands) fn check_options(task: &Task, args: &DataChoice<'_>) -> anyhow::Result<()> {
     if task.statistics.extra.per_person && args.registration.reading.person.is_none() {
         let message = format!(
             "'{}' requires one contribution per person; name the column of {} that identifies them with --person COLUMN",
@@ -457,9 +489,24 @@ pub(in crate::commands) fn register(
         );
         return Err(Failure::new("budget", message).into());
     }
+    Ok(())
+}
+
+/// Registers a file, with the label column and type that the task needs.
+fn register(
+    client: &Client,
+    path: &Path,
+    name: &str,
+    task: &Task,
+    args: &DataChoice<'_>,
+    out: &Output,
+) -> anyhow::Result<Dataset> {
+    check_options(task, args)?;
     let add = |options: &ReadOptions| {
         let post = |epsilon| {
-            let body = args.registration.request(path.clone(), &name, epsilon, options)?;
+            let body = args
+                .registration
+                .request(path.to_owned(), name, epsilon, options)?;
             waiting::explained(client.home(), out, || {
                 client.post::<AddedDataset>("datasets", &body)
             })
@@ -472,7 +519,7 @@ pub(in crate::commands) fn register(
     };
     let added = out
         .during(&format!("reading {}", args.dataset), || {
-            read_for(&path, (task, args), add)
+            read_for(path, (task, args), add)
         })?
         .into_read();
     if let Some(kind) = DataKind::named(&added.views.kind) {

@@ -3,6 +3,7 @@
 use fieldmark_api::challenges::{ChallengeDetail, ChallengeSeat, Mode, Stage};
 use fieldmark_api::datasets::Dataset;
 use fieldmark_api::feedback::{DatasetPlan, EnrolRelease, EnrolledRelease};
+use fieldmark_api::series::JoinKind;
 use fieldmark_node::datasets::fingerprint;
 use fieldmark_node::private_eval::conformance::Findings;
 use fieldmark_node_data::ReadOptions;
@@ -18,7 +19,7 @@ use crate::commands::challenges::run_time;
 use crate::commands::contract::{self, Check};
 use crate::commands::datasets::joining::{self as dataset, DataChoice, Named};
 use crate::commands::invite::quoted;
-use crate::commands::{approvers, budgets, datasets, isolation, preview, pull, series};
+use crate::commands::{approvers, datasets, isolation, preview, pull, series};
 use crate::failure::Failure;
 use crate::output::{Output, add_field};
 use crate::text;
@@ -42,7 +43,7 @@ pub(super) fn join(global: &Global, args: &JoinWindows, out: &Output) -> anyhow:
         .map(|name| joining.find(name))
         .transpose()?;
     out.warn_unused();
-    let name = named.as_ref().map(name_of);
+    let name = named.as_ref().map(Named::name);
     if args.dry_run {
         return joining.preview(named.as_ref());
     }
@@ -53,7 +54,7 @@ pub(super) fn join(global: &Global, args: &JoinWindows, out: &Output) -> anyhow:
     }
     if joining.task.recurrence.is_some() && !joining.task.reports_ratings() {
         for release in &joining.task.statistics.releases {
-            pull::here(&joining.client, &release.to_string(), out)?;
+            pull::downloaded(&joining.client, &release.to_string(), out)?;
         }
     }
     let (registered, found) = named.map(|named| joining.register(named)).transpose()?.unzip();
@@ -61,28 +62,25 @@ pub(super) fn join(global: &Global, args: &JoinWindows, out: &Output) -> anyhow:
     let Some(enrolled) = approvers::joined::<EnrolledRelease>(global, &response, out)? else {
         return Ok(());
     };
-    joining.print(&enrolled, (found.unwrap_or_default(), &shown), || {
+    let found = found.unwrap_or_default();
+    joining.print(&enrolled, &found, &shown, || {
         let terms = (!is_asked).then(|| joining.terms(&enrolled).text());
         Vec::from_iter(terms.into_iter().chain([joining.outcome(&enrolled)])).join("\n\n")
     })?;
+    if let Some(data) = &registered
+        && let Some(advice) = dataset::label_advice(data, JoinKind::Feedback, &args.reference, &found)
+    {
+        out.warning(&advice);
+    }
     super::warn_of_overlap(global, out);
     Ok(())
-}
-
-/// The name that a dataset has, or would get.
-fn name_of(named: &Named) -> &str {
-    match named {
-        Named::Registered(data) | Named::Remapped(data, _) => &data.name,
-        Named::File(_, name) => name,
-        Named::Unknown => "",
-    }
 }
 
 impl<'a> Joining<'a> {
     fn new(global: &'a Global, args: &'a JoinWindows, out: &'a Output) -> anyhow::Result<Self> {
         let client = Client::connect(global)?;
-        budgets::warn_if_unreconciled(&client, out);
         let (challenge, task) = series::to_join(&client, &args.reference)?;
+        challenge.notices.iter().for_each(|notice| out.warning(notice));
         if task.recurrence.is_some() && !challenge.protected {
             return Err(Failure::new(
                 "refused",
@@ -110,7 +108,7 @@ impl<'a> Joining<'a> {
     fn find(&self, name: &str) -> anyhow::Result<Named> {
         let check = Check::new(&self.task, Mode::Isolated);
         match dataset::find(&self.client, &self.data(&check), self.out)? {
-            Named::Unknown => {
+            Named::Unknown(_) => {
                 let message = format!(
                     "'{name}' is neither a file nor a registered dataset; `fieldmark data list` lists the datasets"
                 );
@@ -140,13 +138,10 @@ impl<'a> Joining<'a> {
                 let known = ReadOptions::of_note(&data.reading).unwrap_or_default();
                 dataset::remapped_findings(check, data, &known.clone().fresh().following(&known))
             }
-            Named::Registered(data) => check.dataset(self.client.home(), data),
-            Named::Remapped(known, options) => dataset::remapped_findings(check, known, options),
-            Named::File(path, _) => dataset::findings(check, path, (&self.task, &self.data(check))),
-            Named::Unknown => Findings::default(),
+            _ => named.findings(&self.client, check, &self.data(check)),
         };
         // The report leaves soon, so a guess about the labels is worth a question.
-        let guesses = found.notes.extract_if(.., |note| note.contains("(by position"));
+        let guesses = found.notes.extract_if(.., |note| found.guesses.contains(note));
         found.warnings.extend(guesses);
         found
     }
@@ -170,15 +165,9 @@ impl<'a> Joining<'a> {
                 ));
                 data
             }
-            Named::Registered(data) => *data,
-            Named::Remapped(known, options) => dataset::remap(&self.client, (&*known, &*options), self.out)?,
-            Named::File(path, name) => dataset::register(
-                &self.client,
-                (path, name),
-                (&self.task, &self.data(&check)),
-                self.out,
-            )?,
-            Named::Unknown => return Err(Failure::not_found("the dataset was not found").into()),
+            named => named
+                .register(&self.client, &self.task, &self.data(&check), self.out)?
+                .ok_or_else(|| Failure::not_found("the dataset was not found"))?,
         };
         Ok((data, found))
     }
@@ -229,29 +218,28 @@ impl<'a> Joining<'a> {
             .warnings
             .iter()
             .for_each(|warning| self.out.warning(&text::plain(warning)));
-        if self.out.confirm("Join on these terms?")? == Some(false) {
-            return Err(Failure::new("refused", "not joined; nothing was charged or sent").into());
-        }
+        contract::ask("Join on these terms?", false, self.out)?;
         Ok(enrolled.warnings)
     }
 
     /// `--dry-run`
     fn preview(&self, named: Option<&Named>) -> anyhow::Result<()> {
-        let enrolled = Answer::<EnrolledRelease>::parse(&self.post(named.map(name_of), true)?)?;
+        let enrolled = Answer::<EnrolledRelease>::parse(&self.post(named.map(Named::name), true)?)?;
         let found = named.map(|named| {
             let check = Check::new(&self.task, Mode::Isolated).with_models(self.global, self.out);
             self.findings(&check, named)
         });
         let found = found.unwrap_or_default();
         contract::confirm(&found, true, self.out)?;
-        self.print(&enrolled, (found, &[]), || self.preview_text(&enrolled))
+        self.print(&enrolled, &found, &[], || self.preview_text(&enrolled))
     }
 
     /// Prints the result, and the node's warnings except those that were `found` or `shown` before.
     fn print(
         &self,
         enrolled: &Answer<EnrolledRelease>,
-        (found, shown): (Findings, &[String]),
+        found: &Findings,
+        shown: &[String],
         text: impl FnOnce() -> String,
     ) -> anyhow::Result<()> {
         let is_new = |warning: &&String| !found.warnings.contains(warning) && !found.notes.contains(warning);

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use fieldmark_api::node::Status;
+use fieldmark_api::series::JoinKind;
 use fieldmark_node::home::{Home, ReceivedInvite};
 use fieldmark_node::http::api::invites;
 use fieldmark_protocol::invite::{Invite, InviteeRole, Offer};
@@ -47,10 +48,10 @@ pub(super) fn terms(invite: &Invite) -> Vec<(&'static str, String)> {
         ("invite expires", text::when(invitee.expires_at_ms)),
     ];
     if let Some(terms) = invitee.terms {
-        let (extent, deadline) = match terms.kind.as_str() {
-            "campaign" => ("the whole campaign", "gathers until"),
-            "feedback" => ("each window", "series ends"),
-            _ => ("each window", "window closes"),
+        let (extent, deadline) = match terms.kind {
+            JoinKind::Campaign => ("the whole campaign", "gathers until"),
+            JoinKind::Feedback => ("each window", "series ends"),
+            JoinKind::Challenge => ("each window", "window closes"),
         };
         let (epsilon, delta) = (text::decimal(terms.epsilon), text::decimal(terms.delta));
         fields.push((

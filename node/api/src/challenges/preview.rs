@@ -92,6 +92,9 @@ pub struct JoinPreview {
     /// Most windows of the series that one person enters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub windows_per_person: Option<u32>,
+    /// Warnings that depend on no data: a model is withdrawn or worse than its parent, or the budgets are not reconciled.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notices: Vec<String>,
 }
 
 impl JoinPreview {

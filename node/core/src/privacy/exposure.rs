@@ -6,6 +6,7 @@ use fieldmark_fl::privacy::meaning::Meaning;
 use fieldmark_fl::privacy::zcdp::epsilon_of_real;
 use fieldmark_fl::privacy::{Delta, Epsilon, Relation, Rho, rho_limit};
 use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_protocol::task::Task;
 
 use super::persons::Population;
 use super::{attack, budgets};
@@ -58,6 +59,13 @@ pub fn allow_up_to(preview: &mut JoinPreview, epsilon_max: f64) {
     if preview.reveals.rho.is_some_and(|once| rho > once) {
         add_totals(&mut preview.reveals, preview.costs.as_ref(), rho);
     }
+}
+
+/// Makes a preview state the guarantee for a person.
+pub fn for_persons(preview: &mut JoinPreview, task: &Task) {
+    preview.per_person = true;
+    preview.windows_per_person = task.windows_per_person();
+    preview.reveals.neighbouring = Relation::AddOrRemoveOnePerson.to_string();
 }
 
 /// Sets the totals of terms that may charge `rho`.

@@ -6,6 +6,7 @@
 use fieldmark_api::approvals::{ApprovalRequest, ApprovalState, ApprovalTerms, ApprovedData};
 use fieldmark_api::challenges::{Mode, ScoredSums};
 use fieldmark_api::consents::TrustBasis;
+use fieldmark_api::series::JoinKind;
 use fieldmark_ledger::batch::{self, Phase};
 use fieldmark_ledger::series::Series;
 use fieldmark_ledger::tasks::{self, TaskView};
@@ -98,7 +99,7 @@ impl Row {
             ));
         }
         // A challenge's window may close early.
-        if terms.kind == "challenge"
+        if terms.kind == JoinKind::Challenge
             && expires_at_ms.is_some()
             && let Some(view) = tasks::task(store, &terms.record)?
             && batch::batch(store, view.batch())?.phase != Phase::Open

@@ -3,6 +3,7 @@
 use fieldmark_api::campaigns::Participant;
 use fieldmark_api::challenges::Stage;
 use fieldmark_api::invites::{Invitation, SeriesTerms};
+use fieldmark_api::series::JoinKind;
 use fieldmark_ledger::series::{self, Series, SeriesKind, Window};
 use fieldmark_ledger::{batch, catalogue, identity};
 use fieldmark_protocol::invite::Terms;
@@ -140,12 +141,12 @@ fn terms(task: &Task) -> Terms {
 #[must_use]
 pub fn describe(terms: &Terms, is_campaign: bool) -> SeriesTerms {
     let kind = match (is_campaign, terms.is_feedback) {
-        (true, _) => "campaign",
-        (_, true) => "feedback",
-        _ => "challenge",
+        (true, _) => JoinKind::Campaign,
+        (_, true) => JoinKind::Feedback,
+        _ => JoinKind::Challenge,
     };
     SeriesTerms {
-        kind: kind.to_owned(),
+        kind,
         epsilon: terms.epsilon_micro as f64 / 1e6,
         delta: terms.delta_pico as f64 / 1e12,
         unit: fieldmark_api::per_person::unit(terms.per_person).to_owned(),

@@ -4,6 +4,7 @@
 //! companies are vetted and either they have produced a result, or its operator is the models' vendor or is vouched for.
 
 use fieldmark_ledger::batch::{self, Phase};
+use fieldmark_ledger::campaigns::{self, CampaignView};
 use fieldmark_ledger::catalogue::{self, ResolveError};
 use fieldmark_ledger::series;
 use fieldmark_ledger::tasks::{self, ChallengeView, TaskView};
@@ -82,6 +83,26 @@ pub fn strangers_challenge(
         && namesakes.len() == 1
         && preferred_operator(store, policy, &namesakes)?.is_none();
     Ok(namesakes.pop().filter(|_| is_strangers))
+}
+
+/// The campaign that is called `text`, if a stranger created it for another vendor's model.
+///
+/// # Errors
+/// [`ResolveError`] when `text` means no campaign, or the store fails.
+pub fn strangers_campaign(
+    store: &dyn Read,
+    policy: &TrustPolicy,
+    text: &str,
+) -> Result<Option<CampaignView>, ResolveError> {
+    let view = campaigns::campaign(store, &campaigns::resolve(store, text)?)?;
+    let Some(view) = view.filter(|view| policy.vetted_only && view.campaign.name() == text.trim()) else {
+        return Ok(None);
+    };
+    let base = view.campaign.base().map(|id| catalogue::release(store, &id));
+    let base = base.transpose()?.flatten();
+    let is_strangers = base.is_some_and(|base| base.author != view.author)
+        && !is_vouched_for(store, policy, &view.author, view.campaign.gathers_until_ms)?;
+    Ok(is_strangers.then_some(view))
 }
 
 /// One of several challenges with the same name.

@@ -8,6 +8,7 @@ use fieldmark_api::consents::ConsentRow;
 use fieldmark_api::health::HealthProblem;
 use fieldmark_api::invites::Invitation;
 use fieldmark_api::persons::Period;
+use fieldmark_api::series::JoinKind;
 use fieldmark_api::traffic::TrafficReport;
 use fieldmark_protocol::{PublicKey, RecordId};
 use maud::{Markup, Render as _, html};
@@ -80,7 +81,7 @@ fn requests(all: &[&ApprovalRequest]) -> Markup {
         let (form, preview) = (&request.form, &request.form.preview);
         let at_ms = request.decisions.last().map_or(request.requested_at_ms, |last| last.at_ms);
         [
-            html! { a href={ "/console/requests/" (request.id) } { (preview.name) } small { (kind_name(&request.terms.kind)) } },
+            html! { a href={ "/console/requests/" (request.id) } { (preview.name) } small { (kind_name(request.terms.kind)) } },
             identity::link(&form.operator, form.operator_name.as_deref()),
             request.terms.data.name.render(),
             html! { "ε = " (format_epsilon(preview.reveals.epsilon)) small { "per " (consent::unit(preview)) } },
@@ -97,7 +98,7 @@ fn requests(all: &[&ApprovalRequest]) -> Markup {
 fn invitations(all: &[Invitation], upcoming: &[(RecordId, u64)]) -> Markup {
     let rows = all.iter().map(|one| [
         html! {
-            a href={ "/console/invitations/" (one.series) } { (one.name) } small { (kind_name(&one.terms.kind)) }
+            a href={ "/console/invitations/" (one.series) } { (one.name) } small { (kind_name(one.terms.kind)) }
             @if let Some((_, at_ms)) = upcoming.iter().find(|(record, _)| *record == one.record) { small { "Opens on " (text::time(*at_ms)) } }
         },
         party(&one.operator),
@@ -116,8 +117,8 @@ fn invitations(all: &[Invitation], upcoming: &[(RecordId, u64)]) -> Markup {
 pub fn consents(all: &[(ConsentRow, Option<OwnContribution>)], visitor: &Visitor) -> Page {
     let rows = all.iter().map(|(consent, report)| [
         html! {
-            a href=[(consent.kind == "challenge" && !consent.follows).then(|| format!("/challenges/{}", consent.series))] { (consent.name) }
-            small { (kind_name(&consent.kind)) @if consent.blocked.is_some() { ", blocked" } @else if consent.follows { ", ongoing" } }
+            a href=[(consent.kind == JoinKind::Challenge && !consent.follows).then(|| format!("/challenges/{}", consent.series))] { (consent.name) }
+            small { (kind_name(consent.kind)) @if consent.blocked.is_some() { ", blocked" } @else if consent.follows { ", ongoing" } }
         },
         html! { (consent.dataset) small { (consent.mode.name()) " mode" } },
         html! {

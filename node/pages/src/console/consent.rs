@@ -4,6 +4,7 @@ use fieldmark_api::approvals::{ApprovalTerms, ConsentForm};
 use fieldmark_api::budgets::{Price, format_epsilon};
 use fieldmark_api::challenges::{JoinPreview, Mode, PerSite, PreviewedModel};
 use fieldmark_api::persons::Period;
+use fieldmark_api::series::JoinKind;
 use fieldmark_results::isolation::{FileAccess, IsolationLevel};
 use maud::{Markup, Render as _, html};
 
@@ -25,7 +26,7 @@ pub(super) fn own_totals(preview: &JoinPreview) -> Markup {
 }
 
 /// The summary and the numbered clauses. There are no `terms` until the data is chosen.
-pub(super) fn form(form: &ConsentForm, terms: Option<&ApprovalTerms>) -> Markup {
+pub(super) fn form(form: &ConsentForm, kind: JoinKind, terms: Option<&ApprovalTerms>) -> Markup {
     let preview = &form.preview;
     let hosts = terms.map_or(&[][..], |terms| &terms.send_data_to);
     let trusted = preview.committee.iter().filter(|seat| seat.trusted).count();
@@ -66,7 +67,7 @@ pub(super) fn form(form: &ConsentForm, terms: Option<&ApprovalTerms>) -> Markup 
         ),
     ];
     let clauses = [
-        ("Purpose and scope", purpose(form)),
+        ("Purpose and scope", purpose(form, kind)),
         ("Which data is used", data(form, terms)),
         ("What leaves your company", leaves(preview)),
         ("Who receives it", recipients(preview)),
@@ -87,15 +88,16 @@ pub(super) fn form(form: &ConsentForm, terms: Option<&ApprovalTerms>) -> Markup 
                 strong { "The records themselves are sent to " (hosts.join(", ")) "." } " None of the protections below applies to these servers."
             }
         }
-        (mismatches(form))
+        (banners(form))
         (figures(&summary))
         article.clauses { @for (title, body) in clauses { section { h2 { (title) } div { (body) } } } }
     }
 }
 
-/// The first warning of the contract check, which is the last clause and easily missed.
-fn mismatches(form: &ConsentForm) -> Markup {
+/// The notices, and the first warning of the contract check, which is the last clause and easily missed.
+fn banners(form: &ConsentForm) -> Markup {
     html! {
+        @for notice in &form.preview.notices { p.banner role="alert" { (notice) } }
         @if let Some(first) = form.mismatches.first() {
             p.banner role="alert" {
                 strong { "The data check has " (text::plural(form.mismatches.len() as u64, "warning")) ": " }
@@ -105,7 +107,7 @@ fn mismatches(form: &ConsentForm) -> Markup {
     }
 }
 
-fn purpose(form: &ConsentForm) -> Markup {
+fn purpose(form: &ConsentForm, kind: JoinKind) -> Markup {
     html! {
         p {
             "The operator is " (identity::link(&form.operator, form.operator_name.as_deref()))
@@ -113,20 +115,18 @@ fn purpose(form: &ConsentForm) -> Markup {
             @if form.scenario.is_empty() { ", who states no purpose." } @else { ", who states this purpose:" }
         }
         @if !form.scenario.is_empty() { blockquote.about { (form.scenario) } }
-        p { (form.scope) @if form.scope.contains("window") { " A window is a period in which reports are collected." } }
+        p { (form.scope) @if kind != JoinKind::Campaign { " A window is a period in which reports are collected." } }
         p { "You can withdraw until a report is sent. A report that was sent cannot be recalled." }
     }
 }
 
 fn data(form: &ConsentForm, terms: Option<&ApprovalTerms>) -> Markup {
-    let Some(ApprovalTerms {
-        data, traffic, kind, ..
-    }) = terms
-    else {
+    let Some(terms @ ApprovalTerms { data, traffic, .. }) = terms else {
         return html! { p { "Not determined yet. The privacy cost can be higher for a dataset that has to be sampled." } };
     };
     html! {
-        @if kind == "feedback" { p { "A sample of the production requests to " strong { (traffic.join(", ")) } ", with their labels or ratings." } } @else {
+        // Only a dataset joins a series with a limit.
+        @if terms.kind == JoinKind::Feedback && terms.epsilon_max.is_none() { p { "A sample of the production requests to " strong { (traffic.join(", ")) } ", with their labels or ratings." } } @else {
             p {
                 "The dataset " strong { (data.name) } ", with " (text::plural(data.records, "record"))
                 @if let Some(persons) = &data.persons { " of " (text::plural(persons.count, "person")) } "."
@@ -194,7 +194,8 @@ fn recipients(preview: &JoinPreview) -> Markup {
 fn recurs(preview: &JoinPreview, terms: Option<&ApprovalTerms>) -> bool {
     let repeats_persons = preview.per_person && preview.windows_per_person != Some(1);
     terms.is_some_and(|terms| {
-        terms.follows && (terms.kind == "challenge" || terms.kind == "feedback" && repeats_persons)
+        terms.follows
+            && (terms.kind == JoinKind::Challenge || terms.kind == JoinKind::Feedback && repeats_persons)
     })
 }
 
@@ -284,11 +285,6 @@ fn models(preview: &JoinPreview, isolation: Option<IsolationLevel>) -> Markup {
 }
 
 fn contract(form: &ConsentForm) -> Markup {
-    let others = form
-        .preview
-        .warnings
-        .iter()
-        .map(|line| line.trim_start_matches("warning: "));
     html! {
         @if form.contract.is_none() { p { "The operator has not specified the columns and labels in a data contract." } }
         @else if !form.is_checked { p { (badge("not checked")) " No dataset was compared with the contract." } }
@@ -301,7 +297,7 @@ fn contract(form: &ConsentForm) -> Markup {
                 "A record with a label outside it is neither scored nor trained on."
             }
         }
-        @for line in form.mappings.iter().map(String::as_str).chain(others) { p.sentence { (line) } }
+        @for line in form.mappings.iter().chain(&form.preview.warnings) { p.sentence { (line) } }
         @if let Some(contract) = &form.contract {
             @let label = [
                 html! { (contract.label.name) " (label)" },

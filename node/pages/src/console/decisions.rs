@@ -6,6 +6,7 @@ use fieldmark_api::approvals::{
 };
 use fieldmark_api::challenges::Mode;
 use fieldmark_api::invites::Invitation;
+use fieldmark_api::series::JoinKind;
 use maud::{Markup, html};
 
 use super::{Frame, Page, Permission, badge, consent, kind_name, party};
@@ -54,7 +55,7 @@ pub fn request(request: &ApprovalRequest, frame: &Frame) -> Page {
         (consent::own_totals(&request.form.preview))
         @if request.state == ApprovalState::Failed { p.banner.bad role="alert" { "The request was approved, but joining failed: " (request.detail) } }
         @else if !is_waiting { p.meta { "This form shows trust and budgets as they were when approval was requested." } }
-        (consent::form(&request.form, Some(&request.terms)))
+        (consent::form(&request.form, request.terms.kind, Some(&request.terms)))
         section.panel #decision {
             header { h2 { "Decision" } (badge(request.state.name())) }
             ol.timeline {
@@ -68,7 +69,7 @@ pub fn request(request: &ApprovalRequest, frame: &Frame) -> Page {
                 @if let Some(at_ms) = request.expires_at_ms.filter(|_| is_waiting) { li.none { "Expires on " (text::time(at_ms)) } }
             }
             @if !request.detail.is_empty() { p.sentence { (request.detail) } }
-            @if is_waiting { (send_time(&request.form, &request.terms.kind)) }
+            @if is_waiting { (send_time(&request.form, request.terms.kind)) }
             p.meta { "An approval covers exactly these terms, and any change needs a new one. Their digest is " code.hash { (request.digest) } }
             @if can_approve || can_withdraw {
                 form method="post" action={ (path) "/withdraw" } {
@@ -89,7 +90,8 @@ pub fn request(request: &ApprovalRequest, frame: &Frame) -> Page {
     page(
         frame,
         &request.form,
-        (&request.terms.kind, request.state.name()),
+        request.terms.kind,
+        request.state.name(),
         &body,
     )
 }
@@ -125,14 +127,14 @@ pub fn invitation(shown: &InvitationPage, frame: &Frame) -> Page {
                 } @else { p { "Its licence could not be fetched. Reload this page when the vendor's node is online." } }
             }
         }
-        (consent::form(&shown.form, shown.terms.as_ref()))
+        (consent::form(&shown.form, invitation.terms.kind, shown.terms.as_ref()))
         section.panel #decision {
             header { h2 { "Decision" } (badge(state)) }
             ol.timeline {
                 @if let Some(declined) = &shown.declined { li { (decision(declined)) } }
                 li.none { "Closes on " (text::time(invitation.terms.closes_at_ms)) }
             }
-            (send_time(&shown.form, &invitation.terms.kind))
+            (send_time(&shown.form, invitation.terms.kind))
             p.meta {
                 @if can_manage && shown.terms.is_none() && shown.refusal.is_none() { "To join, first choose a dataset above. " }
                 "Only the node's owner can join or request approval. Declining sends nothing, and the owner can still join later."
@@ -151,23 +153,23 @@ pub fn invitation(shown: &InvitationPage, frame: &Frame) -> Page {
             }
         }
     };
-    page(frame, &shown.form, (&invitation.terms.kind, state), &body)
+    page(frame, &shown.form, invitation.terms.kind, state, &body)
 }
 
 /// The choice of data and mode. A challenge is scored in trusted mode by the command line only.
 fn choice(shown: &InvitationPage, path: &str) -> Markup {
-    let (kind, preview) = (&shown.invitation.terms.kind, &shown.form.preview);
+    let (kind, preview) = (shown.invitation.terms.kind, &shown.form.preview);
     html! {
-        @if kind != "feedback" && shown.datasets.is_empty() {
+        @if kind != JoinKind::Feedback && shown.datasets.is_empty() {
             p.banner.screen { "No dataset is registered. Add one with " code { "fieldmark data add FILE --name NAME" } " to complete this form." }
         } @else {
             form.panel.actions method="get" action=(path) {
-                @if kind != "feedback" {
+                @if kind != JoinKind::Feedback {
                     label { "Dataset" select #dataset name="dataset" {
                         @for name in &shown.datasets { option value=(name) selected[*name == shown.dataset] { (name) } }
                     } }
                 }
-                @if kind == "feedback" && !shown.populations.is_empty() {
+                @if kind == JoinKind::Feedback && !shown.populations.is_empty() {
                     label { "Population" select #population name="population" {
                         option value="" { "Default" }
                         @for name in &shown.populations { option value=(name) selected[*name == shown.population] { (name) } }
@@ -176,7 +178,7 @@ fn choice(shown: &InvitationPage, path: &str) -> Markup {
                         }
                     } }
                 }
-                @if kind != "challenge" && !preview.models.is_empty() {
+                @if kind != JoinKind::Challenge && !preview.models.is_empty() {
                     label { "Mode" select name="mode" {
                         @for mode in [Mode::Isolated, Mode::Trusted] { option selected[mode == preview.mode] { (mode.name()) } }
                     } }
@@ -189,9 +191,9 @@ fn choice(shown: &InvitationPage, path: &str) -> Markup {
 }
 
 /// The delay of isolated mode. A preview has no estimate, because that needs a trial run of the models.
-fn send_time(form: &ConsentForm, kind: &str) -> Markup {
+fn send_time(form: &ConsentForm, kind: JoinKind) -> Markup {
     html! {
-        @if kind == "challenge" && form.preview.mode == Mode::Isolated {
+        @if kind == JoinKind::Challenge && form.preview.mode == Mode::Isolated {
             p.note {
                 strong { "Isolated mode sends the report at a fixed later time, " }
                 "which can be minutes or hours away. It depends on the models and the challenge's limits, not on how many records you have. "
@@ -216,7 +218,7 @@ fn decision(decision: &ApprovalDecision) -> Markup {
     }
 }
 
-fn page(frame: &Frame, form: &ConsentForm, (kind, state): (&str, &str), body: &Markup) -> Page {
+fn page(frame: &Frame, form: &ConsentForm, kind: JoinKind, state: &str, body: &Markup) -> Page {
     let lead = html! {
         span { (badge(state)) " " (kind_name(kind)) " on the data of " (party(&frame.node)) }
         span.tools.screen { a href="#decision" { "Go to the decision" } button #print type="button" hidden { "Print" } }

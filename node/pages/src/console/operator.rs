@@ -7,6 +7,7 @@ use fieldmark_api::campaigns::Participant;
 use fieldmark_api::challenges::WindowProgress;
 use fieldmark_api::invites::InviteRow;
 use fieldmark_api::members::NetworkMember;
+use fieldmark_api::series::JoinKind;
 use fieldmark_protocol::RecordId;
 use maud::{Markup, Render as _, html};
 
@@ -21,7 +22,7 @@ pub struct SeriesProgress {
     /// Its name.
     pub name: String,
     /// `challenge`, `feedback` or `campaign`.
-    pub kind: &'static str,
+    pub kind: JoinKind,
     /// Its stage.
     pub stage: String,
     /// The Task record of that window or round.

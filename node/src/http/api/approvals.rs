@@ -7,6 +7,7 @@ use fieldmark_api::approvals::{
     ApprovalAction, ApprovalRequest, ApprovalState, ApprovalTerms, Approvals, DecideApproval,
 };
 use fieldmark_api::challenges::Mode;
+use fieldmark_api::series::JoinKind;
 use fieldmark_node_core::io::{CommandError, SeriesCommand};
 use fieldmark_node_core::series::approval::{self, Verdict};
 
@@ -80,7 +81,7 @@ async fn prepare(handle: &NodeHandle, terms: &ApprovalTerms) -> Result<(), Comma
     let campaign = fieldmark_ledger::campaigns::campaign(&handle.store, &terms.record).map_err(storage)?;
     if let Some(view) = campaign.filter(|view| view.campaign.kind().is_table()) {
         private_eval::tables::prepare(handle, &view, &terms.data.name, false).await?;
-    } else if terms.kind == "challenge" && terms.mode == Mode::Isolated {
+    } else if terms.kind == JoinKind::Challenge && terms.mode == Mode::Isolated {
         private_eval::file(handle, &private_eval::find(handle, &terms.data.name)?).await?;
     }
     Ok(())

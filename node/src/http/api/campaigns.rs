@@ -7,12 +7,13 @@ use fieldmark_api::campaigns::{
     CampaignDetail, CampaignPreview, CampaignSpec, Campaigns, JoinCampaign, LeftCampaign, OwnPart,
     StepCharge, StopCampaign, StoppedCampaign, VerifiedCampaign,
 };
-use fieldmark_api::challenges::Mistake;
+use fieldmark_api::challenges::{Mistake, ShowWindow};
+use fieldmark_api::series::JoinKind;
 use fieldmark_ledger::campaigns::{self as ledger, CampaignView};
 use fieldmark_ledger::catalogue;
 use fieldmark_node_core::io::Command;
 use fieldmark_node_core::privacy::datasets;
-use fieldmark_node_core::series::campaigns::{self, Charged, Enrolment, Request, Trained};
+use fieldmark_node_core::series::campaigns::{self, Charged, Request, Trained};
 use fieldmark_node_core::views::board;
 use fieldmark_package::{Weights, WeightsError, head, parameters};
 use fieldmark_protocol::id::ContentHash;
@@ -20,10 +21,11 @@ use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::manifest::HEAD_FILE;
 use fieldmark_protocol::release::Release;
 
-use super::approvals::filing::{self, Outcome};
+use super::approvals::filing::Outcome;
 use super::challenges::now_ms;
 use super::extract::{Json, JsonResult, Path, Query};
-use crate::private_eval::{coded_labels, tables};
+use super::joining::{self, JoinPlan, Offer};
+use crate::private_eval::tables;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 use crate::training::improve;
@@ -51,12 +53,21 @@ pub(crate) async fn list(handle: NodeHandle) -> JsonResult<Campaigns> {
 
 /// Returns a campaign and this node's participation in it.
 #[utoipa::path(
-    get, path = "/campaigns/{reference}", responses((status = OK, body = CampaignDetail), Failure)
+    get, path = "/campaigns/{reference}", params(ShowWindow), responses((status = OK, body = CampaignDetail), Failure)
 )]
-pub(crate) async fn show(handle: NodeHandle, Path(reference): Path<String>) -> JsonResult<CampaignDetail> {
+pub(crate) async fn show(
+    handle: NodeHandle,
+    Path(reference): Path<String>,
+    Query(ShowWindow { to_join }): Query<ShowWindow>,
+) -> JsonResult<CampaignDetail> {
     let trust = handle.trust()?;
     let mut shown = super::read_with(&handle, move |node, store| {
         let view = find(store, &reference)?;
+        let mut notices = Vec::new();
+        if to_join {
+            joining::check_operator(node, JoinKind::Campaign, &reference)?;
+            notices = joining::notices(store, &view.campaign.round)?;
+        }
         let summary = campaigns::summary(store, &view, &trust)?;
         // If the comparison cannot be read, its own leaderboard reports why.
         let compared = summary
@@ -69,6 +80,7 @@ pub(crate) async fn show(handle: NodeHandle, Path(reference): Path<String>) -> J
             summary,
             sites,
             class_shares,
+            notices,
             own: own(node, store, &view)?,
             progress: None,
             payload: hex::encode(view.campaign.encode()),
@@ -92,7 +104,7 @@ pub(crate) async fn fetch_sums(
 ) -> JsonResult<CampaignDetail> {
     let campaign = super::read(&handle, move |store| Ok(find(store, &reference)?.id)).await?;
     handle.command(Command::FetchShares { campaign }).await?;
-    show(handle, Path(campaign.to_string())).await
+    show(handle, Path(campaign.to_string()), Query(ShowWindow::default())).await
 }
 
 fn own(node: &NodeHandle, store: &dyn Read, view: &CampaignView) -> Result<Option<OwnPart>, Failure> {
@@ -108,7 +120,7 @@ fn own(node: &NodeHandle, store: &dyn Read, view: &CampaignView) -> Result<Optio
         rho: charge.rho.value(),
         refunded: charge.is_refunded,
     };
-    let report = steps.last().map(|step| super::joining::own(node, step));
+    let report = steps.last().map(|step| joining::own(node, step));
     Ok(Some(OwnPart {
         dataset: enrolment.dataset,
         epsilon_max: enrolment.epsilon_max,
@@ -216,7 +228,7 @@ pub(crate) async fn create(
     .await?;
     let command = Command::Campaign(Request::Create(Box::new(campaign)));
     let id = super::models::sign(&handle, command).await?;
-    show(handle, Path(id.to_string())).await
+    show(handle, Path(id.to_string()), Query(ShowWindow::default())).await
 }
 
 /// Joins a campaign. The node contributes to every step until its ε (epsilon) limit is reached.
@@ -229,48 +241,16 @@ pub(crate) async fn join(
     Path(reference): Path<String>,
     Json(join): Json<JoinCampaign>,
 ) -> Result<Outcome<CampaignDetail>, Failure> {
-    let view = super::read(&handle, move |store| find(store, &reference)).await?;
-    crate::private_eval::check_outputs(&handle, &view.campaign.round)?;
-    super::committee::await_certificates(&handle, &view.campaign.round).await?;
-    let campaign = view.id;
-    // The owner may have changed whom it trusts since the node started.
-    handle.refresh_trust().await?;
-    let wish = Enrolment {
-        campaign,
-        dataset: join.dataset,
-        epsilon_max: join.epsilon_max,
-        mode: join.mode,
-        vendor_trust: join.vendor_trust,
-    };
-    handle
-        .command(Command::Campaign(Request::Check(wish.clone())))
-        .await?;
-    Box::pin(check_labels(&handle, &view, &wish.dataset)).await?;
-    if view.campaign.kind().is_table() {
-        tables::prune(&handle);
-        Box::pin(tables::prepare(&handle, &view, &wish.dataset, join.dry_run)).await?;
+    let offer = Offer::to_join(&handle, JoinKind::Campaign, &reference).await?;
+    let mut plan = JoinPlan::campaign(&handle, offer, join.clone()).await?;
+    if !join.dry_run
+        && let Outcome::Pending(pending) = Box::pin(plan.carry_out(&handle)).await?
+    {
+        return Ok(Outcome::Pending(pending));
     }
-    if !join.dry_run {
-        if let Some(pending) = Box::pin(filing::campaign(&handle, &view, &wish)).await? {
-            tables::prune(&handle);
-            return Ok(Outcome::Pending(pending));
-        }
-        handle.command(Command::Campaign(Request::Join(wish))).await?;
-    }
-    Ok(Outcome::Done(show(handle, Path(campaign.to_string())).await?.0))
-}
-
-/// Refuses labels that need a label map, unless this node has joined already.
-async fn check_labels(handle: &NodeHandle, view: &CampaignView, dataset: &str) -> Result<(), Failure> {
-    let task = &view.campaign.round;
-    if task.statistics.extra.contract.is_none() || campaigns::enrolment(&handle.store, &view.id)?.is_some() {
-        return Ok(());
-    }
-    if let Some(data) = super::joining::file_of(handle, task, dataset)? {
-        let file = crate::private_eval::file(handle, &data).await?;
-        coded_labels::check(task, &data, &file)?;
-    }
-    Ok(())
+    let id = Path(plan.offer.id().to_string());
+    let Json(shown) = show(handle, id, Query(ShowWindow { to_join: true })).await?;
+    Ok(Outcome::Done(shown))
 }
 
 /// Leaves a campaign. The node contributes to no further steps.

@@ -5,8 +5,8 @@ use fieldmark_api::challenges::{
     ChallengeRow, ChallengeSeat, ChallengeSpec, Challenges, CreatedChallenge, Mode, ModelSpeed, ModelSpeeds,
     Plan, Recurring, ShowWindow, Similarity, SliceText,
 };
-use fieldmark_api::marketplace::{Listing, fingerprinted};
-use fieldmark_api::series::{SeriesRow, StoppedSeries};
+use fieldmark_api::marketplace::Listing;
+use fieldmark_api::series::{JoinKind, SeriesRow, StoppedSeries};
 use fieldmark_ledger::batch::{self, BatchView};
 use fieldmark_ledger::catalogue;
 use fieldmark_ledger::series::{self, Series, SeriesKind};
@@ -19,7 +19,7 @@ use fieldmark_node_core::specs::challenges::{Draft, PlanOptions, to_join};
 use fieldmark_node_core::specs::challenges::{edges, ranking};
 use fieldmark_node_core::specs::spec_file::Refused;
 use fieldmark_node_core::views::board;
-use fieldmark_node_core::views::listing::{is_listed, strangers_challenge};
+use fieldmark_node_core::views::listing::is_listed;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::task::{Eligibility, ExternalModel, Task};
@@ -111,12 +111,16 @@ pub(crate) async fn show(
     }
     let mut shown = super::read_with(&handle, move |node, store| {
         if to_join {
-            check_operator(store, &node.trust()?, &reference)?;
+            super::joining::check_operator(node, JoinKind::Challenge, &reference)?;
         }
         let find = if to_join { find_to_join } else { find };
         let found = find(store, &reference)?;
         Ok(ChallengeDetail {
             approvals: fieldmark_node_core::series::approval::list(store, Some(&found.task.id), now_ms())?,
+            notices: match to_join {
+                true => super::joining::notices(store, &found.task.task)?,
+                false => Vec::new(),
+            },
             contribution: super::joining::own(node, &found.task)?,
             consent: fieldmark_node_core::series::consent::standing(store, &found.challenge.id)?,
             ..detail(store, &found, &trust)?
@@ -323,22 +327,6 @@ pub(crate) async fn speed(handle: NodeHandle, Path(reference): Path<String>) -> 
     }))
 }
 
-/// Refuses a name that only a stranger's challenge has, because the user probably means one of the vendor's.
-pub(super) fn check_operator(store: &dyn Read, trust: &TrustPolicy, reference: &str) -> Result<(), Failure> {
-    let Some(view) = strangers_challenge(store, trust, reference)? else {
-        return Ok(());
-    };
-    let (name, operator) = (
-        &view.challenge.name,
-        fingerprinted(view.author_name.as_deref(), &view.author),
-    );
-    Err(Failure::refused(format!(
-        "'{name}' measures another vendor's model, and no endorser that you trust has admitted its operator, {operator}; \
-         if you mean this one, call it {}/{name}",
-        view.author.fingerprint()
-    )))
-}
-
 /// Every listed challenge in effect whose task is here, newest first.
 pub(crate) fn all(store: &dyn Read, trust: &TrustPolicy) -> Result<Vec<Found>, Failure> {
     let mut found = Vec::new();
@@ -490,6 +478,7 @@ pub(crate) fn detail(
         slice_texts: found.challenge.challenge.slices.iter().map(slice).collect(),
         entries,
         committee: seats(store, found, trust)?,
+        notices: Vec::new(),
         eligible: match &task.eligibility {
             Eligibility::List(list) | Eligibility::Invited(list) => Some(list.iter().copied().collect()),
             _ => None,

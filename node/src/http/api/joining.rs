@@ -2,24 +2,31 @@
 
 use fieldmark_api::approvals::PendingJoin;
 use fieldmark_api::challenges::{
-    ChallengeSpec, JoinChallenge, JoinedChallenge, Mode, OwnContribution, RunTime, RunTimeWith, ScoredSums,
+    ChallengeSpec, JoinChallenge, JoinedChallenge, Mode, OwnContribution, RunTime, RunTimeWith,
 };
-use fieldmark_api::series::LeftChallenge;
+use fieldmark_api::series::{JoinKind, LeftChallenge};
 use fieldmark_ledger::tasks::{self, TaskView};
-use fieldmark_node_core::io::{Command, CommandError, Dataset, Reply, SeriesCommand};
+use fieldmark_node_core::io::{CommandError, Dataset, Reply};
 use fieldmark_node_core::series::contributor::{self, Contribution, State as Step};
 use fieldmark_node_core::{privacy::datasets, registry::blobs, series::consent, series::feedback};
-use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::StoreError;
 use fieldmark_protocol::task::Task;
 
-use super::approvals::filing::{self, Outcome};
-use super::challenges::{check_operator, find_to_join, now_ms};
+use super::approvals::filing::Outcome;
+use super::challenges::{find_to_join, now_ms};
 use super::committee;
 use super::extract::{Json, JsonResult, Path, Query};
 use crate::private_eval;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
+
+mod offer;
+mod plan;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use offer::{Offer, Signed, check_operator, last_window, notices};
+pub(crate) use plan::{Action, JoinPlan, SeriesJoin, Source, check_file};
 
 /// Joins a challenge with a dataset, within the dataset's privacy budget. The name of a series of windows refers to the open
 /// window, or to the next one to open. With `epsilon_max`, the node also joins later windows.
@@ -32,44 +39,22 @@ pub(crate) async fn join(
     Path(reference): Path<String>,
     Json(asked): Json<JoinChallenge>,
 ) -> Result<Outcome<JoinedChallenge>, Failure> {
-    let (found, named) = super::read_with(&handle, move |node, store| {
-        check_operator(store, &node.trust()?, &reference)?;
-        let found = find_to_join(store, &reference)?;
-        let is_exact = tasks::resolve_challenge(store, &reference)? == found.challenge.id;
-        let named = if is_exact {
-            reference
-        } else {
-            found.challenge.challenge.name.clone()
-        };
-        Ok((found, named))
-    })
-    .await?;
-    contributor::describes(&found.challenge, &found.task)?;
-    committee::await_certificates(&handle, &found.task.task).await?;
-    let JoinChallenge {
-        dataset,
-        scored,
-        epsilon_max,
-        ..
-    } = asked.clone();
-    let (task, name) = (found.task.id, dataset.clone());
-    let is_new = own(&handle, &found.task)?.is_none_or(|own| own.state == "failed");
-    if let (Some(data), None, true) = (file_of(&handle, &found.task.task, &dataset)?, &scored, is_new) {
-        // Checking the file takes a time that depends on its records, so it is done before anything is scheduled.
-        let file = private_eval::file(&handle, &data).await?;
-        private_eval::coded_labels::check(&found.task.task, &data, &file)?;
-    }
-    // The owner may have changed whom it trusts since the node started.
-    handle.refresh_trust().await?;
+    let offer = Offer::to_join(&handle, JoinKind::Challenge, &reference).await?;
+    let found = offer.window()?;
     let challenge = found.challenge.id;
-    let command = command((challenge, task), dataset, scored, epsilon_max)?;
-    if let Some(pending) = Box::pin(filing::challenge(&handle, &found, &asked, is_new)).await? {
-        return Ok(Outcome::Pending(pending));
-    }
-    let reply = handle.command(command).await?;
+    let named = match tasks::resolve_challenge(&handle.store, &reference)? == challenge {
+        true => reference,
+        false => found.challenge.challenge.name.clone(),
+    };
+    let notices = notices(&handle.store, offer.task())?;
+    let mut plan = JoinPlan::challenge(&handle, offer.clone(), asked.clone()).await?;
+    let reply = match Box::pin(plan.carry_out(&handle)).await? {
+        Outcome::Done(reply) => reply,
+        Outcome::Pending(pending) => return Ok(Outcome::Pending(pending)),
+    };
     let before = reply.value::<Contribution>();
     let joined = reply == Reply::Joined || before.is_some();
-    let consent = match epsilon_max {
+    let consent = match asked.epsilon_max {
         Some(_) => super::read(&handle, move |store| Ok(consent::standing(store, &challenge)?)).await?,
         None => None,
     };
@@ -82,42 +67,16 @@ pub(crate) async fn join(
     };
     Ok(Outcome::Done(JoinedChallenge {
         challenge,
-        task,
-        dataset: name,
+        task: offer.id(),
+        dataset: asked.dataset,
         joined,
         consent,
         before: before.as_ref().map(|before| before.name().to_owned()),
         remedy: before.as_ref().and_then(|before| before.conflict(&named).remedy),
         told: before.map(|before| before.describe(&named)),
         notes,
+        notices,
     }))
-}
-
-fn command(
-    (challenge, task): (RecordId, RecordId),
-    dataset: String,
-    scored: Option<ScoredSums>,
-    epsilon_max: Option<f64>,
-) -> Result<Command, CommandError> {
-    match (scored, epsilon_max) {
-        (None, None) => Ok(Command::Series(SeriesCommand::Join { task, dataset })),
-        (None, Some(epsilon_max)) => Ok(Command::Consent(consent::Request::Give {
-            challenge,
-            dataset,
-            epsilon_max,
-        })),
-        (Some(_), Some(_)) => Err(CommandError::new(
-            "invalid",
-            "standing consent uses isolated mode; omit either scored or epsilon_max",
-        )),
-        (Some(scored), None) if scored.task == task => {
-            Ok(Command::Series(SeriesCommand::JoinScored { dataset, scored }))
-        }
-        (Some(_), None) => Err(CommandError::new(
-            "conflict",
-            "the window closed while the records were scored; nothing was charged, so join the next one",
-        )),
-    }
 }
 
 /// Ends this node's contribution to a challenge before its report is sent, at no cost. Also ends a standing consent to its series.
@@ -170,7 +129,7 @@ pub(crate) fn own(handle: &NodeHandle, view: &TaskView) -> Result<Option<OwnCont
         site: super::receipts::own_site(&handle.store, view)?,
         warnings: data.map_or_else(Vec::new, |data| {
             [
-                private_eval::warnings(handle, &view.task, &data),
+                private_eval::warnings(handle, &view.task, &data).lines(),
                 handle.evaluations.warnings((&view.task, &data)),
             ]
             .concat()

@@ -1,30 +1,34 @@
 //! The preview of joining a challenge, a feedback series or a campaign. Joins and charges nothing.
 
-use fieldmark_api::budgets::Price;
+use std::sync::Arc;
+
 use fieldmark_api::campaigns::Participant;
 use fieldmark_api::challenges::{
     JoinPreview, Mode, PerSite, PreviewWith, PreviewedModel, PreviewedSeat, ReportPart, ReportSize, Revealed,
 };
 use fieldmark_api::failure::Refusal;
-use fieldmark_fl::privacy::{Delta, Relation, Rho, epsilon_of};
+use fieldmark_api::series::JoinKind;
+use fieldmark_fl::privacy::{Delta, Rho, epsilon_of};
 use fieldmark_fl::registry::Ranked;
 use fieldmark_ledger::series::Series;
 use fieldmark_ledger::{catalogue, log};
 use fieldmark_node_core::aggregation::params;
-use fieldmark_node_core::io::{Command, CommandError, Dataset, SeriesCommand};
+use fieldmark_node_core::io::{Dataset, SeriesCommand};
 use fieldmark_node_core::kernel::names;
 use fieldmark_node_core::privacy::exposure;
 use fieldmark_node_core::series::contributor::Preview;
 use fieldmark_node_core::series::{campaigns, contributor};
 use fieldmark_node_core::specs::challenges::{protection, statistics};
 use fieldmark_prediction::conditions::{column_names, reads_texts};
+use fieldmark_protocol::campaign::Campaign;
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::task::{Eligibility, ExternalModel, Extra, Statistic, Task};
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{PublicKey, RecordId};
 
-use super::challenges::find_to_join;
 use super::extract::{Json, JsonResult, Path, Query};
+use super::joining::{self, Offer, Signed};
+use crate::private_eval::{self, conformance::Findings};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 use crate::services::persons;
@@ -44,58 +48,12 @@ pub(crate) async fn preview(
     Path(reference): Path<String>,
     Query(PreviewWith { dataset, mode }): Query<PreviewWith>,
 ) -> JsonResult<JoinPreview> {
-    let found = super::read(&handle, move |store| find_to_join(store, &reference)).await?;
-    contributor::describes(&found.challenge, &found.task)?;
-    let key_error = super::committee::await_certificates(&handle, &found.task.task).await?;
+    let offer = Offer::find(&handle, JoinKind::Challenge, reference).await?;
     // The owner may have changed whom it trusts since the node started.
     handle.refresh_trust().await?;
-    let command = Command::Series(SeriesCommand::Preview {
-        task: found.task.id,
-        dataset: dataset.clone(),
-        mode,
-    });
-    let Some(mut preview) = handle.command(command).await?.value::<Preview>() else {
-        return Err(super::models::unexpected());
-    };
-    // It voids the guarantee that the preview describes, so no other refusal may hide it.
-    preview.refusal = key_error.map(CommandError::from).or(preview.refusal);
-    super::read_with(&handle, move |node, _| {
-        let task = &found.task.task;
-        let data = super::joining::file_of(node, task, &dataset)?;
-        let mut terms = terms(node, found.task.id, task, mode)?;
-        if let Some(data) = &data {
-            preview.refusal = preview
-                .refusal
-                .or_else(|| crate::private_eval::check_corpus(task, data).err());
-            let cost = contributor::cost(&found.task, true)
-                .ok()
-                .zip(Delta::new(task.privacy.delta()).ok());
-            if let Some((rho, delta)) = cost.filter(|_| data.exceeds(task.statistics.records_max)) {
-                terms.reveals = reveals(task, epsilon_of(rho, delta), Some(rho))?;
-            }
-            draw(node, &mut terms, task, data);
-        }
-        if let Some(price) = &preview.price {
-            exposure::add_spending(&node.store, &mut terms.reveals, price, 1)?;
-        }
-        Ok(Json(JoinPreview {
-            challenge: found.challenge.id,
-            name: found.challenge.challenge.name.clone(),
-            dataset,
-            refused: preview.refusal.map(Refusal::from),
-            costs: preview.price,
-            organisation: preview.organisation,
-            warnings: data.map_or_else(Vec::new, |data| {
-                [
-                    crate::private_eval::warnings(node, task, &data),
-                    crate::private_eval::input_warnings(node, task, &data),
-                ]
-                .concat()
-            }),
-            ..terms
-        }))
-    })
-    .await
+    let (shown, found) = with_dataset(&handle, offer, dataset, mode).await?;
+    let warnings = found.lines();
+    Ok(Json(JoinPreview { warnings, ..shown }))
 }
 
 /// Previews the terms and the cost of a whole campaign. The dry run of its join request checks whether the node would join.
@@ -107,39 +65,108 @@ pub(crate) async fn campaign(
     Path(reference): Path<String>,
     Query(PreviewWith { dataset, mode }): Query<PreviewWith>,
 ) -> JsonResult<JoinPreview> {
-    let view = super::read(&handle, move |store| super::campaigns::find(store, &reference)).await?;
-    if let Some(error) = super::committee::await_certificates(&handle, &view.campaign.round).await? {
-        return Err(CommandError::from(error).into());
-    }
-    super::read_with(&handle, move |node, store| {
-        let (campaign, round) = (&view.campaign, &view.campaign.round);
-        let data = super::joining::file_of(node, round, &dataset)?;
-        let cost = match &data {
-            Some(data) => campaigns::Cost::for_dataset(campaign, data, mode),
-            None => campaigns::Cost::of(campaign),
-        };
-        let rho = cost.map_err(|e| invalid(&e))?.total();
-        let (costs, organisation) = contributor::prices(store, (view.id, round), &dataset, rho)?.unzip();
-        let mut preview = JoinPreview {
-            dataset,
-            reveals: reveals(round, campaigns::epsilon(campaign, rho), Some(rho))?,
-            costs,
-            organisation: organisation.flatten(),
-            ..terms(node, view.id, round, mode)?
-        };
-        if campaign.kind().is_table() {
-            for_tables(&mut preview, round, campaign.base().is_some());
+    let offer = Offer::find(&handle, JoinKind::Campaign, reference).await?;
+    Ok(Json(for_plan(&handle, &offer, &dataset, mode).await?))
+}
+
+/// The preview of joining with a dataset, whose warnings have no prefix.
+pub(crate) async fn for_plan(
+    handle: &NodeHandle,
+    offer: &Arc<Offer>,
+    dataset: &str,
+    mode: Mode,
+) -> Result<JoinPreview, Failure> {
+    let (shown, found) = with_dataset(handle, Arc::clone(offer), dataset.to_owned(), mode).await?;
+    let warnings = [found.notes, found.warnings].concat();
+    Ok(JoinPreview { warnings, ..shown })
+}
+
+/// The preview of joining with a dataset, which need not be registered, and how the dataset fits the models of a window.
+async fn with_dataset(
+    handle: &NodeHandle,
+    offer: Arc<Offer>,
+    dataset: String,
+    mode: Mode,
+) -> Result<(JoinPreview, Findings), Failure> {
+    let checked = match (&offer.signed, offer.key_error.clone()) {
+        (Signed::Campaign(_), Some(error)) => return Err(error.into()),
+        (Signed::Campaign(_), None) => None,
+        (Signed::Window(_), _) => {
+            let command = SeriesCommand::Preview {
+                task: offer.id(),
+                dataset: dataset.clone(),
+                mode,
+            };
+            handle.command(command).await?.value::<Preview>()
         }
+    };
+    super::read_with(handle, move |node, store| {
+        let task = offer.task();
+        let data = joining::file_of(node, task, &dataset)?;
+        let mut shown = terms(node, offer.id(), task, mode)?;
+        let mut findings = Findings::default();
+        shown.dataset = dataset;
         if let Some(data) = &data {
-            draw(node, &mut preview, round, data);
-            preview.sampled = campaigns::is_sampled(campaign, data);
+            draw(node, &mut shown, task, data);
         }
-        if let Some(price) = &preview.costs {
-            exposure::add_spending(store, &mut preview.reveals, price, 1)?;
+        match &offer.signed {
+            Signed::Campaign(view) => for_campaign(store, &mut shown, &view.campaign, data.as_ref())?,
+            Signed::Window(found) => {
+                let checked = checked.ok_or_else(super::models::unexpected)?;
+                // A key error voids the guarantee that the preview describes, so no other refusal may hide it.
+                let mut refusal = offer.key_error.clone().or(checked.refusal);
+                if let Some(data) = &data {
+                    refusal = refusal.or_else(|| private_eval::check_corpus(task, data).err());
+                    if data.exceeds(task.statistics.records_max)
+                        && let Ok(rho) = contributor::cost(&found.task, true)
+                        && let Ok(delta) = Delta::new(task.privacy.delta())
+                    {
+                        shown.reveals = reveals(task, epsilon_of(rho, delta), Some(rho))?;
+                    }
+                    findings = private_eval::warnings(node, task, data);
+                    let inputs = private_eval::input_warnings(node, task, data);
+                    findings.warnings.extend(inputs);
+                }
+                shown.challenge = found.challenge.id;
+                shown.name.clone_from(&found.challenge.challenge.name);
+                shown.refused = refusal.map(Refusal::from);
+                shown.costs = checked.price;
+                shown.organisation = checked.organisation;
+            }
         }
-        Ok(Json(preview))
+        if data.is_some_and(|data| data.persons.is_some()) {
+            exposure::for_persons(&mut shown, task);
+        }
+        if let Some(price) = &shown.costs {
+            exposure::add_spending(store, &mut shown.reveals, price, 1)?;
+        }
+        Ok((shown, findings))
     })
     .await
+}
+
+/// Makes a preview state the cost of all steps of a campaign.
+fn for_campaign(
+    store: &dyn Read,
+    shown: &mut JoinPreview,
+    campaign: &Campaign,
+    data: Option<&Dataset>,
+) -> Result<(), Failure> {
+    let round = &campaign.round;
+    let cost = match data {
+        Some(data) => campaigns::Cost::for_dataset(campaign, data, shown.mode),
+        None => campaigns::Cost::of(campaign),
+    };
+    let rho = cost.map_err(|e| invalid(&e))?.total();
+    let (costs, organisation) = contributor::prices(store, (shown.task, round), &shown.dataset, rho)?.unzip();
+    shown.costs = costs;
+    shown.organisation = organisation.flatten();
+    shown.reveals = reveals(round, campaigns::epsilon(campaign, rho), Some(rho))?;
+    shown.sampled = data.is_some_and(|data| campaigns::is_sampled(campaign, data));
+    if campaign.kind().is_table() {
+        for_tables(shown, round, campaign.base().is_some());
+    }
+    Ok(())
 }
 
 /// Makes a preview state what a table campaign sends, and that no model runs.
@@ -170,16 +197,13 @@ fn for_tables(preview: &mut JoinPreview, round: &Task, is_additive: bool) {
     (preview.models, preview.isolation) = (Vec::new(), None);
 }
 
-/// Adds the unit of privacy, and who would be in the report. If the file cannot be read, joining reports that.
+/// Adds who would be in the report. If the file cannot be read, joining reports that.
 fn draw(node: &NodeHandle, preview: &mut JoinPreview, task: &Task, data: &Dataset) {
     // The noise of a feedback series covers a sample, so that costs no more.
     let costs_more = !task.covers_exchange() || task.statistics.extra.positives_max != 0;
     preview.sampled = costs_more && data.exceeds(task.statistics.records_max);
     preview.sample = persons::preview(node, (preview.task, task), data).ok().flatten();
     preview.registration = registration(data);
-    if data.persons.is_some() {
-        for_persons(preview, task);
-    }
 }
 
 /// What registering a dataset found.
@@ -196,31 +220,6 @@ fn registration(data: &Dataset) -> Vec<String> {
         .chain(dropped)
         .chain(data.warnings.iter().cloned())
         .collect()
-}
-
-/// Adds the loss of a whole feedback series, and earlier spending. A request enters one window, but a person may enter several.
-pub(super) fn add_series_spending(
-    node: &NodeHandle,
-    preview: &mut JoinPreview,
-    task: &Task,
-    price: &Price,
-) -> Result<(), Failure> {
-    let windows = task
-        .windows_per_person()
-        .filter(|_| price.per_person)
-        .unwrap_or(1);
-    Ok(exposure::add_spending(
-        &node.store,
-        &mut preview.reveals,
-        price,
-        windows,
-    )?)
-}
-
-/// Makes a preview state the guarantee for a person.
-pub(super) fn for_persons(preview: &mut JoinPreview, task: &Task) {
-    (preview.per_person, preview.windows_per_person) = (true, task.windows_per_person());
-    preview.reveals.neighbouring = Relation::AddOrRemoveOnePerson.to_string();
 }
 
 /// The part of a preview that depends on no dataset. `id` is the record that holds the task.
@@ -290,6 +289,7 @@ pub(crate) fn terms(
         sampled: false,
         sample: None,
         windows_per_person: None,
+        notices: joining::notices(store, task)?,
     })
 }
 

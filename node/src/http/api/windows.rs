@@ -1,26 +1,30 @@
 //! Feedback series: joining one, and what became of each window.
 
+use std::sync::Arc;
+
 use fieldmark_api::approvals::PendingJoin;
 use fieldmark_api::budgets::Price;
 use fieldmark_api::campaigns::Participant;
-use fieldmark_api::challenges::JoinPreview;
-use fieldmark_api::challenges::{Mode, RunTime};
+use fieldmark_api::challenges::{JoinPreview, Mode};
 use fieldmark_api::feedback::{
     EnrolRelease, EnrolledRelease, Enrolment, FilledWindow, Forecast, ScheduledReport, SeriesRequest, Windows,
 };
+use fieldmark_api::series::JoinKind;
 use fieldmark_ledger::tasks::{self, TaskView};
-use fieldmark_node_core::io::{CommandError, Dataset, SeriesCommand, SourceBudget};
+use fieldmark_node_core::io::{SeriesCommand, SourceBudget};
 use fieldmark_node_core::kernel::names;
-use fieldmark_node_core::series::feedback::{self, Joining};
+use fieldmark_node_core::privacy::exposure;
+use fieldmark_node_core::series::feedback::{self, Joining, offers::Statement};
 use fieldmark_node_core::served;
 use fieldmark_node_core::{registry::blobs, series::consent, series::contributor};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::{SKEW_MS, Task};
 
 use self::stored::{Outlook, Stored};
-use super::approvals::filing::{self, Outcome};
-use super::challenges::{self, now_ms};
+use super::approvals::filing::Outcome;
+use super::challenges::{self, Found, now_ms};
 use super::extract::{Json, JsonResult, Path};
+use super::joining::{self, Action, JoinPlan, Offer, SeriesJoin, Source};
 use crate::private_eval;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
@@ -39,14 +43,59 @@ pub(crate) async fn enrol(
     Path(reference): Path<String>,
     Json(asked): Json<EnrolRelease>,
 ) -> Result<Outcome<EnrolledRelease>, Failure> {
-    handle.refresh_trust().await?;
-    let (view, standing) = window_to_join(&handle, reference).await?;
-    super::committee::await_certificates(&handle, &view.task).await?;
-    if let Some(name) = asked.dataset.clone() {
-        return Box::pin(dataset::enrol(&handle, &view, (name, &asked))).await;
-    } else if asked.new_records {
-        return Err(Failure::invalid("`new_records` applies to a `dataset`"));
+    let offer = Offer::to_join(&handle, JoinKind::Feedback, &reference).await?;
+    let mut plan = JoinPlan::feedback(&handle, offer, &asked).await?;
+    let reply = match asked.dry_run {
+        true => None,
+        false => match Box::pin(plan.carry_out(&handle)).await? {
+            Outcome::Done(reply) => Some(reply),
+            Outcome::Pending(pending) => return Ok(Outcome::Pending(pending)),
+        },
+    };
+    let Action::Feedback(mut series) = plan.action else {
+        return Err(super::models::unexpected());
+    };
+    let task = plan.offer.task();
+    if asked.dry_run {
+        add_run_time(&handle, task, &mut series).await?;
     }
+    // The window may have closed since the plan was made.
+    if let Some(next) = reply.and_then(|reply| reply.value()) {
+        dataset::set_plan(&mut series.expected, task, next);
+    }
+    Ok(Outcome::Done(series.expected))
+}
+
+impl JoinPlan {
+    /// For the remaining windows of a feedback series. Runs no model.
+    pub(crate) async fn feedback(
+        handle: &NodeHandle,
+        offer: Arc<Offer>,
+        asked: &EnrolRelease,
+    ) -> Result<Self, Failure> {
+        let (source, expected) = match &asked.dataset {
+            Some(name) => Box::pin(dataset::plan(handle, &offer, name, asked)).await?,
+            None if asked.new_records => {
+                return Err(Failure::invalid("`new_records` applies to a `dataset`"));
+            }
+            None => Box::pin(plan_traffic(handle, Arc::clone(&offer), asked)).await?,
+        };
+        let action = Action::Feedback(Box::new(SeriesJoin {
+            source,
+            expected,
+            is_forced: asked.force,
+        }));
+        Ok(Self { offer, action })
+    }
+}
+
+/// Checks a join with the requests that this node serves or logs.
+async fn plan_traffic(
+    handle: &NodeHandle,
+    offer: Arc<Offer>,
+    asked: &EnrolRelease,
+) -> Result<(Source, EnrolledRelease), Failure> {
+    let standing = challenges::detail(&handle.store, offer.window()?, &handle.home.trust_now()?)?.mode;
     let mut joining = Joining {
         budget: SourceBudget {
             epsilon: asked.epsilon,
@@ -56,145 +105,82 @@ pub(crate) async fn enrol(
         mode: asked.mode.unwrap_or(standing),
         vendor_trust: asked.mode.is_none() && standing == Mode::Trusted,
         no_population: asked.no_population,
-        lacks_persons: lacks_persons(&handle, &view.task, asked.traffic.clone()).await?,
+        lacks_persons: lacks_persons(handle, offer.task(), asked.traffic.clone()).await?,
         traffic: asked.traffic.clone(),
         is_dry_run: true,
         population: asked.population.clone(),
         period: asked.period,
         source: asked.source.clone(),
     };
-    let task = view.id;
-    let enrol = |joining| handle.command(SeriesCommand::Enrol { task, joining });
-    let checked = enrol(joining.clone()).await?.value::<(Enrolment, u64, Price)>();
-    let (enrolment, opens_at_ms, price) = checked.ok_or_else(super::models::unexpected)?;
-    let forecast = feedback::forecast(&view.task, view.task.statistics.records_max, now_ms());
-    let (previewed, cost) = ((view.clone(), enrolment.clone()), price.clone());
-    let (outlook, mut preview) =
-        super::read_with(&handle, move |node, _| preview(node, previewed, price)).await?;
-    preview.vendor_trust = joining.vendor_trust;
-    if asked.source.is_some() {
-        preview.costs = Some(cost.clone());
-    }
-    let timed = (joining.mode == Mode::Isolated).then_some((&view.task, None));
-    let (run_time, mut warnings) = expectation(&handle, forecast.as_ref(), timed, &asked).await?;
-    warnings.extend(
-        outlook
-            .warnings
-            .into_iter()
-            .chain(preview.warnings.iter().cloned())
-            .chain(dataset::reported_before(&handle, &view)?),
-    );
-    if !asked.dry_run {
-        let filed = filing::feedback(&handle, (&view, &enrolment), (&preview, &warnings), cost);
-        if let Some(pending) = Box::pin(filed).await? {
-            return Ok(Outcome::Pending(pending));
-        }
-        joining.is_dry_run = false;
-        enrol(joining).await?;
-    }
-    Ok(Outcome::Done(EnrolledRelease {
-        enrolled: view.id,
-        isolation: preview.isolation,
-        request: Some(request_of(&handle, &view, &preview)?),
-        preview: Some(preview),
-        mode: enrolment.mode,
-        traffic: enrolment.traffic,
-        forecast,
-        own_forecast: outlook.forecast,
-        run_time,
-        first_window_at_ms: Some(opens_at_ms),
-        warnings,
-        dataset_plan: None,
-    }))
-}
-
-/// How long a report of the task that is `timed` takes, with warnings. Refuses a series in which no window would show a score from this
-/// node, whatever its data is.
-async fn expectation(
-    handle: &NodeHandle,
-    forecast: Option<&Forecast>,
-    timed: Option<(&Task, Option<&Dataset>)>,
-    asked: &EnrolRelease,
-) -> Result<(Option<RunTime>, Vec<String>), Failure> {
-    let hopeless = forecast.filter(|forecast| forecast.half_width.is_none());
-    let mut warnings = Vec::from_iter(hopeless.map(too_few));
-    let run_time = match run_time(handle, timed).await {
-        Err(failure) if failure.code == "conflict" => {
-            warnings.push(failure.message);
-            None
-        }
-        timed => timed?,
+    let check = SeriesCommand::Enrol {
+        task: offer.id(),
+        joining: joining.clone(),
     };
-    if let Some(why) = futile(forecast, run_time.as_ref()).filter(|_| !asked.force && !asked.dry_run) {
-        let message = format!("{why}. Nothing was charged; to join anyway, pass --force");
-        return Err(CommandError::new("refused", message).into());
-    }
-    Ok((run_time, warnings))
+    let checked = handle.command(check).await?.value::<(Enrolment, u64, Price)>();
+    let (enrolment, opens_at_ms, price) = checked.ok_or_else(super::models::unexpected)?;
+    joining.is_dry_run = false;
+    super::read_with(handle, move |node, _| {
+        let found = offer.window()?;
+        let view = &found.task;
+        let (outlook, mut shown) = preview(node, view, &enrolment, &price)?;
+        shown.vendor_trust = joining.vendor_trust;
+        shown.costs = (price.per_person || joining.source.is_some()).then(|| price.clone());
+        let mut expected = expectation(node, found, shown, outlook.warnings)?;
+        expected.warnings.extend(dataset::reported_before(node, view)?);
+        expected.traffic = enrolment.traffic;
+        expected.own_forecast = outlook.forecast;
+        expected.first_window_at_ms = Some(opens_at_ms);
+        let population = price.per_person.then(|| price.source.clone());
+        let mut stand_in = Box::new(feedback::stand_in(view, &enrolment.dataset, population));
+        stand_in.no_population = enrolment.no_population;
+        stand_in.source.clone_from(&price.source);
+        let source = Source::Traffic {
+            joining,
+            stand_in,
+            price: Box::new(price),
+        };
+        Ok((source, expected))
+    })
+    .await
 }
 
-/// Who asks for the reports of a series, why, and until when.
-fn request_of(handle: &NodeHandle, view: &TaskView, shown: &JoinPreview) -> Result<SeriesRequest, Failure> {
-    let (task, statement) = (&view.task, filing::statement(handle, shown)?);
+/// What a join with traffic and one with a dataset both answer. `warnings` precede those of the preview.
+fn expectation(
+    handle: &NodeHandle,
+    found: &Found,
+    shown: JoinPreview,
+    warnings: Vec<String>,
+) -> Result<EnrolledRelease, Failure> {
+    let TaskView { id, author, task, .. } = &found.task;
+    let forecast = feedback::forecast(task, task.statistics.records_max, now_ms());
+    let hopeless = forecast.iter().filter(|it| it.half_width.is_none()).map(too_few);
+    let statement = Statement::of(&found.challenge.challenge.scenario);
     let later_ms = task.recurrence.map_or(0, |series| {
         let later = u64::from(series.windows).saturating_sub(task.window.saturating_add(1));
         later.saturating_mul(series.period_ms)
     });
-    Ok(SeriesRequest {
-        operator: Participant {
-            identity: view.author,
-            name: names::shown(&handle.store, &handle.home.trust_now()?, &view.author)?,
-        },
-        purpose: statement.purpose,
-        contact: statement.contact,
-        until_ms: task.closes_at_ms.saturating_add(later_ms),
-    })
-}
-
-/// The terms and the consent form of joining with the mode and population of `asked`. Runs no model.
-pub(crate) async fn draft(
-    handle: &NodeHandle,
-    reference: String,
-    asked: EnrolRelease,
-) -> Result<filing::Draft, Failure> {
-    let (view, _) = last_window(handle, reference).await?;
-    let joining = Joining {
-        budget: SourceBudget {
-            epsilon: None,
-            delta: None,
-            order: None,
-        },
-        mode: asked.mode.unwrap_or_default(),
-        vendor_trust: false,
+    Ok(EnrolledRelease {
+        enrolled: *id,
+        isolation: shown.isolation,
+        request: Some(SeriesRequest {
+            operator: Participant {
+                identity: *author,
+                name: names::shown(&handle.store, &handle.home.trust_now()?, author)?,
+            },
+            purpose: statement.purpose,
+            contact: statement.contact,
+            until_ms: task.closes_at_ms.saturating_add(later_ms),
+        }),
+        mode: shown.mode,
+        warnings: hopeless.chain(warnings).chain(shown.warnings.clone()).collect(),
+        preview: Some(shown),
         traffic: Vec::new(),
-        is_dry_run: true,
-        population: asked.population,
-        no_population: asked.no_population,
-        lacks_persons: lacks_persons(handle, &view.task, Vec::new()).await?,
-        period: None,
-        source: None,
-    };
-    let checked = handle
-        .command(SeriesCommand::Enrol {
-            task: view.id,
-            joining,
-        })
-        .await?
-        .value::<(Enrolment, u64, Price)>();
-    let (enrolment, _, price) = checked.ok_or_else(super::models::unexpected)?;
-    let (previewed, cost) = ((view.clone(), enrolment.clone()), price.clone());
-    let (outlook, shown) = super::read_with(handle, move |node, _| preview(node, previewed, price)).await?;
-    let warnings = [outlook.warnings, shown.warnings.clone()].concat();
-    filing::draft_feedback(handle, (&view, &enrolment), (&shown, &warnings), cost).await
-}
-
-/// As [`last_window`], but a stranger's series needs its operator's name.
-async fn window_to_join(handle: &NodeHandle, reference: String) -> Result<(TaskView, Mode), Failure> {
-    let name = reference.clone();
-    super::read_with(handle, move |node, store| {
-        challenges::check_operator(store, &node.trust()?, &name)
+        forecast,
+        own_forecast: None,
+        run_time: None,
+        first_window_at_ms: None,
+        dataset_plan: None,
     })
-    .await?;
-    last_window(handle, reference).await
 }
 
 async fn lacks_persons(handle: &NodeHandle, task: &Task, traffic: Vec<String>) -> Result<bool, Failure> {
@@ -205,42 +191,29 @@ async fn lacks_persons(handle: &NodeHandle, task: &Task, traffic: Vec<String>) -
     .await
 }
 
-/// The task whose terms a join accepts, and the mode that the trust policy implies.
-async fn last_window(handle: &NodeHandle, reference: String) -> Result<(TaskView, Mode), Failure> {
-    let trust = handle.home.trust_now()?;
-    super::read(handle, move |store| {
-        let mut found = challenges::find_to_join(store, &reference)?;
-        // The last window has the terms of all that follow.
-        if let Some(last) = fieldmark_ledger::series::latest(store, &found.challenge.id)? {
-            found = challenges::held(store, last.challenge.id)?;
-        }
-        contributor::describes(&found.challenge, &found.task)?;
-        let mode = challenges::detail(store, &found, &trust)?.mode;
-        Ok((found.task, mode))
-    })
-    .await
-}
-
 /// What to expect of the stored requests, and the preview of a series with their persons.
 fn preview(
     node: &NodeHandle,
-    (view, enrolment): (TaskView, Enrolment),
-    price: Price,
+    view: &TaskView,
+    enrolment: &Enrolment,
+    price: &Price,
 ) -> Result<(Outlook, JoinPreview), Failure> {
     private_eval::replayable(node, &view.task, &enrolment.traffic)?;
     let mut preview = super::preview::terms(node, view.id, &view.task, enrolment.mode)?;
-    super::preview::add_series_spending(node, &mut preview, &view.task, &price)?;
-    let stored = Stored::read(&node.store, &view.task, &enrolment)?;
+    // A request enters one window, but a person may enter several.
+    let windows = view.task.windows_per_person().filter(|_| price.per_person);
+    exposure::add_spending(&node.store, &mut preview.reveals, price, windows.unwrap_or(1))?;
+    let stored = Stored::read(&node.store, &view.task, enrolment)?;
     let outlook = stored.outlook(node, &view.task, enrolment.mode);
     let (persons, without) = (stored.persons, stored.without_person);
     if !price.per_person {
-        let warning = super::populations::unit_warning(node, &enrolment, !persons.is_empty())?;
+        let warning = super::populations::unit_warning(node, enrolment, !persons.is_empty())?;
         preview.warnings.extend(warning);
         return Ok((outlook, preview));
     }
-    super::preview::for_persons(&mut preview, &view.task);
+    exposure::for_persons(&mut preview, &view.task);
     let persons = Vec::from_iter(persons);
-    let left_out = feedback::left_out(&node.store, &view, &price.source, &persons, now_ms())?;
+    let left_out = feedback::left_out(&node.store, view, &price.source, &persons, now_ms())?;
     if left_out > 0 {
         let found = persons.len();
         preview.warnings.push(format!("{left_out} of the {found} persons in your stored requests have used up their budget or their windows, and are left out"));
@@ -251,7 +224,6 @@ fn preview(
     if without > 0 {
         preview.warnings.push(format!("{without} of your stored requests name no person; such requests are left out. Send the header X-Fieldmark-Person, or log them with --person"));
     }
-    preview.costs = Some(price);
     Ok((outlook, preview))
 }
 
@@ -272,7 +244,9 @@ pub(crate) async fn report_history(
     Path(reference): Path<String>,
 ) -> JsonResult<ScheduledReport> {
     handle.refresh_trust().await?;
-    let (view, _) = last_window(&handle, reference).await?;
+    let found = super::read(&handle, move |store| joining::last_window(store, &reference)).await?;
+    contributor::describes(&found.challenge, &found.task)?;
+    let view = found.task;
     let window = view.clone();
     if super::read(&handle, move |store| {
         Ok(feedback::has_nothing_to_report(store, &window, now_ms())?)
@@ -295,30 +269,44 @@ pub(crate) async fn report_history(
     }))
 }
 
-/// Why no window would show a score from this node, whatever its traffic is.
-fn futile(forecast: Option<&Forecast>, run_time: Option<&RunTime>) -> Option<String> {
+/// Refuses a series in which no window would show a score from this node, whatever its data is.
+pub(super) fn refuse_futile(series: &SeriesJoin) -> Result<(), Failure> {
+    let forecast = series.expected.forecast.as_ref();
     let hopeless = forecast.filter(|forecast| forecast.half_width.is_none() && !forecast.may_have_more);
-    hopeless.map(too_few).or_else(|| {
-        let time = run_time.filter(|time| !time.fits)?;
+    let why = hopeless.map(too_few).or_else(|| {
+        let time = series.expected.run_time.as_ref().filter(|time| !time.fits)?;
         Some(format!(
             "in isolated mode a report takes {:.0} s on this machine, but a window leaves {:.0} s for it. If you trust the \
              models, report logged requests with --trust-models; otherwise the series needs longer windows or a smaller `records_max`",
             time.seconds.ceil(),
             time.available_seconds.floor()
         ))
-    })
+    });
+    let message = why.map(|why| format!("{why}. Nothing was charged; to join anyway, pass --force"));
+    message
+        .filter(|_| !series.is_forced)
+        .map_or(Ok(()), |message| Err(Failure::refused(message)))
 }
 
-/// How long a window takes in isolated mode, if its models are here.
-async fn run_time(
+/// Adds how long a window takes in isolated mode, if its models are here.
+pub(super) async fn add_run_time(
     handle: &NodeHandle,
-    timed: Option<(&Task, Option<&Dataset>)>,
-) -> Result<Option<RunTime>, Failure> {
-    let is_here = |release| blobs::is_complete(&handle.store, release).is_ok_and(|is_here| is_here);
-    let Some((task, data)) = timed.filter(|(task, _)| task.statistics.releases.iter().all(is_here)) else {
-        return Ok(None);
+    task: &Task,
+    series: &mut SeriesJoin,
+) -> Result<(), Failure> {
+    let data = match &series.source {
+        Source::Traffic { joining, .. } if joining.mode == Mode::Isolated => None,
+        Source::Dataset { due: Some(data), .. } => Some(&**data),
+        _ => return Ok(()),
     };
-    Ok(Some(Box::pin(super::joining::timed(handle, task, data)).await?.0))
+    let is_here = |release| blobs::is_complete(&handle.store, release).is_ok_and(|is_here| is_here);
+    if task.statistics.releases.iter().all(is_here) {
+        match Box::pin(joining::timed(handle, task, data)).await {
+            Err(failure) if failure.code == "conflict" => series.expected.warnings.push(failure.message),
+            timed => series.expected.run_time = Some(timed?.0),
+        }
+    }
+    Ok(())
 }
 
 /// Why full windows would show no score.

@@ -2,6 +2,7 @@
 
 use fieldmark_api::access::{AccessRow, DecideAccess};
 use fieldmark_api::approvals::{ApprovalAction, ApprovalState, DecideApproval};
+use fieldmark_api::series::JoinKind;
 use fieldmark_ledger::series::Series;
 
 use super::Visit;
@@ -59,10 +60,10 @@ pub(super) async fn leave(visit: &Visit) -> Result<String, Failure> {
         }
     }
     let (node, series) = (visit.node(), Path(visit.id.clone()));
-    match consent.kind.as_str() {
-        "campaign" => drop(api::campaigns::leave(node, series).await?),
-        "feedback" => drop(api::windows::leave(node, series).await?),
-        _ => drop(api::joining::leave(node, series).await?),
+    match consent.kind {
+        JoinKind::Campaign => drop(api::campaigns::leave(node, series).await?),
+        JoinKind::Feedback => drop(api::windows::leave(node, series).await?),
+        JoinKind::Challenge => drop(api::joining::leave(node, series).await?),
     }
     Ok("consents".to_owned())
 }

@@ -1,22 +1,24 @@
 //! An invitation in the console: its consent form for the chosen data, joining, and declining.
 
+use std::sync::Arc;
+
 use axum::http::StatusCode;
 use fieldmark_api::access::RequestAccess;
 use fieldmark_api::approvals::{ApprovalDecision, ApprovalState, ApprovalTerms, ConsentForm};
 use fieldmark_api::audit::AuditEvent;
 use fieldmark_api::campaigns::JoinCampaign;
-use fieldmark_api::challenges::{JoinChallenge, JoinPreview, PreviewWith};
+use fieldmark_api::challenges::JoinChallenge;
 use fieldmark_api::feedback::EnrolRelease;
 use fieldmark_api::invites::Invitation;
-use fieldmark_node_core::io::{Command, Dataset};
+use fieldmark_api::series::JoinKind;
+use fieldmark_node_core::io::Dataset;
 use fieldmark_node_core::privacy::populations;
-use fieldmark_node_core::series::campaigns::{Enrolment, Request};
-use fieldmark_node_core::series::feedback::offers::Statement;
 use fieldmark_pages::console::{self as pages, InvitationPage, Page, Permission};
 
 use super::{Fields, Visit};
 use crate::home::{now_ms, read_policy};
-use crate::http::api::approvals::filing::{self, Draft, Outcome};
+use crate::http::api::approvals::filing::{self, Outcome};
+use crate::http::api::joining::{JoinPlan, Offer};
 use crate::http::extract::{Json, Path, Query};
 use crate::http::{api, read, read_with};
 use crate::private_eval::{self, chance};
@@ -24,13 +26,13 @@ use crate::services::failure::Failure;
 
 pub(super) async fn show(visit: &Visit) -> Result<Page, Failure> {
     let invitation = find(visit).await?;
-    let has_data = invitation.terms.kind == "feedback" || !visit.fields.dataset.is_empty();
+    let has_data = invitation.terms.kind == JoinKind::Feedback || !visit.fields.dataset.is_empty();
     // A full preview reads the records, and quotes those that do not fit.
     let drafted = match has_data && visit.frame.visitor.may(Permission::Manage) {
         true => Box::pin(draft(visit, &invitation)).await.map(Some),
         false => Ok(None),
     };
-    let (refusal, terms, mut form) = match drafted {
+    let (refusal, terms, form) = match drafted {
         Ok(Some((terms, form))) => (
             form.preview.refused.clone().map(|refusal| refusal.message),
             Some(terms),
@@ -42,9 +44,6 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Failure> {
             Box::pin(without_data(visit, &invitation)).await?,
         ),
     };
-    if let Some(terms) = terms.as_ref().filter(|_| refusal.is_none()) {
-        Box::pin(add_scores(visit, terms, &mut form)).await?;
-    }
     let mut licenses = Vec::new();
     for model in form.preview.models.iter().filter(|model| model.author.is_some()) {
         let release = || Path(model.release.to_string());
@@ -81,52 +80,35 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Failure> {
     Ok(pages::invitation(&page, &visit.frame))
 }
 
-/// Warns of models that score below chance on the chosen dataset. Only showing the form runs them, so they cannot delay a join.
-async fn add_scores(visit: &Visit, terms: &ApprovalTerms, form: &mut ConsentForm) -> Result<(), Failure> {
-    let is_campaign = terms.kind == "campaign";
-    if !form.is_checked || form.preview.models.is_empty() || is_campaign && form.contract.is_none() {
-        return Ok(());
-    }
-    let (record, challenge) = (terms.record, form.preview.challenge);
-    let task = read(&visit.handle, move |store| match is_campaign {
-        true => Ok(api::campaigns::find(store, &record.to_string())?.campaign.round),
-        false => Ok(api::challenges::held(store, challenge)?.task.task),
-    })
-    .await?;
-    if chance::applies(&task) {
+/// The terms and the form for the chosen data, with the models that score below chance on it. Only showing the form runs them, so
+/// they cannot delay a join.
+async fn draft(visit: &Visit, invitation: &Invitation) -> Result<(ApprovalTerms, ConsentForm), Failure> {
+    let plan = Box::pin(plan(visit, invitation)).await?;
+    let (terms, mut form) = Box::pin(plan.draft(&visit.handle)).await?;
+    let task = plan.offer.task();
+    let has_scores =
+        !form.preview.models.is_empty() && (terms.kind != JoinKind::Campaign || form.contract.is_some());
+    if form.preview.refused.is_none() && form.is_checked && has_scores && chance::applies(task) {
         let data = private_eval::find(&visit.handle, &terms.data.name)?;
-        let found = Box::pin(chance::on_node(&visit.handle, task, data)).await;
+        let found = Box::pin(chance::on_node(&visit.handle, task.clone(), data)).await;
         form.mismatches.extend(found.warnings);
         form.mappings.extend(found.notes);
     }
-    Ok(())
+    Ok((terms, form))
 }
 
 /// Joins, or requests approval, if the terms are still those that were shown.
 pub(super) async fn join(visit: &Visit) -> Result<String, Failure> {
     let invitation = find(visit).await?;
-    let (terms, _) = Box::pin(draft(visit, &invitation)).await?;
+    let mut plan = Box::pin(plan(visit, &invitation)).await?;
+    let (terms, _) = Box::pin(plan.draft(&visit.handle)).await?;
     if terms.digest() != visit.fields.digest {
         let message = "the terms or the dataset changed after the form was shown; open the invitation again";
         return Err(Failure::new(StatusCode::CONFLICT, "conflict", message));
     }
-    let (node, record, mode) = (visit.node(), Path(invitation.record.to_string()), terms.mode);
-    Ok(match terms.kind.as_str() {
-        "campaign" => {
-            let join = JoinCampaign {
-                dataset: terms.data.name,
-                epsilon_max: terms.epsilon_max.unwrap_or_default(),
-                mode,
-                vendor_trust: false,
-                dry_run: false,
-            };
-            result_page(Box::pin(api::campaigns::join(node, record, Json(join))).await?)
-        }
-        "feedback" => {
-            let join = feedback_options(&visit.fields);
-            result_page(Box::pin(api::windows::enrol(node, record, Json(join))).await?)
-        }
-        _ => result_page(Box::pin(api::joining::join(node, record, Json(one_window(visit)))).await?),
+    Ok(match Box::pin(plan.carry_out(&visit.handle)).await? {
+        Outcome::Done(_) => "consents".to_owned(),
+        Outcome::Pending(pending) => format!("requests/{}#decision", pending.approval.id),
     })
 }
 
@@ -153,7 +135,7 @@ pub(super) async fn decline(visit: &Visit) -> Result<String, Failure> {
 pub(super) async fn accept_license(visit: &Visit) -> Result<String, Failure> {
     let invitation = find(visit).await?;
     let request = RequestAccess {
-        challenge: (invitation.terms.kind != "campaign").then(|| invitation.record.to_string()),
+        challenge: (invitation.terms.kind != JoinKind::Campaign).then(|| invitation.record.to_string()),
         model: visit.fields.model.clone(),
         accept_license: true,
         ..RequestAccess::default()
@@ -173,31 +155,32 @@ async fn find(visit: &Visit) -> Result<Invitation, Failure> {
     })
 }
 
-/// What joining with the chosen dataset and mode would mean.
-async fn draft(visit: &Visit, invitation: &Invitation) -> Result<Draft, Failure> {
-    let (handle, id, mode) = (&visit.handle, invitation.record.to_string(), visit.fields.mode);
-    handle.refresh_trust().await?;
-    match invitation.terms.kind.as_str() {
-        "feedback" => Box::pin(api::windows::draft(handle, id, feedback_options(&visit.fields))).await,
-        "campaign" => {
-            let view = read(handle, move |store| api::campaigns::find(store, &id)).await?;
-            let dataset = visit.fields.dataset.clone();
-            let epsilon = campaign_preview(visit, dataset.clone()).await?.reveals.epsilon;
-            let wish = Enrolment {
-                campaign: view.id,
+/// The plan of joining with the chosen dataset and mode.
+async fn plan(visit: &Visit, invitation: &Invitation) -> Result<JoinPlan, Failure> {
+    let Visit { handle, fields, .. } = visit;
+    let offer = Offer::to_join(handle, invitation.terms.kind, &invitation.record.to_string()).await?;
+    let dataset = fields.dataset.clone();
+    match offer.kind {
+        JoinKind::Challenge => {
+            let request = JoinChallenge {
                 dataset,
-                epsilon_max: (epsilon * 100.0).ceil() / 100.0,
-                mode,
-                vendor_trust: false,
+                scored: None,
+                epsilon_max: None,
+                remote: None,
             };
-            handle
-                .command(Command::Campaign(Request::Check(wish.clone())))
-                .await?;
-            Box::pin(filing::draft_campaign(handle, &view, &wish)).await
+            JoinPlan::challenge(handle, offer, request).await
         }
-        _ => {
-            let found = read(handle, move |store| api::challenges::find_to_join(store, &id)).await?;
-            Box::pin(filing::draft_challenge(handle, &found, &one_window(visit))).await
+        JoinKind::Feedback => JoinPlan::feedback(handle, offer, &feedback_options(fields)).await,
+        JoinKind::Campaign => {
+            let shown = api::preview::for_plan(handle, &offer, &dataset, fields.mode).await?;
+            let request = JoinCampaign {
+                dataset,
+                epsilon_max: (shown.reveals.epsilon * 100.0).ceil() / 100.0,
+                mode: fields.mode,
+                vendor_trust: false,
+                dry_run: false,
+            };
+            JoinPlan::campaign(handle, offer, request).await
         }
     }
 }
@@ -205,47 +188,23 @@ async fn draft(visit: &Visit, invitation: &Invitation) -> Result<Draft, Failure>
 /// The form as far as it depends on no data.
 async fn without_data(visit: &Visit, invitation: &Invitation) -> Result<ConsentForm, Failure> {
     let (handle, id, mode) = (&visit.handle, invitation.record.to_string(), visit.fields.mode);
-    let (mut preview, task, purpose, scope) = if invitation.terms.kind == "campaign" {
-        let campaign = read(handle, move |store| api::campaigns::find(store, &id))
+    let (offer, mut preview, scope) = match invitation.terms.kind {
+        JoinKind::Campaign => {
+            let offer = Offer::find(handle, JoinKind::Campaign, id).await?;
+            let preview = api::preview::for_plan(handle, &offer, "", mode).await?;
+            (offer, preview, "The ε shown is for all steps of the campaign.")
+        }
+        kind => {
+            read_with(handle, move |node, store| {
+                let offer = Offer::read(store, kind, &id)?;
+                let preview = api::preview::terms(node, offer.id(), offer.task(), mode)?;
+                Ok((Arc::new(offer), preview, "The ε shown is for one window."))
+            })
             .await?
-            .campaign;
-        let outcome = filing::campaign_outcome(handle, &campaign)?;
-        (
-            campaign_preview(visit, String::new()).await?,
-            campaign.round,
-            campaign.about,
-            format!("{outcome} The ε shown is for all steps of the campaign."),
-        )
-    } else {
-        read_with(handle, move |node, store| {
-            let found = api::challenges::find_to_join(store, &id)?;
-            let preview = api::preview::terms(node, found.task.id, &found.task.task, mode)?;
-            Ok((
-                preview,
-                found.task.task,
-                Statement::of(&found.challenge.challenge.scenario).scenario(),
-                "The ε shown is for one window.".to_owned(),
-            ))
-        })
-        .await?
+        }
     };
     preview.per_person = invitation.terms.unit == "person";
-    let about = (invitation.operator.identity, purpose, scope);
-    filing::form(handle, (task, Dataset::default()), preview, about).await
-}
-
-async fn campaign_preview(visit: &Visit, dataset: String) -> Result<JoinPreview, Failure> {
-    let with = PreviewWith {
-        dataset,
-        mode: visit.fields.mode,
-    };
-    Ok(Box::pin(api::preview::campaign(
-        visit.node(),
-        Path(visit.id.clone()),
-        Query(with),
-    ))
-    .await?
-    .0)
+    filing::form(handle, &offer, Dataset::default(), preview, scope).await
 }
 
 pub(super) fn feedback_options(fields: &Fields) -> EnrolRelease {
@@ -255,21 +214,5 @@ pub(super) fn feedback_options(fields: &Fields) -> EnrolRelease {
         population: (!no_population && !fields.population.is_empty()).then(|| fields.population.clone()),
         no_population,
         ..EnrolRelease::default()
-    }
-}
-
-fn one_window(visit: &Visit) -> JoinChallenge {
-    JoinChallenge {
-        dataset: visit.fields.dataset.clone(),
-        scored: None,
-        epsilon_max: None,
-        remote: None,
-    }
-}
-
-fn result_page<T>(outcome: Outcome<T>) -> String {
-    match outcome {
-        Outcome::Done(_) => "consents".to_owned(),
-        Outcome::Pending(pending) => format!("requests/{}#decision", pending.approval.id),
     }
 }

@@ -5,6 +5,7 @@ use fieldmark_api::approvals::{
     DecideApproval,
 };
 use fieldmark_api::challenges::{Mode, ScoredSums, Stage};
+use fieldmark_api::series::JoinKind;
 use fieldmark_ledger::tasks;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::StoreError;
@@ -108,8 +109,8 @@ impl Row {
     /// Releases the cost held for the persons whose records were read. The hold of a joined campaign belongs to its consent.
     fn release_hold(&self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
         let series = series_of(&ctx.view, &self.request.terms.record)?;
-        let is_running =
-            self.request.terms.kind == "campaign" && campaigns::enrolment(&ctx.view, &series)?.is_some();
+        let is_running = self.request.terms.kind == JoinKind::Campaign
+            && campaigns::enrolment(&ctx.view, &series)?.is_some();
         if !is_running {
             contributor::persons::hold_campaign(ctx, series, 0)?;
         }
@@ -180,7 +181,7 @@ fn replace_waiting(ctx: &mut Context<'_>, record: &RecordId) -> Result<(), Store
 /// by itself.
 pub(in crate::series) fn release_expired(ctx: &mut Context<'_>) -> Result<(), StoreError> {
     for mut row in rows(&ctx.view, None)? {
-        let is_held = row.request.terms.kind == "campaign"
+        let is_held = row.request.terms.kind == JoinKind::Campaign
             || row.scored.is_some() && row.request.expires_at_ms.is_some_and(|at| at > ctx.now);
         if row.request.state == ApprovalState::Waiting
             && is_held
@@ -199,7 +200,7 @@ fn deadline(ctx: &Context<'_>, Application { terms, form, .. }: &Application) ->
         return Ok(Ok(None));
     };
     let (task, dataset) = (&view.task, terms.data.name.as_str());
-    if let Some(series) = task.recurrence.filter(|_| terms.kind == "feedback") {
+    if let Some(series) = task.recurrence.filter(|_| terms.kind == JoinKind::Feedback) {
         let later = u64::from(series.windows)
             .saturating_sub(task.window)
             .saturating_sub(1);
@@ -309,8 +310,8 @@ fn join(
 ) -> CommandResult {
     let (dataset, mode) = (terms.data.name.clone(), terms.mode);
     consents.changed();
-    match (terms.kind.as_str(), terms.epsilon_max) {
-        ("feedback", Some(epsilon_max)) => {
+    match (terms.kind, terms.epsilon_max) {
+        (JoinKind::Feedback, Some(epsilon_max)) => {
             let join = consent::DatasetJoin {
                 dataset,
                 epsilon_max,
@@ -319,7 +320,7 @@ fn join(
             };
             consent::join_with_dataset(ctx, contributor, terms.record, &join)
         }
-        ("feedback", None) => {
+        (JoinKind::Feedback, None) => {
             let (epsilon, delta) = terms.source_budget.map(<(f64, f64)>::from).unzip();
             let joining = feedback::Joining {
                 budget: SourceBudget {
@@ -339,7 +340,7 @@ fn join(
             };
             feedback::enrol(ctx, terms.record, joining)
         }
-        ("campaign", Some(epsilon_max)) => {
+        (JoinKind::Campaign, Some(epsilon_max)) => {
             let wish = campaigns::Enrolment {
                 campaign: terms.record,
                 dataset,

@@ -2,6 +2,7 @@
 
 use fieldmark_api::challenges::{SkippedWindow, StandingConsent};
 use fieldmark_api::consents::ConsentRow;
+use fieldmark_api::series::JoinKind;
 use fieldmark_fl::privacy::Rho;
 use fieldmark_ledger::series;
 use fieldmark_ledger::tasks::{self, TaskView};
@@ -149,9 +150,9 @@ pub fn list(store: &dyn Read) -> Result<Vec<ConsentRow>, StoreError> {
         let (spent, joined) = consent.spent(store)?;
         let kind = match consent.choice.scope {
             Scope::Single if joined.is_empty() => continue,
-            Scope::Single | Scope::Challenge(_) => "challenge",
-            Scope::Feedback(_) | Scope::Dataset { .. } => "feedback",
-            Scope::Campaign => "campaign",
+            Scope::Single | Scope::Challenge(_) => JoinKind::Challenge,
+            Scope::Feedback(_) | Scope::Dataset { .. } => JoinKind::Feedback,
+            Scope::Campaign => JoinKind::Campaign,
         };
         let (follows, mut skipped) = (consent.follows() && !consent.is_over(store)?, consent.skipped());
         // The owner can still accept the new terms of a window that is not due yet.
@@ -169,7 +170,7 @@ pub fn list(store: &dyn Read) -> Result<Vec<ConsentRow>, StoreError> {
         }
         rows.push(ConsentRow {
             series: consent.series,
-            kind: kind.to_owned(),
+            kind,
             operator: consent.operator,
             mode: consent.choice.mode,
             trust_basis: consent.choice.basis,

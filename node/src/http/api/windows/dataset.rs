@@ -1,6 +1,8 @@
 //! Joining a feedback series with a registered dataset.
 
-use fieldmark_api::challenges::{JoinPreview, Mode, PreviewWith};
+use std::sync::Arc;
+
+use fieldmark_api::challenges::Mode;
 use fieldmark_api::feedback::{DatasetPlan, EnrolRelease, EnrolledRelease};
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_node_core::io::{Dataset, SeriesCommand};
@@ -11,82 +13,88 @@ use fieldmark_node_core::series::contributor::{self, Contribution, State};
 use fieldmark_node_core::series::feedback::{self, FIELD_SLICE};
 use fieldmark_protocol::task::Task;
 
-use super::{expectation, request_of};
+use super::expectation;
 use crate::datasets::fingerprint;
-use crate::home::now_ms;
-use crate::http::api::approvals::filing::{self, Outcome};
-use crate::http::api::{joining, models, preview};
-use crate::http::extract::{Json, Path, Query};
-use crate::private_eval;
+use crate::http::api::joining::{self, Offer, Source};
+use crate::http::api::{models, preview};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 
-/// Joins with the dataset `name`. A dry run also shows the terms for a dataset that is not registered yet.
-pub(super) async fn enrol(
+/// Checks a join with the dataset `name`. A dry run also shows the terms for a dataset that is not registered yet.
+pub(super) async fn plan(
     handle: &NodeHandle,
-    view: &TaskView,
-    (name, asked): (String, &EnrolRelease),
-) -> Result<Outcome<EnrolledRelease>, Failure> {
+    offer: &Arc<Offer>,
+    name: &str,
+    asked: &EnrolRelease,
+) -> Result<(Source, EnrolledRelease), Failure> {
     check_fields(asked)?;
-    let (task, data) = (&view.task, joining::file_of(handle, &view.task, &name)?);
+    let found = offer.window()?;
+    let task = offer.task();
+    let data = joining::file_of(handle, task, name)?;
     // A changed file is refreshed after the dry run, which therefore knows nothing of the new records.
     let is_stale = asked.dry_run && asked.new_records && data.as_ref().is_some_and(fingerprint::has_changed);
     let data = data.filter(|_| !is_stale);
     let mut join = DatasetJoin {
-        dataset: name,
+        dataset: name.to_owned(),
         epsilon_max: asked.epsilon.unwrap_or(EPSILON_DEFAULT),
         has_new_records: asked.new_records,
         is_dry_run: true,
     };
-    let mut plan = command(handle, view, &join).await?;
-    if let Some(data) = data.as_ref().filter(|_| plan != DatasetPlan::Reported) {
-        // Checking the file takes a time that depends on its records, so it is done before anything is scheduled.
-        private_eval::coded_labels::check(task, data, &private_eval::file(handle, data).await?)?;
-        private_eval::check_corpus(task, data)?;
+    let check = SeriesCommand::EnrolDataset {
+        task: offer.id(),
+        join: join.clone(),
+    };
+    let plan: DatasetPlan = handle
+        .command(check)
+        .await?
+        .value()
+        .ok_or_else(models::unexpected)?;
+    join.is_dry_run = false;
+    if !asked.dry_run {
+        crate::private_eval::find(handle, name)?;
     }
-    let mut shown = Box::pin(terms(handle, view, &join, data.as_ref())).await?;
+    let due = data
+        .clone()
+        .filter(|_| plan != DatasetPlan::Reported)
+        .map(Box::new);
+    if due.is_some() {
+        joining::check_file(handle, task, name).await?;
+    }
+    let mut shown = preview::for_plan(handle, offer, name, Mode::Isolated).await?;
+    // That is the verdict on this one window, and the dry run has checked the series.
+    shown.refused = None;
+    // That limit starts again with each set of releases.
+    shown.windows_per_person = None;
+    shown.shows.retain(|line| line != preview::HISTORY);
     shown.sample.take_if(|_| is_stale);
-    if let Some(data) = data.as_ref().filter(|_| asked.new_records) {
-        shown.warnings.extend(repetition(handle, view, data)?);
+    exposure::allow_up_to(&mut shown, join.epsilon_max);
+    if let Some(data) = &data {
+        shown.warnings.extend(warnings(task, data));
+        if asked.new_records {
+            shown.warnings.extend(repetition(handle, &found.task, data)?);
+        }
     }
-    let forecast = feedback::forecast(task, task.statistics.records_max, now_ms());
-    let is_timed = data.is_some() && plan != DatasetPlan::Reported;
-    let timed = is_timed.then_some((task, data.as_ref()));
-    let (run_time, mut warnings) = expectation(handle, forecast.as_ref(), timed, asked).await?;
-    warnings.extend(shown.warnings.iter().cloned());
+    let counts = (shown.sample).filter(|counts| counts.left_out > 0 && plan != DatasetPlan::Reported);
+    let left_out = counts.map(|counts| format!("only {}", counts.describe(shown.per_person)));
+    let mut expected = expectation(handle, found, shown, Vec::new())?;
+    expected.warnings.extend(left_out);
     if asked.dry_run && plan == DatasetPlan::Reported {
         let warning = "this node has already reported on the current releases, so the dataset would wait for a new one, and no \
             traffic would be reported; if these are other records, pass --new-records";
-        warnings.push(warning.to_owned());
+        expected.warnings.push(warning.to_owned());
     }
-    let counts = (shown.sample).filter(|counts| counts.left_out > 0 && plan != DatasetPlan::Reported);
-    warnings.extend(counts.map(|counts| format!("only {}", counts.describe(shown.per_person))));
-    if !asked.dry_run {
-        let data = private_eval::find(handle, &join.dataset)?;
-        if let Some(pending) = Box::pin(filing::dataset(handle, (view, data), &shown, &join)).await? {
-            return Ok(Outcome::Pending(pending));
-        }
-        join.is_dry_run = false;
-        plan = command(handle, view, &join).await?;
-    }
-    Ok(Outcome::Done(EnrolledRelease {
-        enrolled: view.id,
-        isolation: shown.isolation,
-        request: Some(request_of(handle, view, &shown)?),
-        preview: Some(shown),
-        mode: Mode::Isolated,
-        traffic: Vec::new(),
-        forecast,
-        own_forecast: None,
-        run_time,
-        first_window_at_ms: match plan {
-            DatasetPlan::OpenWindow => Some(task.opens_at_ms),
-            DatasetPlan::NextWindow { opens_at_ms } => Some(opens_at_ms),
-            DatasetPlan::Reported => None,
-        },
-        warnings,
-        dataset_plan: Some(plan),
-    }))
+    set_plan(&mut expected, task, plan);
+    Ok((Source::Dataset { join, due }, expected))
+}
+
+/// States the window to which the dataset is reported.
+pub(super) fn set_plan(expected: &mut EnrolledRelease, task: &Task, plan: DatasetPlan) {
+    expected.dataset_plan = Some(plan);
+    expected.first_window_at_ms = match plan {
+        DatasetPlan::OpenWindow => Some(task.opens_at_ms),
+        DatasetPlan::NextWindow { opens_at_ms } => Some(opens_at_ms),
+        DatasetPlan::Reported => None,
+    };
 }
 
 fn check_fields(asked: &EnrolRelease) -> Result<(), Failure> {
@@ -99,42 +107,6 @@ fn check_fields(asked: &EnrolRelease) -> Result<(), Failure> {
         ));
     }
     Ok(())
-}
-
-async fn command(handle: &NodeHandle, view: &TaskView, join: &DatasetJoin) -> Result<DatasetPlan, Failure> {
-    let (task, join) = (view.id, join.clone());
-    let reply = handle.command(SeriesCommand::EnrolDataset { task, join }).await?;
-    reply.value().ok_or_else(models::unexpected)
-}
-
-/// The preview of one report, with the limit of the consent.
-async fn terms(
-    handle: &NodeHandle,
-    view: &TaskView,
-    join: &DatasetJoin,
-    data: Option<&Dataset>,
-) -> Result<JoinPreview, Failure> {
-    let with = PreviewWith {
-        dataset: join.dataset.clone(),
-        mode: Mode::Isolated,
-    };
-    let window = fieldmark_ledger::series::window(&handle.store, &view.id)?.ok_or_else(models::unexpected)?;
-    let reference = Path(window.challenge.id.to_string());
-    let Json(mut shown) = Box::pin(preview::preview(handle.clone(), reference, Query(with))).await?;
-    // That is the verdict on this one window, and the dry run has checked the series.
-    shown.refused = None;
-    shown.task = view.id;
-    // That limit starts again with each set of releases.
-    shown.windows_per_person = None;
-    shown.shows.retain(|line| line != preview::HISTORY);
-    for warning in &mut shown.warnings {
-        *warning = warning.trim_start_matches("warning: ").to_owned();
-    }
-    shown
-        .warnings
-        .extend(data.into_iter().flat_map(|data| warnings(&view.task, data)));
-    exposure::allow_up_to(&mut shown, join.epsilon_max);
-    Ok(shown)
 }
 
 /// This node's reports to a series that are in a result, or can still enter one.

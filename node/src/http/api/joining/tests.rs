@@ -1,0 +1,286 @@
+//! Every check of a join with every kind, through the routes of a node without a network. No model runs.
+
+use std::sync::Arc;
+
+use axum::response::IntoResponse as _;
+use fieldmark_ledger::log::{self, Ingest};
+use fieldmark_ledger::payload::Withdrawal;
+use fieldmark_ledger_rocks::RocksStore;
+use fieldmark_node_core::io::SeriesCommand;
+use fieldmark_node_core::series::campaigns::{self, Trained};
+use fieldmark_node_core::series::restore;
+use fieldmark_node_core::specs::challenges::Draft;
+use fieldmark_protocol::address::{NodeCertificate, Roles};
+use fieldmark_protocol::machine::Store as _;
+use fieldmark_protocol::release::Release;
+use fieldmark_protocol::trust::TrustPolicy;
+use fieldmark_protocol::{Kind, PublicKey, Record, RecordId, SecretKey};
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use self::Expected::{Joins, Refuses, Waits, Warns};
+use super::*;
+use crate::home::{Home, InitOptions};
+use crate::http::{api, testing};
+
+/// The names of the series. A feedback series is joined once with a dataset, and once with traffic.
+const KINDS: [&str; 4] = ["challenge", "dataset", "traffic", "campaign"];
+const VENDOR: u8 = 1;
+const OPERATOR: u8 = 2;
+const AGGREGATORS: [u8; 2] = [20, 30];
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Check {
+    Nothing,
+    Stranger,
+    StrangerById,
+    Withdrawn,
+    Unreconciled,
+    UntrustedCommittee,
+    Ineligible,
+    Approval,
+    UnknownDataset,
+    Budget,
+    MissingColumn,
+    CodedLabels,
+    OddValues,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Expected {
+    Joins,
+    Warns(&'static str),
+    Refuses(&'static str),
+    Waits,
+}
+
+/// What each check does to every kind.
+const RULES: [(Check, Expected); 13] = [
+    (Check::Nothing, Joins),
+    (Check::Stranger, Refuses("another vendor's model")),
+    (Check::StrangerById, Joins),
+    (Check::Withdrawn, Warns("cats@1.0.0 was withdrawn: it leaks")),
+    (Check::Unreconciled, Warns("was restored")),
+    (Check::UntrustedCommittee, Refuses("trust policy")),
+    (Check::Ineligible, Refuses("eligible")),
+    (Check::Approval, Waits),
+    (Check::UnknownDataset, Refuses("not found")),
+    (Check::Budget, Refuses("budget")),
+    (Check::MissingColumn, Refuses("data contract's columns")),
+    (Check::CodedLabels, Refuses("--label-map")),
+    // Values never decide a join.
+    (Check::OddValues, Joins),
+];
+
+fn exception(check: Check, kind: &str) -> Option<Expected> {
+    match (check, kind) {
+        // Traffic has no file, and its requests arrive after the join.
+        (Check::UnknownDataset | Check::MissingColumn | Check::CodedLabels, "traffic") => Some(Joins),
+        // These would be charged now. The others only consent to later reports.
+        (Check::Unreconciled, "challenge" | "dataset") => Some(Refuses("was restored")),
+        _ => None,
+    }
+}
+
+fn key(seed: u8) -> SecretKey {
+    SecretKey::from_seed(&[seed; 32])
+}
+
+fn typed<T: DeserializeOwned>(value: Value) -> T {
+    serde_json::from_value(value).unwrap()
+}
+
+fn sign(store: &mut RocksStore, seed: u8, kind: Kind, payload: Vec<u8>) -> RecordId {
+    let author = key(seed).public();
+    let previous = log::last(&*store, &author).unwrap();
+    let record = Record::sign(&key(seed), author, previous, kind, payload, now_ms());
+    let Ingest::Stored(batch) = log::ingest(&*store, &record).unwrap() else {
+        panic!("the next record of a log is stored")
+    };
+    store.commit(&batch).unwrap();
+    record.id()
+}
+
+/// Signs a series on the vendor's model.
+fn announce(store: &mut RocksStore, kind: &str, check: Check) -> RecordId {
+    let committee = AGGREGATORS.map(|seed| key(seed).public());
+    let mut spec = json!({
+        "name": kind, "committee": committee, "epsilon": 1.0, "delta": 1e-6, "min_batch": 2,
+        "class": [{ "name": "cat" }, { "name": "dog" }], "column": [{ "name": "x", "type": "number", "min": 0.0 }],
+    });
+    if check == Check::Ineligible {
+        spec["eligible"] = json!(committee);
+    }
+    let own = match kind {
+        "campaign" => json!({ "model": "cats", "train": "head", "version": "1.1.0", "slices": ["clean"],
+            "companies": 2, "records": 100, "comparison_epsilon": 1.0, "open": check != Check::Ineligible }),
+        "challenge" => {
+            json!({ "models": ["cats"], "records_max": 100, "window_seconds": 86_400, "slice": [{ "name": "clean" }] })
+        }
+        _ => {
+            json!({ "models": ["cats"], "records_max": 100, "window_seconds": 86_400, "slice": [{ "name": "field" }],
+            "feedback": { "period_seconds": 604_800, "windows": 4, "rate": 1.0, "history": true } })
+        }
+    };
+    spec.as_object_mut().unwrap().append(&mut typed(own));
+    if kind == "campaign" {
+        let part = Trained {
+            parameters: vec!["head.weight".into()],
+            length: 4,
+        };
+        let campaign = campaigns::draft(
+            &typed(spec),
+            &*store,
+            &key(OPERATOR).public(),
+            now_ms(),
+            |_, _| Ok(part),
+        );
+        return sign(store, OPERATOR, Kind::Campaign, campaign.unwrap().encode());
+    }
+    let (task, mut challenge) = Draft(&typed(spec)).resolve(&*store, now_ms()).unwrap();
+    challenge.task = sign(store, OPERATOR, Kind::Task, task.encode());
+    sign(store, OPERATOR, Kind::Challenge, challenge.encode())
+}
+
+/// A company's node that fails one check, and the IDs of the [`KINDS`].
+async fn company(folder: &std::path::Path, check: Check) -> (NodeHandle, [RecordId; 4]) {
+    let mut home = Home::create(&folder.join("home"), InitOptions::default()).unwrap();
+    let mut store = home.open_ledger().unwrap();
+    let mut trust = TrustPolicy {
+        vetted_only: matches!(check, Check::Stranger | Check::StrangerById),
+        ..TrustPolicy::default()
+    };
+    for seed in AGGREGATORS {
+        let identity = key(seed).public();
+        let hpke = PublicKey::new(fieldmark_fl::seal::keypair(&[seed + 2; 32]).1);
+        let certificate = NodeCertificate::new(identity, &key(seed + 1), hpke, Roles(Roles::AGGREGATOR));
+        sign(&mut store, seed, Kind::NodeCertificate, certificate.encode());
+        trust.aggregators.insert(identity);
+    }
+    let release = sign(&mut store, VENDOR, Kind::Release, Release::example().encode());
+    let ids = KINDS.map(|kind| announce(&mut store, kind, check));
+    let mut rows = "id,x,y,label\na,1,1,cat\nb,2,1,dog\nc,3,1,cat\n".to_owned();
+    match check {
+        Check::Withdrawn => {
+            let reason = "it leaks".to_owned();
+            sign(
+                &mut store,
+                VENDOR,
+                Kind::Withdrawal,
+                Withdrawal { release, reason }.encode(),
+            );
+        }
+        Check::Unreconciled => {
+            let writes = restore::mark(&store, 0, 1).unwrap();
+            store.commit(&writes).unwrap();
+        }
+        Check::UntrustedCommittee => trust.aggregators.clear(),
+        Check::Approval => std::fs::write(home.path().join("policy.toml"), "approval = 'required'").unwrap(),
+        Check::MissingColumn => rows = rows.replace('x', "z"),
+        Check::CodedLabels => rows = rows.replace("cat", "1").replace("dog", "0"),
+        Check::OddValues => rows += "d,-5,1,bird\ne,4,1,1\n",
+        _ => {}
+    }
+    home.save_trust(trust).unwrap();
+    drop(store);
+    let node = testing::start(&Arc::new(home));
+    // A request for approval links to the console. Nothing listens at this address.
+    let identity = node.home.identity.public();
+    *crate::support::lock(&node.ready) = Some(typed(json!({
+        "event": "ready", "identity": identity, "node_key": identity, "api": "127.0.0.1:0", "blobs": "127.0.0.1:0", "multiaddrs": [],
+    })));
+    node.command(SeriesCommand::CaughtUp).await.unwrap();
+    if check != Check::UnknownDataset {
+        let path = folder.join("rows.csv");
+        std::fs::write(&path, rows).unwrap();
+        let request = typed(json!({ "path": path, "name": "rows", "epsilon": budget(check) }));
+        testing::add_dataset(&node, request).await.unwrap();
+    }
+    (node, ids)
+}
+
+fn budget(check: Check) -> f64 {
+    if check == Check::Budget { 0.1 } else { 4.0 }
+}
+
+/// The status and the body of the response to a join.
+async fn post(node: NodeHandle, kind: &str, reference: String, check: Check) -> (u16, Value) {
+    let path = Path(reference);
+    let response = match kind {
+        "challenge" => {
+            let body = Json(typed(json!({ "dataset": "rows" })));
+            Box::pin(join(node, path, body)).await.into_response()
+        }
+        "campaign" => {
+            let body = Json(typed(json!({ "dataset": "rows", "epsilon_max": 3.0 })));
+            Box::pin(api::campaigns::join(node, path, body))
+                .await
+                .into_response()
+        }
+        _ => {
+            let body = match kind {
+                "dataset" => json!({ "dataset": "rows", "epsilon": 3.0, "force": true }),
+                _ => json!({ "epsilon": budget(check), "force": true }),
+            };
+            Box::pin(api::windows::enrol(node, path, Json(typed(body))))
+                .await
+                .into_response()
+        }
+    };
+    let status = response.status().as_u16();
+    let body = axum::body::to_bytes(response.into_body(), usize::MAX).await;
+    (status, serde_json::from_slice(&body.unwrap()).unwrap())
+}
+
+/// Whether the terms of a request for approval are those that released versions give this kind.
+fn has_released_terms(kind: &str, terms: &Value) -> bool {
+    let expected = match kind {
+        "challenge" => json!(["challenge", false, null, [], "rows"]),
+        "dataset" => json!(["feedback", true, 3.0, [], "rows"]),
+        "traffic" => json!(["feedback", true, null, ["cats"], "served.traffic"]),
+        _ => json!(["campaign", true, 3.0, [], "rows"]),
+    };
+    let fields = ["/kind", "/follows", "/epsilon_max", "/traffic", "/data/name"];
+    json!(fields.map(|field| terms.pointer(field))) == expected && terms["source_budget"][0] == 4.0
+}
+
+#[tokio::test]
+async fn every_check_of_a_join_applies_to_every_kind() {
+    let mut wrong = Vec::new();
+    for (check, rule) in RULES {
+        let folder = tempfile::tempdir().unwrap();
+        let (node, ids) = Box::pin(company(folder.path(), check)).await;
+        for (kind, id) in KINDS.into_iter().zip(ids) {
+            let reference = match check {
+                Check::StrangerById => id.to_string(),
+                _ => kind.to_owned(),
+            };
+            let (status, body) = post(node.clone(), kind, reference, check).await;
+            let notices = &body.get("preview").unwrap_or(&body)["notices"];
+            let expected = exception(check, kind).unwrap_or(rule);
+            let holds = match expected {
+                Joins => status == 200 && notices.is_null(),
+                Warns(text) => status == 200 && notices.to_string().contains(text),
+                Refuses(text) => status >= 400 && body["error"].to_string().contains(text),
+                Waits => status == 202 && has_released_terms(kind, &body["approval"]["terms"]),
+            };
+            let consents = consent::list(&node.store).unwrap();
+            if !holds || consents.iter().any(|consent| consent.series == id) != (status == 200) {
+                wrong.push(format!(
+                    "{check:?}, {kind}: not {expected:?}, but {status} {body}"
+                ));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+/// Release 0.4.0 filed these requests, for all three kinds.
+#[test]
+fn released_approvals_keep_their_digests() {
+    for line in include_str!("approvals-0.4.0.jsonl").lines() {
+        let request: Value = serde_json::from_str(line).unwrap();
+        let terms: fieldmark_api::approvals::ApprovalTerms = typed(request["terms"].clone());
+        assert_eq!(request["digest"], terms.digest());
+    }
+}
