@@ -409,6 +409,9 @@ pub(crate) struct Evaluate {
     /// or a column `topic` name the topics; otherwise the examples are clustered.
     #[arg(long, value_name = "PATH", hide_short_help = true)]
     pub(crate) topics: Option<PathBuf>,
+    /// Also show every finding, the plots of all sites and the metrics by type
+    #[arg(long, hide_short_help = true)]
+    pub(crate) verbose: bool,
     #[command(flatten)]
     pub(crate) metrics: metrics::MetricArgs,
     #[command(flatten)]

@@ -9,6 +9,8 @@ use crate::text::{cut, plain, plural, table};
 const WIDTH: usize = 25;
 /// Most characters of a site's name.
 const NAME_CHARS_MAX: usize = 24;
+/// Most sites that a brief plot lists.
+const BRIEF_SITES_MAX: usize = 6;
 
 const LEGEND: &str = "■ site (▪ under half the largest weight)  ◆ random-effects mean  ‹ › cut off\n\
                       ─ ═ 95% confidence intervals  ░ 95% prediction interval for a new site";
@@ -16,7 +18,7 @@ const LEGEND: &str = "■ site (▪ under half the largest weight)  ◆ random-e
 /// The plots, the leave-one-out table and their conclusions. `metric` is the display name of the score.
 pub(crate) fn text(analysis: &SiteAnalysis, metric: &str) -> String {
     let [shown, folded] = analysis.plots();
-    let plot = |across: &AcrossSites| Plot::new(across).text(&analysis.sites, metric);
+    let plot = |across: &AcrossSites| Plot::new(across).text(&analysis.sites, metric, true);
     let mut parts = Vec::from_iter(shown.into_iter().map(plot));
     let mut notes = vec![LEGEND.to_owned()];
     if analysis.sites.iter().any(|site| site.contradicts) {
@@ -30,6 +32,13 @@ pub(crate) fn text(analysis: &SiteAnalysis, metric: &str) -> String {
     parts.extend(leave_one_out(analysis));
     parts.extend(analysis.robustness().map(|sentence| plain(&sentence)));
     parts.join("\n\n")
+}
+
+/// The first plot alone. Of many sites, it lists only those that contradict the others.
+pub(crate) fn brief(analysis: &SiteAnalysis, metric: &str) -> String {
+    let lists_all = analysis.sites.len() <= BRIEF_SITES_MAX;
+    let plot = |across| Plot::new(across).text(&analysis.sites, metric, lists_all);
+    analysis.leading().map(plot).unwrap_or_default()
 }
 
 fn leave_one_out(analysis: &SiteAnalysis) -> Option<String> {
@@ -64,7 +73,7 @@ impl<'a> Plot<'a> {
         Self { across, range }
     }
 
-    fn text(&self, sites: &[SiteRow], metric: &str) -> String {
+    fn text(&self, sites: &[SiteRow], metric: &str, lists_all: bool) -> String {
         let across = self.across;
         let of = if across.minus.is_some() {
             "difference in "
@@ -73,12 +82,14 @@ impl<'a> Plot<'a> {
         };
         let mut rows = vec![["site", "records", "weight", "estimate [95% CI]", ""].map(str::to_owned)];
         let values = sites.iter().zip(&across.sites);
+        let values = values.filter(|(site, _)| lists_all || site.contradicts);
         rows.extend(values.map(|(site, value)| self.site(site, value.as_ref())));
         rows.extend(self.summaries());
         let mut lines = vec![plain(&format!("{of}{metric} by site: {}", across.title()))];
         lines.extend(aligned(&rows));
         let spread = |spread: f64| format!("standard deviation between sites: τ = {spread:.3}");
         lines.extend(across.spread.map(spread));
+        lines.extend((!lists_all).then(|| format!("(--verbose lists all {} sites)", sites.len())));
         lines.join("\n")
     }
 

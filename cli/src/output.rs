@@ -6,6 +6,7 @@ use std::io::{self, IsTerminal as _, Write as _};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use fieldmark_results::Conclusion;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle, TermLike};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -122,6 +123,14 @@ impl Output {
             Self::err(&inert_json(&json!({ "warning": text }).to_string()));
         }
         self.note(&format!("warning: {}", plain(text)));
+    }
+
+    /// The notes and warnings of a result. The Python module shows only the warnings.
+    pub(crate) fn caveats(&self, conclusion: &Conclusion) {
+        conclusion.notes.iter().for_each(|note| self.note(note));
+        for warning in &conclusion.warnings {
+            self.warning(&warning.message);
+        }
     }
 
     /// Whether a user at a terminal sees notes and progress.

@@ -28,6 +28,16 @@ pub(crate) fn fields(rows: &[(&str, String)]) -> String {
     told().map(line).collect::<Vec<_>>().join("\n")
 }
 
+/// Sentences, one on each line.
+pub(crate) fn paragraph(sentences: &[String]) -> String {
+    Vec::from_iter(sentences.iter().map(|sentence| plain(sentence))).join("\n")
+}
+
+/// A line for each warning.
+pub(crate) fn warnings(warnings: &[fieldmark_results::Warning]) -> Vec<String> {
+    Vec::from_iter(warnings.iter().map(|it| plain(&format!("Warning: {it}"))))
+}
+
 /// A text of one line, without characters that a terminal would obey.
 pub(crate) fn plain(text: &str) -> String {
     text.chars().map(|c| if is_obeyed(c) { ' ' } else { c }).collect()

@@ -22,6 +22,9 @@ pub(crate) struct Leaderboard {
     /// Show the latest result of the series, with its trend
     #[arg(long, conflicts_with = "wait")]
     pub(crate) latest: bool,
+    /// Also show the differences, other metrics, all plots and the privacy terms
+    #[arg(long, hide_short_help = true)]
+    pub(crate) verbose: bool,
     /// Use this trust policy instead of the node's
     #[arg(long, value_name = "FILE")]
     pub(crate) trust_policy: Option<PathBuf>,

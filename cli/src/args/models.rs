@@ -207,6 +207,9 @@ pub(crate) struct Show {
     /// Include unvetted results and issues, which a node on a public network leaves out
     #[arg(long)]
     pub(crate) include_unvetted: bool,
+    /// Also show scores by slice and window, versions, inputs, files and the model card
+    #[arg(long)]
+    pub(crate) verbose: bool,
 }
 
 #[derive(Debug, Args)]

@@ -153,8 +153,13 @@ fn show(reader: &Reader, is_latest: bool, args: &Leaderboard, out: &Output) -> a
         .transpose()?;
     out.result(&found, || {
         let trend = trend.as_deref().filter(|trend| trend.windows.len() > 1);
-        let trend = trend.map(|trend| format!("\n\n{}", trend::trend_text(trend)));
-        board_text(&distinguished(&found), &disclosures) + &trend.unwrap_or_default()
+        let layout = if args.verbose {
+            trend::trend_text
+        } else {
+            trend::brief
+        };
+        let trend = trend.map(|trend| format!("\n\n{}", layout(trend)));
+        board_text(&distinguished(&found), &disclosures, args.verbose) + &trend.unwrap_or_default()
     })?;
     let board = &found.board;
     let authors = board.models.iter().filter_map(|model| model.author);

@@ -42,7 +42,7 @@ pub(crate) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result
     }
     out.result(&sent, || {
         let waiting = overview::waiting(&client, &model).map(|lines| lines + "\n\n");
-        text::optional(waiting) + &show_text(&model, fits.as_ref())
+        text::optional(waiting) + &show_text(&model, fits.as_ref(), args.verbose)
     })?;
     warn_if_worse(&model.release.row, out);
     Ok(())
@@ -115,73 +115,68 @@ fn tensors(all: &[TensorRow]) -> String {
     all.iter().map(one).collect::<Vec<_>>().join("; ")
 }
 
-fn facts(model: &ModelOverview, fits: Option<&Fits>) -> String {
+fn facts(model: &ModelOverview, fits: Option<&Fits>, is_verbose: bool) -> String {
     let (release, row) = (&model.release, &model.release.row);
-    let mirrors: Vec<String> = model.terms.mirrors.iter().map(|mirror| mirror.label()).collect();
-    let held = format!(
-        "{} of {}",
-        text::bytes(row.held_bytes),
-        text::bytes(row.size_bytes)
-    );
     let mut rows = vec![
         ("release", format!("{}@{}", row.name, row.version)),
-        ("id", row.id.to_string()),
+        ("summary", row.summary.clone()),
         ("vendor", model.publisher.describe(text::when)),
-        ("vendor key", row.author.to_string()),
         hub_origin(row.origin.as_ref()),
         ("licence", row.license.clone()),
         ("access", overview::access(&model.terms)),
-        ("mirrors", mirrors.join(", ")),
-        ("task", row.task.clone()),
-        ("tags", text::joined(&row.tags)),
-        ("runtime", row.runtime.clone()),
-        ("inputs", tensors(&release.inputs)),
-        ("outputs", tensors(&release.outputs)),
-        ("labels", text::joined(&release.labels)),
-        ("downloaded", held),
         ("fits", fits.map(Fits::describe).unwrap_or_default()),
-        ("published", text::when(row.published_at_ms)),
-        ("summary", row.summary.clone()),
-        (
-            "parent",
-            release.parent.map(|id| id.to_string()).unwrap_or_default(),
-        ),
-        (
-            "origin",
-            release.campaign.as_ref().map(origin).unwrap_or_default(),
-        ),
+        ("origin", text::optional(release.campaign.as_ref().map(origin))),
         (
             "verdict",
-            release
-                .verdict
-                .as_ref()
-                .map(Verdict::describe)
-                .unwrap_or_default(),
+            text::optional(release.verdict.as_ref().map(Verdict::describe)),
         ),
+        ("newest", newer(release)),
     ];
-    rows.extend(release.card.iter().flat_map(card_rows));
     if row.withdrawn {
-        let reason = release.withdrawn_reason.clone();
-        rows.push(("withdrawn", reason.unwrap_or_default()));
+        rows.push(("withdrawn", text::optional(release.withdrawn_reason.as_ref())));
     }
-    rows.push(("newest", newer(release)));
+    if is_verbose {
+        let mirrors: Vec<String> = model.terms.mirrors.iter().map(|mirror| mirror.label()).collect();
+        let sizes = [row.held_bytes, row.size_bytes].map(text::bytes);
+        rows.extend([
+            ("id", row.id.to_string()),
+            ("vendor key", row.author.to_string()),
+            ("mirrors", mirrors.join(", ")),
+            ("task", row.task.clone()),
+            ("tags", text::joined(&row.tags)),
+            ("runtime", row.runtime.clone()),
+            ("inputs", tensors(&release.inputs)),
+            ("outputs", tensors(&release.outputs)),
+            ("labels", text::joined(&release.labels)),
+            ("downloaded", sizes.join(" of ")),
+            ("published", text::when(row.published_at_ms)),
+            ("parent", text::optional(release.parent)),
+        ]);
+        rows.extend(release.card.iter().flat_map(card_rows));
+    }
     text::fields(&rows)
 }
 
-fn show_text(model: &ModelOverview, fits: Option<&Fits>) -> String {
+/// The field results first. Without `is_verbose`, the text fits one screen.
+pub(super) fn show_text(model: &ModelOverview, fits: Option<&Fits>, is_verbose: bool) -> String {
     let release = &model.release;
-    let mut parts = Vec::from_iter(overview::leading_findings(model));
-    parts.push(facts(model, fits));
-    parts.extend(overview::sections(model));
-    parts.push(files(&release.artifacts));
-    let reference = text::plain(&release.reference);
-    let card = release.card_text.as_deref();
-    parts.extend(card.and_then(|card| card_text(card, &reference)));
-    parts.extend(model.card_status.explanation().map(str::to_owned));
-    parts.extend(overview::fetching(model));
-    parts.push(format!(
-        "Run it on its sample input:\n  fieldmark infer {reference}"
-    ));
+    let mut parts = overview::results(model, is_verbose);
+    parts.push(facts(model, fits, is_verbose));
+    parts.extend(overview::sections(model, is_verbose));
+    let mut steps = overview::fetching(model, is_verbose);
+    if is_verbose {
+        parts.push(files(&release.artifacts));
+        let reference = text::plain(&release.reference);
+        let card = release.card_text.as_deref();
+        parts.extend(card.and_then(|card| card_text(card, &reference)));
+        parts.extend(model.card_status.explanation().map(str::to_owned));
+        steps.push(format!(
+            "Run it on its sample input:\n  fieldmark infer {reference}"
+        ));
+    } else {
+        steps.push("Slices, versions, inputs, files and the model card: --verbose".to_owned());
+    }
+    parts.push(steps.join("\n"));
     parts.join("\n\n")
 }
 
@@ -215,6 +210,24 @@ fn card_text(card: &str, reference: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn three_results_fit_one_screen_and_come_first() {
+        let mut sent: Value =
+            serde_json::from_str(include_str!("../../../tests/fixtures/snapshots/show.json")).unwrap();
+        sent["release"] = sent.clone();
+        let mut model: ModelOverview = serde_json::from_value(sent).unwrap();
+        let mut other = model.results[0].clone();
+        other.evidence.leaderboard.id = fieldmark_protocol::RecordId::new([7; 32]);
+        model.results.resize(3, other);
+        let [brief, verbose] = [false, true].map(|it| show_text(&model, None, it));
+        assert!(brief.lines().count() <= 24, "{brief}");
+        let (above, _) = brief.split_once("\nrelease ").unwrap();
+        assert_eq!(above.matches("\nrank 1").count(), 3, "{brief}");
+        for rest in ["vendor key", "BLAKE3", "fieldmark infer"] {
+            assert!(verbose.contains(rest) && !brief.contains(rest), "{rest}");
+        }
+    }
 
     #[test]
     fn a_card_is_shown_as_text_and_says_where_the_rest_is() {

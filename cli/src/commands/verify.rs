@@ -58,7 +58,7 @@ fn verification_text(found: &Verification) -> String {
     // The lists below say the same.
     shown.board.caveats.clear();
     let mut parts = vec![
-        board_text(&distinguished(&shown), &found.disclosures)
+        board_text(&distinguished(&shown), &found.disclosures, true)
             .trim_end()
             .to_owned(),
     ];

@@ -3,8 +3,8 @@
 //! It opens from a disk without a server and asks nobody. Records and answers are texts wherever they stand; the script that
 //! finds records (`comparison.js`) writes them as text too.
 
-use fieldmark_eval::Samples;
-use fieldmark_results::{Evaluated, LocalScores, MetricInfo};
+use fieldmark_eval::{Samples, conclusion};
+use fieldmark_results::{Conclusion, Evaluated, LocalScores, MetricInfo};
 use maud::{Markup, html};
 
 use crate::layout::{Document, PageHost};
@@ -17,12 +17,13 @@ mod records;
 mod structured;
 #[cfg(test)]
 mod tests;
-mod verdicts;
 
 /// The page as one self-contained HTML file. `samples` has the answers that `found` was made of.
 #[must_use]
 pub fn comparison(found: &Evaluated, samples: &Samples) -> String {
-    let (models, metric) = (metrics::ranked(found), metrics::headline(found, metric(found)));
+    let models = conclusion::ranked(found);
+    let metric = conclusion::headline(found, metric(found));
+    let is_ranked = found.conclusion.models.iter().any(|model| model.ranks.is_some());
     let columns = Vec::from_iter(
         models
             .iter()
@@ -31,16 +32,16 @@ pub fn comparison(found: &Evaluated, samples: &Samples) -> String {
     let body = html! {
         p.eyebrow { "Model comparison on the same records" }
         h1 { bdi { (found.dataset) } }
-        (verdicts::section(found, &models, &metric))
+        (verdict(&found.conclusion))
         (facts(found))
-        (notes(&found.notes))
-        @if let Some((analysis, within)) = metrics::within_sites(found) {
+        (notes(&found.conclusion.notes))
+        @if let Some((analysis, within)) = conclusion::within_sites(found) {
             (crate::forest::section(analysis, &metrics::title(within)))
             section aria-labelledby="pooled" {
                 h2 #pooled { "Pooled over all sites" }
                 p.note { "Everything below is pooled. " (metrics::POOLED_NOTE) }
             }
-        } @else if !metrics::is_unranked(found) || found.scoring.is_none() { (leaderboard::ranked(&models, &metric)) }
+        } @else if is_ranked || models.len() == 1 || found.scoring.is_none() { (leaderboard::ranked(&models, &metric)) }
         (crate::findings::of_evaluation(&models))
         (persons(found, &models, &metric))
         @if let Some(scoring) = found.scoring.as_ref().filter(|scoring| !scoring.metrics.is_empty()) {
@@ -57,6 +58,15 @@ pub fn comparison(found: &Evaluated, samples: &Samples) -> String {
         (records::section(found, samples))
     };
     Document::fixed(&found.dataset, PageHost::Comparison, body).into_string()
+}
+
+fn verdict(conclusion: &Conclusion) -> Markup {
+    html! {
+        @for warning in &conclusion.warnings { p.banner.warn.typed { span aria-hidden="true" { "⚠ " } bdi { (warning) } } }
+        @if let [first, others @ ..] = conclusion.statements.as_slice() {
+            section.result aria-label="Verdict" { p.headline { bdi { (first) } } @for line in others { p { bdi { (line) } } } }
+        }
+    }
 }
 
 /// What a score is, in a few words.

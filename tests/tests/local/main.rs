@@ -29,4 +29,5 @@ mod resume;
 mod server;
 mod side_by_side;
 mod simulate;
+mod snapshots;
 mod version;

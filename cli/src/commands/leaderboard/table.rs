@@ -1,14 +1,18 @@
 //! A leaderboard as text: the headline, its tables, and the facts and notices below them.
+//!
+//! The default text has what is particular to the result, and fits one screen for three models.
 
 use fieldmark_api::boards::{
-    Board, BoardWithSpeed, Cell, Disclosures, Estimate, Fixed, MetricCell, ModelRow, PairDifference,
-    Weaknesses, Without,
+    Board, BoardWithSpeed, Cell, Disclosures, Estimate, Fixed, MetricCell, ModelRow, PairDifference, Without,
 };
 use fieldmark_pages::ranks;
 
 use super::class_shares::shares_text;
 use super::speed;
 use crate::{forest, text};
+
+/// Stands for the caveats, which every leaderboard has.
+const IN_GENERAL: &str = "Scores assume honest aggregators. More: --verbose, docs/guides/boards.md";
 
 /// The leaderboard with its author's fingerprint before each model whose name another author's model on it has too.
 pub(in crate::commands) fn distinguished(found: &BoardWithSpeed) -> BoardWithSpeed {
@@ -77,7 +81,7 @@ fn metric(cell: Option<&MetricCell>) -> String {
     }
 }
 
-/// Each model against the best, and what is known if the first two are not separated; nothing without a comparison.
+/// Each model against the best; nothing without a comparison.
 fn differences_text(board: &Board) -> Option<String> {
     let row = |(model, pair): (&ModelRow, &PairDifference)| {
         vec![
@@ -88,9 +92,7 @@ fn differences_text(board: &Board) -> Option<String> {
     };
     let rows = Vec::from_iter(board.against_best().map(row));
     let difference = format!("minus {} [95% CI]", text::plain(&board.first()?.name));
-    let mut lines = vec![text::table(&["model", &difference, "verdict"], &rows)];
-    lines.extend(board.undecided().map(|undecided| text::plain(&undecided)));
-    (!rows.is_empty()).then(|| lines.join("\n\n"))
+    (!rows.is_empty()).then(|| text::table(&["model", &difference, "verdict"], &rows))
 }
 
 /// Releases beside those that they were made from; nothing where no parent is on the board.
@@ -174,46 +176,98 @@ fn models_text(found: &BoardWithSpeed) -> String {
     text::table(&header, &rows)
 }
 
-pub(in crate::commands) fn board_text(found: &BoardWithSpeed, disclosures: &Disclosures) -> String {
+pub(in crate::commands) fn board_text(
+    found: &BoardWithSpeed,
+    disclosures: &Disclosures,
+    is_verbose: bool,
+) -> String {
     let board = &found.board;
-    let (name, scenario) = (text::plain(&board.name), text::plain(&board.scenario));
-    let colon = if scenario.is_empty() { "" } else { ": " };
-    let mut parts = vec![format!("{name}{colon}{scenario}")];
-    for warning in board.warnings() {
-        parts.push(format!("Warning: {warning}"));
+    let conclusion = board.conclusion();
+    let colon = if board.scenario.is_empty() { "" } else { ": " };
+    let mut lead = text::warnings(&conclusion.warnings);
+    lead.extend((!conclusion.statements.is_empty()).then(|| conclusion.statements.join(" ")));
+    lead.extend(board.undecided());
+    let sentences_max = if is_verbose || board.models.len() < 3 {
+        usize::MAX
+    } else {
+        1
+    };
+    for model in &board.models {
+        let sentences = model
+            .weaknesses
+            .iter()
+            .flat_map(|it| it.sentences(&model.name, board.in_use.is_some()));
+        lead.extend(sentences.take(sentences_max));
     }
-    parts.extend(board.headline().map(|headline| text::plain(&headline)));
-    parts.extend(board.models.iter().filter_map(|model| {
-        Some(findings_text(
-            model.weaknesses.as_ref()?,
-            &model.name,
-            board.in_use.is_some(),
-        ))
-    }));
-    parts.push(models_text(found));
-    let sites = board.sites.as_deref();
-    parts.extend(sites.map(|sites| forest::text(sites, board.metric_label())));
-    parts.extend(differences_text(board));
-    parts.extend(shares_text(&board.class_shares, "records"));
-    parts.extend(metrics_text(board));
+    let title = text::plain(&format!("{}{colon}{}", board.name, board.scenario));
+    let mut parts = vec![title, text::paragraph(&lead), models_text(found)];
+    let plots = if is_verbose { forest::text } else { forest::brief };
+    parts.extend(
+        board
+            .sites
+            .as_deref()
+            .map(|sites| plots(sites, board.metric_label())),
+    );
+    if is_verbose {
+        parts.extend(differences_text(board));
+        parts.extend(shares_text(&board.class_shares, "records"));
+    }
+    // Where the ranking misleads or is unstable, these tables are the result.
+    parts.extend(metrics_text(board).filter(|_| is_verbose || board.is_misleading()));
+    let mut groups = board.models.iter().flat_map(|model| &model.without_groups);
+    parts.extend(groups_text(board).filter(|_| is_verbose || groups.any(|it| it.rank_changes)));
     parts.extend(parents_text(board));
-    parts.extend(groups_text(board));
-    parts.push(facts_text(board, disclosures));
-    let mut lines = vec![parts.join("\n\n"), String::new()];
+    let mut lines = vec![if is_verbose {
+        facts_text(board, disclosures) + "\n"
+    } else {
+        brief_facts(board)
+    }];
     let notes = disclosures.notes();
-    let notices = board.caveats.iter().chain(&board.notices).chain(&notes);
+    let notices = board
+        .caveats
+        .iter()
+        .filter(|_| is_verbose)
+        .chain(&board.notices)
+        .chain(&notes);
     lines.extend(notices.map(|notice| format!("* {}", text::plain(notice))));
-    lines.join("\n")
+    lines.extend((!is_verbose).then(|| IN_GENERAL.to_owned()));
+    parts.push(lines.join("\n"));
+    parts.retain(|part| !part.is_empty());
+    parts.join("\n\n")
 }
 
-/// A model's findings, one on each line.
-pub(in crate::commands) fn findings_text(
-    weaknesses: &Weaknesses,
-    model: &str,
-    in_production: bool,
-) -> String {
-    let sentences = weaknesses.sentences(model, in_production);
-    Vec::from_iter(sentences.iter().map(|sentence| text::plain(sentence))).join("\n")
+/// Who measured what, and when.
+fn brief_facts(board: &Board) -> String {
+    let released = board
+        .publication
+        .released_at_ms
+        .map(|at| format!(" {}", text::when(at)));
+    let operator = board
+        .publication
+        .operator
+        .as_ref()
+        .map(|it| format!("; operator {it}"));
+    let units = board.per_person.map_or("records", |_| "persons");
+    let data = board.records.map(|records| {
+        let (count, companies) = (records.value.to_f64(), board.contributors);
+        format!(" on about {count:.0} {units} of {companies} companies")
+    });
+    text::fields(&[
+        (
+            "metric",
+            format!(
+                "{}{}, ε = {}",
+                board.metric_label(),
+                text::optional(data),
+                board.epsilon
+            ),
+        ),
+        (
+            "phase",
+            board.phase.clone() + &text::optional(released) + &text::optional(operator),
+        ),
+        ("abort", text::optional(board.abort.as_ref())),
+    ])
 }
 
 /// What holds for the board as a whole.
@@ -236,10 +290,6 @@ fn facts_text(board: &Board, disclosures: &Disclosures) -> String {
         ),
         false => ("max. score shift by one company", ""),
     };
-    let metric = board
-        .ranking
-        .as_ref()
-        .map_or(&board.metric, |metric| &metric.label);
     text::fields(&[
         ("operator", text::optional(publication.operator.as_ref())),
         (
@@ -247,7 +297,7 @@ fn facts_text(board: &Board, disclosures: &Disclosures) -> String {
             publication.released_at_ms.map(text::when).unwrap_or_default(),
         ),
         ("cosigned by", cosigners.join(", ")),
-        ("metric", metric.clone()),
+        ("metric", board.metric_label().to_owned()),
         ("reports", reports.to_owned()),
         ("phase", board.phase.clone()),
         ("abort", board.abort.clone().unwrap_or_default()),
@@ -391,7 +441,30 @@ mod tests {
     }
 
     fn text_of(more: Value, of_model: Value) -> String {
-        board_text(&one_model(more, of_model), &Disclosures::default())
+        board_text(&one_model(more, of_model), &Disclosures::default(), true)
+    }
+
+    #[test]
+    fn three_models_fit_one_screen_and_verbose_has_the_rest() {
+        use fieldmark_node_core::views::board::{Requirements, verify};
+
+        for name in ["fraud", "fraud-sites", "polarity-in-use"] {
+            let path = format!(
+                "{}/../tests/fixtures/snapshots/{name}.proof",
+                env!("CARGO_MANIFEST_DIR")
+            );
+            let proved = verify(&std::fs::read(path).unwrap(), &Requirements::default()).unwrap();
+            let mut board = proved.board;
+            let last = board.models.last().unwrap().clone();
+            board.models.resize(3, last);
+            let found = BoardWithSpeed { board, speed: None };
+            let [brief, verbose] = [false, true].map(|it| board_text(&found, &proved.disclosures, it));
+            assert!(brief.lines().count() <= 30, "{brief}");
+            assert!(found.board.notices.iter().all(|notice| brief.contains(notice)));
+            for rest in ["Privacy holds as long as", "checkpoint"] {
+                assert!(verbose.contains(rest) && !brief.contains(rest), "{rest}");
+            }
+        }
     }
 
     #[test]
@@ -442,14 +515,15 @@ mod tests {
     }
 
     #[test]
-    fn a_share_outside_its_range_is_in_the_headline_and_beside_the_expected_one() {
+    fn a_share_outside_its_range_is_a_warning_and_beside_the_expected_one() {
         let share = json!({
             "class": "yes", "share": { "value": 0.26, "lo": 0.25, "hi": 0.27 }, "expected": [0.05, 0.2], "outside": true,
         });
         let model = json!({ "score": 0.5, "lo": 0.4, "hi": 0.6 });
         let text = text_of(json!({ "class_shares": [share], "per_site": true }), model);
         for words in [
-            "within sites. Unexpected labels",
+            "within sites.",
+            "Warning: Unexpected labels",
             "[25.0%, 27.0%]",
             "(outside)",
             "shift without one site",
@@ -464,7 +538,7 @@ mod tests {
             epsilon_sampled: Some(Fixed(4_251_000)),
             ..Disclosures::default()
         };
-        let text = board_text(&one_model(json!({}), json!({})), &disclosures);
+        let text = board_text(&one_model(json!({}), json!({})), &disclosures, true);
         assert!(text.contains("ε ≤ 4.26 for a company"), "{text}");
     }
 
@@ -487,7 +561,7 @@ mod tests {
             lines[2].starts_with("Warning: Anyone may contribute: one party"),
             "{text}"
         );
-        assert_eq!(lines[4], "m@1 has a field score of 0.500 [0.400, 0.600].");
+        assert_eq!(lines[3], "m@1 has a field score of 0.500 [0.400, 0.600].");
     }
 
     #[test]
@@ -511,7 +585,7 @@ mod tests {
             json!({ "release": other, "name": "n@1", "score": 0.496 }),
         );
         found.board.models.extend(second.board.models);
-        let text = board_text(&found, &Disclosures::default());
+        let text = board_text(&found, &Disclosures::default(), true);
         for words in [
             "minus m@1 [95% CI]",
             "-0.0040 [-0.0100, +0.0020]  no significant difference",

@@ -3,9 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use fieldmark_api::boards::{
-    Cell, Change, Direction, Disclosures, Fixed, ModelTrend, PairDifference, Trend, TrendWindow,
-};
+use fieldmark_api::boards::{Cell, Change, Direction, Disclosures, Fixed, ModelTrend, PairDifference, Trend};
 use fieldmark_api::per_person::later_windows;
 
 use crate::text;
@@ -53,22 +51,44 @@ fn differences_text(trend: &Trend) -> Option<String> {
     (!rows.is_empty()).then(|| text::table(&["pooled", "difference [95% CI]", "verdict", "windows"], &rows))
 }
 
+/// The newest windows and the pooled score, with a row for each model and, if wanted, for each of its slices.
+fn table(trend: &Trend, with_slices: bool) -> String {
+    let first = trend.windows.len().saturating_sub(SHOWN_MAX);
+    let is_pooled = trend.models.iter().any(|model| model.pooled.is_some());
+    let header: Vec<&str> = std::iter::once("model")
+        .chain(
+            trend
+                .windows
+                .iter()
+                .skip(first)
+                .map(|window| window.name.as_str()),
+        )
+        .chain(is_pooled.then_some("pooled"))
+        .collect();
+    let rows_max = if with_slices { usize::MAX } else { 1 };
+    let of_model = |model| rows(model, first..trend.windows.len()).into_iter().take(rows_max);
+    text::table(&header, &Vec::from_iter(trend.models.iter().flat_map(of_model)))
+}
+
+/// The field scores and the labels of their warnings, to follow the latest leaderboard.
+pub(super) fn brief(trend: &Trend) -> String {
+    let warnings = trend.windows.iter().flat_map(|window| &window.warnings);
+    let labels = BTreeSet::from_iter(warnings.map(|warning| warning.label.clone()));
+    let labels =
+        (!labels.is_empty()).then(|| format!("; warnings: {}", text::joined(&Vec::from_iter(labels))));
+    format!(
+        "{}\n▲▼ significant change, ≠ other data{} (see --trend)",
+        table(&distinguished(trend), false),
+        text::optional(labels)
+    )
+}
+
 /// The table, what is certain, and where contributors differ.
 pub(in crate::commands) fn trend_text(trend: &Trend) -> String {
     let trend = &distinguished(trend);
     let windows = &trend.windows;
-    let first = windows.len().saturating_sub(SHOWN_MAX);
     let is_pooled = trend.models.iter().any(|model| model.pooled.is_some());
-    let header: Vec<&str> = std::iter::once("model")
-        .chain(windows.iter().skip(first).map(|window| window.name.as_str()))
-        .chain(is_pooled.then_some("pooled"))
-        .collect();
-    let rows: Vec<Vec<String>> = trend
-        .models
-        .iter()
-        .flat_map(|model| rows(model, first..windows.len()))
-        .collect();
-    let mut lines = vec![text::table(&header, &rows), String::new()];
+    let mut lines = vec![table(trend, true), String::new()];
     lines.extend(differences_text(trend).map(|table| table + "\n"));
     if let Some(metric) = &trend.ranking {
         lines.push(format!("metric: {}", text::plain(&metric.label)));
@@ -83,8 +103,6 @@ pub(in crate::commands) fn trend_text(trend: &Trend) -> String {
             .iter()
             .map(|warning| format!("Warning: {}", text::plain(warning))),
     );
-    let bias = |window: &TrendWindow| Some(format!("{}: {}", window.name, window.label_bias.as_ref()?));
-    lines.extend(windows.iter().rev().find_map(bias).map(|line| text::plain(&line)));
     let changes = || trend.models.iter().flat_map(|model| &model.changes);
     if windows.iter().filter(|window| window.phase == "released").count() < 2 {
         lines.push("a trend needs at least two windows with a result".to_owned());

@@ -12,17 +12,18 @@ use fieldmark_protocol::release::Access;
 
 use crate::args::Global;
 use crate::client::{Client, encoded};
-use crate::commands::leaderboard::table::findings_text;
 use crate::commands::search::{EVIDENCE, evidence_cells, heading};
 use crate::output::Output;
 use crate::text;
 
 /// Rows of a list that are printed; `--json` has the others.
 const ROWS_MAX: usize = 12;
+/// Results, open challenges and open issues that are printed without `--verbose`.
+const BRIEF_MAX: usize = 3;
 
 /// A table of the first rows; `None` without rows.
-fn table<T>(header: &[&str], items: &[T], row: impl Fn(&T) -> Vec<String>) -> Option<String> {
-    let rows: Vec<Vec<String>> = items.iter().take(ROWS_MAX).map(row).collect();
+fn table<T>(header: &[&str], items: &[T], most: usize, row: impl Fn(&T) -> Vec<String>) -> Option<String> {
+    let rows: Vec<Vec<String>> = items.iter().take(most).map(row).collect();
     let more = match items.len() - rows.len() {
         0 => String::new(),
         more => format!("\n… and {more} more (see --json)"),
@@ -50,25 +51,37 @@ pub(super) fn access(terms: &AccessTerms) -> String {
     }
 }
 
-/// The findings of the most important result, above its source and warnings.
-pub(super) fn leading_findings(model: &ModelOverview) -> Option<String> {
-    let (result, weaknesses) = model.leading_findings()?;
-    let (row, board) = (&model.release.row, &result.evidence.leaderboard);
-    let findings = findings_text(
-        weaknesses,
-        &format!("{}@{}", row.name, row.version),
-        board.in_production,
-    );
-    Some(format!("{findings}\n{}", heading(board)))
-}
-
-/// Field results, open challenges, versions and open issues.
-pub(super) fn sections(model: &ModelOverview) -> Vec<String> {
+/// Field results. The most important one with findings comes first, below those findings.
+pub(super) fn results(model: &ModelOverview, is_verbose: bool) -> Vec<String> {
     let leading = model
         .leading_findings()
         .map(|(result, _)| result.evidence.leaderboard.id);
-    let described = |one: &FieldResult| result(one, leading != Some(one.evidence.leaderboard.id));
-    let mut parts: Vec<String> = model.results.iter().map(described).collect();
+    let is_leading = |one: &FieldResult| leading == Some(one.evidence.leaderboard.id);
+    let mut results = Vec::from_iter(&model.results);
+    results.sort_by_key(|one| !is_leading(one));
+    let name = format!("{}@{}", model.release.row.name, model.release.row.version);
+    let described = |one: &FieldResult| {
+        let board = &one.evidence.leaderboard;
+        let findings = one
+            .weaknesses
+            .as_ref()
+            .map(|it| text::paragraph(&it.sentences(&name, board.in_production)));
+        let mut lines = Vec::from_iter(findings.clone().filter(|_| is_leading(one)));
+        lines.extend([heading(board), score(one)]);
+        if is_verbose {
+            lines.extend(findings.filter(|_| !is_leading(one)));
+            lines.extend(details(one).map(|table| format!("\n{table}")));
+        }
+        lines.join("\n")
+    };
+    let most = if is_verbose { usize::MAX } else { BRIEF_MAX };
+    let mut parts = Vec::from_iter(results.into_iter().take(most).map(described));
+    if let more @ 1.. = model.results.len() - parts.len() {
+        parts.push(format!(
+            "… and {} (see --verbose)",
+            text::plural(more, "more result")
+        ));
+    }
     parts.extend(model.untrusted.note().as_deref().map(text::plain));
     parts.extend(model.unscored.iter().map(|board| {
         let cause = board.refusal.as_ref().map_or_else(
@@ -87,7 +100,13 @@ pub(super) fn sections(model: &ModelOverview) -> Vec<String> {
     if parts.is_empty() {
         parts.push("No field results yet.".to_owned());
     }
-    parts.extend(challenges(&model.open_challenges));
+    parts
+}
+
+/// Open challenges, versions and open issues.
+pub(super) fn sections(model: &ModelOverview, is_verbose: bool) -> Vec<String> {
+    let most = if is_verbose { ROWS_MAX } else { BRIEF_MAX };
+    let mut parts = Vec::from_iter(challenges(&model.open_challenges, most));
     let version = |row: &VersionRow| {
         let notes = [
             (row.id == model.release.row.id, "shown"),
@@ -112,7 +131,9 @@ pub(super) fn sections(model: &ModelOverview) -> Vec<String> {
         ]
     };
     let header = ["version", "runtime", "size", "access", "published", ""];
-    parts.extend(table(&header, &model.versions, version).filter(|_| model.versions.len() > 1));
+    parts.extend(
+        table(&header, &model.versions, most, version).filter(|_| is_verbose && model.versions.len() > 1),
+    );
     let issue = |OpenIssueRow { issue, author }: &OpenIssueRow| {
         let opened = text::when(issue.created_at_ms);
         vec![
@@ -126,29 +147,36 @@ pub(super) fn sections(model: &ModelOverview) -> Vec<String> {
     parts.extend(table(
         &["open issue", "version", "author", "opened", "title"],
         &model.open_issues,
+        most,
         issue,
     ));
     parts
 }
 
-fn result(result: &FieldResult, with_findings: bool) -> String {
+/// The rank, the score and what qualifies it, on one line.
+fn score(result: &FieldResult) -> String {
     let evidence = &result.evidence;
+    let mut line = format!("rank {}, score {} (95% CI)", evidence.rank_text(), evidence.score);
     let worst = evidence.worst_slice.as_ref();
-    let worst = worst.map(|slice| format!("{} {}", slice.name, slice.score));
-    let facts = text::fields(&[
-        ("rank", evidence.rank_text()),
-        ("score [95% CI]", evidence.score.to_string()),
-        ("worst slice", worst.unwrap_or_default()),
-        ("scores", evidence.origin.clone().unwrap_or_default()),
-    ]);
-    let mut parts = vec![format!("{}\n{facts}", heading(&evidence.leaderboard))];
-    if let Some(weaknesses) = result.weaknesses.as_ref().filter(|_| with_findings) {
-        parts.push(findings_text(
-            weaknesses,
-            "This release",
-            evidence.leaderboard.in_production,
-        ));
-    }
+    line.extend(worst.map(|slice| format!("; worst slice: {} {}", slice.name, slice.score)));
+    line.extend(evidence.origin.as_ref().map(|origin| format!("; {origin}")));
+    let latest = result.history.last().filter(|point| point.change.is_some());
+    line.extend(latest.map(|point| format!("; latest window: {}", change(point))));
+    text::plain(&line)
+}
+
+fn change(point: &HistoryPoint) -> String {
+    let change = match point.change {
+        Some(Direction::Rose) => "increase",
+        Some(Direction::Fell) => "decrease",
+        Some(_) => "no significant change",
+        None => "",
+    };
+    change.to_owned() + &point.turnover.map(|it| it.caveat()).unwrap_or_default()
+}
+
+/// The tables of slices and of windows.
+fn details(result: &FieldResult) -> impl Iterator<Item = String> {
     let condition = |one: &ConditionScore| {
         let score = match (one.score.score, one.score.lo, one.score.hi) {
             (Some(value), Some(lo), Some(hi)) => Estimate { value, lo, hi }.to_string(),
@@ -159,32 +187,28 @@ fn result(result: &FieldResult, with_findings: bool) -> String {
     let conditions = table(
         &["slice", "score [95% CI]", "description"],
         &result.conditions,
+        ROWS_MAX,
         condition,
     );
-    parts.extend(conditions.filter(|_| result.conditions.len() > 1));
     let point = |point: &&HistoryPoint| {
-        let change = match point.change {
-            Some(Direction::Rose) => "increase",
-            Some(Direction::Fell) => "decrease",
-            Some(_) => "no significant change",
-            None => "",
-        };
-        let (opened, score) = (text::when(point.opens_at_ms), point.score.to_string());
+        let labels = point
+            .warnings
+            .iter()
+            .map(|warning| format!(" ({})", warning.label));
         vec![
             point.name.clone(),
-            opened,
+            text::when(point.opens_at_ms),
             point.contributors.to_string(),
-            score,
-            change.to_owned() + &point.turnover.map(|it| it.caveat()).unwrap_or_default(),
+            point.score.to_string() + &String::from_iter(labels),
+            change(point),
         ]
     };
     let newest_first: Vec<_> = result.history.iter().rev().collect();
-    parts.extend(table(
-        &["window", "opened", "companies", "score [95% CI]", "change"],
-        &newest_first,
-        point,
-    ));
-    parts.join("\n\n")
+    let header = ["window", "opened", "companies", "score [95% CI]", "change"];
+    let conditions = conditions.filter(|_| result.conditions.len() > 1);
+    conditions
+        .into_iter()
+        .chain(table(&header, &newest_first, ROWS_MAX, point))
 }
 
 /// What the open feedback windows of a model without results are waiting for. Each takes a query to its leader.
@@ -205,7 +229,7 @@ pub(super) fn waiting(client: &Client, model: &ModelOverview) -> Option<String> 
     (!lines.is_empty()).then(|| lines.join("\n"))
 }
 
-fn challenges(open: &[OpenChallenge]) -> Option<String> {
+fn challenges(open: &[OpenChallenge], most: usize) -> Option<String> {
     let row = |OpenChallenge {
                    challenge,
                    operator,
@@ -223,16 +247,18 @@ fn challenges(open: &[OpenChallenge]) -> Option<String> {
     table(
         &["open challenge", "operator", "closes", "committee trusted", "id"],
         open,
+        most,
         row,
     )
 }
 
 /// The download commands for a user whose node is running.
-pub(super) fn fetching(model: &ModelOverview) -> Vec<String> {
+pub(super) fn fetching(model: &ModelOverview, is_verbose: bool) -> Vec<String> {
     let step = |step: &FetchStep| {
         let title = match step.kind.as_str() {
             "join" | "node" => return None,
             "request" | "pull" => step.title.clone(),
+            _ if !is_verbose => return None,
             _ => format!("{}, from a node that runs with --hub", step.title),
         };
         Some(format!("{title}:\n  {}", text::plain(&step.lines.join("; "))))
@@ -271,7 +297,7 @@ pub(super) fn task(global: &Global, name: &str, query: &str, out: &Output) -> an
         if parts.len() == 1 {
             parts.push("No leaderboards yet.".to_owned());
         }
-        parts.extend(challenges(&found.open_challenges));
+        parts.extend(challenges(&found.open_challenges, ROWS_MAX));
         parts.extend(
             found
                 .more
@@ -288,6 +314,6 @@ fn leaderboard(board: &TaskLeaderboard) -> String {
         let author = entry.publisher.as_ref().map(|one| one.label());
         evidence_cells(&entry.evidence, release, author.unwrap_or_default())
     };
-    let entries = table(&EVIDENCE, &board.entries, row).unwrap_or_default();
+    let entries = table(&EVIDENCE, &board.entries, ROWS_MAX, row).unwrap_or_default();
     format!("{}\n{entries}", heading(&board.leaderboard))
 }

@@ -1,7 +1,7 @@
 //! What the page shows, and that texts of users stay text.
 
 use fieldmark_eval::{Answer, Scored};
-use fieldmark_results::{Answering, Compared, LocalScores, Overall};
+use fieldmark_results::{Answering, Compared, LocalScores, Overall, Warning};
 
 use super::*;
 
@@ -52,7 +52,7 @@ fn found(name: &str) -> Evaluated {
         }),
         ..LocalScores::default()
     };
-    Evaluated {
+    let found = Evaluated {
         dataset: name.to_owned(),
         records: 100,
         models: vec![model("other", 0.5, 2), model(name, 0.8, 1)],
@@ -63,17 +63,32 @@ fn found(name: &str) -> Evaluated {
             difference: 0.3,
             lo: 0.2,
             hi: 0.4,
+            simultaneous: [0.2, 0.4],
             records_needed: Some(30),
         }],
-        notes: vec![name.to_owned()],
         ..Evaluated::default()
+    };
+    Evaluated {
+        conclusion: conclusion::conclude(&found, vec![name.to_owned()], Vec::new()),
+        ..found
+    }
+}
+
+#[test]
+fn every_warning_is_above_the_verdict() {
+    for warning in Warning::fixtures() {
+        let mut found = found("a");
+        found.conclusion = conclusion::conclude(&found, Vec::new(), vec![warning.clone()]);
+        let page = comparison(&found, &Samples::default());
+        let (above, _) = page.split_once("aria-label=\"Verdict\"").unwrap();
+        assert!(above.contains(&html! { (warning) }.0), "{}", warning.code);
     }
 }
 
 #[test]
 fn verdicts_are_in_words_and_opinions_are_called_so() {
     let page = comparison(&found("llama"), &samples(3, "llama"));
-    let words = "<strong><bdi>llama</bdi></strong> is significantly better than <bdi>other</bdi> by <span class=\"score\">30.0 points</span>";
+    let words = "llama is significantly better than other, by 30.0 points [20.0, 40.0]";
     assert!(page.contains(words), "{page}");
     assert!(page.contains("LLM-judge score") && page.contains("0.2 s"));
     assert!(page.contains("On 3 records, one model is correct and another is wrong."));
@@ -124,6 +139,7 @@ fn a_single_model_is_told_without_records() {
     let mut alone = found("a");
     alone.models.truncate(1);
     alone.comparisons.clear();
+    alone.conclusion = conclusion::conclude(&alone, Vec::new(), Vec::new());
     let page = comparison(&alone, &Samples::default());
-    assert!(page.contains("scores <span class=\"score\">50.0%</span>") && !page.contains("Disagreements"));
+    assert!(page.contains("other scores 50.0%") && !page.contains("Disagreements"));
 }

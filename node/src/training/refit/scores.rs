@@ -1,6 +1,7 @@
 //! Scores and paired differences of the compared models, with 95% confidence intervals.
 
 use fieldmark_fl::head::Scoring;
+use fieldmark_fl::normal::upper_quantile;
 use fieldmark_fl::paired::Estimate;
 use fieldmark_fl::registry::{ACCURACY, AUROC, BALANCED_ACCURACY, Kind, MAE, Setting, Tally};
 use fieldmark_protocol::task::Extra;
@@ -47,7 +48,7 @@ pub struct Compared {
     pub models: [&'static str; 2],
     /// Positive if the first is better.
     pub gain: Estimate,
-    /// Whether the gain or loss is significant.
+    /// Whether the gain or loss is significant, after correction for the number of comparisons.
     pub is_significant: bool,
 }
 
@@ -142,11 +143,11 @@ impl Outcome {
             invalid(format!("{} is undefined: {cause}; {fix}", metric.title))
         })?;
         self.scores.differences = Vec::from_iter(PAIRS.into_iter().filter_map(|(first, second)| {
-            let gain = compared.difference(first, second)?;
+            let widened = compared.difference_at(first, second, deviations(models))?;
             Some(Compared {
                 models: [MODELS.get(first)?.0, MODELS.get(second)?.0],
-                gain: gain.estimate,
-                is_significant: !gain.is_open() && few.is_none(),
+                gain: compared.difference(first, second)?.estimate,
+                is_significant: !widened.is_open() && few.is_none(),
             })
         }));
         self.scores.label = match positive
@@ -164,6 +165,12 @@ impl Outcome {
         }));
         Ok(())
     }
+}
+
+/// The standard deviations with which the intervals of all compared pairs have simultaneous 95% confidence (Bonferroni).
+fn deviations(models: usize) -> f64 {
+    let pairs = PAIRS.iter().filter(|pair| pair.0.max(pair.1) < models);
+    upper_quantile(0.025 / pairs.count() as f64)
 }
 
 #[cfg(test)]
@@ -193,6 +200,11 @@ mod tests {
         let scoring = outcome.choose_metric(&Extra::default(), &classes);
         outcome.compare(scoring, &classes, &cases, None).unwrap();
         outcome
+    }
+
+    #[test]
+    fn significance_allows_for_three_to_seven_comparisons() {
+        assert!((deviations(4) - 2.394).abs() < 1e-3 && (deviations(6) - 2.690).abs() < 1e-3);
     }
 
     #[test]

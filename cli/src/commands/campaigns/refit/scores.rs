@@ -49,7 +49,7 @@ pub(super) fn tables(models: &Scores) -> String {
     };
     let differences: Vec<Vec<String>> = models.differences.iter().map(difference).collect();
     format!(
-        "{}\n\n{}\n\nBrackets are 95% confidence intervals.",
+        "{}\n\n{}\n\nBrackets are 95% confidence intervals. Significance is corrected for the number of comparisons.",
         text::table(&["model", &text::plain(&models.label), "description"], &scores),
         text::table(&["comparison", "paired difference", "result"], &differences)
     )

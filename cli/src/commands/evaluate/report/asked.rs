@@ -31,18 +31,6 @@ pub(super) fn about(found: &Evaluated) -> String {
     lines.join("\n")
 }
 
-/// What the scores are.
-pub(super) fn metric(found: &Evaluated) -> &str {
-    let overall = found.models.iter().find_map(|model| model.overall.as_ref());
-    match overall.map_or("accuracy", |overall| overall.metric.as_str()) {
-        "equal" => "exact match",
-        "tests_passed" => "pass rate",
-        "json" => "field match",
-        "judge" => "LLM-judge score",
-        other => fieldmark_scorers::Scorer::named(other).map_or(other, |scorer| scorer.title),
-    }
-}
-
 /// Where all models are worst, and the records that tell them apart.
 pub(super) fn worst(found: &Evaluated) -> Option<String> {
     let class = found.worst_class.as_ref().map(|class| {
