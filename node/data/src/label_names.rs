@@ -92,6 +92,22 @@ pub fn label_names<S: AsRef<str>>(columns: &[S], groups: &[LabelGroup]) -> Vec<&
     found
 }
 
+/// The usual names of the class that a detector is not looking for, separated by spaces.
+const NEGATIVES: &str = "legit legitimate genuine normal benign negative ok good clean healthy ham no";
+
+/// Whether a class is usually the negative one.
+#[must_use]
+pub fn is_negative(class: &str) -> bool {
+    NEGATIVES.split(' ').any(|word| alike(word, class)) || crate::boolean(class) == Some(false)
+}
+
+/// Whether a name says that something is not of this class.
+#[must_use]
+pub fn is_opposite(name: &str, class: &str) -> bool {
+    let is_negated = |prefix: &str| alike(name, &format!("{prefix}{class}"));
+    is_negative(name) && !is_negative(class) || ["not", "non", "no"].into_iter().any(is_negated)
+}
+
 /// Spellings of "weight", and what precedes or follows them in the name of a column of sample weights.
 const WEIGHT: [&str; 6] = ["weights", "weight", "wght", "wgt", "wts", "wt"];
 const WEIGHT_QUALIFIERS: [&str; 31] = [

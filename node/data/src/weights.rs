@@ -1,5 +1,7 @@
 //! Sample weights: what a valid one is, and the warnings about a column of them that is not applied.
 
+use fieldmark_results::SampleWarning;
+
 use crate::error::shortened;
 
 /// What [`sample_weight`] accepts, for errors.
@@ -17,13 +19,11 @@ pub fn sample_weight(cell: &str) -> Option<f64> {
     (weight.is_finite() && weight >= 0.0).then_some(weight)
 }
 
-/// The note of a local evaluation without `--weight` about a column that looks like weights.
+/// The warning of a local evaluation without `--weight` about a column that looks like weights.
 #[must_use]
-pub fn unweighted_note(column: &str) -> String {
-    let column = shortened(column);
-    format!(
-        "warning: column '{column}' looks like sample weights, but the results are unweighted; to apply them, pass --weight '{column}'"
-    )
+pub fn unapplied_weights(column: &str) -> SampleWarning {
+    let column = shortened(column).to_string();
+    SampleWarning::UnappliedWeights { column }
 }
 
 /// The warning about such a column in data for private tasks.

@@ -61,9 +61,13 @@ fn weights_apply_to_models_and_to_their_saved_predictions_or_are_named() -> Resu
         assert_eq!(found["weighting"]["column"], "sample_weight");
         assert_eq!(found["scoring"]["imbalanced"], true);
     }
+    assert_eq!(
+        json(home.path(), "--scores saved.csv")?["weighting"]["column"],
+        "sample_weight"
+    );
     for source in [
-        "MODEL --dataset payments.csv --attributes sample_weight",
-        "--scores saved.csv",
+        "MODEL --dataset payments.csv --attributes sample_weight --predictions unweighted.csv",
+        "--scores unweighted.csv",
     ] {
         let notes = json(home.path(), source)?["notes"].to_string();
         assert!(

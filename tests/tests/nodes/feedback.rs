@@ -33,6 +33,7 @@ mod persons;
 mod ratings;
 mod released;
 mod remembers;
+mod routes;
 mod selected_labels;
 mod tickets;
 

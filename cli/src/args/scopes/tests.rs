@@ -98,7 +98,7 @@ fn options_that_the_command_line_rules_out_are_named() {
     for (line, expected) in [
         ("evaluate m --dataset d --scale 1..5", "--scale"),
         ("evaluate --scores s --scale 1..5 --label y", ""),
-        ("evaluate --scores s --site hospital", "--site"),
+        ("evaluate --scores s --site hospital", ""),
         (
             "evaluate --scores s --repeat 1 --fresh --slice a=b",
             "--no-cache --repeat --slice",

@@ -179,14 +179,18 @@ pub enum ScoresError {
         second_target: Box<str>,
     },
     #[error(
-        "{path}: record `{record}` has another weight in an earlier row or file. Give each record one weight"
+        "{path}: record `{record}` has another {what} in an earlier row or file. Give each record one {what}"
     )]
-    DifferentWeights { path: PathBuf, record: String },
+    Inconsistent {
+        path: PathBuf,
+        record: String,
+        what: &'static str,
+    },
     #[error(
-        "--weight applies only to tables and predictions files. Save these results with --predictions, and add the weights to \
+        "--{0} applies only to tables and predictions files. Save these results with --predictions, and add the {0}s to \
          that file"
     )]
-    NoWeights,
+    NoColumns(&'static str),
     #[error(
         "the files have no records in common: {first} covers {first_has}, and {second} covers {second_has}. Run the models on \
          the same task"
@@ -200,6 +204,15 @@ pub enum ScoresError {
 }
 
 impl ScoresError {
+    /// What is wrong with a table's content, if that is the cause.
+    #[must_use]
+    pub fn problem(&self) -> Option<&TableProblem> {
+        match self {
+            Self::Content { problem, .. } => Some(problem),
+            _ => None,
+        }
+    }
+
     pub(crate) fn ambiguous(path: &Path, problem: impl Into<String>, fix: &'static str) -> Self {
         Self::Ambiguous {
             path: path.to_owned(),

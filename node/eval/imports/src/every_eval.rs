@@ -202,6 +202,7 @@ impl Sample<'_> {
             own_id: None,
             person: None,
             weight: None,
+            site: None,
             print: Some(print(&*self.input.raw.0)),
             text: kept(&self.input.raw.0),
             truth: kept(&truth.join(" or ")),

@@ -1,9 +1,11 @@
 //! Answers of several files become answers to the same records.
 
 use std::collections::{BTreeSet, HashMap};
+use std::mem::take;
 use std::path::{Path, PathBuf};
 
-use fieldmark_eval::{LabelMargins, Samples, Scored};
+use fieldmark_eval::{Samples, Scored};
+use fieldmark_results::Sample;
 
 use crate::error::ScoresError;
 use crate::run::{Found, Run, View};
@@ -22,28 +24,31 @@ pub(crate) fn join(mut runs: Vec<Run>) -> Result<Samples, ScoresError> {
         models_max: names.len(),
         ..Joined::default()
     };
-    let mut notes = Vec::new();
+    let mut unlabelled = joined.clone();
+    let mut sample = Sample::default();
     let about: Vec<About> = runs.iter().map(About::of).collect();
-    let mut label_margins = LabelMargins::default();
     for mut run in runs {
-        label_margins.merge(std::mem::take(&mut run.label_margins));
+        sample.merge(take(&mut run.sample));
         if run.failed > 0 {
-            notes.push(format!(
+            sample.notes.push(format!(
                 "{} of {} responses from {} are missing because of errors and count as incorrect.",
                 run.failed,
                 run.answers.len(),
                 run.model
             ));
         }
-        joined.add(run, several_tasks)?;
+        joined.add(take(&mut run.answers), &run, several_tasks)?;
+        unlabelled.add(take(&mut run.unlabelled), &run, several_tasks)?;
     }
-    let (models, records) = joined.common(&about, &mut notes)?;
+    let unlabelled = unlabelled.without(&joined);
+    sample.unlabelled = sample.unlabelled.max(unlabelled.len() as u64);
+    let (models, records) = joined.common(&about, &mut sample.notes)?;
     Ok(Samples {
         models,
         metric,
         records,
-        notes,
-        label_margins,
+        unlabelled,
+        sample,
         ..Samples::default()
     })
 }
@@ -149,7 +154,7 @@ pub(crate) fn tell_apart(runs: &mut [Run]) {
 }
 
 /// Records so far, with the answers of each model.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Joined {
     models: Vec<String>,
     /// How many there will be.
@@ -163,27 +168,30 @@ struct Joined {
 }
 
 impl Joined {
-    fn add(&mut self, run: Run, several_tasks: bool) -> Result<(), ScoresError> {
+    fn add(&mut self, answers: Vec<Found>, run: &Run, several_tasks: bool) -> Result<(), ScoresError> {
         let model = self.models.iter().position(|name| *name == run.model);
         let model = model.unwrap_or_else(|| {
-            self.models.push(run.model);
+            self.models.push(run.model.clone());
             self.models.len() - 1
         });
         let file = self.files.len();
-        self.files.push(run.file);
+        self.files.push(run.file.clone());
         let mut next = 0;
-        for mut found in run.answers {
+        for mut found in answers {
             if several_tasks {
                 found.id = format!("{}/{}", run.task, found.id).into();
             }
             let place = self.place(&found, next);
             next = place + 1;
             self.check(&found, place, file)?;
-            if let Some((weight, record)) = found.weight.zip(self.records.get_mut(place))
-                && *record.weight.get_or_insert(weight) != weight
+            if let Some(what) = self
+                .records
+                .get(place)
+                .and_then(|record| conflict(record, &found))
             {
-                return Err(ScoresError::DifferentWeights {
-                    path: self.files.last().cloned().unwrap_or_default(),
+                return Err(ScoresError::Inconsistent {
+                    what,
+                    path: run.file.clone(),
                     record: found.id.into(),
                 });
             }
@@ -212,6 +220,7 @@ impl Joined {
         self.records.push(Scored {
             id: found.id.to_string(),
             view: found.view.as_ref().and_then(|view| view.slice.clone()),
+            answers: vec![Vec::new(); self.models_max],
             ..Scored::default()
         });
         place
@@ -255,17 +264,20 @@ impl Joined {
         record.text = record.text.take().or(found.text);
         record.truth = record.truth.take().or(found.truth);
         record.person = record.person.or(found.person);
-        if record.answers.len() <= model {
-            record
-                .answers
-                .reserve_exact(self.models_max - record.answers.len());
-            record.answers.resize_with(model + 1, Vec::new);
-        }
+        record.weight = record.weight.or(found.weight);
+        record.site = record.site.take().or(found.site);
         if let Some(answers) = record.answers.get_mut(model) {
             // Most records have one answer: room for more would be most of the memory.
             answers.reserve_exact(1);
             answers.push(found.answer);
         }
+    }
+
+    /// The records that the other lacks.
+    fn without(mut self, other: &Self) -> Vec<Scored> {
+        self.records
+            .retain(|record| !other.places.contains_key(&(record.id.as_str().into(), None)));
+        self.records
     }
 
     /// The records that every model answered.
@@ -302,6 +314,18 @@ impl Joined {
         }
         Ok((self.models, records))
     }
+}
+
+/// What a row states differently from the earlier rows of its record.
+fn conflict(record: &Scored, found: &Found) -> Option<&'static str> {
+    if record
+        .weight
+        .zip(found.weight)
+        .is_some_and(|(one, other)| one != other)
+    {
+        return Some("weight");
+    }
+    (record.site.as_ref()? != found.site.as_ref()?).then_some("site")
 }
 
 /// Makes the rows of a record consecutive, where its first row is.

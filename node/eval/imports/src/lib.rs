@@ -35,6 +35,7 @@ use std::path::PathBuf;
 
 use fieldmark_eval::Samples;
 use fieldmark_node_data::ReadOptions;
+use fieldmark_results::SampleWarning;
 
 pub use error::ScoresError;
 pub use format::Format;
@@ -58,6 +59,12 @@ pub struct Options {
     pub reading: ReadOptions,
     /// For [`read`]: the column with sampling weights, in tables and predictions files.
     pub weight: Option<String>,
+    /// For [`read`]: the column that names sites, in tables and predictions files.
+    pub site: Option<String>,
+    /// For [`read`]: the class of a probability column whose name has none, unless the labels show which is positive.
+    pub positive: Option<String>,
+    /// For [`read`]: whether a metric or a threshold needs the models' probabilities or predicted numbers.
+    pub needs_outputs: bool,
     /// For [`read_raw`]: how the task scores predictions, unless `metric` states it.
     pub comparison: Option<Comparison>,
 }
@@ -71,17 +78,16 @@ pub fn read(files: &[PathBuf], options: &Options) -> Result<Samples, ScoresError
     let (format, formats) = formats(files)?;
     let (format, read) = match format {
         Format::Table | Format::Predictions => table::read(files, options)?,
-        _ if options.weight.is_some() => return Err(ScoresError::NoWeights),
+        _ if options.weight.is_some() => return Err(ScoresError::NoColumns("weight")),
+        _ if options.site.is_some() => return Err(ScoresError::NoColumns("site")),
         _ => (
             format,
             read_results(files, &formats, options.metric.as_deref().into())?,
         ),
     };
     let mut samples = whole(read, options.scale)?;
-    samples.weight_column.clone_from(&options.weight);
-    if options.reading.person.is_some() && samples.records.iter().all(|record| record.person.is_none()) {
-        let note = "warning: --person has no effect: these files name no persons, so all records count as independent";
-        samples.notes.push(note.to_owned());
+    if options.reading.person.is_some() && samples.sample.person_column.is_none() {
+        samples.sample.warn(SampleWarning::UnusedPersonColumn);
     }
     if format != Format::Predictions {
         samples.metric = metric::common(&samples.metric).to_owned();
@@ -146,7 +152,7 @@ fn whole(read: Vec<FileRuns>, scale: Option<Scale>) -> Result<Samples, ScoresErr
     let (mut runs, notes) = flattened(read);
     let rescaled = scale::to_unit(&mut runs, scale);
     let mut samples = join::join(runs)?;
-    samples.notes.splice(0..0, notes);
-    samples.notes.extend(rescaled?);
+    samples.sample.notes.splice(0..0, notes);
+    samples.sample.notes.extend(rescaled?);
     Ok(samples)
 }

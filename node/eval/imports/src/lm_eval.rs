@@ -123,6 +123,7 @@ impl Reading<'_> {
             own_id,
             person: None,
             weight: None,
+            site: None,
             print: (!line.hash.is_empty()).then(|| print(&*line.hash)),
             text: self.texts.then(|| kept(&line.asked.text())).flatten(),
             truth: self.texts.then(|| kept(&read.truth)).flatten(),

@@ -35,8 +35,13 @@ const COLUMNS: [&str; 17] = [
     "label_probabilities",
 ];
 
-/// The last column of the file of a weighted evaluation.
+/// The columns that follow [`COLUMNS`] if the sample has weights, persons or sites.
 const WEIGHT: &str = "sample_weight";
+const PERSON: &str = "person";
+const SITE: &str = "site";
+/// The last column, which has the sample's description as JSON in the rows of the first record. It shows that the three before it
+/// were written by Fieldmark, so that they apply without flags.
+const DESCRIPTION: &str = "sample_description";
 
 /// How many of the first [`COLUMNS`] mark a file as a predictions file.
 const COLUMNS_REQUIRED: usize = 10;
@@ -49,6 +54,7 @@ const OK: &str = "ok";
 const UNPARSED: &str = "unparsed";
 const TRUNCATED: &str = "truncated";
 const FAILED: &str = "failed";
+const UNLABELLED: &str = "unlabelled";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum FileType {

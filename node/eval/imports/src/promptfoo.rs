@@ -434,6 +434,7 @@ impl Tested<'_> {
             own_id: None,
             person: None,
             weight: None,
+            site: None,
             print: Some(record.print),
             text: kept(&self.text()),
             truth: self.truth().and_then(kept),

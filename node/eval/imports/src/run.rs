@@ -2,9 +2,12 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::PathBuf;
+use std::sync::LazyLock;
 
-use fieldmark_eval::{Answer, LabelMargins};
+use fieldmark_eval::Answer;
+use fieldmark_node_data::{PersonKey, is_gap};
 use fieldmark_protocol::PersonId;
+use fieldmark_results::Sample;
 
 /// Texts longer than this many bytes lose their middle: they are there to be looked at.
 const TEXT_BYTES_MAX: usize = 4000;
@@ -24,8 +27,10 @@ pub(crate) struct Run {
     pub(crate) failed: usize,
     /// Whether the scores must not be rescaled.
     pub(crate) has_final_scale: bool,
-    /// The label check of its table, if that also has unlabelled rows.
-    pub(crate) label_margins: LabelMargins,
+    /// Predictions for the rows without a ground truth.
+    pub(crate) unlabelled: Vec<Found>,
+    /// The description of its file's rows, without the notes.
+    pub(crate) sample: Sample,
 }
 
 /// One answer and what it is about. Several answers to a record have the same id.
@@ -47,6 +52,8 @@ pub(crate) struct Found {
     pub(crate) person: Option<PersonId>,
     /// From the column that `--weight` names.
     pub(crate) weight: Option<f64>,
+    /// From the column that `--site` names.
+    pub(crate) site: Option<Box<str>>,
 }
 
 /// One of several rows of a record.
@@ -62,6 +69,17 @@ pub(crate) struct View {
 pub(crate) struct FileRuns {
     pub(crate) runs: Vec<Run>,
     pub(crate) notes: Vec<String>,
+}
+
+/// The person in a cell. The hashes only group records and are never stored, so they need no secret.
+pub(crate) fn person(cell: &str) -> Option<PersonId> {
+    static KEY: LazyLock<PersonKey> = LazyLock::new(|| PersonKey::new(&[0; 32]));
+    KEY.person(cell)
+}
+
+/// The site in a cell.
+pub(crate) fn site(cell: &str) -> Option<Box<str>> {
+    (!is_gap(cell)).then(|| cell.into())
 }
 
 /// A number that is equal for equal records.

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | a column of scores for each model | the columns |
 //! | a column of predictions for each model, beside the ground truth | the columns |
+//! | columns of probabilities beside the ground truth | the columns, without the classes in their names |
 //! | a row for each record and model, with a column that names the model | the names |
 //! | a column for each metric | the files |
 //!
@@ -13,9 +14,9 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use fieldmark_node_data::{
-    PathOptions, ReadOptions, RowKind, TableFile, VALID_WEIGHT, looks_like_weights, sample_weight,
-    unweighted_note,
+    PathOptions, ReadOptions, RowKind, TableFile, looks_like_weights, unapplied_weights,
 };
+use fieldmark_results::Sample;
 use serde_json::Value;
 
 use crate::error::{ScoresError, list};
@@ -27,12 +28,13 @@ mod cell;
 mod columns;
 mod keys;
 mod names;
-mod partly_labelled;
 mod predicted;
+mod probabilities;
 mod problem;
 pub(crate) mod raw;
 mod runs;
 mod scored;
+mod truth;
 
 use columns::{Column, names_of};
 use keys::Keys;
@@ -49,7 +51,7 @@ pub(crate) fn read(files: &[PathBuf], options: &Options) -> Result<(Format, Vec<
         .zip(parallel::each(files, |_, path| load(path, options))?)
     {
         match loaded {
-            Loaded::Table(table) => tables.push(table),
+            Loaded::Table(table) => tables.push(*table),
             Loaded::Predictions(runs) => predictions.push((path, runs)),
         }
     }
@@ -69,13 +71,13 @@ pub(crate) fn read(files: &[PathBuf], options: &Options) -> Result<(Format, Vec<
 }
 
 enum Loaded {
-    Table(Table),
+    Table(Box<Table>),
     Predictions(FileRuns),
 }
 
 fn load(path: &Path, options: &Options) -> Result<Loaded, ScoresError> {
     let wanted = options.metric.as_deref().into();
-    if let Some(runs) = predictions::read(path, wanted, options.weight.as_deref())? {
+    if let Some(runs) = predictions::read(path, wanted, options)? {
         return Ok(Loaded::Predictions(runs));
     }
     let reading = ReadOptions {
@@ -95,9 +97,7 @@ fn load(path: &Path, options: &Options) -> Result<Loaded, ScoresError> {
         .into_iter()
         .map(|row| row.into_iter().map(cell).collect());
     let rows: Vec<Vec<String>> = rows.collect();
-    if let Some(mut runs) =
-        predictions::read_resaved(path, wanted, options.weight.as_deref(), &raw.names, &rows)?
-    {
+    if let Some(mut runs) = predictions::read_resaved(path, wanted, options, &raw.names, &rows)? {
         runs.notes.splice(0..0, raw.notes);
         return Ok(Loaded::Predictions(runs));
     }
@@ -109,7 +109,7 @@ fn load(path: &Path, options: &Options) -> Result<Loaded, ScoresError> {
         )
     });
     table.notes.splice(0..0, raw.notes.into_iter().chain(unread));
-    Ok(Loaded::Table(table))
+    Ok(Loaded::Table(Box::new(table)))
 }
 
 /// A value as the text that a table has for it.
@@ -189,10 +189,12 @@ struct Table {
     ids: Vec<usize>,
     /// The column that `--label` names.
     label: Option<usize>,
-    /// The column that `--person` names.
-    person: Option<usize>,
-    /// By row; empty without `--weight`.
-    weights: Vec<f64>,
+    /// The columns that `--person`, `--weight` and `--site` name.
+    person: Option<Column>,
+    weight: Option<Column>,
+    site: Option<Column>,
+    /// The description of its rows, without the notes.
+    sample: Sample,
     /// The metric whose rows were kept, if a column names the metric of each row.
     metric: Option<String>,
     notes: Vec<String>,
@@ -207,22 +209,16 @@ impl Table {
     ) -> Result<Self, ScoresError> {
         let metric = options.metric.as_deref();
         let mut table = Self::named(path, names, rows, metric);
-        let weight = table.assign_weight(options.weight.as_deref());
-        let weight = weight.map_err(|problem| table.error(problem))?;
         table
-            .assign_person(&options.reading)
+            .assign_sampling(options)
             .and_then(|()| table.assign_roles(&options.reading))
             .map_err(|problem| table.error(problem))?;
         table.drop_summary_rows();
         table.keep_one_metric(metric)?;
+        truth::clear_missing(&mut table);
+        probabilities::unpack(&mut table);
         table.count_cells();
-        if let Some(column) = weight.and_then(|at| table.columns.get(at)) {
-            let weights = table.rows.iter().enumerate().map(|(at, row)| {
-                sample_weight(column.cell(row))
-                    .ok_or_else(|| table.error(table.invalid_cell(column, at, VALID_WEIGHT)))
-            });
-            table.weights = weights.collect::<Result<_, _>>()?;
-        }
+        probabilities::assign_roles(&mut table, options);
         Ok(table)
     }
 
@@ -238,7 +234,9 @@ impl Table {
             ids: Vec::new(),
             label: None,
             person: None,
-            weights: Vec::new(),
+            weight: None,
+            site: None,
+            sample: Sample::default(),
             metric: None,
             notes: Vec::new(),
         }
@@ -252,29 +250,38 @@ impl Table {
         }
     }
 
-    /// Finds the column that `--weight` names. Neither it nor one that looks like weights holds the scores of a model.
-    fn assign_weight(&mut self, stated: Option<&str>) -> Result<Option<usize>, TableProblem> {
-        let weight = stated.map(|name| self.position("--weight", name)).transpose()?;
-        for column in &mut self.columns {
-            if weight == Some(column.at) || looks_like_weights(&column.name) {
-                (column.role, column.metric) = (Role::Detail, None);
-                self.notes
-                    .extend(weight.is_none().then(|| unweighted_note(&column.name)));
+    /// Finds the columns of persons, weights and sites. Neither they nor one that looks like weights hold the scores of a model.
+    fn assign_sampling(&mut self, options: &Options) -> Result<(), TableProblem> {
+        for column in self
+            .columns
+            .iter_mut()
+            .filter(|column| looks_like_weights(&column.name))
+        {
+            (column.role, column.metric) = (Role::Detail, None);
+            if options.weight.is_none() {
+                self.sample.warn(unapplied_weights(&column.name));
             }
         }
-        Ok(weight)
-    }
-
-    fn assign_person(&mut self, reading: &ReadOptions) -> Result<(), TableProblem> {
-        self.person = reading
-            .person
-            .as_deref()
-            .map(|name| self.position("--person", name))
-            .transpose()?;
-        if let Some(column) = self.person.and_then(|at| self.columns.get_mut(at)) {
-            (column.role, column.metric) = (Role::Person, None);
+        self.weight = self.reserve("--weight", options.weight.as_deref())?;
+        self.person = self.reserve("--person", options.reading.person.as_deref())?;
+        self.site = self.reserve("--site", options.site.as_deref())?;
+        let name = |column: &Column| column.name.clone();
+        self.sample.weight_column = self.weight.as_ref().map(name);
+        self.sample.person_column = self.person.as_ref().map(name);
+        self.sample.site_column = self.site.as_ref().map(name);
+        // Each site may number its records from the start.
+        if let Some(site) = self.site.as_ref().and_then(|site| self.columns.get_mut(site.at)) {
+            site.role = Role::Group;
         }
         Ok(())
+    }
+
+    fn reserve(&mut self, flag: &'static str, name: Option<&str>) -> Result<Option<Column>, TableProblem> {
+        let at = name.map(|name| self.position(flag, name)).transpose()?;
+        Ok(at.and_then(|at| self.columns.get_mut(at)).map(|column| {
+            (column.role, column.metric) = (Role::Sampling, None);
+            column.clone()
+        }))
     }
 
     fn assign_roles(&mut self, reading: &ReadOptions) -> Result<(), TableProblem> {
@@ -348,7 +355,8 @@ impl Table {
     }
 
     fn content(&self, options: &Options) -> Result<Content<'_>, ScoresError> {
-        if let Some(found) = predicted::find(self, options).map_err(|problem| self.error(problem))? {
+        let found = predicted::find(self, options).and_then(|found| probabilities::add(self, found, options));
+        if let Some(found) = found.map_err(|problem| self.error(problem))? {
             return match options.metric.as_deref() {
                 Some(metric) if !names::is_generic(metric) && metric != found.metric() => {
                     Err(ScoresError::UnknownMetric {
@@ -361,7 +369,10 @@ impl Table {
             };
         }
         let requested = options.metric.as_deref().filter(|_| self.metric.is_none());
-        scored::find(self, requested, options.scale).map(Content::Scores)
+        let mut scores = scored::find(self, requested, options.scale)?;
+        scores.warning =
+            truth::check(self, &scores.columns, options).map_err(|problem| self.error(problem))?;
+        Ok(Content::Scores(scores))
     }
 
     fn all(&self, role: Role) -> impl Iterator<Item = &Column> {

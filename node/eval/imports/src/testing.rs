@@ -19,6 +19,9 @@ pub(crate) fn read(files: &[(&str, &str)], flags: &str) -> Result<Samples, Strin
     let mut options = Options {
         metric: flag("--metric"),
         weight: flag("--weight"),
+        site: flag("--site"),
+        positive: flag("--positive"),
+        needs_outputs: flag("--threshold").is_some(),
         scale: flag("--scale").map(|scale| scale.parse().unwrap()),
         ..Options::default()
     };
@@ -27,7 +30,7 @@ pub(crate) fn read(files: &[(&str, &str)], flags: &str) -> Result<Samples, Strin
     let prefix = format!("{}/", folder.path().display());
     let mut samples =
         crate::read(&paths, &options).map_err(|error| error.to_string().replace(&prefix, ""))?;
-    for note in &mut samples.notes {
+    for note in &mut samples.sample.notes {
         *note = note.replace(&prefix, "");
     }
     Ok(samples)
@@ -47,8 +50,13 @@ pub(crate) fn summary(samples: &Samples) -> String {
 #[track_caller]
 pub(crate) fn assert_noted(samples: &Samples, text: &str) {
     assert!(
-        samples.notes.iter().any(|note| note.contains(text)),
+        samples.sample.notes.iter().any(|note| note.contains(text)),
         "{:?}",
-        samples.notes
+        samples.sample.notes
     );
+}
+
+/// The codes of the reader's warnings.
+pub(crate) fn codes(samples: &Samples) -> Vec<&str> {
+    Vec::from_iter(samples.sample.warnings.iter().map(|warning| &*warning.code))
 }

@@ -43,6 +43,12 @@ pub(crate) fn read(
         .filter(|_| metric.is_some() && targets(&samples).is_some());
     structured::check_mean(&samples.metric)?;
     spinner.finish_and_clear();
+    // The run that wrote a predictions file may have stopped at an unlabelled row.
+    if samples.sample.unlabelled > samples.unlabelled.len() as u64 {
+        samples
+            .sample
+            .warn(fieldmark_results::AnalysisWarning::UncheckedLabels);
+    }
     let selection = Selection::limited(request.limit, samples.records.len());
     for records in [&mut samples.records, &mut samples.unlabelled] {
         let mut places = 0..;

@@ -9,6 +9,10 @@ warnings! {
         UnusedPersonColumn
             => "unused-person-column", Caution, "persons unknown",
             "--person has no effect: these files name no persons, so all records count as independent";
+        UnlinkedPersons
+            => "unlinked-persons", Caution, "persons not linked",
+            "the predictions come from several runs, each with its own pseudonyms, so a person in two of them counts twice and the \
+             confidence intervals may be too narrow; add a column of persons, and name it with --person";
         PossibleGroundTruth { column: String = "outcome".into() }
             => "possible-ground-truth", Serious, "may not be scores",
             format!("column '{column}' looks like the ground truth, but the table was read as per-record scores; if it holds predictions or probabilities, pass --label '{column}'");

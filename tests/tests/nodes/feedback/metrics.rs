@@ -11,13 +11,13 @@ use super::{LIMIT, number, post, serve, wait_until_stored};
 use crate::modes::{at, mentions};
 
 /// A user in a directory with the fixtures.
-struct Workspace {
-    user: Participant,
-    folder: TempDir,
+pub(super) struct Workspace {
+    pub(super) user: Participant,
+    pub(super) folder: TempDir,
 }
 
 impl Workspace {
-    fn new() -> Result<Self> {
+    pub(super) fn new() -> Result<Self> {
         let folder = tempfile::tempdir()?;
         for file in fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/metrics"))? {
             let file = file?;
@@ -34,7 +34,7 @@ impl Workspace {
         Ok(Self { user, folder })
     }
 
-    fn run(&self, line: &str) -> Result<CommandOutput> {
+    pub(super) fn run(&self, line: &str) -> Result<CommandOutput> {
         let mut command = self.user.programs().fieldmark();
         command
             .arg("--home")
@@ -46,11 +46,11 @@ impl Workspace {
         answer(self.user.programs(), command, LIMIT)
     }
 
-    fn ask(&self, line: &str) -> Result<Value> {
+    pub(super) fn ask(&self, line: &str) -> Result<Value> {
         self.run(&format!("--json {line}"))?.success()?.json()
     }
 
-    fn read(&self, file: &str) -> Result<String> {
+    pub(super) fn read(&self, file: &str) -> Result<String> {
         Ok(fs::read_to_string(self.folder.path().join(file))?)
     }
 

@@ -126,6 +126,7 @@ impl Summary<'_> {
                 own_id: None,
                 person: None,
                 weight: None,
+                site: None,
                 print: Some(print(&*self.input.0)),
                 text: kept(&self.input.0),
                 truth: kept(&self.target.text()),

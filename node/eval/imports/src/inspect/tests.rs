@@ -134,7 +134,7 @@ fn epochs_are_reduced_as_the_log_says() {
         let read = testing::read(&[("a.json", &log(&[reducer], VALUES, &json!({})))], "").unwrap();
         assert_eq!(summary(&read), format!("m {percent} of 2"), "{reducer}");
         assert_eq!(
-            read.notes.iter().any(|note| note.contains(reducer)),
+            read.sample.notes.iter().any(|note| note.contains(reducer)),
             reducer != "mean"
         );
     }
@@ -182,7 +182,7 @@ fn totals_that_differ_are_reported() {
         let results = json!({"results": {"total_samples": samples, "scores": scores}});
         testing::read(&[("a.json", &log(&[], VALUES, &results))], "").unwrap()
     };
-    assert_eq!(read(6, 7.0 / 12.0).notes, [""; 0]);
+    assert_eq!(read(6, 7.0 / 12.0).sample.notes, [""; 0]);
     assert_noted(&read(79, 0.35), "contains 6 results, but the run reports 79");
     assert_noted(
         &read(79, 0.35),

@@ -50,7 +50,7 @@ fn records_are_joined_by_id_in_any_order() {
         ]
     );
     assert_eq!(
-        joined.notes,
+        joined.sample.notes,
         [
             "1 of 4 records have no response from a and are excluded.",
             "1 of 4 records have no response from b and are excluded."

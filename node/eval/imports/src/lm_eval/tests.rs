@@ -137,7 +137,7 @@ fn the_results_beside_the_samples_are_checked() {
         )
     };
     let equal = read(r#"{"results": {"t": {"bias,none": 1}}, "n-samples": {"t": {"effective": 1}}}"#);
-    assert_eq!(equal.unwrap().notes, [""; 0]);
+    assert_eq!(equal.unwrap().sample.notes, [""; 0]);
     let other =
         read(r#"{"results": {"t": {"bias,none": 0.5, "x": NaN}}, "n-samples": {"t": {"effective": 8}}}"#)
             .unwrap();

@@ -7,18 +7,22 @@ use std::path::Path;
 use std::sync::Arc;
 
 use fieldmark_eval::{Answer, Probabilities};
-use fieldmark_node_data::{VALID_WEIGHT, alike, looks_like_weights, sample_weight, unweighted_note};
+use fieldmark_node_data::{VALID_WEIGHT, alike, looks_like_weights, sample_weight, unapplied_weights};
+use fieldmark_results::{Sample, SampleWarning};
 use fieldmark_tables::ParquetReader;
 use serde::de::{Deserialize as _, IgnoredAny};
 
-use super::{ABSOLUTE_ERROR, COLUMNS, COLUMNS_REQUIRED, FileType, OK, TRUNCATED, UNPARSED, unescaped};
-use crate::TableProblem;
+use super::{
+    ABSOLUTE_ERROR, COLUMNS, COLUMNS_REQUIRED, DESCRIPTION, FileType, OK, PERSON, SITE, TRUNCATED,
+    UNLABELLED, UNPARSED, WEIGHT, unescaped,
+};
 use crate::error::ScoresError;
 use crate::format::Format;
 use crate::json::{self, Fields, Words};
 use crate::lines;
 use crate::metric::Wanted;
-use crate::run::{FileRuns, Found, Run, View, print};
+use crate::run::{FileRuns, Found, Run, View, person, print, site};
+use crate::{Options, TableProblem};
 
 /// Most bytes that are read to recognise the header of a CSV file.
 const HEADER_BYTES_MAX: u64 = 4096;
@@ -33,10 +37,10 @@ type RowKey = (usize, Box<str>, Box<str>);
 pub(crate) fn read(
     path: &Path,
     wanted: Wanted<'_>,
-    weight: Option<&str>,
+    options: &Options,
 ) -> Result<Option<FileRuns>, ScoresError> {
     let open = || File::open(path).map_err(ScoresError::io(path));
-    let mut runs = Runs::new(path, wanted.is_raw, weight);
+    let mut runs = Runs::new(path, wanted.is_raw, options);
     let is_read = match FileType::of(path) {
         Some(FileType::Csv) => runs.read_csv(open()?.take(HEADER_BYTES_MAX), open()?)?,
         Some(FileType::Parquet) => runs.read_parquet(open()?)?,
@@ -50,54 +54,51 @@ pub(crate) fn read(
 pub(crate) fn read_resaved(
     path: &Path,
     wanted: Wanted<'_>,
-    weight: Option<&str>,
+    options: &Options,
     names: &[String],
     rows: &[Vec<String>],
 ) -> Result<Option<FileRuns>, ScoresError> {
-    let Some(places) = Places::of(names.iter().map(String::as_str)) else {
+    let mut runs = Runs::new(path, wanted.is_raw, options);
+    let Some(places) = runs.places(names)? else {
         return Ok(None);
     };
-    let mut runs = Runs::new(path, wanted.is_raw, weight);
-    let weight = runs.weight_column(names.iter().map(String::as_str))?;
     for row in rows {
-        let field = |at: usize| row.get(at).map(|cell| unescaped(cell));
-        runs.add(places.row(field), weight.and_then(field))?;
+        runs.add(&places, |at| row.get(at).map(|cell| unescaped(cell)))?;
     }
     runs.finish(wanted.metric).map(Some)
 }
 
 /// Whether these are the columns of a predictions file.
 pub(crate) fn is_header<'n>(names: impl Iterator<Item = &'n str> + Clone) -> bool {
-    Places::of(names).is_some()
+    let mut required = COLUMNS.iter().take(COLUMNS_REQUIRED);
+    required.all(|column| names.clone().any(|name| name == *column))
 }
 
-/// Where each of the [`COLUMNS`] is in a file.
-struct Places([Option<usize>; COLUMNS.len()]);
-
-impl Places {
-    fn of<'n>(names: impl Iterator<Item = &'n str> + Clone) -> Option<Self> {
-        let places = COLUMNS.map(|column| names.clone().position(|name| name == column));
-        places
-            .iter()
-            .take(COLUMNS_REQUIRED)
-            .all(Option::is_some)
-            .then_some(Self(places))
-    }
-
-    fn row<'a>(&self, field: impl Fn(usize) -> Option<&'a str>) -> Row<'a> {
-        self.0.map(|place| place.and_then(&field).unwrap_or_default())
-    }
+/// Where the columns are in a file.
+#[derive(Default)]
+struct Places {
+    columns: [Option<usize>; COLUMNS.len()],
+    weight: Option<usize>,
+    person: Option<usize>,
+    site: Option<usize>,
+    description: Option<usize>,
 }
 
 /// The rows so far, by model.
 struct Runs<'p> {
     path: &'p Path,
+    names: Vec<String>,
     runs: Vec<Run>,
     rows: usize,
     /// Whether any score is accepted.
     is_raw: bool,
-    /// The column that `--weight` names.
-    weight: Option<&'p str>,
+    options: &'p Options,
+    /// What the header shows about the rows.
+    sample: Sample,
+    /// What the run that wrote the file knew about them.
+    stored: Sample,
+    /// By model, the record whose row has the description. A second one shows that files were concatenated.
+    first_ids: HashMap<String, String>,
     /// The last repetition, and how often the repetitions have started again. A record may have
     /// several rows in one slice.
     seen: HashMap<RowKey, (u32, u32)>,
@@ -105,54 +106,68 @@ struct Runs<'p> {
 }
 
 impl<'p> Runs<'p> {
-    fn new(path: &'p Path, is_raw: bool, weight: Option<&'p str>) -> Self {
+    fn new(path: &'p Path, is_raw: bool, options: &'p Options) -> Self {
         Self {
             path,
+            names: Vec::new(),
             runs: Vec::new(),
             rows: 0,
             is_raw,
-            weight,
+            options,
+            sample: Sample::default(),
+            stored: Sample::default(),
+            first_ids: HashMap::new(),
             seen: HashMap::new(),
             notes: Vec::new(),
         }
     }
 
-    /// The index of the weight column. Without `--weight`, a column that looks like one gets a warning.
-    fn weight_column<'n>(
-        &mut self,
-        names: impl Iterator<Item = &'n str> + Clone,
-    ) -> Result<Option<usize>, ScoresError> {
-        let Some(stated) = self.weight else {
-            let unused = names.filter(|name| !self.is_raw && looks_like_weights(name));
-            self.notes.extend(unused.map(unweighted_note));
+    /// Finds the columns; `None` if they are not those of a predictions file.
+    fn places(&mut self, names: &[String]) -> Result<Option<Places>, ScoresError> {
+        if !is_header(names.iter().map(String::as_str)) {
             return Ok(None);
+        }
+        let place = |column: &str| names.iter().position(|name| name == column);
+        let mut places = Places {
+            columns: COLUMNS.map(place),
+            ..Places::default()
         };
-        let found = names.clone().position(|name| alike(name, stated));
-        found.map(Some).ok_or_else(|| {
-            let problem = TableProblem::UnknownColumn {
-                flag: "--weight",
-                name: stated.to_owned(),
-                known: names.map(str::to_owned).collect(),
-            };
-            ScoresError::table(self.path, problem)
-        })
+        if self.is_raw {
+            return Ok(Some(places));
+        }
+        let description = place(DESCRIPTION);
+        // A flag may repeat the name that a stored column had in the dataset, which `described` checks.
+        let find = |stated: Option<&String>, stored: &str| {
+            let stated = stated.and_then(|stated| names.iter().position(|name| alike(name, stated)));
+            stated.or(description.and(place(stored)))
+        };
+        places.description = description;
+        places.weight = find(self.options.weight.as_ref(), WEIGHT);
+        places.person = find(self.options.reading.person.as_ref(), PERSON);
+        places.site = find(self.options.site.as_ref(), SITE);
+        let name = |place: Option<usize>| names.get(place?).cloned();
+        self.sample.weight_column = name(places.weight);
+        self.sample.person_column = name(places.person);
+        self.sample.site_column = name(places.site);
+        for unused in names
+            .iter()
+            .filter(|name| places.weight.is_none() && looks_like_weights(name))
+        {
+            self.sample.warn(unapplied_weights(unused));
+        }
+        self.names = names.to_vec();
+        Ok(Some(places))
     }
 
-    /// The weight of the current row, if `--weight` is given.
-    fn parsed_weight(&self, cell: Option<&str>) -> Result<Option<f64>, ScoresError> {
-        let cell = cell.unwrap_or_default();
-        let parse = |column: &str| {
-            sample_weight(cell).ok_or_else(|| {
-                let problem = TableProblem::Cell {
-                    column: column.to_owned(),
-                    row: format!("row {}", self.rows),
-                    value: cell.chars().take(60).collect(),
-                    expected: VALID_WEIGHT,
-                };
-                ScoresError::table(self.path, problem)
-            })
+    /// The error for a cell of the current row.
+    fn invalid(&self, column: &str, cell: &str, expected: &'static str) -> ScoresError {
+        let problem = TableProblem::Cell {
+            column: column.to_owned(),
+            row: format!("row {}", self.rows),
+            value: cell.chars().take(80).collect(),
+            expected,
         };
-        self.weight.map(parse).transpose()
+        ScoresError::table(self.path, problem)
     }
 
     fn read_csv(&mut self, start: impl std::io::Read, file: File) -> Result<bool, ScoresError> {
@@ -162,17 +177,13 @@ impl<'p> Runs<'p> {
         }
         let mut start = csv::Reader::from_reader(start);
         let names = start.headers().cloned().unwrap_or_default();
-        let Some(places) = Places::of(names.iter()) else {
+        let Some(places) = self.places(&Vec::from_iter(names.iter().map(str::to_owned)))? else {
             return Ok(false);
         };
-        let weight = self.weight_column(names.iter())?;
         let (mut file, mut record) = (csv::Reader::from_reader(file), csv::StringRecord::new());
         loop {
             match file.read_record(&mut record) {
-                Ok(true) => self.add(
-                    places.row(|at| record.get(at).map(unescaped)),
-                    weight.and_then(|at| record.get(at)),
-                )?,
+                Ok(true) => self.add(&places, |at| record.get(at).map(unescaped))?,
                 Ok(false) => return Ok(true),
                 // The reader of tables knows other encodings.
                 Err(error) if matches!(error.kind(), csv::ErrorKind::Utf8 { .. }) => return Ok(false),
@@ -185,14 +196,12 @@ impl<'p> Runs<'p> {
         let Ok(file) = ParquetReader::open(file) else {
             return Ok(false);
         };
-        let Some(places) = Places::of(file.names().iter().map(String::as_str)) else {
+        let Some(places) = self.places(file.names())? else {
             return Ok(false);
         };
-        let weight = self.weight_column(file.names().iter().map(String::as_str))?;
         for row in file.rows() {
             let row = row.map_err(|error| ScoresError::io(self.path)(std::io::Error::other(error)))?;
-            let field = |at: usize| row.get(at).map(String::as_str);
-            self.add(places.row(field), weight.and_then(field))?;
+            self.add(&places, |at| row.get(at).map(String::as_str))?;
         }
         Ok(true)
     }
@@ -200,11 +209,16 @@ impl<'p> Runs<'p> {
     fn read_json(&mut self, file: File) -> Result<bool, ScoresError> {
         let mut start = serde_json::Deserializer::from_reader(BufReader::new(file));
         let first = Fields::<IgnoredAny>::deserialize(&mut start).unwrap_or_default();
-        if Places::of(first.0.iter().map(|(name, _)| &**name)).is_none() {
-            return Ok(false);
+        let mut names = Vec::from_iter(first.0.iter().map(|(name, _)| name.to_string()));
+        // Later lines may have fields that the first lacks.
+        for column in COLUMNS.into_iter().skip(COLUMNS_REQUIRED).map(str::to_owned) {
+            if !names.contains(&column) {
+                names.push(column);
+            }
         }
-        let weight = self.weight_column(first.0.iter().map(|(name, _)| &**name))?;
-        let weight = weight.and_then(|at| first.0.get(at)).map(|(name, _)| &**name);
+        let Some(places) = self.places(&names)? else {
+            return Ok(false);
+        };
         let torn = lines::each(self.path, Format::Predictions, |line| {
             let Fields::<Words<'_>>(fields) = json::line(line)?;
             let field = |column: &str| {
@@ -213,16 +227,19 @@ impl<'p> Runs<'p> {
                     .find(|(name, _)| name == column)
                     .map(|(_, value)| &*value.0)
             };
-            Ok(self.add(
-                COLUMNS.map(|column| field(column).unwrap_or_default()),
-                weight.and_then(field),
-            )?)
+            Ok(self.add(&places, |at| field(names.get(at)?))?)
         })?;
         self.notes.extend(torn);
         Ok(true)
     }
 
-    fn add(&mut self, row: Row<'_>, weight: Option<&str>) -> Result<(), ScoresError> {
+    fn add<'a>(
+        &mut self,
+        places: &Places,
+        field: impl Fn(usize) -> Option<&'a str>,
+    ) -> Result<(), ScoresError> {
+        let cell = |place: Option<usize>| place.and_then(&field).unwrap_or_default();
+        let row = places.columns.map(cell);
         // Concatenated files repeat the header, and spreadsheets add empty rows.
         if row
             .iter()
@@ -233,14 +250,59 @@ impl<'p> Runs<'p> {
             return Ok(());
         }
         self.rows += 1;
+        let [id, model, _, score, _, _, target, _, _, _, _, status, ..] = row;
+        // A private report reads the same rows as from a file without the unlabelled ones.
+        if status == UNLABELLED && self.is_raw {
+            return Ok(());
+        }
+        if status == UNLABELLED && !target.is_empty() {
+            return Err(self.invalid("status", status, "`ok` and a score in a row that has a target"));
+        }
+        let description = cell(places.description);
+        if !description.is_empty() {
+            let stored = serde_json::from_str(description);
+            let stored = stored.map_err(|_| self.invalid(DESCRIPTION, description, "a JSON object"))?;
+            self.stored.merge(stored);
+            let first = self
+                .first_ids
+                .entry(model.to_owned())
+                .or_insert_with(|| id.to_owned());
+            if first.as_str() != id && self.sample.person_column.as_deref() == Some(PERSON) {
+                self.sample.warn(SampleWarning::UnlinkedPersons);
+            }
+        }
+        let weight = sample_weight(cell(places.weight));
+        if let Some(column) = &self.sample.weight_column
+            && weight.is_none()
+            && status != UNLABELLED
+        {
+            return Err(self.invalid(column, cell(places.weight), VALID_WEIGHT));
+        }
+        let found = Found {
+            id: id.into(),
+            print: Some(target_print(target)),
+            truth: text(target),
+            answer: self.answer(row)?,
+            stated: number(score),
+            person: person(cell(places.person)),
+            site: site(cell(places.site)),
+            weight,
+            ..Found::default()
+        };
+        self.push(row, found);
+        Ok(())
+    }
+
+    /// Adds a row's result to the run of its model.
+    fn push(&mut self, row: Row<'_>, mut found: Found) {
         let [
             id,
             model,
             _,
-            score,
             _,
             _,
-            target,
+            _,
+            _,
             metric,
             slice,
             repetition,
@@ -248,7 +310,6 @@ impl<'p> Runs<'p> {
             status,
             ..,
         ] = row;
-        let (answer, weight) = (self.answer(row)?, self.parsed_weight(weight)?);
         let place = self
             .runs
             .iter()
@@ -274,21 +335,17 @@ impl<'p> Runs<'p> {
             slice: text(slice),
             occurrence,
         };
-        if let Some(run) = self.runs.get_mut(place) {
-            let has_response = !response.is_empty() || [UNPARSED, TRUNCATED].contains(&status);
-            run.failed += usize::from(answer.error.is_some() && !has_response && metric != ABSOLUTE_ERROR);
-            run.answers.push(Found {
-                id: id.into(),
-                view: (view != View::default()).then(|| Box::new(view)),
-                print: Some(target_print(target)),
-                truth: text(target),
-                answer,
-                stated: number(score),
-                weight,
-                ..Found::default()
-            });
+        found.view = (view != View::default()).then(|| Box::new(view));
+        let has_response = !response.is_empty() || [UNPARSED, TRUNCATED].contains(&status);
+        let has_failed = found.answer.error.is_some() && !has_response && metric != ABSOLUTE_ERROR;
+        match self.runs.get_mut(place) {
+            Some(run) if status == UNLABELLED => run.unlabelled.push(found),
+            Some(run) => {
+                run.failed += usize::from(has_failed);
+                run.answers.push(found);
+            }
+            None => {}
         }
-        Ok(())
     }
 
     fn answer(&self, row: Row<'_>) -> Result<Answer, ScoresError> {
@@ -320,17 +377,11 @@ impl<'p> Runs<'p> {
         };
         let Some(value) = value
             .filter(|value| is_valid(*value))
-            .or(self.is_raw.then_some(0.0))
+            .or((self.is_raw || status == UNLABELLED).then_some(0.0))
         else {
-            let problem = TableProblem::Cell {
-                column: "score".to_owned(),
-                row: format!("row {}", self.rows),
-                value: score.to_owned(),
-                expected,
-            };
-            return Err(ScoresError::table(self.path, problem));
+            return Err(self.invalid("score", score, expected));
         };
-        let is_parsed = status == OK || (status.is_empty() && error.is_empty());
+        let is_parsed = status == OK || (["", UNLABELLED].contains(&status) && error.is_empty());
         Ok(Answer {
             score: value,
             text: text(response),
@@ -360,13 +411,8 @@ impl<'p> Runs<'p> {
             .unwrap_or_default();
         let are_valid = members.iter().all(|(_, value)| (0.0..=1.0).contains(value));
         if !are_valid || !(1..=Probabilities::CLASSES_MAX).contains(&members.len()) {
-            let problem = TableProblem::Cell {
-                column: column.to_owned(),
-                row: format!("row {}", self.rows),
-                value: cell.chars().take(80).collect(),
-                expected: "a JSON object with the probabilities of 1 to 256 classes",
-            };
-            return Err(ScoresError::table(self.path, problem));
+            let expected = "a JSON object with the probabilities of 1 to 256 classes";
+            return Err(self.invalid(column, cell, expected));
         }
         // The rows of a model share their class names.
         let names = members.iter().map(|(name, _)| &**name);
@@ -384,7 +430,66 @@ impl<'p> Runs<'p> {
         })))
     }
 
-    fn finish(self, requested: Option<&str>) -> Result<FileRuns, ScoresError> {
+    /// The stored description, with the columns that were read. These keep their names in the dataset, unless a flag names them.
+    fn described(&self) -> Result<Sample, TableProblem> {
+        let name = |flag, stated: Option<&String>, read: Option<&String>, stored: Option<String>| {
+            let stored = read.and(stored);
+            let mut names = stored.into_iter().chain(read.cloned());
+            match stated.filter(|_| !self.is_raw) {
+                None => Ok(names.next()),
+                Some(stated) => names.find(|name| alike(name, stated)).map(Some).ok_or_else(|| {
+                    TableProblem::UnknownColumn {
+                        flag,
+                        name: stated.clone(),
+                        known: self.names.clone(),
+                    }
+                }),
+            }
+        };
+        let Options {
+            weight,
+            site,
+            reading,
+            ..
+        } = self.options;
+        let read = &self.sample;
+        let mut sample = self.stored.clone();
+        // For a file without persons, `--person` only gets a warning.
+        let person = read.person_column.as_ref().and(reading.person.as_ref());
+        sample.person_column = name(
+            "--person",
+            person,
+            read.person_column.as_ref(),
+            sample.person_column,
+        )?;
+        sample.weight_column = name(
+            "--weight",
+            weight.as_ref(),
+            read.weight_column.as_ref(),
+            sample.weight_column,
+        )?;
+        sample.site_column = name(
+            "--site",
+            site.as_ref(),
+            read.site_column.as_ref(),
+            sample.site_column,
+        )?;
+        if sample.weight_column.is_some() {
+            sample
+                .warnings
+                .retain(|warning| !warning.code.starts_with("unapplied-weights"));
+        }
+        sample.merge(read.clone());
+        Ok(sample)
+    }
+
+    fn finish(mut self, requested: Option<&str>) -> Result<FileRuns, ScoresError> {
+        let sample = self
+            .described()
+            .map_err(|problem| ScoresError::table(self.path, problem))?;
+        if let Some(run) = self.runs.first_mut() {
+            run.sample = sample;
+        }
         let Self {
             path, runs, notes, ..
         } = self;

@@ -5,9 +5,10 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 
 use fieldmark_eval::{Answer, Samples, Scored};
+use fieldmark_results::{Sample, SampleWarning};
 
 use super::*;
-use crate::testing::{self, assert_noted, summary};
+use crate::testing::{self, assert_noted, codes, summary};
 
 const EXTENSIONS: [&str; 3] = ["csv", "parquet", "jsonl"];
 
@@ -32,7 +33,12 @@ fn record(id: &str, view: Option<&str>, truth: &str, answers: Vec<Vec<Answer>>) 
 
 fn write(path: PathBuf, metric: &str, models: &[&str], records: &[Scored]) -> PathBuf {
     let models: Vec<String> = models.iter().map(|name| (*name).to_owned()).collect();
-    let mut writer = PredictionsWriter::create(&path, metric, &models).unwrap();
+    let samples = Samples {
+        models,
+        metric: metric.into(),
+        ..Samples::default()
+    };
+    let mut writer = PredictionsWriter::of(&path, &samples).unwrap();
     records.iter().for_each(|record| writer.push(record).unwrap());
     assert!(!path.exists());
     writer.finish().unwrap();
@@ -169,7 +175,7 @@ fn errors_of_regression_are_not_rescaled() {
         );
         let read = read_back(&[path]).unwrap();
         assert_eq!(
-            (&*read.metric, &*read.records, read.notes.len()),
+            (&*read.metric, &*read.records, read.sample.notes.len()),
             (ABSOLUTE_ERROR, &records[..], 0)
         );
     }
@@ -225,7 +231,7 @@ fn no_file_is_overwritten_or_left_incomplete() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("a.CSV");
     let create =
-        |path: &Path| PredictionsWriter::create(path, "accuracy", &[]).map_err(|error| error.to_string());
+        |path: &Path| PredictionsWriter::of(path, &Samples::default()).map_err(|error| error.to_string());
     drop(create(&path).unwrap());
     assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
     let late = create(&path).unwrap();
@@ -260,31 +266,61 @@ fn a_file_that_a_spreadsheet_saved_again_is_recognised() {
 }
 
 #[test]
-fn weights_are_read_back_or_named() {
+fn the_sample_is_read_back_without_flags() {
     let folder = tempfile::tempdir().unwrap();
-    let samples = Samples {
-        models: vec!["m".into()],
-        metric: "accuracy".into(),
-        weight_column: Some("w".into()),
-        ..Samples::default()
-    };
-    let options = crate::Options {
-        weight: Some(WEIGHT.into()),
-        ..crate::Options::default()
+    let rows =
+        "id,label,p_x,patient,ward,w\n1,x,0.9,ada,a,0.1\n2,y,0.2,bob,b,0\n3,x,0.4,ada,,2\n4,,0.7,cy,b,\n";
+    let flags = "--person patient --site ward --weight w";
+    let mut samples = testing::read(&[("t.csv", rows)], flags).unwrap();
+    samples.sample.snapshot_ms = Some(7);
+    samples
+        .sample
+        .warn(SampleWarning::OutdatedSnapshot { dataset: "d".into() });
+    let without_persons = |samples: &Samples| {
+        let rows = samples.records.iter().chain(&samples.unlabelled).cloned();
+        Vec::from_iter(rows.map(|row| Scored { person: None, ..row }))
     };
     for extension in EXTENSIONS {
-        let files = [folder.path().join(format!("weighted.{extension}"))];
+        let files = [folder.path().join(format!("saved.{extension}"))];
         let mut writer = PredictionsWriter::of(&files[0], &samples).unwrap();
-        for (id, weight) in [("a", Some(1.0 / 3.0)), ("b", Some(0.0))] {
-            let record = record(id, None, "x", vec![vec![answer(1.0, "x")]]);
-            writer.push(&Scored { weight, ..record }).unwrap();
-        }
+        samples
+            .records
+            .iter()
+            .for_each(|record| writer.push(record).unwrap());
+        writer.push_unlabelled(&samples.unlabelled[0]).unwrap();
         writer.finish().unwrap();
-        let records = crate::read(&files, &options).unwrap().records;
-        assert!((records[0].weight.unwrap() - 1.0 / 3.0).abs() < 1e-15 && records[1].weight == Some(0.0));
-        assert_noted(
-            &read_back(&files).unwrap(),
-            "'sample_weight' looks like sample weights",
+        let read = read_back(&files).unwrap();
+        assert_eq!(
+            read.sample,
+            Sample {
+                notes: Vec::new(),
+                ..samples.sample.clone()
+            }
         );
+        assert_eq!(without_persons(&read), without_persons(&samples));
+        let [ada, bob, again] = [0, 1, 2].map(|at| read.records[at].person.unwrap());
+        assert!(ada == again && ada != bob && read.unlabelled.len() == 1);
     }
+    let csv = fs::read_to_string(folder.path().join("saved.csv")).unwrap();
+    assert!(!csv.contains(",ada,") && !csv.contains(&samples.records[0].person.unwrap().short()));
+    let read = |flags| testing::read(&[("saved.csv", &csv)], flags);
+    assert_eq!(read(flags), read(""));
+    let shards = csv.clone() + &csv.replace("\n1,", "\n5,");
+    assert!(codes(&testing::read(&[("all.csv", &shards)], "").unwrap()).contains(&"unlinked-persons"));
+    assert!(read("--site town").unwrap_err().contains("`town`"));
+}
+
+#[test]
+fn further_columns_of_a_file_without_a_description_need_their_flags() {
+    let file = format!(
+        "{},sample_weight,person\n1,a,x,1,,,x,accuracy,,1,50,ada\n",
+        COLUMNS[..10].join(",")
+    );
+    let read = |flags| testing::read(&[("old.csv", &file)], flags).unwrap();
+    let plain = read("");
+    assert_eq!(codes(&plain), ["unapplied-weights"]);
+    assert_eq!((plain.records[0].weight, plain.records[0].person), (None, None));
+    let stated = read("--weight sample_weight --person person");
+    assert!(codes(&stated).is_empty() && stated.records[0].person.is_some());
+    assert_eq!(stated.records[0].weight, Some(50.0));
 }

@@ -3,14 +3,19 @@
 
 use std::fmt;
 use std::fs::File;
+use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, BufWriter, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 
 use fieldmark_eval::{Answer, Probabilities, Samples, Scored};
+use fieldmark_results::Sample;
 use fieldmark_tables::{ParquetWriter, Table, Values};
 use tempfile::NamedTempFile;
 
-use super::{COLUMNS, FAILED, FileType, OK, TRUNCATED, UNPARSED, WEIGHT, escaped};
+use super::{
+    COLUMNS, DESCRIPTION, FAILED, FileType, OK, PERSON, SITE, TRUNCATED, UNLABELLED, UNPARSED, WEIGHT,
+    escaped,
+};
 use crate::error::ScoresError;
 
 /// A Parquet row group ends at this many rows or bytes of text, which bounds the memory.
@@ -25,8 +30,11 @@ pub struct PredictionsWriter {
     path: PathBuf,
     metric: String,
     models: Vec<String>,
-    /// The number of columns.
-    width: usize,
+    names: Vec<&'static str>,
+    /// The sample as JSON, until the first record is written.
+    description: Option<String>,
+    /// The random key of the persons' pseudonyms. A person's own hash must not leave the data directory.
+    pseudonyms: RandomState,
     sink: Sink,
 }
 
@@ -47,24 +55,11 @@ impl PredictionsWriter {
         file_type(path).map(drop)
     }
 
-    /// Starts a file. `models` names the entries of [`Scored::answers`], in their order.
+    /// Starts a file with the models, the metric and the description of these samples.
     ///
     /// # Errors
     /// If the extension is not supported, the file exists, or its directory cannot be written to.
-    pub fn create(path: &Path, metric: &str, models: &[String]) -> Result<Self, ScoresError> {
-        Self::new(path, metric, models, COLUMNS.len())
-    }
-
-    /// Starts a file for the records of these samples. If they are weighted, it has the further column `sample_weight`.
-    ///
-    /// # Errors
-    /// As [`Self::create`].
     pub fn of(path: &Path, samples: &Samples) -> Result<Self, ScoresError> {
-        let width = COLUMNS.len() + usize::from(samples.weight_column.is_some());
-        Self::new(path, &samples.metric, &samples.models, width)
-    }
-
-    fn new(path: &Path, metric: &str, models: &[String], width: usize) -> Result<Self, ScoresError> {
         let file_type = file_type(path)?;
         if path.symlink_metadata().is_ok() {
             return Err(failure(path, io::ErrorKind::AlreadyExists.into()));
@@ -72,12 +67,24 @@ impl PredictionsWriter {
         // The kind alone, because the full error names the temporary file.
         let file =
             tempfile::tempfile_in(directory(path)).map_err(|error| failure(path, error.kind().into()))?;
+        // Notes are about how another file was read.
+        let sample = Sample {
+            notes: Vec::new(),
+            ..samples.sample.clone()
+        };
+        let mut names = COLUMNS.to_vec();
+        names.extend(sample.weight_column.is_some().then_some(WEIGHT));
+        names.extend(sample.person_column.is_some().then_some(PERSON));
+        names.extend(sample.site_column.is_some().then_some(SITE));
+        names.extend((sample != Sample::default()).then_some(DESCRIPTION));
         Ok(Self {
             path: path.to_owned(),
-            metric: metric.to_owned(),
-            models: models.to_vec(),
-            width,
-            sink: Sink::new(file_type, file, width).map_err(|error| failure(path, error))?,
+            metric: samples.metric.clone(),
+            models: samples.models.clone(),
+            description: Some(serde_json::to_string(&sample).map_err(|error| failure(path, error.into()))?),
+            pseudonyms: RandomState::new(),
+            sink: Sink::new(file_type, file, &names).map_err(|error| failure(path, error))?,
+            names,
         })
     }
 
@@ -86,18 +93,45 @@ impl PredictionsWriter {
     /// # Errors
     /// If writing fails; the writer should then be dropped.
     pub fn push(&mut self, record: &Scored) -> Result<(), ScoresError> {
+        self.write(record, status)
+    }
+
+    /// Appends the rows of one of [`Samples::unlabelled`], without scores.
+    ///
+    /// # Errors
+    /// As [`Self::push`].
+    pub fn push_unlabelled(&mut self, record: &Scored) -> Result<(), ScoresError> {
+        self.write(record, |_| UNLABELLED)
+    }
+
+    fn write(&mut self, record: &Scored, status: fn(&Answer) -> &'static str) -> Result<(), ScoresError> {
+        let description = self.description.take();
+        let person = record
+            .person
+            .map(|person| format!("p{:016x}", self.pseudonyms.hash_one(person)));
+        let of_record = self.names.iter().skip(COLUMNS.len()).map(|name| match *name {
+            WEIGHT => Field::Weight(record.weight),
+            PERSON => Field::Text(person.as_deref()),
+            SITE => Field::Text(record.site.as_deref()),
+            _ => Field::Text(description.as_deref()),
+        });
+        let of_record = Vec::from_iter(of_record);
         for (model, answers) in self.models.iter().zip(&record.answers) {
             for (answer, repetition) in answers.iter().zip(1..) {
                 let object = answer.probabilities.as_deref().map(json_object);
-                let row = row(
+                let own = row(
                     record,
                     model,
                     &self.metric,
-                    (answer, object.as_deref()),
+                    answer,
+                    object.as_deref(),
+                    status(answer),
                     repetition,
                 );
-                let row = row.get(..self.width).unwrap_or_default();
-                self.sink.push(row).map_err(|error| failure(&self.path, error))?;
+                let row = [own.as_slice(), of_record.as_slice()].concat();
+                self.sink
+                    .push(&self.names, &row)
+                    .map_err(|error| failure(&self.path, error))?;
             }
         }
         Ok(())
@@ -106,7 +140,7 @@ impl PredictionsWriter {
     /// Completes the file and gives it its name.
     ///
     /// # Errors
-    /// If writing fails, or a file of that name has appeared since [`Self::create`].
+    /// If writing fails, or a file of that name has appeared since [`Self::of`].
     pub fn finish(self) -> Result<(), ScoresError> {
         let written = self.sink.finish().and_then(|mut file| {
             let mut named = NamedTempFile::new_in(directory(&self.path))?;
@@ -149,21 +183,8 @@ enum Field<'a> {
 
 type Row<'a> = [Field<'a>];
 
-/// The names of the fields of [`row`].
-fn names() -> impl Iterator<Item = &'static str> {
-    COLUMNS.into_iter().chain([WEIGHT])
-}
-
-fn row<'a>(
-    record: &'a Scored,
-    model: &'a str,
-    metric: &'a str,
-    (answer, object): (&'a Answer, Option<&'a str>),
-    repetition: u32,
-) -> [Field<'a>; COLUMNS.len() + 1] {
-    let probabilities = answer.probabilities.as_deref();
-    let is_multi_label = probabilities.is_some_and(|found| found.is_multi_label);
-    let status = match answer {
+fn status(answer: &Answer) -> &'static str {
+    match answer {
         Answer {
             is_truncated: true, ..
         } => TRUNCATED,
@@ -176,12 +197,26 @@ fn row<'a>(
         Answer { error: Some(_), .. } => FAILED,
         Answer { is_unread: true, .. } => UNPARSED,
         _ => OK,
-    };
+    }
+}
+
+/// The fields of [`COLUMNS`]. `object` has the probabilities as JSON.
+fn row<'a>(
+    record: &'a Scored,
+    model: &'a str,
+    metric: &'a str,
+    answer: &'a Answer,
+    object: Option<&'a str>,
+    status: &'a str,
+    repetition: u32,
+) -> [Field<'a>; COLUMNS.len()] {
+    let probabilities = answer.probabilities.as_deref();
+    let is_multi_label = probabilities.is_some_and(|found| found.is_multi_label);
     [
         Field::Text(Some(&record.id)),
         Field::Text(Some(model)),
         Field::Text(answer.read.as_deref().or(answer.text.as_deref())),
-        Field::Number(Some(answer.score).filter(|score| !score.is_nan())),
+        Field::Number(Some(answer.score).filter(|score| !score.is_nan() && status != UNLABELLED)),
         Field::Number(answer.seconds),
         Field::Text(answer.error.as_deref()),
         Field::Text(record.truth.as_deref()),
@@ -195,7 +230,6 @@ fn row<'a>(
         Field::Number(probabilities.and_then(|found| found.positive)),
         Field::Text(object.filter(|_| !is_multi_label)),
         Field::Text(object.filter(|_| is_multi_label)),
-        Field::Weight(record.weight),
     ]
 }
 
@@ -221,32 +255,32 @@ enum Sink {
 }
 
 impl Sink {
-    fn new(file_type: FileType, file: File, width: usize) -> io::Result<Self> {
+    fn new(file_type: FileType, file: File, names: &[&str]) -> io::Result<Self> {
         Ok(match file_type {
             FileType::Csv => {
                 let mut csv = csv::Writer::from_writer(file);
-                csv.write_record(names().take(width))?;
+                csv.write_record(names)?;
                 Self::Csv(Box::new(csv))
             }
             FileType::JsonLines => Self::JsonLines(BufWriter::new(file)),
             FileType::Parquet => {
                 let writer =
-                    ParquetWriter::new(file, &Group::new(width).into_table()?).map_err(io::Error::other)?;
-                Self::Parquet(Box::new(writer), Group::new(width))
+                    ParquetWriter::new(file, &Group::new(names).into_table()?).map_err(io::Error::other)?;
+                Self::Parquet(Box::new(writer), Group::new(names))
             }
         })
     }
 
-    fn push(&mut self, row: &Row<'_>) -> io::Result<()> {
+    fn push(&mut self, names: &[&str], row: &Row<'_>) -> io::Result<()> {
         match self {
             Self::Csv(csv) => write_csv(csv, row),
-            Self::JsonLines(file) => write_json(file, row),
+            Self::JsonLines(file) => write_json(file, names, row),
             Self::Parquet(writer, group) => {
                 group.push(row);
                 if group.rows < GROUP_ROWS_MAX && group.bytes < GROUP_BYTES_MAX {
                     return Ok(());
                 }
-                let full = std::mem::replace(group, Group::new(row.len()));
+                let full = std::mem::replace(group, Group::new(names));
                 writer.append(&full.into_table()?).map_err(io::Error::other)
             }
         }
@@ -279,9 +313,9 @@ fn write_csv(csv: &mut csv::Writer<File>, row: &Row<'_>) -> io::Result<()> {
     Ok(csv.write_record(None::<&[u8]>)?)
 }
 
-fn write_json(file: &mut BufWriter<File>, row: &Row<'_>) -> io::Result<()> {
+fn write_json(file: &mut BufWriter<File>, names: &[&str], row: &Row<'_>) -> io::Result<()> {
     let mut separator = '{';
-    for (name, field) in names().zip(row) {
+    for (name, field) in names.iter().zip(row) {
         write!(file, "{separator}\"{name}\":")?;
         separator = ',';
         match field {
@@ -300,24 +334,26 @@ fn write_json(file: &mut BufWriter<File>, row: &Row<'_>) -> io::Result<()> {
 
 /// The rows of the next Parquet row group.
 struct Group {
-    columns: Vec<Values>,
+    columns: Vec<(String, Values)>,
     rows: usize,
     bytes: usize,
 }
 
 impl Group {
-    fn new(width: usize) -> Self {
-        let empty = |field| match field {
+    fn new(names: &[&str]) -> Self {
+        let empty = |field: Field<'_>| match field {
             Field::Text(_) => Values::Text(Vec::new()),
             Field::Number(_) | Field::Weight(_) => Values::Number(Vec::new()),
             Field::Count(_) => Values::Whole(Vec::new()),
         };
+        let usual = row(&Scored::default(), "", "", &Answer::default(), None, OK, 1).map(empty);
+        let further = names.iter().skip(COLUMNS.len()).map(|name| match *name {
+            WEIGHT => Values::Number(Vec::new()),
+            _ => Values::Text(Vec::new()),
+        });
+        let names = names.iter().copied().map(str::to_owned);
         Self {
-            columns: row(&Scored::default(), "", "", (&Answer::default(), None), 1)
-                .into_iter()
-                .take(width)
-                .map(empty)
-                .collect(),
+            columns: names.zip(usual.into_iter().chain(further)).collect(),
             rows: 0,
             bytes: 0,
         }
@@ -325,7 +361,7 @@ impl Group {
 
     fn push(&mut self, row: &Row<'_>) {
         self.rows += 1;
-        for (column, field) in self.columns.iter_mut().zip(row) {
+        for ((_, column), field) in self.columns.iter_mut().zip(row) {
             match (column, *field) {
                 (Values::Text(values), Field::Text(text)) => {
                     self.bytes += text.map_or(0, str::len);
@@ -340,8 +376,7 @@ impl Group {
     }
 
     fn into_table(self) -> io::Result<Table> {
-        let columns = names().map(str::to_owned).zip(self.columns);
-        Table::new(columns.collect()).map_err(io::Error::other)
+        Table::new(self.columns).map_err(io::Error::other)
     }
 }
 

@@ -127,7 +127,7 @@ fn totals_that_differ_are_reported() {
             "stats": {"successes": 1, "failures": 0, "errors": passed - 1},
         }))
     };
-    assert_eq!(file(1).notes.len(), 1, "only the choice of metric");
+    assert_eq!(file(1).sample.notes.len(), 1, "only the choice of metric");
     assert_noted(&file(4), "contains 1 results, but the run reports 4");
     assert_noted(&file(4), "reports `pass` as 0.2500");
 }

@@ -12,8 +12,8 @@ pub(super) enum Role {
     Row,
     /// Some other identifier, such as `ticket_id`.
     OtherId,
-    /// The column that `--person` names.
-    Person,
+    /// A column that `--person` or `--weight` names.
+    Sampling,
     Text,
     Target,
     /// Names the model of the row.
@@ -30,6 +30,10 @@ pub(super) enum Role {
     /// Describes a record or a response without scoring it, such as latency.
     Detail,
     Prediction,
+    /// The predicted probability of a class, which also depends on the cells.
+    Probability,
+    /// Lists of probabilities, whose entries have become columns.
+    Unpacked,
     /// Scores of a named metric, such as `f1` or `gpt2_f1`.
     Metric,
     /// Unknown; usually the name of a model.
@@ -101,7 +105,7 @@ pub(super) struct MetricName {
     pub(super) is_bare: bool,
 }
 
-fn words(name: &str) -> Vec<String> {
+pub(super) fn words(name: &str) -> Vec<String> {
     let words = name.split(|c: char| !c.is_alphanumeric() && c != '@');
     words
         .filter(|word| !word.is_empty())
@@ -114,7 +118,7 @@ pub(super) fn plain(name: &str) -> String {
     words(name).concat()
 }
 
-fn is_in(list: &str, name: &str) -> bool {
+pub(super) fn is_in(list: &str, name: &str) -> bool {
     list.split(' ').any(|known| known == name)
 }
 

@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use super::cell::{Cell, comparable};
 use super::columns::{Column, names_of};
 use super::names::{Role, is_bare_prediction, plain};
+use super::probabilities::Distribution;
 use super::{Table, TableProblem};
 use crate::Options;
 use crate::predictions::ABSOLUTE_ERROR;
@@ -24,6 +25,8 @@ pub(super) struct Predicted<'t> {
     pub(super) columns: Vec<&'t Column>,
     /// Whether predictions are scored by their absolute error instead of by equality.
     pub(super) is_regression: bool,
+    /// The probabilities of the models that have some.
+    pub(super) distributions: Vec<Distribution<'t>>,
 }
 
 /// How the cells of a column agree with the ground truth.
@@ -55,10 +58,13 @@ pub(super) fn find<'t>(table: &'t Table, options: &Options) -> Result<Option<Pre
                 target,
                 columns,
                 is_regression,
+                distributions: Vec::new(),
             });
             break;
         }
-        target.check_not_encoded(table, options)?;
+        if table.with(Role::Probability).is_none() {
+            target.check_not_encoded(table, options)?;
+        }
     }
     let has_scores = table.columns.iter().any(Column::may_be_scores);
     if targets.len() > 1 && !is_stated && (found.is_some() || !has_scores) {
@@ -72,13 +78,14 @@ pub(super) fn find<'t>(table: &'t Table, options: &Options) -> Result<Option<Pre
             target: Target::of(table, target),
             columns: others.to_vec(),
             is_regression: false,
+            distributions: Vec::new(),
         });
     }
     found.map(|found| found.with_one_per_model(table)).transpose()
 }
 
 /// Whether unknown columns may be models: no column names the model, and none is called just `prediction`.
-fn has_model_columns(table: &Table, predictions: &[&Column]) -> bool {
+pub(super) fn has_model_columns(table: &Table, predictions: &[&Column]) -> bool {
     table.with(Role::Model).is_none() && !predictions.iter().any(|column| is_bare_prediction(&column.name))
 }
 
@@ -111,7 +118,7 @@ impl Predicted<'_> {
 }
 
 impl<'t> Target<'t> {
-    fn of(table: &Table, column: &'t Column) -> Self {
+    pub(super) fn of(table: &Table, column: &'t Column) -> Self {
         let cells = table.rows.iter().map(|row| column.cell(row));
         let exact: HashSet<&str> = cells.filter(|cell| !cell.is_empty()).collect();
         let folded: HashSet<String> = exact.iter().map(|cell| cell.to_lowercase()).collect();
@@ -122,6 +129,21 @@ impl<'t> Target<'t> {
         };
         target.values = exact.iter().map(|cell| target.spelling(cell)).collect();
         target
+    }
+
+    /// Its classes as the table first spells them, sorted as scikit-learn sorts them.
+    pub(super) fn classes(&self, table: &Table) -> Vec<String> {
+        let mut left = self.values.clone();
+        let cells = table.rows.iter().map(|row| self.column.cell(row));
+        let firsts = cells.filter(|cell| !left.is_empty() && left.remove(&self.spelling(cell)));
+        let mut classes = Vec::from_iter(firsts.map(str::to_owned));
+        classes.sort_by_cached_key(|class| (self.spelling(class).parse::<i64>().ok(), class.clone()));
+        classes
+    }
+
+    /// Whether most cells of a column are classes of the ground truth.
+    pub(super) fn is_predicted_by(&self, table: &Table, column: &'t Column) -> bool {
+        self.agreement(table, column).is_mostly_known()
     }
 
     /// A value without what does not change its meaning: case, Unicode form, a full stop, and the `.0` that pandas adds beside missing values.
@@ -202,7 +224,11 @@ impl<'t> Target<'t> {
     }
 
     /// Refuses a table of predictions in which a column of numbers that could be a model would be ignored.
-    fn check_no_model_is_left(&self, table: &Table, predictions: &[&Column]) -> Result<(), TableProblem> {
+    pub(super) fn check_no_model_is_left(
+        &self,
+        table: &Table,
+        predictions: &[&Column],
+    ) -> Result<(), TableProblem> {
         let could_be_model =
             |c: &&Column| c.may_be_scores() && (self.is_numeric() || c.cells.usual_magnitude() < 2);
         let left = table.all(Role::Other).filter(could_be_model);
@@ -235,6 +261,12 @@ impl<'t> Target<'t> {
         let is_fraction = |c: &&Column| c.cells.fractional > 0 && c.cells.usual_magnitude() == 0;
         let is_logit_or_percentage = |c: &&Column| c.cells.fractional > 0 || c.cells.highest > 20.0;
         let is_index = |c: &&Column| c.role == Role::Other && c.cells.is_binary() && c.cells.words == 0;
+        if has_two_classes && options.reading.label.is_none() && scores.iter().any(is_fraction) {
+            return Err(TableProblem::ProbabilitiesOrScores {
+                columns: names_of(&scores),
+                target: self.column.name.clone(),
+            });
+        }
         let kind = if (has_classes && scores.iter().any(is_fraction))
             || (has_two_classes && scores.iter().all(is_logit_or_percentage))
         {

@@ -6,9 +6,38 @@ use crate::error::list;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TableProblem {
-    /// Only some rows have a label, and they differ from the others.
-    #[error("{0}")]
-    SelectedLabels(String),
+    /// Numbers from 0 to 1 beside a ground truth with two classes.
+    #[error(
+        "{} could hold predicted probabilities or scores. Use `--label {}` to compare probabilities with the ground truth in \
+         `{target}`, or `--metric score` to read scores",
+        list(columns),
+        argument(target)
+    )]
+    ProbabilitiesOrScores { columns: Vec<String>, target: String },
+    /// A table of scores has a column that looks like labels.
+    #[error(
+        "`{0}` looks like the ground truth, and the other columns like predictions or probabilities. Use `--label {label}` to \
+         compare them with it, or `--metric score` if the table holds per-record scores",
+        label = argument(.0)
+    )]
+    UnstatedTarget(String),
+    /// A metric such as AUROC is not a mean of scores.
+    #[error(
+        "this --metric or --threshold needs the models' outputs and the ground truth, but {} would be read as per-record scores. \
+         Name the ground truth with --label, or use `--metric score` to average scores",
+        list(.0)
+    )]
+    NoOutputs(Vec<String>),
+    /// Probabilities whose classes are unknown.
+    #[error(
+        "the probabilities in {} cannot be matched to the classes: {reason}. Name each column after its class, as in `p_{class}`",
+        list(columns)
+    )]
+    UnmatchedProbabilities {
+        columns: Vec<String>,
+        reason: &'static str,
+        class: String,
+    },
     /// Columns hold the same kind of values as the ground truth.
     #[error(
         "{} could hold answers (predictions) or scores. Use `--label {}` to compare predictions with the ground \

@@ -28,7 +28,7 @@ pub(crate) fn read(
         models,
         is_only_file: files.len() == 1,
     };
-    parallel::each(files, |_, path| match predictions::read(path, wanted, None)? {
+    parallel::each(files, |_, path| match predictions::read(path, wanted, options)? {
         Some(runs) => Ok(runs),
         None => read_table(path, &context),
     })
@@ -54,7 +54,9 @@ fn read_table(path: &Path, context: &Context<'_>) -> Result<FileRuns, ScoresErro
             )
         };
         file.notes.extend(table.unread.iter().map(skipped));
-        if let Some(resaved) = predictions::read_resaved(path, context.wanted, None, &table.names, &rows)? {
+        if let Some(resaved) =
+            predictions::read_resaved(path, context.wanted, context.options, &table.names, &rows)?
+        {
             file.runs.extend(resaved.runs);
             continue;
         }

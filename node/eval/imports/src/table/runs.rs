@@ -1,17 +1,19 @@
 //! The rows of a table become one run for each model.
 
-use fieldmark_eval::{Answer, LabelMargins};
-use fieldmark_node_data::PersonKey;
+use fieldmark_eval::Answer;
+use fieldmark_node_data::{VALID_WEIGHT, sample_weight};
+use fieldmark_results::Sample;
 
 use super::cell::Cell;
 use super::columns::{Column, names_of};
 use super::keys::{Keys, Model};
 use super::names::{Role, is_bare_prediction, is_generic};
 use super::predicted::{Predicted, is_binary};
+use super::probabilities::Distribution;
 use super::scored::Scores;
 use super::{Table, TableProblem};
 use crate::error::{ScoresError, list};
-use crate::run::{FileRuns, Found, Run, kept, print};
+use crate::run::{FileRuns, Found, Run, kept, person, print, site};
 
 /// What the compared columns of a table hold.
 pub(super) enum Content<'t> {
@@ -27,14 +29,21 @@ impl<'t> Content<'t> {
         }
     }
 
-    fn check_labels(&self, table: &Table, keys: &Keys) -> Result<LabelMargins, TableProblem> {
+    fn distributions(&self) -> &[Distribution<'t>] {
         match self {
-            Self::Scores(_) => Ok(LabelMargins::default()),
-            Self::Predictions(predicted) => super::partly_labelled::check(table, predicted, keys),
+            Self::Scores(_) => &[],
+            Self::Predictions(predicted) => &predicted.distributions,
         }
     }
 
-    /// The result in a cell; `None` if the record has no score or no ground truth.
+    /// The probabilities of the model in this column.
+    fn distribution(&self, column: &Column) -> Option<&Distribution<'t>> {
+        self.distributions()
+            .iter()
+            .find(|found| found.model.at == column.at)
+    }
+
+    /// The result in a cell; `None` if the record has no score. Without a ground truth, the score of a prediction means nothing.
     fn answer(&self, column: &Column, row: &[String]) -> Option<Answer> {
         let cell = column.cell(row);
         let Self::Predictions(Predicted {
@@ -51,9 +60,10 @@ impl<'t> Content<'t> {
                 ..Answer::default()
             });
         };
-        let truth = Some(target.column.cell(row)).filter(|truth| !truth.is_empty())?;
+        let truth = target.column.cell(row);
         if *is_regression {
-            let (truth, prediction) = (number(truth)?, number(cell));
+            let truth = number(truth).unwrap_or(f32::NAN);
+            let prediction = number(cell);
             return Some(Answer {
                 score: prediction.map_or(f32::NAN, |prediction| (prediction - truth).abs()),
                 text: kept(cell),
@@ -62,11 +72,16 @@ impl<'t> Content<'t> {
                 ..Answer::default()
             });
         }
+        let distribution = self.distribution(column);
+        let probabilities = distribution.and_then(|found| found.of_row(target, row));
+        let cell = distribution.map_or(cell, |found| found.class(row, probabilities.as_ref()));
         Some(Answer {
             score: f32::from(u8::from(target.is_correct(cell, truth))),
             text: kept(cell),
             read: kept(cell),
             is_unread: cell.is_empty(),
+            error: (cell.is_empty() && distribution.is_some()).then(|| "no prediction".into()),
+            probabilities: probabilities.map(Box::new),
             ..Answer::default()
         })
     }
@@ -118,9 +133,6 @@ pub(super) fn of(
     metric: &str,
 ) -> Result<FileRuns, ScoresError> {
     content.check(table).map_err(|problem| table.error(problem))?;
-    let label_margins = content
-        .check_labels(table, keys)
-        .map_err(|problem| table.error(problem))?;
     let groups = keys.groups();
     let has_names = table.with(Role::Model).or(table.with(Role::MetricName)).is_some();
     if has_names && table.ids.is_empty() && groups.len() == table.rows.len() {
@@ -129,20 +141,25 @@ pub(super) fn of(
             fix: "pass a table with one row for each record",
         });
     }
-    let (text, person) = (
-        table.with(Role::Text),
-        table.person.and_then(|at| table.columns.get(at)),
-    );
-    // The hashes only group records and are never stored, so they need no secret.
-    let key = PersonKey::new(&[0; 32]);
-    let truth = match content {
+    let mut sample = sample(table, content);
+    let text = table.with(Role::Text);
+    let are_predictions = matches!(content, Content::Predictions(_));
+    let target = match content {
         Content::Predictions(predicted) => Some(predicted.target.column),
         Content::Scores(_) => table.targets().first().copied(),
     };
     let (mut runs, mut is_used) = (Vec::new(), vec![false; table.rows.len()]);
     for ((model, task), rows) in groups {
         for column in content.columns() {
-            let mut answers = Vec::with_capacity(rows.len());
+            let mut run = Run {
+                file: table.path.clone(),
+                model: model_name(table, content, column, model),
+                task: task.clone(),
+                metric: metric.to_owned(),
+                has_final_scale: column.cells.ratios > 0 || are_predictions,
+                sample: std::mem::take(&mut sample),
+                ..Run::default()
+            };
             for &at in &rows {
                 let (Some(row), Some(id), Some(is_used)) =
                     (table.rows.get(at), keys.ids.get(at), is_used.get_mut(at))
@@ -152,31 +169,30 @@ pub(super) fn of(
                 let Some(answer) = content.answer(column, row) else {
                     continue;
                 };
-                // Only the first result of a row carries its texts.
-                let is_first = !std::mem::replace(is_used, true);
-                let cell =
-                    |column: Option<&Column>| Some(column?.cell(row)).filter(|c| is_first && !c.is_empty());
-                answers.push(Found {
+                let mut found = Found {
                     id: id.as_str().into(),
-                    person: cell(person).and_then(|cell| key.person(cell)),
-                    weight: table.weights.get(at).copied(),
-                    print: cell(text).map(print),
-                    text: cell(text).and_then(kept),
-                    truth: cell(truth).and_then(|cell| content.truth(cell)),
                     answer,
                     ..Found::default()
-                });
+                };
+                // Only the first result of a row carries what is known of its record.
+                if !*is_used {
+                    found.truth = target.and_then(|target| content.truth(target.cell(row)));
+                    describe_record(table, text, row, &mut found);
+                    *is_used = !are_predictions || found.truth.is_some();
+                    if let Some(weight) = table
+                        .weight
+                        .as_ref()
+                        .filter(|_| *is_used && found.weight.is_none())
+                    {
+                        return Err(table.error(table.invalid_cell(weight, at, VALID_WEIGHT)));
+                    }
+                }
+                match *is_used {
+                    true => run.answers.push(found),
+                    false => run.unlabelled.push(found),
+                }
             }
-            runs.push(Run {
-                file: table.path.clone(),
-                model: model_name(table, content, column, model),
-                task: task.clone(),
-                metric: metric.to_owned(),
-                has_final_scale: column.cells.ratios > 0 || matches!(content, Content::Predictions(_)),
-                answers,
-                label_margins: label_margins.clone(),
-                ..Run::default()
-            });
+            runs.push(run);
         }
     }
     let unused = is_used.iter().filter(|is_used| !**is_used).count();
@@ -184,14 +200,42 @@ pub(super) fn of(
     Ok(FileRuns { runs, notes })
 }
 
+fn sample(table: &Table, content: &Content<'_>) -> Sample {
+    let mut sample = table.sample.clone();
+    if let Content::Scores(Scores {
+        warning: Some(warning),
+        ..
+    }) = content
+    {
+        sample.warn(warning.clone());
+    }
+    for distribution in content.distributions() {
+        sample.merge(distribution.sample.clone());
+    }
+    sample
+}
+
+fn describe_record(table: &Table, text: Option<&Column>, row: &[String], found: &mut Found) {
+    let cell = |column: Option<&Column>| Some(column?.cell(row)).filter(|cell| !cell.is_empty());
+    found.person = cell(table.person.as_ref()).and_then(person);
+    found.weight = cell(table.weight.as_ref()).and_then(sample_weight);
+    found.site = cell(table.site.as_ref()).and_then(site);
+    found.print = cell(text).map(print);
+    found.text = cell(text).and_then(kept);
+}
+
 /// A column that is named after a metric belongs to the model that the file is named after.
 fn model_name(table: &Table, content: &Content<'_>, column: &Column, (model, variant): &Model) -> String {
-    let is_of_file = content.columns().len() == 1 && (column.is_bare_metric() || is_generic(&column.name));
+    let own = content
+        .distribution(column)
+        .map_or(&column.name, |found| &found.name);
+    let is_of_file =
+        own.is_empty() || content.columns().len() == 1 && (column.is_bare_metric() || is_generic(own));
     let name = match table.path.file_stem() {
         _ if !model.is_empty() => model.clone(),
         _ if is_of_file && !variant.is_empty() => return variant.clone(),
         Some(stem) if is_of_file => stem.to_string_lossy().into_owned(),
-        _ => column.name.clone(),
+        _ => own.clone(),
     };
     match variant.is_empty() {
         true => name,
@@ -213,30 +257,39 @@ pub(super) fn predictions_note(predicted: &Predicted<'_>) -> String {
     format!("The model columns are read as predictions, which are correct if they equal `{name}`.{hint}")
 }
 
+/// Says that columns are read as scores, if they could be predictions.
+fn scores_note(table: &Table, scores: &Scores<'_>) -> Option<String> {
+    let are_models = scores.columns.iter().all(|c| c.role == Role::Other);
+    let may_be_outputs = |c: &&Column| is_binary(c) || c.cells.usual_magnitude() > 0;
+    let rest = match table.targets().first() {
+        Some(target) if table.label.is_some() => format!(", and are not compared with `{}`", target.name),
+        Some(target) if is_binary(target) => format!(
+            ", and are not compared with `{0}`. If they are predicted classes, use `--label {0}`",
+            target.name
+        ),
+        None if scores.columns.len() > 1 && scores.columns.iter().all(may_be_outputs) => {
+            let note =
+                "Each column is read as a model's scores. If one is the ground truth, name it with --label.";
+            return are_models.then(|| note.to_owned());
+        }
+        _ => return None,
+    };
+    (are_models && scores.metric.is_none())
+        .then(|| format!("The model columns are read as scores, where 1 means correct{rest}."))
+}
+
 fn notes(table: &Table, content: &Content<'_>, keys: &Keys, unused: usize) -> Vec<String> {
     let (path, mut notes) = (table.path.display(), table.notes.clone());
     let (kind, needed, alternatives) = match content {
         Content::Scores(scores) => {
             notes.extend(scores.note.clone());
-            let is_plain = scores.metric.is_none() && scores.columns.iter().all(|c| c.role == Role::Other);
-            if let Some(target) = table
-                .targets()
-                .first()
-                .filter(|target| is_plain && (is_binary(target) || table.label.is_some()))
-            {
-                let name = &target.name;
-                let hint = match table.label {
-                    Some(_) => String::new(),
-                    None => format!(" If they are predicted classes, use `--label {name}`."),
-                };
-                notes.push(format!(
-                    "The model columns are read as scores, where 1 means correct, and are not compared with `{name}`.{hint}"
-                ));
-            }
+            notes.extend(scores_note(table, scores));
             ("score", "score", scores.alternatives.as_slice())
         }
         Content::Predictions(predicted) => {
-            notes.push(predictions_note(predicted));
+            if predicted.columns.iter().any(|c| c.role != Role::Probability) {
+                notes.push(predictions_note(predicted));
+            }
             ("prediction", "ground truth", &[][..])
         }
     };
@@ -244,6 +297,10 @@ fn notes(table: &Table, content: &Content<'_>, keys: &Keys, unused: usize) -> Ve
     let is_ignored = |column: &&Column| {
         let could_matter = match column.role {
             Role::Metric => true,
+            Role::Probability => !content
+                .distributions()
+                .iter()
+                .any(|found| found.columns.contains(column)),
             Role::Prediction if is_bare_prediction(&column.name) => false,
             Role::Other | Role::Prediction | Role::Setting | Role::Detail | Role::Repetition => !is_long,
             // A model may be called `reference`.

@@ -2,7 +2,7 @@
 
 use fieldmark_eval::Samples;
 
-use crate::testing::{self, assert_noted, summary};
+use crate::testing::{self, assert_noted, codes, summary};
 
 fn tables(files: &[(&str, &str)], flags: &str) -> Result<Samples, String> {
     let texts: Vec<String> = files.iter().map(|(_, rows)| rows.replace(' ', "\n")).collect();
@@ -42,30 +42,17 @@ fn the_person_column_groups_records_and_is_not_a_model() {
 }
 
 #[test]
-fn labels_on_only_the_flagged_rows_are_refused_and_random_ones_are_scored() {
-    let rows = |is_labelled: fn(usize) -> bool| {
-        let row = |at: usize| {
-            let class = |is_fraud: bool| if is_fraud { "fraud" } else { "legit" };
-            let label = if is_labelled(at) {
-                class(at.is_multiple_of(10))
-            } else {
-                ""
-            };
-            format!(" r{at},{label},{}", class(at % 10 < 3))
-        };
-        format!("id,label,screen{}", String::from_iter((0..700).map(row)))
-    };
-    let parts = ["not a random sample", "100.0% of the predictions of 'fraud'"];
-    assert_refused(&rows(|at| at % 10 < 3), "--label label", &parts);
-    let weighted = rows(|at| at % 10 < 3)
-        .replace(" r", " 1,r")
-        .replacen(" 1,r", " 9,r", 1);
-    assert_refused(&format!("w,{weighted}"), "--label label --weight w", &parts);
-    assert_read(
-        &rows(|at| at.is_multiple_of(7)),
-        "--label label",
-        "screen 80 of 100",
-    );
+fn unlabelled_rows_are_passed_on_with_their_predictions_sites_and_weights() {
+    let rows = "id,label,a,b,ward,w 1,x,x,y,1,2 2,,y,x,0,3 3,NA,x,x,1, 4,y,y,y,0,1";
+    let read = table(rows, "--site ward --weight w");
+    assert_eq!(summary(&read), "a 100, b 50 of 2");
+    assert_eq!(read.sample.unlabelled, 2);
+    assert_eq!(read.records[0].site.as_deref(), Some("1"));
+    let first = &read.unlabelled[0];
+    assert_eq!((first.site.as_deref(), first.weight), (Some("0"), Some(3.0)));
+    assert_eq!(first.answers[1][0].read.as_deref(), Some("x"));
+    assert_read("id,label,a 1,NA,NA 2,EU,EU 3,NA,EU", "", "a 67 of 3");
+    assert_read("id,ward,a 1,x,1 1,y,0", "--site ward", "a 50 of 2");
 }
 
 #[test]
@@ -84,7 +71,7 @@ fn columns_of_scores_are_models() {
         (Some("Hi"), Some("ham"))
     );
     assert_eq!(
-        read.notes,
+        read.sample.notes,
         [
             "These columns of scores.csv do not look like the other score columns and are ignored: `length`.",
             "1 of 2 records have no response from gpt2 and are excluded."
@@ -189,8 +176,10 @@ fn probabilities_are_not_read_as_scores() {
         "id,label,a,b 1,1,90,10 2,0,10,90",
         "id,model,label,score 1,a,1,0.9 2,a,0,0.1",
     ] {
-        for flags in ["", "--label label"] {
-            assert_refused(rows, flags, &["probabilities or scores", "`--metric score`"]);
+        assert_refused(rows, "", &["probabilities or scores", "`--metric score`"]);
+        match rows.contains("90") {
+            true => assert_refused(rows, "--label label", &["probabilities or scores"]),
+            false => assert_eq!(table(rows, "--label label").sample.score_classes.len(), 2),
         }
         assert_eq!(table(rows, "--metric score").metric, "score");
     }
@@ -480,7 +469,7 @@ fn a_row_of_means_is_not_a_record() {
             ("a 100, b 50 of 2", "accuracy")
         );
         let is_named = |note: &String| note.contains("summary") || note.contains("totals row");
-        assert!(read.notes.iter().any(is_named), "{:?}", read.notes);
+        assert!(read.sample.notes.iter().any(is_named), "{:?}", read.sample.notes);
     }
 }
 
@@ -499,7 +488,7 @@ fn a_weight_column_is_not_a_model() {
     let (weighted, unweighted) = (table(rows, "--weight wt"), table(rows, ""));
     assert_eq!([&weighted.models, &unweighted.models], [&["a", "b"]; 2]);
     assert_eq!(weighted.records[1].weight, Some(0.5));
-    assert_noted(&unweighted, "'wt' looks like sample weights");
+    assert_eq!(codes(&unweighted), ["unapplied-weights"]);
     for (rows, expected) in [
         ("id,a,b,wt\n1,1,0,1\n2,0,1,-2\n", "record `2` is `-2`"),
         ("id,model,score,wt\n1,a,1,1\n1,b,0,2\n", "another weight"),
