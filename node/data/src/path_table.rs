@@ -4,7 +4,7 @@
 //! path is never wrapped.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
@@ -65,7 +65,7 @@ pub(crate) fn wrap(
     }
     let visible = table.names().to_vec();
     let new = |table| PathTable::new(path, table, &visible, &wanted, options);
-    let optional = new(other.unwrap_or(table))?.check_matches(&options.paths.optional)?;
+    let optional = new(other.unwrap_or(table))?.check_matches(&options.paths)?;
     let mut table = new(open(&nested)?)?;
     table
         .names
@@ -158,8 +158,8 @@ impl PathTable {
     }
 
     /// Refuses a path that exists in no row, as a column that does not exist. It usually reads only the first row.
-    /// Returns the `optional` paths that the first request has.
-    fn check_matches(mut self, optional: &[String]) -> Result<Vec<PathColumn>, DataError> {
+    /// Returns the optional columns.
+    fn check_matches(mut self, paths: &PathOptions) -> Result<Vec<PathColumn>, DataError> {
         let mut present = None;
         // For each path without a match: how far it got, and where and why it stopped.
         let mut pending = Vec::from_iter(self.columns.iter().map(|own| (own.path.clone(), None)));
@@ -169,7 +169,7 @@ impl PathTable {
                 Some(Err(error)) if error.is_of_row() => continue,
                 Some(location) => location?,
             };
-            present.get_or_insert_with(|| self.present(optional));
+            present.get_or_insert_with(|| self.optional_columns(paths));
             pending.retain_mut(|(path, furthest): &mut (JsonPath, Option<(usize, String)>)| {
                 let (steps, why) = match path.select(&text(&*self.table, path.column)) {
                     Ok(found) if found.is_match => return false,
@@ -194,8 +194,8 @@ impl PathTable {
         }
     }
 
-    /// Those of some further paths that exist in the current row.
-    fn present(&self, paths: &[String]) -> Vec<PathColumn> {
+    /// The optional paths, and the probed ones that exist in the current row.
+    fn optional_columns(&self, paths: &PathOptions) -> Vec<PathColumn> {
         let roots = self.table.names();
         let expand = |path: &String| match path.starts_with('.') {
             true => roots.iter().map(|root| format!("{root}{path}")).collect(),
@@ -203,14 +203,15 @@ impl PathTable {
         };
         let column = |name: String| {
             let path = JsonPath::parse(&name, roots)?.ok()?;
-            let found = path.select(&text(&*self.table, path.column)).ok()?;
-            (found.is_match && !self.names.contains(&name)).then_some(PathColumn {
+            let found = path.select(&text(&*self.table, path.column)).unwrap_or_default();
+            let is_wanted = found.is_match || paths.optional.contains(&name);
+            (is_wanted && !self.names.contains(&name)).then_some(PathColumn {
                 path,
                 is_condition: false,
                 found,
             })
         };
-        BTreeSet::from_iter(paths.iter().flat_map(expand))
+        BTreeSet::from_iter(paths.optional.iter().chain(&paths.probed).flat_map(expand))
             .into_iter()
             .filter_map(column)
             .collect()
@@ -242,8 +243,17 @@ impl PathTable {
                 first.map_or("the record", |column| column.path.text.as_str()),
             ));
         }
+        let mut cells = BTreeMap::new();
         for column in &mut self.optional {
-            let found = column.path.select(&text(&*self.table, column.path.column)).ok();
+            let path = &column.path;
+            let cell = cells
+                .entry(path.column)
+                .or_insert_with(|| text(&*self.table, path.column));
+            // Most rows have none of the keys, which a search shows much faster than a parser.
+            let may_match = [path.key().unwrap_or_default(), "BASE64", "base64"]
+                .iter()
+                .any(|word| cell.contains(*word));
+            let found = may_match.then(|| path.select(cell).ok()).flatten();
             column.found = found
                 .filter(|found| !found.is_batch || found.values.len() == rows)
                 .unwrap_or_default();

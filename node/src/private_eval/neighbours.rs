@@ -145,7 +145,7 @@ async fn log_rows(company: &Company, rows: &[Row]) -> Result<(), Failure> {
             time: "time".to_owned(),
             prediction: Some("guess".to_owned()),
             probabilities: Vec::new(),
-            score_names: None,
+            score_names: Vec::new(),
             confidence: None,
             label: Some("label".to_owned()),
             slice: Some("ward".to_owned()),

@@ -96,6 +96,10 @@ pub(super) fn log(global: &Global, args: &Log, out: &Output) -> anyhow::Result<(
     if summary.delivered.outcome.predictions.in_windows > 0 {
         super::warn_of_overlap(global, out);
     }
+    if args.replace && summary.delivered.outcome.predictions.repeated > 0 {
+        let message = "the running node is an older version, which replaces nothing; restart it, and repeat the command";
+        return Err(Failure::new("refused", message).into());
+    }
     summary.warn(args, out);
     summary.check(args, out)?;
     if summary.delivered.outcome.predictions.in_windows > 0
@@ -127,7 +131,7 @@ fn open(home: &Home, args: &Log) -> anyhow::Result<LogReader> {
             time: or_images(args.time.as_ref()),
             prediction: args.prediction.clone(),
             probabilities: args.probabilities.clone(),
-            score_names: None,
+            score_names: Vec::new(),
             confidence: args.confidence.clone(),
             label: args.label.clone(),
             slice: args.slice.clone(),
@@ -249,11 +253,13 @@ impl Summary<'_> {
             predictions, labels, ..
         } = &self.delivered.outcome;
         let rows = self.progress.rows;
+        let conflict = if args.replace {
+            "keep their earlier person, slice and input in the window of a feedback series, which does not protect a person named only now"
+        } else {
+            "differ from the stored prediction with the same id and time, which is kept; log a second model under another name, or correct the stored ones with --replace"
+        };
         let warnings = [
-            (
-                predictions.conflicting,
-                "differ from the stored prediction with the same id and time, which is kept; log a second model under another name, or correct the stored ones with --replace",
-            ),
+            (predictions.conflicting, conflict),
             (
                 predictions.expired,
                 "were skipped, because predictions from their time have been evicted and they could be counted twice",

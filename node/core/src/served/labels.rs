@@ -10,7 +10,7 @@ use fieldmark_results::traffic::{Feedback, FeedbackOutcome, PREFIX_BYTES, Served
 use super::early::{self, Early};
 use super::entry::{self, Windows};
 use super::keep::Counts;
-use super::sources::Unmatched;
+use super::sources::{self, Unmatched};
 use super::traffic::{self, Traffic};
 use super::{Prediction, Truth, model, place, prediction, report, text, view};
 use crate::kernel::context::{CommandResult, Context, or_refuse, refuse};
@@ -433,5 +433,6 @@ pub(crate) fn erase(ctx: &mut Context<'_>, requests: Vec<(Prefix, String)>) -> C
     }
     ctx.write(|writes| counts.write(writes));
     traffic.save(ctx)?;
+    sources::prune(ctx)?;
     Ok(Ok(Reply::Erased(erased)))
 }

@@ -18,7 +18,7 @@ use crate::kernel::context::Context;
 use crate::kernel::table::Table;
 
 /// By model and [`super::Provenance::source`].
-const SOURCES: Table<LogSource> = Table::new(Column::Meta, b"logs/source/");
+const SOURCES: Table<LogSource> = Table::new(Column::Served, b"z");
 /// The descriptions of models whose classes were corrected. They stay stored, because windows may refer to them.
 pub(super) const SUPERSEDED: Table<RecordId> = Table::new(Column::Meta, b"logs/superseded/");
 const UNMATCHED: Table<Unmatched> = Table::new(Column::Meta, b"logs/unmatched/");
@@ -116,6 +116,23 @@ pub(super) fn save(ctx: &mut Context<'_>, model: &RecordId, source: &LogSource) 
     let id = u32::from_be_bytes(*hash.as_bytes().first_chunk()?);
     ctx.write(|writes| SOURCES.put(writes, &key(model, id), source));
     Some(id)
+}
+
+/// Deletes the sources whose requests have all been erased, because they hold values from their rows.
+pub(super) fn prune(ctx: &mut Context<'_>) -> Result<(), StoreError> {
+    for model in super::MODELS.all(&ctx.view)? {
+        let hours = totals::of_model(&ctx.view, &model.id)?;
+        for (at, _) in ctx
+            .view
+            .scan_all(Column::Served, &SOURCES.key(model.id.as_bytes()))?
+        {
+            let id = u32::from_be_bytes(at.last_chunk().copied().unwrap_or_default());
+            if !hours.iter().any(|(_, hour)| hour.sources.contains_key(&id)) {
+                ctx.write(|writes| writes.delete(Column::Served, at));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// A lower bound on the labels for a model that matched no request. Each later label may be the correction of one.

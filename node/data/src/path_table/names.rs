@@ -22,9 +22,12 @@ pub enum RowKind {
 pub struct PathOptions {
     /// The names that it will look up, beside those in the other options.
     pub columns: Vec<String>,
-    /// Paths that become columns if the table is read by paths anyway, and its first request has them. One that starts with a dot is tried
-    /// in every column. They never change the rows: where one does not fit, its value is missing.
+    /// Paths that become columns if the table is read by paths anyway. They never change the rows: where one does not fit, its value is
+    /// missing.
     pub optional: Vec<String>,
+    /// The same, but only if the first request has them, so they must not decide how a row is read. One that starts with a dot is tried
+    /// in every column.
+    pub probed: Vec<String>,
     pub rows: RowKind,
     /// Whether the table is opened to follow paths, so that its nested values are needed as they are written.
     pub(crate) reads_nested: bool,

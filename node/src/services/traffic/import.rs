@@ -31,9 +31,13 @@ const CHECKED_MAX: usize = 4_096;
 /// From here on, floating-point numbers skip integers.
 const EXACT_MAX: f64 = 9_007_199_254_740_992.0;
 /// What the name of a column with the times of labels contains. The first that a table has counts.
-const EVENTS: [&str; 13] = [
+const EVENTS: [&str; 16] = [
     "updat", "modif", "chang", "correct", "revis", "label", "review", "annotat", "verdict", "decid",
-    "resolv", "valid", "creat",
+    "resolv", "from", "creat", "recorded", "inserted", "reported",
+];
+/// What the name of a time contains at which a label stopped to hold. The current label has none.
+const ENDINGS: [&str; 10] = [
+    "delet", "remov", "supersed", "replac", "invalid", "retract", "revok", "expir", "archiv", "until",
 ];
 /// Names of a time that do not say of what.
 const TIMES: [&str; 9] = [
@@ -91,6 +95,7 @@ impl Imported {
         let mut conflicting = HashSet::new();
         let mut outdated = HashSet::new();
         let mut decisive = None;
+        let mut undated = 0;
         for (at, (item, times)) in rows
             .iter()
             .enumerate()
@@ -105,13 +110,14 @@ impl Imported {
             if let Some(column) = times.iter().zip(latest).position(|(own, other)| own != other) {
                 decisive = columns.get(column);
                 outdated.insert(at);
+                undated += usize::from(times.get(column) == Some(&None));
             } else {
                 conflicting.insert(request);
             }
         }
         if let Some(column) = decisive {
             self.sample.notes.push(format!(
-                "of different labels for one request, the newest by column '{column}' counts ({} skipped)",
+                "of different labels for one request, the newest by column '{column}' counts ({} skipped, {undated} of them without a time)",
                 outdated.len()
             ));
         }
@@ -137,9 +143,9 @@ fn label_times<'t>(table: &'t RawTable, columns: &'t Columns) -> Vec<&'t String>
         let lower = name.to_lowercase();
         // The number of a reviewer can look like a Unix time.
         let is_other = roles.into_iter().flatten().any(|role| alike(role, name))
+            || ENDINGS.iter().any(|word| lower.contains(word))
             || ["id", "by", "er", "or"].iter().any(|end| lower.ends_with(end));
-        let generic =
-            (lower.ends_with("_at") || TIMES.iter().any(|time| alike(time, name))).then_some(EVENTS.len());
+        let generic = TIMES.iter().any(|time| alike(time, name)).then_some(EVENTS.len());
         EVENTS
             .iter()
             .position(|event| lower.contains(event))
@@ -147,7 +153,7 @@ fn label_times<'t>(table: &'t RawTable, columns: &'t Columns) -> Vec<&'t String>
             .filter(|_| !is_other)
     };
     let mut names = Vec::from_iter(table.names.iter().filter(|name| rank(name).is_some()));
-    names.sort_by_key(|name| rank(name));
+    names.sort_by_key(|name| (rank(name), *name));
     names
 }
 

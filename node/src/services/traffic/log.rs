@@ -128,8 +128,8 @@ pub struct Fields<T> {
     pub time: T,
     pub prediction: Option<T>,
     pub probabilities: Vec<T>,
-    /// A list beside a list of probabilities, which may name their classes.
-    pub score_names: Option<T>,
+    /// Lists beside a list of probabilities, which may name their classes.
+    pub score_names: Vec<T>,
     /// The probability of the predicted class.
     pub confidence: Option<T>,
     pub label: Option<T>,
@@ -145,7 +145,7 @@ impl<T> Fields<T> {
             time: convert(&self.time),
             prediction: self.prediction.as_ref().map(&mut convert),
             probabilities: self.probabilities.iter().map(&mut convert).collect(),
-            score_names: self.score_names.as_ref().map(&mut convert),
+            score_names: self.score_names.iter().map(&mut convert).collect(),
             confidence: self.confidence.as_ref().map(&mut convert),
             label: self.label.as_ref().map(&mut convert),
             slice: self.slice.as_ref().map(&mut convert),

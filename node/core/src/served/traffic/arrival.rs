@@ -72,7 +72,7 @@ pub(crate) fn record(
         windows.count_other_unit(&kept, model, &mut outcome);
         if let Some(first) = first.as_ref().filter(|first| replaces && first.is_logged()) {
             outcome.replaced += 1;
-            traffic.replace(ctx, first, kept, input, &mut classes)?;
+            outcome.conflicting += u64::from(traffic.replace(ctx, first, kept, input, &mut classes)?);
         } else if let Some(first) = first {
             outcome.repeated += 1;
             outcome.conflicting += u64::from(kept.is_logged() && !kept.has_response_of(&first));
@@ -210,7 +210,8 @@ impl Traffic {
         Ok(())
     }
 
-    /// Stores a logged prediction in place of another, whose feedback it keeps.
+    /// Stores a logged prediction in place of another, whose feedback it keeps. Returns whether it has another person, slice or input
+    /// than the one that a window took.
     fn replace(
         &mut self,
         ctx: &mut Context<'_>,
@@ -218,11 +219,16 @@ impl Traffic {
         mut new: Prediction,
         input: Vec<u8>,
         classes: &mut Classes,
-    ) -> Result<(), StoreError> {
+    ) -> Result<bool, StoreError> {
         classes.inherit(&ctx.view, &mut new, old)?;
+        new.person = new.person.or(old.person);
+        let differs = old.enters.is_some()
+            && (new.person != old.person
+                || new.slice != old.slice
+                || entry::input(&ctx.view, &old.request_id)?.is_some_and(|copy| copy != input));
         new.enters = new.enters.or_else(|| old.enters.clone());
         self.erase(ctx, old)?;
-        self.insert(ctx, new, input)
+        self.insert(ctx, new, input).map(|()| differs)
     }
 
     /// Handles a prediction that is already stored. A log may add its input, and of a chat's tool loop the last call is replayed.

@@ -7,7 +7,7 @@ use super::{INPUT, QUEUE, TRAFFIC, Traffic, decode, stored};
 use crate::kernel::context::{CommandResult, Context};
 use crate::kernel::output::Reply;
 use crate::served::totals::{HOUR_MS, TOTALS, hour_in};
-use crate::served::{COUNTS, early, entry, read, time_in, write};
+use crate::served::{COUNTS, early, entry, read, sources, time_in, write};
 
 /// Requests looked at in one step, beyond those that it added, so that no step takes long.
 pub(in crate::served) const AT_ONCE: usize = 4_096;
@@ -189,6 +189,7 @@ pub(in crate::served) fn forget(ctx: &mut Context<'_>, before_ms: u64) -> Result
     }
     let has_more = early::expire(ctx, before_ms)? >= AT_ONCE;
     if !has_more {
+        sources::prune(ctx)?;
         ctx.write(|writes| writes.delete(Column::Served, FORGETTING));
     }
     Ok((count, has_more))

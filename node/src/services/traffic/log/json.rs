@@ -218,7 +218,7 @@ fn fields<'a>(
         time: scalar("time", row.time)?,
         prediction: output("prediction", row.prediction)?,
         probabilities,
-        score_names: None,
+        score_names: Vec::new(),
         confidence: optional("confidence", row.confidence)?,
         label: output("label", row.label)?,
         slice: optional("slice", row.slice)?,

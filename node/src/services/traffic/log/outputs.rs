@@ -253,7 +253,7 @@ impl Outputs {
         let probabilities = match cells {
             [] => Vec::new(),
             [cell] if cell.starts_with(['[', '{']) => {
-                let list = ScoreList::read(cell, row.score_names.as_deref());
+                let list = ScoreList::read(cell, &row.score_names);
                 by_position = list.names.is_empty()
                     || list.names.iter().any(|name| self.named(name, mapping).is_none());
                 self.probabilities(&self.classes_of_list(&list, cell, mapping)?, &list.values)?

@@ -1,5 +1,6 @@
 //! Where a log names the classes of its scores: in one cell with them, in a list beside them, or in the names of their columns.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use fieldmark_node_data::Members;
@@ -40,8 +41,8 @@ pub(super) struct ScoreList {
 
 impl ScoreList {
     /// Reads an object by class, a list of entries or pairs, a dense vector of Spark ML, or a list as JSON or NumPy writes it.
-    /// `beside` is a cell that may list the classes.
-    pub(super) fn read(cell: &str, beside: Option<&str>) -> Self {
+    /// `beside` are cells that may list the classes.
+    pub(super) fn read(cell: &str, beside: &[Cow<'_, str>]) -> Self {
         let named = match parse::<Members<Value>>(cell, '{') {
             Some(Members(members)) => match members
                 .iter()
@@ -66,17 +67,14 @@ impl ScoreList {
         let parts = cell.split(['[', ']', '(', ')', ',', '"', ' ', '\n']);
         let parts = parts.filter(|part| !part.is_empty() && !part.starts_with("np.float"));
         let values = Vec::from_iter(parts.take(usize::from(u16::MAX)).map(str::to_owned));
-        let list = beside
-            .and_then(|cell| parse::<Vec<Value>>(cell, '['))
-            .unwrap_or_default();
-        let mut names = Vec::from_iter(list.iter().map(text));
-        // Two numbers may be a one-hot label.
-        if list.len() != values.len()
-            || BTreeSet::from_iter(&names).len() != list.len()
-            || list.len() <= 2 && !list.iter().all(Value::is_string)
-        {
-            names.clear();
-        }
+        let mut lists = beside.iter().filter_map(|cell| parse::<Vec<Value>>(cell, '['));
+        let names = lists.find_map(|list| {
+            let names = Vec::from_iter(list.iter().map(text));
+            let fits = names.len() == values.len() && BTreeSet::from_iter(&names).len() == names.len();
+            // Two numbers may be a one-hot label.
+            (fits && (list.len() > 2 || list.iter().all(Value::is_string))).then_some(names)
+        });
+        let names = names.unwrap_or_default();
         Self { values, names }
     }
 }

@@ -57,7 +57,7 @@ impl Source<'_> {
             .filter_map(|(at, _)| output.get(..at))
             .chain([""])
         {
-            paths.optional.extend(
+            paths.probed.extend(
                 MODEL_KEYS
                     .iter()
                     .chain(&["sample_weight"])
@@ -154,9 +154,8 @@ impl LogReader {
         if source.has_all_inputs {
             names.inputs = all_inputs(&table, &names, &known);
         }
-        names.score_names = name_lists(&names)
-            .into_iter()
-            .find(|name| table.column(name).is_ok());
+        names.score_names = name_lists(&names);
+        names.score_names.retain(|name| table.column(name).is_ok());
         let filter = source
             .filter
             .iter()

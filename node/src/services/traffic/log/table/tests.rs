@@ -117,6 +117,16 @@ async fn scores_are_matched_by_name_wherever_a_log_has_names() {
     let owner = Owner::new();
     let ranked = json!({ "labels": ["c", "a", "b"], "scores": [0.625, 0.25, 0.125] });
     let entries = json!([{ "label": "c", "score": 0.625 }, { "label": "a", "score": 0.25 }, { "label": "b", "score": 0.125 }]);
+    // A row without names must not decide how the others are read.
+    let rows = [
+        json!({ "out": { "scores": [0.25, 0.125, 0.625] } }),
+        json!({ "out": ranked }),
+    ];
+    owner
+        .log("both", &rows, "classes=a,b,c scores=out.scores")
+        .await
+        .unwrap();
+    assert!(owner.stored("both").iter().all(|kept| kept.answer == "c"));
     let cases = [
         (json!({ "out": ranked }), "out.scores"),
         (json!({ "out": [ranked, ranked] }), "out[*].scores"),
