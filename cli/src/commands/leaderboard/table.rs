@@ -211,9 +211,8 @@ pub(in crate::commands) fn board_text(
     if is_verbose {
         parts.extend(differences_text(board));
         parts.extend(shares_text(&board.class_shares, "records"));
+        parts.extend(metrics_text(board));
     }
-    // Where the ranking misleads or is unstable, these tables are the result.
-    parts.extend(metrics_text(board).filter(|_| is_verbose || board.is_misleading()));
     let mut groups = board.models.iter().flat_map(|model| &model.without_groups);
     parts.extend(groups_text(board).filter(|_| is_verbose || groups.any(|it| it.rank_changes)));
     parts.extend(parents_text(board));
