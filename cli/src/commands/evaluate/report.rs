@@ -37,7 +37,10 @@ fn text(found: &Evaluated, is_verbose: bool) -> String {
         parts.push(plots(analysis, &metrics::title(within)));
         scores = format!("Pooled over all sites. {}\n{scores}", metrics::POOLED_NOTE);
     }
-    parts.push(scores);
+    // The labels may identify the scores within sites, but not the pooled ones.
+    if found.sites.is_none() || found.models.iter().any(|model| model.overall.is_some()) {
+        parts.push(scores);
+    }
     parts.extend(others);
     let types_max = match found.models.len() {
         _ if is_verbose => usize::MAX,
