@@ -74,10 +74,13 @@ pub fn traffic_metrics(model: &ModelTraffic) -> Vec<(&str, String)> {
         return Vec::new();
     };
     let mut fields = Vec::new();
+    // Labels that do not identify accuracy leave only the metrics of one predicted class.
+    let is_selected = model.unidentified.is_some() && model.overall.accuracy.is_none();
+    let remains = |name: &String| is_selected && model.overall.metrics.contains_key(name);
     for metric in scoring
         .metrics
         .iter()
-        .filter(|metric| metric.shown || scoring.ranking() == Some(*metric))
+        .filter(|metric| metric.shown || remains(&metric.name) || scoring.ranking() == Some(*metric))
     {
         let found = model.overall.metrics.get(&metric.name);
         // As in scikit-learn, 0/0 is reported as 0. Its interval is nearly the whole range.

@@ -72,7 +72,7 @@ impl CheckedLabels {
         scope.each_stored(store, &model.id, |kept| {
             matched += u64::from(kept.truth.is_some());
             if span_ms.contains(&kept.at_ms) && !kept.is_unanswered {
-                own.add(kept);
+                own.add(kept, &model.labels);
             }
             Ok(())
         })?;

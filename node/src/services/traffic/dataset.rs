@@ -323,7 +323,7 @@ fn refuse_selected(model: &ServedModel, check: &CheckedLabels) -> Result<(), Com
         return Ok(());
     }
     let message = format!(
-        "models cannot be evaluated on the requests to {}, because {}. Set these options with `fieldmark feedback show {} --save`",
+        "models cannot be evaluated on the requests to {}, because {}. Set the label options with `fieldmark feedback show {} --save`",
         model.title(),
         check.finding.as_deref().unwrap_or_default(),
         model.name

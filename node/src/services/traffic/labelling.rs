@@ -154,9 +154,7 @@ impl Labels {
         const WAIT: &str = "If labels are still arriving, leave out recent requests with --label-wait DURATION. Otherwise, label requests at random";
         let mut check = CheckedLabels::new(store, model, &self.scope, since_ms)?;
         let fix = match check.verdict.cause {
-            _ if check.has_lost_labels => {
-                "Log their predictions, or import the labels again with only ids that the log has"
-            }
+            _ if check.has_lost_labels => "Import them again with corrected ids, or log their predictions",
             _ if self.scope.default_class().is_some() => {
                 "Import labels for those requests, or label requests at random and use no default label"
             }

@@ -53,7 +53,9 @@ fn log(node: &mut Node, days: Range<u64>, is_labelled: fn(u64) -> bool) {
     let response = |number: u64| Response {
         id: id(number),
         answer: if number % 10 < 3 { "dog" } else { "cat" }.to_owned(),
-        probabilities: if number % 10 < 3 {
+        probabilities: if number % 100 < 50 && number % 10 < 3 {
+            vec![0.09, 0.91]
+        } else if number % 10 < 3 {
             vec![0.1, 0.9]
         } else {
             vec![0.9, 0.1]
@@ -171,6 +173,11 @@ fn a_default_label_identifies_nothing_about_a_predicted_class_without_labels() {
         shown(|number| number % 50 == 5 || number == 10),
         "npv",
         "one was let through"
+    );
+    assert_eq!(
+        shown(|number| is_dog(number) && number % 100 >= 50),
+        "npv",
+        "declined at high scores"
     );
     assert_eq!(shown(|number| number % 10 < 3), "precision", "reviewed");
 }
