@@ -75,6 +75,7 @@ pub(crate) fn give(ctx: &mut Context<'_>, given: Given, windows: &Windows<'_>) -
             _ => windows.give(ctx, &row, item, &mut classes)?,
         };
         let unknown_before = outcome.unknown;
+        let mut is_first_label = false;
         match addressed(&ctx.view, (prefix, item), &mut classes)? {
             Err(reason) => outcome.add_rejected(&item.id, reason),
             Ok(found) if found.is_empty() && is_in_window => outcome.accepted += 1,
@@ -88,12 +89,15 @@ pub(crate) fn give(ctx: &mut Context<'_>, given: Given, windows: &Windows<'_>) -
             Ok(found) => {
                 for (old, new) in apply(&ctx.view, item, found, &mut outcome)? {
                     models.insert(new.release);
+                    is_first_label |= old.truth.is_none();
                     traffic.update(ctx, &old, &new)?;
                 }
             }
         }
-        if item.label.is_some() && item.predicted_at_ms != Some(item.at_ms) {
-            labels.push((item, outcome.unknown == unknown_before));
+        // A label that is only repeated corrects no unmatched one.
+        let is_new = is_first_label || outcome.unknown > unknown_before;
+        if is_new && item.label.is_some() && item.predicted_at_ms != Some(item.at_ms) {
+            labels.push((item, is_first_label));
         }
     }
     count_unmatched(ctx, &labels, models)?;

@@ -86,7 +86,7 @@ impl Classes {
         Ok(true)
     }
 
-    /// Gives a corrected prediction the feedback of the one that it replaces, except for a label that came from the replaced row.
+    /// Gives a corrected prediction the feedback of the one that it replaces. A label in its own row replaces only that of the old row.
     pub(in crate::served) fn inherit(
         &mut self,
         store: &dyn Read,
@@ -96,8 +96,9 @@ impl Classes {
         new.rating = old.rating;
         new.withdrawn_at_ms = old.withdrawn_at_ms;
         new.comment.clone_from(&old.comment);
-        let is_valid =
-            |truth: &Truth| truth.at_ms != old.at_ms && (!truth.is_mark || new.answer == old.answer);
+        let is_valid = |truth: &Truth| {
+            (truth.at_ms != old.at_ms || new.truth.is_none()) && (!truth.is_mark || new.answer == old.answer)
+        };
         let Some(mut truth) = old.truth.clone().filter(is_valid) else {
             return Ok(());
         };

@@ -210,18 +210,24 @@ impl Traffic {
         Ok(())
     }
 
-    /// Stores a logged prediction in place of another, whose feedback it keeps. Returns whether it has another person, slice or input
-    /// than the one that a window took.
+    /// Stores a logged prediction in place of another, of which it keeps what it lacks itself. Returns whether it has another person,
+    /// slice or input than the one that a window took.
     fn replace(
         &mut self,
         ctx: &mut Context<'_>,
         old: &Prediction,
         mut new: Prediction,
-        input: Vec<u8>,
+        mut input: Vec<u8>,
         classes: &mut Classes,
     ) -> Result<bool, StoreError> {
         classes.inherit(&ctx.view, &mut new, old)?;
         new.person = new.person.or(old.person);
+        new.slice = new.slice.or_else(|| old.slice.clone());
+        if input.is_empty() {
+            input = super::input(&ctx.view, old)?.unwrap_or_default();
+            new.outlying = old.outlying;
+        }
+
         let differs = old.enters.is_some()
             && (new.person != old.person
                 || new.slice != old.slice

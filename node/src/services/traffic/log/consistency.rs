@@ -98,7 +98,7 @@ impl Consistency {
         };
         match found {
             Some(found) if found.is_clear && may_refuse => return Err(found.message),
-            Some(found) if found.is_clear || self.by_position >= ROWS_MIN && outputs.predicted.is_some() => {
+            Some(found) if found.is_clear || self.by_position >= ROWS_MIN => {
                 sample.warn(LogWarning::MisorderedScores {
                     evidence: found.message,
                 })

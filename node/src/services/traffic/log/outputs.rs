@@ -49,6 +49,8 @@ pub(super) struct Outputs {
     unnamed: Vec<String>,
     /// The classes in the order of the model's outputs; empty if that is not known.
     pub(super) order: Vec<usize>,
+    /// Whether that order comes from the options, rather than from the model.
+    is_order_stated: bool,
     pub(super) syntax: Syntax,
     positive: Option<usize>,
     threshold: Option<Threshold>,
@@ -105,6 +107,7 @@ impl Outputs {
             has_confidence: names.confidence.is_some(),
             scored: Vec::new(),
             unnamed: Vec::new(),
+            is_order_stated: !options.classes.is_empty(),
             syntax: options.syntax,
             order,
             positive,
@@ -204,6 +207,11 @@ impl Outputs {
                 columns: listed(&self.unnamed),
                 classes,
             });
+        } else if by_position && self.is_order_stated && self.predicted.is_none() {
+            let evidence = format!(
+                "the logged probabilities are read by position, as {classes}, and nothing confirms that order; log the predicted class too, or the names of the classes"
+            );
+            sample.warn(LogWarning::DoubtfulScores { evidence });
         } else if by_position {
             sample.notes.push(format!(
                 "the logged probabilities do not name their classes, and are read by position, as {classes}"

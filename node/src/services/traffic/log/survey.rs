@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use fieldmark_node_data::{TableStream, alike, cell_number, is_gap, is_likely_weights, whole_number};
+use fieldmark_node_data::{TableStream, cell_number, is_gap, is_likely_weights, whole_number};
 use fieldmark_results::TrafficWarning;
 use fieldmark_results::traffic::LogSource;
 
@@ -58,14 +58,16 @@ const SUFFIXES: [&str; 9] = [
 ];
 /// With more values, a column with an ambiguous name is a feature.
 const MODELS_MAX: usize = 8;
-const RATES: [&str; 6] = [
-    "sample_rate",
-    "sampling_rate",
-    "sampling_fraction",
-    "sampling_probability",
-    "inclusion_probability",
-    "keep_probability",
+/// The two words of a name such as `sampling_rate` or `inclusion_prob`.
+const SAMPLING: [&str; 6] = [
+    "sample",
+    "sampling",
+    "downsampling",
+    "inclusion",
+    "selection",
+    "keep",
 ];
+const RATES: [&str; 5] = ["rate", "ratio", "fraction", "prob", "probability"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Meaning {
@@ -101,10 +103,8 @@ impl Surveyed {
         } else if is_likely_weights(name, is_input) || key == "sampleweight" {
             Meaning::Weight
         } else {
-            RATES
-                .iter()
-                .any(|rate| alike(rate, &key))
-                .then_some(Meaning::Rate)?
+            let mut ends = SAMPLING.iter().filter_map(|word| key.strip_prefix(word));
+            ends.any(|end| RATES.contains(&end)).then_some(Meaning::Rate)?
         };
         Some(Self {
             name: name.to_owned(),

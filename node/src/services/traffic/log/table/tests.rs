@@ -53,6 +53,7 @@ impl Owner {
                 time: "time".into(),
                 prediction: list("prediction=").pop(),
                 probabilities: list("scores="),
+                label: list("label=").pop(),
                 ..Fields::default()
             },
             has_all_inputs: false,
@@ -163,6 +164,11 @@ async fn scores_are_matched_by_name_wherever_a_log_has_names() {
         .await
         .unwrap();
     assert_eq!(owner.codes("unnamed"), ["score-columns-by-position"]);
+    owner
+        .log("list", &[json!({ "p": [0.75, 0.25] })], "classes=a,b scores=p")
+        .await
+        .unwrap();
+    assert_eq!(owner.codes("list"), ["doubtful-scores"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -290,7 +296,26 @@ async fn conflicting_and_unmatched_labels_are_remembered_until_they_are_settled(
     }
     owner.log("m", &rows, "scores=p").await.unwrap();
     assert_eq!(owner.sample("m").unmatched_labels, 1);
-    owner.import(2, &[["0", "1"], ["1", "1"]]).await;
+    owner.import(2, &[["0", "1"]]).await;
+    assert_eq!(owner.sample("m").unmatched_labels, 1);
+    owner.import(3, &[["1", "1"]]).await;
     assert_eq!(owner.sample("m").unmatched_labels, 0);
     assert!(owner.codes("m").is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_logged_label_is_replaced_only_by_another() {
+    let owner = Owner::new();
+    let rows = [json!({ "p": 0.75, "wrong": 0, "right": 1 })];
+    for (options, label) in [
+        ("label=wrong", "0"),
+        ("replace", "0"),
+        ("replace label=right", "1"),
+    ] {
+        owner
+            .log("m", &rows, &format!("scores=p {options}"))
+            .await
+            .unwrap();
+        assert_eq!(owner.stored("m")[0].label(), Some(label));
+    }
 }
