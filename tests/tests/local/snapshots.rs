@@ -80,6 +80,8 @@ fn three_models_fit_one_screen_and_verbose_has_the_rest() -> Result<()> {
             brief.lines().count() <= 30 && brief.contains("--verbose"),
             "{brief}"
         );
+        // `blind` predicts one class.
+        ensure!(brief.contains("\ncaveats: "), "{brief}");
         if let Some(rest) = rest {
             let [verbose, _] = run(&format!("{command} --verbose"))?;
             ensure!(verbose.contains(rest) && !brief.contains(rest), "{verbose}");

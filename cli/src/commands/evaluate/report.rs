@@ -71,7 +71,7 @@ fn text(found: &Evaluated, is_verbose: bool) -> String {
     parts.join("\n\n")
 }
 
-/// The data, its weights, and the settings of the metrics that are shown.
+/// The data, its weights, the settings of the metrics that are shown, and the labels of the warnings.
 fn heading(found: &Evaluated, has_other_metrics: bool) -> String {
     let mut lines = vec![match found.task {
         Some(_) => asked::about(found),
@@ -82,6 +82,11 @@ fn heading(found: &Evaluated, has_other_metrics: bool) -> String {
     let used = scoring.filter(|scoring| has_other_metrics || scoring.ranked_by.is_some());
     let settings = used.flat_map(metrics::settings);
     lines.extend(settings.map(|(name, value)| format!("{name}: {}", text::plain(&value))));
+    // The sentences are on standard error, which --quiet silences and a redirected result lacks.
+    let warnings = found.conclusion.warnings.iter();
+    let mut labels = Vec::from_iter(warnings.map(|warning| warning.label.clone()));
+    labels.dedup();
+    lines.extend((!labels.is_empty()).then(|| format!("caveats: {}", text::joined(&labels))));
     lines.join("\n")
 }
 
