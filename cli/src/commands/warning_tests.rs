@@ -42,8 +42,9 @@ fn every_warning_reaches_every_output() {
     }
     for board in boards_with_warnings() {
         assert_eq!(board.conclusion().winner, None);
-        for warning in board.conclusion().warnings {
-            assert_shown(&warning, &of_board(&board));
+        let warnings = board.conclusion().warnings;
+        assert_shown(&warnings, &of_board(&board));
+        for warning in warnings {
             let badge = pages::badge(&board, board.models.last());
             assert!(
                 badge.contains(&warning.label) && badge.contains("#8a4b00"),
@@ -51,12 +52,10 @@ fn every_warning_reaches_every_output() {
             );
         }
     }
-    let printed = printed_by_evaluate();
-    for warning in Warning::fixtures() {
-        assert_shown(&warning, &of_quoted_scores(&warning));
-        assert_shown(&warning, &of_local_results(&warning));
-        assert_shown(&warning, &printed);
-    }
+    let warnings = Warning::fixtures();
+    assert_shown(&warnings, &of_quoted_scores(&warnings));
+    assert_shown(&warnings, &of_local_results(&warnings));
+    assert_shown(&warnings, &printed_by_evaluate());
     check_python();
 }
 
@@ -137,7 +136,7 @@ fn boards_with_warnings() -> Vec<Board> {
 }
 
 /// Compares letters and digits only, because outputs wrap and escape text in their own ways.
-fn assert_shown(warning: &Warning, outputs: &Outputs) {
+fn assert_shown(warnings: &[Warning], outputs: &Outputs) {
     let letters = |text: &str| {
         let entities = ["&quot;", "&amp;", "&lt;", "&gt;"];
         let mut text = entities
@@ -149,8 +148,11 @@ fn assert_shown(warning: &Warning, outputs: &Outputs) {
     for (name, text) in outputs {
         // The head of a page repeats its warnings for link previews.
         let text = text.split_once("<main").map_or(text.as_str(), |(_, main)| main);
-        let is_shown = letters(text).contains(&letters(&warning.message));
-        assert!(is_shown, "{name} lacks {}: {text}", warning.code);
+        let shown = letters(text);
+        for warning in warnings {
+            let is_shown = shown.contains(&letters(&warning.message));
+            assert!(is_shown, "{name} lacks {}: {text}", warning.code);
+        }
     }
 }
 
@@ -192,49 +194,47 @@ fn of_board(board: &Board) -> Outputs {
     ]
 }
 
-fn warn(summary: &mut LeaderboardSummary, warning: &Warning) {
-    summary.warnings = vec![warning.clone()];
-    summary.doubts = vec![warning.to_string()];
+fn warn(summary: &mut LeaderboardSummary, warnings: &[Warning]) {
+    summary.warnings = warnings.to_vec();
+    summary.doubts = warnings.iter().map(Warning::to_string).collect();
 }
 
-fn model(warning: &Warning) -> pages::ModelPage {
+fn model(warnings: &[Warning]) -> pages::ModelPage {
     let mut page = sample::model();
-    warn(&mut page.overview.results[0].evidence.leaderboard, warning);
+    warn(&mut page.overview.results[0].evidence.leaderboard, warnings);
     page
 }
 
-fn catalogue(warning: &Warning) -> pages::CataloguePage {
+fn catalogue(warnings: &[Warning]) -> pages::CataloguePage {
     let mut page = sample::catalogue();
     for release in &mut page.results.as_mut().unwrap().releases {
         for evidence in &mut release.evidence {
-            warn(&mut evidence.leaderboard, warning);
+            warn(&mut evidence.leaderboard, warnings);
         }
     }
     page
 }
 
 /// The outputs that quote a score without its leaderboard.
-fn of_quoted_scores(warning: &Warning) -> Outputs {
-    let model = model(warning);
-    let catalogue = catalogue(warning);
+fn of_quoted_scores(warnings: &[Warning]) -> Outputs {
+    let model = model(warnings);
+    let catalogue = catalogue(warnings);
     let releases = &catalogue.results.as_ref().unwrap().releases;
     let mut task = sample::task();
-    warn(&mut task.leaderboards[0].leaderboard, warning);
+    warn(&mut task.leaderboards[0].leaderboard, warnings);
     let mut trend = sample::trend();
-    trend.windows[1].warnings.push(warning.clone());
+    trend.windows[1].warnings = warnings.to_vec();
     let board = sample::in_phase("open");
     let with_trend = pages::ChallengePage {
         trend: Some(&trend),
         ..sample::challenge_page(&board)
     };
     let mut history = sample::model();
-    history.overview.results[0].history[0]
-        .warnings
-        .push(warning.clone());
+    history.overview.results[0].history[0].warnings = warnings.to_vec();
     let mut trained = sample::trained_model(0.1);
     let verdict = trained.overview.release.verdict.as_mut().unwrap();
-    verdict.warnings.push(warning.clone());
-    verdict.doubts.push(warning.to_string());
+    verdict.warnings = warnings.to_vec();
+    verdict.doubts = warnings.iter().map(Warning::to_string).collect();
     vec![
         ("show", models::show_text(&model.overview, None, false)),
         (
@@ -262,8 +262,8 @@ fn evaluated(warnings: Vec<Warning>) -> Evaluated {
     }
 }
 
-fn of_local_results(warning: &Warning) -> Outputs {
-    let found = evaluated(vec![warning.clone()]);
+fn of_local_results(warnings: &[Warning]) -> Outputs {
+    let found = evaluated(warnings.to_vec());
     let model = json!({
         "release": sample::id("a"), "name": "a@1.0.0", "requests": 9, "failed": 0, "labelled": 9, "rated": 0, "coverage": 1.0,
         "period_seconds": 3_600, "periods": [], "slices": [], "calibration": { "records": 0, "error": 0.0, "drifted": false },
@@ -273,7 +273,7 @@ fn of_local_results(warning: &Warning) -> Outputs {
         json!({ "waiting": [], "tallies": [], "models": [model], "storage": TrafficStorage::default() });
     let report: TrafficReport = serde_json::from_value(report).unwrap();
     let check = json!({
-        "model": "a@1.0.0", "outcome": "ok", "message": "", "latest_ms": 0, "alerts": [], "monitored": [], "warnings": [warning],
+        "model": "a@1.0.0", "outcome": "ok", "message": "", "latest_ms": 0, "alerts": [], "monitored": [], "warnings": warnings,
     });
     let check = serde_json::from_value(check).unwrap();
     vec![
@@ -301,7 +301,8 @@ fn printed_by_evaluate() -> Outputs {
 /// Gives the Python module the JSON of each command, once for each warning.
 fn check_python() {
     let responses = |warning: &Warning| {
-        let found = evaluated(vec![warning.clone()]);
+        let warnings = std::slice::from_ref(warning);
+        let found = evaluated(warnings.to_vec());
         let disclosures = Disclosures {
             conclusion: found.conclusion.clone(),
             ..Disclosures::default()
@@ -311,8 +312,8 @@ fn check_python() {
             "evaluate": found,
             "board": sample::in_use_board(),
             "disclosures": disclosures,
-            "search": catalogue(warning).results.unwrap(),
-            "show": { "name": "a", "version": "1.0.0", "results": model(warning).overview.results },
+            "search": catalogue(warnings).results.unwrap(),
+            "show": { "name": "a", "version": "1.0.0", "results": model(warnings).overview.results },
         })
     };
     let file = tempfile::NamedTempFile::new().unwrap();

@@ -289,12 +289,8 @@ impl Evidence {
         let mut covered = BTreeSet::new();
         for (position, (window, batch)) in trusted.iter().enumerate().rev() {
             let (id, task) = (window.challenge.id, &window.task.task);
-            if task
-                .statistics
-                .models()
-                .iter()
-                .all(|model| covered.contains(model))
-            {
+            let models = task.statistics.models();
+            if models.iter().all(|model| covered.contains(model)) {
                 continue;
             }
             let unvetted = board::unvetted(store, trust, &window.task)?;
@@ -307,7 +303,7 @@ impl Evidence {
             let current = scored.filter(|model| covered.insert(*model)).collect();
             if scores.has_label_bias {
                 // Earlier windows probably had the same labels, and too few of them to show it.
-                covered.extend(task.statistics.models());
+                covered.extend(models);
             }
             self.leaderboards.push(Leaderboard {
                 id,
