@@ -253,7 +253,8 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
             label = "label"
         stated = {"id": id, "label": label, "rating": rating, "scale": scale, "row": row, "model": model}
         words = [word for name, value in stated.items() for word in option(name, value)]
-        words += [*option("comment", comment), *option("time", time), *option("label-time", label_time), *["--withdraw"] * withdraw]
+        words += [*option("comment", comment), *option("time", time), *option("label-time", label_time)]
+        words += ["--withdraw"] * withdraw
         words += ["--dry-run"] * dry_run + ["--force"] * force + mappings(label_map, columns)
         with exporting.scratch() as folder:
             outcome = dict(self._ask("feedback", "import", *words, "--", exporting.table(data, folder)))
