@@ -6,18 +6,19 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use fieldmark_eval::{LabelMargins, RunInfo, Scored, WorstRecord};
 use fieldmark_fl::drift::Reference;
-use fieldmark_node_data::{DatasetFile, Summary};
+use fieldmark_node_data::{DataKind, DatasetFile, Summary, open_with};
 use fieldmark_prediction::Signature;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::task::Topics;
 use fieldmark_results::{CommandError, Evaluated, MetricOptions, Sample};
 use fieldmark_serving::Model;
 use indicatif::ProgressBar;
+use tokio::task::spawn_blocking;
 
 use crate::blocks::Blocks;
 use crate::checkpoints::Checkpoints;
 use crate::evaluate::CHECKPOINTS;
-use crate::reading::{Predicted, Reading, Selection};
+use crate::reading::{Predicted, Reading, Selection, interrupted};
 use crate::runner::{Candidate, Fit};
 use crate::scoring::Scoring;
 use crate::sites::SiteColumn;
@@ -140,9 +141,24 @@ pub(crate) async fn compare_in_detail(
     }
     scoring.analysis.sample.notes.extend(notes(&candidates)?);
     if let Some(file) = again {
+        let file = spawn_blocking(|| with_unlabelled_rows(file))
+            .await
+            .map_err(interrupted)?;
         Box::pin(crate::partly_labelled::predict(file, &mut scoring, &mut sink)).await?;
     }
     scoring.finish(name, entrants)
+}
+
+/// A snapshot has no unlabelled rows, so they are read from its file while that is unchanged.
+fn with_unlabelled_rows(file: DatasetFile) -> DatasetFile {
+    let own = file.again().map(|again| again.unlabelled_records(&[0; 32]));
+    if !matches!(own, Some(Ok(None))) || file.summary().kind == DataKind::Pictures {
+        return file;
+    }
+    match open_with(file.path(), file.reading()) {
+        Ok(source) if source.summary().version == file.summary().version => source,
+        _ => file,
+    }
 }
 
 fn candidates(entrants: &[Entrant], fits: Vec<Fit>, summary: &Summary, run: &Run) -> Vec<Candidate> {
