@@ -98,7 +98,7 @@ impl<'a> Plot<'a> {
         let name = cut(&plain(&site.name), NAME_CHARS_MAX) + mark;
         let records = site.records.to_string();
         let Some(&SiteValue { estimate, weight, .. }) = value else {
-            let numbers = "too few records".to_owned();
+            let numbers = "no estimate".to_owned();
             return [name, records, String::new(), numbers, String::new()];
         };
         let mut others = self.across.sites.iter().flatten();
@@ -233,7 +233,7 @@ mod tests {
         for line in [
             "site 1         5000     80%  +0.200 [+0.100, +0.300]              │ ──■──\n",
             "site 2 (!)     5000     20%  -0.200 [-0.300, -0.100]        ──▪── │\n",
-            "too few records\n",
+            "no estimate\n",
             "════◆════\n",
             "[-1.000, +1.000]  ‹░░░░░░░░░░░┼░░░░░░░░░░░›\n",
             "-0.600      0      +0.600\n",

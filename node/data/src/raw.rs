@@ -108,7 +108,8 @@ pub fn is_json(path: &Path) -> bool {
 
 /// See [`TableFile::load`].
 pub(crate) fn read(path: &Path, options: &ReadOptions) -> Result<RawTable, DataError> {
-    let mut found = match is_json(path) && !path.is_dir() && !format::reads_paths(path, options) {
+    let is_file = options.rows.is_none() && !path.is_dir();
+    let mut found = match is_file && is_json(path) && !format::reads_paths(path, options) {
         true => of_json(path, options)?,
         false => of_table(path, options)?,
     };

@@ -18,6 +18,10 @@ use crate::{Label, LabelMargins, RecordInfo, RowPrediction};
 const WEIGHTS_LEVEL: f64 = 0.005;
 /// An inverse label rate is at least 1. Scaled to the rows of the file, smaller weights than this are something else.
 const INVERSE_RATE_MIN: f64 = 0.5;
+/// Up to this fraction of the unlabelled rows may lack predictions without a warning.
+const UNPREDICTED_MAX: f64 = 0.05;
+/// The most rows of a person that count as one, as in [`assess`].
+const DESIGN_EFFECT_MAX: f64 = 16.0;
 
 /// The predictions for labelled and unlabelled rows. Each list has a census for each model, and then one of their disagreement.
 #[derive(Debug)]
@@ -31,6 +35,8 @@ pub(crate) struct LabelCheck {
     unit: Option<f64>,
     weight_min: f64,
     all: Cell,
+    /// The unlabelled rows for which no model has a prediction.
+    unpredicted: f64,
 }
 
 /// What the labels allow over all rows, and within sites.
@@ -90,6 +96,7 @@ impl LabelCheck {
             unit: None,
             weight_min: f64::INFINITY,
             all: Cell::default(),
+            unpredicted: 0.0,
         }
     }
 
@@ -111,6 +118,10 @@ impl LabelCheck {
             self.weight /= *self.unit.get_or_insert(self.weight);
             self.weight_min = self.weight_min.min(self.weight);
         }
+        if label.is_none() && predictions.iter().all(|own| *own == RowPrediction::Other) {
+            self.unpredicted += 1.0;
+            return;
+        }
         self.all.add(label.map(|_| self.weight));
         let predictions = predictions.iter().copied().chain([disagreement(predictions)]);
         for censuses in [&mut self.pooled]
@@ -130,6 +141,9 @@ impl LabelCheck {
 
 impl Assessment<'_> {
     pub(crate) fn finish(&self, sample: &mut Sample) -> Allowed {
+        if self.check.unpredicted > UNPREDICTED_MAX * self.check.all.count.unlabelled {
+            sample.warn(AnalysisWarning::UncheckedLabels);
+        }
         let pooled = self.pooled();
         if let Some(column) = sample
             .weight_column
@@ -185,9 +199,16 @@ impl Assessment<'_> {
         let best = models.min_by(|one, other| one.1.error.total_cmp(&other.1.error));
         let best = best.map_or(0, |(at, _)| at);
         let first = self.outcome(best, self.period(best, censuses));
-        let mut others = (0..censuses.len()).filter(|at| *at != best && !first.hides());
-        let other = others.find_map(|at| self.further_outcome(at, censuses, censuses.len() - 1));
-        other.unwrap_or(first)
+        let others = (0..censuses.len()).filter(|at| *at != best && !first.hides());
+        let find = |tests| {
+            others
+                .clone()
+                .find_map(|at| self.further_outcome(at, censuses, tests))
+        };
+        // Selection by one census shows weakly in the others, so an overwhelming difference names the cause.
+        find(1 << 30)
+            .or_else(|| find(censuses.len() - 1))
+            .unwrap_or(first)
     }
 
     fn selective_site(&self) -> Option<Outcome> {
@@ -230,13 +251,20 @@ impl Assessment<'_> {
                 *below += cell.rows() / self.check.all.rows();
                 Some((cell, *below - cell.rows() / self.check.all.rows() / 2.0))
             });
-            statistics.push(imbalance(
-                ranks.clone().map(|(cell, rank)| (cell, f64::abs(rank - 0.5))),
-            ));
-            statistics.push(imbalance(ranks));
+            let shapes: [fn(f64) -> f64; 4] = [
+                |rank| rank,
+                |rank| (rank - 0.5).abs(),
+                |rank| f64::from(rank < 0.05),
+                |rank| f64::from(rank > 0.95),
+            ];
+            statistics
+                .extend(shapes.map(|shape| imbalance(ranks.clone().map(|(cell, rank)| (cell, shape(rank))))));
         }
-        let limit = upper_quantile(WEIGHTS_LEVEL / 2.0 / statistics.len() as f64) * self.design_effect.sqrt();
-        statistics.iter().all(|z| *z < limit)
+        let limit = upper_quantile(WEIGHTS_LEVEL / 2.0 / statistics.len() as f64)
+            * self.design_effect.min(DESIGN_EFFECT_MAX).sqrt();
+        let all = self.check.all;
+        let are_equal = all.squares / all.weight < self.check.weight_min * (1.0 + 1e-9);
+        !are_equal && statistics.iter().all(|z| *z < limit)
     }
 
     /// The outcome of one of so many further `tests`, if it hides metrics. A missing class is left to the first test.
@@ -263,7 +291,10 @@ impl Assessment<'_> {
         );
         let cause = verdict.cause.map(|cause| match (self.models.get(at), cause) {
             (None, _) => "whether a row has a label depends on whether the models agree on it".to_owned(),
-            (Some(model), Cause::PredictedClass { .. } | Cause::Score) if self.models.len() > 1 => {
+            (Some(model), Cause::Score) => {
+                format!("labelled and unlabelled rows get different scores from {model}")
+            }
+            (Some(model), Cause::PredictedClass { .. }) if self.models.len() > 1 => {
                 format!("for {model}, {}", cause.describe(&classes))
             }
             _ => cause.describe(&classes),
@@ -316,10 +347,14 @@ impl Assessment<'_> {
             margins.positive = self.positive.cloned();
         }
         margins.add(outcome.verdict, 1, &outcome.classes);
+        let default = match self.classes {
+            [] => "",
+            _ => " If an empty label means a class, fill it in.",
+        };
         margins.reason = outcome.cause.map(|cause| {
             format!(
-                "the labelled rows are not a random sample, so their metrics would be biased: {cause}. If an empty label means a class, \
-                 fill it in.{advice} To score only the labelled rows, remove the others"
+                "the labelled rows are not a random sample, so their metrics would be biased: {cause}.{default}{advice} \
+                 To score only the labelled rows, remove the others"
             )
         });
         Allowed {
@@ -428,7 +463,9 @@ fn imbalance<'c>(cells: impl Iterator<Item = (&'c Cell, f64)> + Clone) -> f64 {
         } else {
             typical
         };
-        cell.squares.max(own * weight * cell.rows() / rows) * (value - mean).powi(2)
+        // Rows that are certain to have a label add no variance.
+        let unlabelled_fraction = (1.0 - weight / rows / own).max(0.01);
+        cell.squares.max(own * weight * cell.rows() / rows) * unlabelled_fraction * (value - mean).powi(2)
     });
     match variance > 1e-12 {
         true => sum(&|cell, value| cell.weight * (value - mean)).abs() / variance.sqrt(),

@@ -124,7 +124,7 @@ impl<'a> Plot<'a> {
                     }
                     @if site.contradicts { " " span.badge.warn { span aria-hidden="true" { "⚠ " } "contradicts the others" } }
                 }
-                div.number { (numbers(self.across, estimate, "too few records")) }
+                div.number { (numbers(self.across, estimate, "no estimate")) }
                 (self.drawing(&html! { @if let Some(value) = value { (self.square(value)) } }))
             }
         }

@@ -129,7 +129,7 @@ impl Lone {
     }
 
     async fn report(&self, task: &Task, mode: &Mode, data: &Dataset) -> Vec<u64> {
-        self.drawn_report(task, mode, data, None).await
+        Box::pin(self.drawn_report(task, mode, data, None)).await
     }
 
     async fn drawn_report(

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use fieldmark_eval::{Samples, Scored};
 use fieldmark_node::services::traffic::dataset::PREFIX;
-use fieldmark_results::Evaluated;
+use fieldmark_results::{Evaluated, LocalScores};
 use fieldmark_tables::{Table, Values};
 
 use crate::args::language::Language;
@@ -44,26 +44,37 @@ fn exists(path: &Path) -> Failure {
     Failure::new("exists", message)
 }
 
-/// Writes what the user wants to have of a result.
+/// Writes the requested files. Returns the result as it is printed: with the path of the disagreements, and without the curves, whose
+/// hundreds of points would bury the scores in the JSON.
 pub(super) fn write(
-    found: &mut Evaluated,
+    found: Evaluated,
     samples: &Samples,
     args: &Language,
     out: &Output,
-) -> anyhow::Result<()> {
-    if found.disagreements.is_some_and(|count| count > 0) && !samples.records.is_empty() {
-        found.disagreements_file = disagreements(found, samples, args, out)?;
-    }
+) -> anyhow::Result<Evaluated> {
+    let disagreements_file = match found.disagreements {
+        Some(1..) if !samples.records.is_empty() => disagreements(&found, samples, args, out)?,
+        _ => None,
+    };
+    let found = Evaluated {
+        disagreements_file,
+        ..found
+    };
     if let Some(path) = &args.predictions {
         out.note(&format!("wrote the predictions to {}", path.display()));
     }
     if let Some(path) = &args.html {
-        create(path, fieldmark_pages::comparison(found, samples).as_bytes())?;
+        create(path, fieldmark_pages::comparison(&found, samples).as_bytes())?;
         out.note(&format!("wrote the HTML report to {}", path.display()));
     }
-    // Hundreds of points would bury the scores in the JSON.
-    found.models.iter_mut().for_each(|model| model.curves = None);
-    Ok(())
+    let models = found.models.into_iter().map(|model| LocalScores {
+        curves: None,
+        ..model
+    });
+    Ok(Evaluated {
+        models: models.collect(),
+        ..found
+    })
 }
 
 /// A new file; nothing is overwritten.

@@ -86,6 +86,11 @@ pub fn read(files: &[PathBuf], options: &Options) -> Result<Samples, ScoresError
         ),
     };
     let mut samples = whole(read, options.scale)?;
+    // The weights of one file apply to all, also to those that were saved without.
+    if samples.sample.weight_column.is_some() {
+        let warnings = &mut samples.sample.warnings;
+        warnings.retain(|warning| !warning.code.starts_with("unapplied-weights"));
+    }
     if options.reading.person.is_some() && samples.sample.person_column.is_none() {
         samples.sample.warn(SampleWarning::UnusedPersonColumn);
     }

@@ -112,6 +112,7 @@ fn may_be_outputs(error: &ScoresError, called: &str) -> bool {
         Some(
             TableProblem::ProbabilitiesOrScores { .. }
             | TableProblem::UnmatchedProbabilities { .. }
+            | TableProblem::OneClass(_)
             | TableProblem::MixedColumns { .. }
             | TableProblem::Cell { .. },
         ) => true,

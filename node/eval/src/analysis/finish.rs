@@ -49,13 +49,7 @@ impl Analysis {
             .take()
             .map(|own| own.finish(&mean, margins, &mut self.sample));
         let metrics = metrics.unwrap_or_default();
-        let requested = self.scope.plan.as_ref().filter(|plan| plan.replaces_mean_score());
-        let requested = requested.and_then(|plan| Some(plan.ranking?.name));
-        let leading = metrics
-            .measured
-            .iter()
-            .find(|own| Some(own.metric.as_str()) == requested);
-        let leading = leading.unwrap_or(&mean);
+        let leading = self.requested(&metrics).unwrap_or(&mean);
         let conditions = self.conditions.take().filter(|_| margins.identifies(RECALL.name));
         let findings = conditions.map(|own| own.finish(margins, &mut self.sample.notes));
         let site_metric = self.sites.as_ref().map(|sites| sites.metric.name.to_owned());
@@ -75,13 +69,7 @@ impl Analysis {
         let models = Vec::from_iter((0..self.scope.models.len()).filter_map(|at| self.model(at, &parts)));
         let hidden = self.hidden_metrics(&parts, allowed.within_sites == allowed.pooled);
         let refusal = (sites.is_none() && hidden.contains(&leading.metric)).then(|| refusal(&parts));
-        let counts = self
-            .scope
-            .classes
-            .iter()
-            .cloned()
-            .zip(self.scores.answers.classes());
-        let classes = BTreeMap::from_iter(counts.filter(|(_, rows)| *rows > 0));
+        let classes = self.class_rows();
         let baseline = self.baseline().filter(|_| margins.identifies(ACCURACY.name));
         let is_ranked_by_accuracy = info.is_metric_requested && baseline.is_some();
         let numbers = Evaluated {
@@ -118,6 +106,23 @@ impl Analysis {
             hidden,
             refusal,
         })
+    }
+
+    /// The requested metric, if it replaces the mean score.
+    fn requested<'m>(&self, metrics: &'m MetricResults) -> Option<&'m Measured> {
+        let plan = self
+            .scope
+            .plan
+            .as_ref()
+            .filter(|plan| plan.replaces_mean_score())?;
+        let name = plan.ranking?.name;
+        metrics.measured.iter().find(|own| own.metric == name)
+    }
+
+    fn class_rows(&self) -> BTreeMap<String, u64> {
+        let names = self.scope.classes.iter().cloned();
+        let counts = names.zip(self.scores.answers.classes());
+        counts.filter(|(_, rows)| *rows > 0).collect()
     }
 
     fn check_labels(&mut self) -> Allowed {

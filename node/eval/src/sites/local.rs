@@ -161,6 +161,7 @@ impl SiteTallies {
         let models = u16::try_from(self.models.len()).unwrap_or(u16::MAX);
         let estimates = |site: SiteTally| site.estimates(self.metric, self.positive, models);
         let mut sites = Vec::from_iter(self.sites.into_values().map(estimates));
+        keep_shared_sites(&mut sites);
         fill_variances(&mut sites, |site| site.scores.as_mut_slice());
         fill_variances(&mut sites, |site| site.differences.as_mut_slice());
         sample
@@ -222,6 +223,21 @@ fn present(by_class: &[bool]) -> BTreeSet<u16> {
         .collect()
 }
 
+/// Means over different sites cannot be ranked, so a site counts only if every model that can have a mean has a value there.
+fn keep_shared_sites(sites: &mut [Site]) {
+    let has_value = |site: &Site, model: usize| matches!(site.scores.get(model), Some(Some(_)));
+    let models = 0..sites.first().map_or(0, |site| site.scores.len());
+    let ranked = Vec::from_iter(
+        models.filter(|model| sites.iter().filter(|site| has_value(site, *model)).count() > 1),
+    );
+    for site in sites {
+        if !ranked.iter().all(|model| has_value(site, *model)) {
+            site.scores.fill(None);
+            site.differences.fill(None);
+        }
+    }
+}
+
 /// An estimate without any variance, such as an error of 0, would take all the weight. It gets the largest variance per record that
 /// another site has for the same quantity.
 fn fill_variances(sites: &mut [Site], quantities: fn(&mut Site) -> &mut [Option<Effect>]) {
@@ -256,7 +272,7 @@ fn without_value(sites: &[Site], names: &[String], metric: &Definition) -> Optio
     let classes = match metric.kinds.contains(&Kind::Class) {
         true => format!(
             "two classes ({CLASS_ROWS_MIN} positive and {CLASS_ROWS_MIN} negative rows for AUROC, F1 and similar metrics), and \
-             predictions on which the metric is defined"
+             predictions of every model on which the metric is defined"
         ),
         false => "a ground truth on which the metric is defined".to_owned(),
     };

@@ -9,7 +9,7 @@ fn a_board_of_sites_has_forest_plots_and_says_what_it_reveals() {
     assert_eq!(page.matches("contradicts the others").count(), 3);
     for words in [
         "Difference in accuracy",
-        "too few records",
+        "no estimate",
         "Leave-one-site-out analysis",
         "The results of site 6 contradict",
         "Unexpected labels",

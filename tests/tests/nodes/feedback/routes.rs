@@ -195,13 +195,7 @@ fn every_local_route_reaches_the_same_conclusion() -> Result<()> {
         let ask = |route: &str| conclusion(&here.ask(&format!("{route} {metric}"))?);
         let [file, registered, saved, table, log, replayed] = routes(&here, labels, &predictions)?;
         let expected = ask(&file)?;
-        let mut others = vec![saved, table, log];
-        if matches!(labels, Labels::Random | Labels::Selective) {
-            // An exception: a snapshot has no unlabelled rows to compare the others with.
-            assert_eq!(at(&ask(&registered)?, "/warnings")?, &json!(["unchecked-labels"]));
-        } else {
-            others.push(registered);
-        }
+        let mut others = vec![registered, saved, table, log];
         if labels == Labels::Selective {
             // An exception: labels that follow the logged model identify no metric of a model that is run again.
             let refused = here.run(&format!("{replayed} {metric}"))?;

@@ -474,11 +474,6 @@ impl<'p> Runs<'p> {
             read.site_column.as_ref(),
             sample.site_column,
         )?;
-        if sample.weight_column.is_some() {
-            sample
-                .warnings
-                .retain(|warning| !warning.code.starts_with("unapplied-weights"));
-        }
         sample.merge(read.clone());
         Ok(sample)
     }

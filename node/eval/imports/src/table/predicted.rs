@@ -261,6 +261,9 @@ impl<'t> Target<'t> {
         let is_fraction = |c: &&Column| c.cells.fractional > 0 && c.cells.usual_magnitude() == 0;
         let is_logit_or_percentage = |c: &&Column| c.cells.fractional > 0 || c.cells.highest > 20.0;
         let is_index = |c: &&Column| c.role == Role::Other && c.cells.is_binary() && c.cells.words == 0;
+        if has_classes && self.values.len() == 1 && scores.iter().any(is_fraction) {
+            return Err(TableProblem::OneClass(self.column.name.clone()));
+        }
         if has_two_classes && options.reading.label.is_none() && scores.iter().any(is_fraction) {
             return Err(TableProblem::ProbabilitiesOrScores {
                 columns: names_of(&scores),

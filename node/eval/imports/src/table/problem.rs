@@ -21,6 +21,12 @@ pub enum TableProblem {
         label = argument(.0)
     )]
     UnstatedTarget(String),
+    /// Probabilities beside labels that are all the same.
+    #[error(
+        "`{0}` has only one class, so probabilities cannot be evaluated. Label rows of every class, or use `--metric score` to \
+         read scores"
+    )]
+    OneClass(String),
     /// A metric such as AUROC is not a mean of scores.
     #[error(
         "this --metric or --threshold needs the models' outputs and the ground truth, but {} would be read as per-record scores. \

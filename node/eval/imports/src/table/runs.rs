@@ -29,6 +29,13 @@ impl<'t> Content<'t> {
         }
     }
 
+    fn target(&self, table: &'t Table) -> Option<&'t Column> {
+        match self {
+            Self::Scores(_) => table.targets().first().copied(),
+            Self::Predictions(predicted) => Some(predicted.target.column),
+        }
+    }
+
     fn distributions(&self) -> &[Distribution<'t>] {
         match self {
             Self::Scores(_) => &[],
@@ -43,7 +50,7 @@ impl<'t> Content<'t> {
             .find(|found| found.model.at == column.at)
     }
 
-    /// The result in a cell; `None` if the record has no score. Without a ground truth, the score of a prediction means nothing.
+    /// The result in a cell; `None` if it has no score or probability. Without a ground truth, a prediction's score means nothing.
     fn answer(&self, column: &Column, row: &[String]) -> Option<Answer> {
         let cell = column.cell(row);
         let Self::Predictions(Predicted {
@@ -74,6 +81,9 @@ impl<'t> Content<'t> {
         }
         let distribution = self.distribution(column);
         let probabilities = distribution.and_then(|found| found.of_row(target, row));
+        if column.role == Role::Probability && probabilities.is_none() {
+            return None;
+        }
         let cell = distribution.map_or(cell, |found| found.class(row, probabilities.as_ref()));
         Some(Answer {
             score: f32::from(u8::from(target.is_correct(cell, truth))),
@@ -144,10 +154,7 @@ pub(super) fn of(
     let mut sample = sample(table, content);
     let text = table.with(Role::Text);
     let are_predictions = matches!(content, Content::Predictions(_));
-    let target = match content {
-        Content::Predictions(predicted) => Some(predicted.target.column),
-        Content::Scores(_) => table.targets().first().copied(),
-    };
+    let target = content.target(table);
     let (mut runs, mut is_used) = (Vec::new(), vec![false; table.rows.len()]);
     for ((model, task), rows) in groups {
         for column in content.columns() {
@@ -192,6 +199,11 @@ pub(super) fn of(
                     false => run.unlabelled.push(found),
                 }
             }
+            run.failed = run
+                .answers
+                .iter()
+                .filter(|own| own.answer.error.is_some())
+                .count();
             runs.push(run);
         }
     }
@@ -290,7 +302,12 @@ fn notes(table: &Table, content: &Content<'_>, keys: &Keys, unused: usize) -> Ve
             if predicted.columns.iter().any(|c| c.role != Role::Probability) {
                 notes.push(predictions_note(predicted));
             }
-            ("prediction", "ground truth", &[][..])
+            let has_gaps = |c: &&Column| c.role == Role::Probability && c.cells.scores < table.rows.len();
+            let needed = match predicted.columns.iter().all(has_gaps) {
+                true => "ground truth or no probability",
+                false => "ground truth",
+            };
+            ("prediction", needed, &[][..])
         }
     };
     let is_long = table.with(Role::Model).is_some();

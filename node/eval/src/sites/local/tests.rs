@@ -102,11 +102,7 @@ fn a_metric_without_a_denominator_at_a_site_has_no_value_there() {
         }
         let (analysis, warnings) = finish(tallies);
         for plot in &analysis.scores {
-            assert_eq!(
-                plot.sites[2].is_some(),
-                is_defined || plot.model == "b",
-                "{metric}"
-            );
+            assert_eq!(plot.sites[2].is_some(), is_defined, "{metric}");
         }
         assert_eq!(analysis.differences[0].sites[2].is_some(), is_defined);
         assert_eq!(warnings.contains("within 'constant'"), !is_defined, "{warnings}");

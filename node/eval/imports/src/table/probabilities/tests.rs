@@ -154,3 +154,12 @@ fn a_ground_truth_is_not_ranked_whatever_its_name() {
         "outcome 50 of 2"
     );
 }
+
+#[test]
+fn a_missing_probability_excludes_its_record_and_a_missing_class_is_named() {
+    let found = read("label,a,b 1,0.9,0.8 1,,0.7 0,0.1,0.6", "--label label").unwrap();
+    assert_eq!(summary(&found), "a 100, b 50 of 2");
+    assert_noted(&found, "1 of 3 records have no response from a");
+    let error = read("label,a 0,0.9 0,0.1", "--label label").unwrap_err();
+    assert!(error.contains("only one class"), "{error}");
+}

@@ -169,6 +169,35 @@ fn selected_labels_are_refused_with_weights_further_models_and_sites() {
 }
 
 #[test]
+fn unrelated_weights_do_not_excuse_a_few_missing_false_alarms() {
+    let weights: [fn(&Drawn, f64) -> f64; 2] = [|_, _| 1.0, |row, _| 1_000.0 + row.amount];
+    for weight in weights {
+        let design = Design {
+            rate: |row| f64::from(row.is_positive || !row.predictions[0]),
+            weight: Some(weight),
+            ..COMPLETE
+        };
+        assert_eq!(
+            evaluate(&draw(1, 2_000, &[0.06]), design).unwrap_err().code,
+            "insufficient-data"
+        );
+    }
+}
+
+#[test]
+fn unlabelled_rows_without_predictions_are_not_called_checked() {
+    let mut samples = samples(
+        "accuracy",
+        &[("yes", [1.0; 2], 1.0), ("no", [1.0; 2], 1.0)].repeat(20),
+    );
+    samples.unlabelled = vec![record(0, "", [0.0; 2]); 100];
+    assert_eq!(
+        compared("d.csv", &samples).conclusion.warnings[0].code,
+        "unchecked-labels"
+    );
+}
+
+#[test]
 fn random_labels_are_rarely_refused() {
     let random = Design {
         rate: |_| 0.3,
